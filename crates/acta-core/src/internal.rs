@@ -1,4 +1,4 @@
-//! What only the other Acta crates need. It is not offered to applications, and may change in any release.
+//! Items that only the other Acta crates need. They are not for applications, and may change in any release.
 
 pub use crate::interface::claim::{MAX_PARKED, cut_short};
 pub use crate::interface::deliver::check_deliveries;

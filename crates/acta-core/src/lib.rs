@@ -4,7 +4,7 @@
 //! implements each operation on top of [`Rows`], a small set of indexed reads and writes. [`MemoryQueue`] implements
 //! those in memory, and the SQLite store implements them in SQL. Applications use the [`Store`] trait.
 
-// Each folder uses only those above it. `tests/layers.rs` checks that.
+// Each folder uses only the folders listed before it. `tests/layers.rs` checks that.
 mod value;
 
 mod model;

@@ -1,4 +1,4 @@
-//! The public modules that draw on several files, or that also have released names.
+//! The public modules that combine items from several files, or that also export the names of earlier releases.
 
 /// Invariant checks and operator warnings for a ledger.
 pub mod checks {
@@ -80,7 +80,7 @@ pub mod worker {
     pub use crate::loops::worker::{StopReason as Word, *};
 }
 
-/// Dependencies and children: their limits, and what stores are asked about them.
+/// Dependencies and children: their limits, and the store requests that concern them.
 pub mod workflow {
     pub use crate::interface::workflow::*;
     pub use crate::model::workflow::*;

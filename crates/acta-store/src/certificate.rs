@@ -41,7 +41,7 @@ fn decode(certificate: &CertificateDer<'_>) -> Result<TbsCertificate, Error> {
     Ok(Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?.tbs_certificate)
 }
 
-/// The common name counts only in a certificate with no alternative names.
+/// Whether `host` is the certificate's common name, which counts only if there are no alternative names.
 fn has_common_name(certificate: &TbsCertificate, host: &str) -> bool {
     let mut subject = certificate.subject.0.iter().flat_map(|part| part.0.iter());
     matches!(certificate.get::<SubjectAltName>(), Ok(None))

@@ -1,4 +1,4 @@
-//! What earlier releases offered, in terms of what replaced it.
+//! The API of earlier releases, implemented with its replacements.
 
 use acta_core::store::{Enqueue, Enqueued};
 use acta_core::{Definition, Result};

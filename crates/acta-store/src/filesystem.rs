@@ -10,7 +10,7 @@ use acta_core::{Error, Result};
 
 use crate::platform;
 
-/// The size of a trial write. A smaller one could fit into space that no enqueue fits into.
+/// The size of a test write. A smaller write could succeed when there is no room for an enqueue.
 #[cfg(any(feature = "sqlite", feature = "file"))]
 pub(crate) const PROBE_BYTES: usize = 128 << 10;
 
@@ -69,7 +69,7 @@ pub(crate) fn create_whole(to: &Path, write: impl FnOnce(&Path) -> Result<()>) -
         })
     });
     if created.is_err() {
-        // The caller needs the reason for the first failure, not that for a failed removal.
+        // Ignore a failed removal, because the caller needs the original error.
         drop(if from.is_dir() { std::fs::remove_dir_all(&from) } else { std::fs::remove_file(&from) });
     }
     created
@@ -86,7 +86,7 @@ fn beside(path: &Path) -> PathBuf {
     path.with_file_name(format!(".{name}.{random:016x}.partial"))
 }
 
-// Only Linux renames without replacing.
+// Only Linux can rename without replacing the target.
 #[cfg(test)]
 #[cfg(all(target_os = "linux", any(feature = "sqlite", feature = "file")))]
 mod tests {

@@ -6,7 +6,7 @@ use acta_core::{JobId, Result};
 
 use crate::search::Searchable;
 
-/// A link as it is stored: its position, and the id, status, row and further links of the related job.
+/// A stored link: its position, and the related job's id, status, row and whether it has dependents or children.
 pub(crate) type LinkRow = (i64, String, i16, Option<i64>, bool);
 
 /// The position after which a page starts, the last position, the status and the page's size.

@@ -13,7 +13,7 @@ use crate::internal::health::Recurring;
 
 static UNREADABLE: Recurring = Recurring::new("cannot read a log file of release 0.1.0");
 
-/// The folder of such files, if one is set. They are only read.
+/// The folder of these log files, if one is set. The files are never written.
 #[derive(Debug, Default)]
 pub(crate) struct LogFiles(OnceLock<PathBuf>);
 
@@ -22,7 +22,7 @@ impl LogFiles {
         self.0.get_or_init(|| folder);
     }
 
-    /// A job's file followed by its log in the ledger, from a byte offset on. `stored` reads the latter from an offset.
+    /// A job's log file followed by its log in the ledger, starting at `offset`. `stored` reads the log in the ledger.
     pub(crate) async fn read<F>(&self, id: &JobId, offset: u64, stored: impl FnOnce(u64) -> F) -> Result<String>
     where
         F: Future<Output = Result<String>>,
@@ -40,8 +40,8 @@ impl LogFiles {
         Ok(log::tail(whole, offset))
     }
 
-    /// Adds the jobs of a queue that have a file to those that have a log in the ledger. A copy starts with this, so it
-    /// fails if any file cannot be read.
+    /// Adds the queue's jobs that have a log file to `ids`, the jobs that have a log in the ledger. A copy calls this
+    /// first, so it fails if any file cannot be read.
     pub(crate) async fn add_jobs(
         &self,
         store: &dyn Store,

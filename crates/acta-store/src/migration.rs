@@ -26,7 +26,7 @@ pub struct MigrateOptions {
 }
 
 impl MigrateOptions {
-    /// Migrates even if running processes are too old to work beside this release. They then exit.
+    /// Migrates even if running processes are too old to run alongside this release. Those processes then exit.
     #[must_use]
     pub fn force(mut self, force: bool) -> Self {
         self.force = force;
@@ -44,7 +44,7 @@ impl MigrateOptions {
     }
 }
 
-/// Warns of the live workers of a 0.1 release, which neither record their format nor exit by themselves.
+/// Warns about live workers of a 0.1 release, which neither record their format nor exit by themselves.
 #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
 pub(crate) fn warn_of_first_workers(workers: &[String]) {
     for worker in workers {
@@ -58,8 +58,8 @@ pub(crate) fn behind(all: &'static [Migration], version: Option<i64>) -> Vec<&'s
     all.iter().filter(|migration| migration.version > version.unwrap_or(0)).collect()
 }
 
-/// The version of a ledger with this history of versions and names, or why it cannot be used. Versions beyond `known` are
-/// accepted if `is_newer`, which means that a later release has recorded its format.
+/// The version of a ledger with this history of versions and names, or why it cannot be used. Versions beyond `known`
+/// are accepted if `is_newer`, which means that a later release has recorded its format.
 #[cfg(any(feature = "sqlite", feature = "postgres"))]
 pub(crate) fn version_of(known: &[Migration], history: &[(i64, String)], is_newer: bool) -> Result<i64, String> {
     let newest = known.last().map_or(0, |migration| migration.version);

@@ -1,4 +1,4 @@
-//! What differs between operating systems.
+//! The code that differs between operating systems.
 #![cfg_attr(not(all(feature = "file", feature = "postgres")), allow(dead_code, reason = "each provider uses a part"))]
 
 use std::fs::Metadata;
@@ -42,7 +42,7 @@ pub(crate) fn is_device(path: &Path) -> bool {
         && std::path::absolute(path).is_ok_and(|full| full.as_os_str().as_encoded_bytes().starts_with(br"\\.\"))
 }
 
-/// Renames without replacing, where the file system can.
+/// Renames without replacing the target, if the file system supports that.
 pub(crate) fn rename_new(from: &Path, to: &Path) -> Result<()> {
     #[cfg(target_os = "linux")]
     match rustix::fs::renameat_with(rustix::fs::CWD, from, rustix::fs::CWD, to, rustix::fs::RenameFlags::NOREPLACE) {
@@ -52,7 +52,7 @@ pub(crate) fn rename_new(from: &Path, to: &Path) -> Result<()> {
     link_new(from, to)
 }
 
-/// A new link fails if its name is taken. A folder cannot be linked, but neither does it replace one that has contents.
+/// Renames with a hard link, which fails if `to` exists. A folder is renamed, which fails if `to` has contents.
 fn link_new(from: &Path, to: &Path) -> Result<()> {
     match std::fs::hard_link(from, to) {
         Ok(()) => std::fs::remove_file(from),
@@ -127,7 +127,7 @@ mod tests {
     fn network_file_systems_are_known_by_their_numbers() {
         assert_eq!(network_name(0x6969), Some("NFS"));
         assert_eq!(network_name(0xff53_4d42_i64), Some("CIFS"));
-        // As a 32-bit kernel would sign it.
+        // The magic number as a 32-bit kernel reports it, sign-extended.
         assert_eq!(network_name(i64::from(0xff53_4d42_u32.cast_signed())), Some("CIFS"));
         assert_eq!(network_name(0xef53), None, "ext4");
     }

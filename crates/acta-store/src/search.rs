@@ -137,15 +137,15 @@ pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
         if i64::try_from(rows.len()).is_ok_and(|count| count < window.limit) {
             return Ok(page);
         }
-        // The index does not cover every condition, so read on in larger steps. Each index lists all matches, so
-        // taking turns costs at most about twice as much as the more selective one.
+        // The index does not cover every condition, so continue in larger steps. Each index lists all matches, so
+        // alternating between them costs at most about twice as much as using the more selective one.
         indexes.rotate_left(1);
         cursor = rows.last().copied();
         window.limit = (window.limit * 4).min(1_000);
     }
 }
 
-/// Loads these rows in order, a byte budget at a time, until `is_enough` says so. Returns whether it did.
+/// Loads these rows in order, one byte budget at a time, until `is_enough` returns true. Returns whether it did.
 pub(crate) fn visit(
     db: &mut impl Searchable,
     mut rows: &[i64],

@@ -29,14 +29,14 @@ pub async fn check_queues(store: &dyn Store, now: Timestamp, progress: &(dyn Fn(
             progress(part.jobs.len() as u64);
         })
         .await?;
-        // The counters come from another snapshot, so a difference means nothing while they change.
+        // The counters come from another snapshot, so ignore a difference if they are still changing.
         let is_stale = invariants.tallies != counters
             && !store.queues(QueueFilter::default()).await?.queues.contains(&(queue.clone(), counters.clone()));
         findings.extend(invariants.finish(&queue.namespace, (!is_stale).then_some(&counters)));
         findings.extend(warnings.finish(&queue));
         findings.extend(files.finish(store, &queue.namespace).await?);
     }
-    // The graph of waiters can use this memory.
+    // Free this memory for the graph of waiters.
     drop(uniqueness);
     findings.extend(waiters.finish(store).await?);
     Ok(findings)

@@ -20,7 +20,7 @@ pub async fn check_copy_source(from: &dyn Store, now: Timestamp) -> Result<()> {
             found.extend(whole.add(part));
         })
         .await?;
-        // A store that cannot list logs or files must be refused before it is closed.
+        // Reject a store that cannot list logs or files now, before the copy makes it read-only.
         from.logged_jobs(queue.namespace.clone()).await?;
         if let Some(job) = from.jobs_with_attachments(queue.namespace.clone()).await?.pop() {
             from.attachments(job).await?;
@@ -80,7 +80,7 @@ pub async fn copy_with_progress(
         for (queue, _) in &overview.queues {
             parts::transfer(from, to, &queue.namespace, |part| progress(part.jobs.len() as u64)).await?;
             for id in from.logged_jobs(queue.namespace.clone()).await? {
-                // An interrupted copy may have brought it already.
+                // An interrupted copy may already have copied the log.
                 let copied = to.read_log(id.clone(), 0).await?.len() as u64;
                 to.append_log(id.clone(), from.read_log(id, copied).await?).await?;
             }

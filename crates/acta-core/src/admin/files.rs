@@ -29,7 +29,7 @@ impl Files {
         let mut found = Vec::new();
         for (job, inputs) in self.0 {
             match check_job(store, &job, &inputs).await {
-                // It was pruned meanwhile.
+                // The job was pruned in the meantime.
                 Err(error) if error.is_not_found() => {}
                 faults => found.extend(faults?.into_iter().map(|what| Finding::new(&job, what, FIX))),
             }

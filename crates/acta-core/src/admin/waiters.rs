@@ -8,7 +8,7 @@ use crate::interface::{Contents, Finding, LinkQuery, Relation, Store};
 use crate::model::LinkStatus;
 use crate::value::{JobId, Label, Namespace, Result, State};
 
-/// Stands for a job's id, to save memory. The key is random, so a chance collision does not repeat.
+/// A hash of a job's id, to save memory. The hash key is random, so a chance collision does not repeat.
 type IdHash = u64;
 
 /// Whether a member of a lane is blocked, its position and its id.
@@ -26,7 +26,7 @@ struct Waiter {
 #[derive(Default)]
 pub(super) struct Waiters {
     hasher: RandomState,
-    /// `finish` sorts these, and a job's index is then its number in the graph.
+    /// The unfinished jobs. `finish` sorts them, and a job's index is then its number in the graph.
     unfinished: Vec<IdHash>,
     waiting: Vec<Waiter>,
     children: HashMap<IdHash, Vec<IdHash>>,
@@ -97,7 +97,7 @@ impl Waiters {
         Ok(found)
     }
 
-    /// For each job, how many jobs it would still wait for after all that can run have finished.
+    /// For each job, how many jobs it would still wait for after every job that can run has finished.
     fn deadlocked(&mut self) -> Vec<usize> {
         for members in self.lanes.values_mut() {
             // Members of a damaged lane may share a position; they keep the order in which they were read.
@@ -130,7 +130,7 @@ impl Waiters {
     }
 }
 
-/// The queues were read one after another, so this checks again, in the order in which a healthy ledger would act.
+/// Rechecks a waiter, because the queues were read at different times. It reads in the order in which the ledger acts.
 async fn is_stranded(store: &dyn Store, waiter: &Waiter) -> Result<bool> {
     let query = LinkQuery::new(waiter.id.clone(), waiter.relation).without_payloads();
     let check = async {

@@ -8,7 +8,7 @@ use crate::value::{JobId, Json, Label, Name, Namespace, State, Timestamp};
 pub struct Restart {
     /// A new payload. The old one goes into the job's history.
     pub payload: Option<Json>,
-    /// Refuse unless the job still has this fence, which shows that it has not run since it was read.
+    /// Reject the restart unless the job still has this fence, which shows that it has not run since it was read.
     pub fence: Option<u64>,
     /// Keep the saved steps, waits and signals, so that the job resumes at the step that failed.
     pub keep_steps: bool,
@@ -35,7 +35,7 @@ impl Restart {
     }
 }
 
-/// What an operator does about a job, beyond an [`Action`](super::Action).
+/// An operator action on a job that [`Action`](super::Action) does not cover.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Amendment {
@@ -47,17 +47,17 @@ pub enum Amendment {
         name: Name,
         /// Its data.
         payload: Json,
-        /// The idempotency key. It is remembered as long as that of an add.
+        /// The idempotency key. It is remembered as long as the idempotency key of an add.
         key: Label,
     },
     /// Marks a failed job as dealt with. It cannot be restarted until it is reopened.
     Handle,
-    /// Removes that mark.
+    /// Removes the handled mark.
     Reopen,
 }
 
 impl Amendment {
-    /// Whether it applies to a job in this state. It may still be rejected for other reasons.
+    /// Whether the amendment applies to a job in this state. It may still be rejected for other reasons.
     pub fn applies_to(&self, state: State) -> bool {
         match self {
             Self::Restart(_) => super::Action::Restart.applies_to(state),

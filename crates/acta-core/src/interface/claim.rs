@@ -67,7 +67,7 @@ pub struct EmptyClaim {
     /// The time of the claim, by the ledger's clock.
     #[serde(skip)]
     pub at: Timestamp,
-    /// The earliest time at which that may change by itself.
+    /// The earliest time at which the reason may change by itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_at: Option<Timestamp>,
 }
@@ -89,7 +89,7 @@ pub enum EmptyReason {
     /// Jobs are scheduled for later.
     Deferred,
     /// Jobs are paused or waiting for a signal, or the robot is paused. With a `next_at`, the breaker has suspended the
-    /// robot or the jobs, or the robot runs a job apart from others.
+    /// robot or the jobs, or the robot must run a job alone.
     Held,
 }
 
@@ -101,9 +101,9 @@ pub struct Trace {
     pub brought_in: Vec<(JobId, State)>,
     /// The jobs taken, in order.
     pub taken: Vec<JobId>,
-    /// Heads and unlaned jobs left out (at most 100), and why.
+    /// The lane heads and jobs without a lane that were skipped (at most 100), and why.
     pub left_out: Vec<(JobId, LeftOut)>,
-    /// How many jobs are behind a head, outside the scan.
+    /// The number of jobs blocked behind a lane head, which a claim does not scan.
     pub blocked: u64,
 }
 
@@ -113,15 +113,15 @@ pub struct Trace {
 pub enum LeftOut {
     /// Claimable, but behind the claimed jobs.
     LaterInOrder,
-    /// Of a definition that the claim does not run.
+    /// The job's name is not among the claim's `names`.
     OtherName,
-    /// Its job, lane or namespace is paused.
+    /// The job, its lane or its namespace is paused.
     Paused,
     /// Held under a lease.
     Leased,
     /// Scheduled for later.
     Deferred,
-    /// It waits for a signal.
+    /// Waiting for a signal.
     Waiting,
 }
 
@@ -140,10 +140,10 @@ impl ClaimAnswer {
     }
 }
 
-/// How many held-back jobs one transaction parks or unparks before it lets other writers pass.
+/// The maximum number of held-back jobs that one transaction parks or unparks, so that other writers get a turn.
 pub const MAX_PARKED: usize = 2_000;
 
-/// The reason of a claim that was cut short at `now`: try again at once.
+/// The explanation of a claim that was cut short at `now`. It tells the caller to try again immediately.
 pub fn cut_short(now: Timestamp) -> EmptyClaim {
     EmptyClaim { why: EmptyReason::Deferred, at: now, next_at: Some(now) }
 }

@@ -12,10 +12,10 @@ use crate::value::{Error, Format, Name, Namespace, Result, Timestamp};
 pub struct Common {
     /// The last number that was used as a row number or a position.
     pub last_number: u64,
-    /// Every definition's name that was used, by its lower-case form.
+    /// Every job name that has been used, keyed by its lower-case form.
     names: BTreeMap<String, Name>,
     pub(crate) definitions: BTreeMap<Name, Definition>,
-    /// Whether the ledger takes writes.
+    /// Whether the ledger accepts writes.
     pub openness: Openness,
     /// Which releases may use the ledger.
     pub format: Format,
@@ -23,7 +23,7 @@ pub struct Common {
     pub policies: BTreeMap<Namespace, QueueConfig>,
     /// The state of rate limits, by queue and limit key.
     pub throttles: BTreeMap<Namespace, BTreeMap<String, crate::model::Throttle>>,
-    /// By kind and key. Shared, because every operation clones this struct.
+    /// The records, by kind and key. They are in an `Arc` because every operation clones this struct.
     records: Arc<BTreeMap<(String, String), Record>>,
 }
 
@@ -54,7 +54,7 @@ impl Common {
         Ok(())
     }
 
-    /// Every definition's name that was used.
+    /// Every job name that has been used.
     pub fn names(&self) -> impl Iterator<Item = &Name> {
         self.names.values()
     }

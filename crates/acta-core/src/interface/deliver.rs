@@ -7,7 +7,7 @@ use crate::value::{JobId, State};
 pub enum Delivered {
     /// Accepted by this call.
     Now {
-        /// Its job, or the one that holds the job's deduplication key.
+        /// The new job, or the existing job that holds its deduplication key.
         id: JobId,
         /// Whether a job was added.
         created: bool,

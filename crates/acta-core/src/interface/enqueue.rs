@@ -23,7 +23,7 @@ impl JobBatch {
 /// The result of enqueuing a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Enqueued {
-    /// Its id, or the id of the job that holds its key.
+    /// The job's id, or the id of the existing job that holds its key.
     pub id: JobId,
     /// Whether it was added.
     pub created: bool,

@@ -10,7 +10,7 @@ use crate::value::{Error, Namespace, Result, State, Timestamp};
 pub struct OpenFailure {
     /// Its queue.
     pub namespace: Namespace,
-    /// Its row number, for [`JobQuery::rows`]. Reading its id too would take half as long again.
+    /// Its row number, for [`JobQuery::rows`]. Reading the id as well would take 50% longer.
     pub row: u64,
     /// Its state.
     pub state: State,
@@ -21,7 +21,7 @@ pub struct OpenFailure {
 }
 
 impl OpenFailure {
-    /// For stores.
+    /// Creates an open failure without the exception's details. For use by stores.
     pub fn new(namespace: Namespace, row: u64, (state, at): (State, Option<Timestamp>), exception: Exception) -> Self {
         Self { namespace, row, state, at, exception: Exception { details: None, ..exception } }
     }
@@ -37,7 +37,7 @@ impl OpenFailure {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct FailurePage {
-    /// Newest job first. There may be none on a page that is not the last.
+    /// The failures, newest job first. A page can be empty even if more pages follow.
     pub failures: Vec<OpenFailure>,
     /// Where the next page begins, if there may be one.
     pub next: Option<u64>,

@@ -22,8 +22,8 @@ impl FileWrite {
     }
 }
 
-/// The steps in the life of a file. A finished upload becomes an input when a new job lists it in its attributes. One that
-/// no job takes within a day is removed.
+/// The steps in the life of a file. A finished upload becomes an input when a new job lists it in its attributes. An
+/// upload that no job uses within a day is removed.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum FileStep {
@@ -33,11 +33,11 @@ pub enum FileStep {
     Chunk(u32, Vec<u8>),
     /// Finishes the upload, whose chunks have this total size and SHA-256 digest.
     Finish(u64, String),
-    /// Gives up an unfinished upload.
+    /// Discards an unfinished upload.
     Discard,
-    /// Makes the upload a result of the job's latest claim. It replaces one of that claim with the same name.
+    /// Makes the upload a result of the job's latest claim. It replaces that claim's result of the same name.
     Attach(JobId, Claimant),
-    /// Like `Attach`, for the earlier claim with this fence. The caller has checked that it was its own, and timed out.
+    /// Like `Attach`, for an earlier claim that timed out. The caller has checked that it held this fence.
     #[doc(hidden)]
     AttachLate(JobId, u64),
     /// Stores a job's attachment and one of its chunks, in the target of a copy.
@@ -45,7 +45,7 @@ pub enum FileStep {
 }
 
 impl FileStep {
-    /// The job that it concerns, if any.
+    /// The job that the step concerns, if any.
     pub fn job(&self) -> Option<&JobId> {
         match self {
             Self::Attach(job, _) | Self::AttachLate(job, _) | Self::Import(job, ..) => Some(job),

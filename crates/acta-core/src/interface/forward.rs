@@ -20,8 +20,8 @@ macro_rules! declare_forwarding {
             )*
         }
     ) => {
-        /// Expands to every `async` method of [`Store`], with the body `$forward!(self.method(arguments))`. The types of
-        /// the arguments and answers must be in scope.
+        /// Expands to every `async` method of [`Store`], with the body `$forward!(self.method(arguments))`. The types
+        /// of the arguments and results must be in scope.
         #[doc(hidden)]
         #[macro_export]
         macro_rules! forward_store {

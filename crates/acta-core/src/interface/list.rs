@@ -69,7 +69,7 @@ impl QueueFilter {
 /// The namespaces of a ledger.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Overview {
-    /// Each with its counts, by path.
+    /// Each queue with its job counts, ordered by path.
     pub queues: Vec<(Queue, Tallies)>,
     /// The pause details of paused namespaces.
     pub pauses: BTreeMap<Namespace, Pause>,
@@ -79,7 +79,7 @@ pub struct Overview {
     pub unreadable: Vec<Error>,
 }
 
-/// What a job counts against the byte budget of a page.
+/// The number of bytes that a job counts against the budget of a page.
 pub fn page_bytes(job: &Job) -> usize {
     let length = |json: &Json| json.as_str().len();
     let exception = job.detail.exception.as_ref();

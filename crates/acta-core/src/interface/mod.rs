@@ -1,4 +1,4 @@
-//! The [`Store`] trait, with the requests and answers of its calls.
+//! The [`Store`] trait, with the requests and results of its calls.
 
 pub(crate) mod amend;
 pub mod changes;

@@ -10,14 +10,14 @@ use crate::interface::Contents;
 use crate::value::{Error, Namespace, Result};
 
 const PART_BYTES: usize = 2 << 20;
-/// The memory that a row takes beside its JSON values, roughly.
+/// The approximate memory that a row needs in addition to its JSON values.
 const ROW_BYTES: usize = 1024;
 
-/// Where a provider sends the parts of a queue.
+/// The channel on which a provider sends the parts of a queue.
 #[derive(Debug)]
 pub struct PartSender(Sender<Option<Contents>>);
 
-/// Where a provider receives the parts of a queue.
+/// The channel on which a provider receives the parts of a queue.
 #[derive(Debug)]
 pub struct PartReceiver(Receiver<Option<Contents>>);
 
@@ -31,7 +31,7 @@ pub(super) fn interrupted() -> Error {
 }
 
 impl PartSender {
-    /// Sends a part, or `None` after the last. Without that mark, the receiver fails.
+    /// Sends a part, or `None` after the last part. If the `None` is never sent, the receiver fails.
     pub(super) async fn send(&self, part: Option<Contents>) -> Result<()> {
         self.0.send(part).await.map_err(|_| interrupted())
     }

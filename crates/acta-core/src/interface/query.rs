@@ -18,7 +18,7 @@ pub struct JobQuery {
     pub until: Option<Timestamp>,
     /// List in the order of enqueueing instead of newest first.
     pub oldest_first: bool,
-    /// The store need not read payloads and outputs. It may give null and nothing instead.
+    /// The store need not read payloads and outputs. It may return a null payload and no output instead.
     pub without_payloads: bool,
     /// The store need not list jobs that have no exception.
     pub needs_exception: bool,
@@ -67,13 +67,13 @@ impl JobQuery {
         Self { name: Some(Name::trusted(name)), ..self }
     }
 
-    /// Only those enqueued at or after this time.
+    /// Only jobs enqueued at or after this time.
     pub fn since(mut self, time: Timestamp) -> Self {
         self.filter.since = Some(time);
         self
     }
 
-    /// Only those enqueued before this time.
+    /// Only jobs enqueued before this time.
     pub fn until(self, time: Timestamp) -> Self {
         Self { until: Some(time), ..self }
     }
@@ -83,7 +83,7 @@ impl JobQuery {
         Self { oldest_first: true, ..self }
     }
 
-    /// Without payloads and outputs, which is much cheaper where those are large.
+    /// Without payloads and outputs, which is much cheaper if they are large.
     pub fn without_payloads(self) -> Self {
         Self { without_payloads: true, ..self }
     }

@@ -3,13 +3,13 @@
 use crate::interface::{Claim, ClaimAnswer, ClaimOutcome, Record, RecordKind, SettleAnswer, Store, Wave};
 use crate::value::{Error, JobId, Result};
 
-/// The kind of the records.
+/// The record kind of receipts.
 pub const KIND: &str = RecordKind::Receipt.name();
 
 /// The value of a record: each job with its fence, in claim order.
 pub type Receipt = Vec<(JobId, u64)>;
 
-/// The answer to a claim that already has a receipt.
+/// The result of a claim that already has a receipt.
 pub const REPEATED: ClaimAnswer = ClaimAnswer { outcome: ClaimOutcome::Nothing(None), trace: None };
 
 /// The receipt of a claim that took jobs. It lasts as long as their leases.
@@ -28,7 +28,7 @@ pub fn check_same_queue(wave: &Wave, claim: &Claim) -> Result<()> {
     Err(Error::invalid("namespace", &wave.namespace.to_string(), "is not the namespace of the claim"))
 }
 
-/// For a store that cannot claim and write the receipt in one commit.
+/// Exchanges and then writes the receipt, for a store that cannot do both in one commit.
 pub(crate) async fn exchange_then_record(
     store: &(impl Store + ?Sized),
     wave: Wave,

@@ -10,7 +10,7 @@ use crate::value::{Error, Json, Result, Timestamp};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RecordKind {
-    /// The alerts that a webhook knows of, by its name.
+    /// The alerts that a webhook knows of, by the webhook's name.
     Alerts,
     /// Operator actions, by time.
     Audit,
@@ -18,11 +18,11 @@ pub enum RecordKind {
     Drain,
     /// Marks a queue whose drain is starting.
     DrainStart,
-    /// How files are read into a queue, by queue.
+    /// How files are imported into a queue, by queue.
     Mapping,
     /// The processes that use the ledger, by a random id.
     Process,
-    /// What a claim with an idempotency key has taken.
+    /// The jobs that a claim with an idempotency key has taken.
     Receipt,
     /// The digests of requests with an idempotency key, and what is known of recent uploads.
     Request,
@@ -38,7 +38,7 @@ pub enum RecordKind {
     Turn,
     /// The job names that a worker runs, by queue and worker.
     Worker,
-    /// The robots and job names that get no jobs for now, by queue.
+    /// The robots and job names that are paused or suspended, by queue.
     Gate,
     /// How many handlers of a worker have not stopped, by queue and worker.
     Stuck,
@@ -90,7 +90,7 @@ impl RecordQuery {
         Self { kind, prefix: String::new(), after: None, descending: false, limit }
     }
 
-    /// The keys that the page may have. Keys hold neither NUL nor the highest character.
+    /// The range of keys that the page may contain. Keys contain neither NUL nor `char::MAX`.
     pub fn keys(&self) -> Range<String> {
         let (low, high) = (self.prefix.clone(), format!("{}{}", self.prefix, char::MAX));
         match &self.after {
@@ -100,7 +100,7 @@ impl RecordQuery {
         }
     }
 
-    /// The page, from all records of the kind in key order.
+    /// Selects the page from all records of the kind, which must be in key order.
     pub(crate) fn select(&self, mut records: Vec<Record>) -> Vec<Record> {
         let keys = self.keys();
         records.retain(|record| keys.contains(&record.key));

@@ -1,4 +1,4 @@
-//! The conditions of a search that no index answers.
+//! The search conditions that no index covers.
 
 use super::{JobQuery, OpenFailure};
 use crate::model::grouping::Signature;
@@ -22,12 +22,12 @@ pub struct Scan {
 }
 
 impl Scan {
-    /// Whether every job meets them.
+    /// Whether there are no conditions.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether a job meets them.
+    /// Whether a job meets all conditions.
     pub fn matches(&self, job: &Job) -> bool {
         let (state, finished_at) = (job.standing.state, job.standing.finished_at);
         let code = job.detail.exception.as_ref().and_then(|exception| exception.code.as_ref());
@@ -51,32 +51,32 @@ impl Scan {
 
 /// # Conditions that need a scan
 impl JobQuery {
-    /// Only those with this text in their key, payload, output or error, in any letter case. `field=value` also finds the
+    /// Only jobs with this text in their key, payload, output or error, ignoring case. `field=value` also finds the
     /// payloads in which a member of that name, or of that path such as `customer.name`, has that value.
     pub fn search(mut self, text: &str) -> Self {
         self.scan.text = Search::new(text);
         self
     }
 
-    /// Only those that finished at or after this time.
+    /// Only jobs that finished at or after this time.
     pub fn finished_since(mut self, time: Timestamp) -> Self {
         self.scan.finished_since = Some(time);
         self
     }
 
-    /// Only those that finished before this time.
+    /// Only jobs that finished before this time.
     pub fn finished_until(mut self, time: Timestamp) -> Self {
         self.scan.finished_until = Some(time);
         self
     }
 
-    /// Only those whose latest exception has this code.
+    /// Only jobs whose latest exception has this code.
     pub fn code(mut self, code: &str) -> Self {
         (self.scan.code, self.needs_exception) = (Some(code.into()), true);
         self
     }
 
-    /// Only those in the failure group, or the variant of a group, that has this id.
+    /// Only jobs in the failure group, or the variant of a group, that has this id.
     pub fn group(mut self, id: &str) -> Self {
         (self.scan.group, self.needs_exception) = (Some(id.into()), true);
         self
@@ -100,7 +100,7 @@ impl JobQuery {
         !self.without_payloads || self.scan.text.is_some()
     }
 
-    /// Splits it into a query for the candidates and the conditions to check on them.
+    /// Splits the query into an indexed query and the conditions to check on its results.
     #[doc(hidden)]
     pub fn split(mut self) -> (Self, Scan) {
         self.without_payloads = !self.needs_payloads();

@@ -42,7 +42,7 @@ pub struct Settlement {
     pub id: JobId,
     /// The proof of the claim.
     pub claimant: Claimant,
-    /// How it ended.
+    /// How the claim ended.
     pub outcome: Outcome,
 }
 

@@ -21,7 +21,7 @@ use crate::value::{
 forwardable!(
     /// A durable ledger. Each operation is atomic, and durable once it returns successfully.
     ///
-    /// A wrapper should forward every method. A default either does the work through other methods or fails as unsupported.
+    /// A wrapper should forward every method. A default implementation calls other methods or fails as unsupported.
     #[async_trait]
     pub trait Store: Send + Sync {
         /// Whether concurrent calls run in parallel rather than one at a time.
@@ -51,7 +51,7 @@ forwardable!(
             Err(Error::unsupported("spawn"))
         }
 
-        /// Uploads a file or attaches it to a job, and returns it as it is afterwards.
+        /// Uploads a file or attaches it to a job, and returns the updated attachment.
         async fn write_file(&self, write: FileWrite) -> Result<Attachment> {
             Err(Error::unsupported("attachments"))
         }
@@ -64,12 +64,12 @@ forwardable!(
         /// Settles a batch, checking each settlement's fence separately. Returns one result each, in order.
         async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>>;
 
-        /// Settles a wave and claims, in one commit. The results do not wait for a claim that meets thousands of held-back
-        /// or expired jobs: it comes back empty, as deferred until now.
+        /// Settles a wave and claims, in one commit. If the claim meets thousands of held-back or expired jobs, it
+        /// returns empty, as deferred until now, so that it does not delay the settlements.
         async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)>;
 
-        /// Like [`Store::exchange`], and records the claimed jobs under `key` in the same commit. While that record exists,
-        /// a repeat settles but claims nothing. The default needs a second commit for the record.
+        /// Like [`Store::exchange`], and records the claimed jobs under `key` in the same commit. While that record
+        /// exists, a repeat settles but claims nothing. The default needs a second commit for the record.
         async fn exchange_once(
             &self,
             wave: Wave,
@@ -124,13 +124,13 @@ forwardable!(
             released::swap_config(self, namespace, expected, config).await
         }
 
-        /// Gives finished jobs the current retention, even if it is shorter than theirs. Other ids are ignored.
+        /// Applies the current retention to finished jobs, even if that shortens it. Other ids are ignored.
         async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
             Err(Error::unsupported("apply_retention"))
         }
 
-        /// Deletes a queue with its jobs, keys and logs. Unfinished jobs, and jobs of other queues that need its jobs, prevent
-        /// that unless `force` is set. The queue is gone at once, but its storage may be left to [`Store::purge`].
+        /// Deletes a queue with its jobs, keys and logs. Without `force`, it fails if the queue has unfinished jobs or
+        /// jobs that other queues need. The queue is gone at once, but its storage may be left to [`Store::purge`].
         async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
             Err(Error::unsupported("delete_queue"))
         }
@@ -288,19 +288,19 @@ forwardable!(
             Err(Error::unsupported("recover"))
         }
 
-        /// Deletes up to `limit` finished jobs past their retention and up to `limit` expired tombstones, and returns the
-        /// numbers of jobs and of freed keys. Also prunes throughput buckets and workers older than a day.
+        /// Deletes up to `limit` finished jobs past their retention and up to `limit` expired tombstones, and returns
+        /// the numbers of jobs and of freed keys. Also prunes throughput buckets and workers older than a day.
         async fn prune(&self, namespace: Namespace, limit: usize) -> Result<(usize, usize)> {
             Err(Error::unsupported("prune"))
         }
 
-        /// Frees some of the storage of deleted queues, and of files that no job has. Returns whether more may remain.
+        /// Frees some storage of deleted queues, and of files that belong to no job. Returns whether more may remain.
         async fn purge(&self) -> Result<bool> {
             Ok(false)
         }
 
-        /// The queues in which [`Store::recover`] or [`Store::prune`] may have work, and an error for each that cannot be
-        /// read. The store also does its ledger-wide maintenance here. The default lists all queues.
+        /// The queues in which [`Store::recover`] or [`Store::prune`] may have work, and an error for each that cannot
+        /// be read. The store also does its ledger-wide maintenance here. The default lists all queues.
         async fn due_queues(&self) -> Result<Vec<Result<Namespace>>> {
             let Overview { queues, unreadable, .. } = self.queues(QueueFilter::default()).await?;
             Ok(unreadable
@@ -310,12 +310,12 @@ forwardable!(
                 .collect())
         }
 
-        /// The queues in which [`Store::recover`] has jobs to look at because a related job has changed.
+        /// The queues in which [`Store::recover`] has jobs to check because a related job has changed.
         async fn notified_queues(&self) -> Result<Vec<Namespace>> {
             Err(Error::unsupported("notified_queues"))
         }
 
-        /// The oldest 1,000 jobs that were cancelled for a failed dependency which has been restarted since.
+        /// The oldest 1,000 jobs that were cancelled because of a failed dependency that has since been restarted.
         async fn cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
             Err(Error::unsupported("cancelled_dependents"))
         }
@@ -327,17 +327,17 @@ forwardable!(
             Err(Error::unsupported("format"))
         }
 
-        /// Stops admitting releases older than this one. From its return on, they can only finish the jobs that they hold.
+        /// Stops admitting releases older than this one. After it returns, they can only finish their claimed jobs.
         async fn finalize(&self) -> Result<()> {
             Err(Error::unsupported("finalize"))
         }
 
-        /// The time by the database's clock, if the store follows that instead of this machine's.
+        /// The time on the database's clock, if the store uses that clock instead of this machine's.
         async fn database_time(&self) -> Result<Option<Timestamp>> {
             Ok(None)
         }
 
-        /// Makes a write that leaves nothing behind. It fails if the storage is full, read-only or closed.
+        /// Makes a test write that leaves no data behind. It fails if the storage is full, read-only or closed.
         async fn check_writable(&self) -> Result<()> {
             self.swap_record(None, Record::new("probe", "", &())?.expiring(Timestamp::MIN)).await.map(drop)
         }
@@ -389,7 +389,7 @@ forwardable!(
             Err(Error::unsupported("jobs_with_attachments"))
         }
 
-        // The earlier forms of calls. A store implements either form, and the default of the other converts.
+        // The earlier forms of calls. A store implements either form, and the other form's default delegates to it.
 
         #[doc(hidden)]
         #[deprecated = "use `add`"]

@@ -1,4 +1,4 @@
-//! What a store is asked and answers during a copy or a check.
+//! The requests and results of a store during a copy or a check.
 
 use std::fmt;
 
@@ -55,7 +55,7 @@ pub enum Mark {
     },
     /// The target has received all data.
     Arrived,
-    /// The copy was called off. The target becomes writable if it is still empty.
+    /// The copy was cancelled. The target becomes writable if it is still empty.
     Withdrawn,
     /// The copy was abandoned, and the source becomes writable again.
     Staying {

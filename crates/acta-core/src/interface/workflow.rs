@@ -1,4 +1,4 @@
-//! Spawning children, and listing the jobs that are related to one.
+//! Spawning children, and listing the jobs that are related to a job.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,11 +21,11 @@ pub struct Spawn {
     pub id: JobId,
     /// The proof of its claim.
     pub claimant: Claimant,
-    /// A name that is unique among the parent's spawns. Repeating it adds nothing, and gives the first result.
+    /// A name that is unique among the parent's spawns. A repeated spawn adds nothing and returns the first result.
     pub step: String,
     /// The children and their queue.
     pub children: JobBatch,
-    /// They are not awaited, not cancelled with the parent, and keep their own lanes.
+    /// Detached children are not awaited, are not cancelled with the parent, and keep their own lanes.
     pub detached: bool,
 }
 
@@ -35,7 +35,7 @@ impl Spawn {
         Self { namespace, id, claimant, step: step.into(), children, detached: false }
     }
 
-    /// The name of the step that keeps the result.
+    /// The name of the step that stores the result.
     pub fn step_name(&self) -> String {
         format!("{SPAWN_PREFIX}{}", self.step)
     }
@@ -71,7 +71,7 @@ impl Spawned {
             .map_err(|error| Error::Unreadable { place: "the step of a spawn".into(), why: error.to_string() })
     }
 
-    /// The jobs that it added.
+    /// The jobs that the spawn added.
     pub fn created(&self) -> impl Iterator<Item = &JobId> {
         let is_new = |(index, _): &(usize, _)| self.duplicates.binary_search(index).is_err();
         self.ids.iter().enumerate().filter(is_new).map(|(_, id)| id)
@@ -82,15 +82,15 @@ impl Spawned {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Relation {
-    /// It runs after them. They are in the order of its `after`.
+    /// The jobs that this job runs after, in the order of its `after`.
     Dependencies,
-    /// It awaits them. They are in the order in which it spawned them.
+    /// The children that this job awaits, in the order in which it spawned them.
     Children,
-    /// They run after it. They are listed oldest first.
+    /// The jobs that run after this job, oldest first.
     Dependents,
 }
 
-/// A page of the jobs that are related to one.
+/// A request for a page of the jobs that are related to a job.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct LinkQuery {
@@ -98,13 +98,13 @@ pub struct LinkQuery {
     pub id: JobId,
     /// Which jobs to list.
     pub relation: Relation,
-    /// Only those with this status.
+    /// Only jobs with this status.
     pub status: Option<LinkStatus>,
     /// The `next` of the previous page, or 0.
     pub after: u64,
-    /// Only this many of the first children or dependencies, whatever their status.
+    /// Consider only this many children or dependencies from the start of the list, whatever their status.
     pub first: Option<u64>,
-    /// The most jobs in the page, 1 to 1,000. A page also ends at 16 MiB.
+    /// The maximum number of jobs in the page, 1 to 1,000. A page also ends at 16 MiB.
     pub limit: usize,
     /// Payloads may be null, and outputs missing.
     pub without_payloads: bool,
@@ -146,7 +146,7 @@ impl LinkQuery {
         Self { without_payloads: true, ..self }
     }
 
-    /// The limit, brought into its range.
+    /// The limit, clamped to its valid range.
     pub fn page_size(&self) -> usize {
         self.limit.clamp(1, 1_000)
     }
@@ -158,7 +158,7 @@ impl LinkQuery {
 pub struct Link {
     /// Its id.
     pub id: JobId,
-    /// What has become of it.
+    /// Its status.
     pub status: LinkStatus,
     /// Whether it has dependents or children.
     pub leads_on: bool,

@@ -76,7 +76,7 @@ pub(super) struct Surroundings {
 }
 
 impl MemoryQueue {
-    /// Makes another queue's jobs known to the rules. `None` stands for one that cannot be read.
+    /// Makes another queue's jobs known to the rules. `None` stands for a queue that cannot be read.
     pub(crate) fn meet(&mut self, other: Option<&Contents>) {
         let Some(other) = other else {
             self.surroundings.is_incomplete = true;
@@ -87,7 +87,7 @@ impl MemoryQueue {
         self.surroundings.jobs.extend(other.jobs.values().map(summary));
     }
 
-    /// Lets new jobs depend on one that is not loaded.
+    /// Lets new jobs depend on a job that is not loaded.
     #[doc(hidden)]
     pub fn assume_exists(&mut self, id: JobId) {
         let summary = Summary { row: 0, state: State::Ready, has_key: false, ended: None, peer: Peer::default() };
@@ -146,7 +146,7 @@ impl MemoryQueue {
         [self.related(id, |edges| &edges.dependents), self.related(id, |edges| &edges.parents)].concat()
     }
 
-    /// Those of them that exist and have not succeeded.
+    /// The jobs that wait for this one, still exist and have not succeeded.
     fn unsuccessful_waiters(&mut self, id: &JobId) -> Vec<(JobId, Summary)> {
         let found = self.waiters(id).into_iter().filter_map(|id| self.summary(&id).map(|job| (id, job)));
         found.filter(|(_, job)| job.state != State::Succeeded).collect()

@@ -24,7 +24,7 @@ pub struct MemoryQueue {
     is_changed: bool,
     is_woken: bool,
     stats: LoadedStats,
-    /// What operations have added.
+    /// The measures that operations have added.
     measures: MeasuresByMinute,
     surroundings: links::Surroundings,
 }

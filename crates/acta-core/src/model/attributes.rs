@@ -87,7 +87,7 @@ pub struct Handled {
 }
 
 impl Job {
-    /// The mark on a failure that was dealt with. One from an earlier failure, as a manual edit can leave it, is void.
+    /// The mark that a failure was handled. A mark from an earlier failure, which a manual edit can leave, is ignored.
     pub fn handled(&self) -> Option<&Handled> {
         let is_current =
             |mark: &&Handled| self.standing.state == State::Failed && self.standing.finished_at <= Some(mark.at);
@@ -96,7 +96,7 @@ impl Job {
 }
 
 impl Attributes {
-    /// The names in JSON of those that an outbox row can have.
+    /// The JSON names of the attributes that an outbox row can have.
     pub(crate) const NAMES: &[&str] = &["scheduledAt", "timeout", "onDuplicate", "maxDelay", "after", "always"];
 
     /// Whether the job replaces the one that has its deduplication key.
@@ -137,18 +137,18 @@ impl Attributes {
         if self.replaces() || self.timeout.is_some() { format.require(feature, Format::CONTROLS) } else { Ok(()) }
     }
 
-    /// Whether they relate the job to others.
+    /// Whether the attributes link the job to other jobs.
     pub(crate) fn are_linked(&self) -> bool {
         !self.after.is_empty() || self.always || self.reference.is_some() || self.parent.is_some()
     }
 
-    /// Whether none is set.
+    /// Whether no attribute is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// The token that has added a job in order to follow it.
+/// The name of the token that added the job in order to follow it.
 pub fn follower(job: &Identity) -> Option<&Name> {
     job.attributes().follower.as_ref()
 }

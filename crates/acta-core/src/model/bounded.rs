@@ -1,4 +1,4 @@
-//! Lists and maps that are refused as soon as they are too long. Parsed, a short element takes many times its text.
+//! Deserializers that reject a list or map as soon as it is too long. A parsed element can be far larger than its text.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,7 +28,7 @@ pub fn optional_list<'de, const MAX: usize, D: Deserializer<'de>, T: Deserialize
     Ok(Option::<List<MAX, T>>::deserialize(input)?.map(|list| list.0))
 }
 
-/// A list of at most `most` jobs, which together have no more dependencies than one call may add.
+/// A list of at most `most` jobs, whose total number of dependencies is within the limit for one call.
 pub fn jobs<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     input: D,
     most: usize,

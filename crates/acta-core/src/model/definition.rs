@@ -10,11 +10,11 @@ use crate::value::{Feature, Format, Label, Name};
 #[derive(Clone, Debug, Eq, Serialize, Deserialize)]
 #[serde(from = "Stored", into = "Stored")]
 pub struct Definition {
-    /// Its name, the `name` of its jobs.
+    /// The job name that the definition applies to.
     pub name: Name,
     /// The lane of its jobs.
     pub lane: Option<Label>,
-    /// Their priority; plain namespaces only.
+    /// The priority of its jobs; plain namespaces only.
     pub priority: Option<u8>,
     /// The maximum number of attempts.
     pub max_attempts: Option<u32>,

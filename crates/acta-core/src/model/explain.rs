@@ -209,7 +209,7 @@ pub struct Suspension {
 }
 
 impl Suspension {
-    /// Whether an operator has made it, rather than the breaker.
+    /// Whether this is an operator's pause rather than a suspension by the breaker.
     pub fn is_pause(&self) -> bool {
         self.trial_at.is_none()
     }
@@ -224,13 +224,13 @@ impl Suspension {
         }
     }
 
-    /// Whether it keeps jobs from a robot that claims these names, or any.
+    /// Whether this applies to `robot` when it claims these job names. `None` means any name.
     pub fn binds(&self, robot: &Label, names: Option<&[Name]>) -> bool {
         self.robot.as_ref().is_none_or(|own| own == robot)
             && names.is_none_or(|names| names.iter().any(|name| self.covers(Some(name))))
     }
 
-    /// Whether it concerns the jobs of this name, or those without one.
+    /// Whether this applies to jobs with this name. `None` means jobs without a name.
     pub(crate) fn covers(&self, name: Option<&Name>) -> bool {
         self.is_pause() || self.name.as_ref() == name
     }

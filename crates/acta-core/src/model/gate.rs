@@ -1,7 +1,7 @@
-//! A queue's gate: the record of which robots and job names get no jobs for now, and why.
+//! A queue's gate: the record of which robots and job names are currently denied jobs, and why.
 //!
-//! It exists only while something is paused, failing or running apart. PostgreSQL repeats these rules in `gate.sql` and
-//! `breaker.sql`, and so times are plain milliseconds.
+//! The record exists only while something is paused, failing or running alone. PostgreSQL repeats these rules in
+//! `gate.sql` and `breaker.sql`, so times are plain milliseconds.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,22 +11,21 @@ use serde::{Deserialize, Serialize};
 use crate::model::{Pause, Suspension};
 use crate::value::{JobId, Label, Name, Timestamp};
 
-/// The wait before the first trial. It doubles with each one that fails.
+/// The wait before the first trial. It doubles with each failed trial.
 const FIRST_INTERVAL_MS: i64 = 1_000;
 const MAX_INTERVAL_MS: i64 = 60_000;
-/// The next trial waits for this long after one that hangs or loses its lease, and after the loss of a job that is not
-/// retryable.
+/// The delay before the next trial if a trial hangs or loses its lease, or if a job that is not retryable fails.
 const TRIAL_MS: i64 = 300_000;
 /// How long a circuit lasts without a failure or a trial, and the longest that a job stays set aside.
 pub(crate) const MEMORY_MS: i64 = 3_600_000;
-/// A job that fails this often, with no other in between, uses its attempts again. It may be all that is wrong.
+/// A job that fails more often than this in a row uses up its attempts again, because it may be the only problem.
 const MAX_REPEATS: u32 = 20;
 const MAX_CIRCUITS: usize = 200;
 const MAX_ERROR_CHARS: usize = 200;
 /// Stands for all job names in the key of a circuit. An empty robot stands for all robots.
 const ANY_NAME: &str = "*";
 
-/// The value of a queue's record. A job without a name has the empty one.
+/// The value of a queue's gate record. A job without a name uses the empty string as its name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Gate {
@@ -35,18 +34,18 @@ pub struct Gate {
     pub paused: BTreeMap<Label, Pause>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) apart: BTreeMap<Label, Apart>,
-    /// By `<name> <robot>`.
+    /// Keyed by `<name> <robot>`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     circuits: BTreeMap<String, Circuit>,
-    /// When a success last ended the failures of each job name.
+    /// For each job name, when a success last ended its run of failures.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     cleared: BTreeMap<String, i64>,
-    /// Oldest first.
+    /// The jobs that are set aside, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) aside: Vec<Aside>,
 }
 
-/// A robot that runs a job alone, or finishes its others first in order to.
+/// A robot that is running one job alone, or is finishing its other jobs before it does so.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Apart {
     pub(crate) job: JobId,
@@ -56,35 +55,35 @@ pub(crate) struct Apart {
     pub(crate) until: i64,
 }
 
-/// A job that has failed a trial, and is postponed so that the next trial takes another.
+/// A job that has failed a trial and is postponed, so that the next trial uses a different job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Aside {
     pub(crate) job: JobId,
     pub(crate) name: String,
-    /// When it would have been retried.
+    /// When the job would have been retried.
     pub(crate) due: i64,
-    /// What it is postponed to.
+    /// The time to which the job is postponed.
     pub(crate) until: i64,
 }
 
-/// A run of system failures. One for all names only counts; any other is *open* once it has a `trial_at`.
+/// A run of system failures. A circuit for all names only counts them; any other is *open* once it has a `trial_at`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct Circuit {
-    /// The different jobs that have failed, up to the breaker's number.
+    /// The distinct jobs that have failed, up to the breaker's threshold.
     jobs: Vec<JobId>,
-    /// When the first of them was claimed. The success of an earlier claim proves nothing.
+    /// When the first failed job was claimed. The success of an earlier claim does not end the run.
     began: i64,
     /// Whether more than one robot has failed.
     shared: bool,
-    /// The job, robot and message of the latest failure, and how often in a row it was that job.
+    /// The job, robot and message of the latest failure, and how many times in a row that job has failed.
     job: Option<JobId>,
     robot: Option<Label>,
     error: String,
     repeats: u32,
-    /// The latest failure or trial.
+    /// The time of the latest failure or trial.
     at: i64,
-    /// When it first opened. If it has been closed by another robot's success, it opens again at the next failure.
+    /// When the circuit first opened. If another robot's success has closed it, the next failure reopens it.
     since: Option<i64>,
     trial_at: Option<i64>,
     /// The trial in progress.
@@ -108,7 +107,7 @@ pub(crate) struct Attempt<'a> {
 pub(crate) enum Cost {
     Attempt,
     Nothing,
-    /// Nothing, but the job is set aside.
+    /// No attempt is used, but the job is set aside.
     Turn,
 }
 
@@ -121,7 +120,7 @@ fn scope(key: &str) -> (&str, &str) {
 }
 
 impl Attempt<'_> {
-    /// Its circuits: those of the queue, the robot, the name, and the robot with that name.
+    /// The keys of the attempt's circuits: for the queue, the robot, the job name, and the robot and name together.
     fn keys(&self) -> [String; 4] {
         let robot = self.robot.as_str();
         [key(ANY_NAME, ""), key(ANY_NAME, robot), key(self.name, ""), key(self.name, robot)]
@@ -143,7 +142,7 @@ impl Circuit {
         self.at = now;
     }
 
-    /// Plans the next trial, if the job was the current one or if the circuit `opens`. Returns whether it was.
+    /// Schedules the next trial if `job` was the trial or the circuit `opens`. Returns whether `job` was the trial.
     fn plan(&mut self, job: &JobId, opens: bool, now: i64) -> bool {
         let was_trial = self.trial.take_if(|trial| trial == job).is_some();
         if was_trial || (opens && self.trial_at.is_none()) {
@@ -160,7 +159,7 @@ impl Circuit {
 }
 
 impl Gate {
-    /// Whether its record can go.
+    /// Whether the gate is empty, so that its record can be deleted.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -176,10 +175,10 @@ impl Gate {
 
     /// Counts a system failure.
     ///
-    /// A robot is suspended for a name as soon as any of the four runs is long enough, so that a second robot or name does
-    /// not cost as many jobs again. The name is suspended once a second robot has failed.
+    /// A robot is suspended for a name as soon as any of the four circuits reaches the threshold, so that a second
+    /// robot or name does not have to fail as many jobs again. The name is suspended once a second robot has failed.
     pub(crate) fn fail(&mut self, attempt: &Attempt<'_>, message: &str, threshold: u32, now: i64) -> Cost {
-        // The retries of bad jobs come together once the others are done, and would look like an outage.
+        // Retries of bad jobs run back to back once the good jobs are done, which would look like an outage.
         let is_known = attempt.is_retry && self.cleared.contains_key(attempt.name);
         if is_known && !self.suspended_names(attempt.robot).contains_key(attempt.name) {
             return Cost::Attempt;
@@ -192,14 +191,14 @@ impl Gate {
             circuit.count(attempt, message, most, now);
             circuit.jobs.len() >= threshold
         };
-        // A robot that is known to be broken says nothing about the others.
+        // Do not count the failed jobs of an already suspended robot against the other robots.
         let for_all = if was_suspended { 0 } else { threshold };
         let all_fail = is_long(of_queue, for_all) | is_long(of_name, for_all);
         let robot_fails = is_long(of_robot, threshold) | is_long(own, threshold);
         let was_shared_trial = of_name.plan(attempt.job, all_fail && of_name.shared, now);
         let was_own_trial = own.plan(attempt.job, all_fail || robot_fails || was_suspended || was_shared_trial, now);
         if let Some(next) = of_name.trial_at.filter(|_| was_shared_trial) {
-            // Another robot gets the first chance at the next one.
+            // Give another robot the first chance at the next trial.
             own.delay_trial(next + (next - now));
         }
         let cost = if !attempt.is_retryable {
@@ -217,7 +216,7 @@ impl Gate {
         cost
     }
 
-    /// Ends the runs that a success breaks. If the name was suspended, all robots may run it again.
+    /// Records a success, which ends earlier runs of failures. If the name was suspended, all robots may run it again.
     pub(crate) fn succeed(&mut self, attempt: &Attempt<'_>, now: i64) {
         let (keys, of_name) = (attempt.keys(), key(attempt.name, ""));
         let is_broken = |circuit: &Circuit| circuit.began <= attempt.claimed_at;
@@ -232,7 +231,7 @@ impl Gate {
         self.circuits.retain(|key, circuit| !(keys.contains(key) && is_broken(circuit)));
     }
 
-    /// Lets the next trial start at once, if this job was one and has shown nothing.
+    /// Lets the next trial start immediately if this job was a trial and its outcome was inconclusive.
     pub(crate) fn pass(&mut self, attempt: &Attempt<'_>, now: i64) {
         for key in attempt.keys() {
             if let Some(circuit) = self.circuits.get_mut(&key).filter(|of| of.trial.as_ref() == Some(attempt.job)) {
@@ -268,7 +267,7 @@ impl Gate {
         names
     }
 
-    /// Records that a job is the trial of the circuits that it passes.
+    /// Records the job as the current trial of the open circuits for its name and robot.
     pub(crate) fn begin_trial(&mut self, job: &JobId, name: &str, robot: &Label, now: i64) {
         for key in [key(name, ""), key(name, robot.as_str())] {
             if let Some(circuit) = self.circuits.get_mut(&key).filter(|circuit| circuit.trial_at.is_some()) {
@@ -277,7 +276,7 @@ impl Gate {
         }
     }
 
-    /// What is paused and, if the queue has a breaker, suspended. A suspended name stands for its suspended robots.
+    /// The pauses and, if the queue has a breaker, the suspensions. A name's suspension replaces its per-robot entries.
     pub fn suspensions(&self, has_breaker: bool, now: Timestamp) -> Vec<Suspension> {
         let paused = self.paused.iter().map(|(robot, Pause { since, actor, reason })| Suspension {
             robot: Some(robot.clone()),

@@ -1,7 +1,7 @@
-//! Which failures have the same cause.
+//! Groups failures that have the same cause.
 //!
-//! A group is a kind and a code. Its variants are the messages that differ in more than incidental values: ids, amounts,
-//! times and addresses. Without a code, each variant is a group. Retrying jobs have groups of their own.
+//! A group is a failure kind and a code. Its variants are the messages that differ in more than incidental values: ids,
+//! amounts, times and addresses. Without a code, each variant is a group. Retrying jobs have groups of their own.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use crate::model::{Exception, FailureKind};
 use crate::value::{Error, Result, State};
 
-/// A number after one of these words names the error.
+/// A number after one of these words is an error code.
 const BEFORE_CODES: [&str; 12] = [
     "answered",
     "code",
@@ -25,9 +25,9 @@ const BEFORE_CODES: [&str; 12] = [
     "sqlstate",
     "status",
 ];
-/// So does a word that has only digits after one of these prefixes.
+/// A word that consists of one of these prefixes and digits is an error code.
 const CODE_PREFIXES: [&str; 9] = ["AADSTS", "E", "ERR", "ERR-", "ORA-", "PLS-", "SQL", "TNS-", "WinError"];
-/// A word after one of these and a colon or an equals sign is an id, even if it has no digit.
+/// A word that follows one of these labels and a colon or an equals sign is an id, even if it has no digit.
 const BEFORE_IDS: [&str; 7] = ["id", "request", "request-id", "request_id", "requestid", "trace_id", "traceid"];
 const ID_PREFIXES: [&str; 3] = ["req-", "req_", "tmp"];
 
@@ -38,7 +38,7 @@ pub struct Signature {
     pub group: u64,
     /// Equal within a variant.
     pub variant: u32,
-    /// Where the message has incidental values.
+    /// The byte ranges of the incidental values in the message.
     pub incidentals: Vec<Range<usize>>,
 }
 
@@ -93,7 +93,7 @@ pub(crate) fn check_id(id: &str) -> Result<()> {
     parse_id(id).map(drop).ok_or_else(|| Error::invalid("group", id, why))
 }
 
-/// The words of a text: letters and digits, with the punctuation that ids and numbers have inside.
+/// The words of a text: runs of letters and digits, including the punctuation that occurs inside ids and numbers.
 fn words(text: &str) -> impl Iterator<Item = Range<usize>> {
     let mut end = 0;
     std::iter::from_fn(move || {
@@ -111,7 +111,7 @@ fn incidentals(message: &str) -> Vec<Range<usize>> {
     for mut range in words(message) {
         let (word, gap) = (&message[range.clone()], &message[end..range.start]);
         end = range.end;
-        // In `HTTP/1.1 503`, the version does not separate the status from its word.
+        // Skip the version in `HTTP/1.1 503`, so that the status counts as following `HTTP`.
         if gap == "/" && before.eq_ignore_ascii_case("http") {
             continue;
         }

@@ -77,13 +77,13 @@ pub struct Entry {
     pub exception: Option<Json>,
 }
 
-/// An exception wraps values that may each reach the bounds of [`Json`].
+/// Skips the size and depth limits of [`Json`], because each value inside an exception may already reach them.
 fn unbounded<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Option<Json>, D::Error> {
     Ok(Option::<Box<serde_json::value::RawValue>>::deserialize(input)?.map(|raw| Json::trusted(raw.get())))
 }
 
-/// Programs match on [`EventKind`] and build an [`Entry`], so neither can grow. A correction is therefore a restart whose
-/// exception has one more member.
+/// A correction is stored as a restart whose exception has one more member. [`EventKind`] and [`Entry`] cannot be
+/// extended, because programs match on the first and construct the second.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Correction {
@@ -122,7 +122,7 @@ impl Entry {
     }
 }
 
-/// Whether this release knows the kind of a stored history entry. Those of later releases are not shown.
+/// Whether this release knows the kind of a stored history entry. Entries of unknown kinds are not shown.
 pub fn is_known_event(kind: &str) -> bool {
     serde_json::from_value::<EventKind>(kind.into()).is_ok()
 }

@@ -18,7 +18,7 @@ pub struct Job {
     pub detail: Detail,
 }
 
-/// The immutable fields of a job, written once at enqueue. Further ones are in [`Identity::attributes`].
+/// The immutable fields of a job, written once at enqueue. More are in [`Identity::attributes`].
 #[derive(Clone, Debug, Eq)]
 pub struct Identity {
     /// The public id.
@@ -95,8 +95,8 @@ pub struct JobState {
     pub run_at: Option<Timestamp>,
     /// The deadline for the first claim, after which the job expires.
     pub expires_at: Option<Timestamp>,
-    /// The deadline of the wait for a signal. While the job is claimed, it is [that of the attempt](JobState::timeout_at),
-    /// and while the job is ready, [the start of that](JobState::ready_since).
+    /// The deadline of the wait for a signal. The field is reused for [`JobState::timeout_at`] while the job is
+    /// claimed, and for [`JobState::ready_since`] while it is ready.
     pub wait_until: Option<Timestamp>,
     /// When the current lease expires.
     pub lease_expires_at: Option<Timestamp>,
@@ -235,7 +235,7 @@ impl JobState {
         self.wait_until.filter(|_| self.state.is_held())
     }
 
-    /// When a ready job became claimable, unless it has been so since its enqueue.
+    /// When a ready job became claimable, or `None` if it has been claimable since its enqueue.
     pub fn ready_since(&self) -> Option<Timestamp> {
         self.wait_until.filter(|_| self.state == State::Ready)
     }
@@ -245,18 +245,18 @@ impl JobState {
         Some(Span::from_millis(self.timeout_at()?.since_ms(self.claimed_at?)))
     }
 
-    /// Whether a duplicate of the same name that asks for it [replaces](crate::OnDuplicate::Replace) the job: it is unfinished, and has
-    /// never been claimed.
+    /// Whether a duplicate with the same name can [replace](crate::OnDuplicate::Replace) the job: the job is unfinished
+    /// and has never been claimed.
     pub fn is_replaceable(&self) -> bool {
         self.fence == 0 && !self.state.is_final()
     }
 
-    /// Whether the job has a deduplication key and has not given it up by finishing.
+    /// Whether the job still reserves its deduplication key. A while-live key is released when the job finishes.
     pub fn reserves_key(&self) -> bool {
         self.key_hold == KeyHold::Kept || (self.key_hold == KeyHold::WhileLive && !self.state.is_final())
     }
 
-    /// Whether the job has failed and holds up its lane. Only such a job has no date for pruning.
+    /// Whether the job has failed and holds up its lane. No other failed job lacks a `prune_at`.
     pub fn holds_lane(&self) -> bool {
         self.state == State::Failed && self.prune_at.is_none()
     }

@@ -13,7 +13,7 @@ const MAX_NUMBER: u32 = 1_000_000;
 const MAX_PERIOD_MS: i64 = 31 * 86_400_000;
 pub(crate) const MAX_LIMITS: usize = 100;
 const MAX_OVERRIDES: usize = 1_000;
-/// How many holders of a partition a message names.
+/// The maximum number of a partition's running jobs that a message lists.
 pub(crate) const MAX_NAMED: usize = 5;
 
 /// Starts per period, written like `100/1m`.
@@ -169,17 +169,17 @@ impl Limit {
         Ok(Self { name: Name::new("limit", name)?, job: None, by: None, quota, partitions: BTreeMap::new() })
     }
 
-    /// Restricts it to jobs with this name.
+    /// Restricts the limit to jobs with this name.
     pub fn job(self, name: &str) -> Result<Self> {
         Ok(Self { job: Some(Name::new("job", name)?), ..self })
     }
 
-    /// Partitions it by a JSON pointer such as `/tenant`. Jobs without a string, number or boolean there share one partition.
+    /// Partitions the limit by a JSON pointer such as `/tenant`. Jobs with no scalar value there share one partition.
     pub fn by(self, pointer: &str) -> Self {
         Self { by: Some(pointer.into()), ..self }
     }
 
-    /// Gives one partition its own numbers.
+    /// Gives one partition its own quota.
     pub fn partition(mut self, value: &str, quota: Quota) -> Self {
         self.partitions.insert(value.into(), quota);
         self
@@ -246,7 +246,7 @@ impl QueueConfig {
         Ok(())
     }
 
-    /// Whether both policies give every job the same limit keys. If not, a store must discard the keys that it has saved.
+    /// Whether both configurations give every job the same limit keys. If not, a store must discard its saved keys.
     pub fn is_partitioned_like(&self, other: &Self) -> bool {
         let scope = |limit: &Limit| (limit.name.clone(), limit.job.clone(), limit.by.clone());
         self.fair_by == other.fair_by && self.limits.iter().map(scope).eq(other.limits.iter().map(scope))
@@ -256,14 +256,14 @@ impl QueueConfig {
         self.limits.iter().find(|limit| limit.is_overall()).map(|limit| format!("{}:", limit.name))
     }
 
-    /// A job's `<limit>:<partition>`, unless it is only under the overall limit or under none.
+    /// The job's limit key, `<limit>:<partition>`. `None` if no limit, or only the overall limit, applies to the job.
     #[doc(hidden)]
     pub fn limit_key(&self, job: &Identity) -> Option<String> {
         let mut specific = self.limits.iter().filter(|limit| !limit.is_overall());
         specific.find_map(|limit| Some(format!("{}:{}", limit.name, limit.partition_of(job)?)))
     }
 
-    /// No numbers for a key whose limit was removed.
+    /// The quota for a limit key. It is empty if the key's limit was removed.
     pub(crate) fn quota(&self, key: &str) -> Quota {
         let (name, partition) = key.split_once(':').unwrap_or_default();
         self.limits
@@ -297,7 +297,7 @@ pub struct LimitUsage {
 }
 
 impl LimitUsage {
-    /// Whether it keeps further jobs from starting now.
+    /// Whether the partition keeps further jobs from starting now.
     pub fn is_blocking(&self) -> bool {
         self.full || self.next_start_at.is_some()
     }
@@ -323,12 +323,12 @@ impl fmt::Display for LimitUsage {
 pub struct Throttle {
     /// The time until which past starts have used up the rate.
     pub until_us: i64,
-    /// The interval that they were charged at. A throttle of another rate is ignored.
+    /// The interval between starts when they were charged. A throttle with a different interval is ignored.
     pub interval_us: i64,
 }
 
 impl Throttle {
-    /// From its stored numbers.
+    /// Creates a throttle from its stored values.
     pub fn new(until_us: i64, interval_us: i64) -> Self {
         Self { until_us, interval_us }
     }

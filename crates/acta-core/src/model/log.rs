@@ -1,11 +1,11 @@
 //! The size rules of job logs.
 
-/// The size at which a job's log is cut, over all attempts.
+/// The size at which a job's log is truncated, counting all attempts.
 pub const MAX_BYTES: u64 = 16 << 20;
 
 const FULL: &str = "\n[the log is full: output beyond 16 MiB is not kept]\n";
 
-/// What to append to a log of `length` bytes. NUL is replaced, because PostgreSQL cannot store it.
+/// The part of `text` that fits in a log of `length` bytes. NUL is replaced, because PostgreSQL cannot store it.
 pub fn fit(length: u64, text: &str) -> String {
     let Some(room) = MAX_BYTES.checked_sub(length).and_then(|room| usize::try_from(room).ok()) else {
         return String::new();
@@ -18,7 +18,7 @@ pub fn fit(length: u64, text: &str) -> String {
     text
 }
 
-/// Joins chunks, each with the log's length after it, and returns the text from a byte offset on.
+/// Joins chunks, each paired with its end offset in the log, and returns the text starting at byte `offset`.
 pub fn join(chunks: Vec<(u64, String)>, offset: u64) -> String {
     let part = |(end, chunk): (u64, String)| {
         let skipped = (chunk.len() as u64).saturating_sub(end.saturating_sub(offset));

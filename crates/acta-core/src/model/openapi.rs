@@ -9,7 +9,7 @@ use crate::value::{AttachmentId, FileName, JobId, Json, Label, Name, Namespace, 
 
 const NAME: &str = "[A-Za-z0-9][A-Za-z0-9._-]{0,99}";
 
-/// Each unit at most once, from the largest to the smallest. Not every language's patterns have look-around.
+/// The pattern of a duration: each unit at most once, largest first. It avoids look-around, which some languages lack.
 fn span() -> String {
     const UNITS: [&str; 5] = ["d", "h", "m", "s", "ms"];
     let starting_with = |first: usize| {

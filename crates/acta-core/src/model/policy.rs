@@ -10,7 +10,7 @@ use crate::value::{Error, Family, Random};
 /// The number of consecutive lost leases that a job survives. The next one fails it, so that an input that crashes its
 /// robot is not retried forever.
 pub const MAX_LOST_LEASES: u32 = 5;
-/// The number of consecutive lost leases after which a job runs apart from others. One is an ordinary machine failure.
+/// The number of consecutive lost leases after which a job runs alone. A single loss is an ordinary machine failure.
 pub(crate) const APART_AFTER: u32 = 2;
 /// The maximum number of due jobs that one claim or recover processes.
 pub const MAX_DUE: usize = 1_000;
@@ -196,7 +196,7 @@ impl Backoff {
     }
 }
 
-/// Up to a tenth of `base`, either way.
+/// A random offset of up to a tenth of `base`, positive or negative.
 fn jitter_ms(base: i64, random: &mut dyn Random) -> i64 {
     let tenth = base / 10;
     let width = 2 * tenth.unsigned_abs() + 1;
@@ -224,7 +224,7 @@ impl Serialize for Backoff {
     }
 }
 
-/// An untagged enum would first read any value, however large, into memory.
+/// Deserializes a back-off. An untagged enum would first read the whole value into memory, however large.
 struct BackoffVisitor;
 
 impl<'de> serde::de::Visitor<'de> for BackoffVisitor {

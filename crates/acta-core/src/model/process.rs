@@ -24,10 +24,10 @@ pub struct Process {
 }
 
 impl Process {
-    /// How many processes an error lists.
+    /// The maximum number of processes that an error lists.
     const MAX_LISTED: usize = 50;
 
-    /// Refuses to stop admitting formats below `oldest` while any of these processes has one, and names them.
+    /// Fails if any of these processes has a format below `oldest`. The error lists those processes.
     #[doc(hidden)]
     pub fn check_none_older(processes: &[Self], oldest: u32) -> Result<()> {
         let mut older: Vec<_> = processes.iter().filter(|process| process.format < oldest).collect();

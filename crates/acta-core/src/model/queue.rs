@@ -34,7 +34,7 @@ pub struct Lane {
 pub struct KeyRecord {
     /// The job's id.
     pub id: JobId,
-    /// Its last state, once it is pruned.
+    /// The job's last state, once the job is pruned.
     pub state: State,
     /// A digest of its payload.
     pub digest: i64,
@@ -43,7 +43,7 @@ pub struct KeyRecord {
 }
 
 impl KeyRecord {
-    /// Takes the place of the digest when a debounced job gives up a while-live key.
+    /// The value of `digest` after a debounced job has released a while-live key.
     pub(crate) const RELEASED: i64 = 1;
 
     /// Whether the key is free again. The record then only tells which job held it last.

@@ -173,7 +173,7 @@ impl QueueConfig {
         self.on_lane_failure == Some(OnLaneFailure::Hold)
     }
 
-    /// A setting in use that needs [`Format::CONTROLS`](crate::Format).
+    /// The name of a setting in use that needs [`Format::CONTROLS`](crate::Format), if there is one.
     pub(crate) fn newest_feature(&self) -> Option<&'static str> {
         let features = [
             ("timeout", self.timeout.is_some()),
@@ -212,7 +212,7 @@ impl QueueConfig {
         self.max_lost_leases.unwrap_or(MAX_LOST_LEASES)
     }
 
-    /// The job with the name and deduplication key that it gets in this queue.
+    /// The job with this queue's default name and deduplication key filled in.
     pub fn complete<'j>(&self, job: &'j JobSpec) -> Cow<'j, JobSpec> {
         let mut completed = Cow::Borrowed(job);
         if job.name.is_none() && self.job_name.is_some() {
@@ -230,7 +230,7 @@ fn check_range(what: &'static str, value: Option<u32>, range: RangeInclusive<u32
     Err(Error::invalid(what, &value.to_string(), format!("is not between {} and {}", range.start(), range.end())))
 }
 
-/// The lease and the retention of a [`QueueConfig`], which are stored apart from the rest.
+/// The lease and the retention of a [`QueueConfig`], which are stored separately from the other settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct QueueSettings {

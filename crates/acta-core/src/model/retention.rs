@@ -10,7 +10,7 @@ const REQUEST_RETENTION: Span = Span::of(Duration::from_hours(24));
 const MIN_REQUEST_RETENTION: Span = Span::of(Duration::from_hours(1));
 const REQUEST_PREFIX: &str = "request:";
 const REQUEST_DIGITS: usize = 32;
-/// The start of the deduplication keys of schedules' ticks.
+/// The prefix of the deduplication key of a schedule's tick.
 pub const SCHEDULE_PREFIX: &str = "schedule:";
 
 impl QueueConfig {
@@ -19,13 +19,13 @@ impl QueueConfig {
         self.retention_or(self.retention, state)
     }
 
-    /// Like [`QueueConfig::retention_of`], for a configuration whose general retention is stored apart.
+    /// Like [`QueueConfig::retention_of`], for a configuration whose general retention is stored separately.
     pub(crate) fn retention_or(&self, general: Option<Span>, state: State) -> Span {
         self.success_retention.filter(|_| state == State::Succeeded).or(general).unwrap_or(RETENTION)
     }
 
-    /// How long `key` stays taken after its job ends. Relays and schedulers rely on their keys after a crash, so those
-    /// last at least the default of 90 days.
+    /// How long `key` stays taken after its job ends. Relays and schedulers rely on their keys after a crash, so their
+    /// keys last at least the default of 90 days.
     pub fn retention_of_key(&self, key: &Label) -> Span {
         let retention = self.key_retention.unwrap_or(TOMBSTONE);
         if is_delivery_key(key) || key.as_str().starts_with(SCHEDULE_PREFIX) {
@@ -52,8 +52,8 @@ pub fn request_retention(config: &QueueConfig) -> Span {
     config.key_retention.map_or(REQUEST_RETENTION, |kept| kept.max(MIN_REQUEST_RETENTION))
 }
 
-/// The age at which workers and throughput buckets make their queue due for pruning. It is an hour more than they are
-/// kept for, so that they are removed in few writes.
+/// The age at which workers and throughput buckets make their queue due for pruning. It is an hour longer than their
+/// retention, so that they are removed in few writes.
 pub const STALE_STATS_MS: i64 = 25 * 3_600_000;
 
 pub(crate) const DELIVERY_PREFIX: &str = "outbox:";

@@ -10,7 +10,7 @@ use crate::value::{Error, Json, Result};
 
 const MAX_BYTES: usize = 1_024;
 
-/// What a user has typed, without its letter case.
+/// A search text, case-folded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Search {
     text: String,
@@ -41,7 +41,7 @@ impl Search {
         let in_text = |text: &str| folded(text).contains(&self.text);
         let in_json = |json: &Json| in_text(&unescaped(json.as_str()));
         let payload = folded(&unescaped(job.identity.payload.as_str()));
-        // Parsing is slow, so it only confirms what the text suggests.
+        // Parsing is slow, so parse only payloads whose text contains the value.
         let has_field = |(name, value): &(String, String)| {
             payload.contains(value) && has_member(job.identity.payload.as_str(), "", name, value)
         };
@@ -58,7 +58,7 @@ impl Search {
     }
 }
 
-/// Going through upper case makes `ß` equal `SS`, and both lower-case sigmas equal.
+/// Folds letter case. Converting to upper case first makes `ß` equal `SS`, and the two lower-case sigmas equal.
 fn folded(text: &str) -> String {
     if text.is_ascii() {
         return text.to_ascii_lowercase();
@@ -97,7 +97,7 @@ fn scalar(json: &str) -> String {
     serde_json::from_str(json).unwrap_or_else(|_| json.trim_matches('"').into())
 }
 
-/// Whether a value whose dotted path ends in `name` equals `wanted`. The elements of an array have its path.
+/// Whether a value whose dotted path ends in `name` equals `wanted`. Array elements share the path of their array.
 fn has_member(json: &str, path: &str, name: &str, wanted: &str) -> bool {
     match json.as_bytes().first() {
         Some(b'{') => {

@@ -19,13 +19,13 @@ pub struct JobSpec {
     pub priority: Option<u8>,
     /// The earliest time at which the job can be claimed.
     pub run_at: Option<Timestamp>,
-    /// Failed if not claimed by then.
+    /// The job fails if it is not claimed by this time.
     pub expires_at: Option<Timestamp>,
     /// The lease of a claim that does not ask for one.
     pub lease: Option<Span>,
     /// A business key, to search by.
     pub key: Option<Label>,
-    /// At most one job of this key.
+    /// The deduplication key. At most one job can hold it.
     pub dedup: Option<Dedup>,
     /// The maximum number of attempts.
     pub max_attempts: Option<u32>,
@@ -33,9 +33,9 @@ pub struct JobSpec {
     pub retryable: Option<bool>,
     /// The delay between attempts.
     pub backoff: Option<Backoff>,
-    /// The trace that it belongs to.
+    /// The job's W3C trace context.
     pub traceparent: Option<Traceparent>,
-    /// Further values that are stored with it.
+    /// Further values that are stored with the job.
     pub attributes: Attributes,
 }
 
@@ -66,6 +66,6 @@ impl JobSpec {
 pub struct Dedup {
     /// The key.
     pub key: Label,
-    /// Free it when the job ends, rather than when its tombstone expires.
+    /// Whether to free the key when the job ends, rather than when its tombstone expires.
     pub while_live: bool,
 }

@@ -1,4 +1,4 @@
-//! The names of the lane that a job without one shares with its debounced successor.
+//! Names for the lane that is created when a job without a lane gets a debounced successor.
 
 use crate::value::{JobId, Label};
 
@@ -9,7 +9,7 @@ pub fn first(job: &JobId) -> Label {
     Label::trusted(format!("{PREFIX}{job}"))
 }
 
-/// The name to try if a user's lane has this one.
+/// The name to try next if a user's lane already has the name `taken`.
 pub fn next(taken: &Label) -> Label {
     Label::trusted(format!("{taken}+"))
 }

@@ -10,7 +10,7 @@ use crate::value::State;
 pub enum Event {
     /// The job becomes the head of its lane, or its dependencies have finished, and it is due.
     PromoteNow,
-    /// The same, but its `runAt` is in the future.
+    /// Like `PromoteNow`, but the job's `runAt` is in the future.
     PromoteLater,
     /// `runAt` or the wait deadline has been reached.
     Due,
@@ -28,7 +28,7 @@ pub enum Event {
     RetryNow,
     /// The attempt failed and will be retried after the back-off.
     RetryLater,
-    /// The job starts waiting for a signal or its children. One that is not claimed starts waiting for its dependencies.
+    /// The job starts waiting for a signal or its children or, if it is not claimed, for its dependencies.
     Wait,
     /// The job waits for a signal that has already arrived.
     WaitMet,
@@ -70,8 +70,8 @@ pub enum Event {
     SignalKept,
     /// An operator restarts the job, and no other job precedes it in its lane.
     RestartNow,
-    /// An operator restarts the job behind another job in its lane. A head that waits for its dependencies steps back
-    /// in the same way when an earlier job is restarted.
+    /// An operator restarts the job behind another job in its lane. The event also blocks a head that waits for its
+    /// dependencies when an earlier job is restarted.
     RestartBlocked,
 }
 

@@ -29,7 +29,7 @@ pub struct Measures {
 }
 
 impl Measures {
-    /// What an event adds, other than a claim.
+    /// The measures of any event other than a claim.
     pub(crate) fn of_event(from: crate::value::State, event: Event, job: &JobState, now: Timestamp) -> Self {
         use Event::{Fail, Lapse, RetryLater, RetryNow, SnoozeLater, SnoozeNow, Succeed, Wait, WaitMet, Withdraw};
         let has_run = from.is_held()
@@ -46,7 +46,7 @@ impl Measures {
         }
     }
 
-    /// What a job's first claim adds.
+    /// The measures of a job's first claim.
     pub(crate) fn of_first_claim(identity: &Identity, job: &JobState, now: Timestamp) -> Self {
         let due = identity.created_at.max(job.run_at.unwrap_or(Timestamp::MIN));
         Self { waits: 1, wait_ms: elapsed_ms(due, now), ..Self::default() }
@@ -86,7 +86,7 @@ impl AddAssign for Measures {
     }
 }
 
-/// The measures of each minute that has any.
+/// Measures by minute, for the minutes that have any.
 pub type MeasuresByMinute = BTreeMap<Timestamp, Measures>;
 
 /// One minute of a queue.
@@ -123,8 +123,8 @@ pub struct Trend {
 }
 
 impl Trend {
-    /// Combines what a store has read in one snapshot. Every way into and out of the backlog is counted, so its earlier
-    /// sizes follow exactly from the present one.
+    /// Builds a trend from data that a store has read in one snapshot. Every job that enters or leaves the backlog is
+    /// counted, so earlier backlog sizes can be derived exactly from the current size.
     pub fn new(
         namespace: Namespace,
         at: Timestamp,

@@ -1,4 +1,4 @@
-//! Keeps the members of stored JSON that a later release wrote, when this one rewrites it.
+//! Preserves the members of stored JSON that a later release wrote, when this release rewrites the JSON.
 //!
 //! Values are never decoded, so numbers, key order and whitespace in them stay as they are.
 
@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 
 use crate::value::Json;
 
-/// Members that say which thing an object describes. If one of them changes, its unknown members no longer apply.
+/// Members that identify an object. If one of them changes, the object's unknown members no longer apply.
 const IDENTIFYING: [&str; 9] = ["id", "kind", "key", "name", "item", "at", "event", "message", "signal"];
 
 /// A step from a JSON value to one inside it.
@@ -48,7 +48,7 @@ fn path_of(path: &serde_ignored::Path<'_>) -> Path {
 /// Serialises `value`, which replaces `stored`, with the members of `stored` that `T` does not have.
 pub fn rewrite<T: Serialize + DeserializeOwned>(stored: Option<&str>, value: &T) -> serde_json::Result<String> {
     let text = serde_json::to_string(value)?;
-    // Compared with a round trip, because `parse` does not see the members beside a flattened field.
+    // Compare with a round trip, because `parse` misses unknown members next to a flattened field.
     let unknown = stored.and_then(|stored| {
         let known = serde_json::to_string(&serde_json::from_str::<T>(stored).ok()?).ok()?;
         Some(Unknown::at(stored, &missing(stored, &known)))
@@ -76,7 +76,7 @@ fn missing(whole: &str, part: &str) -> Vec<Path> {
     pairs.flat_map(|(index, (whole, part))| below(Step::Element(index), whole, part)).collect()
 }
 
-/// The identifying members of an object, and how many equal ones precede it in its array.
+/// The identifying members of an object, and the number of objects with the same ones before it in its array.
 type Identity = (Vec<(String, String)>, usize);
 
 /// The unknown members in and below a JSON value.
@@ -84,7 +84,7 @@ type Identity = (Vec<(String, String)>, usize);
 pub struct Unknown {
     identity: Identity,
     members: Vec<(String, Json)>,
-    /// The known members or elements that have some.
+    /// The known members or elements that contain unknown members.
     inside: Vec<(Step, Self)>,
 }
 
@@ -124,13 +124,13 @@ impl Unknown {
         unknown
     }
 
-    /// Whether there are none.
+    /// Whether there are no unknown members.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty() && self.inside.is_empty()
     }
 
-    /// The document `text` with these members. Those whose object is gone are left out, unless `is_implied` says of the
-    /// object's path, given as member names, that it is omitted only for being empty.
+    /// Adds the unknown members to the document `text`. Members of a missing object are dropped, unless `is_implied`,
+    /// given the member names of the object's path, says that the object is omitted only because it is empty.
     pub fn restore<'a>(
         &'a self,
         text: &'a str,
@@ -206,7 +206,7 @@ fn numbered(members: Vec<(String, String)>, seen: &mut HashMap<Vec<(String, Stri
     (members, *count)
 }
 
-/// A document, taken apart only where members are added.
+/// A document that is parsed only where members are added.
 enum Node<'a> {
     Raw(&'a RawValue),
     Kept(&'a Json),

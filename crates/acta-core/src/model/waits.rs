@@ -5,27 +5,27 @@ use std::collections::BTreeSet;
 use crate::model::CHILDREN_SIGNAL;
 use crate::value::{Format, Timestamp, sha256};
 
-/// A job that waits for this takes any signal. Its deadline adds nothing to the log.
+/// A job that waits for this signal accepts any signal. Reaching its deadline adds nothing to the wait log.
 pub const ANY_SIGNAL: &str = "acta.signals";
-/// Like [`ANY_SIGNAL`], and the end of the job's children wakes it too.
+/// Like [`ANY_SIGNAL`], but the job also wakes when its children have finished.
 pub const ANY_SIGNAL_OR_CHILDREN: &str = "acta.children.signals";
 
-/// Precedes the number of an entry in a job's log of taken signals and timeouts. Only the ledger saves these steps.
+/// The step prefix of a job's wait log, which numbers received signals and timeouts. Only the ledger saves these steps.
 pub const LOG_PREFIX: &str = "wait:";
-/// Precedes the number of an unnamed sleep.
+/// The step prefix of an unnamed sleep. The sleep's number follows.
 pub const SLEEP_PREFIX: &str = "sleep:";
-/// Precedes the *notes*: the other steps that keep track of waits.
+/// The step prefix of *notes*, the other steps that keep track of waits.
 pub const NOTE_PREFIX: &str = "acta.wait:";
-/// The note of a wait for a signal that has begun, with its deadline. `<count>:<signal>:<name>` follows.
+/// The prefix of the note that a wait for a signal has begun, with its deadline. `<count>:<signal>:<name>` follows.
 pub const BEGUN_PREFIX: &str = "acta.wait:until:";
-/// The note that says which entry of the log has ended it.
+/// The prefix of the note that records which entry of the wait log ended a wait.
 pub const ENDED_PREFIX: &str = "acta.wait:end:";
-/// Precedes the name of a patch.
+/// The step prefix of a patch. The patch's name follows.
 pub const PATCH_PREFIX: &str = "acta.patch:";
 /// Notes have a limit of their own, so that a job can have as many waits as steps.
 pub(crate) const MAX_NOTES: usize = 30_000;
 
-/// Whether a job that waits for this signal takes any.
+/// Whether a job that waits for this signal accepts any signal.
 pub fn takes_any(signal: &str) -> bool {
     [ANY_SIGNAL, ANY_SIGNAL_OR_CHILDREN].contains(&signal)
 }
@@ -35,7 +35,7 @@ pub fn is_for_children(signal: &str) -> bool {
     [CHILDREN_SIGNAL, ANY_SIGNAL_OR_CHILDREN].contains(&signal)
 }
 
-/// Whether nobody may send this signal.
+/// Whether the signal is reserved, so that callers may not send it.
 pub fn is_reserved(signal: &str) -> bool {
     takes_any(signal) || is_for_children(signal) || signal == crate::model::DEPENDENCIES_SIGNAL
 }
@@ -45,17 +45,17 @@ pub fn can_wait_for_any(format: Format) -> bool {
     format.oldest >= Format::WAITS
 }
 
-/// The note that says that an operator has ended the sleep with this deadline.
+/// The name of the note that records that an operator ended the sleep with this deadline.
 pub fn woken_note(until: Timestamp) -> String {
     format!("{NOTE_PREFIX}woken:{}", until.as_millis())
 }
 
-/// The step that has a job's answer to a patch.
+/// The name of the step that records whether a job takes a patch's new branch.
 pub fn patch_step(name: &str) -> String {
     format!("{PATCH_PREFIX}{}", short(name))
 }
 
-/// A name as a part of a step's name, which has at most 200 bytes.
+/// Replaces a long name with its digest, so that it fits in a step name of at most 200 bytes.
 pub fn short(name: &str) -> String {
     if name.len() <= 64 { name.into() } else { sha256(name)[..32].into() }
 }

@@ -1,33 +1,33 @@
 //! Dependencies and children: their limits, names and statuses.
 //!
-//! A job's dependencies are among its [`Attributes`](crate::Attributes), and its children are listed in its saved steps. A
-//! *link* leads from a job to one that it waits for.
+//! A job's dependencies are among its [`Attributes`](crate::Attributes), and its children are listed in its saved
+//! steps. A *link* leads from a job to one that it waits for.
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::{Detail, Identity};
 use crate::value::{JobId, State};
 
-/// The most jobs that one job can run after.
+/// The maximum number of dependencies of one job.
 pub const MAX_DEPENDENCIES: usize = 1_000;
-/// The most dependencies of all the jobs in one call.
+/// The maximum total number of dependencies of the jobs in one call.
 pub const MAX_EDGES: usize = 100_000;
-/// The most children of one spawn. Their ids must fit into a step.
+/// The maximum number of children of one spawn. Their ids must fit into a step.
 pub const MAX_SPAWNED: usize = 5_000;
-/// The most children that one job can await.
+/// The maximum number of children that one job can await.
 pub const MAX_CHILDREN: u64 = 1_000_000;
-/// The most generations of awaited children.
+/// The maximum nesting depth of awaited children.
 pub const MAX_DEPTH: u32 = 16;
 
 /// The signal that a job waits for to be woken when its children have finished. Only the ledger sends it.
 pub const CHILDREN_SIGNAL: &str = "acta.children";
-/// What a job shows as its signal until its dependencies have finished.
+/// The signal name that a job shows while it waits for its dependencies.
 pub const DEPENDENCIES_SIGNAL: &str = "acta.dependencies";
-/// Precedes the name of a spawn among the parent's steps.
+/// The prefix of the parent's step that records a spawn. The spawn's name follows.
 pub const SPAWN_PREFIX: &str = "acta.spawn:";
-/// Precedes the number of a wait for children among the parent's steps. Its value is how many children that wait covers.
+/// The step prefix of a wait for children. The wait's number follows; the value is how many children it covers.
 pub const WAIT_PREFIX: &str = "acta.children:";
-/// The lane of an awaited child is this, its parent's id, a colon and the lane that was asked for.
+/// The prefix of an awaited child's lane, `child:<parent id>:<requested lane>`.
 pub(crate) const LANE_PREFIX: &str = "child:";
 
 /// The exception code of a job that was cancelled because a dependency did not succeed.
@@ -83,7 +83,7 @@ pub enum LinkStatus {
 }
 
 impl LinkStatus {
-    /// That of a job in this state.
+    /// The status of a job in this state.
     pub fn of(state: State) -> Self {
         Self::from_code(state.code().into())
     }
@@ -93,7 +93,7 @@ impl LinkStatus {
         !matches!(self, Self::Unfinished | Self::Succeeded)
     }
 
-    /// Its name.
+    /// The name of the status.
     pub fn word(self) -> &'static str {
         match self {
             Self::Unfinished => "unfinished",

@@ -8,7 +8,7 @@ use crate::model::{
 };
 use crate::value::{JobId, Json, Label, Result, State};
 
-/// Stands in for the exception of a job that a manual edit has failed.
+/// A placeholder exception for a job that was marked as failed by a manual edit.
 fn unexplained() -> Exception {
     Exception { kind: FailureKind::System, message: "failed".into(), code: None, details: None }
 }
@@ -100,7 +100,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Restarts a job at the back of its queue and lane, or in its place if it holds its lane or is linked to others.
-    /// It keeps its fence and keys. Returns the payload that a different one has replaced.
+    /// The job keeps its fence and keys. Returns the previous payload if it was replaced.
     pub(super) fn restart(
         &mut self,
         id: &JobId,

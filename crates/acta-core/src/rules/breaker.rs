@@ -1,4 +1,4 @@
-//! The breaker's side of a settlement: it counts the outcome, and spares the jobs that fail during a suspension.
+//! The breaker's part in a settlement: it counts the outcome, and refunds attempts that fail during a suspension.
 
 use super::gate::name_of;
 use super::{Rows, Rules};
@@ -7,7 +7,7 @@ use crate::model::{Aside, Attempt, Cost, Event, Facts, FailureKind, JobState, ME
 use crate::value::{Result, Timestamp};
 
 impl<R: Rows> Rules<'_, R> {
-    /// Returns the event that ends the claim in place of `event`.
+    /// Counts the outcome, and returns the event that ends the claim: `event`, or a retry that uses no attempt.
     pub(super) fn trip(
         &mut self,
         (row, job): (u64, &mut JobState),

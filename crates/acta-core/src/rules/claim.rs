@@ -11,7 +11,7 @@ use crate::model::{
 use crate::value::{Error, JobId, Result, State};
 
 const MAX_TRACED: usize = 100;
-/// How many expired jobs a claim may have to read past. If there are more, it ends them first.
+/// The maximum number of expired jobs that a claim skips. If there are more, it ends them first.
 const MAX_SKIPPED: usize = 2_000;
 
 pub(super) type Candidate = (u64, JobState, Identity);
@@ -59,14 +59,14 @@ impl<R: Rows> Rules<'_, R> {
         Ok(ClaimAnswer { outcome, trace })
     }
 
-    /// Whether the last claim took nothing because it spent its transaction on jobs that were in its way. Repeating it
-    /// continues from there. See [`Rows::claims_in_rounds`].
+    /// Whether the last claim took nothing because it spent its transaction on held-back or expired jobs. A repeated
+    /// claim continues from there. See [`Rows::claims_in_rounds`].
     pub fn is_cut_short(&self) -> bool {
         self.is_cut_short
     }
 
-    /// Unparks jobs that were parked under earlier limits. Returns whether too many of those, or of expired jobs, remain to
-    /// find the candidates in this transaction.
+    /// Unparks jobs that were parked under earlier limits. Returns whether too many such jobs, or expired jobs, remain
+    /// to find the candidates in this transaction.
     fn clear_backlog(&mut self, recovered: usize) -> Result<bool> {
         if recovered == MAX_DUE && self.rows.claims_in_rounds() {
             let due = self.rows.due(self.now, true, MAX_DUE + MAX_SKIPPED)?;
@@ -139,8 +139,8 @@ impl<R: Rows> Rules<'_, R> {
         Ok(ClaimOutcome::Claimed(jobs))
     }
 
-    /// The first lease duration set by the claim, the job, its definition, its queue, a worker's jobdef there or the kind of
-    /// queue.
+    /// The lease duration from the first source that sets one: the claim, the job, its definition, its queue, a
+    /// worker's jobdef for that queue, or the kind of queue.
     pub(super) fn lease_of(&mut self, asked: Option<Span>, identity: &Identity) -> Result<Span> {
         if let Some(lease) = asked.or(identity.lease) {
             return Ok(lease);
@@ -157,7 +157,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(lease.unwrap_or_else(|| Span::from_millis(family.lease_ms())))
     }
 
-    /// Whether a claim would find something that is ready.
+    /// Whether a claim would find a candidate.
     pub fn is_candidate_there(&mut self, claim: &Claim) -> Result<bool> {
         if self.rows.queue().paused || self.held_back(claim)?.is_some() {
             return Ok(false);
@@ -186,19 +186,19 @@ impl<R: Rows> Rules<'_, R> {
         if let Some(held_back) = self.held_back(claim)? {
             return Ok(held_back);
         }
-        // Without any head, failed jobs hold up all the others.
+        // If no job is a head, failed jobs hold up every lane, and the names are not the reason.
         if let Some(names) = names.filter(|_| tallies.keys().any(|tally| tally.0.is_head()))
             && !self.rows.any_head_named(names)?
         {
             return because(EmptyReason::OtherNames, None);
         }
-        // Ready jobs that a claim did not get are held back by a limit, perhaps by slots that other names hold.
+        // If a claim left ready jobs, a limit holds them back. Jobs with other names may be using its slots.
         let mut usage = self.limit_usage()?;
         if !usage.is_empty() && !self.has_candidates(names)? {
             usage.clear();
         }
         let is_full = usage.iter().any(|usage| usage.full);
-        // PostgreSQL would read past every scheduled job to find that there is no lease, and the other way round.
+        // Check the counts first, or PostgreSQL would read every scheduled job to find no lease, and vice versa.
         let has_leases = tallies.keys().any(|tally| tally.0.is_held());
         let lapse = if has_leases { self.rows.first_lapse(names.filter(|_| !is_full))? } else { None };
         let has_timers = tallies.keys().any(|tally| matches!(tally.0, State::Scheduled | State::Waiting));
@@ -212,7 +212,7 @@ impl<R: Rows> Rules<'_, R> {
             (Some(_), _) => because(EmptyReason::Leased, earliest),
             // The slots are held by paused jobs or in paused lanes.
             (None, _) if is_full => because(EmptyReason::Leased, earliest),
-            // A claim handles only so many due jobs. Ending the next ones may free their lanes.
+            // A claim handles a limited number of due jobs. Ending the remaining ones may free their lanes.
             (None, _) if !self.rows.due(at, true, 1)?.is_empty() => because(EmptyReason::Deferred, Some(at)),
             (None, Some(_)) => because(EmptyReason::Deferred, earliest),
             (None, None) => because(EmptyReason::Held, None),

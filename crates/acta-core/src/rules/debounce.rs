@@ -6,8 +6,8 @@ use crate::interface::Enqueued;
 use crate::model::{Dedup, Identity, Job, JobSpec, JobState, KeyRecord, successor_lanes};
 use crate::value::{Label, Result, Timestamp, digest};
 
-/// Whether `new` takes the place of the job that has its key. Otherwise it follows that job. One that a parent awaits, or
-/// that has dependencies or files, is tied to its sender and so stays as it is.
+/// Whether `new` replaces the job that has its key, rather than running after it. A job that a parent awaits, or that
+/// has dependencies or files, is tied to its sender and is never replaced.
 pub fn is_replaced_by(identity: &Identity, job: &JobState, new: &JobSpec) -> bool {
     let attributes = identity.attributes();
     let is_tied = attributes.depth.is_some() || !attributes.after.is_empty() || !attributes.attachments.is_empty();
@@ -36,7 +36,7 @@ impl<R: Rows> Rules<'_, R> {
             added.lane = Some(self.lane_behind(row, identity, &mut holder, lanes)?);
             return self.insert(&added, Some(dedup), lanes);
         }
-        // Nothing of the earlier sender stays, except the job's place in its queue and lane.
+        // The new job replaces everything except the existing job's position in its queue and lane.
         let Job { identity: fresh, standing: job_state, .. } = self.draft(new, Some(dedup), record.id.clone(), row)?;
         let JobState { priority, max_attempts, retryable, expires_at, key_hold, .. } = job_state;
         holder = JobState { priority, max_attempts, retryable, expires_at, key_hold, ..holder };
@@ -56,7 +56,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(self.rows.outline(head)?.dedup_key.as_ref() == Some(key))
     }
 
-    /// The lane of a job that gets a successor. One that has none becomes the head of a lane of its own.
+    /// The lane for a job's successor. A job without a lane becomes the head of a new one.
     fn lane_behind(&mut self, row: u64, identity: Identity, job: &mut JobState, lanes: &mut Lanes) -> Result<Label> {
         if let Some(lane) = identity.lane {
             return Ok(lane);

@@ -1,7 +1,7 @@
 //! Jobs that run after others: adding and restarting them.
 //!
-//! Nothing may wait for a job that is behind it in a lane. A dependency is older than its waiter, and a linked job keeps its
-//! position when it is restarted, so every wait leads to an earlier position.
+//! Nothing may wait for a job that is behind it in a lane. A dependency is older than its waiter, and a linked job
+//! keeps its position when it is restarted, so every wait leads to an earlier position.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,8 +70,8 @@ impl<R: Rows> Rules<'_, R> {
         Err(Error::invalid("after", id.as_str(), why))
     }
 
-    /// The job with ids in place of references. A reference to a duplicate stands for the existing job, and is left out if
-    /// that job was pruned after an end that satisfies it.
+    /// The job with ids in place of references. A reference to a duplicate resolves to the existing job. It is dropped
+    /// if that job was pruned after it ended in a way that satisfies the dependency.
     pub(super) fn resolved<'j>(&mut self, job: &'j JobSpec, references: &References) -> Result<Cow<'j, JobSpec>> {
         let attributes = &job.attributes;
         if !attributes.after.iter().any(|name| references.contains_key(name.as_str())) {
@@ -136,7 +136,7 @@ impl<R: Rows> Rules<'_, R> {
         self.links()?.notify(row)
     }
 
-    /// A head that waits for its dependencies gives way to a job that was restarted at an earlier position.
+    /// Blocks a head that waits for its dependencies, so that a job restarted at an earlier position runs first.
     pub(super) fn overtake_waiter(&mut self, lane: LaneNumber, place: u64) -> Result<()> {
         if let Some((row, mut head)) = self.rows.lane_head(lane)?.filter(|(_, head)| head.place > place)
             && self.awaits_dependencies(row, &head)?

@@ -8,7 +8,7 @@ use crate::model::{
 };
 use crate::value::{Result, State};
 
-/// How many held-back jobs an explanation looks past. Until a job is parked, its partition is read from its payload.
+/// How many held-back jobs an explanation skips. Until a job is parked, its partition must be read from its payload.
 const MAX_PASSED: usize = 32;
 
 impl<R: Rows> Rules<'_, R> {
@@ -115,7 +115,7 @@ impl<R: Rows> Rules<'_, R> {
 
     /// The job that a claim would take before the one in `row`, including jobs that have become due.
     ///
-    /// A job that the limits admit passes those that they hold back: all parked ones, and [`MAX_PASSED`] others.
+    /// A job that the limits admit overtakes held-back jobs: all parked ones, and up to [`MAX_PASSED`] others.
     pub(super) fn first_ahead(&mut self, row: u64) -> Result<Option<(u64, JobState)>> {
         let policy = self.policy()?;
         let passing = match self.limit_load()? {

@@ -78,7 +78,7 @@ impl<R: Rows> Rules<'_, R> {
         self.insert(new, new.dedup.as_ref(), lanes)
     }
 
-    /// A ready job outside any lane, with the options of its item, its definition or its queue.
+    /// Builds a ready job outside any lane, with the options of its item, its definition or its queue.
     pub(super) fn draft(&mut self, new: &JobSpec, dedup: Option<&Dedup>, id: JobId, row: u64) -> Result<Job> {
         let definition = self.definition_of(new)?;
         let definition = definition.as_ref();
@@ -220,7 +220,7 @@ impl<R: Rows> Rules<'_, R> {
         }
     }
 
-    /// Saves the lanes that jobs of one call have joined, indexes their dependencies, and parks them for their turns.
+    /// Saves the lanes that a call's jobs joined, indexes the jobs' dependencies, and parks the jobs by turn key.
     pub(super) fn save_lanes(&mut self, lanes: &Lanes) -> Result<()> {
         if let Some(rows) = &lanes.waiters {
             self.links()?.index(rows.clone(), None)?;
@@ -246,14 +246,14 @@ impl<R: Rows> Rules<'_, R> {
     }
 }
 
-/// Where the jobs of one call wait.
+/// The state that one call collects while it adds jobs.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     joined: BTreeMap<Label, Lane>,
-    /// By row. A claim that had to park a large backlog itself would keep every tenant waiting.
+    /// The turn keys by row. A claim that had to park a large backlog itself would keep every tenant waiting.
     pub(super) turn_keys: BTreeMap<u64, String>,
     references: References,
-    /// The first and the last row of those that have dependencies.
+    /// The first and the last row of the jobs that have dependencies.
     waiters: Option<std::ops::RangeInclusive<u64>>,
 }
 
@@ -291,7 +291,7 @@ impl JobSpec {
     }
 }
 
-/// Two names of one batch may not differ by case alone, either.
+/// Rejects two names in one batch that differ only by case.
 fn check_case(job: &JobSpec, names: &mut BTreeMap<String, Name>) -> Result<()> {
     let Some(name) = &job.name else { return Ok(()) };
     match names.insert(name.as_str().to_ascii_lowercase(), name.clone()) {

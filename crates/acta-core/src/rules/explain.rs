@@ -74,7 +74,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(())
     }
 
-    /// How to end the hold of the failed job in `row`.
+    /// Advice on how to release the lane that the failed job in `row` holds up.
     fn ways_out(&mut self, row: u64) -> Result<String> {
         let (job, flag) = (self.rows.outline(row)?, self.rows.queue().namespace.flag());
         let (id, lane) = (job.id, shell_quote(job.lane.as_ref().map_or("", Label::as_str)));

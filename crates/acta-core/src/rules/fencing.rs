@@ -6,22 +6,22 @@ use crate::value::{Error, JobId, Label, Result, State};
 
 /// A claimant's relation to a job.
 pub(super) enum Ownership {
-    /// It holds the job.
+    /// The claimant holds the job.
     Holds,
-    /// It held the job under the current fence, and has settled it.
+    /// The claimant held the job under the current fence, and has settled it.
     HasSettled,
 }
 
 /// Why a claimant may not act on a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// It names neither a fence nor a robot.
+    /// The claimant gives neither a fence nor a robot.
     NamesNothing,
     /// The job was never claimed.
     NeverClaimed,
-    /// It does not hold the job any more.
+    /// The claimant no longer holds the job.
     LeaseLost,
-    /// It has settled the job already, with another outcome.
+    /// The claimant has already settled the job with a different outcome.
     OtherOutcome,
 }
 

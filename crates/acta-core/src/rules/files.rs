@@ -6,19 +6,19 @@ use super::fencing::claim_status;
 use crate::interface::{Claimant, FileStep, FileWrite, Found, Openness};
 use crate::value::{Attachment, AttachmentId, Error, FileName, Format, JobId, Namespace, Result, Timestamp};
 
-/// How long an upload waits for a job. A repeated request with an idempotency key is recognised for as long.
+/// How long an unused upload is kept. A repeated request with an idempotency key is recognised for the same time.
 pub const UPLOAD_MS: i64 = 86_400_000;
 
 /// An upload or an attachment as a store keeps it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StoredFile {
-    /// Its digest is empty until the upload is finished.
+    /// The file's description. The digest is empty until the upload is finished.
     #[serde(flatten)]
     pub attachment: Attachment,
     /// The queue that it was uploaded for.
     pub queue: Namespace,
-    /// When it is removed. `None` while a job has it.
+    /// When the file is removed. `None` while it belongs to a job.
     pub expires_at: Option<Timestamp>,
 }
 
@@ -58,7 +58,7 @@ pub trait FileRows {
     fn file(&mut self, id: &AttachmentId) -> Result<Option<StoredFile>>;
     /// A job's files.
     fn files_of(&mut self, job: Owner<'_>) -> Result<Vec<StoredFile>>;
-    /// Adds or replaces a file, with the job that has it.
+    /// Adds or replaces a file, with the job that it belongs to.
     fn save_file(&mut self, file: &StoredFile, job: Option<Owner<'_>>) -> Result<()>;
     /// Adds or replaces a chunk.
     fn save_chunk(&mut self, id: &AttachmentId, nth: u32, bytes: &[u8]) -> Result<()>;
@@ -73,7 +73,7 @@ pub struct FileContext<'c> {
     pub place: &'c str,
     /// The ledger's format.
     pub format: Format,
-    /// Whether the ledger takes writes.
+    /// Whether the ledger accepts writes.
     pub openness: Openness,
     /// The current time.
     pub now: Timestamp,
@@ -81,7 +81,7 @@ pub struct FileContext<'c> {
     pub job: Option<Found>,
 }
 
-/// Applies a write, and returns the file as it is afterwards.
+/// Applies a write, and returns the updated attachment.
 pub fn write_file(rows: &mut dyn FileRows, write: &FileWrite, context: &FileContext<'_>) -> Result<Attachment> {
     let FileWrite { namespace, id, step } = write;
     let job = || {
@@ -107,7 +107,7 @@ pub fn write_file(rows: &mut dyn FileRows, write: &FileWrite, context: &FileCont
             }
             let start = u64::from(*nth) * Attachment::CHUNK_BYTES as u64;
             Attachment::check_size(file.attachment.name.as_str(), start + bytes.len().max(1) as u64)?;
-            // So that every chunk that the file's size implies exists.
+            // Require chunks in order, so that a finished file has no gaps.
             if rows.stored_bytes(id)? < start {
                 return Err(Error::invalid("chunk", &nth.to_string(), "comes before the earlier ones are complete"));
             }
@@ -181,7 +181,7 @@ fn release(rows: &mut dyn FileRows, file: &StoredFile) -> Result<()> {
     rows.save_file(&StoredFile { expires_at: Some(Timestamp::MIN), ..file.clone() }, None)
 }
 
-/// Like a log, results are accepted from the latest claim even after it has settled.
+/// Checks that the claimant made the job's latest claim. As with logs, results are accepted even after it has settled.
 pub fn check_claim(found: &Found, claimant: &Claimant) -> Result<()> {
     claim_status(&found.job.identity.id, &found.job.standing, claimant).map(drop)
 }

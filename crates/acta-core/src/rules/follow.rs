@@ -1,7 +1,7 @@
-//! What the end of a job means for the jobs that are linked to it.
+//! How the end of a job affects the jobs that are linked to it.
 //!
-//! A job that ends changes no other job. It leaves notices, and each notified job's own queue then decides from the current
-//! states. A notice that is repeated or comes late therefore does no harm.
+//! A job that ends changes no other job. It leaves notices, and each notified job's own queue then decides from the
+//! current states. A notice that is repeated or comes late therefore does no harm.
 
 use super::{Rows, Rules};
 use crate::model::{
@@ -10,19 +10,19 @@ use crate::model::{
 };
 use crate::value::{JobId, Result, State};
 
-/// How many hops a cancellation takes in one transaction.
+/// The maximum number of links that a cancellation follows in one transaction.
 const MAX_ROUNDS: usize = 100;
-/// How many jobs an explanation names.
+/// The maximum number of jobs that an explanation lists.
 const MAX_NAMED: usize = 10;
 
 enum Verdict {
-    /// With the exception's code, and the cause.
+    /// Cancel the job. Contains the exception code and the cause.
     Cancel(&'static str, String),
-    /// It goes on waiting for a dependency that has not succeeded, and so holds up its lane. With the cause.
+    /// The job keeps waiting for a dependency that has not succeeded, and so holds up its lane. Contains the cause.
     Hold(String),
-    /// Its dependencies no longer keep it from starting.
+    /// The job's dependencies no longer keep it from starting.
     Release,
-    /// Its children have finished.
+    /// The job's children have finished.
     Wake,
 }
 
@@ -40,7 +40,7 @@ impl<R: Rows> Rules<'_, R> {
             let Some(links) = self.rows.links() else { return Ok(false) };
             let (notified, before) = (links.take_notices(budget)?, changed.len());
             budget = budget.saturating_sub(notified.len());
-            // All are judged before any changes, as in one SQL statement.
+            // Decide all verdicts before changing any job, as a single SQL statement would.
             let mut verdicts = Vec::new();
             for row in notified {
                 let job = self.rows.standing(row)?;
@@ -107,7 +107,7 @@ impl<R: Rows> Rules<'_, R> {
         }))
     }
 
-    /// If the job waits for others: which kind, and the first ones that are unfinished.
+    /// Whether the job waits for dependencies or for children, and the first of them that are unfinished.
     fn awaited(&mut self, row: u64, job: &JobState, limit: usize) -> Result<Option<(CauseCode, Vec<JobId>)>> {
         if !job.has_detail {
             return Ok(None);
@@ -141,7 +141,7 @@ impl<R: Rows> Rules<'_, R> {
         if job.state == State::Blocked { self.rows.save(row, job) } else { self.advance(row, job, event, &facts) }
     }
 
-    /// The cause of a job that waits for others.
+    /// The cause to report for a job that waits for other jobs.
     pub(super) fn awaiting_cause(&mut self, row: u64, job: &JobState) -> Result<Option<Cause>> {
         let Some((code, blockers)) = self.awaited(row, job, MAX_NAMED)? else { return Ok(None) };
         let whom = if code == CauseCode::WaitingForChildren { "children" } else { "dependencies" };

@@ -1,7 +1,7 @@
-//! What a queue's [`Gate`] does to claims: it pauses robots, admits the breaker's trials, and runs suspects apart.
+//! How a queue's [`Gate`] affects claims: it pauses robots, admits the breaker's trials, and runs suspects alone.
 //!
-//! A *suspect* has lost two leases in a row, so it may be what crashes its workers. A suspect or a trial is claimed only
-//! when it is first in order, and then alone.
+//! A *suspect* has lost two leases in a row, so it may be what crashes its workers. A suspect or a trial is claimed
+//! only when it is first in order, and then alone.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::interface::{Claim, EmptyClaim, EmptyReason, Record, RecordKind};
 use crate::model::{APART_AFTER, Apart, Aside, Gate, Identity, JobState};
 use crate::value::{Label, Name, Result, State, Timestamp, if_supported};
 
-/// How long a robot finishes its other jobs before it takes a suspect. Long jobs must not hold up the queue.
+/// How long a robot waits for its other jobs before it takes a suspect. Long jobs must not hold up the queue.
 const QUIET_MS: i64 = 30_000;
 
 pub(super) fn name_of(job: &Identity) -> &str {
@@ -48,7 +48,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(())
     }
 
-    /// Drops from the gate what no longer applies, and brings back the set-aside jobs that are needed.
+    /// Removes the gate's outdated entries, and requeues the set-aside jobs that are needed.
     pub(super) fn tidy_gate(&mut self, claim: &Claim) -> Result<()> {
         if self.rows.queue().paused || self.gate()?.is_empty() {
             return Ok(());
@@ -63,7 +63,7 @@ impl<R: Rows> Rules<'_, R> {
                 gate.apart.insert(robot, apart);
             }
         }
-        // A claim brings back one job of each name. If they are bad, all at once would start a new run.
+        // Requeue one job of each name per claim. If the jobs are bad, requeuing all would start a new run of failures.
         let (now, mut returned) = (self.now.as_millis(), Vec::new());
         for aside in std::mem::take(&mut gate.aside) {
             if aside.until > now && (returned.contains(&aside.name) || self.stays_aside(&gate, &aside, claim)?) {
@@ -76,7 +76,7 @@ impl<R: Rows> Rules<'_, R> {
         self.save_gate(gate)
     }
 
-    /// A job comes back once its name succeeds, or when a robot could run it and has no other of that name.
+    /// A job stays set aside until its name succeeds, or until a robot could run it and has no other job of that name.
     fn stays_aside(&mut self, gate: &Gate, aside: &Aside, claim: &Claim) -> Result<bool> {
         let now = self.now.as_millis();
         if !gate.is_failing(&aside.name) {
@@ -99,7 +99,7 @@ impl<R: Rows> Rules<'_, R> {
         self.move_due().map(drop)
     }
 
-    /// The job, while it waits for that claim or is held under it.
+    /// The suspect's state, if it is still waiting for the claim that `apart` records or is held under that claim.
     fn suspect_of(&mut self, apart: &Apart) -> Result<Option<JobState>> {
         Ok(self.rows.find(&apart.job)?.map(|(_, job)| job).filter(|job| match job.state {
             State::Ready => job.fence == apart.fence,
@@ -107,7 +107,7 @@ impl<R: Rows> Rules<'_, R> {
         }))
     }
 
-    /// Until when a robot gets nothing because of a suspect.
+    /// The time until which a robot gets no jobs because of a suspect.
     fn kept_apart_until(&mut self, robot: &Label) -> Result<Option<Timestamp>> {
         let Some(apart) = self.gate()?.apart.get(robot).cloned() else { return Ok(None) };
         let until = match self.suspect_of(&apart)? {
@@ -122,7 +122,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(self.gate()?.paused.contains_key(robot) || self.kept_apart_until(robot)?.is_some())
     }
 
-    /// The names that a claim wants and may not have yet, each with the time of its next trial.
+    /// The requested job names that are still suspended, each with the time of its next trial.
     fn barred_names(&mut self, claim: &Claim) -> Result<BTreeMap<String, Timestamp>> {
         let now = self.now.as_millis();
         let suspended = self.gate()?.suspended_names(&claim.robot).into_iter();
@@ -130,7 +130,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(barred.map(|(name, trial_at)| (name.into(), at(trial_at))).collect())
     }
 
-    /// The names that a claim may take, if the breaker leaves fewer than it wants.
+    /// The job names that a claim may take, or `None` if the breaker excludes none of the requested names.
     pub(super) fn narrowed_names(&mut self, claim: &Claim) -> Result<Option<Vec<Name>>> {
         let barred = self.barred_names(claim)?;
         if barred.is_empty() {
@@ -155,7 +155,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(self.kept_apart_until(&claim.robot)?.or(trial_at).map(|until| held(Some(until))))
     }
 
-    /// How many of the candidates a claim takes, and the gate after it, if that changes.
+    /// How many of the candidates a claim takes, and the new gate if the claim changes it.
     pub(super) fn passing(&mut self, robot: &Label, candidates: &[Candidate]) -> Result<(usize, Option<Gate>)> {
         let (now, gate) = (self.now.as_millis(), self.gate()?);
         let suspended = gate.suspended_names(robot);

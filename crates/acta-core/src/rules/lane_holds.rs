@@ -1,4 +1,4 @@
-//! Lanes that a failed job holds up. That job still counts as the lane's head, and has no date for pruning.
+//! Lanes that a failed job holds up. That job still counts as the lane's head, and has no prune time.
 
 use super::{Rows, Rules};
 use crate::model::{EventKind, JobState, Lane, LaneNumber};
@@ -12,7 +12,7 @@ impl<R: Rows> Rules<'_, R> {
         self.rows.save_lane_holder(&name, Some(row))
     }
 
-    /// Returns the lane that the job in `row` held. It still counts that job.
+    /// Ends the hold of the job in `row`, and returns its lane. The lane's count still includes the job.
     pub(super) fn end_hold(&mut self, row: u64) -> Result<Lane> {
         let identity = self.rows.outline(row)?;
         let lane = identity.lane.as_ref().map(|name| self.rows.lane(name)).transpose()?.flatten();

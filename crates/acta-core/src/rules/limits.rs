@@ -1,8 +1,8 @@
 //! Claiming under limits: walk the candidates in order and take those whose partitions have room.
 //!
-//! A slot is nothing but a claimed or running job, so no transition has to free one. Candidates that the walk passes
-//! over are parked under their partition, which keeps them out of later walks and changes no result. One transaction
-//! parks only so many; a claim that has found nothing by then is cut short and repeated.
+//! A slot is simply a claimed or running job, so no transition has to free one. Candidates that the walk skips are
+//! parked under their partition, which keeps them out of later walks and changes no result. One transaction parks a
+//! limited number; a claim that has found nothing by then is cut short and repeated.
 
 use std::cell::Cell;
 use std::cmp::Reverse;
@@ -33,7 +33,7 @@ struct Fitting {
     identity: Option<Identity>,
 }
 
-/// What is in use, by limit key.
+/// The slots and rates in use, by limit key.
 pub(super) struct Load {
     pub(super) policy: Arc<QueueConfig>,
     holders: BTreeMap<String, Vec<JobId>>,
@@ -77,7 +77,7 @@ impl Load {
         self.policy.overall_key().as_deref().into_iter().chain(key).all(|key| self.room(key) > 0)
     }
 
-    /// Counts a job against its partition, unless that has no room for it.
+    /// Counts a job against its partition if the partition has room. Returns whether it had.
     pub(super) fn admits(&self, taken: &mut HashMap<String, usize>, key: Option<&String>) -> bool {
         let Some(key) = key else { return true };
         let count = taken.entry(key.clone()).or_default();
@@ -99,7 +99,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(Load { policy, holders, throttles: self.rows.throttles(now_us)?, now_us })
     }
 
-    /// What is in use, if the queue has limits.
+    /// The slots and rates in use, if the queue has limits.
     pub(super) fn limit_load(&mut self) -> Result<Option<Load>> {
         if self.policy()?.limits.is_empty() { Ok(None) } else { self.load().map(Some) }
     }
@@ -150,8 +150,8 @@ impl<R: Rows> Rules<'_, R> {
         Ok((candidates, slots))
     }
 
-    /// Parks candidates until the first `wanted` fit, and returns those. If it gives up sooner, it also returns the rank
-    /// of the last one that it has read.
+    /// Parks the candidates that do not fit until it has found `wanted` that do, and returns the ones that fit. If it
+    /// gives up sooner, it also returns the rank of the last candidate that it read.
     fn walk(&mut self, load: &Load, names: Option<&[Name]>, wanted: usize) -> Result<(Vec<Fitting>, Option<Rank>)> {
         let in_rounds = self.rows.claims_in_rounds();
         let (mut window, mut parked, mut bytes_read) = (wanted, 0, 0);

@@ -1,4 +1,4 @@
-//! The reads and writes that workflows need. Unlike other rows, they reach beyond one queue.
+//! The reads and writes that workflows need. Unlike those of `Rows`, they reach beyond one queue.
 
 use std::ops::RangeInclusive;
 
@@ -16,7 +16,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// From a job's stored attributes.
+    /// Builds a peer from a job's stored attributes.
     pub fn of_attributes(stored: Option<&str>) -> Self {
         let attributes: crate::model::Attributes =
             stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
@@ -24,16 +24,16 @@ impl Peer {
     }
 }
 
-/// How many jobs [`Store::cancelled_dependents`](crate::Store::cancelled_dependents) lists.
+/// The maximum number of jobs that [`Store::cancelled_dependents`](crate::Store::cancelled_dependents) lists.
 pub const MAX_LISTED_DEPENDENTS: usize = 1_000;
 
-/// How many unsuccessful jobs in a row [`Links::needs`] follows.
+/// The maximum length of a chain of unsuccessful jobs that [`Links::needs`] follows.
 pub const MAX_HOPS: usize = 16;
 
-/// A job that waited for another, has not succeeded, and has a date for pruning.
+/// A job that waited for another, ended without success, and has a prune time.
 #[derive(Clone, Debug)]
 pub struct EndedWaiter {
-    /// That date.
+    /// When the job may be pruned.
     pub prune_at: Timestamp,
     /// When it ended.
     pub finished_at: Timestamp,
@@ -45,14 +45,14 @@ pub struct EndedWaiter {
 
 /// An index of the links that jobs' attributes and steps describe, each with the status of the job that it leads to.
 ///
-/// A *notice* marks a job that [`Rules::recover`](crate::Rules::recover) must look at again. A store may report more jobs
-/// than it has notices for.
+/// A *notice* marks a job that [`Rules::recover`](crate::Rules::recover) must look at again. A store may report more
+/// jobs than it has notices for.
 pub trait Links {
     /// The job with this id, in any queue.
     fn peer(&mut self, id: &JobId) -> Result<Option<Peer>>;
     /// Indexes or refreshes the links of this queue's jobs in `rows`, or only those of one step, and notifies the jobs.
     fn index(&mut self, rows: RangeInclusive<u64>, step: Option<&str>) -> Result<()>;
-    /// The job in `row` has finished or was restarted. Notifies those that wait for it and, if it was cancelled, its children.
+    /// Notifies the waiters of a job that has finished or was restarted and, if it was cancelled, its children.
     fn announce(&mut self, row: u64) -> Result<()>;
     /// Notifies the job in `row`.
     fn notify(&mut self, row: u64) -> Result<()>;
@@ -65,7 +65,7 @@ pub trait Links {
     fn unfinished(&mut self, row: u64, are_children: bool, limit: usize) -> Result<Vec<JobId>>;
     /// How many children the job awaits.
     fn child_count(&mut self, row: u64) -> Result<u64>;
-    /// The parent that awaits the job, if that is cancelled.
+    /// The parent that awaits the job, if that parent is cancelled.
     fn cancelled_parent(&mut self, row: u64) -> Result<Option<JobId>>;
     /// Whether a link leads to or from the job.
     fn is_linked(&mut self, row: u64) -> Result<bool>;
@@ -73,11 +73,11 @@ pub trait Links {
     fn keyed_child(&mut self, row: u64) -> Result<Option<JobId>>;
     /// The oldest job of another queue that waits or waited for one of this queue, and has not succeeded.
     fn outside_waiter(&mut self) -> Result<Option<JobId>>;
-    /// Why these finished jobs are still needed: each job that waited for one of them and has not succeeded, and the same
-    /// again for those that have ended. `None` stands for one without a date for pruning, or for an unfinished job that
-    /// one of them waited for.
+    /// The jobs that still need these finished jobs: each waiter that has not succeeded and, if it has ended, its own
+    /// waiters in turn. `None` stands for a waiter without a prune time, or for an unfinished job that the finished job
+    /// waited for.
     fn needs(&mut self, rows: &[u64]) -> Result<Vec<(u64, Option<EndedWaiter>)>>;
 
-    /// The job's number of steps other than the notes of waits, and the value of one.
+    /// The number of the job's steps, not counting the notes of waits, and the value of the step `name`.
     fn step(&mut self, row: u64, name: &str) -> Result<(usize, Option<Json>)>;
 }

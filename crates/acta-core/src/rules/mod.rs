@@ -70,7 +70,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         Self { rows, now, random, policy: None, format: None, gate: None, is_cut_short: false }
     }
 
-    /// Continues at another time.
+    /// Sets the time for the following operations.
     pub(crate) fn at(&mut self, now: Timestamp) -> &mut Self {
         self.now = now;
         self
@@ -182,7 +182,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         }
     }
 
-    /// Whether every release that the ledger admits knows what [`Format::TRACES`] adds.
+    /// Whether every release that the ledger admits supports [`Format::TRACES`].
     fn keeps_traces(&mut self) -> Result<bool> {
         let format = self.format.map_or_else(|| self.rows.format(), Ok)?;
         Ok(self.format.insert(format).oldest >= Format::TRACES)
@@ -212,7 +212,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         Ok(job_state.lane.take())
     }
 
-    /// Frees the key of the job in `row`. That of a debounced job is remembered, so that its payloads stay in order.
+    /// Frees the key of the job in `row`. A debounced job's key is remembered, so that its payloads stay in order.
     fn release_key(&mut self, row: u64) -> Result<()> {
         let identity = self.rows.outline(row)?;
         let Some(key) = &identity.dedup_key else { return Ok(()) };
@@ -235,7 +235,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         if promote { self.promote_next(&lane) } else { Ok(()) }
     }
 
-    /// Gives a lane that has no head its first blocked member as one.
+    /// Promotes the first blocked member of a lane that has no head.
     fn promote_next(&mut self, lane: &Lane) -> Result<()> {
         let Some((row, mut next)) = self.rows.lane_next(lane.number)? else { return Ok(()) };
         next.lane_paused = lane.paused;
@@ -247,7 +247,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         if job.run_at > Some(self.now) { Event::PromoteLater } else { Event::PromoteNow }
     }
 
-    /// Changes a job's detail. The caller must save `standing` afterwards.
+    /// Changes a job's detail. The caller must save `job_state` afterwards.
     fn change_detail(&mut self, row: u64, job_state: &mut JobState, change: impl FnOnce(&mut Detail)) -> Result<()> {
         let before = if job_state.has_detail { self.rows.detail(row)? } else { Detail::default() };
         let mut after = before.clone();

@@ -72,7 +72,7 @@ impl<R: Rows> Rules<'_, R> {
             Action::Pause if job_state.paused => {}
             Action::Pause => self.mark(id, row, &mut job_state, Event::Pause, EventKind::Paused, operation)?,
             Action::Resume if !job_state.paused && !job_state.state.is_final() => {
-                // This repairs a stranded waiter, and links that are missing.
+                // Reindexing repairs a stranded waiter and missing links.
                 if let Some(links) = self.rows.links().filter(|_| job_state.has_detail || job_state.fence > 0) {
                     links.index(row..=row, None)?;
                 }
@@ -155,8 +155,8 @@ impl<R: Rows> Rules<'_, R> {
         self.mark(id, row, job_state, event, EventKind::Cancelled, operation)
     }
 
-    /// Makes a cancellation for a failed dependency the operator's own, so that no alert or retry takes the job up again.
-    /// Returns whether it was one.
+    /// Turns a cancellation for a failed dependency into the operator's own, so that alerts and retries ignore the job.
+    /// Returns whether the job had been cancelled for that reason.
     fn confirm_cancellation(&mut self, row: u64, job_state: &mut JobState, operation: &Operation) -> Result<bool> {
         if !self.rows.detail(row)?.is_cancelled_by_dependency() {
             return Ok(false);

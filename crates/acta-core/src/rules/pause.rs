@@ -59,7 +59,7 @@ impl<R: Rows> Rules<'_, R> {
             self.rows.remove_lane(lane.number)?;
             return Ok(true);
         }
-        // The head carries the pause too, so that the claim scan never steps over paused lanes.
+        // Copy the pause to the head, so that the claim scan never has to skip paused lanes.
         if let Some((row, mut head)) = self.rows.lane_head(lane.number)? {
             head.lane_paused = paused;
             if head.is_candidate() {

@@ -7,9 +7,9 @@ use crate::model::{Identity, JobState, KeyRecord, MINUTES_KEPT, RETENTION, Span,
 use crate::rules::links::EndedWaiter;
 use crate::value::{JobId, Result, State, Timestamp};
 
-/// How many batches one call reads while it finds only jobs whose retention was raised.
+/// The maximum number of batches that one call reads while it finds only jobs whose retention was raised.
 const MAX_ROUNDS: usize = 10;
-/// The shortest and the longest time for which a job is kept because unfinished jobs need it.
+/// The minimum and maximum time until a job that unfinished jobs need is checked again.
 const RECHECK_MS: (i64, i64) = (60_000, 86_400_000);
 
 pub(crate) type Finished = (u64, JobState, Identity);
@@ -22,7 +22,7 @@ impl<R: Rows> Rules<'_, R> {
         self.delete(&ended, limit)
     }
 
-    /// Gives finished jobs the current retention, even if it is shorter than theirs. Other ids are ignored.
+    /// Applies the current retention to finished jobs, even if that shortens it. Other ids are ignored.
     pub fn apply_retention(&mut self, ids: &[JobId]) -> Result<()> {
         self.rows.prefetch(&mut ids.iter())?;
         for id in ids {
@@ -82,12 +82,12 @@ impl<R: Rows> Rules<'_, R> {
             && self.rows.key(key)?.is_some_and(|record| record.id == identity.id))
     }
 
-    /// A job that unfinished jobs need is looked at ever less often.
+    /// When to recheck a job that unfinished jobs need. The interval grows with the time since the job ended.
     fn recheck_at(&self, ended: Timestamp) -> Timestamp {
         self.now.plus_ms(self.now.since_ms(ended).clamp(RECHECK_MS.0, RECHECK_MS.1))
     }
 
-    /// Until when their workflows need these jobs.
+    /// For each of these jobs, the time until which its workflow needs it.
     fn needed_until(&mut self, jobs: &[(u64, JobState)]) -> Result<BTreeMap<u64, Timestamp>> {
         let mut until = BTreeMap::new();
         let Some(links) = self.rows.links().filter(|_| !jobs.is_empty()) else { return Ok(until) };
@@ -102,7 +102,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(until)
     }
 
-    /// When a waiter will be pruned. Its retention may have been raised since it got its date.
+    /// When a waiter will be pruned. Its retention may have been raised since its prune time was set.
     fn end_of_waiter(&mut self, waiter: &EndedWaiter) -> Result<Timestamp> {
         let definition = waiter.name.as_ref().map(|name| self.rows.definition(name)).transpose()?.flatten();
         let retention = definition.and_then(|definition| definition.retention).or(waiter.queue_retention);
@@ -122,7 +122,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok((ended.len(), keys))
     }
 
-    /// Starts the expiry of the keys that these jobs own. Frees those whose retention has passed, and returns how many.
+    /// Turns the keys of these jobs into tombstones. Frees the keys whose retention has passed, and returns how many.
     fn leave_tombstones(&mut self, ended: &[Finished]) -> Result<usize> {
         let (keys, owners): (Vec<_>, Vec<_>) =
             ended.iter().filter_map(|(_, state, job)| Some((job.dedup_key.as_ref()?, (state, &job.id)))).unzip();

@@ -1,4 +1,4 @@
-//! Settlements that are repeated after the job was claimed again, as when an answer was lost.
+//! Settlements that are repeated after the job was claimed again, for example because a response was lost.
 
 use super::settle::in_history;
 use super::{Rows, Rules};
@@ -7,7 +7,7 @@ use crate::model::{Entry, EventKind, JobState};
 use crate::value::{Result, State};
 
 impl<R: Rows> Rules<'_, R> {
-    /// The answer to the settlement of an earlier claim, if the history shows that the claim ended in this way.
+    /// The result of settling an earlier claim, if the history shows that the claim ended with this outcome.
     pub(super) fn earlier_answer(
         &mut self,
         row: u64,

@@ -68,7 +68,7 @@ pub trait Rows {
     fn save_identity(&mut self, row: u64, identity: &Identity) -> Result<()> {
         self.save_payload(row, &identity.payload)
     }
-    /// Sets or removes the mark of the failed job in `row`, which has a detail.
+    /// Sets or removes the handled mark of the failed job in `row`, which has a detail.
     fn save_handled(&mut self, row: u64, mark: Option<&crate::model::Handled>) -> Result<()> {
         Err(crate::value::Error::unsupported("handled failures"))
     }
@@ -84,7 +84,7 @@ pub trait Rows {
 
     /// Moves one job between counters. `None` means that the job is being created or deleted.
     fn count(&mut self, from: Option<Tally>, to: Option<Tally>);
-    /// The counts, those of this operation included.
+    /// The job counts, including this operation's changes.
     fn tallies(&mut self) -> Result<Tallies>;
     /// Adds to a minute's throughput.
     fn flow(&mut self, minute: Timestamp, flow: Flow);
@@ -106,9 +106,8 @@ pub trait Rows {
     /// Removes workers that were last seen before `before`.
     fn remove_workers(&mut self, before: Timestamp, limit: usize) -> Result<()>;
 
-    /// Live jobs whose [`JobState::due_at`] is not after `now`, by that time, then position. Where `lapses` is false,
-    /// jobs with an expired lease whose cancel was not requested are left out; they always are while their lane is
-    /// paused.
+    /// Live jobs whose [`JobState::due_at`] is not after `now`, by that time, then position. A job with an expired
+    /// lease and no cancellation request is left out if `lapses` is false or its lane is paused.
     fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, JobState)>>;
     /// Unexpired jobs that are claimable at `now`, in claim order. `names` restricts the result to those definitions.
     fn candidates(
@@ -130,12 +129,12 @@ pub trait Rows {
     fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
         Ok(false)
     }
-    /// All job names that the ledger knows. Needed only for the breaker, which also passes the empty name wherever
-    /// `names` must include the jobs that have none.
+    /// All job names that the ledger knows. Only the breaker needs this. To include jobs without a name, the breaker
+    /// passes the empty name in `names` arguments.
     fn names(&mut self) -> Result<Vec<Name>> {
         Err(crate::value::Error::unsupported("the breaker"))
     }
-    /// Whether any head or unlaned live job has one of these names.
+    /// Whether any lane head, or any live job without a lane, has one of these names.
     fn any_head_named(&mut self, names: &[Name]) -> Result<bool>;
     /// The earliest lease expiry that makes a job claimable or completes a cancellation. Excludes paused jobs and
     /// lanes.
@@ -161,15 +160,15 @@ pub trait Rows {
     fn save_lane(&mut self, lane: &Lane) -> Result<()>;
     /// Removes a lane.
     fn remove_lane(&mut self, number: LaneNumber) -> Result<()>;
-    /// Its only live member that is not blocked.
+    /// The lane's head: its only live member that is not blocked.
     fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>>;
-    /// Its first blocked member, by position.
+    /// The lane's first blocked member, by position.
     fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>>;
     /// The failed job that [holds](JobState::holds_lane) a lane.
     fn lane_holder(&mut self, lane: &Label) -> Result<Option<(u64, JobState)>> {
         Ok(None)
     }
-    /// Records the row of that job.
+    /// Sets or clears the row of the failed job that holds a lane.
     fn save_lane_holder(&mut self, lane: &Label, row: Option<u64>) -> Result<()> {
         Err(crate::value::Error::unsupported("held lanes"))
     }
@@ -189,8 +188,8 @@ pub trait Rows {
 
     /// Appends to the history.
     fn record(&mut self, entry: &Entry) -> Result<()>;
-    /// The history of one claim of the job in `row`, oldest first. Without it, a repeated settlement is recognised only
-    /// until the next claim.
+    /// The history of one claim of the job in `row`, oldest first. With the default, a repeated settlement is
+    /// recognised only until the next claim.
     fn history_of_claim(&mut self, row: u64, fence: u64) -> Result<Vec<Entry>> {
         Ok(Vec::new())
     }
@@ -221,11 +220,11 @@ pub trait Rows {
     fn slots(&mut self, config: &QueueConfig) -> Result<Vec<(JobId, Option<String>)>> {
         Ok(self.holders()?.into_iter().map(|job| (job.id.clone(), config.limit_key(&job))).collect())
     }
-    /// Offers the limit keys of jobs that were just claimed, so that [`Rows::slots`] need not read their payloads.
+    /// May store the limit keys of jobs that were just claimed, so that [`Rows::slots`] need not read their payloads.
     fn save_slots(&mut self, slots: &[(u64, Option<String>)]) -> Result<()> {
         Ok(())
     }
-    /// The `<limit>:<partition>` of the job in `row`, unless it is only under the overall limit or under none.
+    /// The limit key of the job in `row`. `None` if no limit, or only the overall limit, applies to the job.
     fn limit_key(&mut self, row: u64, config: &QueueConfig) -> Result<Option<String>> {
         Ok(config.limit_key(&self.identity(row)?))
     }
@@ -233,11 +232,12 @@ pub trait Rows {
     fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
         Err(crate::value::Error::unsupported("limits"))
     }
-    /// Saves throttles and drops those that have run out.
+    /// Saves throttles and drops the expired ones.
     fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
         Err(crate::value::Error::unsupported("limits"))
     }
-    /// Moves jobs from [`Rows::candidates`] to [`Rows::parked`], under their limit keys. Optional: returns whether it did.
+    /// Moves jobs from [`Rows::candidates`] to [`Rows::parked`], under their limit keys. Returns false if the store
+    /// does not park jobs.
     fn park(&mut self, jobs: &[(u64, String)]) -> Result<bool> {
         Ok(false)
     }
@@ -267,16 +267,16 @@ pub trait Rows {
         Ok(false)
     }
 
-    /// A number for each of these job names, or for each name that has parked jobs. Needed only for turns, like the
-    /// methods below, and the first three only if the store [claims in rounds](Rows::claims_in_rounds).
+    /// A line number for each of these job names, or for each name that has parked jobs. Only turns need this and the
+    /// next two methods, and only if the store [claims in rounds](Rows::claims_in_rounds).
     fn parked_lines(&mut self, names: Option<&[Name]>) -> Result<Vec<i64>> {
         Err(crate::value::Error::unsupported("turns"))
     }
-    /// The first key from `from` on under which jobs with this number are parked.
+    /// The first key, starting at `from`, under which jobs of this line are parked.
     fn next_parked_key(&mut self, line: i64, from: &str) -> Result<Option<String>> {
         Err(crate::value::Error::unsupported("turns"))
     }
-    /// The first of the unexpired jobs under `key` that has the priority, and a later position.
+    /// The first unexpired job parked under `key` that has the priority in `after` and a later position.
     fn next_parked(
         &mut self,
         now: Timestamp,
@@ -286,7 +286,7 @@ pub trait Rows {
     ) -> Result<Option<(u64, JobState)>> {
         Err(crate::value::Error::unsupported("turns"))
     }
-    /// One of the ledger's records, unless it has expired.
+    /// One of the ledger's records, unless it has expired. Turns and the gate need this and [`Rows::save_shared`].
     fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {
         Err(crate::value::Error::unsupported("turns"))
     }

@@ -29,7 +29,7 @@ impl<R: Rows> Rules<'_, R> {
                 answer => answers.push(answer),
             }
         }
-        // Refusals describe the job as the whole wave left it. Judging one again changes nothing.
+        // Repeat refused settlements, so that their errors describe the job after the whole wave. This changes no job.
         for (answer, settlement) in answers.iter_mut().zip(settlements).filter(|(answer, _)| answer.is_err()) {
             *answer = self.settle_one(settlement);
         }
@@ -42,7 +42,7 @@ impl<R: Rows> Rules<'_, R> {
         settlements: &[Settlement],
         claim: &Claim,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        // A rollback would not undo the random values that retries have drawn.
+        // Validate both requests first, because a rollback would not restore the random values that retries consume.
         check_wave(settlements)?;
         self.check_claim(claim)?;
         let settled = self.settle(settlements)?;
@@ -71,7 +71,7 @@ impl<R: Rows> Rules<'_, R> {
         self.end_claim(row, &mut job_state, outcome, mark, None)
     }
 
-    /// `delay_ms` replaces the back-off.
+    /// Ends a claim with `outcome`. If `delay_ms` is given, it replaces the back-off.
     pub(super) fn end_claim(
         &mut self,
         row: u64,
@@ -211,7 +211,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 }
 
-/// An exception as a history entry has it.
+/// An exception in the form that a history entry stores.
 pub(super) fn in_history(exception: &Exception) -> Option<Json> {
     serde_json::to_string(exception).ok().map(Json::trusted)
 }

@@ -9,7 +9,7 @@ use crate::rules::deliver::delivery_record;
 use crate::value::{JobId, Json, Label, Name, Result, digest_text, sha256};
 
 impl<R: Rows> Rules<'_, R> {
-    /// Logs the oldest stored signal that a wait for `awaited` takes, and returns whether there was one.
+    /// Moves the oldest stored signal that matches `awaited` to the wait log, and returns whether there was one.
     pub(super) fn take_signal(&mut self, row: u64, awaited: &Name) -> Result<bool> {
         let name =
             if waits::takes_any(awaited.as_str()) { self.rows.first_signal(row)? } else { Some(awaited.clone()) };
@@ -64,7 +64,7 @@ impl<R: Rows> Rules<'_, R> {
         })
     }
 
-    /// A repeat changes nothing and succeeds, even if the job has finished since.
+    /// Sends a signal once per key. A repeat changes nothing and succeeds, even if the job has finished since.
     pub(super) fn signal_once(
         &mut self,
         id: &JobId,

@@ -75,7 +75,7 @@ impl<R: Rows> Rules<'_, R> {
         self.save_spawn(&spawn.id, &spawn.step_name(), spawned)
     }
 
-    /// A step that is saved already stays as it is.
+    /// Saves and indexes a spawn's step. A step that already exists is left unchanged.
     pub(crate) fn save_spawn(&mut self, parent: &JobId, step: &str, spawned: &Spawned) -> Result<()> {
         let (row, _) = self.find(parent)?;
         if self.links()?.step(row, step)?.1.is_none() {

@@ -7,8 +7,8 @@ use crate::interface::{Failure, Outcome};
 use crate::model::{FailureKind, Identity, JobState};
 use crate::value::{Result, Timestamp};
 
-/// The outcome of an attempt that has passed its deadline. The worker and the ledger write the same one, so whichever
-/// comes second is a repeat.
+/// The outcome of an attempt that has passed its deadline. The worker and the ledger write the same outcome, so the
+/// second write counts as a repeat.
 pub fn timed_out() -> Outcome {
     let failure = Failure::new(FailureKind::System, "the attempt did not finish within its timeout");
     Outcome::Failed(Failure { code: Some("timeout".into()), ..failure })

@@ -1,4 +1,4 @@
-//! Claiming in turns: within a priority, a claim goes round the tenants by name, from where the last one stopped.
+//! Claiming in turns: within a priority, a claim cycles through the tenants by name, from where the last claim stopped.
 //!
 //! The order is decided at the claim, so it holds for delayed, retried and promoted jobs too, and an enqueue shares no
 //! counter. Candidates are parked under their *turn key*, which sorts by priority and then by tenant.
@@ -12,7 +12,7 @@ use crate::interface::{Claim, MAX_PARKED, Record, RecordKind};
 use crate::model::{JobState, MAX_BYTES_PER_CALL, MAX_PRIORITY};
 use crate::value::{Json, Name, Result, Timestamp, digest_text};
 
-/// What a turn key starts with, and no limit key does.
+/// The prefix of every turn key. No limit key starts with it.
 pub const TURN_PREFIX: char = '~';
 /// The length of the part of a turn key that stands for the priority.
 const LEVEL_BYTES: usize = 4;
@@ -33,7 +33,7 @@ pub(super) fn turn_key(pointer: &str, priority: u8, payload: &Json) -> String {
 /// A turn key, and how many jobs its tenant has started in its turn.
 type Position = (String, u32);
 
-/// The position after each candidate, and what the keys of their records start with.
+/// The position after each candidate, and the key prefix of the records that store positions.
 #[derive(Default)]
 pub(super) struct Turns {
     positions: Vec<Position>,
@@ -43,10 +43,10 @@ pub(super) struct Turns {
 /// Candidates by line, turn key and position.
 type Listed = BTreeMap<(i64, String, u64), (u64, JobState)>;
 
-/// The candidates. A *line* holds those of one job name.
+/// The candidates. A *line* holds the candidates of one job name.
 struct Lines {
     numbers: Vec<i64>,
-    /// Set if the store does not park.
+    /// The candidates in memory, if the store does not park jobs.
     listed: Option<Listed>,
 }
 
@@ -86,7 +86,7 @@ impl<R: Rows> Rules<'_, R> {
         let load = self.limit_load()?;
         let wanted = load.as_ref().map_or(usize::MAX, Load::overall_room).min(claim.count);
         let mut picking = Picking { lines, wanted, load, started: HashMap::new(), picked: Vec::new() };
-        // Workers that run other jobs must not move this one's position.
+        // Keep a position per set of job names, so that workers that run other jobs do not move this worker's position.
         let names = claim.names.iter().flatten().map(Name::as_str).collect::<BTreeSet<_>>();
         let names = digest_text(&Vec::from_iter(names).join(","));
         let audience = format!("{} {names}", self.rows.queue().namespace);
@@ -119,7 +119,7 @@ impl<R: Rows> Rules<'_, R> {
         last.into_iter().try_for_each(|turn| self.rows.save_shared(record(turn)?.expiring(expiry)))
     }
 
-    /// Parks the new candidates. Gives nothing if there are more of them than one transaction parks.
+    /// Parks the new candidates. Returns `None` if there are more than one transaction can park.
     fn lines(&mut self, names: Option<&[Name]>) -> Result<Option<Lines>> {
         let (pointer, parks) = (self.policy()?.fair_by.clone().unwrap_or_default(), self.rows.claims_in_rounds());
         let new = self.rows.candidates(self.now, names, if parks { MAX_PARKED } else { usize::MAX })?;
@@ -189,7 +189,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(Some(Visit { position: (key, 0), lines }))
     }
 
-    /// The first turn key from `from` on.
+    /// The first turn key at or after `from`.
     fn next_tenant(&mut self, lines: &Lines, from: &str) -> Result<Option<String>> {
         let first = |line: &i64| match &lines.listed {
             Some(jobs) => {

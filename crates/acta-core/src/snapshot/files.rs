@@ -1,7 +1,7 @@
 //! Attachments for stores that load whole queues.
 //!
-//! A file and its job cannot be saved in one step. So the file is saved first and marked as doubtful, as is one whose job is
-//! about to be deleted. A purge later removes the file if the job does not exist, and otherwise only the mark.
+//! A file and its job cannot be saved in one step. So a file is marked as *doubtful* when it is saved, and before its
+//! job is deleted. A later purge removes the file if the job does not exist, and otherwise only the mark.
 
 use super::{SnapshotBackend, SnapshotStore};
 use crate::interface::{Common, FileWrite};
@@ -10,7 +10,7 @@ use crate::rules::files;
 use crate::rules::files::{FileContext, FileRows, StoredFile};
 use crate::value::{Attachment, AttachmentId, Error, JobId, Namespace, Result};
 
-/// How many files one purge looks at.
+/// The maximum number of files that one purge checks.
 const MAX_PURGED: usize = 100;
 
 /// A file, its description unless that is missing, and its job if it has one.
@@ -24,7 +24,7 @@ pub trait FileKeeper: FileRows {
     fn doubt(&mut self, job: &JobId) -> Result<()>;
     /// The doubtful files.
     fn doubtful(&mut self) -> Result<Vec<Doubtful>>;
-    /// Removes the mark, and with `is_unwanted` the file.
+    /// Removes the mark, and also the file if `is_unwanted` is set.
     fn resolve(&mut self, id: &AttachmentId, is_unwanted: bool) -> Result<()>;
 }
 
@@ -86,7 +86,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         self.keeper.files().map_or(Ok(()), |keeper| keeper.doubt(job))
     }
 
-    /// The doubtful files that can be decided now, each with the job whose existence decides it.
+    /// The doubtful files that a purge can resolve now, each with the job that must exist for the file to be kept.
     pub(super) fn decidable_files(&mut self) -> Result<Vec<(AttachmentId, Option<JobId>)>> {
         let now = self.clock.now();
         let doubtful = self.keeper.files().map_or(Ok(Vec::new()), FileKeeper::doubtful)?.into_iter();
@@ -94,7 +94,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         Ok(decidable.map(|(id, _, job)| (id, job)).collect())
     }
 
-    /// Returns whether more remain.
+    /// Resolves a batch of doubtful files, and returns whether more remain.
     pub(super) fn purge_files(&mut self) -> Result<bool> {
         let decidable = self.decidable_files()?;
         for (id, job) in decidable.iter().take(MAX_PURGED) {

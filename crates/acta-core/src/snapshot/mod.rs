@@ -84,7 +84,7 @@ pub trait SnapshotBackend {
     fn remove_log(&mut self, _id: &JobId) -> Result<()> {
         Ok(())
     }
-    /// The storage of attachments, if it has one.
+    /// The storage of attachments, if the backend supports them.
     #[doc(hidden)]
     fn files(&mut self) -> Option<&mut dyn FileKeeper> {
         None
@@ -296,7 +296,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     pub fn prune(&mut self, namespace: &Namespace, limit: usize) -> Result<(usize, usize)> {
         let mut loaded = self.load_with_stats(namespace)?;
         loaded.common().openness.check(self.keeper.place())?;
-        // Logs go first, so that a crash leaves none without a job.
+        // Delete logs first, so that a crash leaves no log without a job.
         let now = self.clock.now();
         let has_due = !loaded.prunable(now, 1)?.is_empty();
         self.introduce(&mut loaded, has_due)?;

@@ -30,7 +30,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
             rules.exchange(&wave.settlements, claim)?
         };
         if let Some(record) = receipt::of(key, &answer)? {
-            // Every call reads all records, so they must not pile up for a whole lease.
+            // Remove spent receipts early: every call reads all records, so they must not pile up for a whole lease.
             for record in before.records() {
                 if is_spent(record, &loaded) {
                     loaded.common_mut().put_record(record.clone().expiring(Timestamp::MIN));
@@ -44,8 +44,8 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     }
 }
 
-/// Removes the receipts of claims that were never saved. A receipt is saved before its jobs, so a crash can leave one, and the
-/// next claim of such a job would get the fence that it lists.
+/// Removes the receipts of claims that were never saved. A receipt is saved before its jobs, so a crash can leave it
+/// behind, and the next claim of such a job would get the fence that the receipt lists.
 pub(super) fn remove_void(queue: &mut MemoryQueue) {
     let is_ahead = |(id, fence): &(JobId, u64)| queue.job(id).is_some_and(|job| job.standing.fence < *fence);
     let is_void = |record: &&Record| {

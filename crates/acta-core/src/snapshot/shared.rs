@@ -39,7 +39,7 @@ pub trait Shared: Send + Sync {
     fn changed(&self, namespace: Namespace, seen: Option<u64>) -> impl Future<Output = Result<u64>> + Send;
 }
 
-/// Runs a write, unless this release is no longer admitted. Calls for the jobs that it already holds skip this check.
+/// Runs a write, unless this release is no longer admitted. Calls for jobs that are already claimed skip this check.
 async fn change<S: Shared, T: Send + 'static>(
     shared: &S,
     operation: impl FnOnce(&mut SnapshotStore<S::Keeper>) -> Result<T> + Send + 'static,

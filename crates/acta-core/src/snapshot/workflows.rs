@@ -10,8 +10,8 @@ use crate::rules::Rules;
 use crate::rules::links::MAX_LISTED_DEPENDENTS;
 use crate::value::{Error, JobId, Json, Namespace, Result, State, Timestamp};
 
-/// The kind of the record that lets the next write finish a spawn which a crash has interrupted. Its key is the parent's id, a
-/// space and the step.
+/// The kind of record that lets the next write finish a spawn that a crash interrupted. Its key is
+/// `<parent id> <step>`.
 const SPAWN_INTENT: &str = "spawn";
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
@@ -32,7 +32,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
                 Err(_) => loaded.meet(None),
             }
         }
-        // Loading a file that was edited may have numbered its jobs.
+        // Loading a manually edited file may have allocated row numbers to its jobs.
         loaded.common_mut().last_number = self.keeper.common()?.last_number;
         Ok(())
     }
@@ -49,8 +49,8 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         self.run(loaded, is_new, operation)
     }
 
-    /// Two queues cannot be saved together. The result is therefore recorded first, then the children are saved, and last
-    /// the parent's step.
+    /// Two queues cannot be saved together. The result is therefore recorded first, then the children are saved, and
+    /// last the parent's step.
     pub(super) fn spawn(&mut self, spawn: &Spawn) -> Result<Spawned> {
         let lineage = match self.on(&spawn.namespace, |rules| rules.begin_spawn(spawn))? {
             Ok(lineage) => lineage,
@@ -79,7 +79,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         for intent in self.records(SPAWN_INTENT, None)? {
             match self.finish_spawn(&intent) {
                 Err(error @ Error::Unavailable { .. }) => return Err(error),
-                // The calls for a queue that cannot be read report that. The others go on.
+                // Skip an unreadable queue. Calls for that queue report the error, and other calls can proceed.
                 Err(error) if !error.is_not_found() => {}
                 _ => drop(self.swap_record(Some(&intent.value), intent.clone().expiring(Timestamp::MIN))?),
             }
@@ -98,7 +98,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         self.run(queue, false, |rules| rules.save_spawn(parent, &step, &spawned))
     }
 
-    /// Runs `read` on all queues, with the error of one that cannot be read.
+    /// Runs `read` on all queues, and passes it the error of an unreadable queue, if there is one.
     fn read_graph<T>(&mut self, read: impl FnOnce(&Graph<'_>, Option<Error>) -> Result<T>) -> Result<T> {
         let (mut queues, mut unreadable) = (Vec::new(), None);
         for namespace in self.keeper.namespaces()? {
@@ -211,7 +211,7 @@ impl<'q> Graph<'q> {
         self.jobs.get(id).map_or(LinkStatus::Missing, |(_, job)| LinkStatus::of(job.standing.state))
     }
 
-    /// The related jobs by position. That of a dependent is its row.
+    /// The related jobs with their positions. A dependent's position is its row number.
     fn related(&self, id: &JobId, relation: Relation, first: Option<u64>) -> Vec<(u64, &JobId)> {
         let lists = match relation {
             Relation::Dependencies => &self.edges.dependencies,

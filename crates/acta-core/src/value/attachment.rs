@@ -29,14 +29,14 @@ pub struct Attachment {
 }
 
 impl Attachment {
-    /// The size of the largest file.
+    /// The maximum size of a file, in bytes.
     pub const MAX_BYTES: u64 = 100 << 20;
-    /// The number of a job's inputs, and of the results of one claim.
+    /// The maximum number of a job's input files, and of one claim's result files.
     pub const MAX_COUNT: usize = 100;
-    /// The size of each stored chunk but the last. It is part of the format.
+    /// The size of every stored chunk except the last. It is part of the storage format.
     pub const CHUNK_BYTES: usize = 512 << 10;
 
-    /// The number of its chunks.
+    /// The number of chunks in the file.
     pub fn chunks(&self) -> u32 {
         u32::try_from(self.size.div_ceil(Self::CHUNK_BYTES as u64)).unwrap_or(u32::MAX)
     }
@@ -95,13 +95,13 @@ impl FileName {
         Err(Error::invalid("name", text, why))
     }
 
-    /// The nearest valid name, with underscores for what a name may not have.
+    /// The closest valid name. Forbidden characters become underscores.
     pub fn nearest(text: &str) -> Self {
         if let Ok(name) = Self::new(text) {
             return name;
         }
         let mut name = text.replace(is_forbidden, "_");
-        // The end has the extension.
+        // Keep the end, which has the extension.
         name.drain(..name.ceil_char_boundary(name.len().saturating_sub(MAX_NAME_BYTES - 1)));
         if name.is_empty() || name.ends_with(['.', ' ']) {
             name.pop();
@@ -115,7 +115,7 @@ impl FileName {
         &self.0
     }
 
-    /// Whether the two would be one file where letter case is ignored.
+    /// Whether the two names would mean the same file on a case-insensitive file system.
     pub fn collides_with(&self, other: &Self) -> bool {
         self.0.to_lowercase() == other.0.to_lowercase()
     }

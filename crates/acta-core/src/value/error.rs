@@ -169,27 +169,27 @@ impl Error {
         Self::NotFound { what, given: shortened(given) }
     }
 
-    /// The connection was lost after the call was sent.
+    /// The error for a connection that was lost after the call was sent.
     pub fn outcome_unknown(place: &str, why: &str) -> Self {
         Self::Unavailable { place: place.into(), why: format!("{why}{OUTCOME_UNKNOWN}") }
     }
 
-    /// A write may have been committed. Repeating a settle is safe, and so is an enqueue with a deduplication key.
+    /// Whether a write may have been committed. A settle is safe to repeat, as is an enqueue with a deduplication key.
     pub fn is_outcome_unknown(&self) -> bool {
         matches!(self.root(), Self::Unavailable { why, .. } if why.ends_with(OUTCOME_UNKNOWN))
     }
 
-    /// The current state does not allow the call.
+    /// Creates an [`Error::Conflict`]: the current state does not allow the call.
     pub fn conflict(why: impl Into<String>) -> Self {
         Self::Conflict { why: why.into() }
     }
 
-    /// The caller's token does not allow the call.
+    /// Creates an [`Error::Forbidden`]: the caller's token does not allow the call.
     pub fn forbidden(why: impl Into<String>) -> Self {
         Self::Forbidden { why: why.into() }
     }
 
-    /// The default for methods that a custom store does not implement.
+    /// The error for a method that a custom store does not implement.
     pub(crate) fn unsupported(what: &str) -> Self {
         Self::misconfigured("the store", format!("does not support {what}"))
     }
@@ -199,12 +199,12 @@ impl Error {
         matches!(self, Self::Misconfigured { place, why } if place == "the store" && why.starts_with("does not support"))
     }
 
-    /// The database at `place` is not set up for the call.
+    /// Creates an [`Error::Misconfigured`]: the database at `place` is not set up for the call.
     pub fn misconfigured(place: impl Into<String>, why: impl Into<String>) -> Self {
         Self::Misconfigured { place: place.into(), why: why.into() }
     }
 
-    /// The ledger at `place` admits only the formats from `oldest` on.
+    /// Creates an [`Error::NotAdmitted`]: the ledger at `place` admits only format `oldest` and later.
     pub fn not_admitted(place: impl Into<String>, oldest: u32) -> Self {
         Self::NotAdmitted { place: place.into(), oldest }
     }
@@ -281,7 +281,7 @@ impl Error {
         matches!(self.root(), Self::Invalid { .. } | Self::CaseDiffers { .. })
     }
 
-    /// Whether the store is unreachable or busy, so a retry may succeed.
+    /// Whether the store is unreachable, busy or misconfigured, so a later retry may succeed.
     pub fn is_unavailable(&self) -> bool {
         matches!(self.root(), Self::Unavailable { .. } | Self::Busy { .. } | Self::Misconfigured { .. })
     }
@@ -324,8 +324,8 @@ pub fn check_size(what: &'static str, size: usize, most: usize) -> Result<()> {
     Err(Error::invalid(what, &size.to_string(), format!("is more than the {most} allowed")))
 }
 
-/// What a store answers, or nothing if it lacks the method. This is for what is only shown, never for what is copied or
-/// decided on.
+/// The store's result, or the default value if the store lacks the method. Use it only for data that is displayed,
+/// never for data that is copied or that a decision depends on.
 pub fn if_supported<T: Default>(answer: Result<T>) -> Result<T> {
     answer.or_else(|error| if error.is_unsupported() { Ok(T::default()) } else { Err(error) })
 }

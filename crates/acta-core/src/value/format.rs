@@ -8,8 +8,8 @@ use crate::value::{Error, Result};
 
 /// The format of a ledger's data, and the oldest format whose releases may still use it.
 ///
-/// Formats are numbered alike on every provider: 1 is release 0.1.0 and 2 is 0.1.1. The number rises with every change of
-/// what is stored.
+/// Formats are numbered alike on every provider: 1 is release 0.1.0 and 2 is 0.1.1. The number rises with every change
+/// of what is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Format {
@@ -19,7 +19,7 @@ pub struct Format {
     pub oldest: u32,
 }
 
-/// That of a new ledger, which has every feature on.
+/// The format of a new ledger, with every feature enabled.
 impl Default for Format {
     fn default() -> Self {
         Self::of(Self::CURRENT, Self::CURRENT)
@@ -29,14 +29,14 @@ impl Default for Format {
 impl Format {
     /// The format of this release.
     pub const CURRENT: u32 = 9;
-    /// This release's format, and the oldest one that can work beside it. A migration stops admitting older ones.
+    /// This release's format, and the oldest format that can run alongside it. A migration stops admitting older ones.
     #[doc(hidden)]
     pub const RELEASE: Self = Self::of(Self::CURRENT, 8);
     /// The first format with timeouts, debouncing, held lanes and turns.
     pub(crate) const CONTROLS: u32 = 5;
     /// The first format with dependencies and children.
     pub(crate) const WORKFLOWS: u32 = 6;
-    /// The first format with schedules that the ledger keeps.
+    /// The first format with schedules stored in the ledger.
     pub(crate) const STORED_SCHEDULES: u32 = 6;
     /// The first format with attachments.
     pub(crate) const ATTACHMENTS: u32 = 7;
@@ -46,7 +46,7 @@ impl Format {
     pub(crate) const GATES: u32 = 9;
     /// The first format with waits for any signal, and with tokens that follow their jobs.
     pub(crate) const WAITS: u32 = 9;
-    /// Stands for the ledgers of 0.1, which record no format.
+    /// The format assumed for ledgers of release 0.1, which record none.
     #[doc(hidden)]
     pub const UNRECORDED: Self = Self::of(2, 1);
 
@@ -59,13 +59,13 @@ impl Format {
         Self::of(self.version.max(other.version), self.oldest.max(other.oldest))
     }
 
-    /// Whether the releases of this format can go on working while `release` migrates the ledger.
+    /// Whether releases of this format can keep working while `release` migrates the ledger.
     #[doc(hidden)]
     pub fn can_run_beside(self, release: Self) -> bool {
         self.version >= release.oldest
     }
 
-    /// The format after a migration by `release`. If that takes a stop, nothing is left to finalize.
+    /// The format after a migration by `release`. A migration that stops the older releases also finalizes the ledger.
     #[doc(hidden)]
     #[must_use]
     pub fn migrated_by(self, release: Self) -> Self {
@@ -101,7 +101,7 @@ impl Format {
         )))
     }
 
-    /// Refuses an `operation` that would leave out a later release's data.
+    /// Refuses an `operation` that would lose data written by a later release.
     pub(crate) fn check_known(self, operation: &str, place: impl fmt::Display) -> Result<()> {
         if !self.is_newer() {
             return Ok(());
@@ -123,7 +123,7 @@ impl fmt::Display for Format {
 /// A feature, and the oldest format whose releases handle it.
 pub type Feature = (&'static str, u32);
 
-/// Schedules that any scheduler fires.
+/// Schedules that are stored in the ledger, so that any scheduler can fire them.
 pub const STORED_SCHEDULES: Feature = ("a stored schedule", Format::STORED_SCHEDULES);
 
 /// Robots that an operator pauses.

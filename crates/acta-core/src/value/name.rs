@@ -192,8 +192,8 @@ pub fn shell_quote(text: &str) -> String {
 
 /// A queue: the scope of claims, lanes and keys.
 ///
-/// It is parsed from `jobs/NAME` or `queues/NAME`, `transactions/NAME`, and `plain/NAME` or a bare name. It is stored and
-/// displayed as `queues/NAME`, `transactions/NAME` or `NAME`.
+/// It is parsed from `jobs/NAME` or `queues/NAME`, `transactions/NAME`, and `plain/NAME` or a bare name. It is stored
+/// and displayed as `queues/NAME`, `transactions/NAME` or `NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Namespace {
     family: Family,

@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 
 use crate::value::{Error, Json, Result};
 
-/// Longer values are cut, so that they fit an index.
+/// Longer values are truncated, so that they fit in an index.
 pub(crate) const MAX_CHARS: usize = 200;
 
 pub(crate) fn check(what: &'static str, pointer: &str) -> Result<()> {

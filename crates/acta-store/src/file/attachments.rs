@@ -1,7 +1,7 @@
 //! Attachments, as `attachments/<id>.data` with a description in `<id>.json`.
 //!
-//! Empty files serve as indexes: `jobs/<job id>/<id>` for a job's files, and `doubtful/<id>` for those that a purge must
-//! look at. The description decides, so a crash may leave an index entry too many, but never one too few.
+//! Empty files serve as indexes: `jobs/<job id>/<id>` for a job's files, and `doubtful/<id>` for the files that a purge
+//! must check. The description is authoritative, so a crash may leave an extra index entry, but never a missing one.
 
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};

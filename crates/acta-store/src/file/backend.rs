@@ -120,8 +120,8 @@ impl Files {
         Ok(())
     }
 
-    /// Makes what was read durable. Its writer may have died before it synced the folder, and a repeat of that write
-    /// would be acknowledged without another.
+    /// Syncs the folders of the files that were read. Their writer may have died before syncing, and a repeat of its
+    /// operation would then be acknowledged without a new write.
     pub(super) fn sync_read(&mut self) -> Result<()> {
         self.unsynced.iter().filter(|folder| folder.is_dir()).try_for_each(|folder| disk::sync_folder(folder))?;
         self.unsynced.clear();
@@ -143,7 +143,7 @@ impl Files {
         self.root.join(folder.map_or("", |(_, folder)| folder)).join(format!("{}.json", namespace.name()))
     }
 
-    /// The name cannot collide with a namespace's file.
+    /// The path of a namespace's statistics file. Its name cannot collide with a namespace's file.
     fn vitals_path(&self, namespace: &Namespace) -> PathBuf {
         self.path(namespace).with_file_name(format!(".{}.vitals.json", namespace.name()))
     }
@@ -186,7 +186,7 @@ impl Files {
         for namespace in self.namespaces()? {
             let path = self.path(&namespace);
             let Some(text) = disk::read(&path)? else { continue };
-            // A file that can't be read stops its own queue only.
+            // An unreadable file affects only its own queue.
             if let Ok(Read { contents, .. }) = parse(&namespace, &path, &text, &mut common, self.clock.now()) {
                 for name in contents.jobs.values().filter_map(|job| job.identity.name.as_ref()) {
                     common.add_name(name);
@@ -220,7 +220,7 @@ fn parse(namespace: &Namespace, path: &Path, text: &[u8], common: &mut Common, n
     read.map_err(|flaw| unreadable(path, flaw))
 }
 
-/// A ledger that no longer admits this release may have a shape that it cannot read, which is then not reported as damage.
+/// Parses `.ledger.json`. If that fails and the ledger no longer admits this release, reports that instead of damage.
 fn parse_common(root: &Path, bytes: &[u8]) -> Result<(Common, Unknown)> {
     utf8(bytes).and_then(common::read).map_err(|flaw| {
         let refusal = utf8(bytes).ok().and_then(common::format).and_then(|f| f.check_admitted(root.display()).err());
@@ -228,7 +228,7 @@ fn parse_common(root: &Path, bytes: &[u8]) -> Result<(Common, Unknown)> {
     })
 }
 
-/// Fails if the ledger does not admit this release. Other faults are left to the calls that meet them.
+/// Fails if the ledger does not admit this release. Other errors are left to the calls that encounter them.
 pub(super) fn check_admitted(root: &Path) -> Result<()> {
     let bytes = disk::read(&root.join(COMMON)).unwrap_or_default().unwrap_or_default();
     utf8(&bytes).ok().and_then(common::format).map_or(Ok(()), |format| format.check_admitted(root.display()))
@@ -327,7 +327,7 @@ impl SnapshotBackend for Files {
         }
         let namespace = contents.queue.namespace.clone();
         let path = self.path(&namespace);
-        // Manual edits do not take the lock.
+        // Check for manual edits, which do not take the lock.
         let (before, kept) = self.seen.remove(&namespace).map(|seen| (seen.text, seen.kept)).unzip();
         let kept = kept.unwrap_or_default();
         if disk::read(&path)? != before {
@@ -342,7 +342,7 @@ impl SnapshotBackend for Files {
             *stamp = disk::stamp(&path);
         }
         self.traffic.writes += 1;
-        // With unknown data, the next call parses the file again, so that what was left out now cannot return.
+        // If the file has unknown data, make the next call parse it again, so that data dropped now cannot reappear.
         let contents = kept.is_empty().then_some(contents);
         self.seen.insert(namespace, CachedNamespace { text, contents, kept, is_repaired: false });
         Ok(())
@@ -458,7 +458,7 @@ impl SnapshotBackend for Files {
         let bytes = bytes.map_err(|error| unavailable(&path, error))?;
         self.common = None;
         self.write(&path, &bytes)?;
-        // What was left out now must not return with a later object of the same name.
+        // Parse again, so that unknown members dropped now do not reappear on a later object of the same name.
         let unknown = if unknown.is_empty() { unknown } else { parse_common(&self.root, &bytes)?.1 };
         self.common = Some(CachedCommon { text: Some(bytes), common: common.clone(), unknown, is_ahead: false });
         Ok(())

@@ -24,7 +24,7 @@ struct CommonText {
     definitions: Vec<Definition>,
     #[serde(skip_serializing_if = "Option::is_none")]
     openness: Option<FirstOpenness>,
-    /// Takes the place of `openness` once that holds the barrier.
+    /// The write mode, once `openness` holds the barrier.
     #[serde(skip_serializing_if = "Option::is_none")]
     mode: Option<Openness>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -35,7 +35,7 @@ struct CommonText {
     throttles: BTreeMap<Namespace, BTreeMap<String, Throttle>>,
 }
 
-/// The 0.1 releases ignore `format` and drop what they do not know. A write mode that they cannot read keeps them out.
+/// The 0.1 releases ignore `format` and drop unknown data. `Barrier`, a write mode they cannot read, keeps them out.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "is")]
 enum FirstOpenness {
@@ -81,7 +81,7 @@ pub(super) fn read(text: &str) -> Result<(Common, Unknown), ParseError> {
     Ok((common, Unknown::at(text, &unknown)))
 }
 
-/// Unknown settings are kept for as long as their queue `exists`.
+/// Serialises the file. A queue's unknown settings are kept for as long as the queue `exists`.
 pub(super) fn write(
     common: &Common,
     unknown: &Unknown,

@@ -73,7 +73,7 @@ pub(super) fn unavailable(path: &Path, error: impl std::fmt::Display) -> Error {
     Error::Unavailable { place: path.display().to_string(), why: error.to_string() }
 }
 
-/// Refuses a file that is named after a queue or a job, if that name is a device.
+/// Rejects a file that is named after a queue or a job if Windows reserves that name for a device.
 pub(super) fn check_name(path: &Path) -> Result<()> {
     if !crate::platform::is_device(path) {
         return Ok(());
@@ -102,7 +102,6 @@ pub(super) fn replace(path: &Path, bytes: &[u8], _tick: &WriteLock) -> Result<()
     let beside = beside(path);
     let written = write_new(&beside, bytes, path);
     if written.is_err() {
-        // Remove the partially written file.
         let _ = std::fs::remove_file(&beside);
     }
     written.map_err(|error| unavailable(&beside, error))?;

@@ -36,7 +36,7 @@ pub(super) struct Read {
     pub(super) kept: Kept,
 }
 
-/// Unknown data that [`Contents`] has no place for: that which is not directly in the queue or in an item.
+/// Unknown data that [`Contents`] cannot hold, because it is not a direct member of the queue or of an item.
 #[derive(Debug, Default)]
 pub(super) struct Kept {
     members: Unknown,
@@ -134,7 +134,7 @@ fn stored_key(record: &KeyRecord) -> Key {
     Key { item: id, state, digest, expires_at }
 }
 
-/// Serialises a namespace, with what a later release had written into its file.
+/// Serialises a namespace, including the data that a later release wrote to its file.
 pub(super) fn write(contents: &Contents, kept: &Kept) -> serde_json::Result<Vec<u8>> {
     let ids = LazyCell::new(|| contents.jobs.values().map(|job| job.identity.id.as_str()).collect::<HashSet<_>>());
     let events = events::merged(contents, &kept.events, |id| ids.contains(id));

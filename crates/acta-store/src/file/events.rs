@@ -1,4 +1,4 @@
-//! The `events` of a queue file, including those of kinds that only a later release knows.
+//! The `events` of a queue file, including kinds of event that only a later release knows.
 
 use std::collections::HashMap;
 
@@ -12,14 +12,14 @@ use serde_json::value::RawValue;
 
 use super::text::{self, Fields, ParseError};
 
-/// Events of unknown kinds, by their item. Each has the number of that item's known events before it.
+/// Events of unknown kinds, each with its item and the number of that item's known events that precede it.
 pub(super) type UnknownEvents = Vec<(Option<JobId>, usize, Json)>;
 
 #[derive(Default)]
 pub(super) struct Events {
     pub(super) history: Vec<Entry>,
     pub(super) of_unknown_kinds: UnknownEvents,
-    /// The unknown members of the others.
+    /// The unknown members of the known events.
     pub(super) unknown_members: Vec<Path>,
 }
 
@@ -61,7 +61,7 @@ pub(super) enum Event<'a> {
     Unknown(&'a Json),
 }
 
-/// All events, each item's in their order. `exists` says whether an item is still in the queue.
+/// All events, keeping the order of each item's events. `exists` says whether an item is still in the queue.
 pub(super) fn merged<'a>(
     contents: &'a Contents,
     unknown: &'a UnknownEvents,

@@ -31,12 +31,12 @@ pub(super) struct JobMetadata {
     pub(super) ready_since: Option<Timestamp>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) holds_lane: bool,
-    /// It heads its lane although a job with an earlier position has been restarted behind it.
+    /// The job heads its lane, although a job with an earlier position has been restarted behind it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) leads_lane: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) key_hold: Option<Hold>,
-    /// Its key has gone to a successor, so it must not get the key back when that one frees it.
+    /// A successor has taken the job's key, so the job must not get it back when the successor frees it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) key_passed: bool,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -86,7 +86,7 @@ pub(super) fn keys(
         let is_held = record.expires_at.is_some()
             || holder.is_some_and(|job| job.standing.reserves_key() || record.is_released());
         if let Some(job) = holder.filter(|job| record.is_released() && job.standing.reserves_key()) {
-            // A manual edit has restarted it.
+            // A manual edit has restarted the job.
             record.digest = digest(&job.identity.payload);
         }
         if !is_held && is_delivery_key(key) {

@@ -41,7 +41,7 @@ pub(super) fn read(text: &[u8]) -> Stats {
     (vitals, measures.into_iter().map(|(number, values)| (start(number), Measures::from_array(values))).collect())
 }
 
-/// `before` is the file that is replaced.
+/// Serialises the statistics. `before` is the replaced file, whose unknown members are kept.
 pub(super) fn write((vitals, measures): &Stats, before: Option<&[u8]>) -> serde_json::Result<Vec<u8>> {
     let row = |(at, flow): (&Timestamp, &Flow)| {
         let Flow { added, claimed, succeeded, failed, cancelled } = *flow;

@@ -84,7 +84,7 @@ pub(super) fn write(
     Ok(text.into_bytes())
 }
 
-/// Paths inside a value, as seen from where that value is at `start`.
+/// Prefixes each of `paths` with `start`.
 pub(super) fn below(start: &[Step], paths: Vec<Path>) -> impl Iterator<Item = Path> {
     paths.into_iter().map(move |path| [start, &path].concat())
 }

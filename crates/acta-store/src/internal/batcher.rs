@@ -57,7 +57,7 @@ impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
             .push(Pending { request, bytes, reply });
         if is_first {
             let mut sender = Sender { batcher: Arc::clone(self), namespace: Some(namespace) };
-            // A task of its own, so that a caller who stops waiting does not fail the others.
+            // Use a separate task, so that a caller that stops waiting does not fail the others.
             tokio::spawn(async move {
                 while let Some(batch) = sender.next_batch() {
                     let (requests, replies): (_, Vec<_>) =
@@ -66,7 +66,7 @@ impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
                     for (reply, result) in replies.into_iter().zip(call.await) {
                         let _ = reply.send(result);
                     }
-                    // Lets the callers that were just answered join the next batch.
+                    // Let the callers that just got their results join the next batch.
                     tokio::task::yield_now().await;
                 }
             });

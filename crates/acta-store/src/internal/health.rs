@@ -16,7 +16,7 @@ pub struct Health {
 }
 
 impl Health {
-    /// For the loop that the log calls `task`.
+    /// Creates a tracker for a loop. `task` is the loop's name in the log.
     pub fn new(task: impl Into<String>) -> Self {
         Self { task: task.into(), failing: None }
     }
@@ -24,7 +24,7 @@ impl Health {
     /// Records a failed iteration.
     pub fn failed(&mut self, error: &dyn Display) {
         let now = Instant::now();
-        // As a string field, so that the subscriber escapes control characters.
+        // Log the error as a string field, so that the subscriber escapes control characters.
         let error = error.to_string();
         match &mut self.failing {
             None => {

@@ -1,4 +1,4 @@
-//! Plumbing that the other Acta crates share. It is not offered to applications, and may change in any release.
+//! Helpers that the other Acta crates share. They are not for applications, and may change in any release.
 
 pub mod batcher;
 pub mod health;

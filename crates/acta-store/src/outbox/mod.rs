@@ -110,7 +110,7 @@ impl Polled {
     fn of(rows: impl IntoIterator<Item = (Row, Option<i64>)>) -> Self {
         let mut seen = Self::default();
         for (mut row, first_held) in rows {
-            // Lanes are compared by this text.
+            // Normalise the queue's name, because lanes are compared by this text.
             if let Some(queue) = row.namespace.contains('/').then(|| row.namespace.parse::<Namespace>().ok()).flatten()
             {
                 row.namespace = queue.to_string();

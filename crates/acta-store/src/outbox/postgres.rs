@@ -54,7 +54,7 @@ impl PostgresOutbox {
             if error.code() == Some(&tokio_postgres::error::SqlState::UNDEFINED_TABLE) {
                 why.push_str("; create it with the script from `orchestrator outbox ddl --for postgres`");
             }
-            // A table in a publication has no replica identity.
+            // This code means that a table in a publication has no replica identity.
             if error.code() == Some(&tokio_postgres::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE) {
                 why.push_str("; run the script that `orchestrator outbox ddl --for postgres --upgrade` prints");
                 return Error::misconfigured(&self.place, why);

@@ -133,8 +133,8 @@ impl Dialect {
     }
 
     /// Expands a statement template for this database. `{in 1}` tests membership in the list parameter `$1`. `{free 1}`
-    /// selects the rows with those ids for an update, skipping locked rows on PostgreSQL. `{queue}` is the one spelling
-    /// of a row's queue that deferred and parked rows get, so that they hold back their lane in every spelling.
+    /// selects the rows with those ids for an update, skipping locked rows on PostgreSQL. `{queue}` is the canonical
+    /// name of a row's queue. Deferred and parked rows get it, so that they hold back their lane in every spelling.
     fn statement(self, table: &TableName, text: &str) -> String {
         const QUEUE: &str = "CASE substr(@, 1, 5) WHEN 'jobs/' THEN replace(@, 'jobs/', 'queues/') \
                              ELSE CASE substr(@, 1, 6) WHEN 'plain/' THEN substr(@, 7) ELSE @ END END";

@@ -17,8 +17,8 @@ use super::rows::PgRows;
 use super::session::{NamespaceNumber, Session, params, statement};
 use super::transaction::{existing, with_rules};
 
-/// All writers queue behind a request for the whole ledger, heartbeats too. It therefore waits in several
-/// attempts, which grow until they outlast ordinary transactions.
+/// Counts attempts to lock the whole ledger. All writers, even heartbeats, queue behind such a request, so it waits in
+/// several attempts whose timeouts grow until they outlast ordinary transactions.
 #[derive(Default)]
 pub(super) struct Attempts(AtomicU32);
 
@@ -95,7 +95,7 @@ impl PostgresStore {
 struct Locked {
     namespace: Namespace,
     ids: Vec<JobId>,
-    /// Whether they may take their keys again.
+    /// Whether the action restarts jobs, which may then take their deduplication keys again.
     restarts: bool,
 }
 
@@ -137,7 +137,7 @@ pub(super) fn swap_config(
     if (new.limits != expected.limits && !changes_only_quotas)
         || (&new.fair_by, new.on_lane_failure) != (&expected.fair_by, expected.on_lane_failure)
     {
-        // A write in progress has read the old settings, and may park or hold jobs by them.
+        // Wait for writes in progress, which have read the old settings and may park or hold jobs accordingly.
         attempts.bound_next(session)?;
         session.all(statement!("lock_out_claims"), &[])?;
     }
@@ -172,7 +172,7 @@ pub(super) fn write_config(
     Ok((ns, queue))
 }
 
-/// Waits for the writes in progress, so that none by an older release commits afterwards.
+/// Finalizes the format. It waits for writes in progress, so that no write of an older release commits afterwards.
 pub(super) fn finalize(session: &Session, attempts: &Attempts) -> Result<()> {
     attempts.bound_next(session)?;
     session.all(statement!("exclude_own_writers"), &[])?;

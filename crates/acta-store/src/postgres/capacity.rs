@@ -1,7 +1,7 @@
-//! Who gets a pooled connection, and how long it may wait for a lock with it.
+//! Decides which call gets a pooled connection, and how long the call may wait for a lock.
 //!
-//! An application's open transaction can block any number of calls. They must not take all connections, so one always
-//! stays in circulation: a call that meets a lock there gives it back soon, and tries again later.
+//! An application's open transaction can block any number of calls. They must not take all connections, so one is kept
+//! available: a call that meets a lock on that connection releases it soon, and tries again later.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,11 +27,11 @@ pub(super) enum Call {
     Urgent,
     /// Urgent, and allowed even if the ledger no longer admits this release.
     Heartbeat,
-    /// A settle or a report. It too is allowed to a release that is no longer admitted.
+    /// A settle or a report. Also allowed if the ledger no longer admits this release.
     Result,
-    /// Gives up early, because its worker's results wait behind it while their leases run out.
+    /// A settle with a claim. It gives up early, because its worker's results wait for it while their leases run out.
     Exchange,
-    /// Gives up early, because the relay has other queues to serve.
+    /// An outbox delivery. It gives up early, because the relay has other queues to serve.
     Delivery,
     Other,
 }
@@ -54,9 +54,9 @@ pub(super) struct Capacity {
     line: Mutex<()>,
     shared: Arc<Semaphore>,
     reserved: Arc<Semaphore>,
-    /// The rights to wait long for a lock: one fewer than there are shared connections.
+    /// Permits to wait long for a lock: one fewer than there are shared connections.
     long_waits: Arc<Semaphore>,
-    /// Each call that has met a lock holds a clone.
+    /// Counts the calls that have met a lock. Each of them holds a clone.
     blocked: Arc<()>,
 }
 
@@ -68,7 +68,7 @@ impl Capacity {
         Self { line: Mutex::default(), shared, reserved, long_waits, blocked: Arc::default() }
     }
 
-    /// Waits for the right to use a connection.
+    /// Waits for a permit to use a connection.
     pub(super) async fn admit(&self, call: Call) -> OwnedSemaphorePermit {
         if !call.is_urgent() {
             let _front = self.line.lock().await;
@@ -135,7 +135,7 @@ impl LockBudget<'_> {
         let pause = self.pause.min(self.left());
         self.pause *= 2;
         if self.long_wait.take().is_some() {
-            // The attempt chose a shorter timeout, to let others pass.
+            // The attempt set a shorter timeout itself, to let other calls through.
             sleep(pause).await;
         } else {
             self.long_wait = timeout(pause, acquire(&self.capacity.long_waits)).await.ok();

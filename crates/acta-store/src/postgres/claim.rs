@@ -52,7 +52,7 @@ impl<'c> ClaimParams<'c> {
         .to_vec()
     }
 
-    /// An empty claim has a reason only if it was cut short.
+    /// Decodes a claim's rows. An empty claim has a reason only if it was cut short.
     fn result(&self, rows: &[Row]) -> Result<ClaimAnswer> {
         let outcome = match rows.first() {
             None => ClaimOutcome::Nothing(None),
@@ -193,7 +193,7 @@ impl PostgresStore {
     }
 }
 
-/// A repeated claim that meets a lock is empty, as when other transactions have locked all candidates.
+/// Turns a repeated claim's lock timeout into an empty claim, as if other transactions had locked all candidates.
 fn or_nothing(claimed: Result<ClaimAnswer>) -> Result<ClaimAnswer> {
     match claimed {
         Err(error) if error.is_busy() => Ok(ClaimAnswer { outcome: ClaimOutcome::Nothing(None), trace: None }),
@@ -214,7 +214,7 @@ fn claim_inspected(
         get(&session.one(statement!("recover"), params![call.queue => TEXT, admits => BOOL, call.now => INT8])?, 0)?;
     let recovered: Vec<u64> = recovered.into_iter().map(i64::cast_unsigned).collect();
     let recovered = with_rules(session, clock, &claim.namespace, |rules| rules.states(&recovered))?.unwrap_or_default();
-    // One at a time: a claim that is about to be undone must not hide the head from the one that expects it.
+    // Serialise these claims: one that will be undone must not hide the head from a claim that expects that job.
     session.all(statement!("lock_claims"), params![ns => INT4])?;
     session.command("SAVEPOINT claim")?;
     let mut outcome = call.result(&session.all(statement!("claim"), &call.params())?)?.outcome;
@@ -224,7 +224,7 @@ fn claim_inspected(
     if let Some(expected) = claim.expect.clone().filter(|_| claim.expect != found && !is_cut_short) {
         if found.is_some() {
             session.command("ROLLBACK TO claim")?;
-            // The jobs that the claim has brought back from the breaker stay back.
+            // The rollback also undid the requeuing of jobs that the breaker had set aside, so repeat that.
             let gate = params![call.queue => TEXT, call.robot => TEXT, call.names => TEXT_ARRAY, call.now => INT8];
             session.all(statement!("tidy_gate"), gate)?;
         }

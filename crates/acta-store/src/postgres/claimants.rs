@@ -1,4 +1,4 @@
-//! What settles, heartbeats and reports share: which jobs, who claims to hold them, and why that is refused.
+//! The parameters and errors that settles, heartbeats and reports share: the jobs, their claimants and the refusals.
 
 use acta_core::rules::Refusal;
 use acta_core::store::Claimant;

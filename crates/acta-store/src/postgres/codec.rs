@@ -83,7 +83,7 @@ pub(super) fn flags_of(job_state: &JobState) -> i16 {
         | bit(job_state.key_hold == KeyHold::WhileLive, flag::KEY_WHILE_LIVE)
 }
 
-/// The last outcome as one number.
+/// Packs the last settle's digest and state into one number.
 pub(super) fn packed(settled: Settled) -> i64 {
     settled.mark << 4 | i64::from(settled.state.code())
 }
@@ -250,7 +250,7 @@ pub(super) fn entry(row: &Row) -> Result<Entry> {
     })
 }
 
-/// `None` for a kind of event that only a later release knows.
+/// Decodes a history entry. Returns `None` for a kind of event that only a later release knows.
 pub(super) fn known_entry(row: &Row) -> Result<Option<Entry>> {
     acta_core::internal::is_known_event(get(row, 2)?).then(|| entry(row)).transpose()
 }

@@ -44,12 +44,12 @@ impl Client {
         result
     }
 
-    /// Awaits a statement, which fails if the connection turns out to be silent.
+    /// Awaits a statement, which fails if the connection stops responding.
     pub(crate) async fn watch<T>(&self, statement: impl Future<Output = T>) -> T {
         self.watch_since(Instant::now(), statement).await
     }
 
-    /// The same for more rows of a statement that was `sent` earlier.
+    /// Like `watch`, for further rows of a statement that was `sent` earlier.
     pub(super) async fn watch_since<T>(&self, sent: Instant, statement: impl Future<Output = T>) -> T {
         let mut statement = std::pin::pin!(statement);
         let silence = async {
@@ -123,7 +123,7 @@ impl Connections {
         }
     }
 
-    /// Runs a transaction, given its connection and its `lock_timeout`. Repeats it while it times out and may wait on.
+    /// Runs a transaction, given its connection and `lock_timeout`. Retries lock timeouts within the call's budget.
     pub(super) async fn bounded<T, F>(&self, call: Call, attempt: impl Fn(Client, String) -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,

@@ -26,12 +26,12 @@ use crate::random::system_random;
 
 type Transport = tokio_postgres::Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>;
 
-/// How long an abandoned statement may go on. Most end in that time, which saves a new connection.
+/// How long an abandoned statement may keep running. Most end in that time, which avoids opening a new connection.
 const CANCEL_AFTER: Duration = Duration::from_millis(250);
 /// How long the disk counts as full after a write has failed for lack of space.
 const FULL_FOR: Duration = Duration::from_secs(10);
 
-/// The settings that come from files, as they were last readable.
+/// The settings that come from files, as last read successfully.
 struct Credentials {
     hosts: Vec<Config>,
     tls: MakeRustlsConnect,
@@ -126,7 +126,7 @@ impl Connector {
                 }
             }
         }
-        // A wrong password on the live host says more than a timeout on a dead one.
+        // A wrong password on the live host is more informative than a timeout on a dead one.
         let error = errors.into_iter().min_by_key(|error| matches!(error, Error::Unavailable { .. }));
         Err(error.unwrap_or_else(|| Error::misconfigured(&self.place, "no host is given")))
     }
@@ -149,8 +149,8 @@ async fn connect_to(mut host: Config, tls: &MakeRustlsConnect) -> Result<(Client
 
 /// Runs a connection until it fails, which the next call on its client reports.
 ///
-/// A commit whose wait for a standby is cancelled succeeds with a warning. That ends the connection too, so that the caller
-/// sees an unknown outcome.
+/// A commit whose wait for a standby is cancelled succeeds with a warning. That ends the connection too, so that the
+/// caller sees an unknown outcome.
 async fn drive(mut transport: Transport, traffic: Traffic) {
     let mut next = |context: &mut Context<'_>| {
         traffic.note();
@@ -158,7 +158,7 @@ async fn drive(mut transport: Transport, traffic: Traffic) {
     };
     while let Some(Ok(message)) = poll_fn(&mut next).await {
         if let AsyncMessage::Notice(notice) = message {
-            // Where the driver would have put it.
+            // Log the notice under the target that the driver would have used.
             log::info!(target: "tokio_postgres::connection", "{}: {}", notice.severity(), notice.message());
             if notice.routine() == Some("SyncRepWaitForLSN") {
                 return;
@@ -237,7 +237,7 @@ impl Connection {
             return;
         }
         self.is_cancelled.store(true, Relaxed);
-        // A pooler forwards the request only while the connection is open. If it fails, the lock timeout remains.
+        // A pooler forwards the request only while the connection is open. If it fails, the lock timeout still applies.
         let cancel = async {
             self.client.cancel_token().cancel_query(self.tls.clone()).await?;
             idle.await
@@ -245,7 +245,7 @@ impl Connection {
         let _ = tokio::time::timeout(CONNECT_TIMEOUT, Box::pin(cancel)).await;
     }
 
-    /// Ends a silent connection. The others of its generation lead to the same server, so they are not used again.
+    /// Closes an unresponsive connection. Others of its generation go to the same server, so they are not reused.
     pub(super) fn abandon(&self) {
         tracing::warn!(url = self.place, "a connection has gone silent; opening new ones");
         self.generation.fetch_max(self.opened_in + 1, Relaxed);

@@ -16,7 +16,7 @@ use super::enqueue::{Columns, enqueued};
 use super::session::{NamespaceNumber, Session, params, statement};
 use super::{PostgresStore, codec, errors, transaction};
 
-/// Returns the status of each delivery.
+/// The result of each delivery, by key.
 type Known = BTreeMap<Label, Delivered>;
 
 /// Deliveries to accept, or else to close.
@@ -122,7 +122,7 @@ impl DeliveryContext<'_> {
     }
 }
 
-/// The records of those keys that are stored.
+/// The stored records of these keys.
 pub(super) fn key_records<'k>(
     session: &Session,
     ns: NamespaceNumber,
@@ -133,7 +133,7 @@ pub(super) fn key_records<'k>(
     rows.iter().map(|row| Ok((Label::trusted(codec::get::<&str>(row, 4)?), codec::key_record(row, 0)?))).collect()
 }
 
-/// The results in key order. Repeats of a new key are reported as known.
+/// The results in the order of `keys`. Repeats of a new key are reported as known.
 fn answers(keys: &[&Label], mut known: Known, mut changed: Known) -> Result<Vec<Delivered>> {
     let answer = |key: &&Label| {
         let answer = changed.remove(*key).inspect(|answer| {
@@ -166,8 +166,8 @@ impl<'a> Arrivals<'a> {
         new
     }
 
-    /// Adds the jobs. Returns each result and the keys to store: a delivery's additional keys, or its job's keys if it
-    /// has no others.
+    /// Adds the jobs. Returns each result and the key records to store: a separate record for each delivery that needs
+    /// one, or the jobs' own keys if no job has another deduplication key.
     fn add(
         self,
         session: &Session,

@@ -112,7 +112,7 @@ impl PostgresStore {
         let results =
             enqueued(&self.db.all(Some(enqueue.namespace.family()), statement!("enqueue"), &columns.params()).await?)?;
         randoms.take(results.iter().filter(|result| result.created).count());
-        // After the commit, because NOTIFY inside it would prevent group commit. Awaited, because the process may exit next.
+        // Notify after the commit, to allow group commit. Await it, because the process may exit next.
         self.wake(&enqueue.namespace).await;
         Ok(results)
     }

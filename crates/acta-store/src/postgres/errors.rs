@@ -22,7 +22,7 @@ struct Refused {
 /// The SQLSTATE prefix of the ledger's own errors. The last digit gives the kind, for callers that ignore the detail.
 const REFUSED: &str = "ACTA";
 
-/// What `acta._refuse_link` can refuse.
+/// The fields that `acta._refuse_link` can reject.
 const LINK_FIELDS: [&str; 11] = [
     "attachments",
     "after",
@@ -64,7 +64,7 @@ pub(super) fn translate(place: &str, family: Option<Family>, error: &tokio_postg
     }
 }
 
-/// The driver exposes these causes only as text.
+/// Whether the connection settings are wrong. The driver exposes these causes only as text.
 fn is_misconfigured(error: &tokio_postgres::Error) -> bool {
     let text = with_source(error);
     ["does not support TLS", "invalid peer certificate", "invalid configuration"]

@@ -16,14 +16,14 @@ const EXPECTED_SCHEMA: &str = include_str!("sql/schema_objects.txt");
 
 const REPAIR: &str = "run `SELECT acta.repair()` as the schema's owner";
 
-/// More than the free space that a table usually has, so that it must grow.
+/// More than the free space that a table usually has, so that the probe makes the table grow.
 const THOROUGH_PROBE_BYTES: i32 = 4 << 20;
 const PROBE_BYTES: i32 = 8 << 10;
 const LONG_TRANSACTION_SECONDS: i64 = 600;
 
 impl PostgresStore {
-    /// The first probe is thorough, and so are those after a failure. Frequent ones must be small, and may then fit into
-    /// free space of their table while others cannot grow, so recent failures of real writes count too.
+    /// Tests that writes succeed. The first probe and those after a failure are large. The frequent ones must be small,
+    /// and may fit in their table's free space while other tables cannot grow, so recent failed writes count too.
     pub(super) async fn probe_writes(&self) -> Result<()> {
         let bytes = if self.has_room.load(Relaxed) { PROBE_BYTES } else { THOROUGH_PROBE_BYTES };
         let result = match self.db.connector().check_recent_writes() {

@@ -1,4 +1,4 @@
-//! What explanations read of the limits. Claims use the SQL functions.
+//! The reads of limit state that explanations need. Claims use the SQL functions.
 
 use acta_core::{JobId, JobState, Name, QueueConfig, Result, Timestamp};
 use tokio_postgres::Row;

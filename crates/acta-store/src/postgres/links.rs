@@ -75,7 +75,7 @@ impl PostgresStore {
     }
 }
 
-/// Also returns whether the spawn is a new one.
+/// Adds the children, and also returns whether the spawn is new rather than a repeat.
 fn add_children(session: &Session, spawn: &Spawn, stems: Vec<String>, now: Option<i64>) -> Result<(Spawned, bool)> {
     let Spawn { id, claimant, children, detached, .. } = spawn;
     let parent = |locks: bool| {
@@ -130,7 +130,7 @@ fn id_in(row: &Row) -> Result<JobId> {
     get::<&str>(row, 0).map(JobId::trusted)
 }
 
-/// For what only the SQL functions do.
+/// The error for an operation that only the SQL functions implement.
 fn in_sql<T>() -> Result<T> {
     Err(Error::conflict("the rules cannot do this on PostgreSQL, where a SQL function does it"))
 }

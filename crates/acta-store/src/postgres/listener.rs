@@ -97,7 +97,7 @@ impl Listener {
         listener.client.batch_execute("LISTEN acta").await.map_err(|_| End::Lost)?;
         listener.probe().await?;
         db.may_prepare();
-        // Covers the changes made before LISTEN took effect.
+        // Wake all workers, in case of changes made before LISTEN took effect.
         notifier.upgrade().ok_or(End::Lost)?.changes.note_all();
         Ok(listener)
     }

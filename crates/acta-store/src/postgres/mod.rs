@@ -89,12 +89,12 @@ pub const CONNECTIONS: usize = 5;
 
 /// Options for opening a ledger.
 pub struct Options {
-    /// The maximum number of connections, including one that listens for notifications. From five on, one is
-    /// opened only when slow statements keep a heartbeat or a readiness check waiting.
+    /// The maximum number of connections, including one that listens for notifications. With five or more, one is
+    /// reserved, and opened only when slow statements keep a heartbeat or a readiness check waiting.
     pub connections: usize,
     /// The clock. Defaults to the database's clock, which all machines share.
     pub clock: Option<Arc<dyn Clock>>,
-    /// The random source for ids and jitter. Defaults to those of this machine and the database.
+    /// The random source for ids and jitter. Defaults to the sources of this machine and the database.
     pub random: Option<Box<dyn Random>>,
 }
 
@@ -140,8 +140,8 @@ impl PostgresStore {
         })
     }
 
-    /// Creates the ledger if it is missing. Rejects an older, incomplete or unrelated schema, and a ledger that no longer
-    /// admits this release.
+    /// Creates the ledger if it is missing. Rejects an older, incomplete or unrelated schema, and a ledger that no
+    /// longer admits this release.
     pub async fn create_or_accept(&self) -> Result<()> {
         migrate::create_or_accept(&self.db).await
     }

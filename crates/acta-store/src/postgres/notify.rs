@@ -1,7 +1,7 @@
 //! Announces changes: directly within the process, and by NOTIFY to other processes.
 //!
 //! NOTIFY takes a global lock until its transaction ends, which would prevent group commit. It is therefore sent after
-//! the commit, and changes made while one is in flight share the next.
+//! the commit, and changes made while a NOTIFY is in flight share the next one.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -30,13 +30,13 @@ pub(super) struct Notifier {
     /// The queues for the next NOTIFY.
     pending: Mutex<BTreeSet<Namespace>>,
     is_sending: AtomicBool,
-    /// Ends the listener when it is dropped.
+    /// Dropping this sender stops the listener.
     listener: Mutex<Option<oneshot::Sender<()>>>,
     calls: AtomicUsize,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code panics while holding one.
+    // No code panics while holding these locks.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -105,7 +105,7 @@ impl Notifier {
                 continue;
             }
             let paths: Vec<String> = pending.iter().map(ToString::to_string).collect();
-            // Workers also poll, and the listener logs a lost connection.
+            // Ignore errors: workers also poll, and the listener logs a lost connection.
             let _ = self.db.all(None, statement!("notify"), params![paths => TEXT_ARRAY]).await;
             sleep(PAUSE).await;
         }
@@ -120,7 +120,7 @@ impl Notifier {
         watch.after(seen).await
     }
 
-    /// Starts the listener, unless it runs.
+    /// Starts the listener, unless it is already running.
     fn listen(self: &Arc<Self>) {
         let mut listener = lock(&self.listener);
         if listener.as_ref().is_none_or(oneshot::Sender::is_closed) {

@@ -14,7 +14,7 @@ use super::codec::get;
 use super::connection::Connections;
 use super::session::{column, params, statement};
 
-/// A heartbeat never waits for a row lock. It asks again this often, with this pause.
+/// A heartbeat never waits for a row lock. It retries up to this many times, with a pause in between.
 const BUSY_TRIES: usize = 400;
 const BUSY_PAUSE: Duration = Duration::from_millis(5);
 

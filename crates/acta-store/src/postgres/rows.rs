@@ -29,7 +29,7 @@ pub(super) struct PgRows<'s> {
     now: Timestamp,
     counts: BTreeMap<Tally, i64>,
     pub(super) announcements: Announcements,
-    /// What an overview has read ahead.
+    /// The statistics that an overview has prefetched.
     pub(super) figures: Option<&'s mut Figures>,
 }
 

@@ -90,7 +90,7 @@ fn encode(outcome: &Outcome) -> (i16, Option<String>, Option<i64>) {
 }
 
 impl PostgresStore {
-    /// Settles, and with the parameters of a claim also claims, in one round trip. Returns the claim's rows too.
+    /// Settles a wave and, given a claim's parameters, also claims, in one round trip. Also returns the claim's rows.
     pub(super) async fn settle_wave(&self, wave: &Wave, claim: &[Param<'_>]) -> Result<(Results, Vec<Row>)> {
         let mut randoms = self.randoms().await;
         let settle = SettleParams::new(

@@ -1,4 +1,4 @@
-//! Tells a connection that has gone silent from a slow statement.
+//! Distinguishes an unresponsive connection from a slow statement.
 //!
 //! After a failover, a TCP forwarder may keep old connections open and never answer on them. Keepalives reach only the
 //! forwarder, and a plain timeout would also end statements that are making progress. So a new connection asks the server.
@@ -14,7 +14,7 @@ use super::url::CONNECT_TIMEOUT;
 
 /// How long a connection may be quiet before the server is asked.
 const QUIET: Duration = Duration::from_secs(8);
-/// Covers the time that a statement or its answer is under way.
+/// The time allowed for a statement or its response to be in transit.
 const TRANSIT: Duration = Duration::from_secs(2);
 
 /// When a connection last had something to send or receive.
@@ -34,8 +34,8 @@ impl Traffic {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns once no answer can come to the statement that was `sent`. While the server cannot be reached, a new
-    /// connection would not help, so this goes on waiting.
+    /// Returns once the statement that was `sent` can no longer get a response. While the server is unreachable, a new
+    /// connection would not help, so this keeps waiting.
     pub(super) async fn silence(&self, connector: &Connector, sent: Instant) {
         loop {
             let last = self.last();
@@ -52,7 +52,7 @@ impl Traffic {
     }
 }
 
-/// Whether the server has a statement that could be the one that was `sent`. `None` if it does not say.
+/// Whether the server is running a statement that could be the one that was `sent`. `None` if it does not respond.
 async fn is_executing(connector: &Connector, sent: Instant) -> Option<bool> {
     let (client, transport) = connector.connect(None).await.ok()?;
     let (shortest, longest) = (TRANSIT.as_secs_f64(), (sent.elapsed() + TRANSIT).as_secs_f64());

@@ -114,7 +114,7 @@ pub(super) fn trends(
     Ok(queues.into_iter().map(trend).collect())
 }
 
-/// What an overview reads of its queues, with one statement for each kind.
+/// The statistics of an overview's queues, read with one statement for each kind.
 pub(super) struct Figures {
     tallies: ByQueue<(Tally, u64)>,
     holds: ByQueue<Entry>,

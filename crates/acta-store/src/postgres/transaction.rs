@@ -25,7 +25,7 @@ const BEGIN_READ: &str =
     "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL jit = off; SET LOCAL lock_timeout = '5s'";
 
 const COMMIT: &str = "COMMIT";
-/// A write that finds its work done must be as durable as the one that did it.
+/// Waits for standbys, because a write that finds its work already done must be as durable as the write that did it.
 const COMMIT_WRITE: &str = "SELECT acta._await_standbys(); COMMIT";
 
 /// The operation's time, from the injected clock or else the database.
@@ -92,7 +92,7 @@ impl PostgresStore {
         client.attend(tokio::task::spawn_blocking(run)).await.map_err(gone)?
     }
 
-    /// A write transaction with bounded lock waits. `work` runs again if it was rolled back for one.
+    /// A write transaction with bounded lock waits. `work` runs again if a lock timeout rolled it back.
     pub(super) async fn write<T: Send + 'static>(
         &self,
         work: impl Fn(&Session) -> Result<T> + Send + Sync + 'static,

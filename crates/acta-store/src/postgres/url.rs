@@ -44,8 +44,8 @@ impl PartialEq for Url {
 impl Eq for Url {}
 
 impl Url {
-    /// Like [`Url::hosts`], with the user and the password that the service and password files give now. The address
-    /// stays, so that a running process never moves to another ledger.
+    /// Like [`Url::hosts`], with the current user and password from the service and password files. The address never
+    /// changes, so that a running process never moves to another ledger.
     pub(super) fn current_hosts(&self) -> Result<Vec<Config>> {
         let (current, mut hosts) = (self.text.parse::<Self>()?, self.hosts());
         for host in hosts.iter_mut().filter(|_| current.to_string() == self.to_string()) {

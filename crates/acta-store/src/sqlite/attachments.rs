@@ -8,7 +8,7 @@ use super::connection::{Db, Statement, statement};
 use super::session::Session;
 use super::{codec, list, migrate};
 
-/// How many chunks one purge deletes. It must read their pages to free them.
+/// The maximum number of chunks that one purge deletes. SQLite must read their pages to free them.
 const MAX_PURGED: usize = 32;
 
 type Columns = (String, String, String, String, i64, Option<i64>, i64, Option<i64>);

@@ -12,7 +12,7 @@ use super::{SqliteStore, records};
 type Exchanged = (Vec<Result<SettleAnswer>>, ClaimAnswer);
 
 impl SqliteStore {
-    /// Settles and claims. `key` names the claim's receipt. Only a claim without a wave goes on to further rounds.
+    /// Settles and claims. `key` names the claim's receipt. A claim that was cut short is repeated only without a wave.
     pub(super) async fn exchange_jobs(
         &self,
         wave: Option<Wave>,

@@ -163,7 +163,7 @@ pub(super) fn candidate(row: &Row<'_>) -> Result<(u64, JobState, Identity)> {
     candidate_in(row)
 }
 
-/// The same for a row of any driver.
+/// Like [`candidate`], for a row from any driver.
 pub(super) fn candidate_in(row: &impl Columns) -> Result<(u64, JobState, Identity)> {
     Ok((number(row, 0)?, job_state(row, 1)?, identity(row, 1 + STATE_WIDTH)?))
 }
@@ -198,7 +198,7 @@ pub(super) fn identity(row: &impl Columns, from: usize) -> Result<Identity> {
     Ok(acta_core::internal::with_stored_attributes(identity, attributes))
 }
 
-/// The parameters of `save_identity`. `texts` are those of [`identity_texts`].
+/// The parameters of `save_identity`. `texts` is the result of [`identity_texts`].
 pub(super) fn identity_cells<'i>(row: u64, job: &'i Identity, texts: &'i [Option<String>; 2]) -> [Cell<'i>; 7] {
     let text = |text: Option<&'i str>| text.map_or(Cell::Null, Cell::Text);
     [
@@ -334,7 +334,7 @@ pub(super) fn entry(row: &Row<'_>) -> Result<acta_core::history::Entry> {
     })
 }
 
-/// `None` for a kind of event that only a later release knows.
+/// Decodes a history entry. Returns `None` for a kind of event that only a later release knows.
 pub(super) fn known_entry(row: &Row<'_>) -> Result<Option<acta_core::history::Entry>> {
     acta_core::internal::is_known_event(&row.get::<_, String>(2)?).then(|| entry(row)).transpose()
 }

@@ -51,7 +51,7 @@ pub(super) struct Db {
     inserts: RefCell<HashMap<(&'static str, usize), String>>,
 }
 
-/// How many of `left` rows one statement inserts: few sizes, so that few statements are prepared.
+/// How many of the `left` remaining rows to insert in one statement. Few sizes mean few prepared statements.
 pub(super) fn chunk_of(left: usize) -> usize {
     match left {
         64.. => 64,
@@ -61,7 +61,7 @@ pub(super) fn chunk_of(left: usize) -> usize {
     }
 }
 
-/// How many jobs one statement looks up or changes at most.
+/// The maximum number of jobs that one statement looks up or changes.
 pub(super) const MAX_LISTED: usize = 512;
 
 /// Pads a list of jobs to a power of two by repeating the last, so that few distinct statements are prepared.
@@ -88,7 +88,7 @@ pub(super) fn insert_of(one: &str, rows: usize) -> String {
     format!("{head}VALUES {}{tail}", vec![row; rows].join(", "))
 }
 
-/// In the mask of an update: also clear `limit_key`.
+/// A bit in an update's mask that also clears `limit_key`.
 pub(super) const CLEAR_LIMIT_KEY: u64 = 1 << codec::CELLS;
 
 /// The statement that updates the columns in `mask` for this many jobs.
@@ -142,8 +142,8 @@ impl Db {
         Ok(db)
     }
 
-    /// A process may have died between writing a commit and syncing it. Recovery makes that commit visible, and a repeat of
-    /// it would then be acknowledged without a write. SQLite holds no lock on this file that closing it could release.
+    /// Syncs the log, whose last writer may have died before syncing. Recovery makes its commit visible, and a repeat
+    /// would be acknowledged without a write. SQLite holds no lock on this file that closing it could release.
     fn sync_log(&self) -> Result<()> {
         let path = format!("{}-wal", self.raw.path().unwrap_or_default());
         if std::fs::metadata(&path).is_ok_and(|log| log.len() > 0) {
@@ -205,7 +205,7 @@ impl Db {
         run().map_err(|error| self.fault(&error))
     }
 
-    /// The rows of a query, up to the one with which they reach the byte budget.
+    /// The rows of a query, up to and including the row that reaches the byte budget.
     pub(super) fn within_budget<T>(
         &self,
         statement: Statement,
@@ -290,7 +290,7 @@ impl Db {
         run().map(|_| ()).map_err(|error| self.fault(&error))
     }
 
-    /// Changes whenever another connection has committed.
+    /// A number that changes whenever another connection has committed.
     pub(super) fn data_version(&self) -> Result<i64> {
         let run = || self.raw.prepare_cached("PRAGMA data_version")?.query_row([], |row| row.get(0));
         run().map_err(|error| self.fault(&error))

@@ -23,7 +23,7 @@ pub(super) fn sources<'i>(ids: impl IntoIterator<Item = &'i JobId>) -> String {
 }
 
 impl Session<'_> {
-    /// Whether the ledger has a link or a notice. Without one, workflows cost no further statement.
+    /// Whether the ledger has any link or notice. If not, workflows need no further statements.
     pub(super) fn has_links(&mut self) -> Result<bool> {
         if self.memory.has_links.is_none() {
             self.memory.has_links = self.db.first(statement!("has_links"), [], |row| row.get(0))?;
@@ -54,7 +54,7 @@ impl Session<'_> {
             }
             if step.is_none() {
                 db.execute(statement!("notify"), [job])?;
-                // A copy may come between the cancellation of a parent and that of its children.
+                // The copy may have been made after a parent was cancelled but before its children were.
                 self.notify(statement!("notify_linked"), [format!("[{job}]")])?;
             }
         }
@@ -124,7 +124,7 @@ pub(super) fn notified_queues(session: &mut Session<'_>) -> Result<Vec<Namespace
 }
 
 impl SqlRows<'_, '_> {
-    /// Writes buffered changes, and then what follows from them for linked jobs.
+    /// Writes buffered changes, then updates the links of the changed jobs and notifies the linked jobs.
     pub(super) fn flush_links(&mut self) -> Result<()> {
         self.flush()?;
         let announced = std::mem::take(&mut self.announced);
@@ -178,7 +178,7 @@ impl Links for SqlRows<'_, '_> {
     }
 
     fn take_notices(&mut self, limit: usize) -> Result<Vec<u64>> {
-        // Most claims have none, and this read costs much less than the delete.
+        // Most claims have no notices, and this read costs much less than the delete.
         if self.linked(statement!("has_notices"), [self.ns], |_| Ok(()))?.is_empty() {
             return Ok(Vec::new());
         }

@@ -42,7 +42,7 @@ impl Indexes<'_, '_> {
         search::outlines(self, &rows, &queues)
     }
 
-    /// Reads the first rows of each job name. An overview does this for every queue, and a search costs several times as much.
+    /// Reads the first ready rows per job name. Overviews do this for every queue, where a search would cost far more.
     fn first_ready(&self, ns: i64, limit: usize) -> Result<Vec<i64>> {
         let (mut rows, mut after, most) = (Vec::new(), -1, i64::try_from(limit).unwrap_or(i64::MAX));
         loop {

@@ -25,7 +25,7 @@ fn deleted_queue(db: &Db) -> Result<Option<NamespaceNumber>> {
     db.first(statement!("deleted_queue"), [], |row| row.get(0))
 }
 
-/// Deletes a batch of a deleted queue's data, or else the queue's own row. Returns whether more remains of any queue.
+/// Deletes a batch of a deleted queue's data, or finally its own row. Returns whether any deleted queue remains.
 pub(super) fn purge(session: &mut Session<'_>) -> Result<bool> {
     let db = session.db;
     let Some(ns) = deleted_queue(db)? else { return Ok(false) };

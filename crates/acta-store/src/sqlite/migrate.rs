@@ -47,7 +47,7 @@ pub(super) fn migrate(db: &Db, options: &MigrateOptions) -> Result<Vec<&'static 
 }
 
 fn migrate_at_once(db: &Db, options: &MigrateOptions) -> Result<Vec<&'static Migration>> {
-    // Another process's migration can take longer than a write waits.
+    // Keep trying, because another process's migration can outlast the busy timeout.
     while let Err(error) = db.raw.execute_batch("BEGIN IMMEDIATE") {
         if error.sqlite_error_code() != Some(rusqlite::ErrorCode::DatabaseBusy) {
             return Err(db.fault(&error));

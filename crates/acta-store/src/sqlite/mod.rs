@@ -211,7 +211,7 @@ impl SqliteStore {
     }
 }
 
-/// Runs a long task on the ledger's file, beside the store's own threads.
+/// Runs a long task on the ledger's file, on a thread separate from the store's own.
 async fn on_own_thread<T: Send + 'static>(
     task: &str,
     path: PathBuf,
@@ -502,7 +502,7 @@ impl Store for SqliteStore {
     }
 
     async fn check_writable(&self) -> Result<()> {
-        // Two commits, because SQLite does not write pages that a transaction has freed again.
+        // Use two commits, because SQLite does not write pages that are freed in the same transaction.
         let probe = Record::new("probe", "", &" ".repeat(filesystem::PROBE_BYTES))?.expiring(acta_core::Timestamp::MIN);
         self.write(move |session| records::put(session.db, &probe)).await?;
         self.write(|session| session.db.execute(statement!("remove_expired_records"), [0]).map(drop)).await

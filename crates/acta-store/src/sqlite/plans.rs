@@ -7,7 +7,7 @@ use super::connection::{CLEAR_LIMIT_KEY, Db, MAX_LISTED, Synchronous, chunk_of, 
 use super::{codec, maintenance, migrate};
 use crate::search::Window;
 
-/// The name and text of every query in `sql/queries`, and of the statements derived from them that have one size.
+/// The name and text of every query in `sql/queries`, and of the fixed-size statements derived from them.
 fn statements() -> Vec<(String, String)> {
     let files = std::fs::read_dir(Path::new(env!("OUT_DIR")).join("sqlite")).unwrap().map(|file| file.unwrap().path());
     let mut all: Vec<_> = files
@@ -24,7 +24,7 @@ fn statements() -> Vec<(String, String)> {
     all
 }
 
-/// The statements that list their rows, in every size that is prepared.
+/// The statements that take a variable number of rows, in every size that is prepared.
 fn sized_statements() -> Vec<String> {
     let mut all = Vec::new();
     for size in (1..=MAX_LISTED).filter(|size| size.is_power_of_two()) {
@@ -73,7 +73,7 @@ const MAY_SCAN: &[&str] = &[
     "delete_queue, acta_foreign", // has rows only after a copy from edited files
 ];
 
-/// Statements that may search by queue alone: it has few such rows, they stop after a few, or they need them all.
+/// Statements that may search by queue alone, because a queue has few such rows, or they stop early or need all rows.
 const MAY_READ_A_QUEUE: &[&str] = &[
     "counts",
     "throttles",

@@ -21,11 +21,11 @@ use crate::turnstile::Turnstile;
 const MAX_OPERATIONS: usize = 256;
 /// How long a group accepts more operations. The limit lets other processes take the write lock.
 const MAX_TIME: Duration = Duration::from_millis(20);
-/// After adding jobs while other processes waited, a process yields for this many times as long as that took, checkpoint
-/// included. Running and pruning a job cost about that much more than adding it.
+/// After adding jobs while other processes waited, a process yields for this multiple of the time that it took,
+/// including the checkpoint. Running and pruning a job cost about that many times as much as adding it.
 const YIELD_FACTOR: u32 = 3;
 const MAX_YIELD: Duration = Duration::from_millis(250);
-/// A shorter turn is no longer than a worker's.
+/// A process does not yield after a turn shorter than this, which is no longer than a worker's turn.
 const MIN_YIELD: Duration = Duration::from_millis(2);
 
 /// A queued operation. It runs inside a transaction and replies after the commit or rollback.
@@ -172,7 +172,6 @@ fn next(receiver: &Receiver<Box<dyn Work>>, mut maintain: impl FnMut()) -> Optio
         match receiver.try_recv() {
             Ok(work) => return Some(work),
             Err(TryRecvError::Disconnected) => return None,
-            // Let other threads run.
             Err(TryRecvError::Empty) => std::thread::yield_now(),
         }
     }

@@ -1,7 +1,7 @@
 //! Checkpoints of the write-ahead log.
 //!
-//! SQLite's own checkpoints run beside the other writers, so under steady load from several processes the log is never
-//! wholly copied and never starts over. These copy most of it that way, and then the rest while holding the turnstile.
+//! SQLite's own checkpoints run concurrently with writers, so under steady load from several processes the log is never
+//! fully copied and never restarts. This module copies most of it that way, and the rest while holding the turnstile.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use crate::turnstile::{self, Turnstile};
 /// The growth of the log, in 4 KiB pages, that triggers a checkpoint. A checkpoint syncs several times, and a rare one
 /// also merges repeated writes to a page.
 const PAGES: i64 = 4_000;
-/// Twice that. Only a long reader or a large transaction gets past it.
+/// About twice the size of [`PAGES`]. Only a long reader or a large transaction makes the log exceed it.
 const MAX_BYTES: u64 = 32 << 20;
 /// How often the size is checked.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,7 +33,7 @@ struct Progress {
 pub(super) struct Wal {
     file: PathBuf,
     checked: Instant,
-    /// The log's length when readers last kept it from starting over, and how much of it was copied by then.
+    /// The log's length when readers last kept it from restarting, and how much of it had been copied by then.
     stalled: Option<(i64, i64)>,
     health: Health,
 }
@@ -58,16 +58,16 @@ impl Wal {
         Self { health, file: file.into(), checked: Instant::now(), stalled: None }
     }
 
-    /// Makes a full log start over. Call it after each commit.
+    /// Restarts the log if it is full. Call it after each commit.
     pub(super) fn after_commit(&mut self, db: &Db, turn: &Turnstile) {
         let restarted = self.restart(db, turn);
-        // A log that needs no checkpoint says nothing about the last failure.
+        // If no checkpoint was due, there is no evidence that the last failure is over.
         if restarted != Ok(false) {
             self.health.observe(restarted);
         }
     }
 
-    /// Returns whether a checkpoint was due.
+    /// Runs a checkpoint if one is due, and returns whether it was.
     fn restart(&mut self, db: &Db, turn: &Turnstile) -> Result<bool> {
         let log = run(db, "PRAGMA wal_checkpoint(NOOP)")?;
         self.stalled = self.stalled.filter(|(pages, _)| *pages <= log.pages);
@@ -76,10 +76,10 @@ impl Wal {
         }
         let log = run(db, "PRAGMA wal_checkpoint(PASSIVE)")?;
         if log.is_busy {
-            // Another process is running one.
+            // Another process is running a checkpoint.
             return Ok(false);
         }
-        // If nothing more could be copied, the same reader is still there, and waiting for it again would be in vain.
+        // If nothing more could be copied, the same reader is still there, and waiting for it again would not help.
         let is_stuck = self.stalled.is_some_and(|(_, copied)| copied == log.copied);
         let pragma =
             if self.is_oversized() { "PRAGMA wal_checkpoint(TRUNCATE)" } else { "PRAGMA wal_checkpoint(RESTART)" };

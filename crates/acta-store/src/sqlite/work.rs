@@ -13,7 +13,7 @@ use super::{Options, SqliteStore, Synchronous};
 #[derive(Default)]
 struct Counts {
     total: AtomicU64,
-    /// Of the write transaction in progress.
+    /// The steps of the write transaction in progress.
     current: AtomicU64,
     largest: AtomicU64,
     bytes_before: AtomicU64,

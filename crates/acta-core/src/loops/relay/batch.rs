@@ -23,8 +23,8 @@ pub struct Cut {
 
 /// Groups rows by `queue` into batches that can be delivered concurrently.
 ///
-/// If the ledger `is_parallel`, a large batch is split in two by lane, provided that every row has a lane and none has a
-/// deduplication key. Rows without a lane must keep their staging order, and the first row with a given key must win.
+/// If the ledger `is_parallel`, a large batch is split in two by lane, provided that every row has a lane and none has
+/// a deduplication key. Rows without a lane must keep their staging order, and the first row with a given key must win.
 pub fn batches<T>(rows: Vec<(Row, T)>, queue: fn(&T) -> &Namespace, is_parallel: bool) -> Vec<Vec<(Row, T)>> {
     let mut batches: BTreeMap<String, Vec<_>> = BTreeMap::new();
     for (row, delivery) in rows {

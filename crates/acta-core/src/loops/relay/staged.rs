@@ -48,7 +48,7 @@ impl Options {
                 (serde_json::from_str(text)?, serde_json::from_str(text)?);
             let count = rest.len();
             rest.retain(|name, _| !Attributes::NAMES.contains(&name.as_str()));
-            // The text gives a better error: it has positions, and keeps duplicates.
+            // Parsing the text gives a better error, because the text has positions and keeps duplicate fields.
             let options =
                 if rest.len() == count { serde_json::from_str(text) } else { serde_json::from_value(rest.into()) };
             Ok((options.map_err(|error| naming_attributes(&error))?, attributes))
@@ -56,7 +56,7 @@ impl Options {
     }
 }
 
-/// Adds the attributes to the fields that the error about an unknown one lists.
+/// Adds the attribute names to the expected fields in an "unknown field" error.
 fn naming_attributes(error: &serde_json::Error) -> serde_json::Error {
     let list = format!("expected one of `{}`, ", Attributes::NAMES.join("`, `"));
     serde::de::Error::custom(error.to_string().replace("expected one of ", &list))

@@ -91,7 +91,7 @@ impl Worker {
     fn take_done(&mut self, now_ms: u64, flight: InFlight, answer: Exchanged) {
         let Exchanged { settled, claimed, next_in_ms } = answer;
         let was_failing = self.outage.succeeded();
-        // A call that did not claim says nothing about claims.
+        // A call that did not claim does not show that claims are accepted again.
         let was_refused = flight.wanted > 0 && self.refusal.succeeded();
         if was_failing || was_refused {
             self.note(Note::Recovered);

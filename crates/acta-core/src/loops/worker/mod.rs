@@ -180,7 +180,7 @@ pub enum Note {
 pub struct Worker {
     settings: Settings,
     phase: Phase,
-    /// Handlers that run, by claim.
+    /// The running handlers, by claim.
     held: BTreeMap<Ticket, RunningJob>,
     /// Results that wait for the next exchange.
     pending: Vec<Pending>,
@@ -189,7 +189,7 @@ pub struct Worker {
     last_flight: u64,
     /// There may be something to claim.
     may_have_work: bool,
-    /// The last claim was empty, and said to try again at once.
+    /// The last claim was empty and asked for an immediate retry.
     is_work_due: bool,
     /// The time of the next fallback poll.
     poll_at_ms: u64,
@@ -279,7 +279,7 @@ impl Worker {
         self.settings.slots = self.settings.slots.min(slots.max(1));
     }
 
-    /// How many handlers run.
+    /// The number of running handlers.
     pub fn running(&self) -> usize {
         self.held.len()
     }

@@ -199,7 +199,7 @@ impl Simulation {
         if !self.has_ended {
             self.walk(Step::ShutDown);
         }
-        // Alarms may be a millisecond apart, as heartbeats may, and the longest wait is of 28 s.
+        // Alarms such as heartbeats may be a millisecond apart, and the longest wait is 28 s.
         for _ in 0..40_000 {
             if self.has_ended {
                 break;

@@ -8,7 +8,7 @@ use crate::value::Error;
 /// A job whose handler runs.
 #[derive(Debug)]
 pub(super) struct RunningJob {
-    /// How long its lease is.
+    /// The lease duration.
     pub(super) lease_ms: u64,
     /// The start of the call that granted or extended the lease. The lease began no earlier.
     pub(super) since_ms: u64,
@@ -31,7 +31,7 @@ impl RunningJob {
         Self { lease_ms, since_ms, is_cancelled: false, is_lost: false, is_stopped: false }
     }
 
-    /// When its lease should be extended: after a third of it, or after `beat_ms` if that is less.
+    /// When to extend the lease: after a third of its duration, or after `beat_ms` if that is less.
     pub(super) fn beat_due_ms(&self, beat_ms: u64) -> u64 {
         self.since_ms.saturating_add((self.lease_ms / 3).min(beat_ms).max(1))
     }

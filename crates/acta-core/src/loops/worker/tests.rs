@@ -413,7 +413,7 @@ fn shutdown_completes_when_two_exchanges_fail_alternately() {
     harness.on(vec![Event::ShutDown]);
     assert_eq!(harness.on(vec![returned(&jobs[0])]), ["settle [a] claim 0"]);
     assert_eq!(harness.on(vec![returned(&jobs[1])]), ["settle [b] claim 0"]);
-    // Each call takes longer than the pause after a failure, and they began one after the other.
+    // Each call takes longer than the pause after a failure, and the two calls began at different times.
     for failing in 3.. {
         let mut describe = harness.at(harness.now_ms + 6_000);
         describe.extend(harness.on(vec![failed(failing, unavailable())]));

@@ -136,7 +136,7 @@ impl Connections {
         if let Some(conn) = idle {
             return Ok(Session(conn));
         }
-        // The certificate files may have been replaced. While they cannot be read, the first ones serve.
+        // The certificate files may have been replaced. If they cannot be read now, use the original certificates.
         let current = super::url::parse(&self.url).map_or_else(|_| self.opts.clone(), |(opts, _)| opts);
         let opts = OptsBuilder::from_opts(self.opts.clone()).ssl_opts(current.ssl_opts().cloned());
         let conn = match in_time(Conn::new(opts)).await {
@@ -170,7 +170,7 @@ impl Connections {
                 }
                 Err(error) => {
                     if matches!(error, SessionError::Timeout) {
-                        // The idle connections lead to the same silent server.
+                        // The idle connections go to the same unresponsive server.
                         self.idle().clear();
                     }
                     return Err(self.unavailable(&error));

@@ -49,7 +49,7 @@ pub(super) fn parse(text: &str) -> Result<(Opts, bool), String> {
 
 #[allow(deprecated, reason = "ring builds wherever a C compiler does")]
 fn with_roots(tls: SslOpts, root: Option<PathBuf>) -> Result<SslOpts, String> {
-    // The driver panics if two providers are linked and neither is the default. An application's own choice stays.
+    // The driver panics if two providers are linked and neither is the default. This keeps an existing default.
     drop(rustls::crypto::ring::default_provider().install_default());
     if let Some(path) = root {
         let certificates = std::fs::read(&path).map_err(|error| format!("ssl-ca {}: {error}", path.display()))?;

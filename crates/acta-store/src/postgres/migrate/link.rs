@@ -31,7 +31,7 @@ impl Link {
         }
     }
 
-    /// Runs a script. If it meets a lock, the error is busy and its transaction is still to be rolled back.
+    /// Runs a script. If it meets a lock, it fails as busy, and the caller must roll back its transaction.
     pub(super) async fn run(&self, sql: &str) -> Result<()> {
         self.client.batch_execute(sql).await.map_err(|error| self.error(&error))
     }
@@ -44,8 +44,8 @@ impl Link {
         self.client.query_typed_one(sql, &[]).await.map_err(|error| self.error(&error))
     }
 
-    /// Runs `look` inside the open transaction, and then frees its locks and its snapshot. Those would hold up the work on
-    /// the other connection.
+    /// Runs `query` inside the open transaction, and then frees its locks and its snapshot, which would hold up the
+    /// work on the other connection.
     pub(super) async fn peek<T>(&self, query: impl Future<Output = Result<T>>) -> Result<T> {
         self.run("SAVEPOINT peek; SELECT pg_stat_clear_snapshot()").await?;
         let seen = query.await?;

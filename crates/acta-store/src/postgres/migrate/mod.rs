@@ -1,6 +1,6 @@
 //! Schema migrations.
 //!
-//! `plan` turns what a ledger lacks into SQL, and `run` executes that while other processes go on working.
+//! `plan` turns the pending migrations into SQL, and `run` executes it while other processes keep working.
 
 mod inspect;
 mod link;
@@ -21,10 +21,10 @@ pub(super) use run::migrate;
 
 /// What a release installs.
 pub(super) struct Release {
-    /// Its format, and the oldest that can work beside it.
+    /// The release's format, and the oldest format that can run alongside it.
     format: Format,
     migrations: &'static [Migration],
-    /// Installed with every migration. Changing one requires a migration, even an empty one.
+    /// The SQL functions, installed with every migration. Changing one requires a migration, even an empty one.
     functions: &'static [&'static str],
 }
 
@@ -89,7 +89,7 @@ async fn found(db: &Connections, release: &Release) -> Result<Option<Found>> {
     inspect(db.place(), &client, release).await
 }
 
-/// What the ledger lacks of this release.
+/// The plan that upgrades the ledger to this release.
 pub(super) async fn plan(db: &Connections) -> Result<Plan> {
     Ok(Plan::new(&RELEASE, found(db, &RELEASE).await?))
 }

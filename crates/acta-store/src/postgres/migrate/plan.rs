@@ -1,4 +1,4 @@
-//! The SQL that takes a ledger to a release.
+//! The SQL that upgrades a ledger to a release.
 
 use acta_core::Format;
 
@@ -12,12 +12,12 @@ const SAVE_GRANTS: &str = include_str!("../sql/save_grants.sql");
 const RESTORE_GRANTS: &str = include_str!("../sql/restore_grants.sql");
 /// The step that installs a release's functions. It is recorded under the release's newest version.
 const FUNCTIONS: &str = "functions";
-/// The longest wait for applications' transactions, during which further ones queue behind the migration.
+/// The longest wait for applications' transactions. New transactions queue behind the migration during that wait.
 pub(super) const MAX_WAIT_MS: u64 = 600;
-/// The rows per batch in a script, which cannot adapt to how long they take.
+/// The rows per batch in a script, which cannot adapt the batch size to how long a batch takes.
 const SCRIPT_BATCH: u64 = 2_000;
 
-/// What a transaction keeps others from doing.
+/// What a transaction prevents other transactions from doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Locks {
     Nothing,
@@ -35,7 +35,7 @@ impl Locks {
     fn sql(self, wait_ms: u64) -> String {
         let tables = |mode| fill(statement!("lock_tables"), &[("mode", &mode)]);
         let writers = fill(statement!("exclude_writers"), &[("wait_ms", &wait_ms)]);
-        // This mode lets all calls pass, so it can wait for as long as autovacuum takes to give way.
+        // This lock mode blocks no calls, so it can wait as long as autovacuum takes to release its lock.
         let no_vacuum = tables("SHARE UPDATE EXCLUSIVE");
         match self {
             Self::Nothing => String::new(),
@@ -65,7 +65,7 @@ impl std::fmt::Display for Task {
     }
 }
 
-/// What a ledger lacks of a release.
+/// The work needed to upgrade a ledger to a release.
 pub(in crate::postgres) struct Plan {
     release: &'static Release,
     pub(super) found: Option<Found>,
@@ -90,7 +90,7 @@ impl Plan {
         self.migrations.is_empty() && self.found.as_ref().is_some_and(|found| found.format == self.format)
     }
 
-    /// Whether the ledger's present release can go on working. If not, everything happens in one transaction.
+    /// Whether the ledger's current release can keep working. If not, the migration runs in one transaction.
     pub(super) fn is_online(&self) -> bool {
         self.found.as_ref().is_some_and(|found| found.format.can_run_beside(self.release.format))
     }
@@ -103,7 +103,7 @@ impl Plan {
         steps::of(migration).filter(|step| !self.is_done(|version, name| (version, name) == (step.version, step.name)))
     }
 
-    /// The functions, unless those of this or a later release are there. Those of earlier releases stay.
+    /// The SQL that installs the functions, unless this or a later release has done so. Older functions are kept.
     fn functions(&self) -> Option<String> {
         let is_installed = self.is_done(|version, name| name == FUNCTIONS && version >= self.release.newest());
         let retire = fill(statement!("retire_functions"), &[("format", &self.release.format.version)]);
@@ -117,7 +117,7 @@ impl Plan {
         format!("DELETE FROM acta.migration_steps WHERE version <= {newest};\n{raise}")
     }
 
-    /// Everything, for one transaction.
+    /// The whole migration as SQL for one transaction.
     pub(super) fn at_once(&self) -> String {
         let mut parts = Vec::new();
         if self.found.is_none() {
@@ -142,7 +142,7 @@ impl Plan {
         if self.found.is_some() { keeping_grants(&parts.concat()) } else { parts.concat() }
     }
 
-    /// Everything, in parts between which the ledger's present release works as before.
+    /// The whole migration as separate tasks, between which the ledger's current release works as before.
     pub(super) fn tasks(&self) -> Vec<Task> {
         let all: Vec<Step> = self.migrations.iter().flat_map(|migration| self.steps_of(migration)).collect();
         let transaction = |title: &str, locks, sql| Task::Transaction { title: title.into(), locks, sql };
@@ -220,7 +220,7 @@ pub(super) fn fill(template: &str, values: &[(&str, &dyn std::fmt::Display)]) ->
     values.iter().fold(template.into(), |sql, (name, value)| sql.replace(&format!("{{{name}}}"), &value.to_string()))
 }
 
-/// The rest of a transaction that has begun. Sent as one message, it ends even if the client freezes.
+/// The rest of an open transaction, including its commit. As one message, it completes even if the client freezes.
 pub(super) fn locked(locks: Locks, wait_ms: u64, sql: &str) -> String {
     format!("{}{}{sql}COMMIT;\n", statement!("take_step_lock"), locks.sql(wait_ms))
 }
@@ -235,7 +235,7 @@ pub(super) fn build_index(step: Step, name: &str) -> (String, String) {
     (format!("DROP INDEX CONCURRENTLY IF EXISTS acta.{name};\n"), create)
 }
 
-/// A statement that rewrites the next `rows` rows, or if it `repeats` all of them in as many transactions.
+/// A statement that rewrites the next `rows` rows or, if it `repeats`, all rows with one transaction per batch.
 pub(super) fn rewrite(step: Step, rows: u64, wait_ms: u64, repeats: bool) -> String {
     let sql = about_rewrite(statement!("rewrite"), step);
     fill(&sql, &[("rows", &rows), ("wait_ms", &wait_ms), ("repeats", &repeats), ("sql", &step.sql.trim())])

@@ -26,7 +26,7 @@ use crate::postgres::session::{params, statement};
 const WAITS_MS: [u64; 5] = [100, 100, 200, 400, MAX_WAIT_MS];
 const POLL: Duration = Duration::from_millis(100);
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a step waits for the transactions that were in its way. Some of them may not be the cause.
+/// The longest wait for the transactions that blocked a step. Some of them may not be the cause.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// How long a batch should hold up the writers.
 const BATCH_TIME: Duration = Duration::from_millis(50);
@@ -34,7 +34,7 @@ const BATCH_ROWS: (u64, u64) = (100, 50_000);
 /// The first schema version that registers workers.
 const WORKERS_FROM: i64 = 4;
 
-/// Takes the ledger to `release`, and returns the migrations applied.
+/// Upgrades the ledger to `release`, and returns the migrations applied.
 pub(in crate::postgres) async fn migrate(
     db: &Connections,
     release: &'static Release,
@@ -105,7 +105,7 @@ async fn check_processes(link: &Link, plan: &Plan, options: &MigrateOptions) -> 
     Ok(())
 }
 
-/// A connection without the role's timeouts. An index build runs outside a transaction, so it cannot lift them for itself.
+/// Opens a connection without the role's timeouts. An index build runs outside a transaction, so it cannot lift them.
 async fn open_untimed(db: &Connections, guard: &Link) -> Result<Link> {
     let timeouts = guard.peek(guard.one(statement!("session_timeouts"))).await?;
     // A pooler may refuse start-up options.
@@ -117,7 +117,7 @@ async fn open_untimed(db: &Connections, guard: &Link) -> Result<Link> {
     Link::open(db, "").await
 }
 
-/// Logs the progress, and holds the time of the last line.
+/// Logs progress. The field is the time of the last log line.
 struct Progress(Instant);
 
 impl Progress {
@@ -143,7 +143,8 @@ impl Attempts {
         WAITS_MS[self.0 % WAITS_MS.len()]
     }
 
-    /// Runs a transaction and returns whether it committed. If it met a lock, this returns once another attempt is worthwhile.
+    /// Runs a transaction and returns whether it committed. If it met a lock, this first waits until another attempt is
+    /// worthwhile.
     async fn run(
         &mut self,
         link: &Link,
@@ -156,7 +157,7 @@ impl Attempts {
             Err(error) if error.is_busy() => link.run("ROLLBACK").await?,
             done => return done.map(|()| true),
         }
-        // Asking for the lock holds up all who come later, so it is not repeated while the same transactions are open.
+        // A lock request blocks all later calls, so do not repeat it while the same transactions are open.
         let is_own = locks == Locks::OwnWriters;
         let holders = async || -> Result<Vec<(String, String)>> {
             let rows = link.all(statement!("lock_holders"), params![is_own => BOOL]).await?;
@@ -195,7 +196,7 @@ impl Runner {
         }
     }
 
-    /// Without the guard's lock, another migration could have begun.
+    /// Checks that the guard is still connected. Without its lock, another migration could have begun.
     async fn check_guard(&self) -> Result<()> {
         self.guard.run("SELECT").await
     }
@@ -220,7 +221,7 @@ impl Runner {
             let row = self.work.one(&state).await?;
             let built = match (get::<Option<bool>>(&row, 0)?, get::<Option<&str>>(&row, 1)?) {
                 (Some(true), _) => return self.work.run(&plan::record_index(step)).await,
-                // The server goes on with the build of a client that was killed.
+                // The server continues an index build whose client was killed.
                 (Some(false), Some(phase)) => {
                     self.progress.remind(&format!("{step}: {phase}"));
                     sleep(POLL).await;
@@ -263,7 +264,7 @@ impl Runner {
             }
             self.progress.remind(&format!("{title}: {}%", get::<i32>(&row, 1)?));
             rows = if took < BATCH_TIME { rows + rows / 4 } else { rows - rows / 5 }.clamp(BATCH_ROWS.0, BATCH_ROWS.1);
-            // Leaves the writers at least as much time.
+            // Give the writers at least as much time as the batch took.
             sleep(took).await;
         }
     }

@@ -14,7 +14,7 @@ pub(super) enum Kind {
     /// `rewrite TABLE.KEY`: one statement on the rows whose integer key is above `$1` and at most `$2`. The key must be
     /// indexed and not negative. It runs after the functions are installed, so these must write new rows correctly.
     Rewrite(&'static str, &'static str),
-    /// `contract`: removes what only releases that are no longer admitted have used.
+    /// `contract`: removes what was used only by releases that are no longer admitted.
     Contract,
 }
 

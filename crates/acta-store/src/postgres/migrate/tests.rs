@@ -1,4 +1,4 @@
-//! Migrations to imagined later releases, while this one goes on working.
+//! Migrations to simulated later releases, while this release keeps working.
 
 mod stage;
 
@@ -36,7 +36,7 @@ async fn this_release_works_through_concurrent_migrations_to_the_next() {
     assert_eq!(["rehearsals", "ledger", "migration_steps"].map(may), ["t", "f", "f"]);
 }
 
-/// Such a call is inside a function whose row variables were declared for the narrower table.
+/// A waiting call is inside a function whose row variables were declared for the narrower table.
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_that_wait_while_the_tables_are_widened_succeed() {
     let stage = Stage::new().await;
@@ -133,7 +133,7 @@ async fn a_migration_that_is_cut_off_again_and_again_finishes() {
         for round in 1.. {
             match tokio::time::timeout(Duration::from_millis(7 * round), stage.migrate(&NEXT)).await {
                 Ok(Ok(_)) => return round,
-                // A connection that was ended in the round before.
+                // The connection was terminated in the previous round.
                 Ok(Err(error)) => assert!(error.is_unavailable(), "{error}"),
                 Err(_) if round % 2 == 0 => stage.end_migrating_sessions(),
                 Err(_) => {}

@@ -14,7 +14,7 @@ use super::values::{SqlExecutor, Value, Values, cell, first, number, one, text, 
 use crate::sqlite::codec::{self, Cell};
 use crate::sqlite::connection::statement;
 
-/// The data that an operation reads, as it was before.
+/// The data that an operation reads, as it was before the operation.
 pub(super) struct Snapshot {
     pub(super) contents: Contents,
     pub(super) common: Common,
@@ -99,7 +99,7 @@ impl Snapshot {
         Ok(snapshot)
     }
 
-    /// A release that the ledger no longer admits may still finish its jobs.
+    /// Loads what a success needs. A release that the ledger no longer admits may still finish its jobs.
     pub(super) async fn for_success(
         executor: &mut impl SqlExecutor,
         path: &Path,
@@ -139,8 +139,8 @@ impl Snapshot {
         Ok(job)
     }
 
-    /// Loads a job that may get a successor, with the lanes whose names that would have to avoid. For one that has ended
-    /// unclaimed, it loads the head of its lane, which may be its predecessor.
+    /// Loads a job that may get a successor, with the lanes whose names the successor's lane must avoid. If the job
+    /// ended unclaimed, this also loads the head of its lane, which may be its predecessor.
     async fn load_replaced(&mut self, executor: &mut impl SqlExecutor, id: &JobId) -> Result<()> {
         let Job { identity, standing: job_state, .. } = self.load_job(executor, id).await?;
         let lane_left = identity.lane.as_ref().filter(|_| job_state.state.is_final() && job_state.fence == 0);
@@ -171,8 +171,8 @@ impl Snapshot {
         Ok(job)
     }
 
-    /// Loads a key's owner. Unless `with_job`, the record has a live owner's current state, as a tombstone would, so the
-    /// rules do not need the job's row.
+    /// Loads a key's owner. Unless `with_job`, the record has a live owner's current state, as a tombstone would, so
+    /// the rules do not need the job's row.
     async fn load_key(&mut self, executor: &mut impl SqlExecutor, key: &Label, with_job: bool) -> Result<()> {
         let ns = Cell::Integer(self.ns);
         let Some(row) = first(executor, statement!("key"), &[ns, Cell::Text(key.as_str())]).await? else {

@@ -44,7 +44,7 @@ impl SqliteStore {
         if added.is_err() && !transaction.is_autocommit() {
             command("ROLLBACK TO acta_enqueue")?;
         }
-        // An error that made SQLite roll everything back has taken the savepoint with it.
+        // If an error made SQLite roll back the whole transaction, the savepoint no longer exists.
         if added.is_ok() || !transaction.is_autocommit() {
             command("RELEASE acta_enqueue")?;
         }

@@ -14,7 +14,7 @@ fn names_to_scan(rows: &mut SqlRows<'_, '_>, names: Option<&[Name]>) -> Result<V
     numbers_of(rows, names, statement!("next_ready_name"))
 }
 
-/// The numbers of these names, or of all that `next` steps through.
+/// The numbers of these names or, without `names`, of every name that the statement `next` finds.
 fn numbers_of(rows: &mut SqlRows<'_, '_>, names: Option<&[Name]>, next: Statement) -> Result<Vec<i64>> {
     if let Some(names) = names {
         let mut numbers = Vec::with_capacity(names.len());

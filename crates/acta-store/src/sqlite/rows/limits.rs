@@ -19,7 +19,7 @@ fn held(rows: &mut SqlRows<'_, '_>) -> Result<Vec<(u64, JobId, Option<String>)>>
     rows.session.db.all(statement!("slots"), [rows.ns], read)
 }
 
-/// The stored key, or else the one that the job's name and payload give.
+/// The stored limit key, or else the key derived from the job's name and payload.
 fn key_or_derived(
     rows: &mut SqlRows<'_, '_>,
     row: u64,
@@ -43,7 +43,7 @@ pub(super) fn key(rows: &mut SqlRows<'_, '_>, row: u64, config: &QueueConfig) ->
     key_or_derived(rows, row, stored.flatten(), config)
 }
 
-/// Stores limit keys. That parks a candidate, so jobs that are being claimed are written first.
+/// Stores limit keys. Storing a key parks a candidate, so jobs that are being claimed are written first.
 pub(super) fn save_keys<'k>(rows: &mut SqlRows<'_, '_>, keys: impl Iterator<Item = (u64, &'k str)>) -> Result<()> {
     rows.flush()?;
     for (row, key) in keys {
@@ -65,7 +65,7 @@ fn unpark_some(rows: &mut SqlRows<'_, '_>) -> Result<bool> {
 }
 
 impl SqlRows<'_, '_> {
-    /// Counts the held jobs against new limits, and begins to unpark the jobs that the earlier ones held back.
+    /// Counts the held jobs against new limits, and begins to unpark the jobs that the earlier limits held back.
     pub(in crate::sqlite) fn change_limits(&mut self, config: &QueueConfig) -> Result<()> {
         if !config.limits.is_empty() {
             let held_rows = held(self)?;

@@ -20,7 +20,7 @@ use crate::postgres::{Options, PostgresStore};
 
 pub(super) const OLD_JOBS: usize = 1_500;
 
-/// It has the rehearsal's migration, and gives `acta.enqueue` another optional parameter.
+/// A simulated next release. It has the rehearsal's migration, and gives `acta.enqueue` another optional parameter.
 pub(super) static NEXT: LazyLock<Release> = LazyLock::new(|| {
     let mut functions = RELEASE.functions.concat();
     for (start, end, more) in [
@@ -62,7 +62,7 @@ fn queue() -> Namespace {
 
 pub(super) struct Stage {
     pub(super) owner: PostgresStore,
-    /// It connects as `role`, which has only what `acta.grant_to` gives.
+    /// The application's store. It connects as `role`, which has only the privileges that `acta.grant_to` gives.
     pub(super) application: PostgresStore,
     /// Also the name of the database.
     pub(super) role: String,
