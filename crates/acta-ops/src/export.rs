@@ -92,7 +92,7 @@ pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> R
     tokio::task::spawn_blocking(write).await.map_err(io)?
 }
 
-/// The types, if they are those of an object that has only strings.
+/// Returns `types` if it describes an object whose members are all strings.
 fn all_text(types: &str) -> Option<String> {
     let members: IndexMap<String, String> = serde_json::from_str(types).ok()?;
     (!members.is_empty() && members.values().all(|name| name == "text")).then(|| types.into())
@@ -142,9 +142,9 @@ fn write_csv(file: &mut File, rows: impl Iterator<Item = Result<Vec<Cell>>>) -> 
     writer.flush().map_err(io)
 }
 
-/// A workbook cell holds 32,767 UTF-16 units.
+/// Truncates text to fit a workbook cell, which holds 32,767 UTF-16 units.
 fn fit_cell(text: String) -> String {
-    // A string cell is never a formula, but the import removes a guard, since a CSV report may be saved as a workbook.
+    // A string cell is never a formula, but the import strips a guard, as a CSV report may be saved as a workbook.
     let text = if text.starts_with('\'') && needs_guard(&text) { format!("'{text}") } else { text };
     if text.encode_utf16().count() <= 32_767 {
         return text;

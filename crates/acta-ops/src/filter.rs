@@ -62,14 +62,14 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Whether it has a condition that selects jobs, rather than only leaving some out.
+    /// Whether the filter has a condition that selects jobs, rather than only excluding some.
     pub fn selects(&self) -> bool {
         let [handled, cancelled] = [self.handled, self.cancelled].map(|flag| flag.filter(|is_wanted| *is_wanted));
         let q = self.q.clone().filter(|text| !text.trim().is_empty());
         Self { q, handled, cancelled, timezone: None, ..self.clone() } != Self::default()
     }
 
-    /// Since, until, finished since and finished until.
+    /// Parses `since`, `until`, `finished_since` and `finished_until`, in that order.
     fn times(&self, now: Timestamp) -> Result<[Option<Timestamp>; 4]> {
         let unknown = |name| Error::invalid("timezone", name, "is not an IANA time zone such as Europe/Berlin");
         let zone = self

@@ -140,7 +140,7 @@ impl NewItem {
         }
     }
 
-    /// Why an option has no effect.
+    /// A warning if one of the item's options has no effect.
     pub fn warning(&self) -> Option<&'static str> {
         (self.while_live == Some(true) && self.dedup_key.is_none() && self.unique != Some(true))
             .then_some("ignored whileLive: it needs a deduplication key; set dedupKey, or a key and unique")

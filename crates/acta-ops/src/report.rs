@@ -36,7 +36,7 @@ pub(crate) fn types_of(payload: &Json) -> String {
     }
 }
 
-/// A number that a spreadsheet would write differently, such as 12.50, is its own type.
+/// The type name of a value. A number that a spreadsheet would reformat, such as 12.50, is returned as written.
 fn type_of(value: &Json) -> Json {
     let text = value.as_str();
     Json::trusted(match text.as_bytes().first() {
@@ -54,7 +54,7 @@ pub(crate) fn plain_text(json: &str) -> Option<String> {
     serde_json::from_str::<Option<String>>(json).ok().map(Option::unwrap_or_default).filter(|text| !text.contains('\0'))
 }
 
-/// Whether a spreadsheet would take the text for a formula, or [`unguarded`] for a guarded one.
+/// Whether a spreadsheet would read the text as a formula, or [`unguarded`] would strip its apostrophe.
 pub(crate) fn needs_guard(text: &str) -> bool {
     let text = text.trim_start_matches('\'');
     let is_amount = text

@@ -1,4 +1,4 @@
-//! Small text files as editors save them.
+//! Reads small text files in the encodings that editors use.
 
 use std::io::{Error, ErrorKind, Result};
 use std::path::Path;

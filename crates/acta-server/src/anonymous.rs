@@ -13,7 +13,7 @@ use crate::problem::Problem;
 pub(crate) fn check(app: &App, request: &Parts) -> Result<(), Problem> {
     let authority = authority(request).parse::<Authority>().ok();
     let host = authority.as_ref().map_or("", Authority::host);
-    // An application that names its hosts has authentication of its own in front.
+    // An application that configures its host names has its own authentication in front of this server.
     if app.config.hosts.iter().any(|name| name.eq_ignore_ascii_case(host)) {
         return check_origin(request);
     }
@@ -31,7 +31,7 @@ pub(crate) fn check(app: &App, request: &Parts) -> Result<(), Problem> {
     check_origin(request)
 }
 
-/// A bare `proxy_pass` in nginx adds no header, but speaks HTTP/1.0.
+/// Whether a request seems to come through a proxy. A bare `proxy_pass` in nginx adds no header, but uses HTTP/1.0.
 fn is_proxied(request: &Parts) -> bool {
     let is_sign = |name: &str| name.starts_with("x-forwarded-") || ["forwarded", "via", "x-real-ip"].contains(&name);
     request.version == Version::HTTP_10 || request.headers.keys().any(|name| is_sign(name.as_str()))
@@ -42,7 +42,7 @@ fn authority(request: &Parts) -> &str {
 }
 
 pub(crate) fn check_origin(request: &Parts) -> Result<(), Problem> {
-    // A proxy may rewrite Host. Browsers state the relation themselves.
+    // A proxy may rewrite Host, so also accept the browser's own `Sec-Fetch-Site` header.
     let is_same = header(&request.headers, "sec-fetch-site") == Some("same-origin")
         || header(&request.headers, "origin")
             .is_none_or(|origin| origin.split_once("://").is_some_and(|(_, host)| host == authority(request)));

@@ -25,9 +25,9 @@ use crate::problem::Problem;
 
 pub(crate) const MAX_BODY_BYTES: usize = acta::internal::remote::MAX_REQUEST_BYTES;
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_mins(2);
-/// Long polls for jobs to claim and event streams together, and as many again for results.
+/// The limit on claim long polls and event streams combined. Waits for results have a separate, equal limit.
 const MAX_WAITING: usize = 2_000;
-/// Imports and exports at once. Others wait their turn.
+/// The most imports and exports that run at once. Others wait their turn.
 const MAX_FILE_TASKS: usize = 2;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ pub(crate) struct Config {
     pub(crate) ignores_revocations: bool,
     pub(crate) hosts: Vec<String>,
     pub(crate) outboxes: BTreeMap<Name, Arc<dyn Source>>,
-    /// Each jobdef with the name of the queue that it is declared for and its kind, as far as those are known.
+    /// Maps each jobdef to the name and kind of the queue that it is declared for, where known.
     pub(crate) processors: BTreeMap<Name, Option<(Name, Option<Family>)>>,
     pub(crate) metrics: Option<Box<dyn Fn() -> String + Send + Sync>>,
     pub(crate) shutdown: CancellationToken,
@@ -55,7 +55,7 @@ pub(crate) struct App {
     /// Set by the first anonymous request that came through a proxy.
     pub(crate) is_behind_proxy: std::sync::OnceLock<()>,
     write_probe: Cached<()>,
-    /// Revoking the last token must not open the server.
+    /// Set once the server has seen a token, so that revoking the last token does not open the server.
     pub(crate) has_seen_tokens: std::sync::OnceLock<()>,
     pub(crate) polls: Polls,
     pub(crate) remote: Host,
@@ -100,12 +100,12 @@ impl App {
         }
     }
 
-    /// All queues with their last hour.
+    /// The summaries of all queues, with the last hour's activity.
     pub(crate) async fn queues(&self, max_age: Duration) -> Result<Arc<QueueList>> {
         self.queues.get(max_age, self.ledger.queues(SummaryOptions::default())).await
     }
 
-    /// The last hour of all queues.
+    /// The trends of all queues over the last hour.
     pub(crate) async fn trends(&self, max_age: Duration) -> Result<Arc<Vec<Trend>>> {
         self.trends.get(max_age, self.ledger.trends(RecentAttempts::MINUTES)).await
     }
@@ -137,7 +137,7 @@ impl App {
         admit(&self.waiting, "long polls and event streams")
     }
 
-    /// Admits a wait for a job's result. These must not keep out the workers that would finish their jobs.
+    /// Admits a wait for a job's result. A separate limit keeps such waits from locking out the workers that they need.
     pub(crate) fn admit_following(&self) -> Result<OwnedSemaphorePermit, Problem> {
         admit(&self.following, "waits for results")
     }

@@ -55,7 +55,7 @@ impl Access {
 #[derive(Default)]
 pub(crate) struct Tokens {
     stored: Vec<StoredToken>,
-    /// Known only while there are none.
+    /// Whether the ledger has had tokens before. Set only while `stored` is empty.
     were_revoked: bool,
 }
 
@@ -127,7 +127,7 @@ impl Caller {
         Ok(caller)
     }
 
-    /// Refuses a caller whose token is revoked or has expired, or who needs one. Requests that wait repeat this.
+    /// Refuses a revoked or expired token, or a missing one if it is required. Requests that wait repeat this check.
     pub(crate) async fn check_current(&self, app: &App) -> Result<(), Problem> {
         let tokens = Tokens::load(app, SECOND).await?;
         match &self.token {

@@ -104,7 +104,7 @@ fn located(path: &str, detail: String) -> Problem {
     }
 }
 
-/// A parser's message may repeat a text of any length. Its end has the place.
+/// Cuts the middle out of a long parser message, which may quote any amount of input. The end gives the location.
 fn abridged(mut text: String) -> String {
     const KEPT_BYTES: usize = 1_000;
     if text.len() > 2 * KEPT_BYTES {

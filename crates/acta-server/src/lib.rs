@@ -82,8 +82,8 @@ impl Server {
         self
     }
 
-    /// A jobdef that a drain may name, and the name of the queue that it is declared for. An `orchestrator serve` on the
-    /// same ledger must have it. A token that is bound to queues may use only the jobdefs declared for them.
+    /// Adds a jobdef that drains may use, and the name of its declared queue. An `orchestrator serve` on the same
+    /// ledger must have the jobdef. A token that is bound to queues may use only the jobdefs declared for them.
     pub fn processor(mut self, name: Name, queue: Name) -> Self {
         self.config.processors.insert(name, Some((queue, None)));
         self

@@ -1,7 +1,7 @@
 //! Long polls.
 //!
-//! Polls for the same queue and names wait in line, and only the first one queries the ledger. A robot that is held
-//! back steps out of the line, so that it does not keep jobs from the others.
+//! Polls for the same queue and names wait in line, and only the first one queries the ledger. A robot that is
+//! suspended or isolating a job leaves the line, so that it does not block the others.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -19,7 +19,7 @@ use crate::app::{App, SECOND};
 use crate::auth::Caller;
 use crate::problem::Problem;
 
-/// How often a poll that waits in line checks whether its first request has taken jobs on another server.
+/// How often a waiting poll checks whether an earlier request with its key has claimed jobs on another server.
 const RECEIPT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The time that a claim may take to reach the ledger.
@@ -51,14 +51,14 @@ fn shared<K: Eq + Hash, V: Default>(values: &Mutex<HashMap<K, Weak<V>>>, key: K)
     })
 }
 
-/// The `wait` of a request.
+/// Validates the `wait` of a request.
 pub(crate) fn checked_wait(wait: Option<Span>) -> Result<Duration, Problem> {
     Some(wait.map(Span::to_std).unwrap_or_default())
         .filter(|wait| *wait <= MAX_WAIT)
         .ok_or_else(|| Problem::invalid("wait", format!("wait may be at most {}s", MAX_WAIT.as_secs())))
 }
 
-/// The job once it has finished or its version is not `seen`, or else after `wait`.
+/// Returns the job once it has finished or its version differs from `seen`, or else after `wait`.
 pub(crate) async fn follow(
     app: &App,
     caller: &Caller,
@@ -101,7 +101,7 @@ pub(crate) async fn claim(
     let (_permit, deadline) = (app.admit_waiting()?, Instant::now() + wait);
     let waiters = shared(&app.polls.0, (queue.clone(), claim.names.clone()));
     let repeats = claim.idempotency_key.clone().map(|key| shared(&waiters.repeats, key)).unwrap_or_default();
-    // A repeat must not wait in line for the jobs that it already holds.
+    // A repeated request must not wait in line for the jobs that it already holds.
     let is_repeat = || claims.is_repeat(&claim);
     let mut over = std::pin::pin!(app.config.shutdown.run_until_cancelled(sleep_until(deadline)));
     let (mut turn, mut pause) = (std::pin::pin!(waiters.front.lock()), Duration::ZERO);
@@ -144,7 +144,7 @@ pub(crate) async fn claim(
             changed = claims.changed(Some(seen)) => { changed?; }
             () = sleep(due.map_or(SECOND, Duration::from_millis).min(SECOND)) => {}
         }
-        // The job that ran apart may have frozen its worker. If this poll took the next job, that would lose a lease too.
+        // The isolated job may have frozen its worker. If this poll claimed the next job, that lease would be lost too.
         if hold == Some(Hold::Apart) && due.is_some_and(|due| held_at.elapsed() + MARGIN >= Duration::from_millis(due))
         {
             return Ok(outcome);
@@ -152,11 +152,11 @@ pub(crate) async fn claim(
     }
 }
 
-/// Why another robot might get what this one did not.
+/// Why this robot was refused jobs that another robot might get.
 #[derive(PartialEq)]
 enum Hold {
     Suspended,
-    /// It runs a job alone, or is about to.
+    /// The robot is running a job in isolation, or is about to.
     Apart,
 }
 
@@ -168,8 +168,8 @@ async fn hold_of(claims: &Claims, claim: &ClaimRequest, empty: Option<EmptyClaim
 
 type Exchanged = (Vec<Result<SettleAnswer>>, ClaimOutcome);
 
-/// Settles and claims in one write. If the client disconnects meanwhile, the claimed jobs are released, unless it has a
-/// key: its repeat may be getting them at that moment.
+/// Settles and claims in one write. If the client disconnects meanwhile, the claimed jobs are released, unless the
+/// request has an idempotency key: a repeated request may be receiving them at that moment.
 pub(crate) async fn settle_and_claim(
     claims: Claims,
     settlements: Vec<Settlement>,

@@ -69,7 +69,7 @@ impl Problem {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "the request failed; see the server's log")
     }
 
-    /// Places the field inside an element of a list.
+    /// Prefixes the problem's field with `list[index]`.
     pub(crate) fn within(self, list: &str, index: usize) -> Self {
         let field = self.field.map(|field| format!(".{field}")).unwrap_or_default();
         Self { field: Some(format!("{list}[{index}]{field}")), ..self }

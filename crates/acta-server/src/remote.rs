@@ -1,4 +1,4 @@
-//! The route that `orchestrator --server` calls. Its messages are private to the library, so the API's description omits it.
+//! The route that `orchestrator --server` calls. Its messages are private to the library, so the API docs omit it.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ async fn call(
             answer.ok_or_else(|| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the server is shutting down"))?
         }
         Ok(request) if request.is_atomic() => app.remote.answer(caller.rights(), request).await,
-        // In a task of its own, so that an operation of several writes goes on if the client disconnects.
+        // Use a separate task, so that an operation with several writes continues if the client disconnects.
         Ok(request) => tokio::spawn(async move { app.remote.answer(caller.rights(), request).await })
             .await
             .map_err(Problem::internal)?,

@@ -15,7 +15,7 @@ use crate::app::{MAX_BODY_BYTES, REQUEST_TIMEOUT};
 
 const MAX_DISCARDED_BYTES: usize = 8 * MAX_BODY_BYTES;
 const MAX_SILENCE: Duration = Duration::from_secs(5);
-/// Reading before the response is sent would invite the body of a client that waits for `100 Continue`.
+/// Lets the response go out first. Reading earlier would send `100 Continue` to a client that waits for it.
 const HEAD_START: Duration = Duration::from_millis(20);
 
 struct Unread(Option<BodyDataStream>);

@@ -17,7 +17,7 @@ const NUDGE_INTERVAL: Duration = Duration::from_millis(250);
 /// How many handlers of this process are being polled, or are about to be, on a thread that their runtime relies on.
 static IN_PLACE: AtomicUsize = AtomicUsize::new(0);
 
-/// Counts in [`IN_PLACE`] until it is dropped, also by a panic.
+/// One handler's share of [`IN_PLACE`], released on drop, including during a panic.
 struct Seat;
 
 impl Seat {
@@ -62,7 +62,7 @@ impl Spare {
         Self { seats: Some(seats), _nudging: Some(nudging) }
     }
 
-    /// Drops `first` after the handler's first poll. A task that it woke sooner would wait for this thread.
+    /// Polls a handler and drops `first` after the first poll. A task woken before then would wait for this thread.
     pub(crate) fn guard<T>(&self, mut running: Running, first: T) -> impl Future<Output = Outcome> + use<T> {
         let (seats, mut first) = (self.seats, Some(first));
         poll_fn(move |context| {

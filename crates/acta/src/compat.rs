@@ -1,4 +1,4 @@
-//! What earlier releases offered, in terms of what replaced it.
+//! The API of earlier releases, implemented with the calls that replaced it.
 
 use acta_core::internal::{join_config, split_config};
 

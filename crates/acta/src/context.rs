@@ -24,8 +24,8 @@ use crate::stop_signal::StopSignal;
 
 /// Gives a handler access to its job, cancellation, durable steps and waits. Cheap to clone.
 ///
-/// A handler that [waits](Context::named) returns and later runs again *from the beginning*, possibly in another process.
-/// Wrap work in [`Context::step`] to avoid repeating it.
+/// A handler that [waits](Context::named) returns and later runs again *from the beginning*, possibly in another
+/// process. Wrap work in [`Context::step`] to avoid repeating it.
 #[derive(Clone, Debug)]
 pub struct Context {
     inner: Arc<Inner>,
@@ -39,7 +39,7 @@ struct Inner {
     /// The saved step results, loaded on first use.
     kept: OnceCell<Mutex<BTreeMap<String, Json>>>,
     trail: Mutex<steps::Trail>,
-    /// How many steps and waits are in progress, without those that only wait for the others.
+    /// The number of steps and waits in progress, excluding any that are only waiting for the others.
     busy: watch::Sender<isize>,
     /// The task of the handler.
     task: Option<tokio::task::Id>,
@@ -132,7 +132,7 @@ impl Context {
         self.stop_reason().is_some()
     }
 
-    /// Resolves once the handler should stop, to the reason.
+    /// Resolves to the stop reason once the handler should stop.
     pub async fn cancelled(&self) -> StopReason {
         self.stop_reason_changed(None).await
     }

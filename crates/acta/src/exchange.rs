@@ -8,7 +8,7 @@ use acta_core::{Error, Label, Name, Result};
 
 use crate::context::QueueHandle;
 
-/// Also returns the reason of an empty claim, if it has asked for that.
+/// Settles and claims jobs. If `reason_in` is zero, also returns the reason for an empty claim.
 pub(crate) async fn exchange(
     queue: &QueueHandle,
     robot: Label,

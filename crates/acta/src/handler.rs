@@ -107,7 +107,7 @@ impl Handlers {
     }
 }
 
-/// Drops a handler at its timeout, unless it `outlasts` that. Its context learns that the job is no longer its own.
+/// Runs a handler. At its timeout, signals a lost lease and drops the handler, unless `outlasts` is set.
 async fn within(timeout: Option<Span>, mut running: Running, stop: &StopSignal, outlasts: bool) -> Outcome {
     let Some(timeout) = timeout else { return running.await };
     if let Ok(outcome) = Box::pin(tokio::time::timeout(timeout.to_std(), &mut running)).await {

@@ -19,7 +19,7 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     const QUEUE: &'static str;
     /// The default lane. [`Job::lane`] overrides it.
     const LANE: Option<&'static str> = None;
-    /// 0 to 100, higher first; only in a plain namespace.
+    /// The priority, from 0 to 100, higher first. Only plain queues accept one.
     const PRIORITY: Option<u8> = None;
     /// Maximum number of attempts.
     const MAX_ATTEMPTS: Option<u32> = None;

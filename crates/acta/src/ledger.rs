@@ -33,7 +33,7 @@ struct Inner {
     clock: Arc<dyn Clock>,
     enqueues: Arc<Batcher<JobSpec, Enqueued>>,
     traces: Traces,
-    /// The store again, if the ledger is behind a server.
+    /// The same store as its concrete type, if the ledger is behind a server.
     remote: Option<Arc<Remote>>,
     admission: Admission,
     followers: Followers,
@@ -83,8 +83,8 @@ impl Ledger {
 
     /// Like [`Ledger::open`], and first upgrades a ledger of an earlier release, as `orchestrator migrate` does.
     ///
-    /// Any number of processes may start this way at once: one migrates, and the others wait for it. The progress is logged.
-    /// On PostgreSQL, the role must own the schema whenever there is something to migrate.
+    /// Any number of processes may start this way at once: one migrates, and the others wait. Progress is logged. On
+    /// PostgreSQL, the role must own the schema whenever there is something to migrate.
     #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
     pub async fn migrate_and_open(url: &str) -> Result<Self> {
         url.parse::<acta_store::Address>()?.migrate().await?;
@@ -173,7 +173,7 @@ impl Ledger {
         self.inner.store.add(JobBatch::new(namespace_of::<J>()?, jobs)).await
     }
 
-    /// Enqueues jobs of several types atomically; one result each, in order. They may run [after](Prepared::after) earlier ones.
+    /// Atomically enqueues jobs of several types, with results in order. Jobs may run [after](Prepared::after) others.
     pub async fn enqueue_set(&self, jobs: JobSet) -> Result<Vec<Enqueued>> {
         match jobs.into_batch(self).await? {
             Some(batch) => self.inner.store.add(batch).await,
@@ -228,7 +228,7 @@ impl Ledger {
     }
 
     pub(crate) async fn send(&self, namespace: Namespace, job: JobSpec) -> Result<Enqueued> {
-        // In a shared call, its `ref` would be visible to other callers.
+        // Send a job with a `ref` alone: in a shared call, other callers' jobs could refer to it.
         if job.attributes.reference.is_some() {
             return enqueue_each(Arc::clone(self.store()), namespace, vec![job]).await.remove(0);
         }
@@ -257,8 +257,8 @@ impl Ledger {
 
     /// Waits until a job has succeeded, failed for good or been cancelled, and returns it with its output or exception.
     ///
-    /// It rides out outages. Wrap it in `tokio::time::timeout` for a deadline. [`Jobs::follow`](crate::ops::Jobs::follow)
-    /// also returns the job's progress.
+    /// It keeps waiting through outages. Wrap it in `tokio::time::timeout` for a deadline.
+    /// [`Jobs::follow`](crate::ops::Jobs::follow) also returns the job's progress.
     pub async fn wait_for(&self, id: &JobId) -> Result<acta_core::Item> {
         let mut following = self.jobs().follow(id);
         while let Some(job) = following.next().await? {
@@ -308,7 +308,7 @@ async fn enqueue_each(store: Arc<dyn Store>, namespace: Namespace, jobs: Vec<Job
     let alone = async |job| enqueue(vec![job]).await.map(|mut added| added.remove(0)).map_err(Error::alone);
     match enqueue(jobs.clone()).await {
         Ok(added) => added.into_iter().map(Ok).collect(),
-        // Together, so that the waits do not add up.
+        // Send them concurrently, so that the lock waits do not add up.
         Err(error) if jobs.len() > 1 && error.is_busy() => {
             futures_util::future::join_all(jobs.into_iter().map(alone)).await
         }

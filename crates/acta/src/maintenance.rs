@@ -14,7 +14,7 @@ use crate::pruning::Pruner;
 
 /// How often a pass that is still pruning looks for due jobs again.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(1);
-/// A worker looks for the remains of deleted queues in one of this many passes.
+/// A worker purges the data of deleted queues once in this many passes.
 const PASSES_PER_PURGE: u32 = 60;
 
 /// An interval of about one second, jittered so that workers do not run together.
@@ -77,8 +77,8 @@ async fn pass(store: &dyn Store, only: Option<&Namespace>, mut purges: bool) -> 
     }
 }
 
-/// Frees a batch of what deleted queues have left, and returns whether more may remain. If so, it first leaves as much
-/// time to other writers as it took.
+/// Frees one batch of deleted queues' data and returns whether more may remain. If so, it first sleeps for as long as
+/// the batch took, to give other writers a turn.
 pub(crate) async fn purge_step(store: &dyn Store) -> Result<bool> {
     let start = Instant::now();
     let has_more = store.purge().await?;
@@ -105,7 +105,7 @@ impl Ledger {
     /// Recovers expired leases, promotes due jobs and prunes old ones, in every queue. It returns when pruning has
     /// caught up, which takes a while after a retention was shortened.
     ///
-    /// Workers do this for their own queue. Call it every few seconds for queues that have no [`Worker`](crate::Worker).
+    /// Workers do this for their own queue. Call it every few seconds for queues without a [`Worker`](crate::Worker).
     pub async fn maintain(&self) -> Result<()> {
         let passed = pass(&**self.store(), None, true).await;
         passed.and(self.follow_links().await)

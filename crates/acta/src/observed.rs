@@ -90,7 +90,7 @@ async fn call<T>(
     answer
 }
 
-/// The labels of a queue. Kubernetes scrapes overwrite `namespace`.
+/// The labels of a queue. `queue` is included because Kubernetes scrapes overwrite `namespace`.
 pub(crate) fn labels(queue: &Namespace) -> Vec<(&'static str, String)> {
     vec![("namespace", queue.to_string()), ("queue", queue.path())]
 }
@@ -174,7 +174,7 @@ async fn exchanged(
     Ok((answers, answer))
 }
 
-/// The `verb` label of a method. The forms of one call share theirs.
+/// The `verb` label of a method. Variants of the same call share a label.
 fn verb(method: &'static str) -> &'static str {
     match method {
         "outline" => "job",
@@ -199,7 +199,7 @@ fn queue_in(argument: &dyn Any) -> Option<&Namespace> {
     argument.downcast_ref().or(optional).or_else(|| of_requests!(Heartbeats, Report, Operation, Hold, LaneFilter))
 }
 
-/// The body of each method. Those that move jobs also count them.
+/// Generates the body of each method. Methods that add, claim or settle jobs also count those jobs.
 macro_rules! observe {
     ($this:ident.add($batch:ident)) => { added(&$batch.namespace.clone(), $this.store.add($batch)).await };
     ($this:ident.enqueue($batch:ident)) => { $this.add($batch.into()).await };

@@ -9,7 +9,7 @@ use acta_core::worker::Ticket;
 
 pub(crate) struct Prefetched {
     concurrency: usize,
-    /// In claim order.
+    /// The waiting jobs, in claim order.
     waiting: VecDeque<Job>,
     has_met_timeouts: bool,
 }
@@ -30,7 +30,7 @@ impl Prefetched {
         self.waiting.pop_front_if(|job| running < self.concurrency && has_lease(&Ticket::of(job)))
     }
 
-    /// Returns whether the job was waiting.
+    /// Removes a job, and returns whether it was waiting.
     pub(crate) fn remove(&mut self, ticket: &Ticket) -> bool {
         self.waiting
             .iter()
@@ -39,7 +39,7 @@ impl Prefetched {
             .is_some()
     }
 
-    /// Removes the jobs that have a timeout, if all handlers are busy. Their time would run while they wait.
+    /// Removes the jobs that have a timeout, if all handlers are busy. Their timeout would run while they wait.
     pub(crate) fn remove_timed(&mut self, running: usize) -> Vec<Ticket> {
         let mut removed = Vec::new();
         if self.has_met_timeouts && running >= self.concurrency {

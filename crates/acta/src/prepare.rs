@@ -16,7 +16,7 @@ pub struct Prepared<'l, J> {
     ledger: &'l Ledger,
     /// Validation errors are deferred until the enqueue.
     job: Result<JobSpec>,
-    /// What the delay and the expiry both count from.
+    /// The base time of both the delay and the expiry.
     now: Option<Timestamp>,
     of: PhantomData<fn(&J)>,
 }
@@ -74,7 +74,7 @@ impl<'l, J: Job> Prepared<'l, J> {
         self.with(|job| Label::new("dedup key", key).map(|key| job.dedup = Some(dedup(key))))
     }
 
-    /// 0 to 100, higher first; only in a plain namespace.
+    /// Sets the priority, from 0 to 100, higher first. Only plain queues accept one.
     pub fn priority(self, priority: u8) -> Self {
         self.with(|job| {
             job.priority = Some(priority);
@@ -158,8 +158,8 @@ impl<'l, J: Job> Prepared<'l, J> {
         })
     }
 
-    /// Sets the time that the job stands for ([`Context::scheduled_at`](crate::Context::scheduled_at)), for example to
-    /// make up for a missed tick. It does not delay the job.
+    /// Sets the job's nominal time ([`Context::scheduled_at`](crate::Context::scheduled_at)), for example to make up
+    /// for a missed tick. It does not delay the job.
     pub fn scheduled_at(self, instant: Timestamp) -> Self {
         self.with(|job| {
             job.attributes.scheduled_at = Some(instant);
@@ -172,8 +172,8 @@ impl<'l, J: Job> Prepared<'l, J> {
         self.with(|job| Traceparent::new(header).map(|parent| job.traceparent = Some(parent)))
     }
 
-    /// Runs the job only after these have succeeded: ids of existing jobs, or [references](Prepared::reference) to earlier
-    /// jobs of the same [`JobSet`](crate::JobSet). If one fails or is cancelled, the job is cancelled.
+    /// Runs the job only after `jobs` have succeeded: ids of existing jobs, or [references](Prepared::reference) to
+    /// earlier jobs of the same [`JobSet`](crate::JobSet). If one fails or is cancelled, the job is cancelled.
     pub fn after(self, jobs: impl IntoIterator<Item = impl ToString>) -> Self {
         self.with(|job| {
             let ids = jobs.into_iter().map(|id| JobId::new(&id.to_string())).collect::<Result<Vec<_>>>();
@@ -181,7 +181,7 @@ impl<'l, J: Job> Prepared<'l, J> {
         })
     }
 
-    /// With [`Prepared::after`]: runs the job once they have finished, whatever their outcome.
+    /// With [`Prepared::after`]: runs the job once its dependencies have finished, whatever their outcome.
     pub fn always(self) -> Self {
         self.with(|job| {
             job.attributes.always = true;
@@ -189,7 +189,7 @@ impl<'l, J: Job> Prepared<'l, J> {
         })
     }
 
-    /// Names the job for later ones of the same [`JobSet`](crate::JobSet).
+    /// Names the job so that later jobs of the same [`JobSet`](crate::JobSet) can refer to it.
     pub fn reference(self, name: &str) -> Self {
         self.with(|job| Name::new("ref", name).map(|name| job.attributes.reference = Some(name)))
     }

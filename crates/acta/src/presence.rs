@@ -36,7 +36,7 @@ pub(crate) struct Registration {
     /// Heartbeats in flight hold a read lock, so that deregistration can wait for them.
     in_flight: Arc<RwLock<()>>,
     start: Instant,
-    /// Whether it has said that its queue is missing and another kind has that name.
+    /// Whether the worker has warned that its queue is missing and a queue of another kind has that name.
     is_warned: Arc<AtomicBool>,
 }
 
@@ -85,7 +85,7 @@ impl Registration {
     pub(crate) async fn explain(self, empty: EmptyClaim) {
         let mut request = ClaimRequest::new(self.info.robot.clone());
         request.names = Some(self.names.to_vec());
-        // The claims report an outage.
+        // Ignore errors: the worker's claims already report an outage.
         let details = self.queue.claims().details_for(&request, Some(empty)).await.unwrap_or_default();
         for suspension in details.suspensions {
             tracing::warn!(namespace = %self.queue.namespace(), "the {suspension}");
@@ -148,7 +148,7 @@ impl Registration {
         }
     }
 
-    /// Says once that the missing queue may be a mistake for one of another kind.
+    /// Warns once that the missing queue may be a mistake for a queue of another kind.
     async fn warn_of_namesakes(&self) {
         if !self.is_warned.load(Ordering::Relaxed)
             && let Ok(Some(suggestion)) = self.queue.suggestion().await

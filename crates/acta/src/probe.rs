@@ -11,11 +11,11 @@ use acta_store::internal::health::Health;
 /// A worker's loop is stuck once it has not run for this long.
 const MAX_SILENCE: Duration = Duration::from_secs(30);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// A client that has not sent its request by then gets the answer anyway.
+/// A client that has not sent its request within this time gets the response anyway.
 const READ_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Answers HTTP requests with 200, or with 503 while a [watched](crate::Worker::health) worker is stuck: its loop has not
-/// run for 30 s, or as many handlers as it has slots block their threads past their timeouts.
+/// Answers HTTP requests with 200, or with 503 while a [watched](crate::Worker::health) worker is stuck: its loop has
+/// not run for 30 s, or as many handlers as it has slots block their threads past their timeouts.
 ///
 /// It has its own thread, and does not depend on the ledger. It stops when its last clone is dropped.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ pub struct HealthProbe {
 
 type Pulses = Mutex<Vec<Weak<Mutex<Pulse>>>>;
 
-/// What a worker's loop last said of itself.
+/// The latest status that a worker's loop reported.
 #[derive(Debug)]
 pub(crate) struct Pulse {
     pub(crate) at: Instant,
@@ -34,7 +34,7 @@ pub(crate) struct Pulse {
     pub(crate) concurrency: usize,
 }
 
-/// No code panics while it holds one of these locks.
+/// Locks a mutex, ignoring poisoning: no code panics while it holds one of these locks.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -63,7 +63,7 @@ impl HealthProbe {
         })
     }
 
-    /// Where it listens.
+    /// The address that the probe listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -83,7 +83,7 @@ fn serve(listener: &TcpListener, pulses: &Weak<Pulses>) {
             Ok((client, _)) => {
                 health.succeeded();
                 let fault = lock(&pulses).iter().filter_map(Weak::upgrade).find_map(|pulse| lock(&pulse).fault());
-                // A client that has gone needs no answer.
+                // Ignore errors: the client may have disconnected.
                 let _ = answer(client, fault.as_deref());
                 continue;
             }

@@ -1,4 +1,4 @@
-//! The pace of pruning: in short writes with pauses between them, unless jobs finish faster than that removes them.
+//! Paces pruning: short writes with pauses between them, unless jobs finish faster than that can remove them.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use acta_core::store::QueueFilter;
 use acta_core::{Namespace, Result, Store};
 use tokio::time::{Instant, sleep};
 
-/// The sizes of a batch, which follow the time that a call takes.
+/// The bounds of the batch size, which adapts to how long a call takes.
 const MIN_BATCH: usize = 125;
 const MAX_BATCH: usize = 1_000;
 const QUICK: Duration = Duration::from_millis(50);
 const SLOW: Duration = Duration::from_millis(200);
-/// How many full batches lie between two checks of the number of finished jobs.
+/// How many full batches are pruned between two counts of the finished jobs.
 const CALLS_PER_CHECK: u32 = 8;
 /// At most, a batch is as large as the largest wave that a worker can settle.
 const MAX_URGENCY: usize = MAX_PER_CALL / MIN_BATCH;
@@ -21,8 +21,8 @@ const MAX_URGENCY: usize = MAX_PER_CALL / MIN_BATCH;
 pub(crate) struct Pruner {
     pub(crate) queue: Namespace,
     batch: usize,
-    /// The factor on `batch`. It grows while the history does, and stays until pruning has caught up. Above 1 there are
-    /// no pauses.
+    /// The multiplier of `batch`. It grows while the number of finished jobs grows, and stays until pruning has caught
+    /// up. Above 1 there are no pauses.
     urgency: usize,
     calls: u32,
     finished: Option<u64>,
@@ -41,7 +41,7 @@ impl Pruner {
             return Ok(false);
         }
         sleep(self.pause_after(start.elapsed())).await;
-        // Many keys can expire at once while the history rightly grows.
+        // Check only after a full batch of jobs: many keys can expire at once while finished jobs accumulate normally.
         if jobs >= limit && self.calls.is_multiple_of(CALLS_PER_CHECK) {
             let filter = QueueFilter { namespace: Some(self.queue.clone()), activity: None };
             let counts = store.queues(filter).await?.queues.into_iter().flat_map(|(_, counts)| counts);
@@ -68,7 +68,7 @@ impl Pruner {
         took
     }
 
-    /// Takes the current number of finished jobs.
+    /// Records the current number of finished jobs, and raises the urgency if it has grown.
     fn observe(&mut self, finished: u64) {
         let is_losing = self.finished.replace(finished).is_some_and(|before| finished > before);
         if is_losing {

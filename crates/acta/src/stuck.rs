@@ -45,7 +45,7 @@ impl Stuck {
         self.abandoned.len()
     }
 
-    /// The error that ends a worker with too many of them.
+    /// The error that stops a worker with too many stuck handlers.
     pub(crate) fn overflow(&self, concurrency: usize) -> Option<Error> {
         let count = self.count();
         (count > concurrency + SPARE).then(|| {

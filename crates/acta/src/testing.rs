@@ -109,10 +109,10 @@ impl TestLedger {
         }
     }
 
-    /// Lets `duration` pass, and runs each job, retry and tick of a stored schedule at its time.
+    /// Advances the clock by `duration`, running each job, retry and stored schedule's tick when it is due.
     ///
     /// # Panics
-    /// If the clock has stopped 10,000 times and the time is not up.
+    /// If the clock has advanced in 10,000 steps without reaching the end.
     pub async fn skip(&self, workers: &[&Worker], duration: Duration) -> Result<Vec<(JobId, Outcome)>> {
         let (end, mut ran) = (self.now().plus_ms(Span::of(duration).as_millis()), Vec::new());
         for _ in 0..MAX_JOBS {
@@ -147,7 +147,7 @@ impl TestLedger {
         self.clock.advance_ms(time.since_ms(self.now()).max(1));
     }
 
-    /// Runs what is due, and returns when more will be.
+    /// Runs the jobs that are due, and returns the time at which the next job or tick is due.
     async fn run_due(&self, workers: &[&Worker], ran: &mut Vec<(JobId, Outcome)>) -> Result<Option<Timestamp>> {
         let mut next = catch_up(&self.ledger).await?;
         ran.extend(self.run_all(workers).await?);

@@ -109,13 +109,13 @@ impl Worker {
         self
     }
 
-    /// Claims up to this many jobs beyond the concurrency, so that short jobs are claimed and settled in larger batches.
-    /// The default is 0, and the sum of both is capped at 10,000.
+    /// Claims up to this many jobs beyond the concurrency, so that short jobs are claimed and settled in larger
+    /// batches. The default is 0, and the sum of both is capped at 10,000.
     ///
     /// A prefetched job is leased: it is heartbeated, counts against limits, and is not available to other workers. A
     /// cancel ends it before it starts, and a shutdown releases it at no cost in attempts.
     ///
-    /// A timeout counts from the claim, so a worker stops prefetching once it meets a job that has one.
+    /// A timeout counts from the claim, so a worker stops prefetching once it claims a job that has one.
     pub fn prefetch(mut self, jobs: usize) -> Self {
         self.prefetch = jobs;
         self
@@ -128,8 +128,8 @@ impl Worker {
         self
     }
 
-    /// How long handlers have to return after they were told to stop; 3 s by default. Those that do not are aborted;
-    /// their leases expire, and their jobs are handed out again.
+    /// How long handlers have to return after being told to stop; 3 s by default. Handlers still running then are
+    /// aborted; their leases expire, and their jobs are handed out again.
     pub fn notice(mut self, notice: Duration) -> Self {
         self.settings.notice_ms = millis(notice);
         self
@@ -179,8 +179,8 @@ impl Worker {
         self
     }
 
-    /// For handlers that end their own work when they are told that the job is lost: a timeout tells them so, and does not
-    /// drop them.
+    /// On a timeout, tells the handler that its lease is lost instead of dropping it. This is for handlers that stop
+    /// their own work when told so.
     #[doc(hidden)]
     pub fn outlasting_timeouts(mut self) -> Self {
         self.handlers.outlast_timeouts = true;
@@ -189,12 +189,12 @@ impl Worker {
 
     /// Runs until `shutdown` resolves and running jobs have ended.
     ///
-    /// Ledger failures do not stop the worker: calls are retried with back-off. An invalid configuration is reported before
-    /// any job is claimed. If the ledger [stops admitting](Error::is_not_admitted) this release, the worker shuts down by
-    /// itself and returns that error.
+    /// Ledger failures do not stop the worker: calls are retried with back-off. An invalid configuration is reported
+    /// before any job is claimed. If the ledger [stops admitting](Error::is_not_admitted) this release, the worker
+    /// shuts down by itself and returns that error.
     ///
-    /// It also does so once 20 more handlers than it has slots block their threads past their timeouts. Then call
-    /// [`std::process::exit`], because dropping the runtime would wait for them.
+    /// It also shuts down if more than its concurrency plus 20 handlers block their threads past their timeouts. Then
+    /// call [`std::process::exit`], because dropping the runtime would wait for them.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<()> {
         let (handlers, namespace) = self.set_up()?;
         let robot = match &self.robot {

@@ -48,14 +48,14 @@ enum TaskKind {
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
 /// How long results are held for handlers that have not started, unless those handlers occupy every thread.
 const BATCH_DELAY: Duration = Duration::from_millis(5);
-/// From this size, two half batches on two connections are faster than one batch.
+/// From this many slots on, two half batches on two connections are faster than one batch.
 const PARALLEL_FROM_SLOTS: usize = 64;
 
-/// On a remote store, the reason for an empty claim costs several round trips. A busy worker is soon woken anyway, so
-/// it asks only after this long without a job, and at most this often.
+/// On a remote store, finding the reason for an empty claim costs several round trips. A busy worker is soon woken
+/// anyway, so it asks only after this long without a job, and at most this often.
 const REASON_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How often the loop looks for stuck handlers, and shows that it is alive.
+/// How often the loop checks for stuck handlers, and updates the health probe.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a worker logs that it is paused or suspended.
 const EXPLAIN_INTERVAL: Duration = Duration::from_mins(1);
@@ -79,7 +79,7 @@ pub(crate) struct WorkerLoop {
     task_kinds: HashMap<Id, TaskKind>,
     /// The stop signals of running handlers.
     stop_signal: HashMap<Ticket, Arc<StopSignal>>,
-    /// The handlers that have completed their job in a transaction, and have returned since the state machine's last step.
+    /// The handlers that completed their job in a transaction and have returned since the state machine's last step.
     completed: Vec<Ticket>,
     /// Tasks whose results the loop does not need.
     background: JoinSet<()>,
@@ -95,7 +95,7 @@ pub(crate) struct WorkerLoop {
     seen: Option<u64>,
     is_watching: bool,
     has_failed: bool,
-    /// From when an empty claim asks for its reason; `None` if it always does.
+    /// The time from which an empty claim asks for its reason; `None` if it always does.
     reason_from: Option<Instant>,
     /// The origin of the state machine's clock.
     start: Instant,
@@ -420,7 +420,7 @@ impl WorkerLoop {
         }
     }
 
-    /// How long it is until a claim may ask for its reason; zero if the one that is about to be sent does.
+    /// The time until a claim may ask why it is empty; zero if the claim about to be sent may.
     fn reason_in(&mut self, wanted: usize) -> Duration {
         let left = self.reason_from.map(|from| from.saturating_duration_since(Instant::now())).unwrap_or_default();
         if left.is_zero() && wanted > 0 {
@@ -438,7 +438,7 @@ impl WorkerLoop {
         match note {
             // Normal completions are counted in metrics but not logged.
             Note::Settled(..) => {}
-            // The ledger has failed the attempt itself, and the job has run again since.
+            // The ledger already timed the attempt out itself, and the job has run again since.
             Note::Dropped(_, outcome, fault)
                 if fault.is_lease_lost() && *outcome == acta_core::internal::timed_out() => {}
             Note::Lost(ticket, fault) => {

@@ -1,4 +1,4 @@
-//! Threads for blocking calls that must not delay the end of the process. Tokio would wait for its own, even for a long poll.
+//! Threads for blocking calls that must not delay exit. Tokio waits for its blocking threads, even during a long poll.
 
 use std::sync::{Mutex, PoisonError, mpsc};
 
@@ -11,7 +11,7 @@ type Task = Box<dyn FnOnce() + Send>;
 
 static IDLE: Mutex<Vec<mpsc::Sender<Task>>> = Mutex::new(Vec::new());
 
-/// Starts `call` at once. The receiver fails if it panics.
+/// Starts `call` at once. The receiver returns an error if `call` panics.
 pub(crate) fn run<T: Send + 'static>(
     call: impl FnOnce() -> T + Send + 'static,
 ) -> std::io::Result<oneshot::Receiver<T>> {

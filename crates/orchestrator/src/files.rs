@@ -48,7 +48,7 @@ impl LocalFile {
         self.send(queue.upload(self.name.clone())).await
     }
 
-    /// Uploads it as a result of a claim.
+    /// Uploads the file as a result of a claim.
     pub(crate) async fn attach(&self, claims: &Claims, job: &JobId, claimant: Claimant) -> Result<Attachment> {
         let uploaded = self.send(claims.upload(job, &claimant, self.name.clone())).await?;
         Ok(claims.attach(job, claimant, &uploaded.id).await?)
@@ -70,7 +70,7 @@ fn refused(path: &Path, why: &dyn std::fmt::Display) -> CliError {
     CliError::new(Exit::Usage, format!("{}: {why}", path.display()))
 }
 
-/// Saves an attachment in `folder`. The file gets its name only when it is whole, and never replaces another.
+/// Saves an attachment in `folder`. The file gets its name only once it is complete, and never replaces another.
 pub(crate) async fn download(jobs: &Jobs, job: &JobId, attachment: &Attachment, folder: &Path) -> Result<PathBuf> {
     let path = folder.join(attachment.name.as_str());
     let failed = || format!("cannot write {}", path.display());

@@ -49,7 +49,7 @@ fn yes() -> bool {
     true
 }
 
-/// The lease of a run where its definition says none.
+/// The lease of a run whose definition sets none.
 const LEASE_MS: i64 = 600_000;
 
 impl Jobdef {
@@ -58,7 +58,7 @@ impl Jobdef {
         if self.retryable { self.max_attempts.as_ref().map(|count| count.0) } else { Some(1) }
     }
 
-    /// The schedule, if it has one. Only `serve` checks it.
+    /// The jobdef's schedule, if any. Only `serve` validates it.
     pub(crate) fn schedule(&self) -> acta::Result<Option<acta::Schedule>> {
         let Some(Text(expression)) = &self.schedule else { return Ok(None) };
         let schedule = acta::Schedule::raw(self.definition(), self.home(), expression, self.input.clone())?;
@@ -90,14 +90,14 @@ impl Jobdef {
         Ok(jobdef)
     }
 
-    /// The queue that its runs and schedule add to. It defaults to the job queue of the jobdef's name.
+    /// The queue that `run` and the schedule add jobs to. It defaults to the job queue with the jobdef's name.
     pub(crate) fn home(&self) -> Namespace {
         self.queue
             .as_ref()
             .map_or_else(|| Namespace::new(Family::JobQueue, self.name.clone()), |queue| queue.home.clone())
     }
 
-    /// Whether it names the kind of its queue. If not, it serves every queue of that name.
+    /// Whether the jobdef names the kind of its queue. If not, it serves every queue of that name.
     pub(crate) fn is_qualified(&self) -> bool {
         self.queue.as_ref().is_some_and(|queue| queue.is_qualified)
     }
@@ -106,7 +106,7 @@ impl Jobdef {
         if self.is_qualified() { self.home() == *queue } else { self.home().name() == queue.name() }
     }
 
-    /// The variables that it sets, and those of this process that it passes on. The latter win where they are set.
+    /// The environment variables from `env`, then those that `pass_env` takes from this process, which override them.
     pub(crate) fn variables(&self) -> impl Iterator<Item = (String, std::ffi::OsString)> {
         let passed = self.pass_env.iter().filter_map(|name| Some((name.0.clone(), std::env::var_os(&name.0)?)));
         self.env.iter().map(|(name, value)| (name.0.clone(), value.0.clone().into())).chain(passed)

@@ -57,7 +57,7 @@ fn run(settings: &Settings, args: Args, printer: &mut Printer) -> Result<Exit> {
     runtime.block_on(commands::run(settings, args.command, printer))
 }
 
-/// A usage error quotes the argument, which may be a database URL in the wrong position.
+/// Redacts the argument that a usage error quotes, which may be a database URL in the wrong position.
 fn redact_arguments(error: &mut clap::Error) {
     for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand] {
         if let Some(ContextValue::String(text)) = error.get(kind)

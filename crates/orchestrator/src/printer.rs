@@ -216,7 +216,7 @@ impl Printer {
     }
 }
 
-/// Whether a character could move the cursor, change colours or turn the reading direction.
+/// Whether a character could move the cursor, change colours or reverse the text direction.
 fn needs_escape(character: char) -> bool {
     let is_tab = character == '\t';
     (character.is_control() && !is_tab)

@@ -20,13 +20,13 @@ const TOKEN_VARIABLE: &str = "ACTA_TOKEN";
 /// Bounds the memory that a wrong address can cost. A page of jobs is far smaller.
 const MAX_ANSWER_BYTES: u64 = 512 << 20;
 
-/// How much longer an answer that has begun may take.
+/// How long a response may take once it has begun.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(35);
 
-/// A server that stands in for the ledger.
+/// The server to use instead of a local ledger.
 #[derive(Debug)]
 pub(crate) struct ServerSettings {
-    /// Without a slash at its end.
+    /// The base URL, without a trailing slash.
     pub(crate) url: String,
     pub(crate) token_file: Option<PathBuf>,
     pub(crate) ca_file: Option<PathBuf>,
@@ -52,7 +52,7 @@ fn unusable(path: &Path, why: impl std::fmt::Display) -> CliError {
 }
 
 impl ServerSettings {
-    /// `worker` is the name of the worker that this process is, if it is one.
+    /// Opens the ledger behind the server. `worker` is this process's worker name, if it is a worker.
     pub(crate) fn connect(&self, clock: Arc<dyn Clock>, worker: Option<Label>) -> Result<Ledger> {
         let url: Uri = format!("{}{}", self.url, remote::PATH).parse()?;
         let authorization = self.authorization()?;
@@ -139,7 +139,7 @@ impl Endpoint {
         Err(self.refusal(status, problem["detail"].as_str()))
     }
 
-    /// `detail` is the server's explanation. A proxy gives none.
+    /// Classifies an error status. `detail` is the server's explanation; a proxy gives none.
     fn refusal(&self, status: StatusCode, detail: Option<&str>) -> Undelivered {
         let why = detail.map_or_else(|| format!("it answered {status}"), Into::into);
         let misconfigured =
@@ -153,7 +153,7 @@ impl Endpoint {
                 forbidden("the token is unknown, revoked or expired; `orchestrator tokens create` makes another")
             }
             403 if detail.is_some() => forbidden(&why),
-            // As from a proxy that has no route while the server restarts.
+            // A proxy may return this while the server restarts and it has no route.
             404 if detail.is_none() && self.has_answered.load(Ordering::Relaxed) => Undelivered::NotSent(why),
             429 => Undelivered::NotSent(why),
             503 if detail.is_some() => Undelivered::NotSent(why),

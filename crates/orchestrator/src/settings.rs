@@ -26,7 +26,7 @@ const FILE: &str = "orchestrator.toml";
 pub(crate) struct Settings {
     root: PathBuf,
     address: Address,
-    /// If set, it stands in for the ledger at `address`.
+    /// If set, this server is used instead of the ledger at `address`.
     server: Option<ServerSettings>,
     pub(crate) outboxes: Vec<OutboxSettings>,
     pub(crate) webhooks: Vec<WebhookSettings>,
@@ -224,7 +224,7 @@ impl Settings {
         self.open_as(None).await
     }
 
-    /// Like [`Settings::open_or_make`]. `worker` is the name of the worker that this process is, if it is one.
+    /// Like [`Settings::open_or_make`]. `worker` is this process's worker name, if it is a worker.
     pub(crate) async fn open_as(&self, worker: Option<Label>) -> Result<Ledger> {
         match &self.server {
             Some(server) => server.connect(Arc::clone(&self.clock), worker),
@@ -281,7 +281,7 @@ impl Settings {
         Ok(self.ledger(Arc::new(Observed::over(self.store_with_logs(&self.address).await?))))
     }
 
-    /// Creates a ledger that runs by `clock`. Refuses to, unless it is a new one on SQLite.
+    /// Creates a ledger that uses `clock`. Fails unless the address is a new SQLite ledger.
     pub(crate) async fn open_throw_away(&self, clock: Arc<dyn Clock>) -> Result<Ledger> {
         if !matches!(self.address, Address::Sqlite(_)) || self.address.exists().await? {
             let why =
@@ -297,7 +297,7 @@ impl Settings {
     }
 }
 
-/// The server and its origin, unless the provider has a stronger one. An empty value counts as none.
+/// The server and its origin, unless the provider's origin takes precedence. An empty value counts as unset.
 fn server_of(
     args: &Args,
     file: &SettingsFile,
@@ -312,7 +312,7 @@ fn server_of(
     if provider_from < from {
         return Ok(None);
     }
-    // A worker finds its jobdefs in the root.
+    // A worker may pass `--root` with a server, because it finds its jobdefs there.
     let local = [
         ("--provider", provider_from == Origin::Flag),
         ("--database-url", args.database_url.is_some() && given("database_url") == Origin::Flag),

@@ -10,7 +10,7 @@ use super::Options;
 use super::syntax::{HEADER_ROW, JOB_NAME, KEEP, MAP, Syntax};
 use crate::items::NewItem;
 
-/// Fields that a heading sets in any case or spacing.
+/// Fields that a heading sets regardless of its case and spacing.
 const LOOSE: [&str; 7] = ["key", "lane", "unique", "maxAttempts", "retryable", "runAt", "expiresAt"];
 /// Fields whose names are common business headings too. Only the exact spelling sets them.
 const EXACT: [&str; 4] = ["payload", "name", "lease", "priority"];

@@ -76,7 +76,7 @@ fn detect(start: &[u8], options: &Options) -> Result<u8> {
     }
 }
 
-/// The parser accepts any input. This wrapper sees each cell's raw bytes too, to refuse broken quotes.
+/// Wraps the CSV parser, which accepts any input, and checks each cell's raw bytes to refuse broken quotes.
 struct Rows<R> {
     input: R,
     parser: csv_core::Reader,

@@ -45,7 +45,7 @@ pub(super) fn read_lines(input: impl Read, collector: &mut Collector<'_>) -> Res
                 let pushed = match serde_json::from_str(text) {
                     Ok(item) => collector.push(item),
                     Err(error) => collector.push_reported(report::of_json(text).ok_or_else(|| {
-                        // In a report, the first complaint would be about the id.
+                        // Prefer a syntax error. In a report, the first error would only be about the id.
                         let syntax_error = serde_json::from_str::<serde::de::IgnoredAny>(text).err();
                         describe(&syntax_error.unwrap_or(error), line, text)
                     })?),

@@ -1,6 +1,6 @@
 //! Number formats that pad a code with zeros, such as `00000-0000` for a postal code.
 
-/// A whole number as its format shows it, if that is such a mask.
+/// Formats a whole number with `format`, if that is a zero-padding mask.
 pub(super) fn apply(number: f64, format: &str) -> Option<String> {
     let section = sections(format)?.into_iter().find(|section| section.accepts(number))?;
     let is_place = |part: &Part| !matches!(part, Part::Literal(_));
@@ -31,10 +31,10 @@ enum Part {
 
 #[derive(Default)]
 struct Section {
-    /// Such as `<=99999`.
+    /// The section's condition, such as `<=99999`.
     condition: Option<String>,
     parts: Vec<Part>,
-    /// It has decimals, thousands, a percentage or the like.
+    /// Whether the section has decimals, thousands separators, a percentage or the like.
     is_quantity: bool,
 }
 
@@ -56,7 +56,7 @@ impl Section {
 }
 
 fn sections(format: &str) -> Option<Vec<Section>> {
-    // Spreadsheets allow no longer format.
+    // Spreadsheets limit a format to 255 characters.
     let (mut characters, mut sections) = (format.chars().take(255), vec![Section::default()]);
     while let Some(character) = characters.next() {
         let section = sections.last_mut()?;

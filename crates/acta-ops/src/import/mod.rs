@@ -136,8 +136,8 @@ impl Imported {
         queue.remember_mapping(mapping).await.err().map(|error| format!("the mapping was not remembered: {error}"))
     }
 
-    /// Warns of what the user probably did not intend, and refuses to add a queue's own jobs again. `mapping` is the one
-    /// that the queue remembers.
+    /// Warns of what the user probably did not intend, and refuses to add a queue's own jobs again. `mapping` is the
+    /// one that the queue remembers.
     pub fn check_intent(
         &mut self,
         queue: &Namespace,
@@ -168,7 +168,7 @@ impl Imported {
     }
 }
 
-/// The place, the cause and the fix.
+/// An import error. Its message gives the location, the cause and the fix.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct ImportError(String);

@@ -1,4 +1,4 @@
-//! The archive around a workbook: its size, its repair, and what the workbook library does not read from it.
+//! A workbook's ZIP archive: size limits, repairs, and the parts that the workbook library does not read.
 
 use std::io::{BufReader, Cursor, Read};
 use std::sync::Arc;
@@ -34,8 +34,8 @@ pub(super) fn read(input: impl Read) -> Result<Arc<[u8]>> {
     Ok(bytes.into())
 }
 
-/// Some programs write different times into a part's two headers. Spreadsheets accept that, and the archive library does
-/// not.
+/// Some programs write different times into a part's two headers. Spreadsheets accept that, and the archive library
+/// does not.
 fn align_time_stamps(bytes: &mut [u8]) -> Result<()> {
     let parts = ZipArchive::new(Cursor::new(&*bytes)).map_err(damaged)?.metadata();
     let offset = |start: u64, field: u64| usize::try_from(start.saturating_add(field)).unwrap_or(usize::MAX);
@@ -49,7 +49,7 @@ fn align_time_stamps(bytes: &mut [u8]) -> Result<()> {
     Ok(())
 }
 
-/// The first hidden row of a sheet that has a value, and how many there are.
+/// The number of the first hidden row that has a value, and the count of such rows in the sheet.
 pub(super) fn hidden_rows(bytes: &[u8], sheet: &str) -> Result<Option<(u64, usize)>> {
     let (mut id, mut target) = (None, None);
     visit(bytes, "xl/workbook.xml", |name, element| {
@@ -73,7 +73,7 @@ pub(super) fn hidden_rows(bytes: &[u8], sheet: &str) -> Result<Option<(u64, usiz
     Ok(found)
 }
 
-/// Passes each element of a part, with its local name. A missing part has none.
+/// Calls `visit` with each XML element of a part and its local name. A missing part has no elements.
 fn visit(bytes: &[u8], path: &str, mut visit: impl FnMut(&str, &BytesStart<'_>)) -> Result<()> {
     let mut archive = ZipArchive::new(Cursor::new(bytes)).map_err(damaged)?;
     let Some(index) = archive.file_names_raw().position(|name| name.eq_ignore_ascii_case(path.as_bytes())) else {

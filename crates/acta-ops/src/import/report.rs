@@ -1,4 +1,4 @@
-//! Reports that were exported, edited and imported again. Their rows give back the payloads, with their types.
+//! Reports that were exported, edited and imported again. Rebuilds each row's payload with its types.
 
 use std::collections::HashMap;
 
@@ -16,13 +16,13 @@ use crate::report::{FIXED, TRUNCATED, TYPES, unguarded};
 /// A row of a report: the item, and the job that it was exported from.
 pub(super) type Reported = (NewItem, Option<Exported>);
 
-/// A time that a spreadsheet has rewritten is left out.
+/// Parses a row's origin. Ignores a finish time that a spreadsheet has reformatted.
 fn exported(id: Option<&str>, finished_at: Option<&str>) -> acta_core::Result<Option<Exported>> {
     let id = id.map(str::trim).filter(|id| !id.is_empty()).map(JobId::new).transpose()?;
     Ok(id.map(|id| Exported::new(id, finished_at.and_then(|text| text.parse().ok()))))
 }
 
-/// The item of a line of a report in JSON lines, if it is one.
+/// Parses a line of a report in JSON lines. Returns `None` if the line is not from a report.
 pub(super) fn of_json(line: &str) -> Option<Reported> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
@@ -69,7 +69,7 @@ pub(super) struct Report {
     headings: Vec<String>,
     /// Each member of the payload with its column.
     members: Vec<(String, usize)>,
-    /// The type that a member had in other rows, for a cell whose own row has none.
+    /// Each member's type in other rows, used for a cell whose own row gives no type.
     known_types: HashMap<String, String>,
     /// The columns that someone has added, which are not imported.
     pub(super) ignored: Vec<String>,
@@ -80,7 +80,7 @@ fn is_below(heading: &str, name: &str) -> bool {
 }
 
 impl Report {
-    /// Recognises a report even if columns were moved, deleted or added. `first` are some of its rows.
+    /// Recognises a report even if columns were moved, deleted or added. `first` holds its first rows.
     pub(super) fn recognise(headings: &[String], first: &[Row], options: &Options) -> Option<Self> {
         let has = |wanted: &str| headings.iter().any(|heading| heading == wanted);
         let member = |(index, heading): (usize, &String)| Some((heading.strip_prefix("payload.")?.to_owned(), index));
@@ -108,7 +108,7 @@ impl Report {
         Some(unguarded(cell)).filter(|text| !text.is_empty())
     }
 
-    /// The members that the row's payload had, if its types say so.
+    /// The type of each member of the row's payload, if the row's types cell lists members.
     fn member_types(&mut self, cells: &[String]) -> Result<Option<IndexMap<String, Json>>, String> {
         let Some(text) = self.cell(cells, TYPES).filter(|text| text.trim_start().starts_with('{')) else {
             return Ok(None);
@@ -175,7 +175,7 @@ impl Report {
     }
 }
 
-/// An entry of the column of types is a name, or a number as it was written.
+/// The type of an entry in the types column. An entry is a type name, or a number as originally written.
 fn type_name(entry: &Json) -> String {
     let is_number = entry.as_str().parse::<f64>().is_ok();
     if is_number { "number".into() } else { entry.as_str().trim_matches('"').into() }

@@ -43,7 +43,7 @@ pub(super) fn names_a_field(row: &Row, options: &Options) -> bool {
     row.filled().any(|cell| columns::is_known(cell, options))
 }
 
-/// The first row, unless there is evidence that it belongs to a title.
+/// The index of the header: the first row, unless there is evidence that it belongs to a title.
 pub(super) fn header_index(rows: &[Row], options: &Options) -> usize {
     let Some(first) = rows
         .first()
@@ -192,7 +192,7 @@ fn looks_like_data(header: &Row, body: &[Row]) -> bool {
     })
 }
 
-/// Questions a header that may be a title or a row of data.
+/// Refuses or warns about a header that may be a title or a row of data.
 fn check_header(header: &Row, body: &[Row], collector: &mut Collector<'_>) -> Result<()> {
     let options = collector.options;
     if options.header_row.is_some() || !options.columns.is_empty() || names_a_field(header, options) {

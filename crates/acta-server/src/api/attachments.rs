@@ -23,7 +23,7 @@ use crate::extract::{self, IdempotencyKey, Job, Params, Path, Queue};
 use crate::problem::{LEDGER_FAILURES, Problem, Reply};
 
 const BYTES: &str = "application/octet-stream";
-/// An upload may take longer than other requests, as long as it keeps moving.
+/// An upload may take longer than other requests, as long as data keeps arriving.
 const MAX_SILENCE: Duration = Duration::from_secs(30);
 const MAX_DURATION: Duration = Duration::from_hours(1);
 
@@ -144,7 +144,7 @@ async fn attach(
     let (Holder { robot, fence }, file) = (params.take(&["robot", "fence"])?, params.parse::<FileParams>()?);
     let (queue, claimant) = (app.ledger.queue_at(&found.namespace), claimant(&caller.robot(robot)?, fence));
     check_length(&file.name, &headers)?;
-    // Before the body, so that a stale robot does not send it in vain.
+    // Check the claim before reading the body, so that a robot with a stale claim need not send it.
     let upload = queue.claims().upload(found.id(), &claimant, file.name.clone()).await?;
     let (id, rights) = (upload.id().clone(), caller.rights());
     if let Err(error) = rights.count_upload(&queue, &id).await {
@@ -169,14 +169,14 @@ struct Named {
     attachment: AttachmentId,
 }
 
-/// Whatever the file holds, a browser saves it. A damaged file ends before its last chunk, which a client sees as an error.
+/// Always served as a download. A damaged file ends before its last chunk, which a client sees as an error.
 async fn download(State(app): AppState, Job(found): Job, Path(named): Path<Named>) -> Result<Response, Problem> {
     let (jobs, id) = (app.ledger.jobs(), &named.attachment);
     let file = jobs.attachments(found.id()).await?.into_iter().find(|file| file.id == *id);
     let file = file.ok_or_else(|| acta_core::Error::not_found("attachment", id.as_str()))?;
     let mut download = jobs.download(found.id(), &file);
     let first = download.next().await.map_err(|error| match error {
-        // Unlike an outage, this does not pass.
+        // Unlike an outage, this error is permanent.
         acta_core::Error::Unreadable { .. } => {
             LEDGER_FAILURES.warn(&error);
             Problem::new(StatusCode::CONFLICT, error.to_string())

@@ -38,7 +38,7 @@ async fn start(
     let processors = caller.processors(&app, Right::Operate);
     if !processors.contains(&request.processor) {
         let known = serde_json::json!(processors);
-        // The answer does not tell whether the server has such a jobdef.
+        // The response must not reveal whether the server has such a jobdef.
         if !caller.may(Right::Operate, Scope::AllQueues) {
             let detail = format!("this token may use only jobdefs whose \"queue\" is one that it operates: {known}");
             return Err(Problem::forbidden(detail));

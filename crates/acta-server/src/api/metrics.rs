@@ -13,7 +13,7 @@ use crate::problem::Problem;
 
 type Samples = Vec<(String, u64)>;
 
-/// Kubernetes scrapes overwrite `namespace`.
+/// The labels of a queue. `queue` is included because Kubernetes scrapes overwrite `namespace`.
 fn labels(queue: &acta_core::Namespace) -> String {
     format!("namespace=\"{queue}\",queue=\"{}\"", queue.path())
 }
@@ -71,7 +71,7 @@ pub(super) async fn render(State(app): AppState) -> Result<Response, Problem> {
         "Attempts of the last 15 minutes or, if those are under ten, the last hour.",
         attempts(&app).await?,
     );
-    // An unreadable schedule must not take the other metrics with it.
+    // An unreadable schedule must not fail the other metrics.
     let [overdue, failed] = schedules(&app).await.map_err(hidden).unwrap_or_default();
     gauge("schedule_overdue", "1 if no scheduler has fired the schedule's tick.", overdue);
     gauge("schedule_failed", "1 if the schedule's latest finished job has failed, and is not handled.", failed);

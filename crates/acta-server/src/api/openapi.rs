@@ -27,7 +27,7 @@ pub(crate) static OPENAPI: LazyLock<Value> = LazyLock::new(|| {
     document
 });
 
-/// Adds the fields that stand beside those of `acta_core::Item` in a response.
+/// Adds the fields that a response has in addition to those of `acta_core::Item`.
 fn complete_item(schemas: &mut Value) {
     let item = &mut schemas["Item"]["properties"];
     for (name, schema) in json!(acta::Attributes::schema())["properties"].as_object().into_iter().flatten() {

@@ -99,7 +99,7 @@ async fn configure<const REPLACE: bool>(
     params: Params,
     body: Upload,
 ) -> Reply<QueueSummary> {
-    // Parsed, they take many times the size of their text.
+    // Parsed settings take many times the size of their text.
     if body.bytes.len() > MAX_SETTINGS_BYTES {
         return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "a queue's settings may have at most 1 MiB"));
     }
@@ -147,7 +147,7 @@ struct Lane {
     lane: Label,
 }
 
-/// What is paused, unless it is the whole queue.
+/// The lane or robot to pause or resume. Both are `None` for the whole queue.
 #[derive(Deserialize)]
 struct Part {
     lane: Option<Label>,

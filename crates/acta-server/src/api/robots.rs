@@ -290,7 +290,7 @@ impl WorkerInput {
     fn into_presence(self, robot: Label, running: usize) -> (Option<Presence>, Option<Vec<Name>>) {
         let Self { host, pid, version, concurrency, names, stopped } = self;
         let names = names.map(|names| names.0);
-        // The client has no id, so workers that differ in any of these are different workers.
+        // The client sends no worker id, so derive one from the fields that distinguish workers.
         let id =
             Label::trusted(&acta::internal::sha256(serde_json::json!([robot, host, pid, names]).to_string())[..16]);
         let running = u32::try_from(running).unwrap_or(u32::MAX);
@@ -315,7 +315,7 @@ async fn heartbeat(
     let mut renewal = Renewal::new(beats, request.lease);
     (renewal.worker, renewal.names) =
         request.worker.map(|worker| worker.into_presence(robot, request.items.len())).unwrap_or_default();
-    // It is a header because older servers refuse an unknown field, and the leases would be lost. So a bad one is ignored.
+    // A header, since older servers refuse unknown fields, which would lose the leases. So ignore a bad value too.
     renewal.stuck = headers.get("acta-stuck-handlers").and_then(|count| count.to_str().ok()?.parse().ok());
     let results = app.ledger.queue_at(&namespace).claims().heartbeat(renewal).await?;
     let renewed = |beat: Beat| ItemResult {
@@ -396,7 +396,7 @@ async fn step(
     .await
 }
 
-/// The latest claim may append, also after it has settled.
+/// Appends to a job's log. The latest claim may do so even after it has settled.
 async fn log(
     State(app): AppState,
     caller: Caller,

@@ -1,4 +1,4 @@
-//! A route is declared once, and gives the handler, the access check and the `OpenAPI` operation.
+//! One declaration of a route provides its handler, its access check and its `OpenAPI` operation.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ pub(super) struct Route {
     schemas: Vec<(String, RefOr<Schema>)>,
 }
 
-/// `line` is a method, a path and an operation id. In the path, `Q` stands for a queue's path and `{name:a|b}` lists a parameter's values.
+/// `line` is "METHOD PATH ID". In the path, `Q` is a queue's path and `{name:a|b}` lists a parameter's values.
 pub(super) fn route<H: Handler<T, Arc<App>>, T: 'static>(
     line: &str,
     access: Access,
@@ -152,7 +152,7 @@ impl Route {
         self
     }
 
-    /// Documents headers of the response without content.
+    /// Documents the headers of the 204 response.
     pub(super) fn explained_by(mut self, headers: &[(&str, &str)]) -> Self {
         for (name, description) in headers {
             self.operation["responses"]["204"]["headers"][name] =
@@ -175,7 +175,7 @@ impl Route {
     }
 }
 
-/// Runs before the body is read.
+/// Authenticates the caller before the body is read.
 pub(crate) async fn guard(
     State((app, access)): State<(Arc<App>, Access)>,
     request: Request,

@@ -164,7 +164,7 @@ struct Retried {
 }
 
 async fn retry(State(app): AppState, caller: Caller, Job(found): Job, Body(body): Body<WithReason>) -> Reply<Retried> {
-    // In a task of its own, so that it goes on if the client disconnects.
+    // Use a separate task, so that the retry continues if the client disconnects.
     let retrying =
         async move { Ok::<_, Problem>(caller.session(&app, body.reason.as_deref())?.retry(found.id().clone()).await?) };
     let done = tokio::spawn(retrying).await.map_err(Problem::internal)??;

@@ -39,7 +39,7 @@ pub(super) struct Chart {
     /// The values at the top and in the middle of the plot.
     pub(super) axis: [String; 2],
     pub(super) span: String,
-    /// Oldest first.
+    /// The bars, oldest first.
     pub(super) bars: Vec<Bar>,
 }
 
@@ -129,7 +129,7 @@ pub(super) fn charts(trends: &[&Trend], range: Range) -> Vec<Chart> {
     ]
 }
 
-/// Newest first.
+/// Sums the trends into one step per bar, newest first.
 fn steps(trends: &[&Trend], step_ms: i64) -> Vec<Step> {
     let mut steps = vec![Step::default(); MIN_BARS];
     for trend in trends {

@@ -1,4 +1,4 @@
-//! Jobs, queues and URLs for templates. These are methods because templates hold values by varying references.
+//! Formats jobs, queues and URLs. Methods are used because templates hold values at varying reference depths.
 
 pub(super) use acta::internal::text::{CountExt, MillisExt, TextExt, TimeExt};
 use acta_core::internal::waits::takes_any;
@@ -6,7 +6,7 @@ use acta_core::{Family, Job, JobId, Json, Label, Namespace, State, Timestamp};
 use askama::filters::{Html, Safe, escape};
 
 pub(super) trait JsonExt {
-    /// Escapes carriage returns too, which an HTML parser would otherwise drop.
+    /// Escapes the JSON for HTML, including carriage returns, which an HTML parser would otherwise drop.
     fn verbatim(&self) -> Safe<String>;
 }
 
@@ -41,7 +41,7 @@ impl QueueExt for Namespace {
 pub(super) trait JobExt {
     /// See [`job_title`].
     fn title(&self) -> String;
-    /// What the job is doing, to follow the name of its state.
+    /// What the job is doing, shown after the name of its state.
     fn activity(&self, now: Timestamp) -> String;
     /// The attempts that count towards the maximum.
     fn attempts(&self) -> u32;

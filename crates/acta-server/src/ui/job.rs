@@ -32,14 +32,14 @@ struct JobPage {
     path: String,
     namespace: Namespace,
     job: Job,
-    /// Each with the jobs that are in the way.
+    /// Why the job is not running. Each cause comes with the jobs that block this one.
     causes: Vec<(Cause, Vec<Job>)>,
     timeline: Timeline,
     steps: Vec<(String, Json)>,
     attachments: Vec<Attachment>,
     workflow: Option<Drawing>,
     children: Option<ChildList>,
-    /// The later job that has replaced it.
+    /// The later job that has replaced this one.
     successor: Option<JobId>,
 }
 
@@ -48,7 +48,7 @@ impl JobPage {
         self.page.may_operate() && action.into().applies_to(&self.job)
     }
 
-    /// A job that can be restarted is corrected instead. Beside a copy, it could be booked twice. A copy would lack input files.
+    /// No copy is offered of a restartable job, whose work could then be done twice, or of a job with input files.
     fn offers_copy(&self) -> bool {
         self.page.may_add()
             && self.job.identity.attributes().attachments.is_empty()
@@ -68,19 +68,19 @@ impl JobPage {
         self.steps.iter().filter_map(|(name, value)| Some((shown(name)?, value))).collect()
     }
 
-    /// The one signal that it waits for.
+    /// The name of the signal that the job waits for, if it waits for a specific one.
     fn awaited_signal(&self) -> &str {
         let signal = self.job.detail.wait.as_ref().map(acta_core::Name::as_str);
         signal.filter(|signal| !waits::is_reserved(signal)).unwrap_or_default()
     }
 
-    /// It was cancelled because of another job, so it is restarted by a retry of the workflow.
+    /// Whether the job was cancelled because of another job, so that a retry of the workflow restarts it.
     fn follows_another(&self) -> bool {
         let code = self.job.detail.exception.as_ref().and_then(|exception| exception.code.as_deref());
         self.workflow.is_some() && matches!(code, Some(DEPENDENCY_FAILED | PARENT_CANCELLED))
     }
 
-    /// Makes the page replace a card that it otherwise leaves alone.
+    /// A digest of a card's value. The page replaces the card only when this changes.
     fn version_of(value: &Json) -> i64 {
         acta_core::rules::digest(value)
     }
@@ -166,7 +166,7 @@ async fn causes(app: &App, page: &Page, found: &JobView) -> Result<Vec<(Cause, V
     for mut cause in app.ledger.jobs().explain(found.id()).await?.causes {
         if matches!(cause.code, CauseCode::NoWorker | CauseCode::NoName) {
             let queue = app.ledger.queue_at(&found.namespace).summary(SummaryOptions::default()).await?;
-            // An unregistered robot is at work, and may claim any name.
+            // An unregistered robot is active, and may claim any name.
             if queue.workers().all(|worker| worker.lost) && queue.has_worker(&app.ledger).await? {
                 continue;
             }

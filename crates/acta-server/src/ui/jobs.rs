@@ -59,10 +59,10 @@ pub(super) fn query_string(filter: &Filter) -> String {
 /// A button that acts on many jobs.
 struct BulkAction {
     route: &'static str,
-    /// With `%` for the jobs.
+    /// The button's text, in which `%` stands for the jobs.
     label: &'static str,
     consequence: &'static str,
-    /// The states that it applies to.
+    /// Whether the action applies to jobs in a state.
     applies: fn(LifecycleState) -> bool,
 }
 
@@ -142,7 +142,7 @@ impl JobsPage {
             .join("&")
     }
 
-    /// Whether any of the filters that are folded away is set.
+    /// Whether any of the collapsed filters is set.
     fn has_more_filters(&self) -> bool {
         let Filter { code, since, until, finished_since, finished_until, .. } = &self.filter;
         [code, since, until, finished_since, finished_until].iter().any(|text| text.is_some())
@@ -174,7 +174,7 @@ impl JobsPage {
         tabs
     }
 
-    /// The ledger has counters by queue and status only. Other conditions would need a scan.
+    /// The number of matches, if the ledger's counters by queue and status give it. Other conditions would need a scan.
     fn count(&self, filter: &Filter) -> Option<u64> {
         let count = |queue: &QueueSummary| match (filter.status.as_deref(), filter.handled) {
             (_, Some(true)) => queue.handled,
@@ -189,7 +189,7 @@ impl JobsPage {
             .then(|| self.queues.iter().filter(is_chosen).map(count).sum())
     }
 
-    /// The bulk actions that the chosen status allows. Without one, only those that suit the listed jobs.
+    /// The bulk actions that the chosen status allows. Without a status, only the actions that suit the listed jobs.
     fn bulk_actions(&self, listed: &[JobView]) -> Vec<&'static BulkAction> {
         let is_handled = self.filter.handled == Some(true);
         let suits = |action: &&BulkAction| match (&self.filter.status, action.route) {

@@ -6,14 +6,14 @@ use acta::ops::LimitView;
 use acta::{Limit, LimitUsage, Quota};
 use serde_json::{Value, json};
 
-/// Partitions with their own numbers are listed in addition to these.
+/// How many active partitions are listed. Partitions with their own quota are listed in addition.
 pub(super) const ACTIVE_PARTITIONS: usize = 10;
 
 pub(super) struct Row<'a> {
     limit: &'a Limit,
     /// `None` in the limit's own row.
     pub(super) partition: Option<&'a str>,
-    /// The numbers that are set on this row rather than inherited.
+    /// The quota that is set on this row rather than inherited.
     pub(super) quota: Option<Quota>,
     pub(super) usage: Option<&'a LimitUsage>,
     pub(super) running: usize,
@@ -50,7 +50,7 @@ impl Row<'_> {
         self.usage?.quota.concurrency
     }
 
-    /// What the edit dialog starts with.
+    /// The initial values of the edit dialog.
     pub(super) fn form_values(&self) -> Value {
         let (Limit { name, job, by, .. }, Quota { concurrency, rate, burst, .. }) =
             (self.limit, self.quota.unwrap_or_default());

@@ -30,7 +30,7 @@ struct Query {
     range: Range,
 }
 
-/// The page that has the fix, below `/ui/`.
+/// The page on which the alert can be fixed, relative to `/ui/`.
 fn link(alert: &Alert) -> String {
     let Some(queue) = alert.queue.as_ref().map(acta_core::Namespace::path) else { return "outbox".into() };
     match (alert.kind, &alert.lane, &alert.job) {

@@ -1,4 +1,4 @@
-//! What every page needs, and the pages that stand in for errors.
+//! The context that every page needs, and the error pages.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub(super) struct Page {
     pub(super) root: String,
     /// The path segment after `/ui/`.
     section: String,
-    /// Unknown on an error page.
+    /// The caller, or `None` on an error page.
     caller: Option<Caller>,
     /// The queue that the page is about, if it is about one.
     queue: Option<Namespace>,

@@ -55,7 +55,7 @@ struct Setting {
     label: &'static str,
     field: &'static str,
     input: &'static str,
-    /// Empty if it is not set.
+    /// The value, or an empty string if it is not set.
     value: String,
     default: String,
 }

@@ -42,7 +42,7 @@ impl Count {
         format!("status={}{}", self.state, if self.hides_handled { "&handled=false" } else { "" })
     }
 
-    /// Whether a narrow table shows it.
+    /// Whether a narrow table shows this count.
     pub(super) fn is_essential(&self) -> bool {
         matches!(self.state, State::Ready | State::Failed)
     }

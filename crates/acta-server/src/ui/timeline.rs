@@ -10,7 +10,7 @@ use super::format::MillisExt;
 const MAX_ENTRIES: usize = 100;
 
 pub(super) struct Timeline {
-    /// Oldest first.
+    /// The events, oldest first.
     pub(super) events: Vec<Event>,
     /// How many older history entries are left out.
     pub(super) omitted: usize,
@@ -22,7 +22,7 @@ pub(super) struct Event {
     pub(super) tone: &'static str,
     pub(super) actor: Option<Label>,
     pub(super) detail: Option<String>,
-    /// For a correction.
+    /// The payload that a correction replaced.
     pub(super) previous_payload: Option<Json>,
     /// The time since the previous event.
     pub(super) gap: Option<String>,

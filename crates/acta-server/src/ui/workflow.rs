@@ -21,7 +21,7 @@ pub(super) struct Drawing {
     pub(super) width: u64,
     pub(super) height: u64,
     pub(super) boxes: Vec<JobBox>,
-    /// Each path, and whether it leads to a child.
+    /// Each line's SVG path, and whether the line leads to a child.
     pub(super) lines: Vec<(String, bool)>,
     pub(super) is_truncated: bool,
     /// Whether a retry could restart something.
@@ -33,7 +33,7 @@ pub(super) struct JobBox {
     pub(super) x: u64,
     pub(super) y: u64,
     pub(super) height: u64,
-    /// What it runs after, in words.
+    /// The job's parent and dependencies, described in words.
     pub(super) origins: String,
 }
 
@@ -102,7 +102,7 @@ impl JobBox {
         self.node.state.map_or("neutral", State::word)
     }
 
-    /// The name of its queue, as far as it fits beside the state.
+    /// The name of the job's queue, clipped to fit beside the state.
     pub(super) fn queue(&self) -> String {
         let name =
             self.node.queue.as_ref().map(|queue| clipped(queue.name().as_str(), MAX_CHARS + 1 - self.state().len()));

@@ -35,8 +35,8 @@ impl Ledger {
         self.blocking_add_in::<J>(transaction, new_jobs(self.traceparent().as_ref(), jobs)?)
     }
 
-    /// Completes a handler's job in an open transaction on the ledger's SQLite file, so that the job succeeds if and only
-    /// if that commits.
+    /// Completes a handler's job in an open transaction on the ledger's SQLite file, so that the job succeeds if and
+    /// only if that commits.
     ///
     /// Call it last, commit, and return `Ok` from the handler; the job keeps `output` whatever the handler returns.
     /// Without the commit, the attempt fails.

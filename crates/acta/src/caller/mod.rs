@@ -75,7 +75,7 @@ fn database_of(ledger: &Ledger) -> Result<&Opened> {
     Ok(ledger)
 }
 
-/// The success of a handler's job.
+/// Builds the settlement that marks a handler's job as succeeded.
 fn success_of(context: &Context, output: &impl Serialize) -> Result<Settlement> {
     let text = serde_json::to_string(output).map_err(|error| unwritable("output", &error))?;
     let outcome = Outcome::Succeeded((text != "null").then(|| Json::new(text)).transpose()?);

@@ -36,7 +36,7 @@ impl Ledger {
         self.add_in::<J, C>(caller, new_jobs(self.traceparent().as_ref(), jobs)?).await
     }
 
-    /// Completes a handler's job in the caller's open transaction, so that the job succeeds if and only if that commits.
+    /// Completes a handler's job in the caller's open transaction, so the job succeeds if and only if that commits.
     ///
     /// Call it last, commit, and return `Ok` from the handler; the job keeps `output` whatever the handler returns.
     /// Without the commit, the attempt fails. `caller` is as for [`Ledger::enqueue_in`].

@@ -16,12 +16,12 @@ pub struct Children {
 }
 
 impl Children {
-    /// How many have each outcome.
+    /// The number of children with each outcome.
     pub fn counts(&self) -> ChildCounts {
         self.counts
     }
 
-    /// Their outputs and exceptions, in the order in which they were spawned.
+    /// The children's outputs and exceptions, in spawn order.
     pub fn results(&self) -> JobResults {
         let query = LinkQuery::new(self.context.id().clone(), Relation::Children).first(Some(self.counts.total()));
         self.context.queue().ledger.jobs().related(query)
@@ -40,8 +40,8 @@ impl Context {
         self.queue().ledger.prepare(job)
     }
 
-    /// Adds up to 5,000 children, and saves their ids under `step` in the same write. A later run gets the same ids and adds
-    /// nothing. For more children, spawn again under another name.
+    /// Adds up to 5,000 children, and saves their ids under `step` in the same write. A later run gets the same ids and
+    /// adds nothing. For more children, spawn again under another name.
     pub fn spawn<'j, 'c, J: Job, I: IntoIterator<Item = &'j J>>(
         &'c self,
         step: &'c str,
@@ -55,7 +55,7 @@ impl Context {
         self.add_children(step, jobs, false).await
     }
 
-    /// Like [`Context::spawn_set`], for jobs that are not awaited and not cancelled with this one. They keep their own lanes.
+    /// Like [`Context::spawn_set`], but the jobs keep their own lanes and are not awaited or cancelled with this one.
     pub async fn spawn_detached(&self, step: &str, jobs: JobSet) -> Result<Spawned, JobError> {
         self.add_children(step, jobs, true).await
     }
@@ -105,7 +105,7 @@ impl Wait<'_> {
         let numbered = || format!("{WAIT_PREFIX}{}", context.trail().count(WAIT_PREFIX.into()));
         let step = self.note("children")?.unwrap_or_else(numbered);
         let so_far = if context.kept(&step).await?.is_some() { 0 } else { context.spawned_so_far().await? };
-        // A change to the handler may have put another spawn before it.
+        // A changed handler may now have another spawn before this wait.
         let covered = context.keep(&step, so_far).await?.max(context.trail().children);
         let mut counts = ChildCounts::default();
         if covered > 0 {

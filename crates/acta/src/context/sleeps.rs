@@ -1,4 +1,4 @@
-//! Which deadline a sleep has.
+//! Matches each sleep to its saved deadline.
 
 use std::panic::Location;
 use std::sync::LazyLock;
@@ -11,10 +11,10 @@ use super::Context;
 use super::steps::within;
 use crate::JobError;
 
-/// The pause before the run that shows whether a duration is computed.
+/// The delay before the extra run that checks whether a sleep's duration varies between runs.
 const SECOND_LOOK_MS: i64 = 1_000;
 
-/// One of the unnamed sleeps that have had a number, with what tells it from the others.
+/// A saved unnamed sleep, with the details that distinguish it from other sleeps of the same number.
 #[derive(Serialize, Deserialize)]
 struct Slot {
     ms: i64,
@@ -24,7 +24,7 @@ struct Slot {
     until: Timestamp,
 }
 
-/// Stands for the code that has asked for a sleep. The size of the program changes with nearly every deploy.
+/// Identifies a sleep's call site and build. The executable's size changes with nearly every deploy.
 fn site_of(call: &Location<'_>) -> String {
     static SIZE: LazyLock<u64> =
         LazyLock::new(|| std::env::current_exe().and_then(std::fs::metadata).map_or(0, |file| file.len()));
@@ -40,7 +40,7 @@ impl Context {
 
     /// The deadline of the next unnamed sleep, unless it is over. `ms` is the time from now to `asked`.
     ///
-    /// The saved sleep with its number may be another, so each that differs gets a slot of its own.
+    /// The sleep saved under the same number may be a different one, so each distinct sleep gets its own slot.
     pub(super) async fn unnamed_sleep(
         &self,
         ms: i64,
@@ -79,7 +79,7 @@ impl Context {
             {
                 return self.unless_over(&holder, saved.until).await;
             }
-            // Other code asks for more. Only another run can tell whether the duration is computed.
+            // Changed code asks for a longer sleep. Only another run can show whether the duration varies between runs.
             let is_first_check = self.kept(&asked_note).await?.is_none();
             if self.keep(&asked_note, ms).await? != ms {
                 self.keep(&varies_note, true).await?;

@@ -1,4 +1,4 @@
-//! Saved steps, and how far a run has come through them.
+//! Saved steps, and a run's progress through them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -16,46 +16,46 @@ use super::Context;
 use super::waits::Pending;
 use crate::JobError;
 
-/// Precedes a note whose value names something that was saved inside a step.
+/// The prefix of a note whose value names something that was saved inside a step.
 const INNER_PREFIX: &str = "acta.wait:inner:";
-/// Precedes the note that lists the steps around it.
+/// The prefix of the matching note that lists the enclosing steps.
 const OUTER_PREFIX: &str = "acta.wait:outer:";
-/// A wait in a task of its own cannot tell whether a step has spawned that task, and waits for it.
+/// The limit for a wait in a separate task, which cannot tell whether a step spawned that task and is awaiting it.
 const MAX_WAIT_IN_TASK: Duration = Duration::from_mins(10);
 
 tokio::task_local! {
-    /// The steps whose work this future is, outermost first.
+    /// The steps that enclose the current future, outermost first.
     static WITHIN: Vec<String>;
 }
 
 /// What has happened in this run.
 #[derive(Debug, Default)]
 pub(super) struct Trail {
-    /// The saved steps that it has come to, or taken from the log of signals.
+    /// The saved steps that this run has reached, or taken from the signal log.
     pub(super) met: BTreeSet<String>,
-    /// The steps that it has saved.
+    /// The steps that this run has saved.
     pub(super) fresh: BTreeSet<String>,
     /// The handler's steps and spawns that have ended.
     pub(super) passed: BTreeSet<String>,
-    /// The last of those that was not inside another.
+    /// The last step or spawn in `passed` that was not nested in a step.
     pub(super) anchor: Option<String>,
-    /// The notes in which unnamed waits want the name of the next step that starts.
+    /// The notes of unnamed waits that should record the name of the next step to start.
     pub(super) unfollowed: Vec<String>,
     /// Whether operations have overlapped, so that their order says nothing about the handler's code.
     pub(super) has_branches: bool,
     /// The named waits that have been called and are not over.
     pub(super) open: BTreeMap<String, Weak<()>>,
-    /// How many children the spawns that it has passed cover.
+    /// The number of children covered by the spawns that this run has passed.
     pub(super) children: u64,
-    /// The waits that are not over. One that the handler has dropped is gone.
+    /// The waits that are not over. An entry is dead once the handler has dropped its wait.
     pub(super) pending: Vec<Weak<Pending>>,
-    /// Those for which the handler was left.
+    /// The waits that the handler is being suspended for.
     pub(super) left: Vec<Arc<Pending>>,
     counts: BTreeMap<String, usize>,
 }
 
 impl Trail {
-    /// How often the run has done this, including now.
+    /// Increments this run's counter for `what` and returns the new count.
     pub(super) fn count(&mut self, what: String) -> usize {
         *self.counts.entry(what).and_modify(|count| *count += 1).or_insert(1)
     }
@@ -74,7 +74,7 @@ impl Drop for Busy<'_> {
     }
 }
 
-/// The innermost step whose work the caller is.
+/// The innermost step that encloses the caller.
 pub(super) fn within() -> Option<String> {
     WITHIN.try_with(|steps| steps.last().map(|name| short(name))).ok().flatten()
 }
@@ -83,7 +83,7 @@ fn depth() -> isize {
     WITHIN.try_with(Vec::len).unwrap_or_default().cast_signed()
 }
 
-/// Whether a saved step stands for a place in the handler.
+/// Whether a saved step marks a position in the handler's code.
 fn is_marker(name: &str) -> bool {
     match name.strip_prefix(NOTE_PREFIX) {
         Some(note) => ["sleep:", "until:", "children:"].iter().any(|kind| note.starts_with(kind)),
@@ -95,8 +95,8 @@ fn is_marker(name: &str) -> bool {
 impl Context {
     /// Runs `work` and saves its result in the ledger. Later runs of the handler get the saved result.
     ///
-    /// The name must be unique in the job, 1 to 200 bytes long, and not start with `wait:`, `sleep:` or `acta.`. A repeated
-    /// name is logged as a warning. If the process dies before the result is saved, `work` runs again.
+    /// The name must be unique in the job, 1 to 200 bytes long, and not start with `wait:`, `sleep:` or `acta.`. A
+    /// repeated name is logged as a warning. If the process dies before the result is saved, `work` runs again.
     pub async fn step<T, W>(&self, name: &str, work: W) -> Result<T, JobError>
     where
         T: Serialize + DeserializeOwned,
@@ -123,8 +123,8 @@ impl Context {
 
     /// Tells new jobs from old ones after a change to the handler, and remembers the answer.
     ///
-    /// It is false for a job whose earlier runs went past this place before the call was added. Keep the old code for those
-    /// until [`Jobs::count_patch`](crate::ops::Jobs::count_patch) finds none.
+    /// Returns false for a job whose earlier runs passed this point before the call was added. Keep the old code for
+    /// such jobs until [`Jobs::count_patch`](crate::ops::Jobs::count_patch) finds none.
     pub async fn patched(&self, name: &str) -> Result<bool, JobError> {
         check_name("patch", name)?;
         let (step, _busy) = (waits::patch_step(name), self.operation());
@@ -134,7 +134,7 @@ impl Context {
         self.keep(&step, !self.is_replaying().await?).await
     }
 
-    /// Whether earlier runs have saved something that this one has not come to.
+    /// Whether earlier runs have saved a step that this run has not reached yet.
     async fn is_replaying(&self) -> Result<bool, JobError> {
         let (saved, trail) = (self.saved().await?, self.trail());
         let mut skipped = BTreeSet::<String>::new();
@@ -145,7 +145,7 @@ impl Context {
                 skipped.insert(decode(note, marker)?);
             }
         }
-        // Releases that save no notes leave only the log.
+        // Use the signal log only if there are no notes: earlier releases do not save them.
         let has_notes = saved.keys().any(|name| name.starts_with(BEGUN_PREFIX));
         let mut markers = saved.keys().filter(|name| is_marker(name) && !(has_notes && name.starts_with(LOG_PREFIX)));
         Ok(markers.any(|name| !trail.met.contains(name) && !skipped.contains(name)))
@@ -176,7 +176,7 @@ impl Context {
         }
     }
 
-    /// The value saved under `name`, or else `value`, which it saves.
+    /// Returns the value saved under `name`. If there is none, saves and returns `value`.
     pub(super) async fn keep<T: Serialize + DeserializeOwned>(&self, name: &str, value: T) -> Result<T, JobError> {
         if let Some(saved) = self.kept(name).await? {
             return decode(&format!("the step {name:?}"), &saved);
@@ -185,7 +185,7 @@ impl Context {
         self.save(name, Json::new(serde_json::to_string(&value)?)?).await.map(|()| value)
     }
 
-    /// No run comes to a marker inside a step again, once that step is saved.
+    /// Records that a marker is inside a step, because no run reaches the marker again once that step is saved.
     async fn note_if_inner(&self, name: &str) -> Result<(), JobError> {
         if within().is_none() || !is_marker(name) {
             return Ok(());
@@ -206,7 +206,7 @@ impl Context {
         Ok(())
     }
 
-    /// Comes to the step `name`, and returns its result if this run or an earlier one has saved it.
+    /// Marks the step `name` as reached, and returns its result if this run or an earlier one has saved it.
     pub(super) async fn kept(&self, name: &str) -> Result<Option<Json>, JobError> {
         self.trail().met.insert(name.into());
         Ok(self.saved().await?.get(name).cloned())
@@ -240,7 +240,7 @@ impl Context {
         Busy(self, operations)
     }
 
-    /// Waits, as part of an operation, until no other is in progress, and none has begun within some turns of the scheduler.
+    /// Called within an operation: waits until no other is in progress and none starts for `turns` scheduler turns.
     pub(super) async fn let_branches_run(&self, turns: usize) {
         let (_idle, mut busy) = (self.busy(-1 - depth()), self.inner.busy.subscribe());
         let all_idle = async {

@@ -1,4 +1,4 @@
-//! Durable waits, and the one outcome by which a job waits for all of them.
+//! Durable waits, and how a handler's pending waits combine into one outcome.
 
 use std::collections::BTreeSet;
 use std::panic::Location;
@@ -20,9 +20,9 @@ use crate::JobError;
 
 /// A durable wait with a name. See [`Context::named`].
 ///
-/// A wait that is not over returns an error for the handler to propagate, which frees the worker's slot. Parallel branches
-/// first go on as far as they can, and the job wakes for whichever wait ends first. If the handler ignores the error, no further
-/// step starts, and the job waits instead of succeeding.
+/// A wait that is not over returns an error for the handler to propagate, which frees the worker's slot. Parallel
+/// branches first go on as far as they can, and the job wakes for whichever wait ends first. If the handler ignores the
+/// error, no further step starts, and the job waits instead of succeeding.
 #[derive(Clone, Copy, Debug)]
 #[must_use = "nothing waits before one of its methods is called"]
 pub struct Wait<'c> {
@@ -50,27 +50,27 @@ struct Entry<T> {
     timed_out: bool,
 }
 
-/// The entry that has ended a wait, and for an unnamed wait the step before it.
+/// The log entry that ended a wait and, for an unnamed wait, the step before the wait.
 #[derive(Serialize, Deserialize)]
 struct End {
     step: String,
     after: Option<String>,
 }
 
-/// Which timeouts in the log may be a wait's. The log also has those of other branches' deadlines, and of removed waits.
+/// Which logged timeouts may belong to a wait. The log also has timeouts of other branches and of removed waits.
 #[derive(Clone, Copy)]
 enum Timeouts {
     None,
-    /// Its deadline has passed.
+    /// The wait's deadline has passed.
     Due,
-    /// It has no note, so a release without notes may have begun it.
+    /// The wait has no note, so it may have begun under a release that saves no notes.
     Unexplained,
 }
 
 /// # Waits
 impl Context {
-    /// A wait that later runs recognise by its name, wherever it then is in the handler. In a loop, each turn is a new wait.
-    /// Parallel branches need different names.
+    /// A wait that later runs recognise by name, even if it moves within the handler. Each iteration of a loop is a new
+    /// wait. Parallel branches need different names.
     pub fn named<'c>(&'c self, name: &'c str) -> Wait<'c> {
         Wait { context: self, name: Some(name), call: Location::caller() }
     }
@@ -101,11 +101,11 @@ impl Context {
         self.unnamed().wait_signal(name, until).await
     }
 
-    /// Lets the other branches reach their waits, and returns the error that leaves the handler.
+    /// Lets the other branches reach their waits, and returns the error that suspends the handler.
     pub(super) async fn leave(&self, pending: Pending) -> JobError {
         let pending = Arc::new(pending);
         self.trail().pending.push(Arc::downgrade(&pending));
-        // More turns than a patch takes, so that its branch can go on.
+        // Yield for more turns than `patched` does, so that a branch in that call can continue.
         Box::pin(self.let_branches_run(3)).await;
         let mut trail = self.trail();
         let all = std::mem::take(&mut trail.pending);
@@ -124,7 +124,7 @@ impl Context {
         first.map_or(Ok(()), |pending| Err(JobError::wait(combine(&[&pending], self.now(), false))))
     }
 
-    /// The outcome that stands for all waits of a handler which has returned that of one, or has ignored it and succeeded.
+    /// Combines all pending waits into one outcome, if the handler returned a wait's error or ignored it and succeeded.
     pub(crate) async fn with_all_waits(&self, returned: Outcome) -> Outcome {
         if !matches!(returned, Outcome::Wait { .. } | Outcome::Snooze(_) | Outcome::Succeeded(_)) {
             return returned;
@@ -135,7 +135,7 @@ impl Context {
         combine(&left.iter().map(Arc::as_ref).collect::<Vec<_>>(), self.now(), can_wait_for_any)
     }
 
-    /// An entry for this signal that no wait has taken. It is taken now, so that no other branch can.
+    /// Finds an unconsumed log entry for this signal and takes it at once, so that no other branch can.
     async fn take_entry(&self, signal: &str, timeouts: Timeouts) -> Result<Option<String>, JobError> {
         let (saved, mut trail) = (self.saved().await?, self.trail());
         let ids = |prefix| {
@@ -170,7 +170,7 @@ impl Context {
         Ok(step.cloned())
     }
 
-    /// Refuses the end of an unnamed wait if the steps around it show that it is another's.
+    /// Fails if the steps around an unnamed wait show that its saved result belongs to a different wait.
     async fn check_place(&self, signal: &str, id: &str, after: Option<&str>) -> Result<(), JobError> {
         let note = format!("{NOTE_PREFIX}next:{id}");
         let next: Option<String> = self.kept(&note).await?.map(|next| decode(&note, &next)).transpose()?;
@@ -221,7 +221,7 @@ impl Wait<'_> {
 
     /// Waits for a signal and returns its payload, or `None` if the first run's `until` passes first.
     ///
-    /// A signal that came before its wait is not lost; each is consumed by one wait.
+    /// A signal sent before the wait begins is kept. Each signal is consumed by one wait.
     pub async fn wait_signal<T: DeserializeOwned>(
         self,
         signal: &str,
@@ -278,7 +278,7 @@ impl Wait<'_> {
         self.name.map(|name| check_name("wait", name).map(|()| label(name))).transpose()
     }
 
-    /// Reserves the name until the result is dropped. Branches that shared one would swap their waits in a later run.
+    /// Reserves the name until the result is dropped. Branches that shared a name could swap waits in a later run.
     pub(super) fn open(self, kind: &str) -> Result<Arc<()>, JobError> {
         let (Some(name), Some(label), open) = (self.name, self.label()?, Arc::new(())) else {
             return Ok(Arc::default());
@@ -310,7 +310,7 @@ fn combine(pending: &[&Pending], now: Timestamp, can_wait_for_any: bool) -> Outc
         };
         earliest = earliest.into_iter().chain(until).min();
     }
-    // Only the ledger knows whether a signal has come in time.
+    // Only the ledger knows whether a signal arrived before the deadline.
     if let Some((name, until)) = signals.iter().find(|(_, until)| until.is_some_and(|at| at <= now)) {
         return Outcome::Wait { until: *until, signal: Some((*name).clone()) };
     }

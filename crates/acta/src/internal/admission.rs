@@ -1,5 +1,5 @@
-//! A long-running process records itself in the ledger, so that an upgrade can name it, and watches whether its release is still
-//! admitted. All parts of a process that share a [`Ledger`] share one record and one poll.
+//! A long-running process records itself in the ledger, so that an upgrade can name it, and checks that its release is
+//! still admitted. All parts of a process that share a [`Ledger`] share one record and one polling loop.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -24,10 +24,10 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many roles the record lists.
 const MAX_ROLES: usize = 10;
 
-/// What the parts of a process share.
+/// The state shared by the parts of a process.
 #[derive(Default)]
 pub(crate) struct Admission {
-    /// What runs, and how many of each.
+    /// The number of running instances of each role.
     roles: Mutex<BTreeMap<String, usize>>,
     /// The key of the record, and the value last sent. The part that holds this lock does the polling.
     record: tokio::sync::Mutex<Option<(String, Process)>>,
@@ -79,8 +79,8 @@ impl Role {
         }
     }
 
-    /// Keeps the process's record while `work` runs. The work should end when it is [refused](Role::refused_or); this then
-    /// returns the refusal.
+    /// Keeps the process's record up to date while `work` runs. The work should end when the process is
+    /// [refused](Role::refused_or), in which case this returns the refusal.
     pub async fn run<T>(self, work: impl Future<Output = T>) -> Result<T> {
         let (ledger, mut work) = (self.ledger.clone(), pin!(work));
         let output = tokio::select! {
@@ -88,7 +88,7 @@ impl Role {
             () = Box::pin(poll(&ledger)) => work.await,
         };
         drop(self);
-        // A record that stays behind expires.
+        // Ignore errors: an undeleted record expires.
         let _ = timeout(LEAVE_TIMEOUT, Box::pin(leave(&ledger))).await;
         let refusal = ledger.admission().refusal.borrow().clone();
         refusal.map_or(Ok(output), Err)
@@ -110,14 +110,14 @@ pub(crate) fn is_refusal(error: &Error) -> bool {
     error.is_not_admitted() || error.is_forbidden()
 }
 
-/// Ends all roles of the process if `error` is such a refusal.
+/// Stops all roles of the process if [`is_refusal`] accepts `error`.
 pub(crate) fn notice(ledger: &Ledger, error: &Error) {
     if is_refusal(error) && ledger.admission().refusal.send_replace(Some(error.clone())).is_none() {
         tracing::error!("{error}; finishing the running work and stopping");
     }
 }
 
-/// Returns once the release is no longer admitted.
+/// Refreshes the process's record until the release is no longer admitted.
 async fn poll(ledger: &Ledger) {
     let admission = ledger.admission();
     let mut sent = admission.record.lock().await;
@@ -163,7 +163,7 @@ async fn leave(ledger: &Ledger) -> Result<()> {
     let admission = ledger.admission();
     let Ok(sent) = admission.record.try_lock() else { return Ok(()) };
     let is_last = admission.roles().is_empty();
-    // The first attempt is a write, so it comes after one that was interrupted. That may or may not have taken effect.
+    // Start with a write, so that it is ordered after any interrupted write, which may or may not have taken effect.
     if let Some((key, process)) = sent.as_ref().filter(|_| is_last)
         && !PROCESSES.withdraw(ledger, key, process).await?
         && let Some(stored) = PROCESSES.get(ledger, key).await?

@@ -20,7 +20,7 @@ pub enum Right {
     Metrics,
     /// Read and wait for the jobs that the token has added.
     Follow,
-    /// Includes all others.
+    /// Includes all other rights.
     Operate,
 }
 
@@ -40,7 +40,7 @@ impl Right {
         }
     }
 
-    /// The least role that has this right.
+    /// The least privileged role that has this right.
     pub fn role(self) -> Role {
         match self {
             Self::Read | Self::Follow | Self::Metrics => Role::Reader,
@@ -61,7 +61,7 @@ pub enum Scope<'q> {
     SomeQueue,
     Queue(&'q Namespace),
     AllQueues,
-    /// All queues, and what belongs to none.
+    /// All queues, and everything that belongs to no queue.
     Ledger,
 }
 

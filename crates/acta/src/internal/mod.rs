@@ -1,5 +1,5 @@
-//! What the Orchestrator's server and command line need beyond [`crate::ops`]. It is not offered to applications, and
-//! may change in any release.
+//! Support for the Orchestrator's server and command line beyond [`crate::ops`]. It is not for applications, and may
+//! change in any release.
 
 pub mod admission;
 pub mod drains;

@@ -1,8 +1,8 @@
 //! Turns alerts into one event when a condition starts and one when it ends, however many servers watch.
 //!
-//! The servers share one record for each webhook. A server reads it, evaluates the alerts, and writes the change together
-//! with its events by compare-and-swap, so an evaluation that another has overtaken is dropped. Any server then enqueues
-//! the recorded events under their ids, which is safe to repeat.
+//! The servers share one record for each webhook. A server reads it, evaluates the alerts, and writes the change
+//! together with its events by compare-and-swap, so an evaluation that another has overtaken is dropped. Any server
+//! then enqueues the recorded events under their ids, which is safe to repeat.
 
 use std::collections::BTreeMap;
 
@@ -20,15 +20,15 @@ use crate::ops::{AddRequest, Alert, AlertKind};
 const WATCHES: Records<Watch> = Records::of(RecordKind::Alerts);
 /// The record of a webhook that no server has any more is removed after this time.
 const KEPT_MS: i64 = 90 * 86_400_000;
-/// How often a lasting condition is written again.
+/// How often an ongoing condition is written again.
 const CONFIRM_MS: i64 = 60_000;
-/// A condition that no running server can judge, such as that of a removed outbox, ends after this time.
+/// A condition that no running server can evaluate, such as that of a removed outbox, ends after this time.
 const ABANDONED_MS: i64 = 10 * CONFIRM_MS;
-/// They must fit one record.
+/// All of a webhook's conditions must fit in one record.
 const MAX_CONDITIONS: usize = 500;
 /// Some chat tools refuse a longer message.
 const MAX_CHAT_CHARS: usize = 4_000;
-/// With a back-off from 5 s to an hour, they take about a day.
+/// Delivery attempts. With a back-off from 5 s to an hour, they span about a day.
 const ATTEMPTS: u32 = 34;
 
 /// The queue of the deliveries.
@@ -36,19 +36,19 @@ pub fn queue() -> Namespace {
     Namespace::new(Family::Plain, Name::trusted("acta-webhooks"))
 }
 
-/// What a webhook wants to hear of.
+/// The alerts that a webhook subscribes to.
 #[derive(Clone, Debug)]
 pub struct Subscription {
-    /// Equal on all servers.
+    /// The webhook's name, which is the same on all servers.
     pub name: Name,
-    /// All kinds, if it is empty.
+    /// The kinds of alert to send. An empty list means all kinds.
     pub kinds: Vec<AlertKind>,
-    /// How long a condition must last before it has started, and be gone before it has ended.
+    /// How long a condition must be present to count as started, and absent to count as ended.
     pub delay: Span,
 }
 
 impl Subscription {
-    /// The name of its jobs.
+    /// The name of the webhook's delivery jobs.
     pub fn job_name(&self) -> Result<Name> {
         Name::new("webhook name", &format!("webhook-{}", self.name))
     }
@@ -72,7 +72,7 @@ pub struct Delivery {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Watch {
     conditions: BTreeMap<String, Condition>,
-    /// Events that may not be enqueued yet, oldest first.
+    /// Events that may not have been enqueued yet, oldest first.
     pending: Vec<Event>,
 }
 
@@ -94,13 +94,13 @@ struct Event {
     body: Value,
 }
 
-/// What makes two alerts the same condition. The stuck lanes of a queue are one, because only the longest are listed.
+/// The key of an alert's condition. A queue's stuck lanes share one key, because only the longest are listed.
 fn condition_of(alert: &Alert) -> String {
     let subject = if alert.kind == AlertKind::StuckLane { "" } else { &alert.subject };
     json!([alert.kind, alert.queue, subject]).to_string()
 }
 
-/// Chat tools would turn `<…>`, `[…](…)` and addresses into links, and `@name` into a mention.
+/// Escapes text for chat tools, which turn `<…>`, `[…](…)` and addresses into links, and `@name` into a mention.
 fn as_chat_text(text: &str) -> String {
     const ESCAPES: [(&str, &str); 7] = [
         ("&", "&amp;"),
@@ -158,7 +158,7 @@ impl Watch {
                 DROPPED.warn(&format!("the limit is {MAX_CONDITIONS} for the webhook {}", subscription.name));
             }
         }
-        // A clock that was set back must not postpone an event by as much.
+        // Use the absolute difference, so that a clock that was set back does not postpone an event by that amount.
         let has_lasted = |start: Timestamp, millis| now.since_ms(start).abs() >= millis;
         let (delay, mut over) = (subscription.delay.as_millis(), Vec::new());
         for (key, condition) in &mut self.conditions {
@@ -190,7 +190,7 @@ pub struct Round<'s> {
 }
 
 impl<'s> Round<'s> {
-    /// Call it before evaluating the alerts.
+    /// Reads the webhook's record. Call this before evaluating the alerts.
     pub async fn begin(ledger: &Ledger, subscription: &'s Subscription) -> Result<Self> {
         let (watch, version) = match WATCHES.get(ledger, subscription.name.as_str()).await? {
             Some(stored) => (stored.value, Some(stored.version)),
@@ -199,8 +199,8 @@ impl<'s> Round<'s> {
         Ok(Self { subscription, watch, version })
     }
 
-    /// Records which conditions have started and ended, and enqueues their events. `alerts` includes those of the readable
-    /// `outboxes`. `seal` gets an event's id and body.
+    /// Records which conditions have started and ended, and enqueues their events. `alerts` includes those of the
+    /// readable `outboxes`. `seal` gets an event's id and body.
     pub async fn finish(
         self,
         ledger: &Ledger,

@@ -20,7 +20,7 @@ pub(crate) struct Stored<T> {
     pub(crate) key: String,
     pub(crate) value: T,
     pub(crate) expires_at: Timestamp,
-    /// What a write passes as `read`, so that it fails after a concurrent change.
+    /// The value to pass as `read` to a write, so that the write fails after a concurrent change.
     pub(crate) version: Json,
 }
 
@@ -69,8 +69,8 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
         Ok(self.all(ledger, "").await?.into_iter().map(|stored| stored.value).collect())
     }
 
-    /// Writes a record if it is still as it was `read` (`None`: absent), and returns whether it did. Members that a later
-    /// release has added stay.
+    /// Writes a record if it is unchanged since it was `read` (`None` means absent), and returns whether it wrote.
+    /// Fields added by a later release are preserved.
     pub(crate) async fn put(
         &self,
         ledger: &Ledger,

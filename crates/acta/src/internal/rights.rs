@@ -16,7 +16,7 @@ use crate::ops::Queue;
 const UPLOADS: Records<bool> = Records::of(RecordKind::Request);
 const MAX_UPLOADS: usize = 1_000;
 
-/// What a caller may do. Without a token, on a server that allows that, it is everything.
+/// A caller's rights. A caller without a token, on a server that allows such callers, has all rights.
 #[derive(Clone, Copy, Debug)]
 pub struct Rights<'t>(pub Option<&'t Token>);
 
@@ -37,7 +37,7 @@ impl<'t> Rights<'t> {
         self.require_on(right, scope, " on this queue")
     }
 
-    /// `queue` describes the queue of the scope. It is not named, because the token may not know it.
+    /// `queue` describes the scope's queue for the error without naming it, because the caller may not know the name.
     fn require_on(self, right: Right, scope: Scope<'_>, queue: &str) -> Result<()> {
         let (place, condition) = match scope {
             _ if self.may(right, scope) => return Ok(()),
@@ -70,7 +70,7 @@ impl<'t> Rights<'t> {
         if self.has_claimed(found) { self.require_read_own(scope) } else { self.require(Right::Read, scope) }
     }
 
-    /// Whether it has added the job, and may follow it.
+    /// Whether this token added the job and may follow it.
     pub fn follows(self, found: &Found) -> bool {
         let is_own = follower(&found.job.identity).is_some_and(|token| token.as_str() == self.name());
         is_own && self.may(Right::Follow, Scope::Queue(&found.namespace))
@@ -85,7 +85,7 @@ impl<'t> Rights<'t> {
         }
     }
 
-    /// Whether it may read a job in `queue` that is a child or a dependency of `of`. The robot that runs a job reads them all.
+    /// Whether the caller may read a child or dependency of `of` in `queue`. The robot running `of` may read them all.
     pub fn sees_related(self, of: &Found, queue: &Namespace) -> bool {
         (of.job.standing.state.is_held() && self.has_claimed(of)) || self.sees(queue)
     }
@@ -98,7 +98,7 @@ impl<'t> Rights<'t> {
         }
     }
 
-    /// Whether it may store a queue's import mapping. A producer may store only the first.
+    /// Whether the caller may store a queue's import mapping. A producer may do so only if the queue has none.
     pub async fn may_remember_mapping(self, queue: &Queue) -> bool {
         let scope = Scope::Queue(queue.namespace());
         self.may(Right::Operate, scope)
@@ -121,7 +121,7 @@ impl<'t> Rights<'t> {
         UPLOADS.put(ledger, &key, earlier, &true, ledger.clock().now().plus_ms(UPLOAD_MS)).await.map(drop)
     }
 
-    /// For an upload that was attached or discarded.
+    /// Stops counting an upload that was attached or discarded.
     pub async fn forget_upload(self, queue: &Queue, file: &AttachmentId) -> Result<()> {
         let Some(prefix) = self.upload_prefix(queue) else { return Ok(()) };
         UPLOADS.withdraw(&queue.ledger, &format!("{prefix}{file}"), &true).await.map(drop)
@@ -131,7 +131,7 @@ impl<'t> Rights<'t> {
         (!self.may(Right::Add, Scope::Queue(queue.namespace()))).then(|| format!("upload {} ", self.name()))
     }
 
-    /// A job can read its dependencies' outputs. A token that could run the job must therefore be allowed to read them too.
+    /// A job can read its dependencies' outputs, so a token that could run the job must be allowed to read them too.
     pub(crate) async fn check_dependencies(self, ledger: &Ledger, queue: &Namespace, jobs: &[JobSpec]) -> Result<()> {
         if self.may(Right::Read, Scope::AllQueues) {
             return Ok(());

@@ -17,14 +17,14 @@ impl Clock for TestClock {
 }
 
 impl TestClock {
-    /// It never moves back.
+    /// Moves the clock forward to `time`. The clock never moves back.
     pub fn move_to(&self, time: Timestamp) {
         self.0.fetch_max(time.since_ms(SystemClock.now()), Ordering::SeqCst);
     }
 }
 
-/// Does what a server's background loops would have done by now, and returns the next tick of a stored schedule. It prunes
-/// nothing, because a test looks at its jobs after it has skipped their retention.
+/// Does what a server's background loops would have done by now, and returns the next tick of a stored schedule. It
+/// prunes nothing, because a test looks at its jobs after it has skipped their retention.
 pub async fn catch_up(ledger: &Ledger) -> Result<Option<Timestamp>> {
     Scheduler::new(ledger).with_stored().tick().await?;
     for queue in ledger.store().due_queues().await? {

@@ -1,8 +1,8 @@
-//! Numbers and times in messages. These are methods because templates hold values by varying references.
+//! Formats numbers and times for messages. Methods are used because templates hold values at varying reference depths.
 
 use acta_core::Timestamp;
 
-/// For counts.
+/// Formats counts.
 pub trait CountExt {
     /// With thousands separators.
     fn grouped(self) -> String;
@@ -29,7 +29,7 @@ impl CountExt for u64 {
     }
 }
 
-/// For durations in milliseconds.
+/// Formats durations given in milliseconds.
 pub trait MillisExt {
     /// The magnitude in at most two units.
     fn duration(self) -> String;
@@ -64,7 +64,7 @@ impl MillisExt for f64 {
     }
 }
 
-/// For instants.
+/// Formats timestamps.
 pub trait TimeExt {
     /// `5s ago` or `in 5s`.
     fn relative(self, now: Timestamp) -> String;
@@ -86,7 +86,7 @@ impl TimeExt for Timestamp {
     }
 }
 
-/// For texts of any length.
+/// Shortens text of any length.
 pub trait TextExt {
     /// The start of a text that may be too long for a table.
     fn excerpt(&self) -> String;

@@ -11,8 +11,8 @@ use super::records::Records;
 const TOKENS: Records<StoredToken> = Records::of(RecordKind::Token);
 /// The records that outlast tokens: one without a key, and one for each name that was revoked.
 const CLOSED: Records<bool> = Records::of(RecordKind::TokensRequired);
-/// Precedes the digest of a token with grants or an expiry. A release that knows neither would let such a token read
-/// everything for ever; this way it does not recognise the token.
+/// The digest prefix of a token with grants or an expiry. A release that supports neither would let such a token read
+/// everything for ever; the prefix keeps that release from recognising the token.
 const RESTRICTED: &str = "restricted:";
 pub const SECRET_PREFIX: &str = "acta_";
 
@@ -77,7 +77,7 @@ impl Token {
             || self.grants.iter().any(|grant| grant.right.includes(right) && scope.is_within(grant.queue.as_slice()))
     }
 
-    /// The queues on which it has a right; `None` for all.
+    /// The queues on which the token has a right; `None` means all queues.
     pub fn queues_with(&self, right: Right) -> Option<Vec<Namespace>> {
         let named = self.queues.iter().chain(self.grants.iter().flat_map(|grant| &grant.queue));
         (!self.allows(right, Scope::AllQueues))
@@ -107,13 +107,13 @@ pub async fn create(ledger: &Ledger, token: Token) -> Result<String> {
         return Err(Error::invalid("expiry", &at.to_string(), "is not in the future"));
     }
     if token.grants.iter().any(|grant| grant.right == Right::Follow) {
-        // An earlier release could not read the list of tokens any more.
+        // An earlier release cannot read a token list that contains this right.
         ledger.require(Some(acta_core::internal::FOLLOWERS)).await?;
     }
     let (secret, name) = (format!("{SECRET_PREFIX}{}", super::random_hex::<32>()?), token.name.clone());
     let prefix = if token.grants.is_empty() && token.expires_at.is_none() { "" } else { RESTRICTED };
     let sha256 = format!("{prefix}{}", super::sha256(&secret));
-    // Now as well as at a revocation, which an earlier release may perform.
+    // Record this now as well as on revocation, because an earlier release may revoke without recording it.
     close(ledger).await?;
     if !TOKENS.put(ledger, name.as_str(), None, &StoredToken { token, sha256 }, Timestamp::MAX).await? {
         return Err(Error::conflict(format!("a token named {name} exists; revoke it or choose another name")));
@@ -149,7 +149,7 @@ async fn close(ledger: &Ledger) -> Result<()> {
     CLOSED.put(ledger, "", None, &true, Timestamp::MAX).await.map(drop)
 }
 
-/// For a ledger without tokens: whether it has had some, and so still requires them.
+/// Whether a ledger that has no tokens had some before, and so still requires them.
 pub async fn were_revoked(ledger: &Ledger) -> Result<bool> {
     Ok(CLOSED.get(ledger, "").await?.is_some())
 }

@@ -19,7 +19,7 @@ const AUDITED_IDS: usize = 5;
 pub enum JobAction {
     /// Cancel, pause, restart and so on.
     Operate(Action),
-    /// Correct it, mark it as handled and so on.
+    /// Correct the job, mark it as handled and so on.
     Amend(Amendment),
 }
 
@@ -37,7 +37,7 @@ impl JobAction {
         }
     }
 
-    /// Whether a job allows it now. It may still be refused for other reasons.
+    /// Whether the job currently allows this action. The action may still be refused for other reasons.
     pub fn applies_to(&self, job: &Job) -> bool {
         let (state, is_handled) = (job.standing.state, job.handled().is_some());
         match self {
@@ -70,11 +70,11 @@ impl From<&Self> for JobAction {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Target {
-    /// Its queue.
+    /// The job's queue.
     pub namespace: Namespace,
-    /// Its id.
+    /// The job's id.
     pub id: JobId,
-    /// Its state when it was selected.
+    /// The job's state when it was selected.
     pub state: State,
 }
 
@@ -109,7 +109,7 @@ pub struct BulkOutcome {
     pub changed: usize,
     /// How many refused the action.
     pub refused: usize,
-    /// The first 100 of those.
+    /// The first 100 refusals.
     pub refusals: Vec<(JobId, Error)>,
 }
 
@@ -137,13 +137,13 @@ impl Jobs {
         self.apply(id, &Action::Resume).await
     }
 
-    /// Runs a failed or cancelled job again, from the end of its queue or lane. One that holds its lane runs first, and
-    /// one in a workflow keeps its position.
+    /// Runs a failed or cancelled job again, from the end of its queue or lane. A job that holds its lane runs first,
+    /// and a job in a workflow keeps its position.
     pub async fn restart(&self, id: &JobId) -> Result<Operated> {
         self.apply(id, &Action::Restart).await
     }
 
-    /// Like [`Jobs::restart`], with another payload. The job keeps its id and keys, and its history the old payload.
+    /// Like [`Jobs::restart`], with a new payload. The job keeps its id and keys; its history keeps the old payload.
     pub async fn correct(&self, id: &JobId, payload: Json) -> Result<Operated> {
         self.apply(id, Amendment::Restart(Restart::with_payload(payload))).await
     }
@@ -153,12 +153,12 @@ impl Jobs {
         self.apply(id, Amendment::Restart(Restart::default().keeping_steps(true))).await
     }
 
-    /// Marks a failed job as dealt with. The note is the reason given to [`Ledger::acting_as`](crate::Ledger::acting_as).
+    /// Marks a failed job as handled. The note is the reason given to [`Ledger::acting_as`](crate::Ledger::acting_as).
     pub async fn mark_handled(&self, id: &JobId) -> Result<Operated> {
         self.apply(id, Amendment::Handle).await
     }
 
-    /// Makes a handled failure an open one again.
+    /// Reopens a failure that was marked as handled.
     pub async fn reopen(&self, id: &JobId) -> Result<Operated> {
         self.apply(id, Amendment::Reopen).await
     }
@@ -193,7 +193,7 @@ impl Jobs {
         Ok(is_debounced.then_some(owner))
     }
 
-    /// Shows the effect of an action on linked jobs at once. The action is saved, so a failure here is not its own.
+    /// Propagates an action to linked jobs at once. The action is already saved, so an error here is only logged.
     pub(super) async fn pass_on(&self, action: &JobAction) {
         static DELAYED: Recurring = Recurring::new("linked jobs will learn of an action only at their next claim");
         if matches!(
@@ -205,7 +205,7 @@ impl Jobs {
         }
     }
 
-    /// The matches that allow `action` and that `keep` accepts. It changes nothing, so it is also a dry run.
+    /// Selects the matching jobs that allow `action` and that `keep` accepts. This changes nothing, so it is a dry run.
     pub async fn select(
         &self,
         query: JobQuery,
@@ -283,7 +283,7 @@ impl Jobs {
         self.ledger.store().amend(amendments).await
     }
 
-    /// A job keeps only its current mark, so the audit log has the changes.
+    /// Lists the changed jobs in the audit log, because a job stores only its current handled mark.
     async fn audit_changed(&self, verb: &str, queue: &Namespace, ids: &[JobId], results: &[Result<Operated>]) {
         let changed = ids.iter().zip(results).filter(|(_, result)| result.as_ref().is_ok_and(|done| done.changed));
         let ids: Vec<_> = changed.map(|(id, _)| id.as_str()).collect();

@@ -11,9 +11,9 @@ use crate::internal::records::Records;
 use crate::internal::sha256;
 
 const REQUESTS: Records<String> = Records::of(RecordKind::Request);
-/// How long another body under the same key is refused. Repeats are recognised at least as long.
+/// How long a different request under the same key is refused. Repeats are recognised for at least as long.
 const CHECKED_MS: i64 = 3_600_000;
-/// Each check of a key is a query.
+/// The most keys to check for warnings. Each check costs a query.
 const MAX_CHECKED: usize = 1_000;
 pub(super) const MAX_WARNINGS: usize = 10;
 
@@ -32,11 +32,11 @@ impl AddRequest {
         Self { jobs, key_and_digest: None, origins: None }
     }
 
-    /// Makes each job that stands for a failed one correct that one's payload and restart it. A job that stands for any
-    /// other existing job is skipped, and the rest are added.
+    /// Makes each job that matches a failed job replace that job's payload and restart it. A job that matches any other
+    /// existing job is skipped, and the rest are added.
     ///
-    /// A job stands for the one with its key, unless `origins` names one at its index, as a report does. The request
-    /// takes up to 50,000 jobs. It is not atomic, but can be repeated.
+    /// Jobs match by key, unless `origins` names an existing job at the same index, as a report does. The request takes
+    /// up to 50,000 jobs. It is not atomic, but can be repeated.
     pub fn replacing_failed(mut self, origins: Vec<Option<Exported>>) -> Self {
         // A job with an origin is never added, so its dependencies need not exist any more.
         for (job, _) in self.jobs.iter_mut().zip(&origins).filter(|(_, origin)| origin.is_some()) {
@@ -45,8 +45,8 @@ impl AddRequest {
         Self { origins: Some(origins), ..self }
     }
 
-    /// Makes it safe to repeat under `key`. `digest` stands for what was asked: for an hour, another one under the same
-    /// key is refused. A repeat is recognised for a day, or for the queue's key retention if that is set.
+    /// Makes the request safe to repeat under `key`. `digest` identifies its content: for an hour, a different digest
+    /// is refused. A repeat is recognised for a day, or for the queue's key retention if that is set.
     pub fn idempotent(self, key: &str, digest: &str) -> Self {
         Self { key_and_digest: Some((key.into(), digest.into())), ..self }
     }

@@ -11,10 +11,10 @@ use crate::Ledger;
 use crate::internal::random_hex;
 use crate::internal::records::Records;
 
-/// The id that an idempotency key stands for, after its first has grown old.
+/// The replacement file id of an idempotency key whose first id is past the retention period.
 const LATER_IDS: Records<String> = Records::of(RecordKind::Request);
 
-/// A file on its way into the ledger. Once it is finished, put its id in a new job's
+/// A file being uploaded to the ledger. Once it is finished, put its id in a new job's
 /// [`attachments`](acta_core::Attributes::attachments), or [attach](Claims::attach) it as a result.
 ///
 /// It is removed if no job takes it within a day.
@@ -40,8 +40,8 @@ impl Queue {
         Ok(self.begun(id, name))
     }
 
-    /// Like [`Queue::upload`], but repeating the upload under the same `key` gives the same id, for as long as a repeated
-    /// [add](super::AddRequest::idempotent) is recognised.
+    /// Like [`Queue::upload`], but repeating the upload under the same `key` gives the same id, for as long as a
+    /// repeated [add](super::AddRequest::idempotent) is recognised.
     pub async fn upload_once(&self, name: FileName, key: &str) -> Result<Upload> {
         let (ledger, first) = (&self.ledger, sha256(format!("{} {key}", self.namespace))[..32].to_owned());
         let (record, retention) = (format!("file {first}"), request_retention(&self.config().await?).as_millis());
@@ -117,7 +117,7 @@ impl Upload {
         self.queue.write_file(&self.id, FileStep::Finish(self.size, digest)).await
     }
 
-    /// Frees the storage now, rather than in a day. An upload with a key stays, since its repeat may already be under way.
+    /// Frees the storage now, rather than in a day. An upload with a key is kept, because a repeat may have started.
     pub async fn discard(self) {
         if !self.is_keyed
             && let Err(error) = self.queue.write_file(&self.id, FileStep::Discard).await
@@ -143,8 +143,8 @@ impl Claims {
         checked
     }
 
-    /// Makes a finished upload a result of a job's latest claim, which may already have settled, or of one that has timed
-    /// out. It replaces a result of that claim with the same name.
+    /// Attaches a finished upload as a result of a job's latest claim, which may already have settled, or of a
+    /// timed-out claim. It replaces any result of that claim with the same name.
     pub async fn attach(&self, id: &JobId, claimant: Claimant, upload: &AttachmentId) -> Result<Attachment> {
         let attached = self.0.write_file(upload, FileStep::Attach(id.clone(), claimant.clone())).await;
         if let Some(fence) = claimant.fence
@@ -174,7 +174,7 @@ impl Jobs {
         self.ledger.store().attachments(id.clone()).await
     }
 
-    /// Reads one of them.
+    /// Starts reading one of a job's files.
     pub fn download(&self, id: &JobId, attachment: &Attachment) -> Download {
         let (ledger, job, attachment) = (self.ledger.clone(), id.clone(), attachment.clone());
         Download { ledger, job, attachment, next: 0, digest: Sha256::new() }
@@ -182,8 +182,8 @@ impl Jobs {
 }
 
 impl Download {
-    /// The next chunk. The last one comes only if the whole file matches its digest. If the ledger is unavailable, the
-    /// call can be repeated.
+    /// Returns the next chunk. The last chunk is returned only if the whole file matches its digest. If the ledger is
+    /// unavailable, the call can be repeated.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         let Attachment { id, name, sha256, .. } = &self.attachment;
         if self.next == self.attachment.chunks() {

@@ -13,7 +13,7 @@ const ENTRIES: Records<AuditEntry> = Records::of(RecordKind::Audit);
 const KEPT_MS: i64 = 90 * 86_400_000;
 const MAX_REASON: usize = 4_096;
 
-/// To whom the actions through a [`Ledger`] are attributed.
+/// The actor and reason recorded for actions taken through a [`Ledger`].
 #[derive(Clone, Debug)]
 pub(crate) struct Author {
     pub(crate) actor: Option<Label>,
@@ -69,7 +69,7 @@ impl Ledger {
         Ok(self.with_author(Author { actor, reason: reason.map(Into::into) }))
     }
 
-    /// Up to 1,000 actions on anything but jobs, which have their own history. They are kept for 90 days.
+    /// Lists up to 1,000 audit entries, which are kept for 90 days. Actions on a job are in that job's history.
     pub async fn audit_log(&self, cursor: Option<&str>, limit: usize) -> Result<AuditPage> {
         let (cursor, limit) = (cursor.map(|text| Label::new("cursor", text)).transpose()?, limit.clamp(1, BATCH));
         let mut entries = ENTRIES.last(self, cursor.as_ref().map(Label::as_str), limit + 1).await?;

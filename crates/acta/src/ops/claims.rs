@@ -1,4 +1,4 @@
-//! Claiming, renewing and settling by hand. A [`Worker`](crate::Worker) does all of this for its handlers.
+//! Claiming, renewing and settling manually. A [`Worker`](crate::Worker) does all of this for its handlers.
 
 use acta_core::explain::Suspension;
 use acta_core::job::Exception;
@@ -17,7 +17,7 @@ use super::{Queue, Session};
 use crate::Ledger;
 use crate::internal::grants::{Right, Scope};
 
-/// How many limits and suspensions the details of an empty claim name.
+/// The most limits, and the most suspensions, listed in the details of an empty claim.
 const MAX_LIMITS: usize = 5;
 
 /// The operations of a robot on one queue.
@@ -38,7 +38,7 @@ pub struct ClaimRequest {
     pub names: Option<Vec<Name>>,
     /// Claim only if this job is next.
     pub expect: Option<JobId>,
-    /// Whether an empty claim finds out why it is empty.
+    /// Whether to report the reason if nothing is claimed.
     pub explain: bool,
     /// While the robot holds jobs from an earlier claim under this key, it gets those again instead of others.
     pub idempotency_key: Option<Label>,
@@ -79,7 +79,7 @@ impl Renewal {
     }
 }
 
-/// What else a robot should know about an empty claim.
+/// Additional information about why a claim was empty.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct EmptyDetails {
@@ -87,12 +87,12 @@ pub struct EmptyDetails {
     pub limits: Vec<LimitUsage>,
     /// If the queue does not exist: the queues of other kinds with its name.
     pub namesakes: Vec<Namespace>,
-    /// The first pauses and suspensions that bind the robot.
+    /// The first pauses and suspensions that apply to the robot.
     pub suspensions: Vec<Suspension>,
 }
 
 impl Queue {
-    /// Claims and settles its jobs.
+    /// The operations for claiming and settling the queue's jobs.
     pub fn claims(&self) -> Claims {
         Claims(self.clone())
     }
@@ -170,7 +170,7 @@ impl Claims {
             Some((Presence::Gone(id), names)) => self.0.forget_worker_names(&id, &names).await,
             None => Ok(()),
         };
-        // The leases are renewed, so the call has not failed.
+        // The leases were renewed, so only log this error.
         recorded.unwrap_or_else(|error| UNLISTED.warn(&error));
         Ok(results)
     }
@@ -181,7 +181,7 @@ impl Claims {
         self.0.ledger.store().report(report).await
     }
 
-    /// Adds children of a job of this queue, once for each step. They join the parent's trace unless they have their own.
+    /// Adds children of a job in this queue, once per step. A child without a trace joins the parent's trace.
     pub async fn spawn(&self, mut spawn: Spawn) -> Result<Spawned> {
         spawn.namespace.clone_from(&self.0.namespace);
         if spawn.children.jobs.iter().any(|job| job.traceparent.is_none()) {
@@ -203,7 +203,7 @@ impl Claims {
     }
 }
 
-/// The robot of a claim that has timed out, if that is the claimant's. It may still add its log and its files, because the
+/// The robot of the claimant's claim, if that claim timed out. The robot may still add its log and files, because the
 /// ledger does not wait for them before it hands the job out again.
 pub(super) async fn timed_out_holder(ledger: &Ledger, id: &JobId, claimant: &Claimant) -> Result<Option<Label>> {
     let is_timeout =

@@ -1,4 +1,4 @@
-//! Why a job is not running: what the rules say, and whether any worker would take it.
+//! Explains why a job is not running: the rules that block it, and whether any worker would claim it.
 
 use std::collections::BTreeSet;
 

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::Ledger;
 
-/// The largest groups that are listed, of failed and of retrying jobs each.
+/// How many of the largest groups are listed, separately for failed and for retrying jobs.
 const LISTED_GROUPS: usize = 100;
 const LISTED_VARIANTS: usize = 10;
 const EXAMPLES: u64 = 3;
@@ -119,7 +119,7 @@ impl Ledger {
         Ok(failures)
     }
 
-    /// `rows` are those of each group's examples, by its id.
+    /// Loads each group's example jobs. `rows` has their row numbers by group id.
     async fn add_examples(&self, groups: &mut [FailureGroup], rows: &HashMap<String, Vec<u64>>) -> Result<()> {
         let mut query = JobQuery::new().without_payloads().limit(usize::MAX);
         query.rows = groups.iter().flat_map(|group| rows[&group.id].iter().copied()).collect();
@@ -193,7 +193,7 @@ impl Tally {
 /// A variant with the message of its newest job.
 struct Pattern {
     variant: FailureVariant,
-    /// The incidental values of that message, and whether another job has another one.
+    /// The ranges of the message's incidental values, and whether each value differs in another job.
     values: Vec<(Range<usize>, bool)>,
     is_cut: bool,
 }

@@ -1,7 +1,7 @@
 //! Following a job until it has finished.
 //!
-//! Any process may settle the job, and a settle announces nothing. So one task for each queue reads all followed jobs together.
-//! Only a settle through this process's [`Claims`](super::Claims) wakes the followers itself.
+//! A settle sends no notification and can happen in any process, so one task per queue polls all followed jobs
+//! together. Only a settle through this process's [`Claims`](super::Claims) wakes the followers directly.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -17,12 +17,12 @@ use super::{BATCH, JobView, Jobs};
 use crate::Ledger;
 
 const MIN_PAUSE: Duration = Duration::from_millis(10);
-/// The pause after an error, and the least one if the ledger is behind a server.
+/// The pause after an error, and the minimum pause if the ledger is behind a server.
 const LONG_PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// The pause is at least this many times as long as the read.
 const REST_FACTOR: u32 = 4;
-/// It is at least this fraction of the shortest wait so far, so that a job which takes days costs little.
+/// The pause is at least the shortest wait so far divided by this, so following a job for days costs little.
 const AGE_DIVISOR: u32 = 5_000;
 
 /// The changes of one job. See [`Jobs::follow`].
@@ -43,9 +43,9 @@ impl Jobs {
 }
 
 impl Following {
-    /// The job: at once the first time, then after each change, and `None` after it was returned finished.
+    /// Returns the job immediately at first, then after each change. Returns `None` after the finished job.
     ///
-    /// Changes in quick succession may arrive as one. It rides out outages, and is safe to cancel.
+    /// Changes in quick succession may arrive as one. The call keeps waiting through outages, and is safe to cancel.
     pub async fn next(&mut self) -> Result<Option<JobView>> {
         let mut health = Health::new(format!("following {}", self.id));
         while !self.has_ended {
@@ -71,7 +71,7 @@ impl Following {
 }
 
 impl JobView {
-    /// A text that changes with the job's state, attempts and progress.
+    /// A string that changes with the job's state, attempts and progress.
     #[doc(hidden)]
     pub fn version(&self) -> String {
         version_of(&self.job)
@@ -138,7 +138,7 @@ async fn watch(ledger: Ledger, queue: Namespace, followers: Arc<Mutex<Vec<Follow
         let (began, rows) = (Instant::now(), lock(&followers).iter().map(|follower| follower.row).collect());
         let versions = health.observe(versions(&ledger, &queue, rows).await);
         if versions.is_none() {
-            // Each follower then meets the error itself.
+            // All followers wake after this pause, and each gets the error from its own read.
             sleep(LONG_PAUSE).await;
         }
         let (versions, mut pause) = (versions.unwrap_or_default(), MAX_PAUSE);

@@ -11,7 +11,7 @@ use super::Jobs;
 
 /// The most jobs in a graph.
 const MAX_NODES: usize = 100;
-/// A parent with more children shows their counts, and only the first that have failed.
+/// A parent with more children than this shows only their counts and the first few that failed.
 const MAX_CHILDREN: usize = 8;
 const MAX_FAILED: usize = 3;
 
@@ -71,7 +71,7 @@ pub struct GraphEdge {
     pub child: bool,
 }
 
-/// A breadth-first walk, which therefore keeps the jobs that are nearest to its start.
+/// A breadth-first walk, so that a truncated graph keeps the jobs nearest to the start.
 #[derive(Default)]
 struct Walk {
     seen: BTreeSet<JobId>,

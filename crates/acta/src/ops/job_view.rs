@@ -18,42 +18,42 @@ impl JobView {
         Self(Found { namespace: queue.clone(), job })
     }
 
-    /// Its id.
+    /// The job's id.
     pub fn id(&self) -> &JobId {
         &self.job.identity.id
     }
 
-    /// Its state.
+    /// The job's state.
     pub fn state(&self) -> State {
         self.job.standing.state
     }
 
-    /// Its input.
+    /// The job's input.
     pub fn payload(&self) -> &Json {
         &self.job.identity.payload
     }
 
-    /// Its result, if it succeeded with one.
+    /// The job's result, if it succeeded with one.
     pub fn output(&self) -> Option<&Json> {
         self.job.detail.output.as_ref()
     }
 
-    /// Its most recent failure.
+    /// The job's most recent failure.
     pub fn exception(&self) -> Option<&Exception> {
         self.job.detail.exception.as_ref()
     }
 
-    /// Its optional attributes.
+    /// The job's optional attributes.
     pub fn attributes(&self) -> Attributes {
         acta_core::internal::initial_attributes(&self.job.identity)
     }
 
-    /// The mark on its failure, if that was dealt with.
+    /// The handled mark, if the job's failure was marked as handled.
     pub fn handled(&self) -> Option<&Handled> {
         self.job.handled()
     }
 
-    /// Its other fields, as the HTTP API names them.
+    /// The job's other fields, as the HTTP API names them.
     pub fn item(&self) -> Item {
         Item::new(&self.namespace, &self.job)
     }

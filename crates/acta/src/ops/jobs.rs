@@ -57,7 +57,7 @@ impl Jobs {
         self.outline(&self.resolve(text).await?).await
     }
 
-    /// The id of the job that `text` stands for. An id that only looks like one of `run` stands for itself.
+    /// Resolves `text` to a job id. Text that only resembles an id from `run` is returned unchanged.
     async fn resolve(&self, text: &str) -> Result<JobId> {
         let id = JobId::new(text)?;
         if let Some(queue) = text.strip_prefix("job-").and_then(|rest| rest.rsplitn(3, '-').nth(2))
@@ -76,7 +76,7 @@ impl Jobs {
         Ok(id)
     }
 
-    /// A page of the matching jobs. It may be short without being the last, if they are large.
+    /// A page of the matching jobs. If the jobs are large, a page may be short without being the last.
     ///
     /// Conditions that need a scan, such as a text, are checked on at most 100,000 jobs or 64 MiB, for at most half a
     /// second. The page may then be empty, and its cursor continues the search.

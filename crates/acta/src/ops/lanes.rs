@@ -40,7 +40,7 @@ pub struct LanePage {
 }
 
 impl Queue {
-    /// Lists, pauses and unblocks its lanes.
+    /// The operations for listing, pausing and unblocking the queue's lanes.
     pub fn lanes(&self) -> Lanes {
         Lanes(self.clone())
     }
@@ -66,7 +66,7 @@ impl Lanes {
         Ok(self.0.ledger.store().lanes(filter).await?.into_iter().map(LaneSummary).collect())
     }
 
-    /// The unfinished jobs of a lane and a failed one that holds it, in order, without their payloads.
+    /// A lane's unfinished jobs and any failed job that holds the lane, in order and without payloads.
     pub async fn members(&self, lane: &str) -> Result<Vec<JobView>> {
         let live = self.get(lane).await?.map_or(0, |lane| lane.live);
         let (mut members, mut query) =

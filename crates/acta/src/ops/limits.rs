@@ -56,14 +56,14 @@ pub struct LimitView {
 }
 
 impl Queue {
-    /// Lists and changes its limits.
+    /// The operations for listing and changing the queue's limits.
     pub fn limits(&self) -> Limits {
         Limits(self.clone())
     }
 }
 
 impl Limits {
-    /// The limits with their use.
+    /// The limits with their current usage.
     pub async fn list(&self) -> Result<Vec<LimitView>> {
         let mut all = self.usage().await?;
         all.sort_by_key(|usage| !usage.is_blocking());
@@ -82,7 +82,7 @@ impl Limits {
         Ok(views)
     }
 
-    /// A misspelt pointer puts all jobs into one partition, which is easy to miss.
+    /// Warns if the pointer matches no recent job. A misspelt pointer silently puts all jobs in one partition.
     async fn check_pointer(&self, limit: &Limit) -> Result<Option<String>> {
         let Some(pointer) = &limit.by else { return Ok(None) };
         let mut query = JobQuery::new().queue(&self.0.namespace).limit(SAMPLED_JOBS);
@@ -114,7 +114,7 @@ impl Limits {
         .await
     }
 
-    /// Adds or changes a limit. Its partitions keep their own numbers unless the pointer changes.
+    /// Adds or changes a limit. Its partitions keep their own quotas unless the pointer changes.
     pub async fn update(&self, name: &str, request: LimitRequest) -> Result<()> {
         let quota = Quota::default().concurrency(request.concurrency).rate(request.rate).burst(request.burst);
         self.change(|limits| {
@@ -137,7 +137,7 @@ impl Limits {
         .await
     }
 
-    /// Removes a limit, or only the own numbers of one partition.
+    /// Removes a limit, or only one partition's own quota.
     pub async fn remove(&self, name: &str, partition: Option<&str>) -> Result<()> {
         self.change(|limits| {
             let limit = find(limits, name)?;

@@ -1,4 +1,4 @@
-//! How files are read into a queue, kept so that the next upload reads them alike.
+//! A queue's import mapping, stored so that the next upload is read the same way.
 
 use acta_core::internal::bounded;
 use acta_core::store::RecordKind;

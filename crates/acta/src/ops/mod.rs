@@ -1,5 +1,5 @@
-//! Everything that an operator or a robot does with a ledger. The command line, the HTTP API and the dashboard call these
-//! same operations.
+//! Everything that an operator or a robot does with a ledger. The command line, the HTTP API and the dashboard call
+//! these same operations.
 //!
 //! | Subject | Start from |
 //! | --- | --- |

@@ -15,16 +15,16 @@ const CONCURRENCY: usize = 8;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct PatchCounts {
-    /// Those that take the old branch.
+    /// Jobs that take the old branch.
     pub old: u64,
-    /// Those that have run but have no answer, and so may take either.
+    /// Jobs that have run but have no saved answer, and so may take either branch.
     pub undecided: u64,
-    /// Those that take the new branch, or have never run.
+    /// Jobs that take the new branch, or have never run.
     pub new: u64,
 }
 
 impl Jobs {
-    /// Counts the unfinished matches of `query` by their answer to a patch. It reads the steps of each that has run.
+    /// Counts the unfinished jobs that match `query` by their patch answer. Reads the steps of each job that has run.
     pub async fn count_patch(&self, patch: &str, query: JobQuery) -> Result<PatchCounts> {
         let (step, mut counts) = (patch_step(patch), PatchCounts::default());
         // By id, because a job may change its state during the count.
@@ -37,7 +37,7 @@ impl Jobs {
                 .map(|state| query.clone().state(state))
                 .collect(),
         };
-        // Twice, because such a change can also take it to a state that was listed already.
+        // List twice, because a job can also move to a state that was already listed.
         for query in queries.iter().chain(&queries) {
             let note = |job: JobView| {
                 has_run.extend((!job.state().is_final()).then(|| (job.id().clone(), job.job.standing.fence > 0)));

@@ -11,7 +11,7 @@ use super::replacing::{self, Fate};
 use super::{AddRequest, BATCH, Queue, Session};
 
 const LISTED_REASONS: usize = 20;
-/// Each check of a key that is not unique is a query.
+/// How many non-unique keys are checked for repeats. Each check costs a query.
 const SAMPLED_KEYS: usize = 100;
 
 /// What an [`AddRequest`] would do now.

@@ -31,7 +31,7 @@ impl Ledger {
 }
 
 impl Queue {
-    /// Its name.
+    /// The queue's name.
     pub fn namespace(&self) -> &Namespace {
         &self.namespace
     }
@@ -41,14 +41,14 @@ impl Queue {
         self.ledger.perform().hold(self.namespace.clone(), None, true).await
     }
 
-    /// Lets jobs be claimed again, also those that the breaker has suspended. Paused robots stay paused.
+    /// Lets jobs be claimed again, including jobs that the breaker has suspended. Paused robots stay paused.
     pub async fn resume(&self) -> Result<()> {
         self.ledger.perform().hold(self.namespace.clone(), None, false).await
     }
 
     /// Deletes the queue with its jobs, keys and logs. Unfinished jobs prevent that unless `force` is set.
     ///
-    /// The queue is gone at once. Its storage is then freed in batches; if that is interrupted, maintenance finishes it.
+    /// The queue is gone at once. Its storage is freed in batches; if that is interrupted, maintenance finishes it.
     pub async fn delete(&self, force: bool) -> Result<()> {
         self.ledger.perform().delete(self.namespace.clone(), force).await
     }
@@ -73,7 +73,7 @@ impl Queue {
         Ok(found)
     }
 
-    /// For a queue that does not exist: a suggestion of its namesakes, if it has any.
+    /// Suggests queues of other kinds with the same name, if any. Use it when this queue does not exist.
     pub async fn suggestion(&self) -> Result<Option<String>> {
         let others: Vec<_> = self.namesakes().await?.iter().map(Namespace::path).collect();
         Ok((!others.is_empty()).then(|| format!("did you mean {}?", others.join(" or "))))

@@ -44,7 +44,7 @@ impl Claims {
         Ok((settled, answer.outcome))
     }
 
-    /// The jobs of a receipt that the robot still holds. Their leases start again, since its work only starts now.
+    /// The jobs of a receipt that the robot still holds. Renews their leases, because the robot only starts work now.
     async fn renew(&self, claim: &Claim, receipt: &Receipt) -> Result<Vec<Job>> {
         let claimant = |fence| Claimant { fence: Some(fence), robot: Some(claim.robot.clone()) };
         let claims = receipt.iter().map(|(id, fence)| (id.clone(), claimant(*fence))).collect();

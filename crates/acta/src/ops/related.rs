@@ -1,4 +1,4 @@
-//! Reading the children and the dependencies of a job, and passing on what the end of a job means for them.
+//! Reading a job's children and dependencies, and propagating a job's end to its linked jobs.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::Jobs;
 use crate::Ledger;
 
-/// How long one call passes on notices. Claims and maintenance do the rest.
+/// The time limit of one `follow_links` call. Claims and maintenance do the rest.
 const FOLLOW_FOR: Duration = Duration::from_secs(2);
 
 /// A child or a dependency, with what has become of it.
@@ -52,7 +52,7 @@ pub(super) fn qualified<S: serde::Serializer>(queue: &Option<Namespace>, seriali
 }
 
 impl JobResult {
-    /// Decodes its output. A job without one gives what `null` does.
+    /// Decodes the job's output. A missing output is decoded as `null`.
     pub fn output<T: DeserializeOwned>(&self) -> Result<T> {
         serde_json::from_str(self.output.as_ref().map_or("null", Json::as_str))
             .map_err(|error| Error::invalid("output of", self.id.as_str(), format!("does not decode: {error}")))
@@ -148,7 +148,7 @@ impl Jobs {
 }
 
 impl Ledger {
-    /// Refuses unknown dependencies, for an operation that takes several writes or none.
+    /// Refuses unknown dependencies up front, for an operation that makes several writes or is a dry run.
     #[doc(hidden)]
     pub async fn check_dependencies(&self, jobs: &[JobSpec]) -> Result<()> {
         let mut known = HashSet::new();
@@ -167,7 +167,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Lets each queue act on the ends of jobs that its own are linked to, as its next claim would.
+    /// Lets each queue react to finished jobs that its own jobs are linked to, as its next claim would.
     pub(crate) async fn follow_links(&self) -> Result<()> {
         let start = Instant::now();
         while start.elapsed() < FOLLOW_FOR {

@@ -10,19 +10,19 @@ use acta_core::{Error, JobId, Namespace, Result, State, Timestamp};
 use super::{BATCH, BulkOutcome, Jobs, Session, Target};
 use crate::internal::grants::{Right, Scope};
 
-/// A retry keeps the id of each job of the workflow in memory.
+/// The largest workflow that can be retried. A retry keeps every job id in memory.
 const MAX_JOBS: usize = 2_000_000;
 /// How many jobs, and how many dependents of each, are searched for a hint.
 const MAX_HINTED: usize = 100;
-/// A parent must not run before its children are restarted. It is delayed this long, and this much more for each job, in case
-/// the retry is interrupted.
+/// A parent must not run before its children are restarted. It gets this base delay plus this much for each job, so
+/// that it still runs if the retry is interrupted.
 const PARENT_DELAY_MS: (i64, i64) = (60_000, 20);
 
 /// A job that has failed or was cancelled.
 struct Ended {
     target: Target,
     parent: Option<JobId>,
-    /// It has failed, or the ledger has cancelled it because of another job.
+    /// Whether the job failed, or the ledger cancelled it because of another job.
     is_due: bool,
     /// The start time of a job that has never run.
     run_at: Option<Timestamp>,
@@ -37,8 +37,8 @@ struct Survey {
 }
 
 impl Jobs {
-    /// Restarts the failed jobs that are connected to this one, and those that they cancelled, in their original order and
-    /// with their saved steps. If the job itself was cancelled, it is restarted too. Successes and handled failures stay.
+    /// Restarts the failed jobs connected to this one and the jobs they cancelled, in their original order and with
+    /// their saved steps. If this job was cancelled, it restarts too. Successes and handled failures are left alone.
     ///
     /// It is not atomic, but can be repeated.
     pub async fn retry(&self, id: &JobId) -> Result<BulkOutcome> {
@@ -89,7 +89,7 @@ impl Jobs {
         self.ledger.follow_links().await.map(|()| outcome)
     }
 
-    /// After these jobs were restarted: what to do if their failure has cancelled others, which stay cancelled.
+    /// A hint for when the failure of these restarted jobs had cancelled other jobs, which stay cancelled.
     #[doc(hidden)]
     pub async fn retry_hint(&self, restarted: &[JobId]) -> Option<String> {
         let is_left = |found: &Found| {
@@ -97,7 +97,7 @@ impl Jobs {
         };
         for id in restarted.iter().take(MAX_HINTED) {
             let query = LinkQuery::new(id.clone(), Relation::Dependents).without_payloads().limit(MAX_HINTED);
-            // The restart is saved, and an alert names these jobs too.
+            // Ignore errors: the restart is saved, and an alert also names these jobs.
             let page = self.ledger.store().links(query).await.ok()?;
             if page.links.iter().filter_map(|link| link.found.as_ref()).any(is_left) {
                 return Some(format!(
@@ -133,7 +133,7 @@ impl Jobs {
     }
 }
 
-/// Where the workflow may continue from a job.
+/// The links of a job that the survey has yet to follow.
 struct Lead {
     id: JobId,
     parent: Option<JobId>,

@@ -30,7 +30,7 @@ pub struct ScanProgress {
 }
 
 impl Jobs {
-    /// The first page of those matches of `query` that also meet `scan`.
+    /// The first page of jobs that match both `query` and `scan`.
     pub(super) async fn scan(&self, mut query: JobQuery, scan: &Scan) -> Result<JobPage> {
         let (start, wanted) = (Instant::now(), query.page_size());
         let mut found = JobPage { jobs: Vec::new(), next: None, unreadable: Vec::new(), scanned: None };

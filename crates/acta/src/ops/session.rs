@@ -1,7 +1,7 @@
 //! The operations that a server can perform for a caller.
 //!
-//! Each is a method of [`Session`] beside the public one that it serves, and begins by checking the caller's rights. A local
-//! call, a remote command and the HTTP API all reach it.
+//! Each is a method of [`Session`], defined next to the public method that it implements, and first checks the caller's
+//! rights. Local calls, remote commands and the HTTP API all use these methods.
 
 use acta_core::store::{Claimant, Found};
 use acta_core::{JobId, Label, Namespace, Result};
@@ -50,7 +50,7 @@ impl<'t> Session<'t> {
         queues.iter().try_for_each(|queue| self.rights.require_read_own(Scope::Queue(queue)))
     }
 
-    /// Binds a claimant to the token. One that gives only a fence stands for whichever of the token's robots has the job.
+    /// Binds a claimant to the token. A claimant with only a fence means whichever of the token's robots has the job.
     pub(crate) async fn claimant(&self, id: &JobId, Claimant { fence, robot }: Claimant) -> Result<Claimant> {
         let robot = match robot {
             Some(robot) => Some(self.rights.robot(robot)?),

@@ -9,16 +9,16 @@ use serde_json::json;
 use super::{BATCH, Queue, Session};
 use crate::internal::grants::{Right, Scope};
 
-/// Each conflict means that another change succeeded.
+/// How often a change is tried. Each conflict means that another change succeeded.
 const MAX_CONFLICTS: usize = 100;
 
 /// A queue's settings before and after a change.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ConfigChange {
-    /// What the change started from.
+    /// The settings before the change.
     pub before: QueueConfig,
-    /// What it stored.
+    /// The settings that the change stored.
     pub after: QueueConfig,
 }
 
@@ -35,7 +35,7 @@ impl ConfigChange {
 }
 
 impl Queue {
-    /// Its settings and limits.
+    /// The queue's settings and limits.
     pub async fn config(&self) -> Result<QueueConfig> {
         self.ledger.store().config(self.namespace.clone()).await
     }
@@ -60,8 +60,8 @@ impl Queue {
         Err(Error::conflict(format!("other processes keep changing the settings of {}; try again", self.namespace)))
     }
 
-    /// Registers the definition of one of this queue's workers. Through a token that is bound to queues, it applies only to
-    /// this one, and only where the queue has no setting.
+    /// Registers a definition for one of this queue's workers. With a token that is bound to queues, the definition
+    /// applies only to this queue, and only where the queue has no setting.
     #[doc(hidden)]
     pub async fn register(&self, definition: Definition) -> Result<()> {
         self.ledger.perform().register(definition, Some(self.namespace.clone())).await
@@ -77,7 +77,7 @@ impl Queue {
         self.configure(keep).await.map(drop)
     }
 
-    /// A change as entries of the audit log.
+    /// Describes a change as audit log entries.
     fn actions(&self, ConfigChange { before, after }: &ConfigChange, is_notable: bool) -> Vec<String> {
         let (queue, mut actions) = (&self.namespace, Vec::new());
         if is_notable || without_limits(before.clone()) != without_limits(after.clone()) {
@@ -133,7 +133,7 @@ fn final_states() -> impl Iterator<Item = State> {
     State::ALL.into_iter().filter(|state| state.is_final())
 }
 
-/// Only what [`QueueConfig::SETTINGS`] names.
+/// Keeps only the fields that [`QueueConfig::SETTINGS`] names.
 pub(super) fn without_limits(mut config: QueueConfig) -> QueueConfig {
     config.jobdefs.clear();
     config.limits.clear();
@@ -162,7 +162,7 @@ impl Session<'_> {
         let ConfigChange { before, after } = change.clone();
         after.check()?;
         self.ledger.require(feature_of_config(&after)).await?;
-        // A raise reaches a finished job only when it is due for pruning, so it must be written down before a cut.
+        // A longer retention is written to a finished job only when its pruning is due, so write it before shortening.
         for state in change.shortened() {
             let outgoing = before.retention_of(state).as_millis();
             queue
@@ -172,7 +172,7 @@ impl Session<'_> {
                 .await
                 .or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })?;
         }
-        // Applications repeat their settings at every start, which is not worth an entry.
+        // Applications repeat their settings at every start, which is not worth an audit entry.
         let is_notable = before == after && (self.ledger.author().reason.is_some() || !queue.exists().await?);
         let is_changed = self.ledger.store().swap_config(namespace, before, after).await?;
         if is_changed {
@@ -185,7 +185,7 @@ impl Session<'_> {
 
     pub(crate) async fn apply_retention(&self, namespace: Namespace) -> Result<()> {
         let queue = self.queue(Right::Operate, &namespace)?;
-        // First, because an interrupted run has deleted jobs too.
+        // Audit first, because even an interrupted run deletes jobs.
         self.ledger.audit(format!("apply the retention of {namespace} to its finished jobs")).await;
         for state in final_states() {
             queue.redate(state, |_| true).await?;

@@ -31,7 +31,7 @@ impl Storage {
         self.0.store().format().await
     }
 
-    /// The processes that run a worker, server, scheduler, relay or drain. One that was killed stays listed for up to 90 s.
+    /// The processes that run a worker, server, scheduler, relay or drain. A killed one stays listed for up to 90 s.
     pub async fn processes(&self) -> Result<Vec<Process>> {
         let mut processes = PROCESSES.values(&self.0).await?;
         processes.sort_by(|one, other| (&one.host, one.pid).cmp(&(&other.host, other.pid)));
@@ -43,8 +43,8 @@ impl Storage {
         Process::check_none_older(&self.processes().await?, Format::CURRENT)
     }
 
-    /// Ends an upgrade: the ledger stops admitting older formats, which turns on the features of this one and rules out a
-    /// rollback. Running processes of an older format prevent that, unless `force` is set; they then exit.
+    /// Ends an upgrade: the ledger stops admitting older formats, which turns on the features of this one and rules out
+    /// a rollback. Running processes of an older format prevent that, unless `force` is set; they then exit.
     pub async fn finalize(&self, force: bool) -> Result<Format> {
         if self.format().await?.oldest < Format::CURRENT {
             if !force {
@@ -69,7 +69,7 @@ impl Storage {
             .sum())
     }
 
-    /// Reads the whole ledger and returns what is wrong with it. `name` stands for the ledger in the findings, and
+    /// Reads the whole ledger and returns what is wrong with it. `name` identifies the ledger in the findings, and
     /// `progress` gets the number of jobs in each part that is done.
     pub async fn check(&self, name: &str, progress: &(dyn Fn(u64) + Sync)) -> Result<Vec<Finding>> {
         let store = &**self.0.store();

@@ -16,14 +16,14 @@ use super::workers::{Troubles, WorkerNames};
 use super::{BATCH, Queue, WorkerStatus};
 use crate::Ledger;
 
-/// What a summary includes beside the counts and settings.
+/// What a summary includes besides the counts and settings.
 #[derive(Clone, Copy, Debug)]
 pub struct SummaryOptions {
     minutes: Option<usize>,
 }
 
 impl SummaryOptions {
-    /// Nothing more.
+    /// Only the counts and settings.
     pub fn counts() -> Self {
         Self { minutes: None }
     }
@@ -120,17 +120,17 @@ impl QueueSummary {
         self.count(|state| state == State::Failed).saturating_sub(self.handled)
     }
 
-    /// The number of its registered workers that are not lost, if its activity was asked for.
+    /// The number of registered workers that are not lost, if the summary includes activity.
     pub fn live_workers(&self) -> u64 {
         self.workers().filter(|worker| !worker.lost).count() as u64
     }
 
-    /// Whether its breaker has suspended anything, if its activity was asked for.
+    /// Whether the queue's breaker has suspended anything, if the summary includes activity.
     pub fn is_suspended(&self) -> bool {
         !self.suspensions.iter().all(Suspension::is_pause)
     }
 
-    /// The pause or else the first suspension that binds a worker.
+    /// The pause that applies to a worker, or else the first suspension that does.
     pub fn suspension_of(&self, worker: &WorkerStatus) -> Option<&Suspension> {
         let binds = |suspension: &&Suspension| suspension.binds(&worker.worker.card.robot, worker.names.as_deref());
         self.suspensions.iter().filter(binds).min_by_key(|suspension| !suspension.is_pause())
@@ -141,12 +141,12 @@ impl QueueSummary {
         self.activity.iter().any(|activity| activity.rates.this_minute.claimed + activity.rates.last_minute.claimed > 0)
     }
 
-    /// [`QueueActivity::oldest_eligible_age_ms`], if its activity was asked for.
+    /// [`QueueActivity::oldest_eligible_age_ms`], if the summary includes activity.
     pub fn oldest_ready_ms(&self) -> Option<i64> {
         self.activity.as_ref()?.oldest_eligible_age_ms
     }
 
-    /// Its workers, if its activity was asked for.
+    /// The queue's workers, if the summary includes activity.
     pub fn workers(&self) -> impl Iterator<Item = &WorkerStatus> {
         self.activity.iter().flat_map(|activity| &activity.workers)
     }
@@ -156,7 +156,7 @@ impl QueueSummary {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct QueueList {
-    /// By name.
+    /// The queues, sorted by name.
     pub queues: Vec<QueueSummary>,
     /// The errors of queue files that cannot be read.
     pub unreadable: Vec<Error>,
@@ -168,7 +168,7 @@ impl Ledger {
         self.summaries(None, options).await
     }
 
-    /// The last `minutes` of every queue, up to one day.
+    /// The trend of every queue over the last `minutes`, up to one day.
     pub async fn trends(&self, minutes: usize) -> Result<Vec<Trend>> {
         self.store().trends(None, minutes.max(1)).await
     }
@@ -230,7 +230,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Since when the oldest ready job of each queue could have been claimed.
+    /// When the oldest ready job of each queue became claimable.
     async fn eligible_since(&self, queues: Vec<Namespace>) -> Result<BTreeMap<Namespace, Timestamp>> {
         const SAMPLE: usize = 5;
         let (mut earliest, mut paused) = (BTreeMap::new(), BTreeMap::<_, usize>::new());
@@ -260,14 +260,14 @@ fn note_eligible(earliest: &mut BTreeMap<Namespace, Timestamp>, Found { namespac
 }
 
 impl Queue {
-    /// Its counts and settings. Fails if it does not exist.
+    /// The queue's counts and settings. Fails if the queue does not exist.
     pub async fn summary(&self, options: SummaryOptions) -> Result<QueueSummary> {
         let QueueList { mut queues, mut unreadable } = self.ledger.summaries(Some(&self.namespace), options).await?;
         let missing = || Error::not_found("queue", &self.namespace.to_string());
         queues.pop().ok_or_else(|| unreadable.pop().unwrap_or_else(missing))
     }
 
-    /// Its last `minutes`, up to one day. Fails if it does not exist.
+    /// The queue's trend over the last `minutes`, up to one day. Fails if the queue does not exist.
     pub async fn trend(&self, minutes: usize) -> Result<Trend> {
         let mut trends = self.ledger.store().trends(Some(self.namespace.clone()), minutes.max(1)).await?;
         trends.pop().ok_or_else(|| Error::not_found("queue", &self.namespace.to_string()))

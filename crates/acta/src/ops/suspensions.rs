@@ -14,14 +14,14 @@ use crate::internal::records::Records;
 pub(super) const GATES: Records<Gate> = Records::of(RecordKind::Gate);
 
 impl Queue {
-    /// Its paused robots, and the robots and job names that its breaker has suspended.
+    /// The queue's paused robots, and the robots and job names that its breaker has suspended.
     pub async fn suspensions(&self) -> Result<Vec<Suspension>> {
         let mut troubles = Troubles::read(&self.ledger, Some(&self.namespace)).await?;
         let Some(gate) = troubles.gates.remove(&self.namespace.to_string()) else { return Ok(Vec::new()) };
         Ok(gate.suspensions(self.config().await?.breaker.is_some(), self.ledger.clock().now()))
     }
 
-    /// Gives one robot no more jobs of this queue. Its running jobs finish.
+    /// Stops one robot from claiming jobs of this queue. Its running jobs finish.
     pub async fn pause_robot(&self, robot: &str) -> Result<()> {
         self.ledger.perform().hold_robot(self.namespace.clone(), Label::new("robot", robot)?, true).await
     }
@@ -31,7 +31,7 @@ impl Queue {
         self.ledger.perform().hold_robot(self.namespace.clone(), Label::new("robot", robot)?, false).await
     }
 
-    /// Refuses a name that lacks the token in front of it, because that would match no claim.
+    /// Refuses a robot name that lacks its token prefix, because that name would match no claim.
     async fn check_robot(&self, robot: &Label) -> Result<()> {
         let summary = self.summary(SummaryOptions::activity(0)).await?;
         let workers = summary.workers().map(|view| &view.worker.card.robot);
@@ -45,7 +45,7 @@ impl Queue {
         }
     }
 
-    /// After a concurrent change, `change` runs again.
+    /// Updates the queue's gate record. After a concurrent change, `change` runs again.
     pub(super) async fn change_gate(&self, change: impl Fn(&mut Gate) -> Result<()>) -> Result<()> {
         let key = self.namespace.to_string();
         loop {

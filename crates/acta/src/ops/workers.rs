@@ -56,7 +56,7 @@ pub(crate) struct Troubles {
 }
 
 impl Troubles {
-    /// Reads those of one queue or of all.
+    /// Reads the gates and stuck handlers of one queue, or of all queues.
     pub(super) async fn read(ledger: &Ledger, only: Option<&Namespace>) -> Result<Self> {
         match ledger.perform().troubles(only.cloned()).await {
             // A server of 0.2.0 does not know the call.
@@ -70,7 +70,7 @@ impl Troubles {
 pub(super) struct WorkerNames(BTreeMap<String, Vec<Name>>);
 
 impl WorkerNames {
-    /// Reads those of one queue or of all, unless `activity` has no worker.
+    /// Reads the job names for one queue or for all queues, unless `activity` has no worker.
     pub(super) async fn read(
         ledger: &Ledger,
         only: Option<&Namespace>,
@@ -90,7 +90,7 @@ impl WorkerNames {
 }
 
 impl Queue {
-    /// Up to 1,000 of its workers, by their start.
+    /// Up to 1,000 of the queue's workers, ordered by start time.
     pub async fn workers(&self) -> Result<Vec<WorkerStatus>> {
         let filter = QueueFilter { namespace: Some(self.namespace.clone()), activity: Some(0) };
         let mut activity = self.ledger.store().queues(filter).await?.activity;
@@ -110,12 +110,12 @@ impl Queue {
         STUCK.put(&self.ledger, &key, read, &count, expires_at).await.map(drop)
     }
 
-    /// Stores a worker's names for as long as a silent worker stays listed. It writes only if half of that has passed.
+    /// Stores a worker's job names for as long as a silent worker stays listed. Rewrites them after half that time.
     pub(crate) async fn keep_worker_names(&self, worker: &Label, names: &[Name]) -> Result<()> {
         self.ledger.perform().keep_worker_names(self.namespace.clone(), worker.clone(), names.to_vec(), false).await
     }
 
-    /// Deletes the names of a worker that has stopped.
+    /// Deletes the job names of a worker that has stopped.
     pub(crate) async fn forget_worker_names(&self, worker: &Label, names: &[Name]) -> Result<()> {
         self.ledger.perform().keep_worker_names(self.namespace.clone(), worker.clone(), names.to_vec(), true).await
     }
@@ -137,7 +137,7 @@ impl Session<'_> {
         })
     }
 
-    /// One page of the records. Beyond it, only those of live workers are added.
+    /// Reads one page of the job-name records. Beyond that page, only the records of live workers are added.
     pub(crate) async fn worker_names(&self, only: Option<Namespace>) -> Result<BTreeMap<String, Vec<Name>>> {
         let page =
             NAMES.first(&self.ledger, &only.as_ref().map(|queue| key(queue, "")).unwrap_or_default(), BATCH).await?;

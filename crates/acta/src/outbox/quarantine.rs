@@ -26,7 +26,7 @@ pub struct Quarantine<'a> {
 
 /// # Outboxes
 impl Ledger {
-    /// Requeues and discards the quarantined rows of an outbox. `name` stands for it in the audit log.
+    /// Requeues and discards the quarantined rows of an outbox. `name` identifies it in the audit log.
     pub fn quarantine<'a>(&'a self, name: &'a str, source: &'a dyn Source) -> Quarantine<'a> {
         Quarantine { ledger: self, name, source }
     }
@@ -59,8 +59,8 @@ impl Quarantine<'_> {
         self.requeue(rows).await
     }
 
-    /// Discards rows, and archives them with the ledger's actor and reason. Their deliveries are closed first, so that a
-    /// relay cannot deliver a stale copy.
+    /// Discards rows, and archives them with the ledger's actor and reason. Their deliveries are closed first, so that
+    /// a relay cannot deliver a stale copy.
     pub async fn discard(&self, rows: &[Quarantined]) -> Result<Released> {
         let Author { actor, reason } = self.ledger.author().clone();
         let Closed { closed, arrived } = close(self.ledger, self.source, rows).await?;

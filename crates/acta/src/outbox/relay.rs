@@ -16,7 +16,7 @@ use super::source_relay::SourceRelay;
 use crate::internal::admission::Role;
 use crate::ledger::Ledger;
 
-/// How long rows may stay undelivered, or a call unanswered, before that is logged.
+/// How long rows may stay undelivered, or a call may hang, before that is logged.
 const STALL: Duration = Duration::from_secs(5);
 
 /// Delivers rows from outboxes to a ledger.
@@ -72,8 +72,8 @@ impl Relay {
         self.woken.clone()
     }
 
-    /// Runs until `shutdown` completes, then finishes the deliveries in flight. It also ends, with an error, if the ledger
-    /// [stops admitting](acta_core::Error::is_not_admitted) this release.
+    /// Runs until `shutdown` completes, then finishes the deliveries in flight. It also ends, with an error, if the
+    /// ledger [stops admitting](acta_core::Error::is_not_admitted) this release.
     ///
     /// # Panics
     /// If the task of a source panics, stops the other sources gracefully and then resumes the panic.

@@ -198,7 +198,7 @@ impl Round<'_> {
     }
 }
 
-/// Every `namespace` text that names the queue of a batch. Leaving out only some would let later rows pass.
+/// Every `namespace` spelling of a batch's queue. If a poll excluded only some, later rows could overtake earlier ones.
 fn queues(rows: &Deliverable) -> Vec<String> {
     rows.first().map(|(_, delivery)| delivery.namespace.spellings()).unwrap_or_default()
 }

@@ -6,12 +6,12 @@ use tokio::sync::Mutex;
 use super::status::SKEW_MS;
 use crate::Ledger;
 
-/// How long a reading serves all schedules.
+/// How long one clock reading is reused for all schedules.
 const MAX_AGE_MS: i64 = 1_000;
 
-/// The database's clock where machines share a ledger, so that one with a wrong clock cannot move a schedule.
+/// The database's clock if machines share a ledger, so that a machine with a wrong clock cannot shift a schedule.
 ///
-/// It holds the last reading and the local time of it. A monotonic clock would stand still while the machine is suspended.
+/// It holds the last reading and the local time at which it was taken. A monotonic clock would stop during a suspend.
 #[derive(Debug, Default)]
 pub(super) struct LedgerClock(Mutex<Option<(Timestamp, Timestamp)>>);
 
@@ -34,7 +34,7 @@ impl LedgerClock {
         }
         let Some(time) = read.await? else { return Ok(None) };
         let read_at = local.now();
-        // After a freeze the answer is old, and would look like a clock that was set back.
+        // If the process was frozen meanwhile, the reading is stale and would look like a clock that was set back.
         if read_at.since_ms(asked_at) >= SKEW_MS - MAX_AGE_MS {
             return Err(Error::Unavailable {
                 place: "the ledger".into(),

@@ -41,7 +41,7 @@ pub enum Overlap {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Schedule {
-    /// Unique in the ledger.
+    /// The schedule's name, which is unique in the ledger.
     pub name: Name,
     /// Cron with optional seconds, a nickname such as `@daily`, or `@every 5m`.
     pub expression: String,
@@ -99,7 +99,7 @@ impl Schedule {
         Self { overlap, ..self }
     }
 
-    /// When it fires, in words, such as `At 06:30, on Monday`.
+    /// Describes in words when the schedule fires, such as `At 06:30, on Monday`.
     pub fn describe(&self) -> Result<String> {
         Ok(match self.timetable()? {
             Timetable::Every(interval) => format!("Every {}", acta_core::Span::from_millis(interval)),

@@ -31,27 +31,27 @@ impl Ledger {
 }
 
 impl ScheduleHandle {
-    /// The schedule and how far it has come.
+    /// The schedule and its progress.
     pub async fn status(&self) -> Result<ScheduleStatus> {
         Ok(ScheduleStatus::load(&self.ledger, &self.name).await?.0)
     }
 
-    /// Enqueues its job now, even if it is paused or its previous job is unfinished.
+    /// Enqueues the schedule's job now, even if the schedule is paused or its previous job is unfinished.
     pub async fn trigger(&self) -> Result<ScheduleStatus> {
         self.ledger.perform().change_schedule(self.name.clone(), ScheduleChange::Trigger).await
     }
 
-    /// Stops it from firing. Ticks that are overdue count as skipped.
+    /// Stops the schedule from firing. Ticks that are overdue count as skipped.
     pub async fn pause(&self) -> Result<ScheduleStatus> {
         self.ledger.perform().change_schedule(self.name.clone(), ScheduleChange::Pause).await
     }
 
-    /// Lets it fire again, without catching up.
+    /// Lets the schedule fire again, without catching up.
     pub async fn resume(&self) -> Result<ScheduleStatus> {
         self.ledger.perform().change_schedule(self.name.clone(), ScheduleChange::Resume).await
     }
 
-    /// Removes it, and returns its last status. Its jobs stay.
+    /// Removes the schedule, and returns its last status. Its jobs stay.
     ///
     /// A scheduler that starts later and still declares the schedule registers it again.
     pub async fn remove(&self) -> Result<ScheduleStatus> {
@@ -59,7 +59,7 @@ impl ScheduleHandle {
     }
 }
 
-/// What they do on the ledger itself.
+/// The implementations of these operations on a local ledger.
 impl ScheduleHandle {
     async fn add_job(&self) -> Result<ScheduleStatus> {
         let id = self.ledger.store().add(self.status().await?.job(None)).await?.pop().map(|job| job.id);

@@ -119,7 +119,7 @@ impl Scheduler {
         }
         loop {
             let stored = ScheduleStatus::load(ledger, name).await;
-            // After the load, so that a peer's progress does not look like a clock that was set back.
+            // Read the clock after the load, so that a peer's progress does not look like a clock that was set back.
             let now = self.clock.now(ledger).await?;
             let (before, loaded) = match stored {
                 // This scheduler's schedule was removed, and an application has taken the name.
@@ -132,7 +132,7 @@ impl Scheduler {
             let mut status = before.clone();
             let is_blocked = status.due(now).is_some() && is_blocked(ledger, &status).await?;
             let is_set_back = status.follow_clock(now)?;
-            // A start under a clock that was ahead must not outrank later ones.
+            // A start time from a clock that was ahead must not outrank schedulers that start later.
             *started = started.map(|at| if at > now.plus_ms(status::SKEW_MS) { now } else { at });
             status.declare(own, *started, has_watched && began.elapsed() <= SLOW, now, is_blocked)?;
             if status.schedule != before.schedule {

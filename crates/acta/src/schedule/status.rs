@@ -19,14 +19,14 @@ const OVERDUE_MS: i64 = 10_000;
 const KEPT_MS: i64 = 90 * 86_400_000;
 /// How often a scheduler confirms that the stored declaration is its own.
 const CONFIRM_MS: i64 = 5_000;
-/// Without a confirmation for this long, a scheduler with an older declaration puts that in force.
+/// After this long without a confirmation, a scheduler with an older declaration puts its own in force.
 const ABANDONED_MS: i64 = 3 * CONFIRM_MS;
 /// Peers' readings of the clock may differ by this much.
 pub(super) const SKEW_MS: i64 = 5_000;
 /// A clock that is set back by more than this was wrong, and the ticks that it fired early fire again.
 const WRONG_CLOCK_MS: i64 = 3 * 3_600_000;
 
-/// A schedule and how far it has come.
+/// A schedule and its progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -41,7 +41,7 @@ pub struct ScheduleStatus {
     pub last_job: Option<JobId>,
     /// The ticks that were missed or overlapped and got no job.
     pub skipped: u64,
-    /// Who [stored](Ledger::store_schedule) it, unless it is a scheduler's own.
+    /// Who [stored](Ledger::store_schedule) the schedule; `None` if a scheduler declares it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored_by: Option<Label>,
     /// A tick that is decided but perhaps not enqueued. Any peer completes it; the deduplication key makes that safe.
@@ -50,11 +50,11 @@ pub struct ScheduleStatus {
     declared_at: Option<Timestamp>,
     /// When a scheduler with that declaration was last known to run.
     confirmed_at: Option<Timestamp>,
-    /// Up to when ticks have fired or been skipped.
+    /// The time up to which ticks have fired or been skipped.
     passed_at: Option<Timestamp>,
-    /// The ticks before this time were passed once before the clock was set back.
+    /// Ticks before this time had already been handled when the clock was set back.
     pub(super) rewound_from: Option<Timestamp>,
-    /// Those before this time have a second deduplication key, and so fire again.
+    /// Ticks before this time use a second deduplication key, and so fire again.
     pub(super) repeats_until: Option<Timestamp>,
 }
 
@@ -64,7 +64,7 @@ impl ScheduleStatus {
         Ok(self.schedule.timetable()?.from(self.next_at).take(count).collect())
     }
 
-    /// How late its next tick is, if that is so late that no scheduler can be running it.
+    /// How late the next tick is, if it is so late that no scheduler can be running the schedule.
     pub fn overdue_ms(&self, now: Timestamp) -> Option<i64> {
         self.next_at.map(|tick| now.since_ms(tick)).filter(|late| *late > OVERDUE_MS && !self.paused)
     }
@@ -125,7 +125,7 @@ impl ScheduleStatus {
         Ok(())
     }
 
-    /// Brings the next tick back after the clock was set back. Returns whether that was needed.
+    /// Moves the next tick earlier if the clock was set back. Returns whether it did.
     pub(super) fn follow_clock(&mut self, now: Timestamp) -> Result<bool> {
         let timetable = self.schedule.timetable()?;
         if self.next_at <= timetable.after(now.plus_ms(SKEW_MS)) {
@@ -136,7 +136,7 @@ impl ScheduleStatus {
         if self.pending.is_none() && (self.confirmed_at > Some(horizon) || self.next_at > timetable.after(horizon)) {
             self.repeats_until = self.repeats_until.max(self.next_at);
         }
-        // Without a tick that was passed, the schedule was only registered under the wrong clock.
+        // If no tick was handled yet, the schedule was merely registered under the wrong clock.
         if self.last_job.is_some() || self.skipped > 0 {
             self.rewound_from = self.rewound_from.max(self.next_at);
         }
@@ -144,8 +144,8 @@ impl ScheduleStatus {
         Ok(true)
     }
 
-    /// Confirms the declaration of a scheduler, or puts it in force if the scheduler is starting, is newer than the one
-    /// in force, or has outlived it. Silence shows that only to a scheduler that `has_watched` a working ledger.
+    /// Confirms a scheduler's declaration, or puts it in force if the scheduler is starting, is newer than the current
+    /// declarer, or has outlived it. Missing confirmations count only if the scheduler `has_watched` a working ledger.
     pub(super) fn declare(
         &mut self,
         own: &Schedule,
@@ -167,7 +167,7 @@ impl ScheduleStatus {
             return Ok(());
         }
         if started_at.is_some() && self.declared_at.is_none() {
-            // That release declares only at its start, and does not confirm.
+            // An earlier release wrote this declaration. It declares only at startup, and never confirms.
             static MIXED: Recurring =
                 Recurring::new("an earlier release has replaced this process's declaration of a schedule");
             MIXED.warn(&format!("restart this process to put its {} in force", own.name));
@@ -178,7 +178,7 @@ impl ScheduleStatus {
         }
         if !self.paused && (&self.schedule.expression, &self.schedule.timezone) != (&own.expression, &own.timezone) {
             self.pass(now, is_blocked)?;
-            // An abandoned timetable ended with its scheduler, or with the last tick that was taken from it.
+            // An abandoned timetable ended when its scheduler stopped, or at its last handled tick if that is later.
             self.rewound_from = None;
             let since = self.confirmed_at.max(self.passed_at).filter(|_| !is_newer).map_or(now, |at| at.min(now));
             self.next_at = own.timetable()?.after(since);

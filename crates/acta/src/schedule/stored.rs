@@ -16,14 +16,14 @@ use crate::internal::tokens;
 /// Schedulers read all stored schedules every second, so their number and size are limited.
 const MAX_STORED: usize = 1_000;
 const MAX_PAYLOAD_BYTES: usize = 16 << 10;
-/// How many fire at once, so that a locked queue does not hold up the others.
+/// How many schedules fire concurrently, so that a locked queue does not hold up the others.
 const CONCURRENCY: usize = 8;
 
 impl Ledger {
-    /// Adds or replaces a schedule that every scheduler [`with_stored`](Scheduler::with_stored) fires until it is removed.
+    /// Adds or replaces a schedule. Every scheduler [`with_stored`](Scheduler::with_stored) fires it until its removal.
     ///
-    /// Repeating the call changes nothing, and a paused schedule stays paused. The options of its definition apply only to
-    /// its own jobs. It cannot replace a scheduler's own schedule, or one of another queue.
+    /// Repeating the call changes nothing, and a paused schedule stays paused. The options of its definition apply only
+    /// to its own jobs. It cannot replace a scheduler's own schedule, or one of another queue.
     pub async fn store_schedule(&self, schedule: Schedule) -> Result<ScheduleStatus> {
         check(&schedule)?;
         self.require(Some(STORED_SCHEDULES)).await?;
@@ -35,7 +35,7 @@ impl Ledger {
             let (mut status, loaded) = if let Some(record) = record {
                 require_stored(&record.value, &schedule.queue)?;
                 if record.value.schedule == schedule && record.value.stored_by.as_ref() == Some(&author) {
-                    // It may have been read before it was durable.
+                    // Write it anyway, because the record may have been read before it was durable.
                     if record.value.save(self, Some(record.version)).await? {
                         return Ok(record.value);
                     }
@@ -84,8 +84,8 @@ impl Ledger {
 }
 
 impl ScheduleHandle {
-    /// Undoes [`Ledger::store_schedule`] for a schedule of this queue. Returns whether there was one. A paused one
-    /// is paused again if it is stored again.
+    /// Undoes [`Ledger::store_schedule`] for a schedule of this queue. Returns whether the schedule existed. A paused
+    /// schedule is still paused if it is stored again.
     pub async fn withdraw(&self, queue: &Namespace) -> Result<bool> {
         while let Some(record) = SCHEDULES.get(&self.ledger, &self.name).await? {
             require_stored(&record.value, queue)?;
@@ -95,7 +95,7 @@ impl ScheduleHandle {
                 return Ok(true);
             }
         }
-        // Only a write waits until an earlier removal is durable.
+        // Make an empty write, because only a write waits until an earlier removal is durable.
         REMOVED.put(&self.ledger, "", None, &true, Timestamp::MIN).await.map(|_| false)
     }
 
@@ -109,12 +109,12 @@ impl ScheduleHandle {
     }
 }
 
-/// Marks a schedule that was paused when it was withdrawn. No name has a space.
+/// The key that marks a schedule as paused when it was withdrawn. It cannot clash, because names have no spaces.
 fn pause_key(name: &str) -> String {
     format!("paused {name}")
 }
 
-/// Refuses now what would fail at every tick.
+/// Refuses a schedule that would fail at every tick.
 fn check(schedule: &Schedule) -> Result<()> {
     let bytes = schedule.payload.as_str().len();
     if bytes > MAX_PAYLOAD_BYTES {
@@ -144,7 +144,7 @@ impl Scheduler {
         }
     }
 
-    /// Fires those that are due, even if some fail. Returns the milliseconds until the next tick.
+    /// Fires the stored schedules that are due, even if some fail. Returns the milliseconds until the next tick.
     pub(super) async fn fire_stored(&self) -> Result<Option<i64>> {
         let stored = self.ledger.stored_schedules().await?;
         if stored.is_empty() {

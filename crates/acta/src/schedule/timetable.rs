@@ -6,7 +6,7 @@ use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::tz::TimeZone;
 
 pub(super) enum Timetable {
-    /// Multiples of so many milliseconds since 1970, so that all peers agree without a start time.
+    /// Every multiple of this many milliseconds since 1970, so that all peers agree without a start time.
     Every(i64),
     Cron(Box<Cron>, TimeZone),
 }

@@ -19,7 +19,7 @@ pub(crate) async fn doctor(settings: &Settings, printer: &Printer) -> Result<Exi
         Ok(true) => match settings.open(printer).await {
             Err(error) => vec![refused(&place, &error)],
             Ok(ledger) => {
-                // The check reports a ledger whose jobs cannot be counted.
+                // Ignore a failed count: the check itself reports that problem.
                 let bar = job_progress("checking", ledger.storage().job_count().await.unwrap_or_default())?;
                 ledger.storage().check(&place, &|jobs| bar.inc(jobs)).await?
             }
@@ -43,7 +43,7 @@ pub(crate) async fn doctor(settings: &Settings, printer: &Printer) -> Result<Exi
     Ok(Exit::Failed)
 }
 
-/// Opening checks the schema version, the file system and the permissions.
+/// The finding for a ledger that cannot be opened. Opening checks the schema version, file system and permissions.
 fn refused(place: &str, error: &anyhow::Error) -> Finding {
     let hint = error.downcast_ref::<Error>().and_then(Error::hint);
     Finding::new(place, format!("can't be opened: {error:#}"), hint.unwrap_or_else(|| "see the error".into()))

@@ -49,7 +49,7 @@ fn or_none<T: ToString>(value: Option<&T>) -> String {
     value.map_or_else(|| "-".into(), ToString::to_string)
 }
 
-/// A failed job that holds the lane is one of its members too.
+/// The number of unfinished jobs. `live` also counts a failed job that holds the lane.
 fn unfinished(view: &LaneSummary) -> u64 {
     view.live - u64::from(view.head.as_ref().is_some_and(|head| head.state.is_final()))
 }

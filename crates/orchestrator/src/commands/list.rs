@@ -17,7 +17,7 @@ pub(crate) async fn list(settings: &Settings, printer: &mut Printer, args: &List
     query.without_payloads = !printer.is_json() && args.columns.is_empty();
     query = query.after(args.cursor);
     let (mut listed, mut scanned, mut rows) = (0, 0, Vec::new());
-    // Large jobs come in several pages. One job more than the limit shows that the list is cut.
+    // Large jobs span several pages. Read one job more than the limit to detect a truncated list.
     let last = loop {
         let page = jobs.list(query.clone().limit(limit + 1 - listed)).await?;
         for found in page.jobs.iter().take(limit - listed) {

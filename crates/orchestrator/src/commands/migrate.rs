@@ -35,7 +35,7 @@ pub(crate) async fn migrate(settings: &Settings, printer: &Printer, args: &Migra
     Ok(Exit::Done)
 }
 
-/// Finalizes if asked to, and says which releases the ledger admits unless there is nothing to know.
+/// Finalizes if asked to, and prints which formats the ledger admits unless that is the default.
 async fn finish(settings: &Settings, printer: &Printer, args: &MigrateArgs) -> Result<()> {
     let ledger = settings.open_or_make().await?;
     let storage = ledger.storage();

@@ -141,7 +141,7 @@ async fn find(settings: &Settings, printer: &Printer, text: &str) -> Result<(Led
     Ok((ledger, found))
 }
 
-/// Like [`find`], for a command that only acts on the job. Its token need not be allowed to read it.
+/// Like [`find`], for a command that only acts on the job. The token need not be allowed to read the job.
 async fn find_outline(settings: &Settings, printer: &Printer, text: &str) -> Result<(Ledger, JobView)> {
     JobId::new(text)?;
     let ledger = settings.open(printer).await?;
@@ -149,7 +149,7 @@ async fn find_outline(settings: &Settings, printer: &Printer, text: &str) -> Res
     Ok((ledger, found))
 }
 
-/// A queue's summary. If the queue is missing, the error names those of other kinds with its name.
+/// A queue's summary. If the queue is missing, the error suggests queues of other kinds with the same name.
 async fn summary(queue: &Queue) -> Result<QueueSummary> {
     match queue.summary(SummaryOptions::default()).await {
         Err(error) if error.is_not_found() => match queue.suggestion().await? {

@@ -95,7 +95,7 @@ async fn status(printer: &Printer, args: &SourceArgs) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// The first matching rows, however they spell their queue.
+/// The first matching rows, under any spelling of their queue's name.
 async fn matching<T>(
     args: &QuarantineArgs,
     read: impl AsyncFn(&QuarantineFilter) -> acta::Result<Vec<T>>,

@@ -146,7 +146,7 @@ fn describe_entry(HistoryEntry { entry, previous_payload, .. }: &HistoryEntry) -
     text
 }
 
-/// `LeaseLost` as `lease lost`.
+/// Converts `LeaseLost` to `lease lost`.
 fn words(name: &str) -> String {
     let mut words = String::new();
     for character in name.chars() {
@@ -163,7 +163,7 @@ pub(crate) fn seconds(millis: i64) -> String {
     format!("{}.{:03} s", millis / 1_000, (millis % 1_000).abs())
 }
 
-/// The attempts without the claims whose lease was lost, which may exceed `maxAttempts`.
+/// The number of attempts, excluding claims whose lease was lost. With those, it could exceed `maxAttempts`.
 pub(super) fn counted_attempts(item: &Item) -> u32 {
     item.attempts.saturating_sub(item.lost_leases.unwrap_or(0)).min(item.max_attempts)
 }

@@ -1,4 +1,4 @@
-//! TLS for the HTTP client. That of the library refuses a server whose certificate is itself the trusted one.
+//! TLS for the HTTP client. The connector in `ureq` refuses a server whose own certificate is the trusted one.
 
 use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CliErr
 pub(super) struct Connector(Arc<ClientConfig>);
 
 impl Connector {
-    /// It trusts the certificates in `ca_file`, or else in `CURL_CA_BUNDLE`, or else the system's.
+    /// A connector that trusts the certificates in `ca_file`, or else in `CURL_CA_BUNDLE`, or else the system's.
     pub(super) fn new(ca_file: Option<&Path>, is_used: bool) -> Result<Self> {
         let bundle = std::env::var_os("CURL_CA_BUNDLE").filter(|path| is_used && !path.is_empty()).map(PathBuf::from);
         let trusted = match ca_file.or(bundle.as_deref()) {

@@ -30,7 +30,7 @@ pub(crate) fn full_path(path: &Path) -> Result<PathBuf> {
     path.canonicalize()
 }
 
-/// Starts a program in a new group. `found` has the files that a search for it gives.
+/// Starts a program in a new process group. `found` yields the program's matches on the `PATH`.
 pub(crate) fn spawn(
     program: &str,
     mut found: impl Iterator<Item = PathBuf>,
@@ -44,7 +44,7 @@ pub(crate) fn spawn(
     // With a bare name, the standard library forks this whole process in order to search the PATH.
     let file = if program.contains('/') { None } else { found.next() };
     match file.map(|file| start(&file)) {
-        // Only that search passes a script without a `#!` line to the shell, and goes on past a file that cannot run.
+        // Retry by name: only that search runs a script without `#!` in the shell, and skips files that cannot run.
         Some(Err(error))
             if matches!(Errno::from_io_error(&error), Some(Errno::NOEXEC | Errno::NOENT | Errno::ACCESS)) =>
         {
@@ -77,7 +77,7 @@ static INTERRUPTED: LazyLock<CancellationToken> = LazyLock::new(CancellationToke
 /// How much later than its child this process may get a signal that was sent to both.
 const SIGNAL_SPREAD: Duration = Duration::from_secs(2);
 
-/// Whether a child was ended by a signal that also stops this process, as systemd sends it to a whole service.
+/// Whether a child was ended by a signal that also stops this process, as when systemd signals a whole service.
 pub(crate) async fn shares_interrupt(status: ExitStatus) -> bool {
     // Shells and the JVM exit with 128 plus the signal's number.
     let number = status.signal().or(status.code().map(|code| code - 128));
@@ -86,7 +86,7 @@ pub(crate) async fn shares_interrupt(status: ExitStatus) -> bool {
         && tokio::time::timeout(SIGNAL_SPREAD, INTERRUPTED.cancelled()).await.is_ok()
 }
 
-/// Each long poll holds a socket, and the usual soft limit of 1,024 is below what the server admits.
+/// Raises the open-file limit. Each long poll holds a socket, and the server admits more than the usual 1,024.
 pub(crate) fn raise_open_file_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     const WANTED: u64 = 10_240;
@@ -105,7 +105,7 @@ pub(crate) fn signal_of(status: ExitStatus) -> Option<i32> {
 
 /// A job's process group, which is killed if this process dies.
 ///
-/// The watchdog learns the group's id just after the job has started, so a SIGKILL between the two leaves the job running.
+/// The watchdog learns the group's id just after the job has started, so a SIGKILL in between leaves the job running.
 #[derive(Debug)]
 pub(crate) struct Group {
     id: Option<Pid>,
@@ -149,7 +149,7 @@ impl Group {
     }
 }
 
-/// Lets the remaining processes live on.
+/// Leaves the remaining processes running.
 impl Drop for Group {
     fn drop(&mut self) {
         if let Some(watchdog) = &mut self.watchdog {

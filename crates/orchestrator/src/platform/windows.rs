@@ -36,12 +36,12 @@ pub(crate) const INHERITED_VARIABLES: &[&str] = &[
     "windir",
 ];
 
-/// `canonicalize` would add the prefix `\\?\`, which many programs reject.
+/// Makes a path absolute. `canonicalize` would add the prefix `\\?\`, which many programs reject.
 pub(crate) fn full_path(path: &Path) -> Result<PathBuf> {
     std::path::absolute(path)
 }
 
-/// Starts a program in a new group. `found` has the files that a search for it gives.
+/// Starts a program in a new process group. `found` yields the program's matches on the `PATH`.
 pub(crate) fn spawn(
     program: &str,
     mut found: impl Iterator<Item = PathBuf>,
@@ -82,19 +82,19 @@ impl Interrupts {
     }
 }
 
-/// A job's process group does not get the console's Ctrl+C.
+/// Always false, because a job's process group does not get the console's Ctrl+C.
 pub(crate) fn shares_interrupt(_status: ExitStatus) -> impl Future<Output = bool> {
     std::future::ready(false)
 }
 
-/// Windows has no such limit on sockets.
+/// Does nothing, because Windows has no open-file limit on sockets.
 pub(crate) fn raise_open_file_limit() {}
 
 pub(crate) fn signal_of(_status: ExitStatus) -> Option<i32> {
     None
 }
 
-/// A job object. Its processes are killed when its handle closes, also when this process dies.
+/// A job object. Its processes are killed when its handle closes, including when this process dies.
 #[derive(Debug)]
 pub(crate) struct Group(Option<Job>);
 
@@ -128,7 +128,7 @@ impl Group {
     }
 }
 
-/// Lets the remaining processes live on.
+/// Leaves the remaining processes running.
 impl Drop for Group {
     fn drop(&mut self) {
         let _ = self.0.as_ref().map(|job| job.set_extended_limit_info(&ExtendedLimitInfo::new()));

@@ -15,14 +15,14 @@ use crate::files::{self, LocalFile};
 
 const CODE: &str = "bad-attachment";
 
-/// They are deleted when the attempt ends.
+/// An attempt's input and output folders, which are deleted when the attempt ends.
 pub(super) struct Folders {
     input: TempDir,
     output: TempDir,
 }
 
 impl Folders {
-    /// Downloads the inputs. A damaged one gives a failure, since no other machine could do better.
+    /// Downloads the inputs. A damaged or missing file fails the attempt, since it would fail on any machine.
     pub(super) async fn fill(ledger: &Ledger, job: &Job) -> Result<Result<Self, Outcome>> {
         const FAILED: &str = "cannot create the job's folders";
         let folders = Self { input: private_folder().context(FAILED)?, output: private_folder().context(FAILED)? };
@@ -48,7 +48,7 @@ impl Folders {
             .map(|(name, folder)| (name, folder.path().display().to_string()))
     }
 
-    /// Attaches what it can of the output folder, and returns the outcome. A success needs all of its files.
+    /// Attaches as much of the output folder as it can, and returns the outcome. A missed file fails a success.
     pub(super) async fn collect(
         &self,
         (ledger, queue, job): (&Ledger, &Namespace, &Job),
@@ -76,7 +76,7 @@ impl Folders {
     }
 }
 
-/// A temporary folder that other users of this machine cannot read. On Windows, each user has their own for that.
+/// A temporary folder that other users cannot read. On Windows, each user's temporary folder is already private.
 fn private_folder() -> std::io::Result<TempDir> {
     let mut builder = tempfile::Builder::new();
     #[cfg(unix)]
@@ -88,7 +88,7 @@ fn failure(kind: FailureKind, message: String) -> Outcome {
     Outcome::Failed(Failure { code: Some(CODE.into()), ..Failure::new(kind, message) })
 }
 
-/// Lists the files below `folder`, each under a valid name that no other has. Links to folders are not followed.
+/// Lists the files below `folder`, each with a valid and unique name. Links to folders are not followed.
 fn find(folder: &Path, prefix: &str, found: &mut Vec<(PathBuf, FileName)>) -> Result<()> {
     let mut entries = match std::fs::read_dir(folder).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),

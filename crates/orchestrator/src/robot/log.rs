@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 const FLUSH_INTERVAL: Duration = Duration::from_millis(300);
-/// The most that one call sends. A larger one would hold up the heartbeats of the worker's other jobs.
+/// The most bytes that one call sends. A larger call would hold up the heartbeats of the worker's other jobs.
 const PIECE_BYTES: usize = 256 << 10;
 /// How long a job's result waits for the end of its log.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,7 +42,7 @@ impl JobLog {
     }
 
     pub(super) fn line(&mut self, line: &str) {
-        // The ledger marks the cut. This only bounds memory.
+        // The ledger marks the truncation. This check only bounds memory.
         if self.bytes <= MAX_BYTES {
             self.bytes += line.len() as u64 + 1;
             let _ = self.lines.send(format!("{line}\n"));
@@ -62,7 +62,7 @@ struct Writer {
     jobs: Jobs,
     id: JobId,
     claimant: Claimant,
-    /// The length and the digest of this attempt's part of the log, with the text that is being sent.
+    /// The length and the digest of this attempt's part of the log, including the text that is being sent.
     length: usize,
     digest: Sha256,
 }
@@ -84,7 +84,7 @@ impl Writer {
         }
     }
 
-    /// Waits out an outage.
+    /// Appends text to the log, retrying through an outage.
     async fn send(&mut self, text: &str, health: &mut Health) -> Result<()> {
         self.length += text.len();
         self.digest.update(text);

@@ -44,7 +44,7 @@ pub(crate) const VARIABLES: [&str; 17] = [
     "ACTA_SPAWN_FILE",
 ];
 
-/// Repeats a call while the ledger is unavailable, so that a program's work is not lost. Only an [`Order`] ends that.
+/// Retries a call while the ledger is unavailable, so that a program's work is not lost. Only an [`Order`] stops it.
 async fn patiently<T, F: Future<Output = Result<T>>>(call: impl Fn() -> F) -> Result<T> {
     let mut health = Health::new("saving the results of a job");
     loop {
@@ -64,7 +64,7 @@ pub(crate) fn robot_name(given: Option<&str>) -> Result<Label> {
     Ok(Label::new("robot", &format!("{}-{}", acta_store::internal::host_name(), std::process::id()))?)
 }
 
-/// Whether an attempt could not start because this machine lacks something for the moment.
+/// Whether an attempt could not start because this machine is temporarily short of resources.
 pub(crate) fn is_shortage(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(crate::platform::is_shortage)
 }

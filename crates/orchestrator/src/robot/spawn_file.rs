@@ -1,4 +1,4 @@
-//! Reads the items that a program has written, and divides them into spawns.
+//! Reads the items that a program wrote to its spawn file, and groups them into spawn calls.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -15,9 +15,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use serde_json::value::RawValue;
 
-/// The file is read whole before anything is added.
+/// The size limit of the file, which is read completely before anything is added.
 const MAX_BYTES: u64 = 256 << 20;
-/// Each takes one of the job's steps.
+/// The most spawns in one file. Each uses one of the job's steps.
 const MAX_GROUPS: usize = 1_000;
 
 /// Lines that one spawn can add.
@@ -25,7 +25,7 @@ pub(super) struct Group {
     pub(super) batch: JobBatch,
     pub(super) detached: bool,
     pub(super) lines: Vec<usize>,
-    /// Of the lines' text.
+    /// The digest of the lines' text.
     pub(super) digest: String,
 }
 
@@ -39,7 +39,7 @@ pub(super) async fn read(path: &Path, ledger: &Ledger, own: &Namespace) -> Resul
     // The group of each `ref`.
     let mut references = HashMap::<String, usize>::new();
     let mut file = BufReader::new(std::fs::File::open(path)?.take(MAX_BYTES));
-    // Windows PowerShell writes UTF-16. Its decoder replaces what it cannot read.
+    // Windows PowerShell writes UTF-16. The decoder turns invalid UTF-16 into replacement characters.
     let is_utf16 = matches!(file.fill_buf()?, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
     let text = DecodeReaderBytesBuilder::new().utf8_passthru(true).build(file);
     for (number, line) in (1..).zip(BufReader::new(text).lines()) {

@@ -20,7 +20,7 @@ const UNANSWERED: &str = "unanswered";
 
 /// Sends each item's outcome as soon as it is known. After a stop, the remaining items get none.
 ///
-/// An item that went unanswered has its last attempt alone, so that one item that crashes the processor cannot fail the others.
+/// An unanswered item runs its last attempt alone, so that an item that crashes the processor cannot fail the others.
 pub(crate) async fn run_wave(
     work: &Work<'_>,
     jobs: &[Job],
@@ -39,7 +39,7 @@ pub(crate) async fn run_wave(
     Ok(())
 }
 
-/// Output that is not a settlement goes to the log of the first item.
+/// Runs one process for `jobs`. Output that is not a settlement goes to the log of the first item.
 async fn run_process(
     work: &Work<'_>,
     jobs: &[Job],
@@ -93,7 +93,7 @@ async fn run_process(
     Ok(ControlFlow::Continue(()))
 }
 
-/// Ignores unknown fields: the work is done by now, and refusing the line would repeat it.
+/// Parses a settlement line. Ignores unknown fields, because refusing the line would repeat finished work.
 fn accept(line: &str, open: &mut HashSet<&JobId>) -> Result<(JobId, Outcome)> {
     let mut fields: HashMap<String, Json> = serde_json::from_str(line)?;
     fields.retain(|name, _| SettlementInput::FIELDS.contains(&name.as_str()));

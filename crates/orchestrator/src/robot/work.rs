@@ -21,7 +21,7 @@ use super::workflow::Phase;
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
 
-/// How long the files and children of a program that has ended may still be saved after an order to stop.
+/// How long a finished program's files and children may still be saved after a stop request.
 const SAVING: Duration = Duration::from_secs(3);
 
 /// The result file of an attempt. It is created first, so that a full disk costs no attempt.
@@ -32,7 +32,7 @@ impl Scratch {
         Ok(Self(tempfile::NamedTempFile::new().context("cannot create a result file")?.into_temp_path()))
     }
 
-    /// The work is done by now, so this waits out a shortage of file descriptors instead of failing the job.
+    /// Reads the result. The work is already done, so a shortage of file descriptors is retried instead of failing.
     async fn read(&self) -> std::io::Result<Vec<u8>> {
         let mut health = Health::new("reading a job's result");
         loop {
@@ -125,7 +125,7 @@ impl Work<'_> {
         if matches!(worked, Worked::Ended(Outcome::Failed(_))) {
             watch::clear(&mut process).await;
         }
-        // At its timeout a job is lost to this robot, but the ledger still takes the files that show what happened.
+        // A timed-out job is lost to this robot, but the ledger still accepts its files, which show what happened.
         let may_be_timeout = |stop: &Stop| matches!(stop, Stop::Lost) && job.standing.timeout().is_some();
         let (outcome, stop) = match worked {
             Worked::Ended(outcome) => (outcome, None),

@@ -1,6 +1,6 @@
 //! Workflows for programs, through files: a program needs no access to the ledger to have children or dependencies.
 //!
-//! A run that spawns awaited children ends a *phase*. The program runs again, in the next phase, when they have finished.
+//! A run that spawns awaited children ends a *phase*. When they have finished, the program runs its next phase.
 
 use std::collections::HashMap;
 use std::io::{BufWriter, Write as _};
@@ -19,10 +19,10 @@ use super::spawn_file::{self, Group};
 
 /// One run of a program within its workflow.
 pub(super) struct Phase {
-    /// From 1.
+    /// The phase's number, from 1.
     number: usize,
     spawn_file: TempPath,
-    /// The variables that name them, and the files that the program can read.
+    /// The files that the program can read, each with the environment variable that names it.
     inputs: Vec<(&'static str, TempPath)>,
     counts: Option<String>,
     /// The steps of the spawns that earlier runs of this phase have made.
@@ -30,7 +30,7 @@ pub(super) struct Phase {
 }
 
 impl Phase {
-    /// `None` if the job must go on waiting, as when a child was restarted.
+    /// Prepares the next phase. Returns `None` if the job must keep waiting, as when a child was restarted.
     pub(super) async fn begin(ledger: &Ledger, job: &Job) -> Result<Option<Self>> {
         let (jobs, id) = (ledger.jobs(), &job.identity.id);
         let steps = if job.standing.fence > 1 { jobs.steps(id).await? } else { Vec::new() };
@@ -85,7 +85,7 @@ impl Phase {
         }
     }
 
-    /// Returns whether the job must wait.
+    /// Spawns the groups, and returns whether the job must wait for children.
     async fn spawn(&self, ledger: &Ledger, queue: &Namespace, job: &Job, groups: Vec<Group>) -> Result<bool> {
         let (claims, id, claimant) =
             (ledger.queue_at(queue).claims(), &job.identity.id, Claimant::fence(job.standing.fence));

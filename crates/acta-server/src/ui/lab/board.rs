@@ -22,7 +22,7 @@ pub(super) struct Board {
     pub(super) shop: Option<ShopTables>,
     pub(super) charges: Vec<Charge>,
     pub(super) gauges: Vec<Gauge>,
-    /// Of the latest step or move.
+    /// The events of the latest step or move.
     pub(super) events: Vec<Event>,
     pub(super) earlier: Vec<Event>,
 }

@@ -63,7 +63,7 @@ impl Sandbox {
         Ok((name, job))
     }
 
-    /// Passes on the effects of the last move, as the next claim would, and logs them.
+    /// Propagates the last move's effects to linked jobs, as the next claim would, and logs them.
     pub(super) async fn follow_links(&mut self) -> Result<()> {
         if self.store().notified_queues().await?.is_empty() {
             return Ok(());

@@ -20,7 +20,7 @@ pub(super) struct Gauge {
 }
 
 impl Gauge {
-    /// Zero also when the limit was lowered below the number of running jobs.
+    /// The number of free slots. It is zero if the limit was lowered below the number of running jobs.
     pub(super) fn free_slots(&self) -> usize {
         self.quota.concurrency.map_or(0, |slots| (slots as usize).saturating_sub(self.holders.len()))
     }

@@ -44,7 +44,7 @@ pub(super) fn router() -> Router<Arc<App>> {
 
 #[derive(Deserialize)]
 struct Position {
-    /// From 1. Step 0 is an empty board.
+    /// The step number, from 1. Step 0 is an empty board.
     step: Option<usize>,
     #[serde(default)]
     moves: String,

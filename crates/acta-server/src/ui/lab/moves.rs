@@ -1,4 +1,4 @@
-//! What a reader can do, and how a URL spells it: `add-A-90.claim-1.tick-10`.
+//! What a reader can do, and how a URL encodes it: `add-A-90.claim-1.tick-10`.
 
 use acta_core::store::Action;
 use acta_core::{Error, Json, Name, Result};
@@ -12,13 +12,13 @@ pub(super) const SIGNAL: &str = "packed";
 const MAX_TICK_SECONDS: u8 = 60;
 
 pub(super) enum Move {
-    /// With a priority.
+    /// Enqueues a job in a group, with a priority.
     Enqueue(&'static Group, u8),
     /// Advances the clock by seconds.
     Tick(u8),
-    /// On the job with this name.
+    /// Acts on the job with this name.
     Job(String, JobMove),
-    /// By the worker with this index.
+    /// An action by the worker with this index.
     Worker(usize, WorkerMove),
     Shop(ShopMove),
     Flow(FlowMove),
@@ -27,7 +27,7 @@ pub(super) enum Move {
 }
 
 pub(super) enum JobMove {
-    /// With the verb that describes it.
+    /// An operator action, with the verb that describes it.
     Operate(&'static str, Action),
     Delay,
 }
@@ -65,7 +65,7 @@ pub(super) enum ShopMove {
 }
 
 impl Move {
-    /// Parses moves separated by dots, as far as the page of `tour` has their workers and lanes.
+    /// Parses moves separated by dots. Refuses a move whose worker or lane is not on the page of `tour`.
     pub(super) fn parse_all(tour: &Tour, text: &str) -> Result<Vec<Self>> {
         let unknown = |code| Error::invalid("moves", code, "is not a move on this page; remove it from the address");
         let codes = text.split('.').filter(|code| !code.is_empty());

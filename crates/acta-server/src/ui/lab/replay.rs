@@ -16,7 +16,7 @@ use super::sandbox::Sandbox;
 use super::tours::Tour;
 use crate::problem::Problem;
 
-/// For waiting for a sandbox, and again for the replay.
+/// The timeout for getting a sandbox, and separately for the replay.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Bounds the threads and temporary files that the lab takes from the process.

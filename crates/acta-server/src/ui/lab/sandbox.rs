@@ -45,7 +45,7 @@ pub(super) struct Event {
     pub(super) time: String,
     pub(super) text: String,
     pub(super) is_refusal: bool,
-    /// It belongs to the latest step or move.
+    /// Whether the event belongs to the latest step or move.
     pub(super) is_new: bool,
 }
 
@@ -188,7 +188,7 @@ impl Sandbox {
         format!("{}:{:02}", seconds / 60, seconds % 60)
     }
 
-    /// Rounded up; zero for a time that is past or absent.
+    /// The seconds until `time`, rounded up; zero for a time that is past or absent.
     pub(super) fn seconds_until(&self, time: Option<Timestamp>) -> u64 {
         time.and_then(|time| u64::try_from(time.since_ms(self.clock.now())).ok()).unwrap_or_default().div_ceil(1000)
     }

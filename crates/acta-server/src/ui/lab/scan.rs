@@ -11,9 +11,9 @@ use super::sandbox::{Sandbox, name_of};
 pub(super) struct Scan {
     pub(super) worker: String,
     pub(super) time: String,
-    /// It belongs to the latest step or move.
+    /// Whether the scan belongs to the latest step or move.
     pub(super) is_new: bool,
-    /// In claim order. The first one was taken.
+    /// The eligible jobs in claim order. The first one was claimed.
     pub(super) eligible: Vec<Entry>,
     pub(super) ineligible: Vec<Entry>,
     pub(super) blocked: Vec<Entry>,
@@ -39,12 +39,12 @@ impl Scan {
         for job in &sandbox.jobs {
             let is_tied = taken.is_some_and(|taken| taken.standing.priority == job.standing.priority);
             match trace.left_out.iter().find(|(id, _)| *id == job.identity.id) {
-                // The trace does not tell a job that a limit holds back from one that lost on order.
+                // The trace does not distinguish a job that a limit holds back from one that is merely later in order.
                 Some((_, LeftOut::LaterInOrder)) if sandbox.limit_reason(job).await?.is_none() => {
                     eligible.push(Entry::new(job, if is_tied { "enqueued later" } else { "lower priority" }));
                 }
                 Some(_) => ineligible.push(Entry::new(job, reason(sandbox, job).await?)),
-                // The trace only counts these, because the scan never reads them.
+                // The trace only counts blocked jobs, because the scan never reads them.
                 None if job.standing.state == State::Blocked => {
                     blocked.push(Entry::new(job, reason(sandbox, job).await?));
                 }

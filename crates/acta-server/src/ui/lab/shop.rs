@@ -14,7 +14,7 @@ use super::sandbox::QUEUE;
 use super::tours::Group;
 
 const FILE: &str = "shop.db";
-/// The relay times its retries by SQLite's clock. The trigger suspends them until the reader moves the lab's.
+/// The relay times retries by SQLite's clock. The trigger suspends them until the reader advances the lab's clock.
 const SCHEMA: &str = "
     CREATE TABLE orders (name TEXT NOT NULL);
     CREATE TRIGGER suspend_retry AFTER UPDATE OF refusals ON acta_outbox WHEN new.status = 1
@@ -40,7 +40,7 @@ pub(super) struct Row {
     pub(super) status: &'static str,
     pub(super) refusals: u32,
     pub(super) error: String,
-    /// What a delivery in progress means for it.
+    /// How a delivery in progress affects the row.
     pub(super) remark: Option<String>,
 }
 
@@ -96,7 +96,7 @@ impl Shop {
 
     /// Runs a relay until it is idle, and returns whether it crashed instead.
     pub(super) async fn relay(&mut self, ledger: &Ledger, crashes: bool) -> Result<bool> {
-        // A relay that sees no rows writes nothing, so it can run beside the open transaction.
+        // A relay that sees no rows writes nothing, so it can run while the transaction is open.
         if self.rows()?.len() > self.uncommitted.len() {
             self.require_write_lock()?;
         }

@@ -33,7 +33,7 @@ pub(super) enum Health {
     Dead,
 }
 
-/// The job that a worker believes it holds. The ledger may know better.
+/// The job that a worker believes it holds. The ledger may have taken it back.
 #[derive(Clone)]
 pub(super) struct Task {
     pub(super) id: JobId,

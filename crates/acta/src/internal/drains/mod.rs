@@ -132,8 +132,8 @@ impl Drain {
         self.state == DrainState::Running
     }
 
-    /// Adds to what the drain's robots have counted the business exceptions that they did not see. The counters miss
-    /// those while older ones are being pruned. This reads the queue's failures, so it is for the end of a drain.
+    /// Adds the business exceptions that the drain's robots did not see to `known`. The counters miss these while older
+    /// ones are being pruned. This reads the queue's failed jobs, so call it only at the end of a drain.
     pub async fn classify_failures(&self, ledger: &Ledger, known: DrainCounts) -> Result<DrainCounts> {
         let Some(mut reading) = self.reading else { return Ok(known) };
         let (totals, mut found) = (reading.advance(&Counters::read(ledger, &self.queue).await?, known), 0);
@@ -169,7 +169,7 @@ impl Drain {
     }
 }
 
-/// A drain with the reading that responses leave out.
+/// A drain as it is stored, including the `reading` field that responses omit.
 #[derive(Deserialize)]
 struct StoredDrain(Drain);
 
@@ -204,7 +204,7 @@ async fn start_locked(ledger: &Ledger, drain: &Drain) -> Result<()> {
     Ok(())
 }
 
-/// Newest first.
+/// Lists the drains, newest first.
 pub async fn list(ledger: &Ledger) -> Result<Vec<Drain>> {
     let mut drains: Vec<Drain> = DRAINS.values(ledger).await?.into_iter().map(|stored| stored.0).collect();
     drains.sort_by_key(|drain| std::cmp::Reverse(drain.started_at));

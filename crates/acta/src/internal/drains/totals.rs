@@ -1,7 +1,7 @@
 //! A drain's totals: the items of its queue that have ended since it began, from any cause.
 //!
-//! The ledger has two sources, and each gives a lower bound. Its counts by state drop when jobs are pruned or restarted.
-//! Its per-minute throughput does not, but is kept for a day, is not copied, and does not tell the exceptions apart.
+//! The ledger has two sources, each a lower bound. Counts by state drop when jobs are pruned or restarted. Per-minute
+//! throughput does not drop, but is kept for a day, is not copied, and does not distinguish the kinds of exception.
 
 use crate::Ledger;
 use acta_core::explain::Suspension;
@@ -42,14 +42,14 @@ impl Counters {
         self.states.iter().filter(|(tally, _)| !tally.0.is_final()).map(|(_, count)| count).sum()
     }
 
-    /// The jobs that are kept: successful, unsuccessful, and the business exceptions among the latter.
+    /// The counts of unpruned jobs: successful, unsuccessful, and the business exceptions among the unsuccessful.
     fn kept(&self) -> [u64; 3] {
         let of = |state, business| self.states.get(&Tally(state, business)).copied().unwrap_or(0);
         let business = of(State::Failed, true);
         [of(State::Succeeded, false), business + of(State::Failed, false) + of(State::Cancelled, false), business]
     }
 
-    /// The successful and the unsuccessful ends in the minutes from `from` on.
+    /// The numbers of jobs that ended successfully and unsuccessfully in the minutes starting at `from`.
     fn ended_since(&self, from: Timestamp) -> [u64; 2] {
         let flows = self.activity.minutes.iter().filter(|minute| minute.at >= from).map(|minute| minute.flow);
         flows.fold([0; 2], |[good, bad], flow| [good + flow.succeeded, bad + flow.failed + flow.cancelled])
@@ -71,7 +71,7 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    /// The first reading of a drain that has come as far as `counts`.
+    /// The first reading of a drain whose totals so far are `counts`.
     pub(super) fn first(counters: &Counters, counts: DrainCounts) -> Self {
         let (began_at, kept) = (counters.activity.at, counters.kept());
         let from = began_at.plus_ms(-OPEN_MS);

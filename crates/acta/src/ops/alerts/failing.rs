@@ -39,7 +39,7 @@ impl RecentAttempts {
     /// The longest period.
     pub const MINUTES: usize = 60;
 
-    /// Sums the end of a trend.
+    /// Sums the last minutes of a trend.
     pub fn of(trend: &Trend) -> Self {
         let over = |minutes| {
             let (flow, measures) = trend.total(minutes);
@@ -68,7 +68,7 @@ pub(super) async fn alerts(ledger: &Ledger, queues: &[QueueSummary], trends: &[T
     Ok(alerts)
 }
 
-/// Names a robot that has most of the system failures but not of the successes, and offers the breaker.
+/// Names any robot with most of the system failures but not most of the successes, and suggests the breaker.
 async fn advise(ledger: &Ledger, queue: &QueueSummary, recent: RecentAttempts, alert: &mut Alert) -> Result<()> {
     let since = first_minute(ledger.clock().now(), recent.minutes);
     let robots_of = async |state| {

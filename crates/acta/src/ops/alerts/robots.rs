@@ -45,7 +45,7 @@ fn of_stuck_handlers(queue: &QueueSummary) -> Option<Alert> {
     Some(Alert { robot: Some(robot.clone()), ..Alert::of_queue(AlertKind::StuckSlots, &queue.namespace, detail) })
 }
 
-/// A worker that was restarted on its host, or under its name, is no longer missed.
+/// Reports workers that went silent, except any that was restarted on the same host or under the same name.
 fn of_lost_workers(queue: &QueueSummary, now: Timestamp) -> Option<Alert> {
     let silence = queue.settings.alert_silence.unwrap_or(WORKER_LOST);
     let all = || queue.workers().map(|view| &view.worker);

@@ -44,7 +44,7 @@ impl Ledger {
     }
 }
 
-/// While the next job runs, the alert stays, so that a schedule that always fails raises it once.
+/// The latest finished job. Skipping unfinished jobs keeps the alert up, so repeated failures raise it only once.
 async fn latest_finished(ledger: &Ledger, status: &ScheduleStatus) -> Result<Option<JobView>> {
     let Some(id) = &status.last_job else { return Ok(None) };
     let last = ledger.jobs().outline(id).await?;

@@ -27,8 +27,8 @@ impl QueueSummary {
         Ok(self.oldest_ready_ms().is_some() && !self.has_worker(ledger).await? && !is_throttled(ledger, self).await?)
     }
 
-    /// Whether anything works on the queue. An unregistered robot shows itself by a recent claim or, during a long job,
-    /// by its lease.
+    /// Whether any worker or robot is active on the queue. An unregistered robot is detected by a recent claim or,
+    /// during a long job, by its lease.
     pub async fn has_worker(&self, ledger: &Ledger) -> Result<bool> {
         if self.live_workers() > 0 || self.has_claims() {
             return Ok(true);
@@ -53,7 +53,7 @@ pub(super) async fn alerts(ledger: &Ledger, queues: &[QueueSummary]) -> Result<V
         alerts.extend(optional(of_queue(ledger, queue).await)?.flatten());
     }
     let blocked = |queue: &QueueSummary| queue.count(|state| state == State::Blocked);
-    // A suspended name has an alert of its own, and its trials postpone the heads of lanes.
+    // Skip queues with a suspended job name: it has its own alert, and the breaker's trials delay lane heads.
     let runs = |queue: &QueueSummary| queue.suspensions.iter().all(|suspension| suspension.robot.is_some());
     let mut searched: Vec<_> = queues.iter().filter(|queue| blocked(queue) > 0 && runs(queue)).collect();
     searched.sort_by_key(|queue| Reverse(blocked(queue)));
@@ -90,7 +90,7 @@ async fn of_queue(ledger: &Ledger, queue: &QueueSummary) -> Result<Option<Alert>
     Ok(Some(Alert::of_queue(kind, &queue.namespace, detail)))
 }
 
-/// Under a slow rate limit, a long time without claims is expected.
+/// Whether a rate limit is delaying the queue, in which case a long time without claims is expected.
 async fn is_throttled(ledger: &Ledger, queue: &QueueSummary) -> Result<bool> {
     let limits = ledger.queue_at(&queue.namespace).limits();
     Ok(queue.has_limits && limits.usage().await?.iter().any(|usage| usage.next_start_at.is_some()))

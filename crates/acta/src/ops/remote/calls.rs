@@ -1,4 +1,4 @@
-//! The messages. Each is one JSON value, followed by a file's chunk if it carries one.
+//! The remote protocol's messages. Each is one JSON value, optionally followed by a file chunk.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,13 +18,13 @@ use crate::ops::{
     Session, SkippedRow,
 };
 
-/// How long a server holds a [`Call::Changed`].
+/// How long a server keeps a [`Call::Changed`] waiting.
 pub(super) const WATCH: Duration = Duration::from_secs(20);
-/// The most lanes in one answer.
+/// The most lanes in one response.
 pub(super) const MAX_LANES: usize = 10_000;
 
 calls! {
-    // A ledger performs these itself or sends them whole, because they audit or keep records. Each is a method of `Session`.
+    // Methods of `Session`. Each runs entirely here or entirely on the server, because it audits or keeps records.
     operations {
         ClaimDetails: claim_details(queue: Namespace, empty: Option<EmptyClaim>, request: Option<ClaimRequest>) -> EmptyDetails;
         AppendLog: append_log(id: JobId, text: String, fence: Option<u64>, robot: Option<Label>, queue: Option<Namespace>) -> ();
@@ -47,8 +47,8 @@ calls! {
         Troubles: troubles(only: Option<Namespace>) -> Troubles;
     }
 
-    // Methods of `Store`. The server passes one with a check to its own store. For the others, `Session` has a method that
-    // leaves out what the caller may not see.
+    // Methods of `Store`. If there is a `where` check, the server runs it and calls its own store. Otherwise `Session`
+    // has a method that omits what the caller may not see.
     reads(session) {
         History: history(id: JobId) -> Vec<Entry> where session.require_job(&id).await;
         Steps: steps(id: JobId) -> Vec<(String, Json)> where session.require_job(&id).await;
@@ -70,7 +70,7 @@ calls! {
         Trends: trends(only: Option<Namespace>, minutes: usize) -> Vec<Trend>;
     }
 
-    // Each side has code of its own for these: they are split, signed or repeated on the way, or carry a chunk.
+    // Calls with custom code on both sides: they are split, signed or repeated in transit, or carry a chunk.
     others {
         Claim(queue: Namespace, settlements: Vec<Settlement>, request: ClaimRequest) -> (Vec<Result<SettleAnswer>>, ClaimOutcome);
         Settle(wave: Wave) -> Vec<Result<SettleAnswer>>;
@@ -105,7 +105,7 @@ pub(crate) enum ScheduleChange {
 }
 
 impl Call {
-    /// Whether it may be sent again when its answer is lost: it then changes nothing twice, and the answer is still true.
+    /// Whether the call can be resent after a lost response: nothing changes twice, and the response is still correct.
     pub(super) fn is_repeatable(&self) -> bool {
         !matches!(
             self,
@@ -118,7 +118,7 @@ impl Call {
         )
     }
 
-    /// Whether the worker loop sends it. The loop repeats its own calls, and must learn of a failure at once.
+    /// Whether the worker loop sends this call. The loop does its own retries, and must learn of a failure at once.
     pub(super) fn is_of_worker_loop(&self) -> bool {
         matches!(
             self,
@@ -130,7 +130,7 @@ impl Call {
         )
     }
 
-    /// How long a silent server is waited for. A heartbeat must leave time for another before the lease ends.
+    /// How long to wait for a response. A heartbeat must leave time for a retry before the lease ends.
     pub(super) fn timeout(&self) -> Duration {
         match self {
             Self::Heartbeat { .. } => Duration::from_secs(10),
@@ -169,12 +169,12 @@ impl Request {
         Ok(Self { call, author, chunk: chunk.to_vec() })
     }
 
-    /// Whether it takes one write or none, and so may be dropped at any point. A claim has its idempotency key.
+    /// Whether the request can be dropped at any point, as it makes at most one write. A claim has an idempotency key.
     pub fn is_atomic(&self) -> bool {
         self.call.is_of_worker_loop() || matches!(self.call, Call::Report { .. } | Call::AppendLog { .. })
     }
 
-    /// Whether it is a long poll.
+    /// Whether the request is a long poll.
     pub fn waits(&self) -> bool {
         matches!(self.call, Call::Changed { .. })
     }

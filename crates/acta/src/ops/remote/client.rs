@@ -1,4 +1,4 @@
-//! Sending calls, and repeating them while the server is away.
+//! Sends calls, and retries them while the server is unreachable.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -15,7 +15,7 @@ use crate::Ledger;
 use crate::ops::Author;
 
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
-/// A request gets this much longer for each of its bytes, which suits a line of 0.4 Mbit/s.
+/// The extra timeout for each byte of a request, which suits a connection of 0.4 Mbit/s.
 const PER_BYTE: Duration = Duration::from_micros(20);
 
 /// Carries messages to a server and back.
@@ -24,11 +24,11 @@ pub trait Transport: Send + Sync {
     /// The server's address, for errors.
     fn place(&self) -> &str;
 
-    /// Sends a message once, and returns the answer, which must begin within `timeout`.
+    /// Sends a message once and returns the response, which must begin within `timeout`.
     async fn send(&self, message: Arc<[u8]>, timeout: Duration) -> Result<Vec<u8>, Undelivered>;
 }
 
-/// Why a message got no answer.
+/// Why a message got no response.
 #[derive(Debug)]
 pub enum Undelivered {
     /// The server has not acted on it.
@@ -43,15 +43,15 @@ pub enum Undelivered {
 pub(crate) struct Remote {
     transport: Box<dyn Transport>,
     patience: Duration,
-    /// The name of the worker that this process is.
+    /// This process's worker name, if it is a worker.
     pub(super) worker: Option<Label>,
-    /// The idempotency key of a claim whose answer was lost. The next claim repeats it, and so gets its jobs.
+    /// The idempotency key of a claim whose response was lost. The next claim reuses the key to get the same jobs.
     pub(super) unanswered: Mutex<Option<Label>>,
     /// The latest change token of each server process behind the address.
     pub(super) seen: Mutex<BTreeMap<String, u64>>,
 }
 
-/// The ledger behind a server. Calls wait up to `patience` for one that is away, except those that a `worker` repeats itself.
+/// Opens the ledger behind a server. Calls retry for up to `patience`, except those that a `worker` retries itself.
 pub fn connect(
     transport: Box<dyn Transport>,
     clock: Arc<dyn Clock>,
@@ -72,7 +72,7 @@ impl Remote {
         Ok(self.send(Request { call, author: Some(Author::clone(ledger.author())), chunk: Vec::new() }).await?.0)
     }
 
-    /// Returns the answer, and the chunk that follows it.
+    /// Returns the response, and the chunk that follows it.
     pub(super) async fn send<T: Wire>(&self, request: Request) -> Result<(T, Vec<u8>)> {
         let (is_repeatable, timeout) = (request.call.is_repeatable(), request.call.timeout());
         let is_impatient = self.worker.is_some() && request.call.is_of_worker_loop();

@@ -1,6 +1,6 @@
 //! Generates both sides of a call from its one declaration.
 
-/// Makes the enum `Call`, the operations of `Performer`, the reads of `Remote`, and `Session::answer`.
+/// Generates the enum `Call`, the operations of `Performer`, the reads of `Remote`, and `Session::answer`.
 macro_rules! calls {
     (
         operations { $($operation:ident: $perform:ident($($given:ident: $given_type:ty),*) -> $result:ty;)+ }
@@ -53,7 +53,7 @@ macro_rules! calls {
 
         #[cfg(test)]
         impl Call {
-            /// Reads an answer to this call as the declared type, and writes it again.
+            /// Decodes a response to this call as the declared type, and encodes it again.
             pub(super) fn rewrite(&self, answer: &[u8]) -> Result<Vec<u8>> {
                 Ok(match self {
                     $(Self::$operation { .. } => frame(&unframe::<Result<$result>>(answer)?.0, &[]),)+

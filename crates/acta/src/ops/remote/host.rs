@@ -1,4 +1,4 @@
-//! The server's side: binds a call to the caller's token, and makes it in a session.
+//! The server's side: binds a call to the caller's token, and runs it in a [`Session`].
 
 use acta_core::internal::check_size;
 use acta_core::stats::Presence;
@@ -16,11 +16,11 @@ use crate::ops::{AddRequest, BATCH, Renewal, Session};
 #[derive(Debug)]
 pub struct Host {
     ledger: Ledger,
-    /// Tells this process's change tokens from those of others.
+    /// Distinguishes this process's change tokens from those of other servers.
     instance: String,
 }
 
-/// The answer to a call that has failed.
+/// Encodes the response to a failed call.
 pub fn refusal(error: Error) -> Vec<u8> {
     // The client's release is not at fault, and a newer server will replace this one.
     let is_outdated = error.is_not_admitted();
@@ -34,10 +34,10 @@ impl Host {
         Self { ledger: ledger.clone(), instance: random_hex::<8>().unwrap_or_default() }
     }
 
-    /// On an error, send its [`refusal`].
+    /// Runs a request and returns the encoded response. On an error, send the client its [`refusal`].
     pub async fn answer(&self, rights: Rights<'_>, Request { call, author, chunk }: Request) -> Result<Vec<u8>> {
         let (user, reason) = author.map(|author| (author.actor, author.reason)).unwrap_or_default();
-        // The client can give any user name, so it is recorded under the token's.
+        // The client can give any user name, so record it with the token's name as a prefix.
         let user = user.map(|user| rights.robot(user)).transpose()?;
         let actor = user.as_ref().map_or(if rights.0.is_some() { rights.name() } else { "" }, Label::as_str);
         let session = Session::new(self.ledger.acting_as(actor, reason.as_deref())?, rights);
@@ -84,12 +84,12 @@ fn keep_newer_settings(before: &mut QueueConfig, after: &mut QueueConfig, curren
 }
 
 impl Session<'_> {
-    /// A worker's id, such that no token can list or remove the worker of another.
+    /// Scopes a worker's id to the token, so that no token can register or remove another token's worker.
     fn worker(&self, id: &Label) -> Label {
         Label::trusted(&sha256(format!("{} {id}", self.rights.name()))[..16])
     }
 
-    /// Binds the claimants of jobs in `queue`. That may read the jobs, so the right comes first.
+    /// Binds the claimants of jobs in `queue` to the token. Binding may read the jobs, so the right is checked first.
     async fn bind_claimants(&self, queue: &Namespace, claims: Vec<(&JobId, &mut Claimant)>) -> Result<()> {
         self.rights.require(Right::Consume, Scope::Queue(queue))?;
         for (id, claimant) in claims {
@@ -154,7 +154,7 @@ impl Session<'_> {
             }
             Call::Operate { queue, ids, action } => {
                 let results = self.operate(queue, ids, action.clone()).await?;
-                // A client cannot do this after its last batch.
+                // A client cannot propagate the action after its last batch, so the server does it after each one.
                 self.ledger.jobs().pass_on(&action).await;
                 answer(Ok(results))
             }

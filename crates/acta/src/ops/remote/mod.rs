@@ -1,7 +1,7 @@
 //! A ledger behind a server, for `orchestrator --server`.
 //!
-//! The client runs the same operations and worker loop as on a local ledger. Its store sends reads and a robot's writes to
-//! the server. [`Performer`] sends the other operations whole, and the server runs them in a session with the token's rights.
+//! The client runs the same operations and worker loop as on a local ledger. Its store sends reads and a robot's writes
+//! to the server. [`Performer`] sends the other operations whole, and the server runs them with the token's rights.
 
 mod calls;
 mod client;
@@ -18,7 +18,7 @@ pub(crate) use calls::ScheduleChange;
 pub(crate) use client::Remote;
 pub(crate) use perform::Performer;
 
-/// What the command line and the server need.
+/// The parts that the command line and the server use.
 pub mod api {
     pub use super::calls::Request;
     pub use super::client::{Transport, Undelivered, connect};
@@ -26,7 +26,7 @@ pub mod api {
 
     /// The route. The number changes only with a message that the previous release would misread.
     pub const PATH: &str = "/remote/1";
-    /// The type of requests and answers.
+    /// The media type of requests and responses.
     pub const MEDIA_TYPE: &str = "application/vnd.acta.remote";
     /// The largest body that a server reads into memory.
     pub const MAX_REQUEST_BYTES: usize = 32 << 20;

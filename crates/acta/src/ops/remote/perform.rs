@@ -18,12 +18,12 @@ pub(crate) struct Performer<'l> {
 }
 
 impl Performer<'_> {
-    /// Whoever has the ledger itself may do everything.
+    /// A session with all rights, because the caller has direct access to the ledger.
     pub(super) fn session(self) -> Session<'static> {
         Session::new(self.ledger.clone(), Rights(None))
     }
 
-    /// A request to a server always has an idempotency key, so that it can be repeated when its answer is lost.
+    /// Adds jobs. A request to a server always gets an idempotency key, so that it can be resent after a lost response.
     pub(crate) async fn add(self, queue: Namespace, request: AddRequest) -> Result<AddOutcome> {
         let Some(remote) = self.remote else { return self.session().add(&queue, request).await };
         let AddRequest { jobs, key_and_digest, origins } = request;
@@ -31,7 +31,7 @@ impl Performer<'_> {
         let is_new = key_and_digest.is_none() && origins.is_none();
         let key = key_and_digest.map_or_else(|| random_hex::<16>().map(|key| (key, String::new())), Ok)?;
         let mut outcome: AddOutcome = remote.act(self.ledger, Call::Add { queue, jobs, origins, key }).await?;
-        // Under a new key, only this call's own earlier try can have added them.
+        // The key is new, so only an earlier attempt of this same call can have added these jobs.
         if is_new && outcome.items.iter().any(|item| item.state.is_none()) {
             for item in &mut outcome.items {
                 item.created |= item.state.is_none() && !item.payload_differs;

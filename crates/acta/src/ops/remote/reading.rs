@@ -9,10 +9,10 @@ use acta_core::{Error, Identity, Job, JobId, JobState, Json, Label, Namespace, R
 use crate::internal::grants::{Right, Scope};
 use crate::ops::{BATCH, Session};
 
-/// Only the job's id and state, and since when it could be claimed. The refusal of a settle or a signal shows its state too.
+/// Reduces a job to its id, its state and when it became claimable. A refused settle or signal also shows the state.
 fn concealed(Found { namespace, job }: Found) -> Result<Found> {
     let identity = Identity {
-        // The id also carries the attributes.
+        // Rebuild the id, because the original also carries the job's attributes.
         id: JobId::new(job.identity.id.as_str())?,
         name: None,
         lane: None,
@@ -56,7 +56,7 @@ fn concealed(Found { namespace, job }: Found) -> Result<Found> {
     Ok(Found { namespace, job: Job { row: job.row, identity, standing: job_state, detail: Detail::default() } })
 }
 
-/// Only what a [`JobResult`](crate::ops::JobResult) has.
+/// Reduces a job to the fields of a [`JobResult`](crate::ops::JobResult).
 fn as_result(found: Found) -> Result<Found> {
     let (Identity { key, payload, .. }, Detail { output, exception, .. }) =
         (found.job.identity.clone(), found.job.detail.clone());
@@ -67,7 +67,7 @@ fn as_result(found: Found) -> Result<Found> {
 }
 
 impl Session<'_> {
-    /// An error may name a queue that the caller does not see.
+    /// Drops the errors unless the caller may read all queues, because an error may name a hidden queue.
     fn hide_errors(&self, unreadable: &mut Vec<Error>) {
         unreadable.retain(|_| self.reads_all());
     }
@@ -119,7 +119,7 @@ impl Session<'_> {
         Ok(page)
     }
 
-    /// A summary needs only their times.
+    /// The oldest ready jobs, concealed because a summary needs only their times.
     pub(super) async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
         self.require_own(&queues)?;
         let mut jobs = Vec::new();

@@ -1,4 +1,4 @@
-//! Messages that a robot and a server of the previous release have exchanged. Each request is followed by its answer.
+//! Tests with recorded messages between a robot and a server of the previous release. A response follows each request.
 
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ fn exchanges() -> Vec<(String, String)> {
     lines.chunks(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect()
 }
 
-/// Whether `new` says all that `old` says. It may have further fields.
+/// Whether `new` contains everything in `old`. It may have further fields.
 fn includes(new: &Value, old: &Value) -> bool {
     match (new, old) {
         (Value::Object(new), Value::Object(old)) => {

@@ -1,4 +1,4 @@
-//! The store calls that a client sends to its server. The operations that need the others are sent whole.
+//! The store calls that a client sends to its server. Operations that need other store calls run on the server.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -29,12 +29,12 @@ fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Remote {
-    /// Names the worker, which saves the server from looking up whose claim it is.
+    /// Adds the worker's name to a claimant, which saves the server from looking up the claim's owner.
     fn sign(&self, claimant: &mut Claimant) {
         claimant.robot = claimant.robot.take().or_else(|| self.worker.clone());
     }
 
-    /// Settles as much of a wave as it takes for the rest to fit one request. Returns those results, and the rest.
+    /// Settles the start of a wave until the rest fits in one request. Returns those results and the rest.
     async fn settle_excess(
         &self,
         Wave { namespace, settlements }: Wave,
@@ -97,7 +97,7 @@ impl Store for Remote {
         self.call(Call::Spawn { spawn: spawn.into() }).await
     }
 
-    /// A token means something only to the process that issued it, so those of all servers are sent.
+    /// A change token is valid only for the server process that issued it, so the tokens of all servers are sent.
     async fn changed(&self, queue: Namespace, last: Option<u64>) -> Result<u64> {
         loop {
             let seen = if last.is_some() { lock(&self.seen).clone() } else { [].into() };

@@ -47,8 +47,8 @@ impl Session<'_> {
         Ok(written)
     }
 
-    /// A caller that may not add jobs needs a claim. The robots of 0.2.0 do not name theirs, so it is enough that the token
-    /// holds any job of the queue, or has finished one of its newest.
+    /// Requires a claim from a caller that may not add jobs. Robots of 0.2.0 do not name their claim, so it is enough
+    /// that the token holds any job of the queue, or has finished one of the newest jobs.
     async fn require_claim(&self, queue: &Namespace, claim: Option<(JobId, Claimant)>) -> Result<()> {
         if let Some((id, claimant)) = claim {
             let found = self.ledger.jobs().outline(&id).await?;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use acta_core::Json;
 
-/// What is doubtful about a new payload.
+/// Suspicious changes in a new payload.
 pub(super) enum Doubt {
-    /// It cannot have been meant.
+    /// The change cannot have been intended, so the row is skipped.
     Refusal(String),
     Warnings(Vec<String>),
 }

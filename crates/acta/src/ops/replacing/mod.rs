@@ -14,7 +14,7 @@ use super::{AddOutcome, AddRequest, Added, BATCH, JobView, Queue};
 use crate::internal::text::CountExt;
 use changes::{Doubt, doubt};
 
-/// Each row takes a query.
+/// The most rows in one request. Each row costs a query.
 const MAX_ROWS: usize = 50_000;
 const CONCURRENT_QUERIES: usize = 4;
 
@@ -22,9 +22,9 @@ const CONCURRENT_QUERIES: usize = 4;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Exported {
-    /// Its id.
+    /// The job's id.
     pub id: JobId,
-    /// When it had finished. If it has run again since, the row is out of date and is skipped.
+    /// When the job finished. If it has run again since, the row is out of date and is skipped.
     pub finished_at: Option<Timestamp>,
 }
 
@@ -35,7 +35,7 @@ impl Exported {
     }
 }
 
-/// What becomes of a row.
+/// What an import does with a row.
 pub(super) enum Fate {
     New,
     Replaces(Target),
@@ -63,12 +63,12 @@ fn obstacle(job: &JobView) -> Option<&'static str> {
     }
 }
 
-/// A cancelled job has booked nothing.
+/// Whether a job with the same key counts as a conflict. A cancelled job does not, because it has had no effect.
 fn is_rival(job: &JobView) -> bool {
     job.state() != State::Cancelled
 }
 
-/// One line for each doubtful change, with the number of jobs that it affects.
+/// One line for each suspicious change, with the number of jobs that it affects.
 pub(super) fn warnings(fates: &[Fate]) -> Vec<String> {
     let mut counts = BTreeMap::<_, u64>::new();
     for fate in fates {
@@ -80,7 +80,7 @@ pub(super) fn warnings(fates: &[Fate]) -> Vec<String> {
 }
 
 impl Queue {
-    /// What becomes of each job of a request.
+    /// Decides whether each job of a request is added, replaces a failed job or is skipped.
     pub(super) async fn fates(&self, AddRequest { jobs, origins, .. }: &AddRequest) -> Result<Vec<Fate>> {
         let Some(origins) = origins else { return Ok(jobs.iter().map(|_| Fate::New).collect()) };
         if jobs.len() > MAX_ROWS {
@@ -183,7 +183,7 @@ impl Queue {
         }
     }
 
-    /// A deduplication key outlives its job.
+    /// Matches a row by its deduplication key, which may have outlived its job.
     async fn fate_by_owner(&self, row: &JobSpec, key: &Label) -> Result<Fate> {
         let owner = self.ledger.store().key_records(self.namespace.clone(), vec![key.clone()]).await?.pop().flatten();
         match owner.filter(|owner| owner.expires_at.is_none_or(|end| end > self.ledger.clock().now())) {
@@ -195,7 +195,7 @@ impl Queue {
         }
     }
 
-    /// The corrections go first, so that they come before the new jobs in their lanes.
+    /// Corrects failed jobs and then adds the new ones, so that corrected jobs come first in their lanes.
     pub(super) async fn replace_failed(&self, request: AddRequest) -> Result<AddOutcome> {
         self.ledger.check_dependencies(&request.jobs).await?;
         let fates = self.fates(&request).await?;
@@ -207,7 +207,7 @@ impl Queue {
             (Vec::new(), Vec::new(), Vec::new(), warnings(&fates));
         let mut existing = HashMap::<String, JobId>::new();
         for (index, (mut job, fate)) in request.jobs.into_iter().zip(fates).enumerate() {
-            // The `ref` of a row that is not added stands for its job.
+            // If a row is not added, replace uses of its `ref` with the id of its existing job.
             for name in &mut job.attributes.after {
                 *name = existing.get(name.as_str()).unwrap_or(name).clone();
             }

@@ -30,7 +30,7 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     }
     let remembered = match remembered(settings, &namespace, args).await {
         Err(error) if args.import.remembered => return Err(error),
-        // It only adds a warning. If the ledger is needed, the error comes again.
+        // Here the mapping only serves a warning. If the ledger is needed later, the error recurs then.
         mapping => mapping.unwrap_or_default(),
     };
     let (mut imported, mapping) = match &args.from {

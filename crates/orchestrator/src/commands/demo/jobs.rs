@@ -1,4 +1,4 @@
-//! The demo's jobs and their handlers. The number of a job decides how it goes.
+//! The demo's jobs and their handlers. A job's number determines its outcome.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ impl Invoice {
         Self { number, customer: customer(number).into(), cents: 1_500 + scatter(number, 240_007) }
     }
 
-    /// How the claim with this fence fails. Fences keep counting after a restart, so a restarted invoice succeeds.
+    /// The failure of the claim with this fence, if any. Fences survive a restart, so a restarted invoice succeeds.
     pub(super) fn failure(&self, fence: u64) -> Option<Failure> {
         let (kind, code, message) = match (scatter(self.number, 199), fence) {
             (0..=2, 1) => (FailureKind::Business, "missing-po", "the invoice has no purchase order"),
@@ -115,7 +115,7 @@ impl Job for Receipt {
     }
 }
 
-/// Reports an activity as progress and in the log, and takes a moment over it.
+/// Reports an activity as progress and in the log, then sleeps briefly to simulate work.
 pub(super) async fn work(context: &Context, ledger: &Ledger, activity: &str) -> Result<(), JobError> {
     context.progress(activity).await?;
     ledger.jobs().append_log(context.id(), format!("{} {activity}\n", context.now())).await?;

@@ -30,7 +30,7 @@ pub(crate) async fn demo(printer: &Printer, args: &DemoArgs) -> Result<Exit> {
         let message = format!("the demo has no sign-in, so it does not listen on {}", args.listen);
         return Err(CliError::new(Exit::Usage, message).hint("use a loopback address, such as 127.0.0.1:7878").into());
     }
-    // Before the directory exists, so that a signal during the set-up cannot leave it behind.
+    // Listen before creating the directory, so that a signal during the set-up cannot leave it behind.
     let mut interrupts = Interrupts::listen()?;
     let root = tempfile::Builder::new().prefix("acta-demo-").tempdir().context("cannot create a temporary ledger")?;
     let mut settings = Settings::temporary(root.path().into());

@@ -25,7 +25,7 @@ use crate::robot::{
 };
 
 const POLL: Duration = Duration::from_millis(200);
-/// How long a robot rests after its machine could not start a process for lack of resources.
+/// How long a robot pauses after its machine could not start a process for lack of resources.
 const SHORTAGE_PAUSE: Duration = Duration::from_secs(2);
 /// A drain waits for retries, but not for items whose first attempt is further away than this.
 const HORIZON_MS: i64 = 60_000;
@@ -34,7 +34,7 @@ pub(super) struct Robots<'a> {
     pub(super) ledger: &'a Ledger,
     pub(super) drain: &'a Drain,
     pub(super) jobdef: &'a Jobdef,
-    /// What these robots know to have happened. The totals come from the ledger.
+    /// The outcomes that these robots have counted. The totals come from the ledger.
     pub(super) counts: watch::Sender<DrainCounts>,
     /// Stops claiming.
     pub(super) stop: CancellationToken,
@@ -43,7 +43,7 @@ pub(super) struct Robots<'a> {
 }
 
 impl Robots<'_> {
-    /// Works the queue. Unless it is stopped, it returns what is left and why.
+    /// Processes the queue. Unless the drain is stopped, returns which jobs are left and why.
     pub(super) async fn run(&self) -> Result<Vec<String>> {
         let robot = async |number| self.work(number).await.inspect_err(|_| self.stop.cancel());
         join_all((1..=self.drain.robots).map(robot)).await.into_iter().collect::<Result<()>>()?;
@@ -80,7 +80,7 @@ impl Robots<'_> {
         let mut machine = Health::new(format!("starting {}", self.drain.processor));
         let mut worked_at = None::<Instant>;
         while !self.stop.is_cancelled() {
-            // Only a job's heartbeats keep the robot listed, so one that waits would soon count as lost.
+            // Only a job's heartbeats keep the robot listed, so deregister an idle robot before it counts as lost.
             if worked_at.take_if(|at| at.elapsed() > WORKER_PAUSE.to_std()).is_some() {
                 health.observe(self.leave(&robot).await);
             }
@@ -116,7 +116,7 @@ impl Robots<'_> {
         self.claims().heartbeat(gone).await.map(drop)
     }
 
-    /// Returns `None` when nothing is left to try, and no jobs, after a pause, when more are expected.
+    /// Returns `None` when nothing is left to try. If more jobs are expected, pauses and returns an empty list.
     async fn claim(&self, robot: &Label) -> acta::Result<Option<Vec<Job>>> {
         let mut claim = ClaimRequest::new(robot.clone());
         (claim.count, claim.explain) = (self.drain.wave_size.unwrap_or(1).into(), true);
@@ -153,7 +153,7 @@ impl Robots<'_> {
             }
             EmptyReason::QueuePaused | EmptyReason::Leased | EmptyReason::Deferred => return Ok(true),
         }
-        // The jobs themselves decide: a retry, a job under a slow rate, or one that still runs in a paused lane.
+        // Check the jobs themselves for a retry, a rate-limited job, or a job still running in a paused lane.
         let mut has_more = false;
         for state in [State::Scheduled, State::Ready, State::Claimed, State::Running] {
             self.ledger
@@ -188,7 +188,7 @@ impl Robots<'_> {
                 None => run_one(work, &jobs[0], &mut orders).await,
             }
         };
-        // Settling answers as they arrive keeps a crash from repeating them.
+        // Settle outcomes as they arrive, so that a crash does not repeat finished items.
         let settle_answers = async {
             let mut batch = Vec::new();
             while received.recv_many(&mut batch, jobs.len()).await > 0 {
@@ -206,7 +206,7 @@ impl Robots<'_> {
         rest.map(drop)
     }
 
-    /// Refuses an item that is meant for another program, or that would be retried against the processor's wishes.
+    /// Refuses an item that is meant for another program, or that allows more attempts than the processor's jobdef.
     fn check(&self, job: &Job) -> Result<()> {
         let (id, processor) = (&job.identity.id, &self.drain.processor);
         if let Some(name) = job.identity.name.as_ref().filter(|name| *name != processor) {

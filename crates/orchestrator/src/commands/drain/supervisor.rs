@@ -100,7 +100,7 @@ impl Supervisor {
         };
         if let Err(error) = &result {
             if error.downcast_ref::<acta::Error>().is_some_and(|error| !error.is_job_specific()) {
-                // Without progress reports, it is taken over in a few seconds.
+                // Once progress reports stop, the drain is taken over within a few seconds.
                 return INTERRUPTIONS.warn(error);
             }
             tracing::error!(drain = %drain.id, error = format!("{error:#}"), "a drain failed");
@@ -108,7 +108,7 @@ impl Supervisor {
         health.observe(self.report(&robots, Some(&result)).await);
     }
 
-    /// Stores the progress, and with `result` the end of this server's work on the drain.
+    /// Stores the progress. With a `result`, also records the end of this server's work on the drain.
     async fn report(&self, robots: &Robots<'_>, result: Option<&Result<Vec<String>>>) -> acta::Result<Drain> {
         let counters = match Counters::read(&self.ledger, &robots.drain.queue).await {
             Err(error) if error.is_not_found() => None,

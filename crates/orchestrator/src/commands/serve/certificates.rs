@@ -1,4 +1,4 @@
-//! The server's certificate and key, which follow their files.
+//! The server's certificate and key, reloaded when their files change.
 
 use std::io::Result;
 use std::path::PathBuf;
@@ -21,13 +21,13 @@ async fn read([certificate, key]: &[PathBuf; 2]) -> Result<(Vec<u8>, Vec<u8>)> {
 }
 
 impl Certificates {
-    /// `paths` are those of the certificate chain and of the key.
+    /// Loads the certificate chain and the key, from `paths` in that order.
     pub(super) async fn load(paths: [PathBuf; 2]) -> Result<Self> {
         let contents = read(&paths).await?;
         Ok(Self { config: RustlsConfig::from_pem(contents.0.clone(), contents.1.clone()).await?, paths, contents })
     }
 
-    /// The previous pair stays in use until the files hold a matching one.
+    /// Reloads the files periodically. The previous pair stays in use until the files hold a matching pair.
     pub(super) async fn keep_current(mut self) {
         let mut health = Health::new(format!("reloading the certificate {}", self.paths[0].display()));
         loop {

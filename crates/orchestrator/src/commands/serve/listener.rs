@@ -84,13 +84,13 @@ impl Listener {
             .handle(handle.clone())
             .first_request_timeout(HEADER_TIMEOUT)
             .accept_error_handler(|client, error| {
-                // With a client's address, the error is that client's, such as a failed handshake.
+                // An error with a client address affects only that client, such as a failed handshake.
                 if client.is_none() {
                     REFUSED.warn(error);
                 }
             });
         http.http_builder().http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-        // Flow control stops an HTTP/2 response before the socket fills up.
+        // HTTP/2 flow control stalls a response before the socket fills up, so detect dead clients with pings.
         http.http_builder()
             .http2()
             .timer(TokioTimer::new())

@@ -9,7 +9,7 @@ use axum_server::accept::Accept;
 use tokio::net::TcpStream;
 use tokio_io_timeout::TimeoutWriter;
 
-/// How long a client may take nothing of a response.
+/// How long a client may go without reading any of a response.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy)]

@@ -26,13 +26,13 @@ const MIN_SECRET_BYTES: usize = 24;
 const MAX_RETRY_AFTER_S: i64 = 3_600;
 const CHAT_HOSTS: [&str; 2] = ["chat.googleapis.com", "hooks.slack.com"];
 
-/// Its URL may be a secret too, so it appears in no message and never in the ledger.
+/// A configured webhook. Its URL may be a secret too, so it never appears in a message or in the ledger.
 pub(super) struct Webhook {
     pub(super) subscription: Subscription,
     url: Uri,
     headers: HeaderMap,
     is_chat: bool,
-    /// Several while the secret is being replaced.
+    /// The signing keys. There are several while the secret is being rotated.
     keys: Vec<Hmac<Sha256>>,
     agent: Agent,
 }
@@ -81,7 +81,7 @@ impl Webhook {
         Ok(Self { subscription, headers: headers(settings, &url)?, is_chat, url, keys, agent })
     }
 
-    /// Shows that a server with one of these secrets wrote an event. It is not a valid signature, which starts with the id.
+    /// Proves that a server with one of the secrets wrote an event. Signatures start with the id, so a seal is not one.
     pub(super) fn seal(&self, id: &str, body: &str) -> String {
         self.keys.iter().map(|key| sign(key, &sealed(id, body))).collect::<Vec<_>>().join(" ")
     }
@@ -135,7 +135,7 @@ impl Webhook {
                     400 if !self.is_chat => "; if it is a chat tool, set format = \"chat\"",
                     _ => "",
                 };
-                // The specification reserves 410 for a receiver that wants no more.
+                // The specification reserves 410 for a receiver that wants no more events.
                 let kind = if status == 410 { FailureKind::Business } else { FailureKind::System };
                 let asked =
                     response.headers().get("retry-after").and_then(|value| value.to_str().ok()?.parse::<i64>().ok());
@@ -166,7 +166,7 @@ fn variable(name: &str, setting: &str) -> Result<String, String> {
     std::env::var(name).map_err(|_| format!("the environment variable {shown} is not set"))
 }
 
-/// The headers of the settings. Unless they have an authorisation, it comes from the URL's user and password.
+/// The configured headers. Unless they include `Authorization`, the URL's user and password provide it.
 fn headers(settings: &WebhookSettings, url: &Uri) -> Result<HeaderMap, String> {
     let mut given = Vec::new();
     if let Some((credentials, _)) = url.authority().and_then(|authority| authority.as_str().rsplit_once('@')) {

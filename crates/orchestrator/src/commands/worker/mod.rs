@@ -37,10 +37,10 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let robot = robot_name(args.robot.as_deref())?;
     let jobdefs = jobdefs::load(settings, printer, &args.jobdefs, &namespace)?;
     let mut interrupts = Interrupts::listen()?;
-    // Before the ledger, which may be away.
+    // Start the probe before opening the ledger, which may be unreachable.
     let probe = args.health.as_deref().map(HealthProbe::listen).transpose()?;
     let ledger = settings.open_as(Some(robot.clone())).await?;
-    // Before the first claim, which takes its lease from the definition.
+    // Register before the first claim, which takes its lease from the definition.
     tokio::select! {
         biased;
         registered = register(&ledger, &namespace, printer, &jobdefs, settings.server().is_some() && !args.once) => registered?,
@@ -106,7 +106,7 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     })
 }
 
-/// If it `waits`, a server that is away is waited for without a limit, so that a robot may start before it.
+/// Registers the jobdefs. With `waits`, retries an unreachable server forever, so that a robot may start first.
 async fn register(
     ledger: &Ledger,
     queue: &Namespace,
@@ -117,7 +117,7 @@ async fn register(
     for jobdef in jobdefs {
         while let Err(error) = ledger.queue_at(queue).register(jobdef.definition()).await {
             if error.is_forbidden() {
-                // If the token is of no use at all, the first claim says so.
+                // If the token has no rights on this queue at all, the first claim reports that.
                 if ledger.queue_at(queue).config().await.is_ok() {
                     let name = &jobdef.name;
                     printer.complain(&format!(

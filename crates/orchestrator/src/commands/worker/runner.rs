@@ -54,7 +54,7 @@ impl Runner {
             biased;
             order = orders.next() => return Ok(outcome_before_start(&order)),
             result = context.started() => match result {
-                // The ledger rejects this release too, and the worker reports that.
+                // The ledger also rejects this `Release` outcome, and the worker reports that.
                 Err(error) if !error.is_unavailable() => return Ok(Outcome::Release),
                 result => result?,
             },
@@ -72,7 +72,7 @@ impl Runner {
     }
 }
 
-/// Reports the end of a handler, also of one that the worker drops.
+/// Reports the end of a handler, even if the worker drops the handler.
 struct Returning<'a> {
     runner: &'a Runner,
     ticket: Ticket,

@@ -12,7 +12,7 @@ pub(super) static TOURS: &[Tour] =
 
 pub(super) struct Tour {
     pub(super) topic: Topic,
-    /// Below `/ui/lab`.
+    /// The page's path below `/ui/lab`.
     pub(super) path: &'static str,
     pub(super) tab: &'static str,
     pub(super) title: &'static str,
@@ -21,7 +21,7 @@ pub(super) struct Tour {
     pub(super) groups: &'static [Group],
     pub(super) steps: &'static [Step],
     pub(super) rules_title: &'static str,
-    /// Each with its heading.
+    /// The rules, each with its heading.
     pub(super) rules: &'static [(&'static str, &'static str)],
 }
 
@@ -44,7 +44,7 @@ pub(super) struct Step {
 
 /// Jobs that share a row of the board.
 pub(super) struct Group {
-    /// Starts the names of its jobs, and names their lane and tenant.
+    /// The prefix of the jobs' names, and the name of their lane and tenant.
     pub(super) letter: &'static str,
     pub(super) title: &'static str,
     /// The job definition.
@@ -65,7 +65,7 @@ impl Group {
         (self.lane == Lane::OnJob).then_some(self.letter)
     }
 
-    /// Its jobs are children, which only a parent adds.
+    /// Whether the group's jobs are children, which only a parent adds.
     pub(super) fn is_spawned(&self) -> bool {
         self.title == workflows::CHILDREN.title
     }
