@@ -69,7 +69,7 @@
 \set LINK_LOCK            1633907831
 \set SPAWN_LOCK           1633907832
 
--- The gate (acta-core: internal::gate and rules::gate).
+-- The gate (acta-core: model::gate and rules::gate).
 \set APART_AFTER          2
 \set QUIET_MS             30000
 \set FIRST_INTERVAL_MS    1000

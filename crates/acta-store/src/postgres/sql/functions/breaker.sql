@@ -1,4 +1,4 @@
--- The breaker's side of a settlement (acta-core: internal::gate and rules::breaker).
+-- The breaker's side of a settlement (acta-core: model::gate and rules::breaker).
 
 -- A circuit, which may be null, after one more failure. An attempt has the members of acta-core's `Attempt`.
 CREATE OR REPLACE FUNCTION acta._count_failure(circuit jsonb, attempt jsonb, message text, threshold integer,

@@ -1,4 +1,4 @@
--- Records that functions write: the receipts of claims (acta-core: store::receipt) and trial writes.
+-- Records that functions write: the receipts of claims (acta-core: interface::receipt) and trial writes.
 
 CREATE OR REPLACE FUNCTION acta._remove_expired_records(now_ms bigint) RETURNS void
 LANGUAGE plpgsql {INDEX_PLANS} AS $$

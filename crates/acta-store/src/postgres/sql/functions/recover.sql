@@ -42,7 +42,7 @@ BEGIN
     PERFORM acta._apply(space, moves, now_ms);
     timed_out := ARRAY(SELECT m.job FROM unnest(moves) m WHERE m.from_state = {WAITING});
     IF timed_out <> '{}' THEN
-        PERFORM acta._keep_wait(d.job, d.wait, NULL) FROM acta.details d
+        PERFORM acta._log_wait(d.job, d.wait, NULL) FROM acta.details d
         WHERE d.job = ANY (timed_out) AND d.wait NOT IN {FOR_CHILDREN} AND d.wait NOT IN {FOR_ANY_SIGNAL};
         UPDATE acta.details d SET wait = NULL WHERE d.job = ANY (timed_out);
         PERFORM acta._drop_empty_details(timed_out);

@@ -137,7 +137,7 @@ BEGIN
     WHERE g.signal = (SELECT min(f.signal + 0) FROM acta.signals f
                       WHERE f.job = of_job AND (f.name = signal_name OR signal_name IN {FOR_ANY_SIGNAL}))
     RETURNING g.name, g.payload INTO signal_name, received;
-    PERFORM acta._keep_wait(of_job, signal_name, received) WHERE received IS NOT NULL;
+    PERFORM acta._log_wait(of_job, signal_name, received) WHERE received IS NOT NULL;
     RETURN FOUND;
 END $$;
 

@@ -138,11 +138,11 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._system_exception(code text, message text) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$ SELECT '{"kind":"system","message":"' || message || '","code":"' || code || '"}' $$;
 
--- Keeps what a wait came to as the job's next `wait:<n>` step.
-CREATE OR REPLACE FUNCTION acta._keep_wait(of_job bigint, signal_name text, came text) RETURNS void
+-- Saves the signal that has ended a wait as the job's next `wait:<n>` step. `received` is null for a timeout.
+CREATE OR REPLACE FUNCTION acta._log_wait(of_job bigint, signal_name text, received text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
     INSERT INTO acta.steps (job, name, value)
     SELECT of_job, 'wait:' || (SELECT count(*) + 1 FROM acta.steps t WHERE t.job = of_job AND t.name LIKE 'wait:%'),
-           '{"signal":"' || signal_name || '",' || coalesce('"payload":' || came, '"timedOut":true') || '}';
+           '{"signal":"' || signal_name || '",' || coalesce('"payload":' || received, '"timedOut":true') || '}';
 END $$;
