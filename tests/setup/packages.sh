@@ -26,6 +26,8 @@ check_scripts() {
         folder=$(conda_environment workflow-lints actionlint shellcheck) || return
         path=$folder/bin:$PATH
     fi
+    # A planted fault that no longer applies tests nothing.
+    git apply --check tests/planted/*.patch || return
     PATH=$path actionlint .github/workflows/*.yml && PATH=$path shellcheck test .ci/run tests/setup/*.sh tests/upgrade/build
 }
 
