@@ -207,6 +207,38 @@ impl Facts<'_> {
 }
 
 impl JobState {
+    /// A value with nothing set but its state, to build on.
+    #[doc(hidden)]
+    pub fn blank(state: State) -> Self {
+        Self {
+            state,
+            place: 0,
+            priority: 0,
+            lane: None,
+            lane_paused: false,
+            paused: false,
+            cancel_requested: false,
+            attempts: 0,
+            max_attempts: 0,
+            retryable: false,
+            fence: 0,
+            lost_leases: 0,
+            run_at: None,
+            expires_at: None,
+            wait_until: None,
+            lease_expires_at: None,
+            claimed_by: None,
+            claimed_at: None,
+            finished_at: None,
+            retention: None,
+            prune_at: None,
+            business: false,
+            settled: None,
+            key_hold: KeyHold::None,
+            has_detail: false,
+        }
+    }
+
     /// The time of the next timed transition: lease expiry, `runAt`, wait deadline or job expiry.
     pub fn due_at(&self) -> Option<Timestamp> {
         match (self.moves_at().or(self.lease_expires_at), self.expires_by()) {

@@ -85,14 +85,8 @@ impl<R: Rows> Rules<'_, R> {
         let (policy, family) = (self.policy()?, self.rows.queue().namespace.family());
         let jobdef = new.name.as_ref().and_then(|name| policy.jobdefs.get(name));
         let job_state = JobState {
-            state: State::Ready,
             place: row,
             priority: new.priority.or(definition.and_then(|of| of.priority)).unwrap_or(DEFAULT_PRIORITY),
-            lane: None,
-            lane_paused: false,
-            paused: false,
-            cancel_requested: false,
-            attempts: 0,
             max_attempts: new
                 .max_attempts
                 .or(definition.and_then(|of| of.max_attempts))
@@ -104,25 +98,16 @@ impl<R: Rows> Rules<'_, R> {
                 .or(definition.and_then(|of| of.retryable))
                 .or(jobdef.and_then(|of| of.retryable))
                 .unwrap_or(true),
-            fence: 0,
-            lost_leases: 0,
             run_at: new.run_at,
             expires_at: new.expires_at,
-            wait_until: None,
-            lease_expires_at: None,
-            claimed_by: None,
-            claimed_at: None,
-            finished_at: None,
-            prune_at: None,
             retention: definition.and_then(|of| of.retention),
-            business: false,
-            settled: None,
             key_hold: match dedup {
                 None => KeyHold::None,
                 Some(Dedup { while_live: false, .. }) => KeyHold::Kept,
                 Some(Dedup { while_live: true, .. }) => KeyHold::WhileLive,
             },
             has_detail: !new.attributes.after.is_empty(),
+            ..JobState::blank(State::Ready)
         };
         let identity = Identity {
             id,

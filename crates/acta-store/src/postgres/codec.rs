@@ -126,35 +126,18 @@ pub(super) fn row_and_state(row: &Row, from: usize) -> Result<(u64, JobState)> {
 fn flagged(state: State, flags: i16) -> JobState {
     let is = |bit: i16| flags & bit != 0;
     JobState {
-        state,
-        place: 0,
-        priority: 0,
-        lane: None,
         lane_paused: is(flag::LANE_PAUSED),
         paused: is(flag::PAUSED),
         cancel_requested: is(flag::CANCEL_REQUESTED),
-        attempts: 0,
-        max_attempts: 0,
         retryable: !is(flag::NOT_RETRYABLE),
-        fence: 0,
-        lost_leases: 0,
-        run_at: None,
-        expires_at: None,
-        wait_until: None,
-        lease_expires_at: None,
-        claimed_by: None,
-        claimed_at: None,
-        finished_at: None,
-        retention: None,
-        prune_at: None,
         business: is(flag::BUSINESS),
         key_hold: match (is(flag::KEY_KEPT), is(flag::KEY_WHILE_LIVE)) {
             (true, _) => KeyHold::Kept,
             (false, true) => KeyHold::WhileLive,
             (false, false) => KeyHold::None,
         },
-        settled: None,
         has_detail: is(flag::HAS_DETAIL),
+        ..JobState::blank(state)
     }
 }
 

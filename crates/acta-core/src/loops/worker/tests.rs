@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::interface::Failure;
-use crate::model::{Detail, FailureKind, Identity, JobState, KeyHold};
+use crate::model::{Detail, FailureKind, Identity, JobState};
 use crate::value::{Json, Seeded, State, Timestamp};
 
 const LEASE_MS: i64 = 30_000;
@@ -23,31 +23,15 @@ pub(super) fn job(name: &str, fence: u64) -> Job {
         traceparent: None,
     };
     let job_state = JobState {
-        state: State::Claimed,
         place: 1,
         priority: 50,
-        lane: None,
-        lane_paused: false,
-        paused: false,
-        cancel_requested: false,
         attempts: 1,
         max_attempts: 3,
         retryable: true,
         fence,
-        lost_leases: 0,
-        run_at: None,
-        expires_at: None,
-        wait_until: None,
         lease_expires_at: Some(now.plus_ms(LEASE_MS)),
-        claimed_by: None,
         claimed_at: Some(now),
-        finished_at: None,
-        retention: None,
-        prune_at: None,
-        business: false,
-        settled: None,
-        key_hold: KeyHold::None,
-        has_detail: false,
+        ..JobState::blank(State::Claimed)
     };
     Job { row: 1, identity, standing: job_state, detail: Detail::default() }
 }

@@ -1,6 +1,6 @@
 //! The server's side of reads. A list leaves out what the caller may not see.
 
-use acta_core::job::{Detail, KeyHold};
+use acta_core::job::Detail;
 use acta_core::store::{FailurePage, Found, JobQuery, Overview, Page, QueueFilter};
 use acta_core::trend::Trend;
 use acta_core::workflow::{LinkPage, LinkQuery, Relation};
@@ -26,33 +26,7 @@ fn concealed(Found { namespace, job }: Found) -> Result<Found> {
     };
     let wait_until = job.standing.ready_since();
     let JobState { state, run_at, paused, lane_paused, .. } = job.standing;
-    let job_state = JobState {
-        state,
-        run_at,
-        paused,
-        lane_paused,
-        wait_until,
-        place: 0,
-        priority: 0,
-        lane: None,
-        cancel_requested: false,
-        attempts: 0,
-        max_attempts: 0,
-        retryable: false,
-        fence: 0,
-        lost_leases: 0,
-        expires_at: None,
-        lease_expires_at: None,
-        claimed_by: None,
-        claimed_at: None,
-        finished_at: None,
-        retention: None,
-        prune_at: None,
-        business: false,
-        settled: None,
-        key_hold: KeyHold::None,
-        has_detail: false,
-    };
+    let job_state = JobState { run_at, paused, lane_paused, wait_until, ..JobState::blank(state) };
     Ok(Found { namespace, job: Job { row: job.row, identity, standing: job_state, detail: Detail::default() } })
 }
 
