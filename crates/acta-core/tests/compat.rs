@@ -6,7 +6,7 @@ use std::sync::Arc;
 use acta_core::explain::{CauseCode, Explanation, LaneView, Reason};
 use acta_core::history::Entry;
 use acta_core::relay::{Batch, RelayLease, Row, Staged, ValidatedRows};
-use acta_core::snapshot::MemoryStore;
+use acta_core::snapshot::{Memory, MemoryStore, SnapshotStore};
 #[allow(clippy::wildcard_imports)]
 use acta_core::store::*;
 use acta_core::{
@@ -132,6 +132,43 @@ fn a_store_with_neither_form_refuses_the_call() {
         (run(OnlyPolicy(current()).swap_config(queue(), config("{}"), config("{}"))).unwrap_err(), "swap_config"),
     ] {
         assert!(error.is_unsupported() && error.to_string().ends_with(method), "{error}");
+    }
+}
+
+#[test]
+fn a_snapshot_store_answers_the_earlier_calls() {
+    let clock = Arc::new(ManualClock::new(Timestamp::from_millis(0)));
+    let mut store = SnapshotStore::new(Memory::default(), clock, Box::new(Seeded::new(1)));
+    let job = NewJob { priority: Some(7), ..NewJob::new(Json::null()) };
+    let id = store.enqueue(&Enqueue { namespace: queue(), jobs: vec![job.clone()] }).unwrap().remove(0).id;
+    assert_eq!(store.explain(&id).unwrap().reason, Reason::Next);
+    let mut deliver = |deliveries| store.deliver(&Deliver { namespace: queue(), deliveries }).unwrap();
+    assert_eq!(deliver(Deliveries::Close(vec![Label::trusted("a")])), [Delivered::Closed]);
+    let arrived = deliver(Deliveries::Arrive(["a", "b"].map(|key| (Label::trusted(key), job.clone())).into()));
+    assert!(matches!(arrived[..], [Delivered::Closed, Delivered::Now { created: true, .. }]), "{arrived:?}");
+    let page = store.jobs(&JobFilter { limit: 9, ..JobFilter::default() }).unwrap();
+    assert_eq!(page.jobs.iter().map(|found| found.job.standing.priority).collect::<Vec<_>>(), [7, 7]);
+}
+
+#[test]
+fn a_later_cause_is_explained_as_the_nearest_earlier_reason() {
+    let store = current();
+    let id = run(store.add(JobBatch::new(queue(), vec![JobSpec::new(Json::null()); 2]))).unwrap().remove(1).id;
+    let behind = run(store.diagnose(id)).unwrap();
+    assert!(behind.blocker.is_some());
+    for (cause, has_blocker, expected) in [
+        (CauseCode::Paused, false, Reason::Paused),
+        (CauseCode::LaneHeld, false, Reason::BehindHead),
+        (CauseCode::TakingTurns, false, Reason::BehindOthers),
+        (CauseCode::WaitingForDependencies, true, Reason::WaitingForSignal),
+        (CauseCode::WaitingForChildren, true, Reason::WaitingForSignal),
+        (CauseCode::Limited, true, Reason::BehindOthers),
+        (CauseCode::Limited, false, Reason::Deferred),
+        (CauseCode::Suspended, false, Reason::Deferred),
+    ] {
+        let mut diagnosis = behind.clone();
+        (diagnosis.reason, diagnosis.blocker) = (cause, behind.blocker.clone().filter(|_| has_blocker));
+        assert_eq!(Explanation::from(diagnosis).reason, expected, "{cause:?}");
     }
 }
 

@@ -56,9 +56,11 @@ fn a_folder_uses_only_those_before_it() {
 #[test]
 fn every_file_is_in_a_known_folder() {
     for entry in std::fs::read_dir(root().join("src")).unwrap() {
-        let name = entry.unwrap().file_name().into_string().unwrap();
+        let path = entry.unwrap().path();
+        let (name, is_empty) =
+            (path.file_name().unwrap().to_string_lossy(), path.is_dir() && sources(&path).is_empty());
         let others = ["compat", "internal.rs", "lib.rs", "paths.rs"];
-        assert!(FOLDERS.contains(&&*name) || others.contains(&&*name), "{name}");
+        assert!(is_empty || FOLDERS.contains(&&*name) || others.contains(&&*name), "{name}");
     }
 }
 

@@ -202,7 +202,7 @@ fn queue_in(argument: &dyn Any) -> Option<&Namespace> {
 /// Generates the body of each method. Methods that add, claim or settle jobs also count those jobs.
 macro_rules! observe {
     ($this:ident.add($batch:ident)) => { added(&$batch.namespace.clone(), $this.store.add($batch)).await };
-    ($this:ident.enqueue($batch:ident)) => { $this.add($batch.into()).await };
+    ($this:ident.enqueue($batch:ident)) => { added(&$batch.namespace.clone(), $this.store.enqueue($batch)).await };
     ($this:ident.add_once($queue:ident, $jobs:ident)) => { delivered(&$queue.clone(), $this.store.add_once($queue, $jobs)).await };
     ($this:ident.deliver($call:ident)) => { delivered(&$call.namespace.clone(), $this.store.deliver($call)).await };
     ($this:ident.claim($claim:ident)) => { claimed($claim.namespace.clone(), $this.store.claim($claim)).await };

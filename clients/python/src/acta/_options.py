@@ -43,7 +43,7 @@ class NewItem(ItemOptions, total=False):
     payload: Any
 
 
-_DURATIONS = {name for name, kind in ItemOptions.__annotations__.items() if kind in (Duration, Duration | None)}
+_DURATIONS = {"lease", "timeout", "max_delay"}
 
 
 def item_fields(item: Mapping[str, Any]) -> dict[str, Any]:

@@ -22,6 +22,7 @@ forwardable!(
     /// A durable ledger. Each operation is atomic, and durable once it returns successfully.
     ///
     /// A wrapper should forward every method. A default implementation calls other methods or fails as unsupported.
+    /// Where a method replaces a deprecated one, implement either: the default of each calls the other.
     #[async_trait]
     pub trait Store: Send + Sync {
         /// Whether concurrent calls run in parallel rather than one at a time.

@@ -40,6 +40,8 @@ pub(crate) use enqueue::check_batch_size;
 pub use fencing::Refusal;
 pub(crate) use rows::Rows;
 pub(crate) use spawn::Lineage;
+#[doc(hidden)]
+pub use {timeouts::timed_out, turns::TURN_PREFIX};
 
 use std::sync::Arc;
 

@@ -288,7 +288,7 @@ pub trait Rows {
     }
     /// One of the ledger's records, unless it has expired. Turns and the gate need this and [`Rows::save_shared`].
     fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {
-        Err(crate::value::Error::unsupported("turns"))
+        Err(crate::value::Error::unsupported("shared records"))
     }
     /// The index of dependencies and children, if the store supports them.
     #[doc(hidden)]
@@ -302,6 +302,6 @@ pub trait Rows {
     }
     /// Adds or replaces a record.
     fn save_shared(&mut self, record: Record) -> Result<()> {
-        Err(crate::value::Error::unsupported("turns"))
+        Err(crate::value::Error::unsupported("shared records"))
     }
 }

@@ -1,6 +1,6 @@
 //! Spawning children, reading related jobs, and retrying a workflow.
 
-use acta::internal::grants::Right;
+use acta::internal::grants::{Right, Scope};
 use acta::ops::{ChildCounts, Graph, JobResult, JobView, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
 use acta_core::store::JobBatch;
 use acta_core::workflow::MAX_SPAWNED;
@@ -89,6 +89,7 @@ async fn spawn(
     Body(body): Body<SpawnRequest>,
 ) -> Reply<Spawned> {
     let queue = body.queue.map_or_else(|| Ok(found.namespace.clone()), |queue| queue.parse())?;
+    caller.require(Right::Add, Scope::Queue(&queue))?;
     let defaults = trace.into_defaults();
     let job = |(index, item): (_, NewItem)| item.or(&defaults).into_job(app.now()).map_err(|error| error.at(index));
     let jobs: Vec<_> = body.items.into_iter().enumerate().map(job).collect::<Result<_, _>>()?;

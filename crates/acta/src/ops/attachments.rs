@@ -135,7 +135,7 @@ impl Claims {
         Ok(self.0.begun(begun.id, name))
     }
 
-    pub(super) async fn check_claim(&self, job: &JobId, claimant: &Claimant) -> Result<()> {
+    pub(crate) async fn check_claim(&self, job: &JobId, claimant: &Claimant) -> Result<()> {
         let checked = acta_core::rules::files::check_claim(&*self.0.ledger.jobs().outline(job).await?, claimant);
         if checked.is_err() && timed_out_holder(&self.0.ledger, job, claimant).await?.is_some() {
             return Ok(());

@@ -2,6 +2,8 @@
 //!
 //! Each is a method of [`Session`], defined next to the public method that it implements, and first checks the caller's
 //! rights. Local calls, remote commands and the HTTP API all use these methods.
+//!
+//! A public method that a session calls on its ledger runs with all rights, so check before calling it.
 
 use acta_core::store::{Claimant, Found};
 use acta_core::{JobId, Label, Namespace, Result};

@@ -60,7 +60,7 @@ impl Troubles {
     pub(super) async fn read(ledger: &Ledger, only: Option<&Namespace>) -> Result<Self> {
         match ledger.perform().troubles(only.cloned()).await {
             // A server of 0.2.0 does not know the call.
-            Err(error) if error.is_invalid() => Ok(Self::default()),
+            Err(error) if error.is_invalid() && ledger.is_remote() => Ok(Self::default()),
             troubles => troubles,
         }
     }
@@ -124,13 +124,17 @@ impl Queue {
 impl Session<'_> {
     pub(crate) async fn troubles(&self, only: Option<Namespace>) -> Result<Troubles> {
         self.require_own(only.as_slice())?;
+        let (gates, stuck) = if let Some(queue) = &only {
+            let gate = if_supported(GATES.get(&self.ledger, &queue.to_string()).await)?;
+            (Vec::from_iter(gate), STUCK.first(&self.ledger, &key(queue, ""), BATCH).await)
+        } else {
+            (if_supported(GATES.first(&self.ledger, "", BATCH).await)?, STUCK.first(&self.ledger, "", BATCH).await)
+        };
+        let (gates, stuck) = (gates.into_iter(), if_supported(stuck)?.into_iter());
         let is_shown = |key: &str| {
             let queue = key.split(' ').next().and_then(|queue| queue.parse().ok());
-            if only.is_some() { queue == only } else { queue.is_some_and(|queue| self.rights.sees(&queue)) }
+            only.is_some() || queue.is_some_and(|queue| self.rights.sees(&queue))
         };
-        let prefix = only.as_ref().map(ToString::to_string).unwrap_or_default();
-        let gates = if_supported(GATES.first(&self.ledger, &prefix, BATCH).await)?.into_iter();
-        let stuck = if_supported(STUCK.first(&self.ledger, &prefix, BATCH).await)?.into_iter();
         Ok(Troubles {
             gates: gates.filter(|record| is_shown(&record.key)).map(|record| (record.key, record.value)).collect(),
             stuck: stuck.filter(|record| is_shown(&record.key)).map(|record| (record.key, record.value)).collect(),
@@ -139,6 +143,7 @@ impl Session<'_> {
 
     /// Reads one page of the job-name records. Beyond that page, only the records of live workers are added.
     pub(crate) async fn worker_names(&self, only: Option<Namespace>) -> Result<BTreeMap<String, Vec<Name>>> {
+        self.require_own(only.as_slice())?;
         let page =
             NAMES.first(&self.ledger, &only.as_ref().map(|queue| key(queue, "")).unwrap_or_default(), BATCH).await?;
         let mut page: BTreeMap<_, _> = page.into_iter().map(|record| (record.key, record.value)).collect();

@@ -57,10 +57,7 @@ impl ScheduleHandle {
     pub async fn remove(&self) -> Result<ScheduleStatus> {
         self.ledger.perform().change_schedule(self.name.clone(), ScheduleChange::Remove).await
     }
-}
 
-/// The implementations of these operations on a local ledger.
-impl ScheduleHandle {
     async fn add_job(&self) -> Result<ScheduleStatus> {
         let id = self.ledger.store().add(self.status().await?.job(None)).await?.pop().map(|job| job.id);
         self.ledger.audit(format!("trigger schedule {}", self.name)).await;

@@ -45,8 +45,8 @@ async fn relayed(source: &str, folder: &Path) -> Vec<Item> {
     ledger.define::<Ship>().await.unwrap();
     let source = outbox::open(source, &TableName::default()).unwrap();
     Relay::new(&ledger).source(Arc::clone(&source)).until_idle(true).run(std::future::pending()).await.unwrap();
-    let job_state = source.standing().await.unwrap();
-    assert_eq!((job_state.pending, job_state.parked, job_state.quarantined), (0, 0, 0));
+    let stats = source.standing().await.unwrap();
+    assert_eq!((stats.pending, stats.parked, stats.quarantined), (0, 0, 0));
     let page = ledger.store().search(JobFilter { limit: 100, ..JobFilter::default() }.into()).await.unwrap();
     page.jobs.iter().rev().map(|found| Item::new(&found.namespace, &found.job)).collect()
 }

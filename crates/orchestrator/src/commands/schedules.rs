@@ -28,7 +28,7 @@ pub(crate) async fn schedules(settings: &Settings, printer: &Printer, command: S
     let empty = "no schedules; `orchestrator serve` registers the jobdefs that have a \"schedule\"";
     printer.list(&views, empty, &["NAME", "SCHEDULE", "TIME ZONE", "NEXT", "SKIPPED", "LAST JOB"], |view| {
         let next = match view.next.first() {
-            Some(tick) if settings.now().since_ms(*tick) > 60_000 => format!("{tick} (overdue: no scheduler)"),
+            Some(tick) if view.overdue => format!("{tick} (overdue: no scheduler)"),
             Some(tick) => tick.to_string(),
             None => if view.paused { "paused" } else { "never" }.into(),
         };

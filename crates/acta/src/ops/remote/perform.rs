@@ -50,10 +50,11 @@ impl Performer<'_> {
 
     /// Begins the upload of a claim's result.
     pub(crate) async fn upload(self, queue: Namespace, name: FileName, claim: (JobId, Claimant)) -> Result<Attachment> {
-        let (file, step, claim) = (AttachmentId::new(&random_hex::<16>()?)?, UploadStep::Begin(name), Some(claim));
-        match self.remote {
-            Some(remote) => remote.call(Call::WriteFile { queue, file, step, claim }).await,
-            None => Box::pin(self.session().write_file(&queue, &file, step, claim, Vec::new())).await,
-        }
+        let (file, step) = (AttachmentId::new(&random_hex::<16>()?)?, UploadStep::Begin(name));
+        let Some(remote) = self.remote else {
+            self.ledger.queue_at(&queue).claims().check_claim(&claim.0, &claim.1).await?;
+            return Box::pin(self.session().write_file(&queue, &file, step, None, Vec::new())).await;
+        };
+        remote.call(Call::WriteFile { queue, file, step, claim: Some(claim) }).await
     }
 }

@@ -24,7 +24,9 @@ impl Session<'_> {
         let is_discard = matches!(step, UploadStep::Discard);
         let step = match step {
             UploadStep::Begin(name) => {
-                self.require_claim(namespace, claim).await?;
+                if !self.rights.may(Right::Add, scope) {
+                    self.require_claim(namespace, claim).await?;
+                }
                 self.rights.count_upload(&queue, file).await?;
                 FileStep::Begin(name)
             }
@@ -47,8 +49,8 @@ impl Session<'_> {
         Ok(written)
     }
 
-    /// Requires a claim from a caller that may not add jobs. Robots of 0.2.0 do not name their claim, so it is enough
-    /// that the token holds any job of the queue, or has finished one of the newest jobs.
+    /// Robots of 0.2.0 do not name their claim, so it is enough that the token holds any job of the queue, or has
+    /// finished one of the newest jobs.
     async fn require_claim(&self, queue: &Namespace, claim: Option<(JobId, Claimant)>) -> Result<()> {
         if let Some((id, claimant)) = claim {
             let found = self.ledger.jobs().outline(&id).await?;
@@ -60,9 +62,6 @@ impl Session<'_> {
                     .check_claim(&id, &self.claimant(&id, claimant).await?)
                     .await;
             }
-        }
-        if self.rights.may(Right::Add, Scope::Queue(queue)) {
-            return Ok(());
         }
         let newest = JobQuery::new().queue(queue).without_payloads().limit(BATCH);
         for state in [State::Running, State::Claimed, State::Succeeded, State::Failed] {

@@ -112,6 +112,10 @@ impl Store for Outage {
         self.call("deliver", self.store.add_once(namespace, jobs)).await
     }
 
+    async fn close_deliveries(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Delivered>> {
+        self.call("deliver", self.store.close_deliveries(namespace, keys)).await
+    }
+
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
         self.call("claim", self.store.claim(claim)).await
     }

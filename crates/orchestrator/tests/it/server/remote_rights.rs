@@ -61,6 +61,19 @@ fn an_upload_needs_a_claim_and_counts_against_a_quota() {
 }
 
 #[test]
+fn a_token_that_only_adds_learns_nothing_of_a_claim_that_its_upload_names() {
+    let mut office = Office::new(Fixture::new());
+    office.claim();
+    office.robot = Desktop::new(&office.fixture, &office.server.url, "shop --grant add=jobs/work");
+    for (file, id) in [office.id.as_str(), "missing"].into_iter().enumerate() {
+        let (step, claim) = (json!({ "is": "Begin", "name": "f" }), json!([id, { "fence": 7 }]));
+        let file = format!("{file:032x}");
+        let call = json!({ "is": "WriteFile", "queue": QUEUE, "file": file, "step": step, "claim": claim });
+        assert_eq!(office.call(&call, ""), "");
+    }
+}
+
+#[test]
 fn a_result_is_accepted_after_its_claim_has_settled() {
     let office = Office::new(Fixture::new());
     office.claim();
