@@ -6,7 +6,8 @@ BEGIN
     FOR entry IN SELECT c.oid FROM pg_class c WHERE c.relnamespace = 'acta'::regnamespace AND c.relkind = 'r' LOOP
         EXECUTE format('ALTER TABLE %s ADD COLUMN rehearsed integer', entry);
     END LOOP;
-    EXECUTE format('CREATE OR REPLACE VIEW acta.whole AS SELECT w.*, 0 AS total, 0 AS nth FROM (%s) w', rtrim(pg_get_viewdef('acta.whole'), ';'));
+    EXECUTE format('CREATE OR REPLACE VIEW acta.whole AS SELECT w.*, 0 AS total, 0 AS nth FROM (%s) w',
+                   rtrim(pg_get_viewdef('acta.whole'), ';'));
 END $$;
 CREATE TABLE acta.rehearsals (job bigint PRIMARY KEY, obsolete integer);
 

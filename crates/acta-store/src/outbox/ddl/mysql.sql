@@ -4,8 +4,10 @@ CREATE TABLE {table} (
     id             bigint NOT NULL AUTO_INCREMENT PRIMARY KEY,
     -- A timestamp plus random digits, so that rows staged together have adjacent keys in the ledger.
     message        varchar(64) CHARACTER SET ascii COLLATE ascii_bin NOT NULL
-                   DEFAULT (concat(lpad(lower(hex(timestampdiff(MICROSECOND, '1970-01-01', utc_timestamp(3)) DIV 1000)), 12, '0'),
-                                   left(sha2(uuid(), 256), 20))) CHECK (char_length(message) >= 1),
+                   DEFAULT (concat(
+                       lpad(lower(hex(timestampdiff(MICROSECOND, '1970-01-01', utc_timestamp(3)) DIV 1000)), 12, '0'),
+                       left(sha2(uuid(), 256), 20)))
+                   CHECK (char_length(message) >= 1),
     -- The queue: queues/<name>, transactions/<name>, or a plain name.
     namespace      varchar(120) NOT NULL CHECK (char_length(namespace) >= 1),
     name           varchar(100) CHECK (char_length(name) >= 1),
@@ -32,7 +34,8 @@ CREATE TABLE {table} (
 -- Also holds the relay lease and the earliest time at which a remaining row could have been delivered.
 CREATE TABLE {table}_source (
     one      tinyint NOT NULL PRIMARY KEY CHECK (one = 1),
-    id       varchar(64) CHARACTER SET ascii COLLATE ascii_bin NOT NULL DEFAULT (left(sha2(uuid(), 256), 16)) CHECK (char_length(id) >= 1),
+    id       varchar(64) CHARACTER SET ascii COLLATE ascii_bin NOT NULL
+             DEFAULT (left(sha2(uuid(), 256), 16)) CHECK (char_length(id) >= 1),
     relay    varchar(64),
     until_ms bigint,
     since_ms bigint

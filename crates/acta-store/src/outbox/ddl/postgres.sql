@@ -4,7 +4,8 @@ CREATE TABLE {table} (
     id             bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
     -- A timestamp plus random digits, so that rows staged together have adjacent keys in the ledger.
     message        text NOT NULL DEFAULT lpad(to_hex((extract(epoch FROM clock_timestamp()) * 1000)::bigint), 12, '0')
-                                         || substr(replace(gen_random_uuid()::text, '-', ''), 13) CHECK (length(message) BETWEEN 1 AND 64),
+                                         || substr(replace(gen_random_uuid()::text, '-', ''), 13)
+                   CHECK (length(message) BETWEEN 1 AND 64),
     -- The queue: queues/<name>, transactions/<name>, or a plain name.
     namespace      text NOT NULL CHECK (length(namespace) BETWEEN 1 AND 120),
     name           text CHECK (length(name) BETWEEN 1 AND 100),
@@ -31,7 +32,8 @@ CREATE INDEX {name}_quarantined ON {table} (id) WHERE status = 3;
 -- The outbox id, which the ledger uses to deduplicate deliveries. An independent copy of the outbox needs a new id.
 -- Also holds the relay lease and the earliest time at which a remaining row could have been delivered.
 CREATE TABLE {table}_source (
-    id       text PRIMARY KEY DEFAULT right(replace(gen_random_uuid()::text, '-', ''), 16) CHECK (length(id) BETWEEN 1 AND 64),
+    id       text PRIMARY KEY DEFAULT right(replace(gen_random_uuid()::text, '-', ''), 16)
+             CHECK (length(id) BETWEEN 1 AND 64),
     relay    text,
     until_ms bigint,
     since_ms bigint

@@ -3,8 +3,10 @@
 CREATE TABLE {table} (
     id             INTEGER PRIMARY KEY AUTOINCREMENT,
     -- A timestamp plus random digits, so that rows staged together have adjacent keys in the ledger.
-    message        TEXT NOT NULL DEFAULT (lower(printf('%012x', CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER))
-                                                || hex(randomblob(10)))) CHECK (length(message) BETWEEN 1 AND 64),
+    message        TEXT NOT NULL
+                   DEFAULT (lower(printf('%012x', CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER))
+                                  || hex(randomblob(10))))
+                   CHECK (length(message) BETWEEN 1 AND 64),
     -- The queue: queues/<name>, transactions/<name>, or a plain name.
     namespace      TEXT NOT NULL CHECK (length(namespace) BETWEEN 1 AND 120),
     name           TEXT CHECK (length(name) BETWEEN 1 AND 100),

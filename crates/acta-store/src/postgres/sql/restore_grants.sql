@@ -1,4 +1,5 @@
--- A recreated object gets the privileges that it had. A new object gets those that a role had on every object of its kind.
+-- A recreated object gets the privileges that it had. A new object gets those that a role had on every object of its
+-- kind.
 DO $$
 DECLARE
     object record;

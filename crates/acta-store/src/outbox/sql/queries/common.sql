@@ -9,8 +9,8 @@ WHERE {free 1} AND message = $2 AND status = 0
 {delete} WHERE id {in 1} AND status = 3
 
 -- name: discarded
-SELECT id, message, namespace, name, payload, lane, dedup_key, options, refusals, staged_ms, nullif(staged_ms, staged_ms), quarantined_ms, fault,
-       discarded_ms, actor, reason
+SELECT id, message, namespace, name, payload, lane, dedup_key, options, refusals, staged_ms,
+       nullif(staged_ms, staged_ms), quarantined_ms, fault, discarded_ms, actor, reason
 FROM {table}_discarded
 WHERE id > $1 AND ($2 IS NULL OR namespace = $2) AND ($3 IS NULL OR lane = $3) AND ($4 = 0 OR id {in 5})
 ORDER BY id
@@ -48,7 +48,8 @@ SET status = 3, until_ms = NULL, quarantined_ms = {now}, fault = $3
 WHERE {free 1} AND message = $2 AND status IN (0, 1, 2)
 
 -- name: quarantined
-SELECT id, message, namespace, name, payload, lane, dedup_key, options, refusals, staged_ms, requeued_ms, quarantined_ms, fault
+SELECT id, message, namespace, name, payload, lane, dedup_key, options, refusals, staged_ms, requeued_ms,
+       quarantined_ms, fault
 FROM {table}
 WHERE status = 3 AND id > $1 AND ($2 IS NULL OR namespace = $2) AND ($3 IS NULL OR lane = $3) AND ($4 = 0 OR id {in 5})
 ORDER BY id
@@ -81,7 +82,8 @@ SELECT status, count(*), min(staged_ms) FROM {table} GROUP BY status
 WITH RECURSIVE l (id, nth) AS (
     SELECT f.id, 1
     FROM (SELECT o.id FROM {table} o
-          WHERE o.status IN (1, 2) AND o.lane IS NOT NULL AND (o.namespace, o.lane, o.id) > ($1, $2, 9223372036854775807)
+          WHERE o.status IN (1, 2) AND o.lane IS NOT NULL
+            AND (o.namespace, o.lane, o.id) > ($1, $2, 9223372036854775807)
           ORDER BY o.namespace, o.lane, o.id LIMIT 1) f
     UNION ALL
     SELECT (SELECT n.id FROM {table} n

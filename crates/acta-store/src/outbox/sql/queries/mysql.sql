@@ -40,7 +40,8 @@ SET c.namespace = {queue of c}, c.status = 2
 WHERE c.status = 0 AND c.lane IS NOT NULL
 
 -- name: mysql/parked
-(SELECT id FROM {table} FORCE INDEX ({name}_lane) WHERE namespace = $1 AND lane = $2 AND status = 2 ORDER BY id LIMIT $3)
+(SELECT id FROM {table} FORCE INDEX ({name}_lane)
+ WHERE namespace = $1 AND lane = $2 AND status = 2 ORDER BY id LIMIT $3)
 
 -- name: mysql/pending
 SELECT id, message, namespace, name, payload, lane, dedup_key, options, refusals, staged_ms, requeued_ms

@@ -4,7 +4,8 @@
 SELECT id FROM {table} WHERE until_ms IS NOT NULL AND until_ms <= (SELECT {now}) ORDER BY until_ms LIMIT $1
 
 -- name: sqlite/poll
-SELECT c.id, c.message, c.namespace, c.name, c.payload, c.lane, c.dedup_key, c.options, c.refusals, c.staged_ms, c.requeued_ms,
+SELECT c.id, c.message, c.namespace, c.name, c.payload, c.lane, c.dedup_key, c.options, c.refusals,
+       c.staged_ms, c.requeued_ms,
        CASE WHEN c.lane IS NOT NULL THEN (SELECT o.id FROM {table} o INDEXED BY {name}_held
                                           WHERE o.namespace = {queue of c} AND o.lane = c.lane AND o.status IN (1, 2)
                                           ORDER BY o.id LIMIT 1) END

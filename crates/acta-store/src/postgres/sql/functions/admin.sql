@@ -2,7 +2,8 @@
 -- jobs are attached to their lanes first. `makes` means that the jobs may reacquire keys. Call acta._let_go afterwards.
 --
 -- Returns false if more are pending than one transaction attaches. The caller must then commit and call again.
-CREATE OR REPLACE FUNCTION acta._lock_for_action(queue text, rows bigint[], ids text[], makes boolean, now_ms bigint) RETURNS boolean
+CREATE OR REPLACE FUNCTION acta._lock_for_action(queue text, rows bigint[], ids text[], makes boolean, now_ms bigint)
+RETURNS boolean
 LANGUAGE plpgsql {STABLE_PLANS} AS $$
 DECLARE
     space acta.namespaces;
@@ -24,10 +25,12 @@ BEGIN
         PERFORM 1 FROM acta.keys k WHERE k.ns = space.ns AND k.key = ANY (found_keys) ORDER BY k.key FOR UPDATE;
     END IF;
     -- Only now, because an enqueue that has a job's key may give it a lane.
-    SELECT array_agg(DISTINCT j.lane) INTO found_lanes FROM acta.jobs j WHERE j.job = ANY (found_jobs) AND j.lane IS NOT NULL;
+    SELECT array_agg(DISTINCT j.lane) INTO found_lanes
+    FROM acta.jobs j WHERE j.job = ANY (found_jobs) AND j.lane IS NOT NULL;
     IF found_lanes IS NOT NULL THEN
-        SELECT array_agg(n.name) INTO arrived FROM unnest(found_lanes) n (name),
-               LATERAL (SELECT FROM acta.standing s WHERE s.ns = space.ns AND s.arriving = n.name COLLATE "C" LIMIT 1) s;
+        SELECT array_agg(n.name) INTO arrived
+        FROM unnest(found_lanes) n (name),
+             LATERAL (SELECT FROM acta.standing s WHERE s.ns = space.ns AND s.arriving = n.name COLLATE "C" LIMIT 1) s;
         -- Missing lanes too: a concurrent restart may be creating one.
         PERFORM acta._lock_lanes(space.ns, found_lanes);
         IF arrived IS NOT NULL AND acta._admit_into(space.ns, arrived, {MAX_ADMITTED}, acta._now(now_ms)) THEN

@@ -14,7 +14,8 @@ BEGIN
     INSERT INTO acta.lanes (ns, name)
     SELECT of_ns, m.name
     FROM (SELECT a AS name FROM unnest(arrived) a
-          WHERE NOT EXISTS (SELECT 1 FROM acta.lanes l WHERE l.ns = of_ns AND l.name = a) ORDER BY a COLLATE "C" LIMIT 100) m
+          WHERE NOT EXISTS (SELECT 1 FROM acta.lanes l WHERE l.ns = of_ns AND l.name = a)
+          ORDER BY a COLLATE "C" LIMIT 100) m
     WHERE pg_try_advisory_xact_lock({RECORD_LOCK}, hashtext(of_ns || m.name))
     ON CONFLICT DO NOTHING;
     arrived := ARRAY(SELECT l.name FROM acta.lanes l WHERE l.ns = of_ns AND l.name = ANY (arrived) ORDER BY l.name
@@ -37,15 +38,21 @@ BEGIN
     PERFORM _demand('count', claim.count::text, CASE WHEN (claim.count BETWEEN 1 AND 10000) IS NOT TRUE
                     THEN 'is not between 1 and 10000' END);
     PERFORM _demand('lease', lease::text, CASE WHEN _interval_ms(lease) < 1 THEN 'must be greater than zero' END);
-    FOR bad IN SELECT n, coalesce(_name_fault(n), CASE WHEN n IS NULL THEN 'is missing' END) AS why FROM unnest(names) n LOOP
+    FOR bad IN
+        SELECT n, coalesce(_name_fault(n), CASE WHEN n IS NULL THEN 'is missing' END) AS why FROM unnest(names) n
+    LOOP
         PERFORM _demand('name', bad.n, bad.why);
     END LOOP;
     PERFORM _begin(true);
     space := _namespace(queue);
     IF space.ns IS NULL THEN
-        FOR bad IN SELECT s.spelled FROM (VALUES ('queues/', 'jobs/'), ('transactions/', 'transactions/'), ('', 'plain/')) k (stored, kind)
-                   CROSS JOIN LATERAL (SELECT k.stored || f.queue, k.kind || f.queue FROM _family(claim.queue) f) s (path, spelled)
-                   WHERE EXISTS (SELECT FROM namespaces n WHERE n.path = s.path) LOOP
+        FOR bad IN
+            SELECT s.spelled
+            FROM (VALUES ('queues/', 'jobs/'), ('transactions/', 'transactions/'), ('', 'plain/')) k (stored, kind)
+            CROSS JOIN LATERAL (
+                SELECT k.stored || f.queue, k.kind || f.queue FROM _family(claim.queue) f) s (path, spelled)
+            WHERE EXISTS (SELECT FROM namespaces n WHERE n.path = s.path)
+        LOOP
             RAISE NOTICE 'there is no queue %, but there is %', queue, bad.spelled;
         END LOOP;
         RETURN;
@@ -77,20 +84,25 @@ DECLARE
     bad record;
 BEGIN
     queue := _queue_path(queue);
-    PERFORM _demand('number of ids', cardinality(ids)::text, CASE WHEN cardinality(ids) > 10000 THEN 'is more than the 10000 allowed' END);
+    PERFORM _demand('number of ids', cardinality(ids)::text,
+                    CASE WHEN cardinality(ids) > 10000 THEN 'is more than the 10000 allowed' END);
     PERFORM _demand('number of fences', cardinality(fences)::text,
-                    CASE WHEN cardinality(fences) IS DISTINCT FROM cardinality(ids) THEN 'must equal the number of ids' END);
+                    CASE WHEN cardinality(fences) IS DISTINCT FROM cardinality(ids)
+                         THEN 'must equal the number of ids' END);
     PERFORM _demand('lease', lease::text, CASE WHEN _interval_ms(lease) < 1 THEN 'must be greater than zero' END);
     SELECT i.id, i.fence INTO bad FROM unnest(ids, fences) i (id, fence)
     WHERE i.fence IS NULL OR _id_fault(i.id) IS NOT NULL LIMIT 1;
     IF FOUND THEN
-        PERFORM _demand('id', bad.id, coalesce(_id_fault(bad.id), 'has no fence; pass the fence returned by the claim'));
+        PERFORM _demand('id', bad.id,
+                        coalesce(_id_fault(bad.id), 'has no fence; pass the fence returned by the claim'));
     END IF;
     RETURN QUERY
     SELECT ids[h.nth], CASE WHEN h.fault IS NULL THEN _instant(h.lease_expires_at) END,
-           h.fault IS NULL AND h.cancel_requested, h.fault IS NOT NULL AND h.fault <> 'busy', h.fault IS NOT DISTINCT FROM 'busy'
+           h.fault IS NULL AND h.cancel_requested, h.fault IS NOT NULL AND h.fault <> 'busy',
+           h.fault IS NOT DISTINCT FROM 'busy'
     FROM ROWS FROM (_heartbeat(queue, _rows_of(ids), ids, fences, NULL, _interval_ms(lease), NULL))
          WITH ORDINALITY h (fault, state, fence, holder, lease_expires_at, cancel_requested, nth);
 END $$;
 COMMENT ON FUNCTION acta.heartbeat(text, text[], bigint[], interval)
-IS 'Extends leases from now; never shortens them. `lost`: stop working on the job. `busy`: its row is locked, so retry.';
+IS 'Extends leases from now; never shortens them. `lost`: stop working on the job. '
+   '`busy`: its row is locked, so retry.';

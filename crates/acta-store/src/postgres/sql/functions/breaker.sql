@@ -30,7 +30,8 @@ END $$;
 
 CREATE OR REPLACE FUNCTION acta._delay_trial(circuit jsonb, until bigint) RETURNS jsonb
 LANGUAGE sql IMMUTABLE AS $$
-    SELECT CASE WHEN (circuit ->> 'trial_at')::bigint < until THEN circuit || jsonb_build_object('trial_at', until) ELSE circuit END
+    SELECT CASE WHEN (circuit ->> 'trial_at')::bigint < until THEN circuit || jsonb_build_object('trial_at', until)
+                ELSE circuit END
 $$;
 
 -- The keys of an attempt's circuits: those of the queue, the robot, the name, and the robot with that name.
@@ -74,14 +75,16 @@ BEGIN
     IF NOT (attempt ->> 'is_retryable')::boolean THEN
         of_name := acta._delay_trial(of_name, now_ms + {TRIAL_MS});
         own := acta._delay_trial(own, now_ms + {TRIAL_MS});
-    ELSIF coalesce(of_name ->> 'trial_at', own ->> 'trial_at') IS NOT NULL AND (of_name ->> 'repeats')::bigint <= {MAX_REPEATS} THEN
+    ELSIF coalesce(of_name ->> 'trial_at', own ->> 'trial_at') IS NOT NULL
+          AND (of_name ->> 'repeats')::bigint <= {MAX_REPEATS} THEN
         cost := CASE WHEN (was_shared_trial OR was_own_trial) AND was_failing THEN 'turn' ELSE 'nothing' END;
     END IF;
     gate := jsonb_set(gate, '{circuits}', circuits || jsonb_build_object(keys[3], of_name, keys[4], own));
 END $$;
 
 -- Ends the runs that a success breaks, and lets the next trial start at once if the job was one and has shown nothing.
-CREATE OR REPLACE FUNCTION acta._after_other(gate jsonb, attempt jsonb, has_succeeded boolean, now_ms bigint) RETURNS jsonb
+CREATE OR REPLACE FUNCTION acta._after_other(gate jsonb, attempt jsonb, has_succeeded boolean, now_ms bigint)
+RETURNS jsonb
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
     circuits jsonb := gate -> 'circuits';
@@ -109,8 +112,8 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._system_failure(m acta.transition) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN m.event IN ('failed', 'retried') THEN
-        replace(substring(m.exception FROM '^\{"kind":"system","message":("(?:[^"\\]|\\.)*")'), '\u0000', '\ufffd')::json
-        #>> '{}' END
+        replace(substring(m.exception FROM '^\{"kind":"system","message":("(?:[^"\\]|\\.)*")'),
+                '\u0000', '\ufffd')::json #>> '{}' END
 $$;
 
 -- Counts the outcomes of `moves` in `gate`, and spares the jobs that fail during a suspension.
@@ -127,8 +130,9 @@ BEGIN
         m := moves[i];
         message := acta._system_failure(m);
         CONTINUE WHEN m.digest IS NULL OR m.holder IS NULL OR (message IS NULL AND gate -> 'circuits' = '{}');
-        SELECT jsonb_build_object('job', j.id, 'name', coalesce(j.name, ''), 'robot', m.holder, 'claimed_at', s.claimed_at,
-                                  'is_retry', s.attempts > 1, 'is_retryable', m.flags & {NOT_RETRYABLE} = 0)
+        SELECT jsonb_build_object('job', j.id, 'name', coalesce(j.name, ''), 'robot', m.holder,
+                                  'claimed_at', s.claimed_at, 'is_retry', s.attempts > 1,
+                                  'is_retryable', m.flags & {NOT_RETRYABLE} = 0)
         INTO attempt FROM acta.jobs j, acta.standing s WHERE j.job = m.job AND s.job = m.job;
         IF message IS NULL THEN
             gate := acta._after_other(gate, attempt, m.to_state = {SUCCEEDED}, now_ms);
@@ -151,8 +155,8 @@ END $$;
 
 -- Returns the moves to apply in place of `moves`. It takes the gate's lock only if the gate changes.
 --
--- The holder of that lock may be an application's transaction that waits for this one. So after a quarter of a second, the
--- moves are judged by the gate as it is, and not counted.
+-- The holder of that lock may be an application's transaction that waits for this one. So after a quarter of a second,
+-- the moves are judged by the gate as it is, and not counted.
 CREATE OR REPLACE FUNCTION acta._trip(space acta.namespaces, moves acta.transition[], now_ms bigint)
 RETURNS acta.transition[]
 LANGUAGE plpgsql AS $$

@@ -145,7 +145,8 @@ BEGIN
         'aside', '[]'::jsonb);
     FOR aside IN SELECT jsonb_array_elements(stored -> 'aside') LOOP
         IF (aside ->> 'until')::bigint <= now_ms
-           OR NOT (aside ->> 'name' = ANY (returned) OR acta._stays_aside(space.ns, gate, aside, robot, names, now_ms)) THEN
+           OR NOT (aside ->> 'name' = ANY (returned)
+                   OR acta._stays_aside(space.ns, gate, aside, robot, names, now_ms)) THEN
             IF (aside ->> 'due')::bigint <= now_ms THEN
                 returned := returned || (aside ->> 'name');
             END IF;
@@ -178,7 +179,8 @@ BEGIN
         RETURN coalesce(special.nth - 1, cardinality(picked));
     END IF;
     IF special.is_suspect THEN
-        waits := gate -> 'apart' -> robot ->> 'job' IS DISTINCT FROM special.id AND acta._is_busy(space.ns, robot, now_ms);
+        waits := gate -> 'apart' -> robot ->> 'job' IS DISTINCT FROM special.id
+                 AND acta._is_busy(space.ns, robot, now_ms);
         gate := jsonb_set(gate, ARRAY['apart', robot],
                           jsonb_build_object('job', special.id, 'fence', special.fence, 'until', now_ms + {QUIET_MS}));
     END IF;

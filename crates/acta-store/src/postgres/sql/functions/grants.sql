@@ -8,7 +8,8 @@ DECLARE
 BEGIN
     -- For other roles, GRANT only warns that nothing was granted.
     IF NOT pg_has_role(owner, 'USAGE') THEN
-        PERFORM _refuse('invalid', format('only the owner of the ledger, %s, can grant access to it', pg_get_userbyid(owner)),
+        PERFORM _refuse('invalid',
+                        format('only the owner of the ledger, %s, can grant access to it', pg_get_userbyid(owner)),
                         'role', role::text);
     END IF;
     EXECUTE format('GRANT USAGE ON SCHEMA acta TO %I', role);

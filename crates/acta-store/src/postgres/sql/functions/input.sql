@@ -59,7 +59,8 @@ $$;
 CREATE OR REPLACE FUNCTION acta._instant_of(written text) RETURNS timestamptz
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    IF written ~ '^[0-9]{4}-[0-9]{2}-[0-9]{2}[Tt ][0-9]{2}:[0-9]{2}(:[0-9]{2}(\.[0-9]+)?)?([Zz]|[+-][0-9]{2}(:?[0-9]{2})?)$' THEN
+    IF written ~ '^[0-9]{4}-[0-9]{2}-[0-9]{2}[Tt ][0-9]{2}:[0-9]{2}(:[0-9]{2}(\.[0-9]+)?)?'
+                 '([Zz]|[+-][0-9]{2}(:?[0-9]{2})?)$' THEN
         RETURN written::timestamptz;
     END IF;
     RETURN NULL;
@@ -84,7 +85,8 @@ BEGIN
     IF json_typeof(supplied) = 'string' AND supplied #>> '{}' = 'none' THEN
         RETURN NULL;
     END IF;
-    IF json_typeof(supplied) <> 'object' OR (SELECT array_agg(k ORDER BY k) FROM json_object_keys(supplied) k) <> '{initial,max}'
+    IF json_typeof(supplied) <> 'object'
+       OR (SELECT array_agg(k ORDER BY k) FROM json_object_keys(supplied) k) <> '{initial,max}'
        OR (SELECT bool_or(json_typeof(e.value) <> 'string' OR acta._span_of(e.value #>> '{}') IS NULL)
            FROM json_each(supplied) e) IS DISTINCT FROM false THEN
         RETURN known;
@@ -111,15 +113,17 @@ CREATE OR REPLACE FUNCTION acta._demand(what text, given text, fault text) RETUR
 LANGUAGE plpgsql AS $$
 BEGIN
     IF fault IS NOT NULL THEN
-        PERFORM acta._refuse('invalid', format('%s %L %s', what, CASE WHEN length(given) > 80 THEN left(given, 80) || '…'
-                                               ELSE given END, fault), what, left(given, 80));
+        PERFORM acta._refuse(
+            'invalid',
+            format('%s %L %s', what, CASE WHEN length(given) > 80 THEN left(given, 80) || '…' ELSE given END, fault),
+            what, left(given, 80));
     END IF;
 END $$;
 
 -- Extracts the fields of an array of objects as text. `kinds` lists the allowed fields and their types. A null field
 -- counts as absent.
-CREATE OR REPLACE FUNCTION acta._members(what text, list json, most integer, kinds jsonb, OUT size integer, OUT nths bigint[],
-                                         OUT keys text[], OUT vals text[])
+CREATE OR REPLACE FUNCTION acta._members(what text, list json, most integer, kinds jsonb,
+                                         OUT size integer, OUT nths bigint[], OUT keys text[], OUT vals text[])
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     whole text := list::text;
@@ -145,7 +149,8 @@ BEGIN
     SELECT e.nth - 1 AS at INTO odd FROM json_array_elements(whole::json) WITH ORDINALITY e (item, nth)
     WHERE json_typeof(e.item) <> 'object' ORDER BY e.nth LIMIT 1;
     IF FOUND THEN
-        PERFORM acta._refuse('invalid', format('%s[%s] is not a JSON object', what, odd.at), what, at_index => odd.at::integer);
+        PERFORM acta._refuse('invalid', format('%s[%s] is not a JSON object', what, odd.at), what,
+                             at_index => odd.at::integer);
     END IF;
     SELECT array_agg(e.nth), array_agg(m.key),
            array_agg(CASE WHEN marker = '' THEN btrim(m.value::text, E' \t\n\r')
@@ -154,13 +159,16 @@ BEGIN
     FROM json_array_elements(whole::json) WITH ORDINALITY e (item, nth), json_each(e.item) m;
     SELECT m.nth - 1 AS at, m.key, m.val, m.why INTO odd FROM (
         SELECT i.nth, i.key, i.val, CASE
-            WHEN kinds ->> i.key IS NULL THEN 'is unknown; expected one of ' || (SELECT string_agg(k, ', ') FROM jsonb_object_keys(kinds) k)
+            WHEN kinds ->> i.key IS NULL
+                THEN 'is unknown; expected one of ' || (SELECT string_agg(k, ', ') FROM jsonb_object_keys(kinds) k)
             WHEN i.val = 'null' OR kinds ->> i.key IN ('json', 'value') THEN NULL
             WHEN kinds ->> i.key = 'number' THEN CASE WHEN i.val !~ '^-?[0-9]{1,9}$' THEN 'is not an integer' END
             WHEN kinds ->> i.key = 'large' THEN CASE WHEN i.val !~ '^[0-9]{1,18}$' THEN 'is not an integer' END
-            WHEN kinds ->> i.key = 'flag' THEN CASE WHEN i.val NOT IN ('true', 'false') THEN 'is neither true nor false' END
+            WHEN kinds ->> i.key = 'flag'
+                THEN CASE WHEN i.val NOT IN ('true', 'false') THEN 'is neither true nor false' END
             WHEN kinds ->> i.key = 'backoff' THEN acta._backoff_fault(i.val)
-            WHEN kinds ->> i.key = 'ids' THEN CASE WHEN i.val !~ '^\[\s*("[A-Za-z0-9._-]+"\s*,?\s*)*\]$' THEN 'is not a list of ids' END
+            WHEN kinds ->> i.key = 'ids'
+                THEN CASE WHEN i.val !~ '^\[\s*("[A-Za-z0-9._-]+"\s*,?\s*)*\]$' THEN 'is not a list of ids' END
             WHEN i.val NOT LIKE '"%' THEN 'is not a string'
             WHEN kinds ->> i.key = 'instant' AND acta._instant_of(i.val::json #>> '{}') IS NULL
                 THEN 'is not RFC 3339 with a zone, like 2026-10-03T09:12:00.000Z'
@@ -174,12 +182,13 @@ BEGIN
         HAVING count(*) > 1
     ) m WHERE m.why IS NOT NULL ORDER BY m.nth LIMIT 1;
     IF FOUND THEN
-        PERFORM acta._refuse('invalid', format('%s[%s].%s %s %s', what, odd.at, odd.key, left(odd.val, 80), odd.why), odd.key,
-                             left(odd.val, 80), at_index => odd.at::integer);
+        PERFORM acta._refuse('invalid', format('%s[%s].%s %s %s', what, odd.at, odd.key, left(odd.val, 80), odd.why),
+                             odd.key, left(odd.val, 80), at_index => odd.at::integer);
     END IF;
     vals := ARRAY(SELECT CASE WHEN kinds ->> i.key = 'json' THEN i.val
                               WHEN i.val = 'null' THEN NULL
-                              WHEN i.val LIKE '"%' AND kinds ->> i.key NOT IN ('value', 'backoff') THEN i.val::json #>> '{}'
+                              WHEN i.val LIKE '"%' AND kinds ->> i.key NOT IN ('value', 'backoff')
+                                  THEN i.val::json #>> '{}'
                               ELSE i.val END
                   FROM unnest(keys, vals) WITH ORDINALITY i (key, val, nth) ORDER BY i.nth);
 END $$;

@@ -35,7 +35,8 @@ CREATE OR REPLACE FUNCTION acta._drop_unused_lanes(of_ns integer, names text[]) 
 LANGUAGE plpgsql AS $$
 BEGIN
     DELETE FROM acta.lanes l
-    WHERE l.ns = of_ns AND l.name = ANY (names) AND NOT l.paused AND (SELECT z.live FROM acta._lane_size(l.lane) z) IS NULL;
+    WHERE l.ns = of_ns AND l.name = ANY (names) AND NOT l.paused
+      AND (SELECT z.live FROM acta._lane_size(l.lane) z) IS NULL;
 END $$;
 
 -- Saves a lane that an operator action has changed.
@@ -43,7 +44,8 @@ CREATE OR REPLACE FUNCTION acta._save_lane(of_lane bigint, members bigint, is_pa
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 BEGIN
     UPDATE lanes l SET paused = is_paused WHERE l.lane = of_lane AND l.paused <> is_paused;
-    UPDATE lane_sizes z SET live = members, floor = 0, {COUNT_WRITE} WHERE z.ctid = (SELECT o.at FROM _lane_size(of_lane) o);
+    UPDATE lane_sizes z SET live = members, floor = 0, {COUNT_WRITE}
+    WHERE z.ctid = (SELECT o.at FROM _lane_size(of_lane) o);
     IF NOT FOUND THEN
         INSERT INTO lane_sizes (lane, live) VALUES (of_lane, members);
     END IF;
@@ -60,18 +62,25 @@ BEGIN
     WITH joined AS (
         SELECT a.nths, a.run_at, l.lane, l.paused, z.at, coalesce(z.live, 0) AS live
         FROM (SELECT i.name, array_agg(i.nth) AS nths, (array_agg(i.run_at))[1] AS run_at
-              FROM (SELECT u.name COLLATE "C", u.nth, u.run_at FROM unnest(lanes, run_ats) WITH ORDINALITY u (name, run_at, nth) ORDER BY 1, 2) i
+              FROM (SELECT u.name COLLATE "C", u.nth, u.run_at
+                    FROM unnest(lanes, run_ats) WITH ORDINALITY u (name, run_at, nth) ORDER BY 1, 2) i
               GROUP BY i.name) a
-        LEFT JOIN LATERAL (SELECT o.lane, o.paused FROM acta.lanes o WHERE o.ns = of_ns AND o.name = a.name LIMIT 1) l ON true
+        LEFT JOIN LATERAL (
+            SELECT o.lane, o.paused FROM acta.lanes o WHERE o.ns = of_ns AND o.name = a.name LIMIT 1) l ON true
         LEFT JOIN LATERAL acta._lane_size(l.lane) z ON true
     ), grown AS (
-        UPDATE acta.lane_sizes z SET live = z.live + cardinality(j.nths), {COUNT_WRITE} FROM joined j WHERE z.ctid = j.at
+        UPDATE acta.lane_sizes z SET live = z.live + cardinality(j.nths), {COUNT_WRITE}
+        FROM joined j WHERE z.ctid = j.at
     ), begun AS (
-        INSERT INTO acta.lane_sizes (lane, live) SELECT j.lane, cardinality(j.nths) FROM joined j WHERE j.at IS NULL AND j.lane IS NOT NULL
+        INSERT INTO acta.lane_sizes (lane, live)
+        SELECT j.lane, cardinality(j.nths) FROM joined j WHERE j.at IS NULL AND j.lane IS NOT NULL
     )
     SELECT array_agg(m.lane), array_agg(m.paused), array_agg(m.state) INTO numbers, pauses, states
-    FROM (SELECT j.lane, j.paused, CASE WHEN j.lane IS NULL THEN NULL WHEN j.live > 0 OR n.nth <> j.nths[1] THEN {BLOCKED}
-                                        WHEN j.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END::smallint AS state
+    FROM (SELECT j.lane, j.paused,
+                 CASE WHEN j.lane IS NULL THEN NULL
+                      WHEN j.live > 0 OR n.nth <> j.nths[1] THEN {BLOCKED}
+                      WHEN j.run_at > now_ms THEN {SCHEDULED}
+                      ELSE {READY} END::smallint AS state
           FROM joined j, unnest(j.nths) n (nth) ORDER BY n.nth) m;
 END $$;
 
@@ -88,7 +97,8 @@ DECLARE
     has_newer_waiters boolean;
 BEGIN
     LOOP
-        SELECT array_agg(a.job) AS jobs, array_agg(a.run_at) AS run_ats, array_agg(a.waits) AS waits, array_agg(a.name) AS names, min(a.job) AS oldest
+        SELECT array_agg(a.job) AS jobs, array_agg(a.run_at) AS run_ats, array_agg(a.waits) AS waits,
+               array_agg(a.name) AS names, min(a.job) AS oldest
         INTO arrived
         FROM (SELECT * FROM (
                   SELECT n.name, s.*
@@ -99,7 +109,9 @@ BEGIN
         IF arrived.jobs IS NULL THEN
             RETURN false;
         END IF;
-        has_newer_waiters := (SELECT true FROM acta.links l WHERE l.job > arrived.oldest AND NOT l.is_child AND l.ns = of_ns ORDER BY l.job LIMIT 1);
+        has_newer_waiters := (
+            SELECT true FROM acta.links l WHERE l.job > arrived.oldest AND NOT l.is_child AND l.ns = of_ns
+            ORDER BY l.job LIMIT 1);
         EXIT WHEN has_newer_waiters IS NULL;
         EXIT WHEN NOT acta._detach_newer_waiters(of_ns, arrived.names, now_ms);
     END LOOP;
@@ -109,9 +121,11 @@ BEGIN
     ELSE
         places := ARRAY(SELECT nextval('acta.numbers') FROM unnest(arrived.jobs));
     END IF;
-    states := ARRAY(SELECT CASE WHEN i.waits AND i.state <> {BLOCKED} THEN {WAITING} ELSE i.state END FROM unnest(joined.states, arrived.waits) i (state, waits));
+    states := ARRAY(SELECT CASE WHEN i.waits AND i.state <> {BLOCKED} THEN {WAITING} ELSE i.state END
+                    FROM unnest(joined.states, arrived.waits) i (state, waits));
     UPDATE acta.standing s
-    SET place = p.place, lane = p.lane, arriving = NULL, state = p.state, generation = (SELECT n.generation FROM acta.namespaces n WHERE n.ns = of_ns),
+    SET place = p.place, lane = p.lane, arriving = NULL, state = p.state,
+        generation = (SELECT n.generation FROM acta.namespaces n WHERE n.ns = of_ns),
         due_at = least(CASE WHEN p.state = {SCHEDULED} THEN s.run_at END, s.expires_at),
         flags = s.flags | CASE WHEN p.state <> {BLOCKED} AND p.paused THEN {LANE_PAUSED} ELSE 0 END
     FROM unnest(arrived.jobs, places, joined.numbers, joined.pauses, states) p (job, place, lane, paused, state)
@@ -124,7 +138,8 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._is_free(class integer, number integer, is_shared boolean, OUT is_free boolean)
 LANGUAGE plpgsql AS $$
 BEGIN
-    is_free := CASE WHEN is_shared THEN pg_try_advisory_xact_lock_shared(class, number) ELSE pg_try_advisory_xact_lock(class, number) END;
+    is_free := CASE WHEN is_shared THEN pg_try_advisory_xact_lock_shared(class, number)
+                    ELSE pg_try_advisory_xact_lock(class, number) END;
     RAISE no_data_found;
 EXCEPTION WHEN no_data_found THEN
     RETURN;
@@ -138,7 +153,8 @@ BEGIN
     IF acta._is_free({REPLACING_LOCK}, of_ns, false) THEN
         RETURN names;
     END IF;
-    RETURN (SELECT array_agg(n) FROM unnest(names) n WHERE acta._is_free({REPLACED_LANE_LOCK}, hashtext(of_ns || ' ' || n), true));
+    RETURN (SELECT array_agg(n) FROM unnest(names) n
+            WHERE acta._is_free({REPLACED_LANE_LOCK}, hashtext(of_ns || ' ' || n), true));
 END $$;
 
 -- The lanes of up to 1,000 pending jobs.
@@ -166,12 +182,14 @@ BEGIN
     RETURN has_stopped;
 END $$;
 
--- Makes the jobs whose attempt has failed for good hold their lanes (acta-core: rules::lane_holds). Returns the other moves.
+-- Makes the jobs whose attempt has failed for good hold their lanes (acta-core: rules::lane_holds). Returns the other
+-- moves.
 CREATE OR REPLACE FUNCTION acta._hold_lanes(moves acta.transition[]) RETURNS acta.transition[]
 LANGUAGE plpgsql AS $$
 DECLARE
     holders bigint[] := ARRAY(
-        SELECT m.job FROM unnest(moves) m WHERE m.to_state = {FAILED} AND m.from_state IN ({CLAIMED}, {RUNNING}) AND m.lane IS NOT NULL);
+        SELECT m.job FROM unnest(moves) m
+        WHERE m.to_state = {FAILED} AND m.from_state IN ({CLAIMED}, {RUNNING}) AND m.lane IS NOT NULL);
 BEGIN
     IF holders = '{}' THEN
         RETURN moves;
@@ -184,8 +202,9 @@ END $$;
 -- Takes the jobs that ended out of their lanes, and promotes the next member where a head ended. A head's flag says
 -- whether its lane is paused.
 --
--- Each time a lane is deleted and created again, lookups of its name have one more dead row to read. One empty lane in four
--- therefore stays for a while. A name in steady use soon gets such a lane, and most that are used once go immediately.
+-- Each time a lane is deleted and created again, lookups of its name have one more dead row to read. One empty lane in
+-- four therefore stays for a while. A name in steady use soon gets such a lane, and most that are used once go
+-- immediately.
 CREATE OR REPLACE FUNCTION acta._leave_lanes(space acta.namespaces, moves acta.transition[], now_ms bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -202,23 +221,29 @@ BEGIN
         CROSS JOIN LATERAL acta._lane_size(e.lane) z
         LEFT JOIN LATERAL (
             SELECT s.at, s.place, {AWAITS_DEPENDENCIES} AS waits FROM (
-                (SELECT o.ctid AS at, o.place, o.job, o.flags FROM acta.standing o WHERE o.lane = e.lane AND o.state = {BLOCKED} AND o.place >= z.floor
+                (SELECT o.ctid AS at, o.place, o.job, o.flags FROM acta.standing o
+                 WHERE o.lane = e.lane AND o.state = {BLOCKED} AND o.place >= z.floor
                  ORDER BY o.place LIMIT 1)
                 UNION ALL
                 -- Logical replication does not copy sequences, so a later member can have an earlier place.
-                (SELECT o.ctid, o.place, o.job, o.flags FROM acta.standing o WHERE o.lane = e.lane AND o.state = {BLOCKED} ORDER BY o.place LIMIT 1)) s
+                (SELECT o.ctid, o.place, o.job, o.flags FROM acta.standing o
+                 WHERE o.lane = e.lane AND o.state = {BLOCKED} ORDER BY o.place LIMIT 1)) s
             WHERE e.lost_head AND z.live > e.ended LIMIT 1) n ON true
     ), saved AS (
         UPDATE acta.lane_sizes z
         SET live = j.live, floor = coalesce(j.place, z.floor), {COUNT_WRITE},
             -- Renewed rarely, because a change prevents a heap-only update.
-            expires_at = CASE WHEN j.live > 0 OR z.expires_at > now_ms + {LANE_KEPT_FOR} / 2 THEN z.expires_at ELSE now_ms + {LANE_KEPT_FOR} END
+            expires_at = CASE WHEN j.live > 0 OR z.expires_at > now_ms + {LANE_KEPT_FOR} / 2 THEN z.expires_at
+                              ELSE now_ms + {LANE_KEPT_FOR} END
         FROM shrunk j WHERE z.ctid = j.at AND NOT j.goes
     ), promoted AS (
         UPDATE acta.standing s
-        SET state = CASE WHEN j.waits THEN {WAITING} WHEN s.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END, generation = space.generation,
-            limit_key = CASE WHEN fair_by IS NOT NULL AND NOT j.waits AND (s.run_at > now_ms) IS NOT TRUE THEN acta._turn_key_of(fair_by, s.priority, s.job) END,
-            wait_until = CASE WHEN NOT j.waits AND (s.run_at > now_ms) IS NOT TRUE THEN acta._ready_since(s.due_at, now_ms) END,
+        SET state = CASE WHEN j.waits THEN {WAITING} WHEN s.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END,
+            generation = space.generation,
+            limit_key = CASE WHEN fair_by IS NOT NULL AND NOT j.waits AND (s.run_at > now_ms) IS NOT TRUE
+                             THEN acta._turn_key_of(fair_by, s.priority, s.job) END,
+            wait_until = CASE WHEN NOT j.waits AND (s.run_at > now_ms) IS NOT TRUE
+                              THEN acta._ready_since(s.due_at, now_ms) END,
             due_at = least(CASE WHEN s.run_at > now_ms AND NOT j.waits THEN s.run_at END, s.due_at),
             flags = s.flags | CASE WHEN j.paused THEN {LANE_PAUSED} ELSE 0 END
         FROM shrunk j WHERE s.ctid = j.next
@@ -232,22 +257,27 @@ BEGIN
     END IF;
 END $$;
 
--- Deletes a limited number of lanes that have stayed empty, and returns whether more may remain. It never waits for a lock.
+-- Deletes a limited number of lanes that have stayed empty, and returns whether more may remain. It never waits for a
+-- lock.
 --
--- The first sweep of each hour ignores the watermark, and so finds lanes that were locked or were committed late. An idle
--- ledger leaves the watermark alone.
+-- The first sweep of each hour ignores the watermark, and so finds lanes that were locked or were committed late. An
+-- idle ledger leaves the watermark alone.
 CREATE OR REPLACE FUNCTION acta._sweep_lanes(is_idle boolean, now_ms bigint) RETURNS boolean
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
-    since bigint := (SELECT CASE WHEN t.lanes_from / 3600000 = now_ms / 3600000 THEN t.lanes_from ELSE 0 END FROM tide t);
+    since bigint := (
+        SELECT CASE WHEN t.lanes_from / 3600000 = now_ms / 3600000 THEN t.lanes_from ELSE 0 END FROM tide t);
     locked bigint[] := ARRAY(
-        SELECT l.lane FROM (SELECT z.lane FROM lane_sizes z WHERE z.expires_at BETWEEN since AND now_ms ORDER BY z.expires_at) e,
-                           LATERAL (SELECT o.lane FROM lanes o WHERE o.lane = e.lane FOR UPDATE SKIP LOCKED) l
+        SELECT l.lane
+        FROM (SELECT z.lane FROM lane_sizes z WHERE z.expires_at BETWEEN since AND now_ms ORDER BY z.expires_at) e,
+             LATERAL (SELECT o.lane FROM lanes o WHERE o.lane = e.lane FOR UPDATE SKIP LOCKED) l
         LIMIT {MAX_SWEPT});
 BEGIN
     IF locked <> '{}' THEN
-        PERFORM _drop_lanes(ARRAY(SELECT l.lane FROM sized_lanes l WHERE l.lane = ANY (locked) AND l.live = 0 AND NOT l.paused));
-        UPDATE lane_sizes z SET expires_at = NULL, {COUNT_WRITE} WHERE z.ctid = ANY (ARRAY(SELECT o.at FROM unnest(locked) n, _lane_size(n) o));
+        PERFORM _drop_lanes(ARRAY(
+            SELECT l.lane FROM sized_lanes l WHERE l.lane = ANY (locked) AND l.live = 0 AND NOT l.paused));
+        UPDATE lane_sizes z SET expires_at = NULL, {COUNT_WRITE}
+        WHERE z.ctid = ANY (ARRAY(SELECT o.at FROM unnest(locked) n, _lane_size(n) o));
     END IF;
     IF cardinality(locked) < {MAX_SWEPT} AND NOT is_idle AND now_ms - since >= {TURN_INTERVAL} THEN
         UPDATE tide SET lanes_from = now_ms;

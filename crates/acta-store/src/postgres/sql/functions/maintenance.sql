@@ -27,23 +27,26 @@ BEGIN
                                        retried, waits, wait_ms, runs, run_ms, restarted)
         SELECT g.ns, g.at / 60000, sum(f.added), sum(f.claimed), sum(f.succeeded), sum(f.failed), sum(f.cancelled),
                sum(e.retried), sum(e.waits), sum(e.wait_ms), sum(e.runs), sum(e.run_ms), sum(e.restarted)
-        FROM gone g CROSS JOIN LATERAL acta._flow(g.amounts) f CROSS JOIN LATERAL acta._measures(g.amounts, g.measures) e
+        FROM gone g
+        CROSS JOIN LATERAL acta._flow(g.amounts) f
+        CROSS JOIN LATERAL acta._measures(g.amounts, g.measures) e
         -- Copied jobs have no timestamp.
         WHERE g.at / 60000 >= acta._first_minute(now_ms)
         GROUP BY g.ns, g.at / 60000
         HAVING sum(f.added + f.claimed + f.succeeded + f.failed + f.cancelled + e.retried + e.runs + e.restarted) > 0
         ORDER BY 1, 2
         ON CONFLICT (ns, minute) DO UPDATE
-        SET added = m.added + excluded.added, claimed = m.claimed + excluded.claimed, succeeded = m.succeeded + excluded.succeeded,
-            failed = m.failed + excluded.failed, cancelled = m.cancelled + excluded.cancelled, retried = m.retried + excluded.retried,
+        SET added = m.added + excluded.added, claimed = m.claimed + excluded.claimed,
+            succeeded = m.succeeded + excluded.succeeded, failed = m.failed + excluded.failed,
+            cancelled = m.cancelled + excluded.cancelled, retried = m.retried + excluded.retried,
             waits = m.waits + excluded.waits, wait_ms = m.wait_ms + excluded.wait_ms, runs = m.runs + excluded.runs,
             run_ms = m.run_ms + excluded.run_ms, restarted = m.restarted + excluded.restarted
     )
     SELECT count(*), array_agg(DISTINCT g.ns) INTO folded, spaces FROM gone g;
 END $$;
 
--- Folds the changes, moves the watermarks of `queue` and of the queues that have changed, and deletes empty lanes. Returns
--- whether more may be pending.
+-- Folds the changes, moves the watermarks of `queue` and of the queues that have changed, and deletes empty lanes.
+-- Returns whether more may be pending.
 CREATE OR REPLACE FUNCTION acta._maintain(now_ms bigint, queue text DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -73,13 +76,18 @@ BEGIN
     -- With EXISTS, the planner might read each table as a whole.
     RETURN QUERY
     SELECT space.path
-    FROM namespaces space, _since(space.due_from, space.marked_at, now_ms) due, _since(space.prune_from, space.marked_at, now_ms) kept
+    FROM namespaces space,
+         _since(space.due_from, space.marked_at, now_ms) due,
+         _since(space.prune_from, space.marked_at, now_ms) kept
     WHERE space.path >= {FIRST_PATH} AND coalesce(
-        (SELECT true FROM standing s WHERE s.ns = space.ns AND s.due_at BETWEEN due AND now_ms AND {MAY_RECOVER} ORDER BY s.due_at LIMIT 1),
+        (SELECT true FROM standing s WHERE s.ns = space.ns AND s.due_at BETWEEN due AND now_ms AND {MAY_RECOVER}
+         ORDER BY s.due_at LIMIT 1),
         (SELECT true FROM standing s WHERE s.ns = space.ns AND s.arriving IS NOT NULL ORDER BY s.arriving LIMIT 1),
-        (SELECT true FROM standing s WHERE s.ns = space.ns AND s.prune_at BETWEEN kept AND now_ms ORDER BY s.prune_at LIMIT 1),
+        (SELECT true FROM standing s WHERE s.ns = space.ns AND s.prune_at BETWEEN kept AND now_ms
+         ORDER BY s.prune_at LIMIT 1),
         (SELECT true FROM notices n WHERE n.ns = space.ns ORDER BY n.job LIMIT 1),
-        (SELECT true FROM keys k WHERE k.ns = space.ns AND k.expires_at BETWEEN kept AND now_ms ORDER BY k.expires_at LIMIT 1),
+        (SELECT true FROM keys k WHERE k.ns = space.ns AND k.expires_at BETWEEN kept AND now_ms
+         ORDER BY k.expires_at LIMIT 1),
         (SELECT true FROM minutes m WHERE m.ns = space.ns AND m.minute < (now_ms - stale_ms) / 60000 LIMIT 1),
         (SELECT true FROM workers w WHERE w.ns = space.ns AND w.seen_at < now_ms - stale_ms LIMIT 1), false)
     ORDER BY space.path;
@@ -89,14 +97,16 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._lagging_sequences() RETURNS TABLE (sequence regclass, needed bigint)
 LANGUAGE sql AS $$
     SELECT q.name::regclass, q.needed FROM (VALUES
-        ('acta.numbers', greatest((SELECT max(greatest(job, place)) FROM acta.standing), (SELECT max(floor) - 1 FROM acta.lines))),
+        ('acta.numbers', greatest((SELECT max(greatest(job, place)) FROM acta.standing),
+                                  (SELECT max(floor) - 1 FROM acta.lines))),
         (pg_get_serial_sequence('acta.namespaces', 'ns'), (SELECT max(ns) FROM acta.namespaces)),
         (pg_get_serial_sequence('acta.names', 'number'), (SELECT max(number) FROM acta.names)),
         (pg_get_serial_sequence('acta.lanes', 'lane'), (SELECT max(lane) FROM acta.lanes)),
         (pg_get_serial_sequence('acta.events', 'event'), (SELECT max(event) FROM acta.events)),
         (pg_get_serial_sequence('acta.signals', 'signal'), (SELECT max(signal) FROM acta.signals)),
         (pg_get_serial_sequence('acta.steps', 'step'), (SELECT max(step) FROM acta.steps)),
-        (pg_get_serial_sequence('acta.foreign_members', 'member'), (SELECT max(member) FROM acta.foreign_members))) q (name, needed)
+        (pg_get_serial_sequence('acta.foreign_members', 'member'), (SELECT max(member) FROM acta.foreign_members))
+    ) q (name, needed)
     WHERE q.needed > coalesce(pg_sequence_last_value(q.name::regclass), 0)
 $$;
 
@@ -112,4 +122,5 @@ BEGIN
     PERFORM _index_all_links();
 END $$;
 COMMENT ON FUNCTION acta.repair()
-IS 'Advances the sequences, resets the claim watermarks and restores missing links. Run it as the owner after a logical-replication cutover.';
+IS 'Advances the sequences, resets the claim watermarks and restores missing links. '
+   'Run it as the owner after a logical-replication cutover.';

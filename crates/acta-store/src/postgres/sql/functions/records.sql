@@ -12,7 +12,8 @@ CREATE OR REPLACE FUNCTION acta._has_receipt(of_key text, now_ms bigint) RETURNS
 LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM pg_advisory_xact_lock({RECORD_LOCK}, hashtext(of_key));
-    RETURN ((SELECT r.expires_at FROM acta.records r WHERE r.kind = 'claim' AND r.key = of_key) > acta._now(now_ms)) IS TRUE;
+    RETURN ((SELECT r.expires_at FROM acta.records r WHERE r.kind = 'claim' AND r.key = of_key)
+            > acta._now(now_ms)) IS TRUE;
 END $$;
 
 CREATE OR REPLACE FUNCTION acta._keep_receipt(of_key text, claimed bigint[], now_ms bigint) RETURNS void
@@ -20,15 +21,16 @@ LANGUAGE plpgsql AS $$
 BEGIN
     INSERT INTO acta.records (kind, key, value, expires_at)
     SELECT 'claim', of_key,
-           json_agg(json_build_array((SELECT j.id FROM acta.jobs j WHERE j.job = s.job), s.fence) ORDER BY s.priority DESC, s.place),
+           json_agg(json_build_array((SELECT j.id FROM acta.jobs j WHERE j.job = s.job), s.fence)
+                    ORDER BY s.priority DESC, s.place),
            max(s.lease_expires_at)
     FROM acta.standing s WHERE s.job = ANY (claimed)
     ON CONFLICT (kind, key) DO UPDATE SET value = excluded.value, expires_at = excluded.expires_at;
     PERFORM acta._remove_expired_records(now_ms);
 END $$;
 
--- Makes the commit wait for synchronous standbys even if the transaction has changed nothing. An answer such as "already done"
--- rests on an earlier commit, whose own wait may have been cut short.
+-- Makes the commit wait for synchronous standbys even if the transaction has changed nothing. An answer such as
+-- "already done" rests on an earlier commit, whose own wait may have been cut short.
 CREATE OR REPLACE FUNCTION acta._await_standbys() RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -44,7 +46,8 @@ DECLARE
     written tid;
 BEGIN
     INSERT INTO records (kind, key, value, expires_at)
-    SELECT 'probe', pg_backend_pid(), string_agg(encode(sha512(int4send(n)), 'hex'), ''), 0 FROM generate_series(0, bytes / 128) n
+    SELECT 'probe', pg_backend_pid(), string_agg(encode(sha512(int4send(n)), 'hex'), ''), 0
+    FROM generate_series(0, bytes / 128) n
     RETURNING ctid INTO written;
     DELETE FROM records WHERE ctid = written;
 END $$;

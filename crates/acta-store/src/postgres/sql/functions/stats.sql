@@ -6,17 +6,23 @@
 CREATE OR REPLACE FUNCTION acta._flow(amounts integer[], OUT added bigint, OUT claimed bigint, OUT succeeded bigint,
                                       OUT failed bigint, OUT cancelled bigint)
 LANGUAGE sql IMMUTABLE AS $$
-    SELECT greatest((SELECT sum(a) FROM unnest(amounts) a), 0), greatest(amounts[{CLAIMED} + 1], 0)::bigint, greatest(amounts[{SUCCEEDED} + 1], 0)::bigint,
-           greatest(amounts[{FAILED} + 1], 0)::bigint + greatest(amounts[{FAILED} + {BUSINESS} + 1], 0), greatest(amounts[{CANCELLED} + 1], 0)::bigint
+    SELECT greatest((SELECT sum(a) FROM unnest(amounts) a), 0),
+           greatest(amounts[{CLAIMED} + 1], 0)::bigint,
+           greatest(amounts[{SUCCEEDED} + 1], 0)::bigint,
+           greatest(amounts[{FAILED} + 1], 0)::bigint + greatest(amounts[{FAILED} + {BUSINESS} + 1], 0),
+           greatest(amounts[{CANCELLED} + 1], 0)::bigint
 $$;
 
--- Derives the measures from a row of deltas (acta-core: Measures). Only a restart moves jobs from a final state to another.
+-- Derives the measures from a row of deltas (acta-core: Measures). Only a restart moves jobs from a final state to
+-- another.
 CREATE OR REPLACE FUNCTION acta._measures(amounts integer[], measures bigint[])
 RETURNS TABLE (retried bigint, waits bigint, wait_ms bigint, runs bigint, run_ms bigint, restarted bigint)
 LANGUAGE sql IMMUTABLE ROWS 1 AS $$
-    SELECT coalesce(measures[1], 0), coalesce(measures[2], 0), coalesce(measures[3], 0), coalesce(measures[4], 0), coalesce(measures[5], 0),
+    SELECT coalesce(measures[1], 0), coalesce(measures[2], 0), coalesce(measures[3], 0),
+           coalesce(measures[4], 0), coalesce(measures[5], 0),
            CASE WHEN amounts[{BLOCKED} + 1] > 0 OR amounts[{READY} + 1] > 0
-                THEN -least(amounts[{FAILED} + 1], 0) - least(amounts[{FAILED} + {BUSINESS} + 1], 0) - least(amounts[{CANCELLED} + 1], 0)
+                THEN -least(amounts[{FAILED} + 1], 0) - least(amounts[{FAILED} + {BUSINESS} + 1], 0)
+                     - least(amounts[{CANCELLED} + 1], 0)
                 ELSE 0 END::bigint
 $$;
 
@@ -24,7 +30,9 @@ $$;
 -- stopped.
 CREATE OR REPLACE FUNCTION acta._heartbeat_of(
     worker json, queue text, rows bigint[], ids text[], fences bigint[], robots text[], lease bigint, now_ms bigint
-) RETURNS TABLE (fault text, state smallint, fence bigint, holder text, lease_expires_at bigint, cancel_requested boolean)
+) RETURNS TABLE (
+    fault text, state smallint, fence bigint, holder text, lease_expires_at bigint, cancel_requested boolean
+)
 LANGUAGE plpgsql {STABLE_PLANS} AS $$
 #variable_conflict use_column
 DECLARE

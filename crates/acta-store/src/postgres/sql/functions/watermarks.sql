@@ -1,7 +1,8 @@
--- Where scans begin. Without watermarks, they would read every dead index entry that vacuum has not removed, which under an
--- old snapshot is all of them. One process at a time moves them; see acta._maintain.
+-- Where scans begin. Without watermarks, they would read every dead index entry that vacuum has not removed, which
+-- under an old snapshot is all of them. One process at a time moves them; see acta._maintain.
 
--- The transactions that are writing to the ledger. `transaction` is null for a prepared one, because preparing changes its id.
+-- The transactions that are writing to the ledger. `transaction` is null for a prepared one, because preparing changes
+-- its id.
 CREATE OR REPLACE FUNCTION acta._writers() RETURNS TABLE (transaction text, is_own boolean)
 LANGUAGE sql AS $$
     SELECT CASE WHEN l.pid IS NOT NULL THEN l.virtualtransaction END, l.objid = 1 FROM pg_catalog.pg_locks l
@@ -9,8 +10,8 @@ LANGUAGE sql AS $$
       AND l.database = (SELECT d.oid FROM pg_catalog.pg_database d WHERE d.datname = current_database())
 $$;
 
--- Advances the claim watermarks of these queues to the first fresh job, but never past a number that an uncommitted enqueue may hold.
--- Jobs enqueued in an application's transaction are never fresh.
+-- Advances the claim watermarks of these queues to the first fresh job, but never past a number that an uncommitted
+-- enqueue may hold. Jobs enqueued in an application's transaction are never fresh.
 CREATE OR REPLACE FUNCTION acta._raise_watermarks(spaces integer[]) RETURNS void
 LANGUAGE plpgsql {STABLE_PLANS} AS $$
 DECLARE
@@ -47,8 +48,8 @@ LANGUAGE sql STABLE AS $$
     SELECT unnest(ARRAY[0, n.generation - 1, n.generation]) FROM acta.namespaces n WHERE n.ns = of_ns
 $$;
 
--- Locks a queue's row if it is free and still has this version. A writer may have lowered a watermark since it was read.
--- Callers sort their queues first, which finishes all scans before the first lock.
+-- Locks a queue's row if it is free and still has this version. A writer may have lowered a watermark since it was
+-- read. Callers sort their queues first, which finishes all scans before the first lock.
 CREATE OR REPLACE FUNCTION acta._lock_unchanged(of_ns integer, version xid) RETURNS SETOF integer
 LANGUAGE sql AS $$
     SELECT n.ns FROM acta.namespaces n WHERE n.ns = of_ns AND n.xmin = version FOR NO KEY UPDATE SKIP LOCKED
@@ -67,14 +68,16 @@ LANGUAGE sql STABLE AS $$
     SELECT s.job FROM acta.standing s WHERE {IS_PROMOTED} AND s.generation NOT IN (SELECT acta._generations(s.ns))
 $$;
 
--- Notes the writers for these queues, and acts once those have ended. Later writers use the current generation and later due
--- times. So the watermark of due times advances, and a new generation begins if the previous one has no jobs left.
+-- Notes the writers for these queues, and acts once those have ended. Later writers use the current generation and
+-- later due times. So the watermark of due times advances, and a new generation begins if the previous one has no jobs
+-- left.
 CREATE OR REPLACE FUNCTION acta._turn_generations(spaces integer[], now_ms bigint) RETURNS void
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
     writers text[];
 BEGIN
-    spaces := ARRAY(SELECT n.ns FROM namespaces n WHERE n.ns = ANY (spaces) AND abs(now_ms - n.noted_at) >= {TURN_INTERVAL});
+    spaces := ARRAY(SELECT n.ns FROM namespaces n
+                    WHERE n.ns = ANY (spaces) AND abs(now_ms - n.noted_at) >= {TURN_INTERVAL});
     IF spaces = '{}' THEN
         RETURN;
     END IF;
@@ -86,12 +89,14 @@ BEGIN
     WITH judged AS MATERIALIZED (
         SELECT n.ns, n.xmin AS version,
                CASE WHEN b.until IS NULL THEN n.due_from ELSE least(b.until, (
-                   SELECT min(s.due_at) FROM standing s WHERE s.ns = n.ns AND s.due_at BETWEEN n.due_from AND b.until)) END AS due_from,
+                   SELECT min(s.due_at) FROM standing s
+                   WHERE s.ns = n.ns AND s.due_at BETWEEN n.due_from AND b.until)) END AS due_from,
                b.until IS NOT NULL AND (
                    SELECT s.job FROM standing s WHERE s.ns = n.ns AND s.generation = n.generation - 1 AND {IS_PROMOTED}
                    ORDER BY s.name DESC, s.priority, s.place DESC LIMIT 1) IS NULL AS turns
         FROM namespaces n,
-             LATERAL (SELECT CASE WHEN writers = '{}' THEN now_ms WHEN n.awaited IS NOT NULL THEN least(n.noted_at, now_ms) END - 1000 AS until) b
+             LATERAL (SELECT CASE WHEN writers = '{}' THEN now_ms
+                                 WHEN n.awaited IS NOT NULL THEN least(n.noted_at, now_ms) END - 1000 AS until) b
         WHERE n.ns = ANY (spaces) AND (n.awaited && writers) IS NOT TRUE
     )
     UPDATE namespaces n

@@ -20,13 +20,15 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
 ON CONFLICT (id) DO UPDATE SET sha256 = $5, size = $6, fence = $7, expires_at = $9, job = $10
 
 -- name: save_chunk
-INSERT INTO acta.attachment_chunks (id, nth, bytes) VALUES ($1, $2, $3) ON CONFLICT (id, nth) DO UPDATE SET bytes = excluded.bytes
+INSERT INTO acta.attachment_chunks (id, nth, bytes) VALUES ($1, $2, $3)
+ON CONFLICT (id, nth) DO UPDATE SET bytes = excluded.bytes
 
 -- name: stored_bytes
 SELECT coalesce(sum(octet_length(bytes)), 0) FROM acta.attachment_chunks WHERE id = $1
 
 -- name: read_chunk
-SELECT bytes FROM acta.attachment_chunks WHERE id = $2 AND nth = $3 AND (SELECT a.job FROM acta.attachments a WHERE a.id = $2) = $1
+SELECT bytes FROM acta.attachment_chunks
+WHERE id = $2 AND nth = $3 AND (SELECT a.job FROM acta.attachments a WHERE a.id = $2) = $1
 
 -- name: upload_chunk
 SELECT bytes FROM acta.attachment_chunks WHERE id = $1 AND nth = $2

@@ -11,7 +11,9 @@ SELECT acta._admit($1, $2)
 SELECT acta._arrivals($1) IS NOT NULL
 
 -- name: hold_head
-SELECT 1 FROM acta.standing WHERE state BETWEEN {READY} AND {WAITING} AND lane = (SELECT l.lane FROM acta.lanes l WHERE l.ns = $1 AND l.name = $2) FOR UPDATE
+SELECT 1 FROM acta.standing
+WHERE state BETWEEN {READY} AND {WAITING} AND lane = (SELECT l.lane FROM acta.lanes l WHERE l.ns = $1 AND l.name = $2)
+FOR UPDATE
 
 -- name: hold_lane
 SELECT 1 FROM acta.lanes WHERE ns = $1 AND name = $2 FOR UPDATE

@@ -1,7 +1,8 @@
 -- Concurrency and rate limits.
 
 -- name: slots
-SELECT (SELECT j.id FROM acta.jobs j WHERE j.job = s.job), nullif(s.limit_key, '') FROM acta.standing s WHERE s.ns = $1 AND {HOLDS_SLOT}
+SELECT (SELECT j.id FROM acta.jobs j WHERE j.job = s.job), nullif(s.limit_key, '')
+FROM acta.standing s WHERE s.ns = $1 AND {HOLDS_SLOT}
 
 -- name: limit_key
 SELECT nullif(CASE WHEN {HOLDS_SLOT} OR ({IS_PARKED} AND s.limit_key NOT LIKE '~%') THEN s.limit_key ELSE (

@@ -1,5 +1,5 @@
--- Migrations. Names in lower case and braces are filled in at run time. These statements run against the schemas of other
--- releases, so they call none of the ledger's functions.
+-- Migrations. Names in lower case and braces are filled in at run time. These statements run against the schemas of
+-- other releases, so they call none of the ledger's functions.
 
 -- name: format
 SELECT format, oldest_format FROM acta.ledger
@@ -8,8 +8,8 @@ SELECT format, oldest_format FROM acta.ledger
 SELECT EXISTS (SELECT FROM acta.migration_steps WHERE version > (SELECT max(m.version) FROM acta.migrations m))
 
 -- name: schema_outline
-SELECT to_regclass('acta.migrations') IS NOT NULL, to_regclass('acta.jobs') IS NOT NULL, current_setting('server_encoding'),
-       to_regclass('acta.migration_steps') IS NOT NULL
+SELECT to_regclass('acta.migrations') IS NOT NULL, to_regclass('acta.jobs') IS NOT NULL,
+       current_setting('server_encoding'), to_regclass('acta.migration_steps') IS NOT NULL
 
 -- name: migration_history
 SELECT version, name FROM acta.migrations ORDER BY version
@@ -18,7 +18,8 @@ SELECT version, name FROM acta.migrations ORDER BY version
 -- One statement, because the last step of a migration changes all three tables.
 SELECT g.format, g.oldest_format, h.versions, h.names, s.versions, s.steps
 FROM acta.ledger g,
-     (SELECT array_agg(version ORDER BY version) AS versions, array_agg(name ORDER BY version) AS names FROM acta.migrations) h,
+     (SELECT array_agg(version ORDER BY version) AS versions, array_agg(name ORDER BY version) AS names
+      FROM acta.migrations) h,
      (SELECT array_agg(version) AS versions, array_agg(step) AS steps FROM acta.migration_steps WHERE is_done) s
 
 -- name: live_processes
@@ -44,16 +45,27 @@ SELECT pg_try_advisory_xact_lock({LEDGER_LOCK}, 0)
 
 -- name: take_migration_lock
 -- Waiting for it would deadlock with the other migration's index build, which waits for every older transaction.
-DO $$ BEGIN IF NOT pg_try_advisory_{scope}lock({LEDGER_LOCK}, 0) THEN RAISE 'another migration is running'; END IF; END $$;
+DO $$
+BEGIN
+    IF NOT pg_try_advisory_{scope}lock({LEDGER_LOCK}, 0) THEN
+        RAISE 'another migration is running';
+    END IF;
+END $$;
 
 -- name: check_unfinished
 -- Part of every step, in case another migration has overtaken this one.
-DO $$ BEGIN IF EXISTS (SELECT FROM acta.migrations WHERE version >= {version}) THEN RAISE 'another migration has finished'; END IF; END $$;
+DO $$
+BEGIN
+    IF EXISTS (SELECT FROM acta.migrations WHERE version >= {version}) THEN
+        RAISE 'another migration has finished';
+    END IF;
+END $$;
 
 -- name: check_unchanged
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM acta.migrations) <> {version} OR (SELECT count(*) FROM acta.migration_steps WHERE is_done) <> {steps} THEN
+    IF (SELECT max(version) FROM acta.migrations) <> {version}
+       OR (SELECT count(*) FROM acta.migration_steps WHERE is_done) <> {steps} THEN
         RAISE 'the ledger has changed since this script was printed; print it again';
     END IF;
 END $$;
@@ -71,7 +83,8 @@ SELECT pg_advisory_xact_lock({LEDGER_LOCK}, 5);
 SELECT pg_advisory_xact_lock({LEDGER_LOCK}, 1)
 
 -- name: exclude_writers
--- They lock tables in their own order, and would deadlock with DDL. Applications come first, so that workers go on meanwhile.
+-- They lock tables in their own order, and would deadlock with DDL. Applications come first, so that workers go on
+-- meanwhile.
 SET LOCAL lock_timeout = {wait_ms};
 SELECT pg_advisory_xact_lock({LEDGER_LOCK}, 2);
 SET LOCAL lock_timeout = 200;
@@ -83,22 +96,28 @@ DO $$
 DECLARE
     entry regclass;
 BEGIN
-    FOR entry IN SELECT c.oid FROM pg_catalog.pg_class c
-                 WHERE c.relnamespace = to_regnamespace('acta') AND c.relkind = 'r' AND pg_has_role(c.relowner, 'USAGE') ORDER BY c.oid
+    FOR entry IN
+        SELECT c.oid FROM pg_catalog.pg_class c
+        WHERE c.relnamespace = to_regnamespace('acta') AND c.relkind = 'r' AND pg_has_role(c.relowner, 'USAGE')
+        ORDER BY c.oid
     LOOP
         EXECUTE format('LOCK TABLE %s IN {mode} MODE', entry);
     END LOOP;
 END $$;
 
 -- name: lock_holders
--- The transactions that keep a step from its locks: of the ledger's own writers if $1, or else of all that use its tables.
+-- The transactions that keep a step from its locks: of the ledger's own writers if $1, or else of all that use its
+-- tables.
 SELECT DISTINCT l.virtualtransaction,
-       coalesce('process ' || l.pid || coalesce(' (' || nullif(a.application_name, '') || ')', ''), 'a prepared transaction')
+       coalesce('process ' || l.pid || coalesce(' (' || nullif(a.application_name, '') || ')', ''),
+                'a prepared transaction')
 FROM pg_catalog.pg_locks l LEFT JOIN pg_catalog.pg_stat_activity a USING (pid)
 WHERE l.granted AND l.pid IS DISTINCT FROM pg_backend_pid()
   AND l.database = (SELECT d.oid FROM pg_catalog.pg_database d WHERE d.datname = current_database())
-  AND (l.locktype = 'advisory' AND l.classid = {LEDGER_LOCK} AND l.objsubid = 2 AND (l.objid = 1 OR l.objid = 2 AND NOT $1)
-       OR NOT $1 AND l.relation IN (SELECT c.oid FROM pg_catalog.pg_class c WHERE c.relnamespace = to_regnamespace('acta')))
+  AND (l.locktype = 'advisory' AND l.classid = {LEDGER_LOCK} AND l.objsubid = 2
+       AND (l.objid = 1 OR l.objid = 2 AND NOT $1)
+       OR NOT $1 AND l.relation IN (
+           SELECT c.oid FROM pg_catalog.pg_class c WHERE c.relnamespace = to_regnamespace('acta')))
 ORDER BY 2
 
 -- name: index_state
@@ -106,8 +125,10 @@ ORDER BY 2
 SELECT i.indisvalid, (
     SELECT CASE WHEN p.current_locker_pid <> 0 THEN 'waiting for the transaction of process ' || p.current_locker_pid
                 WHEN p.tuples_total > 0 THEN p.phase || ', ' || 100 * p.tuples_done / p.tuples_total || '%'
-                WHEN p.blocks_total > 0 THEN p.phase || ', ' || 100 * p.blocks_done / p.blocks_total || '%' ELSE p.phase END
-    FROM pg_catalog.pg_stat_progress_create_index p WHERE p.index_relid = i.indexrelid AND p.datname = current_database() LIMIT 1)
+                WHEN p.blocks_total > 0 THEN p.phase || ', ' || 100 * p.blocks_done / p.blocks_total || '%'
+                ELSE p.phase END
+    FROM pg_catalog.pg_stat_progress_create_index p
+    WHERE p.index_relid = i.indexrelid AND p.datname = current_database() LIMIT 1)
 FROM (SELECT) one LEFT JOIN pg_catalog.pg_index i ON i.indexrelid = to_regclass('acta.{index}')
 
 -- name: rewrite
@@ -123,11 +144,14 @@ BEGIN
         IF EXISTS (SELECT FROM acta.migrations m WHERE m.version = {version}) THEN
             RAISE 'another migration has finished';
         END IF;
-        low := coalesce((SELECT s.position FROM acta.migration_steps s WHERE (s.version, s.step) = ({version}, '{step}')), -1);
-        EXECUTE 'SELECT coalesce(max({key}), $1), count(*) FROM (SELECT {key} FROM acta.{table} WHERE {key} > $1 ORDER BY {key} LIMIT {rows}) k'
+        low := coalesce((
+            SELECT s.position FROM acta.migration_steps s WHERE (s.version, s.step) = ({version}, '{step}')), -1);
+        EXECUTE 'SELECT coalesce(max({key}), $1), count(*) '
+                'FROM (SELECT {key} FROM acta.{table} WHERE {key} > $1 ORDER BY {key} LIMIT {rows}) k'
         INTO high, batch USING low;
         EXECUTE $sql${sql}$sql$ USING low, high;
-        INSERT INTO acta.migration_steps (version, step, position, is_done) VALUES ({version}, '{step}', high, batch < {rows})
+        INSERT INTO acta.migration_steps (version, step, position, is_done)
+        VALUES ({version}, '{step}', high, batch < {rows})
         ON CONFLICT (version, step) DO UPDATE SET position = excluded.position, is_done = excluded.is_done;
         EXIT WHEN batch < {rows} OR NOT {repeats};
         COMMIT;
@@ -142,7 +166,8 @@ WHERE (s.version, s.step) = ({version}, '{step}')
 
 -- name: note_functions
 -- Precedes the installation of a release's functions, which gives each of them a new row version.
-SELECT set_config('acta.earlier_functions', coalesce(array_agg(concat(p.oid, ' ', p.xmin, p.ctid)), '{}')::text, true) IS NULL
+SELECT set_config('acta.earlier_functions',
+                  coalesce(array_agg(concat(p.oid, ' ', p.xmin, p.ctid)), '{}')::text, true) IS NULL
 FROM pg_catalog.pg_proc p WHERE p.pronamespace = 'acta'::regnamespace;
 
 -- name: retire_functions
@@ -154,14 +179,18 @@ DECLARE
 BEGIN
     FOR entry IN
         WITH functions AS (
-            SELECT p.*, concat(p.oid, ' ', p.xmin, p.ctid) <> ALL (current_setting('acta.earlier_functions')::text[]) AS is_current
+            SELECT p.*,
+                   concat(p.oid, ' ', p.xmin, p.ctid) <> ALL (current_setting('acta.earlier_functions')::text[])
+                       AS is_current
             FROM pg_catalog.pg_proc p WHERE p.pronamespace = 'acta'::regnamespace)
         SELECT p.oid, p.oid::regprocedure AS signature, p.is_current,
-               substring(obj_description(p.oid, 'pg_proc') FROM '^Not used from format ([0-9]+) on\.$')::integer AS unused_from,
+               substring(obj_description(p.oid, 'pg_proc')
+                         FROM '^Not used from format ([0-9]+) on\.$')::integer AS unused_from,
                -- A successor with further optional parameters takes the same calls, which would then be ambiguous.
                EXISTS (SELECT FROM functions n
                        WHERE n.proname = p.proname AND n.is_current AND n.pronargs - n.pronargdefaults <= p.pronargs
-                         AND starts_with(n.proargtypes::text || ' ', ltrim(p.proargtypes::text || ' '))) AS has_successor
+                         AND starts_with(n.proargtypes::text || ' ', ltrim(p.proargtypes::text || ' '))
+               ) AS has_successor
         FROM functions p
     LOOP
         IF entry.is_current THEN

@@ -27,7 +27,8 @@ ORDER BY number
 SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces WHERE lower(path) = lower($1 COLLATE "C")
 
 -- name: namespaces
-SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces WHERE path >= {FIRST_PATH} ORDER BY lower(path) COLLATE "C"
+SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces
+WHERE path >= {FIRST_PATH} ORDER BY lower(path) COLLATE "C"
 
 -- name: numbers
 SELECT acta._numbers($1)
@@ -37,8 +38,9 @@ SELECT acta._numbers($1)
 UPDATE acta.names
 SET is_defined = true, lane = $2, priority = $3, max_attempts = $4, retryable = $5, backoff = $6, lease_ms = $7,
     retention_ms = $8, timeout_ms = $9
-WHERE name = $1 AND (NOT is_defined OR (lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms, timeout_ms)
-                                       IS DISTINCT FROM ($2, $3, $4, $5, $6, $7, $8, $9))
+WHERE name = $1
+  AND (NOT is_defined OR (lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms, timeout_ms)
+                         IS DISTINCT FROM ($2, $3, $4, $5, $6, $7, $8, $9))
 
 -- name: save_namespace_paused
 UPDATE acta.namespaces SET paused = $2 WHERE ns = $1
@@ -57,7 +59,8 @@ FROM unnest($1) WITH ORDINALITY q (path, nth) ORDER BY q.nth
 -- The latest pause or resume of each of these queues.
 SELECT e.*, q.ns FROM unnest($1) q (ns), LATERAL (
     SELECT job, at, kind, lane, fence, actor, reason, run_at, exception FROM acta.events
-    WHERE ns = q.ns AND lane IS NULL AND job IS NULL AND kind IN ('paused', 'resumed') ORDER BY lane DESC, event DESC LIMIT 1) e
+    WHERE ns = q.ns AND lane IS NULL AND job IS NULL AND kind IN ('paused', 'resumed')
+    ORDER BY lane DESC, event DESC LIMIT 1) e
 
 -- name: lock_namespace
 SELECT FROM acta.namespaces WHERE ns = $1 FOR NO KEY UPDATE

@@ -25,7 +25,8 @@ SELECT job FROM acta.details WHERE exception IS NOT NULL AND job BETWEEN $1 AND 
 SELECT f.job, f.ns, f.state, f.at, f.exception
 FROM (SELECT d.job, s.ns, s.state, coalesce(s.finished_at, s.claimed_at) AS at, d.exception,
              sum(octet_length(d.exception)) OVER (ORDER BY d.job DESC ROWS UNBOUNDED PRECEDING) AS total
-      FROM acta.details d, LATERAL (SELECT ns, state, finished_at, claimed_at FROM acta.standing WHERE job = d.job LIMIT 1) s
+      FROM acta.details d,
+           LATERAL (SELECT ns, state, finished_at, claimed_at FROM acta.standing WHERE job = d.job LIMIT 1) s
       WHERE d.exception IS NOT NULL AND d.job < $2 AND d.handled_in IS NULL
         AND s.state NOT IN ({WAITING}, {SUCCEEDED}, {CANCELLED}) AND s.ns = ANY ($1)
       ORDER BY d.job DESC LIMIT $3) f
@@ -46,13 +47,16 @@ ORDER BY j.job DESC LIMIT $3
 WITH RECURSIVE g (ns, counter, name) AS (
     SELECT (q ->> 0)::integer, (q ->> 1)::integer, -1 FROM json_array_elements($4::json) q
     UNION ALL
-    SELECT ns, counter, (SELECT name FROM acta.standing WHERE attempts >= 0 AND ns = g.ns AND state + (flags & {BUSINESS}) = g.counter AND name > g.name
-                         ORDER BY name LIMIT 1)
+    SELECT ns, counter, (
+        SELECT name FROM acta.standing
+        WHERE attempts >= 0 AND ns = g.ns AND state + (flags & {BUSINESS}) = g.counter AND name > g.name
+        ORDER BY name LIMIT 1)
     FROM g WHERE name IS NOT NULL
 )
 SELECT s.job FROM g CROSS JOIN LATERAL (
     SELECT job FROM acta.standing
-    WHERE attempts >= 0 AND ns = g.ns AND state + (flags & {BUSINESS}) = g.counter AND name = g.name AND job + 0 BETWEEN $1 AND $2
+    WHERE attempts >= 0 AND ns = g.ns AND state + (flags & {BUSINESS}) = g.counter AND name = g.name
+      AND job + 0 BETWEEN $1 AND $2
     ORDER BY job + 0 DESC LIMIT $3) s
 WHERE g.name >= 0 AND ($5 IS NULL OR g.name = (SELECT number FROM acta.names WHERE name = $5))
 ORDER BY s.job DESC LIMIT $3
@@ -63,22 +67,26 @@ SELECT r.job FROM unnest($1) q (ns), LATERAL (
     WITH RECURSIVE g (name) AS (
         SELECT -1
         UNION ALL
-        SELECT (SELECT name FROM acta.standing WHERE attempts >= 0 AND ns = q.ns AND state + (flags & {BUSINESS}) = {READY} AND name > g.name
+        SELECT (SELECT name FROM acta.standing
+                WHERE attempts >= 0 AND ns = q.ns AND state + (flags & {BUSINESS}) = {READY} AND name > g.name
                 ORDER BY name LIMIT 1)
         FROM g WHERE name IS NOT NULL
     )
     SELECT s.job FROM g, LATERAL (
-        SELECT job FROM acta.standing WHERE attempts >= 0 AND ns = q.ns AND state + (flags & {BUSINESS}) = {READY} AND name = g.name
+        SELECT job FROM acta.standing
+        WHERE attempts >= 0 AND ns = q.ns AND state + (flags & {BUSINESS}) = {READY} AND name = g.name
         ORDER BY job + 0 LIMIT $2) s
     WHERE g.name >= 0 ORDER BY s.job LIMIT $2) r
 
 -- name: load
 -- The columns of acta.whole, with payloads and outputs if $2. Measuring a text does not read it. The underscores
 -- avoid the names of columns that a later release may add.
-SELECT w.job, w.state, w.place, w.priority, w.lane_number, w.flags, w.attempts, w.max_attempts, w.fence, w.lost_leases, w.run_at,
-       w.expires_at, w.wait_until, w.lease_expires_at, w.claimed_by, w.claimed_at, w.finished_at, w.retention_ms, w.prune_at, w.settled,
-       w.settled_run_at, w.id, w.name, w.lane, w.key, w.dedup_key, CASE WHEN $2 THEN w.payload ELSE 'null' END, w.created_at, w.backoff,
-       w.lease_ms, w.traceparent, w.attributes, w.wait, w.progress, w.started_at, CASE WHEN $2 THEN w.output END, w.exception, w.ns
+SELECT w.job, w.state, w.place, w.priority, w.lane_number, w.flags, w.attempts, w.max_attempts, w.fence, w.lost_leases,
+       w.run_at, w.expires_at, w.wait_until, w.lease_expires_at, w.claimed_by, w.claimed_at, w.finished_at,
+       w.retention_ms, w.prune_at, w.settled, w.settled_run_at,
+       w.id, w.name, w.lane, w.key, w.dedup_key, CASE WHEN $2 THEN w.payload ELSE 'null' END, w.created_at, w.backoff,
+       w.lease_ms, w.traceparent, w.attributes,
+       w.wait, w.progress, w.started_at, CASE WHEN $2 THEN w.output END, w.exception, w.ns
 FROM (SELECT w.*, i.nth AS _nth, sum(w._bytes) OVER (ORDER BY i.nth) AS _total
       FROM unnest($1) WITH ORDINALITY i (job, nth), LATERAL (
           SELECT *, coalesce(octet_length(exception), 0)

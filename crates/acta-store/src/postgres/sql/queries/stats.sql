@@ -19,8 +19,8 @@ ORDER BY t.minute
 
 -- name: measures
 -- Like `minutes`.
-SELECT t.minute, sum(t.retried)::bigint, sum(t.waits)::bigint, sum(t.wait_ms)::bigint, sum(t.runs)::bigint, sum(t.run_ms)::bigint,
-       sum(t.restarted)::bigint, t.ns
+SELECT t.minute, sum(t.retried)::bigint, sum(t.waits)::bigint, sum(t.wait_ms)::bigint, sum(t.runs)::bigint,
+       sum(t.run_ms)::bigint, sum(t.restarted)::bigint, t.ns
 FROM (SELECT m.ns, m.minute, m.retried, m.waits, m.wait_ms, m.runs, m.run_ms, m.restarted
       FROM acta.minutes m WHERE m.ns = ANY ($1) AND m.minute >= $2
       UNION ALL
@@ -31,12 +31,14 @@ GROUP BY t.ns, t.minute
 HAVING sum(t.retried + t.waits + t.runs + t.restarted) > 0
 
 -- name: handled_counts
-SELECT (SELECT count(*) FROM acta.details d WHERE d.handled_in = (SELECT n.ns FROM acta.namespaces n WHERE n.path = q.path))
+SELECT (SELECT count(*) FROM acta.details d
+        WHERE d.handled_in = (SELECT n.ns FROM acta.namespaces n WHERE n.path = q.path))
 FROM unnest($1::text[]) WITH ORDINALITY q (path, nth) ORDER BY q.nth
 
 -- name: remove_minutes
 DELETE FROM acta.minutes m
-WHERE m.ns = $1 AND m.minute IN (SELECT o.minute FROM acta.minutes o WHERE o.ns = $1 AND o.minute < $2 ORDER BY o.minute LIMIT $3)
+WHERE m.ns = $1
+  AND m.minute IN (SELECT o.minute FROM acta.minutes o WHERE o.ns = $1 AND o.minute < $2 ORDER BY o.minute LIMIT $3)
 
 -- name: remove_worker
 DELETE FROM acta.workers WHERE ns = $1 AND id = $2
@@ -50,7 +52,8 @@ INSERT INTO acta.workers (ns, id, robot, host, pid, version, concurrency, runnin
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
 ON CONFLICT (ns, id) DO UPDATE
 SET robot = excluded.robot, host = excluded.host, pid = excluded.pid, version = excluded.version,
-    concurrency = excluded.concurrency, running = excluded.running, started_at = excluded.started_at, seen_at = excluded.seen_at
+    concurrency = excluded.concurrency, running = excluded.running, started_at = excluded.started_at,
+    seen_at = excluded.seen_at
 
 -- name: tallies
 -- The aggregated counters, plus the deltas not yet aggregated.
@@ -64,9 +67,11 @@ GROUP BY t.ns, t.counter
 HAVING sum(t.value) > 0
 
 -- name: worker
-SELECT id, robot, host, pid, version, concurrency, running, started_at, seen_at FROM acta.workers WHERE ns = $1 AND id = $2
+SELECT id, robot, host, pid, version, concurrency, running, started_at, seen_at
+FROM acta.workers WHERE ns = $1 AND id = $2
 
 -- name: workers
 SELECT id, robot, host, pid, version, concurrency, running, started_at, seen_at, ns
-FROM (SELECT *, row_number() OVER (PARTITION BY ns ORDER BY seen_at DESC, id) AS _nth FROM acta.workers WHERE ns = ANY ($1)) w
+FROM (SELECT *, row_number() OVER (PARTITION BY ns ORDER BY seen_at DESC, id) AS _nth
+      FROM acta.workers WHERE ns = ANY ($1)) w
 WHERE _nth <= $2 ORDER BY ns, _nth

@@ -24,7 +24,8 @@ SELECT id, state, digest, expires_at, key FROM acta.keys WHERE ns = $1 AND id <>
 SELECT lane, name, live, paused FROM acta.sized_lanes WHERE ns = $1 AND (live > 0 OR paused) ORDER BY name
 
 -- name: export_signals
-SELECT g.job, g.name, g.payload FROM acta.signals g JOIN acta.standing s ON s.job = g.job WHERE s.ns = $1 ORDER BY g.signal
+SELECT g.job, g.name, g.payload FROM acta.signals g JOIN acta.standing s ON s.job = g.job
+WHERE s.ns = $1 ORDER BY g.signal
 
 -- name: export_steps
 SELECT t.job, t.name, t.value FROM acta.steps t JOIN acta.standing s ON s.job = t.job WHERE s.ns = $1 ORDER BY t.step

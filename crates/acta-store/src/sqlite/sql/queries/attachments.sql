@@ -4,7 +4,8 @@
 SELECT id, queue, name, sha256, size, fence, created_at, expires_at FROM acta_attachments WHERE id = ?1
 
 -- name: files_of_job
-SELECT id, queue, name, sha256, size, fence, created_at, expires_at FROM acta_attachments INDEXED BY acta_attachments_job WHERE job = ?1
+SELECT id, queue, name, sha256, size, fence, created_at, expires_at
+FROM acta_attachments INDEXED BY acta_attachments_job WHERE job = ?1
 
 -- name: save_file
 INSERT OR REPLACE INTO acta_attachments (id, queue, name, sha256, size, fence, created_at, expires_at, job)
@@ -17,7 +18,8 @@ INSERT OR REPLACE INTO acta_attachment_chunks (id, nth, bytes) VALUES (?1, ?2, ?
 SELECT coalesce(sum(length(bytes)), 0) FROM acta_attachment_chunks WHERE id = ?1
 
 -- name: read_chunk
-SELECT c.bytes FROM acta_attachments a CROSS JOIN acta_attachment_chunks c WHERE a.id = ?2 AND +a.job = ?1 AND c.id = ?2 AND c.nth = ?3
+SELECT c.bytes FROM acta_attachments a CROSS JOIN acta_attachment_chunks c
+WHERE a.id = ?2 AND +a.job = ?1 AND c.id = ?2 AND c.nth = ?3
 
 -- name: upload_chunk
 SELECT bytes FROM acta_attachment_chunks WHERE id = ?1 AND nth = ?2
@@ -28,7 +30,8 @@ AND +ns = (SELECT ns FROM acta_namespaces WHERE path = ?1) ORDER BY job
 
 -- name: prune_files
 -- A purge deletes them, a few chunks at a time.
-UPDATE acta_attachments INDEXED BY acta_attachments_job SET job = NULL, expires_at = 0 WHERE job IN (SELECT value FROM json_each(?1))
+UPDATE acta_attachments INDEXED BY acta_attachments_job SET job = NULL, expires_at = 0
+WHERE job IN (SELECT value FROM json_each(?1))
 
 -- name: expired_files
 SELECT id FROM acta_attachments INDEXED BY acta_attachments_expiry WHERE expires_at <= ?1 LIMIT ?2

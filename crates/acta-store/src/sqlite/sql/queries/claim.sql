@@ -15,7 +15,8 @@ SELECT EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_ready
 
 -- name: candidate
 SELECT {STATE},
-       j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes
+       j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms,
+       j.traceparent, j.attributes
 FROM acta_standing s JOIN acta_jobs j ON j.job = s.job
 WHERE s.job = ?1
 
@@ -31,7 +32,8 @@ LIMIT ?3
 -- name: candidates
 -- The candidates of one job name, in claim order, from the ready index.
 SELECT {STATE},
-       j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes
+       j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms,
+       j.traceparent, j.attributes
 FROM acta_standing s INDEXED BY acta_ready JOIN acta_jobs j ON j.job = s.job
 WHERE s.ns = ?1 AND s.name = ?2 AND s.ready_place IS NOT NULL AND s.limit_key IS NULL
   AND (s.expires_by IS NULL OR s.expires_by > ?4)

@@ -15,7 +15,8 @@ SELECT robot || ' on ' || host || ', pid ' || pid FROM acta_workers WHERE seen_a
 -- name: unlinked
 -- Counts the jobs that have fewer links than dependencies or awaited children, and names one.
 SELECT count(DISTINCT j.job), min(j.id) FROM (
-    SELECT job, 0 AS is_child, json_array_length(attributes, '$.after') AS wanted FROM acta_jobs WHERE attributes LIKE '%"after"%'
+    SELECT job, 0 AS is_child, json_array_length(attributes, '$.after') AS wanted
+    FROM acta_jobs WHERE attributes LIKE '%"after"%'
     UNION ALL
     SELECT job, 1, max(value ->> 'children') FROM acta_steps WHERE name GLOB 'acta.spawn:*' GROUP BY job) w
 CROSS JOIN acta_jobs j ON j.job = w.job CROSS JOIN acta_namespaces n ON n.ns = j.ns

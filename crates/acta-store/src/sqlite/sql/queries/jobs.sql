@@ -29,39 +29,44 @@ WHERE job = ?1
 ORDER BY event
 
 -- name: history_of_claim
-SELECT job, at, kind, lane, fence, actor, reason, run_at, exception FROM acta_events WHERE job = ?1 AND fence = ?2 ORDER BY event
+SELECT job, at, kind, lane, fence, actor, reason, run_at, exception FROM acta_events
+WHERE job = ?1 AND fence = ?2 ORDER BY event
 
 -- name: hold_last_number
 -- A no-op update that takes the database's write lock.
 UPDATE acta_counters SET value = value WHERE ns = 0 AND counter = 0 RETURNING value
 
 -- name: identity
-SELECT j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes
+SELECT j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms,
+       j.traceparent, j.attributes
 FROM acta_jobs j
 WHERE j.job = ?1
 
 -- name: insert_job
-INSERT OR FAIL INTO acta_jobs (job, id, name, lane, key, dedup_key, created_at, backoff, lease_ms, traceparent, is_foreign, ns, payload,
-                               attributes)
+INSERT OR FAIL INTO acta_jobs (job, id, name, lane, key, dedup_key, created_at, backoff, lease_ms, traceparent,
+                               is_foreign, ns, payload, attributes)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14)
 
 -- name: insert_standing
 -- A new job. The omitted columns take their defaults.
-INSERT OR FAIL INTO acta_standing (state, place, priority, flags, max_attempts, run_at, expires_at, retention_ms, ready_place,
-                           due_at, expires_by, aside, head_of, blocked_in, job, ns, name)
+INSERT OR FAIL INTO acta_standing (state, place, priority, flags, max_attempts, run_at, expires_at, retention_ms,
+                                   ready_place, due_at, expires_by, aside, head_of, blocked_in, job, ns, name)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17)
 
 -- name: last_number
 SELECT value FROM acta_counters WHERE ns = 0 AND counter = 0
 
 -- name: locate
-SELECT n.path, j.job FROM acta_jobs j CROSS JOIN acta_namespaces n ON n.ns = j.ns WHERE j.job = ?1 AND j.id = ?2 AND {IS_PRESENT}
+SELECT n.path, j.job FROM acta_jobs j CROSS JOIN acta_namespaces n ON n.ns = j.ns
+WHERE j.job = ?1 AND j.id = ?2 AND {IS_PRESENT}
 
 -- name: locate_foreign
-SELECT n.path, j.job FROM acta_jobs j CROSS JOIN acta_namespaces n ON n.ns = j.ns WHERE j.is_foreign = 1 AND j.id = ?1 AND {IS_PRESENT}
+SELECT n.path, j.job FROM acta_jobs j CROSS JOIN acta_namespaces n ON n.ns = j.ns
+WHERE j.is_foreign = 1 AND j.id = ?1 AND {IS_PRESENT}
 
 -- name: outline
-SELECT j.id, j.name, j.lane, j.key, j.dedup_key, 'null', j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes
+SELECT j.id, j.name, j.lane, j.key, j.dedup_key, 'null', j.created_at, j.backoff, j.lease_ms,
+       j.traceparent, j.attributes
 FROM acta_jobs j
 WHERE j.job = ?1
 
@@ -116,14 +121,17 @@ SELECT name, value FROM acta_steps WHERE job = ?1 ORDER BY step
 SELECT name FROM acta_steps WHERE job = ?1
 
 -- name: save_identity
-UPDATE acta_jobs SET payload = ?2, key = ?3, lease_ms = ?4, traceparent = ?5, backoff = ?6, attributes = ?7 WHERE job = ?1
+UPDATE acta_jobs SET payload = ?2, key = ?3, lease_ms = ?4, traceparent = ?5, backoff = ?6, attributes = ?7
+WHERE job = ?1
 
 -- name: save_payload
 UPDATE acta_jobs SET payload = ?2 WHERE job = ?1
 
 -- name: save_handled
 -- A null removes the member. Attributes of a later release stay.
-UPDATE acta_jobs SET attributes = nullif(json_patch(coalesce(attributes, '{}'), json_object('handled', json(?2))), '{}') WHERE job = ?1
+UPDATE acta_jobs
+SET attributes = nullif(json_patch(coalesce(attributes, '{}'), json_object('handled', json(?2))), '{}')
+WHERE job = ?1
 
 -- name: index_handled
 UPDATE acta_details SET handled_in = ?2 WHERE job = ?1
@@ -131,9 +139,9 @@ UPDATE acta_details SET handled_in = ?2 WHERE job = ?1
 -- name: replace_standing
 -- All columns of a job's state. Only a job that is held keeps its limit key.
 UPDATE acta_standing
-SET (state, place, priority, flags, attempts, max_attempts, fence, lost_leases, run_at, expires_at, wait_until, lease_expires_at,
-     claimed_by, claimed_at, finished_at, retention_ms, prune_at, settled, settled_run_at, ready_place, due_at, expires_by, aside,
-     head_of, blocked_in, unsuccessful)
+SET (state, place, priority, flags, attempts, max_attempts, fence, lost_leases, run_at, expires_at, wait_until,
+     lease_expires_at, claimed_by, claimed_at, finished_at, retention_ms, prune_at, settled, settled_run_at,
+     ready_place, due_at, expires_by, aside, head_of, blocked_in, unsuccessful)
     = (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14,
        ?15, ?16, ?17, ?18, ?19, ?20, ?21, ?22, ?23, ?24, ?25, ?26),
     limit_key = CASE WHEN ?12 IS NOT NULL THEN limit_key END

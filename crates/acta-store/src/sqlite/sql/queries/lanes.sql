@@ -7,15 +7,15 @@ INSERT INTO acta_lanes (ns, name, live, paused) VALUES (?1, ?2, 0, 0)
 SELECT lane, live, paused FROM acta_lanes WHERE ns = ?1 AND name = ?2
 
 -- name: lane_head
-SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts,
+       s.fence, s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
        s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
 FROM acta_standing s INDEXED BY acta_lane_head
 WHERE s.head_of = ?1
 
 -- name: lane_next
-SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts,
+       s.fence, s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
        s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
 FROM acta_standing s INDEXED BY acta_lane_next
 WHERE s.blocked_in = ?1

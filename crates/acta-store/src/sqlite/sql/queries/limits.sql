@@ -37,7 +37,8 @@ SELECT * FROM (SELECT name, limit_key FROM acta_standing INDEXED BY acta_parked
                WHERE ns = ?1 AND ready_place IS NOT NULL AND name = ?2 AND limit_key > ?3 ORDER BY limit_key LIMIT 1)
 UNION ALL
 SELECT * FROM (SELECT name, limit_key FROM acta_standing INDEXED BY acta_parked
-               WHERE ns = ?1 AND ready_place IS NOT NULL AND name > ?2 AND limit_key IS NOT NULL ORDER BY name, limit_key LIMIT 1)
+               WHERE ns = ?1 AND ready_place IS NOT NULL AND name > ?2 AND limit_key IS NOT NULL
+               ORDER BY name, limit_key LIMIT 1)
 
 -- name: parked
 SELECT {STATE} FROM acta_standing s INDEXED BY acta_parked
@@ -54,7 +55,8 @@ WHERE ns = ?1 AND ready_place IS NOT NULL AND name = ?2 AND limit_key >= ?3 ORDE
 
 -- name: next_parked_job
 SELECT {STATE} FROM acta_standing s INDEXED BY acta_parked
-WHERE ns = ?1 AND name = ?2 AND limit_key = ?3 AND priority = ?4 AND ready_place > ?5 AND (expires_by IS NULL OR expires_by > ?6)
+WHERE ns = ?1 AND name = ?2 AND limit_key = ?3 AND priority = ?4 AND ready_place > ?5
+  AND (expires_by IS NULL OR expires_by > ?6)
 ORDER BY ready_place LIMIT 1
 
 -- name: unpark_job

@@ -33,7 +33,8 @@ SELECT s.ns, w.job
 FROM (SELECT DISTINCT l.job, l.is_child FROM json_each(?1) e CROSS JOIN acta_links l ON l.source = e.value) w
 CROSS JOIN acta_standing s ON s.job = w.job
 WHERE NOT w.is_child
-   OR NOT EXISTS (SELECT 1 FROM acta_links o INDEXED BY acta_links_open WHERE o.job = w.job AND o.is_child = 1 AND o.status = 0)
+   OR NOT EXISTS (SELECT 1 FROM acta_links o INDEXED BY acta_links_open
+                  WHERE o.job = w.job AND o.is_child = 1 AND o.status = 0)
 UNION ALL
 SELECT l.source_ns, l.source
 FROM json_each(?1) e CROSS JOIN acta_standing s ON s.job = e.value AND s.state = 8
@@ -51,13 +52,16 @@ DELETE FROM acta_notices WHERE ns = ?1 AND job IN (SELECT job FROM acta_notices 
 RETURNING job, EXISTS (SELECT 1 FROM acta_standing s WHERE s.job = acta_notices.job)
 
 -- name: notified_queues
-SELECT n.path FROM acta_namespaces n WHERE {IS_PRESENT} AND EXISTS (SELECT 1 FROM acta_notices WHERE ns = n.ns) ORDER BY n.path
+SELECT n.path FROM acta_namespaces n
+WHERE {IS_PRESENT} AND EXISTS (SELECT 1 FROM acta_notices WHERE ns = n.ns) ORDER BY n.path
 
 -- name: failed_dependency
-SELECT source_id, status FROM acta_links INDEXED BY acta_links_failed WHERE job = ?1 AND is_child = 0 AND status > 6 ORDER BY position LIMIT 1
+SELECT source_id, status FROM acta_links INDEXED BY acta_links_failed
+WHERE job = ?1 AND is_child = 0 AND status > 6 ORDER BY position LIMIT 1
 
 -- name: unfinished
-SELECT source_id FROM acta_links INDEXED BY acta_links_open WHERE job = ?1 AND is_child = ?2 AND status = 0 ORDER BY position LIMIT ?3
+SELECT source_id FROM acta_links INDEXED BY acta_links_open
+WHERE job = ?1 AND is_child = ?2 AND status = 0 ORDER BY position LIMIT ?3
 
 -- name: child_count
 SELECT position FROM acta_links WHERE job = ?1 AND is_child = 1 ORDER BY position DESC LIMIT 1
@@ -76,7 +80,8 @@ SELECT EXISTS (SELECT 1 FROM acta_links WHERE source = ?1) OR EXISTS (SELECT 1 F
 
 -- name: keyed_child
 SELECT l.source_id FROM acta_links l CROSS JOIN acta_standing s ON s.job = l.source
-WHERE l.job = ?1 AND l.is_child = 1 AND (s.flags & 64 <> 0 OR (s.flags & 128 <> 0 AND s.state < 6)) ORDER BY l.position LIMIT 1
+WHERE l.job = ?1 AND l.is_child = 1 AND (s.flags & 64 <> 0 OR (s.flags & 128 <> 0 AND s.state < 6))
+ORDER BY l.position LIMIT 1
 
 -- name: outside_waiter
 SELECT j.id FROM acta_links l CROSS JOIN acta_standing s ON s.job = l.job CROSS JOIN acta_jobs j ON j.job = l.job
@@ -93,7 +98,8 @@ SELECT n.path, j.id
 FROM acta_details d INDEXED BY acta_details_dependents CROSS JOIN acta_standing s ON s.job = d.job
 CROSS JOIN acta_namespaces n ON n.ns = s.ns CROSS JOIN acta_jobs j ON j.job = d.job
 WHERE instr(d.exception, '"code":"dependency-failed"') > 0 AND s.state = 8 AND {IS_PRESENT}
-  AND NOT EXISTS (SELECT 1 FROM acta_links l INDEXED BY acta_links_failed WHERE l.job = d.job AND l.is_child = 0 AND l.status > 6)
+  AND NOT EXISTS (SELECT 1 FROM acta_links l INDEXED BY acta_links_failed
+                  WHERE l.job = d.job AND l.is_child = 0 AND l.status > 6)
 ORDER BY d.job LIMIT ?1
 
 -- name: needs
@@ -106,7 +112,8 @@ WITH RECURSIVE waiters (needed, job, hops, has_ended) AS (
     WHERE w.has_ended AND w.hops < ?2 AND s.state <> 6)
 SELECT w.needed, max(s.prune_at), max(s.finished_at), (SELECT name FROM acta_names WHERE number = s.name),
        (SELECT settings ->> 'retention' FROM acta_namespaces WHERE ns = s.ns)
-FROM waiters w CROSS JOIN acta_standing s ON s.job = w.job WHERE w.hops > 0 GROUP BY w.needed, s.ns, s.name, s.prune_at IS NULL
+FROM waiters w CROSS JOIN acta_standing s ON s.job = w.job
+WHERE w.hops > 0 GROUP BY w.needed, s.ns, s.name, s.prune_at IS NULL
 UNION ALL
 SELECT e.value, NULL, NULL, NULL, NULL FROM json_each(?1) e
 WHERE EXISTS (SELECT 1 FROM acta_links l INDEXED BY acta_links_open WHERE l.job = e.value AND l.status = 0)
@@ -119,14 +126,16 @@ SELECT (SELECT count(*) FROM acta_steps WHERE job = ?1 AND name NOT GLOB 'acta.w
 SELECT l.position, l.source_id, l.status, l.source,
        EXISTS (SELECT 1 FROM acta_links o WHERE o.source = l.source AND o.is_child = 0)
        OR EXISTS (SELECT 1 FROM acta_links o WHERE o.job = l.source AND o.is_child = 1)
-FROM acta_links l WHERE l.job = ?1 AND l.is_child = ?6 AND l.position > ?2 AND l.position <= ?3 AND (?4 IS NULL OR l.status = ?4)
+FROM acta_links l
+WHERE l.job = ?1 AND l.is_child = ?6 AND l.position > ?2 AND l.position <= ?3 AND (?4 IS NULL OR l.status = ?4)
 ORDER BY l.position LIMIT ?5
 
 -- name: dependents
 SELECT l.job, j.id, {LINK_STATUS}, l.job,
        EXISTS (SELECT 1 FROM acta_links o WHERE o.source = l.job AND o.is_child = 0)
        OR EXISTS (SELECT 1 FROM acta_links o WHERE o.job = l.job AND o.is_child = 1)
-FROM acta_links l INDEXED BY acta_links_source CROSS JOIN acta_standing s ON s.job = l.job CROSS JOIN acta_jobs j ON j.job = l.job
+FROM acta_links l INDEXED BY acta_links_source
+CROSS JOIN acta_standing s ON s.job = l.job CROSS JOIN acta_jobs j ON j.job = l.job
 WHERE l.source = ?1 AND l.is_child = 0 AND l.job > ?2 AND (?3 IS NULL OR {LINK_STATUS} = ?3)
 GROUP BY l.job ORDER BY l.job LIMIT ?4
 

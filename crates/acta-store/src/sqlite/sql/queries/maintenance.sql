@@ -55,7 +55,8 @@ DELETE FROM acta_keys WHERE (ns, key) IN (SELECT ns, key FROM acta_keys WHERE ns
 DELETE FROM acta_lanes WHERE lane IN (SELECT lane FROM acta_lanes WHERE ns = ?1 LIMIT ?2)
 
 -- name: purge_events
-DELETE FROM acta_events WHERE event IN (SELECT event FROM acta_events INDEXED BY acta_events_queue WHERE ns = ?1 AND job IS NULL LIMIT ?2)
+DELETE FROM acta_events
+WHERE event IN (SELECT event FROM acta_events INDEXED BY acta_events_queue WHERE ns = ?1 AND job IS NULL LIMIT ?2)
 
 -- name: purge_throttles
 DELETE FROM acta_throttles WHERE (ns, limit_key) IN (SELECT ns, limit_key FROM acta_throttles WHERE ns = ?1 LIMIT ?2)

@@ -65,7 +65,7 @@ ORDER BY name, job LIMIT ?3
 
 -- name: load
 SELECT {STATE},
-       j.id, j.name, j.lane, j.key, j.dedup_key, CASE WHEN ?2 THEN j.payload ELSE 'null' END, j.created_at, j.backoff, j.lease_ms,
-       j.traceparent, j.attributes, s.ns
+       j.id, j.name, j.lane, j.key, j.dedup_key, CASE WHEN ?2 THEN j.payload ELSE 'null' END, j.created_at, j.backoff,
+       j.lease_ms, j.traceparent, j.attributes, s.ns
 FROM acta_standing s JOIN acta_jobs j ON j.job = s.job
 WHERE s.job = ?1

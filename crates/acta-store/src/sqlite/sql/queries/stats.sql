@@ -13,7 +13,8 @@ SET added = added + excluded.added, claimed = claimed + excluded.claimed, succee
     failed = failed + excluded.failed, cancelled = cancelled + excluded.cancelled
 
 -- name: add_measures
-INSERT INTO acta_minutes (ns, minute, added, claimed, succeeded, failed, cancelled, retried, waits, wait_ms, runs, run_ms, restarted)
+INSERT INTO acta_minutes (ns, minute, added, claimed, succeeded, failed, cancelled,
+                          retried, waits, wait_ms, runs, run_ms, restarted)
 VALUES (?1, ?2, 0, 0, 0, 0, 0, ?3, ?4, ?5, ?6, ?7, ?8)
 ON CONFLICT (ns, minute) DO UPDATE
 SET retried = retried + excluded.retried, waits = waits + excluded.waits, wait_ms = wait_ms + excluded.wait_ms,
@@ -56,7 +57,8 @@ SET robot = excluded.robot, host = excluded.host, pid = excluded.pid, version = 
 UPDATE acta_counters SET value = value - ?3 WHERE ns = ?1 AND counter = ?2
 
 -- name: worker
-SELECT id, robot, host, pid, version, concurrency, running, started_at, seen_at FROM acta_workers WHERE ns = ?1 AND id = ?2
+SELECT id, robot, host, pid, version, concurrency, running, started_at, seen_at
+FROM acta_workers WHERE ns = ?1 AND id = ?2
 
 -- name: workers
 SELECT id, robot, host, pid, version, concurrency, running, started_at, seen_at

@@ -11,10 +11,11 @@ SELECT job, name, value FROM acta_foreign WHERE ns = ?1 ORDER BY member
 
 -- name: export_jobs
 -- The subquery sorts only row numbers. Sorting whole jobs would hold the queue in memory.
-SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts,
+       s.fence, s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
        s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at,
-       j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes
+       j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms,
+       j.traceparent, j.attributes
 FROM acta_standing s JOIN acta_jobs j ON j.job = s.job
 WHERE s.job IN (SELECT job FROM acta_standing WHERE ns = ?1)
 ORDER BY s.job
@@ -26,7 +27,8 @@ SELECT key, id, state, digest, expires_at FROM acta_keys WHERE ns = ?1 ORDER BY 
 SELECT lane, name, live, paused FROM acta_lanes WHERE ns = ?1 ORDER BY name
 
 -- name: export_signals
-SELECT g.job, g.name, g.payload FROM acta_signals g JOIN acta_standing s ON s.job = g.job WHERE s.ns = ?1 ORDER BY g.signal
+SELECT g.job, g.name, g.payload FROM acta_signals g JOIN acta_standing s ON s.job = g.job
+WHERE s.ns = ?1 ORDER BY g.signal
 
 -- name: export_steps
 SELECT job, name, value FROM acta_steps
