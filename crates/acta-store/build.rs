@@ -16,7 +16,7 @@ fn main() -> Result<()> {
         if target.exists() {
             fs::remove_dir_all(&target)?;
         }
-        let definitions = read(&source.join("definitions.sql")).unwrap_or_default();
+        let definitions = joined(&read(&source.join("definitions.sql")).unwrap_or_default());
         // Last to first, because a definition may use earlier ones.
         let definitions: Vec<_> =
             definitions.lines().rev().filter_map(|line| line.strip_prefix("\\set ")?.split_once(' ')).collect();
@@ -55,6 +55,12 @@ fn list_migrations(store: &str, source: &Path, target: &Path) -> Result<()> {
         ));
     }
     write(&target.with_extension("rs"), &format!("&[{}]", entries.join(",\n")))
+}
+
+/// Joins each indented line to the one before it.
+fn joined(text: &str) -> String {
+    let part = |line: &str| if line.starts_with(' ') { format!(" {}", line.trim()) } else { format!("\n{line}") };
+    text.lines().map(part).collect()
 }
 
 fn read(path: &Path) -> Result<String> {

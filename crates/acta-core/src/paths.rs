@@ -69,8 +69,8 @@ pub mod store {
     pub use crate::interface::deliver::Delivered;
     pub use crate::interface::list::{Found, LaneFilter, Overview, Page, QueueFilter};
     pub use crate::interface::{
-        amend::*, enqueue::*, failures::*, files::*, operate::*, parts::*, query::*, record::*, report::*, settle::*,
-        store::Store, transfer::*,
+        amend::*, enqueue::*, failures::*, files::*, operate::*, parts::*, query::*, record::*, report::*,
+        request::RequestKey, settle::*, store::Store, transfer::*,
     };
     pub use crate::model::spec::*;
 }

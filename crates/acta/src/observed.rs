@@ -204,6 +204,7 @@ macro_rules! observe {
     ($this:ident.add($batch:ident)) => { added(&$batch.namespace.clone(), $this.store.add($batch)).await };
     ($this:ident.enqueue($batch:ident)) => { added(&$batch.namespace.clone(), $this.store.enqueue($batch)).await };
     ($this:ident.add_once($queue:ident, $jobs:ident)) => { delivered(&$queue.clone(), $this.store.add_once($queue, $jobs)).await };
+    ($this:ident.add_request($batch:ident, $key:ident)) => { delivered(&$batch.namespace.clone(), $this.store.add_request($batch, $key)).await };
     ($this:ident.deliver($call:ident)) => { delivered(&$call.namespace.clone(), $this.store.deliver($call)).await };
     ($this:ident.claim($claim:ident)) => { claimed($claim.namespace.clone(), $this.store.claim($claim)).await };
     ($this:ident.settle($wave:ident)) => { settled(outcomes(&$wave), $this.store.settle($wave)).await };

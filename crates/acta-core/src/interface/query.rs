@@ -28,6 +28,12 @@ pub struct JobQuery {
 }
 
 impl JobQuery {
+    /// One search of [`Store::newest_by_key`](crate::Store::newest_by_key).
+    #[doc(hidden)]
+    pub fn newest_by_key(queue: &Namespace, key: &Label, before: Option<u64>) -> Self {
+        Self::new().queue(queue).key(key.as_str()).after(before).without_payloads().limit(1)
+    }
+
     /// All jobs, newest first, 50 a page.
     pub fn new() -> Self {
         Self::default().limit(50)

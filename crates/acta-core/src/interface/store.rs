@@ -12,7 +12,7 @@ use super::parts::{PartReceiver, PartSender};
 use super::*;
 use crate::compat::store::{self as released, Deliver, Enqueue, Explanation};
 use crate::model::{
-    ChildCounts, Diagnosis, Entry, JobSpec, KeyRecord, LaneView, LimitUsage, Queue, QueueConfig, Trend,
+    ChildCounts, Diagnosis, Entry, Identity, JobSpec, KeyRecord, LaneView, LimitUsage, Queue, QueueConfig, Trend,
 };
 use crate::value::{
     Attachment, AttachmentId, Error, Format, JobId, Json, Label, Namespace, Result, State, Timestamp, digest,
@@ -40,6 +40,12 @@ forwardable!(
         /// The delivery key is also the deduplication key of a job that has none. It stays taken as long as a tombstone.
         async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
             released::add_once(self, namespace, jobs).await
+        }
+
+        /// Like [`Store::add`], and adds nothing if it is a repeat. It refuses a key that a different request has used.
+        /// The default needs a second commit for the key.
+        async fn add_request(&self, batch: JobBatch, key: RequestKey) -> Result<Vec<Delivered>> {
+            request::record_then_add(self, batch, key).await
         }
 
         /// Keeps the deliveries with these keys from being accepted, unless they already were. Returns one result each.
@@ -208,6 +214,21 @@ forwardable!(
                 }
             }
             Ok(records)
+        }
+
+        /// For each key, the newest job that has it as its `key` and, if a row is given, is older than that row. The
+        /// payloads may be null. The default makes one search for each.
+        async fn newest_by_key(
+            &self,
+            namespace: Namespace,
+            keys: Vec<(Label, Option<u64>)>,
+        ) -> Result<Vec<Option<Identity>>> {
+            let mut jobs = Vec::with_capacity(keys.len());
+            for (key, before) in keys {
+                let page = self.search(JobQuery::newest_by_key(&namespace, &key, before)).await?;
+                jobs.push(page.jobs.into_iter().next().map(|found| found.job.identity));
+            }
+            Ok(jobs)
         }
 
         /// A page of the open failures in these queues. `after` is the `next` of the previous page.

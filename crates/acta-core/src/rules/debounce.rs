@@ -40,7 +40,7 @@ impl<R: Rows> Rules<'_, R> {
         let Job { identity: fresh, standing: job_state, .. } = self.draft(new, Some(dedup), record.id.clone(), row)?;
         let JobState { priority, max_attempts, retryable, expires_at, key_hold, .. } = job_state;
         holder = JobState { priority, max_attempts, retryable, expires_at, key_hold, ..holder };
-        lanes.turn_keys.remove(&row);
+        lanes.parking_keys.remove(&row);
         self.rows.save_identity(row, &Identity { lane: identity.lane, created_at: identity.created_at, ..fresh })?;
         self.reschedule(row, &mut holder, due_by(identity.created_at))?;
         let id = record.id.clone();

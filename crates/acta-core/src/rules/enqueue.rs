@@ -155,8 +155,8 @@ impl<R: Rows> Rules<'_, R> {
         if job_state.may_be_claimed() {
             self.rows.wake();
         }
-        if let Some(pointer) = self.policy()?.fair_by.as_ref().filter(|_| job_state.is_candidate()) {
-            lanes.turn_keys.insert(row, super::turns::turn_key(pointer, job_state.priority, &new.payload));
+        if let Some(key) = self.parking_key(&identity, &job_state)? {
+            lanes.parking_keys.insert(row, key);
         }
         self.rows.insert(Job { row, identity, standing: job_state, detail: Detail::default() })?;
         self.take_uploads(&new.attributes.attachments, (&id, row))?;
@@ -205,14 +205,12 @@ impl<R: Rows> Rules<'_, R> {
         }
     }
 
-    /// Saves the lanes that a call's jobs joined, indexes the jobs' dependencies, and parks the jobs by turn key.
+    /// Saves the lanes that a call's jobs joined, indexes the jobs' dependencies, and parks the jobs.
     pub(super) fn save_lanes(&mut self, lanes: &Lanes) -> Result<()> {
         if let Some(rows) = &lanes.waiters {
             self.links()?.index(rows.clone(), None)?;
         }
-        if !lanes.turn_keys.is_empty() {
-            self.rows.park(&Vec::from_iter(lanes.turn_keys.clone()))?;
-        }
+        self.park_new(&lanes.parking_keys)?;
         lanes.joined.values().try_for_each(|lane| self.rows.save_lane(lane))
     }
 
@@ -235,8 +233,8 @@ impl<R: Rows> Rules<'_, R> {
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     joined: BTreeMap<Label, Lane>,
-    /// The turn keys by row. A claim that had to park a large backlog itself would keep every tenant waiting.
-    pub(super) turn_keys: BTreeMap<u64, String>,
+    /// The keys under which the new jobs can be parked, by row.
+    pub(super) parking_keys: BTreeMap<u64, String>,
     references: References,
     /// The first and the last row of the jobs that have dependencies.
     waiters: Option<std::ops::RangeInclusive<u64>>,

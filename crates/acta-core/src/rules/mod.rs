@@ -24,6 +24,7 @@ mod limits;
 pub(crate) mod links;
 mod operate;
 mod overview;
+mod parking;
 mod pause;
 mod prune;
 mod repeats;

@@ -267,8 +267,8 @@ pub trait Rows {
         Ok(false)
     }
 
-    /// A line number for each of these job names, or for each name that has parked jobs. Only turns need this and the
-    /// next two methods, and only if the store [claims in rounds](Rows::claims_in_rounds).
+    /// A line number for each of these job names, or for each name that has parked jobs. This and the next two
+    /// methods are called only if the store [claims in rounds](Rows::claims_in_rounds).
     fn parked_lines(&mut self, names: Option<&[Name]>) -> Result<Vec<i64>> {
         Err(crate::value::Error::unsupported("turns"))
     }

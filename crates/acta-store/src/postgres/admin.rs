@@ -134,6 +134,10 @@ pub(super) fn swap_config(
     new: &QueueConfig,
 ) -> Result<bool> {
     let changes_only_quotas = !expected.limits.is_empty() && new.is_partitioned_like(expected);
+    if !expected.limits.is_empty() && !changes_only_quotas {
+        // Applications come first, so that workers go on meanwhile.
+        session.all(statement!("lock_limits"), params![namespace.to_string() => TEXT])?;
+    }
     if (new.limits != expected.limits && !changes_only_quotas)
         || (&new.fair_by, new.on_lane_failure) != (&expected.fair_by, expected.on_lane_failure)
     {

@@ -11,7 +11,7 @@ use super::connection::Param;
 use super::session::{Session, params, statement};
 use super::settle::SettleParams;
 use super::transaction::with_rules;
-use super::{PostgresStore, codec};
+use super::{PostgresStore, codec, records};
 
 type Exchanged = (Vec<Result<SettleAnswer>>, ClaimAnswer);
 
@@ -135,7 +135,8 @@ impl PostgresStore {
             let key = key.map(str::to_owned);
             let ((settled, used), claimed) = self
                 .write(move |session| {
-                    let settle = wave.as_ref().map(|wave| SettleParams::new(wave, values.clone(), now, true));
+                    let settle =
+                        wave.as_ref().map(|wave| SettleParams::new(wave, values.clone(), now, true)).transpose()?;
                     let settled = settle
                         .map(|settle| settle.results(&session.all(statement!("settle"), &settle.params())?))
                         .transpose()?;
@@ -185,11 +186,16 @@ impl PostgresStore {
             });
             match found.await? {
                 None => return Ok(ClaimAnswer::no_such_queue(&claim)),
+                Some((true, _)) if self.has_receipt(key).await? => return Ok(receipt::REPEATED),
                 Some((true, _)) => answer = self.claim_jobs(Call::Exchange, &claim, key).await?,
                 Some((false, why)) => answer.outcome = ClaimOutcome::Nothing(Some(why)),
             }
         }
         Ok(answer)
+    }
+
+    async fn has_receipt(&self, key: Option<&str>) -> Result<bool> {
+        Ok(key.is_some() && !records::list(&self.db, receipt::KIND, key, self.given_now()).await?.is_empty())
     }
 }
 

@@ -1,4 +1,4 @@
-//! The parameters and errors that settles, heartbeats and reports share: the jobs, their claimants and the refusals.
+//! The parameters that heartbeats and reports share, and the errors for refused claimants.
 
 use acta_core::rules::Refusal;
 use acta_core::store::Claimant;

@@ -12,7 +12,7 @@ use acta_core::{Error, Label, Namespace, Result, Timestamp};
 
 use super::capacity::Call;
 use super::cells::millis;
-use super::enqueue::{Columns, enqueued};
+use super::enqueue::{NewJobs, enqueued};
 use super::session::{NamespaceNumber, Session, params, statement};
 use super::{PostgresStore, codec, errors, transaction};
 
@@ -189,9 +189,9 @@ impl<'a> Arrivals<'a> {
             job.dedup = Some(Dedup { key: (*key).clone(), while_live: false });
         }
         let enqueue = JobBatch::new(deliver.namespace.clone(), jobs);
-        let columns = Columns::of(&enqueue, stems, given).free(are_free);
+        let jobs = NewJobs::of(&enqueue, stems, given)?;
         let family = Some(deliver.namespace.family());
-        let rows = session.all_in(family, statement!("enqueue"), &columns.params());
+        let rows = session.all_in(family, statement!("enqueue"), &jobs.params(params![are_free => BOOL]));
         // Report the index within the original call.
         let rows = rows.map_err(|error| match error {
             Error::At { index, source } => source.at(places.get(index).copied().unwrap_or(index)),

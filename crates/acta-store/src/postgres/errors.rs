@@ -136,7 +136,7 @@ fn refused(place: String, family: Option<Family>, refusal: &Refused, message: &s
             };
         }
         "format" => return Error::not_admitted(place, refusal.given.parse().unwrap_or(u32::MAX)),
-        "unfinalized" => Error::conflict(message),
+        "unfinalized" | "reused" => Error::conflict(message),
         "link" => {
             let what = LINK_FIELDS.into_iter().find(|field| *field == refusal.what);
             Error::invalid(what.unwrap_or("job"), &refusal.given, &refusal.existing)

@@ -1,4 +1,4 @@
-//! Spawns, and the index of dependencies and children. `sql/functions/links.sql` acts on the notices.
+//! Spawns, and the index of dependencies and children. `sql/functions/notices.sql` acts on the notices.
 
 use std::ops::RangeInclusive;
 
@@ -10,7 +10,7 @@ use tokio_postgres::Row;
 use super::PostgresStore;
 use super::claimants::refusal;
 use super::codec::{self, get};
-use super::enqueue::Columns;
+use super::enqueue::{NewJobs, enqueued};
 use super::list::Indexes;
 use super::query::locate;
 use super::rows::{PgRows, most};
@@ -95,11 +95,11 @@ fn add_children(session: &Session, spawn: &Spawn, stems: Vec<String>, now: Optio
     if let Some(saved) = get(&begun, 0)? {
         return Ok((decode(saved)?, false));
     }
-    let (columns, lineage) = (Columns::of(children, stems, now), get::<&str>(&begun, 1)?);
-    let params = [&columns.params(), params![lineage => TEXT].as_slice()].concat();
-    let added = session.all_in(Some(children.namespace.family()), statement!("add_children"), &params)?;
-    // The query aggregates, so there is always a row.
-    let (ids, are_new): (Option<Vec<&str>>, Option<Vec<bool>>) = (get(&added[0], 0)?, get(&added[0], 1)?);
+    let (jobs, lineage) = (NewJobs::of(children, stems, now)?, get::<&str>(&begun, 1)?);
+    let family = Some(children.namespace.family());
+    let added =
+        enqueued(&session.all_in(family, statement!("add_children"), &jobs.params(params![lineage => TEXT]))?)?;
+    let (ids, are_new): (Vec<_>, Vec<_>) = added.iter().map(|child| (child.id.as_str(), child.created)).unzip();
     let params =
         params![parent(true)? => INT8, step => TEXT, ids => TEXT_ARRAY, are_new => BOOL_ARRAY, *detached => BOOL];
     Ok((decode(get(&session.one(statement!("end_spawn"), params)?, 0)?)?, true))

@@ -12,6 +12,7 @@ mod cells;
 mod claim;
 mod claimants;
 mod codec;
+mod composite;
 mod connection;
 mod connector;
 mod conninfo;
@@ -64,11 +65,11 @@ use acta_core::rows::KeyRecord;
 use acta_core::store::{
     Amendments, Beat, Claim, ClaimAnswer, Define, Delivered, Enqueued, ExportChunk, FailurePage, FileWrite, Finding,
     Found, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page,
-    PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
+    PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, RequestKey, SettleAnswer, Wave,
 };
 use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
-use acta_core::{Attachment, AttachmentId, QueueConfig};
+use acta_core::{Attachment, AttachmentId, Identity, QueueConfig};
 use acta_core::{Clock, Error, Format, JobId, Json, Label, Namespace, Result, Seeded, Store, SystemClock, Timestamp};
 use async_trait::async_trait;
 use tokio::sync::Mutex;
@@ -360,6 +361,11 @@ impl Store for PostgresStore {
         self.deliver_all(deliver::Request { namespace, jobs, closed: Vec::new() }).await
     }
 
+    async fn add_request(&self, batch: JobBatch, key: RequestKey) -> Result<Vec<Delivered>> {
+        batch.check()?;
+        self.enqueue_request(&batch, &key).await
+    }
+
     async fn close_deliveries(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Delivered>> {
         self.deliver_all(deliver::Request { namespace, jobs: Vec::new(), closed: keys }).await
     }
@@ -426,6 +432,14 @@ impl Store for PostgresStore {
 
     async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
         transaction::existing(&namespace, self.query(&namespace, move |rules| rules.key_records(&keys)).await?)
+    }
+
+    async fn newest_by_key(
+        &self,
+        namespace: Namespace,
+        keys: Vec<(Label, Option<u64>)>,
+    ) -> Result<Vec<Option<Identity>>> {
+        self.newest_with_keys(&namespace, &keys).await
     }
 
     async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {

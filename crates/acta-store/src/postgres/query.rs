@@ -4,7 +4,7 @@ use acta_core::history::Entry;
 use acta_core::rows::Queue;
 use acta_core::store::{Found, Overview, QueueFilter};
 use acta_core::trend::Trend;
-use acta_core::{Error, JobId, Namespace, QueueConfig, Result, Rules, Seeded};
+use acta_core::{Error, Identity, JobId, Label, Namespace, QueueConfig, Result, Rules, Seeded};
 
 use super::PostgresStore;
 use super::codec::{self, get};
@@ -99,6 +99,18 @@ impl PostgresStore {
         let rows = self.db.all(None, statement!("policies"), params![paths => TEXT_ARRAY]).await?;
         let decode = |text| serde_json::from_str(text).map_err(|error| self.db.unreadable("policy", error));
         rows.iter().map(|row| decode(get(row, 0)?)).collect()
+    }
+
+    pub(super) async fn newest_with_keys(
+        &self,
+        namespace: &Namespace,
+        keys: &[(Label, Option<u64>)],
+    ) -> Result<Vec<Option<Identity>>> {
+        let (keys, rows): (Vec<_>, Vec<_>) =
+            keys.iter().map(|(key, before)| (key.as_str(), before.map(u64::cast_signed))).unzip();
+        let params = params![namespace.to_string() => TEXT, keys => TEXT_ARRAY, rows => INT8_ARRAY];
+        let found = self.db.all(None, statement!("newest_by_key"), params).await?;
+        found.iter().map(|row| get::<Option<&str>>(row, 0)?.map(|_| codec::identity(row, 0)).transpose()).collect()
     }
 
     pub(super) async fn history_of(&self, id: JobId) -> Result<Vec<Entry>> {

@@ -2,73 +2,76 @@
 
 use acta_core::job::FailureKind;
 use acta_core::store::{Outcome, SettleAnswer, Settlement, Wave};
-use acta_core::{Result, Span, Timestamp};
+use acta_core::{Error, Label, Result, Span, Timestamp};
 use tokio_postgres::Row;
 
 use super::capacity::Call;
-use super::claimants::{Claimants, refusal};
-use super::codec::get;
+use super::claimants::refusal;
+use super::composite::{Composites, Fields};
 use super::connection::Param;
 use super::session::{params, statement};
 use super::{PostgresStore, codec};
 
 type Results = Vec<Result<SettleAnswer>>;
 
-/// A wave as the parameters of `acta._settle`. Settlements that are invalid in themselves are not sent.
+/// A wave as the arguments of `acta._end_claims`. Settlements that are invalid in themselves are not sent.
 pub(super) struct SettleParams<'w> {
     wave: &'w Wave,
-    claimants: Claimants<'w>,
-    outcomes: Vec<i16>,
-    digests: Vec<i64>,
-    texts: Vec<Option<String>>,
-    times: Vec<Option<i64>>,
+    queue: String,
+    settlements: Composites,
     randoms: Option<Vec<i64>>,
     now: Option<i64>,
     before_claim: bool,
 }
 
 impl<'w> SettleParams<'w> {
-    pub(super) fn new(wave: &'w Wave, randoms: Option<Vec<i64>>, now: Option<i64>, before_claim: bool) -> Self {
-        let valid = || wave.settlements.iter().filter(|settlement| settlement.outcome.check().is_ok());
-        let claimants =
-            Claimants::new(&wave.namespace, valid().map(|settlement| (&settlement.id, &settlement.claimant)));
-        let (outcomes, texts, times) = valid().map(|settlement| encode(&settlement.outcome)).collect();
-        let digests = valid().map(|settlement| settlement.outcome.mark()).collect();
-        Self { wave, claimants, outcomes, digests, texts, times, randoms, now, before_claim }
+    pub(super) fn new(wave: &'w Wave, randoms: Option<Vec<i64>>, now: Option<i64>, before_claim: bool) -> Result<Self> {
+        let mut settlements = Composites::default();
+        for Settlement { id, claimant, outcome } in &wave.settlements {
+            if outcome.check().is_ok() {
+                let (number, detail, time) = encode(outcome);
+                settlements.push(params![
+                    id.row().map(u64::cast_signed) => INT8,
+                    id.as_str() => TEXT,
+                    claimant.fence.map(u64::cast_signed) => INT8,
+                    claimant.robot.as_ref().map(Label::as_str) => TEXT,
+                    number => INT2,
+                    outcome.mark() => INT8,
+                    detail => TEXT,
+                    time => INT8,
+                ])?;
+            }
+        }
+        Ok(Self { wave, queue: wave.namespace.to_string(), settlements, randoms, now, before_claim })
     }
 
     pub(super) fn params(&self) -> Vec<Param<'_>> {
-        self.claimants.params(params![
-            self.outcomes => INT2_ARRAY, self.digests => INT8_ARRAY, self.texts => TEXT_ARRAY, self.times => INT8_ARRAY,
-            self.randoms => INT8_ARRAY, self.now => INT8, self.before_claim => BOOL,
-        ])
+        params![
+            self.queue => TEXT, self.settlements => UNKNOWN, self.randoms => INT8_ARRAY, self.now => INT8,
+            self.before_claim => BOOL,
+        ]
+        .to_vec()
     }
 
-    /// Decodes the results, and how many random values were used, from the last six columns of the first row.
+    /// Decodes an array of `acta.settled`: the results, and how many random values were used.
     pub(super) fn results(&self, rows: &[Row]) -> Result<(Results, usize)> {
-        fn array<'r, T: tokio_postgres::types::FromSql<'r>>(row: &'r Row, index: usize) -> Result<Vec<Option<T>>> {
-            Ok(get::<Option<_>>(row, row.len() - 6 + index)?.unwrap_or_default())
-        }
-        // Both queries aggregate, so there is always a row.
-        let row = &rows[0];
-        let (faults, states, run_ats, fences, holders) =
-            (array(row, 0)?, array(row, 1)?, array(row, 2)?, array(row, 3)?, array(row, 4)?);
-        let mut sent = 0..;
+        let (mut answers, mut draws) = (Fields::of(rows)?.into_iter(), 0);
         let result = |Settlement { id, claimant, outcome }: &Settlement| {
             outcome.check()?;
-            let index = sent.next().unwrap_or_default();
-            match faults[index] {
-                Some(error) => Err(refusal(error, id, claimant, states[index], fences[index], holders[index])),
+            let mut answer = answers.next().ok_or_else(|| Error::not_found("job", id.as_str()))?;
+            let (fault, state, run_at) = (answer.read::<Option<&str>>()?, answer.read()?, answer.read::<Option<_>>()?);
+            let (fence, holder) = (answer.read()?, answer.read()?);
+            draws += usize::from(answer.read::<bool>()?);
+            match fault {
+                Some(fault) => Err(refusal(fault, id, claimant, state, fence, holder)),
                 None => Ok(SettleAnswer {
-                    state: codec::state_of(states[index].unwrap_or(-1))?,
-                    run_at: run_ats[index].map(Timestamp::from_millis),
+                    state: codec::state_of(state.unwrap_or(-1))?,
+                    run_at: run_at.map(Timestamp::from_millis),
                 }),
             }
         };
-        Ok((
-            self.wave.settlements.iter().map(result).collect(),
-            usize::try_from(get::<i64>(row, row.len() - 1)?).unwrap_or_default(),
-        ))
+        let results = self.wave.settlements.iter().map(result).collect();
+        Ok((results, draws))
     }
 }
 
@@ -98,7 +101,7 @@ impl PostgresStore {
             randoms.peek(wave.settlements.len(), u64::cast_signed),
             self.given_now(),
             !claim.is_empty(),
-        );
+        )?;
         let (call, sql) = if claim.is_empty() {
             (Call::Result, statement!("settle"))
         } else {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use acta_core::internal::page_bytes;
 use acta_core::policy::MAX_BYTES_PER_CALL;
-use acta_core::store::Found;
-use acta_core::{Detail, Error, Job, JobId, Namespace, Result};
+use acta_core::store::{Found, JobQuery};
+use acta_core::{Detail, Error, Identity, Job, JobId, Label, Namespace, Result};
 use rusqlite::Params;
 
 use super::codec;
@@ -147,4 +147,18 @@ impl Searchable for Indexes<'_, '_> {
         }
         Ok(jobs)
     }
+}
+
+/// See [`Store::newest_by_key`](acta_core::Store::newest_by_key).
+pub(super) fn newest_by_key(
+    session: &mut Session<'_>,
+    namespace: &Namespace,
+    keys: &[(Label, Option<u64>)],
+) -> Result<Vec<Option<Identity>>> {
+    let mut indexes = Indexes(session);
+    let newest = |(key, before): &(Label, Option<u64>)| {
+        let page = search::page(&mut indexes, &JobQuery::newest_by_key(namespace, key, *before))?;
+        Ok(page.jobs.into_iter().next().map(|found| found.job.identity))
+    };
+    keys.iter().map(newest).collect()
 }

@@ -42,13 +42,13 @@ use acta_core::rows::KeyRecord;
 use acta_core::store::{
     Amendments, Beat, Claim, ClaimAnswer, Define, Delivered, Enqueued, ExportChunk, FailurePage, FileWrite, Finding,
     Found, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page,
-    PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
+    PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, RequestKey, SettleAnswer, Wave,
 };
 use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
 use acta_core::{
-    Attachment, AttachmentId, Changes, Clock, Error, Format, JobId, Json, Label, Namespace, Result, Rules, Seeded,
-    Store, SystemClock,
+    Attachment, AttachmentId, Changes, Clock, Error, Format, Identity, JobId, Json, Label, Namespace, Result, Rules,
+    Seeded, Store, SystemClock,
 };
 use async_trait::async_trait;
 
@@ -368,6 +368,16 @@ impl Store for SqliteStore {
         self.create_and_change(namespace, move |rules| rules.add_once(&jobs)).await
     }
 
+    async fn add_request(&self, batch: JobBatch, key: RequestKey) -> Result<Vec<Delivered>> {
+        let (now, deliveries) = (self.environment.clock.now(), key.deliveries(batch.jobs));
+        self.write(move |session| {
+            records::take_request_key(session.db, &key, now)?;
+            session.ensure_namespace(&batch.namespace)?;
+            existing(session, &batch.namespace, |rules| rules.add_once(&deliveries))
+        })
+        .await
+    }
+
     async fn close_deliveries(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Delivered>> {
         self.create_and_change(namespace, move |rules| rules.close_deliveries(&keys)).await
     }
@@ -448,6 +458,14 @@ impl Store for SqliteStore {
 
     async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
         self.reader.run(move |session| existing(session, &namespace, |rules| rules.key_records(&keys))).await
+    }
+
+    async fn newest_by_key(
+        &self,
+        namespace: Namespace,
+        keys: Vec<(Label, Option<u64>)>,
+    ) -> Result<Vec<Option<Identity>>> {
+        self.reader.run(move |session| list::newest_by_key(session, &namespace, &keys)).await
     }
 
     async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {

@@ -1,6 +1,6 @@
 //! Records.
 
-use acta_core::store::{Record, RecordQuery};
+use acta_core::store::{Record, RecordQuery, RequestKey};
 use acta_core::{Json, Result, Timestamp};
 
 use super::connection::{Db, Statement, statement};
@@ -37,4 +37,13 @@ pub(super) fn swap(db: &Db, expected: Option<&Json>, record: &Record, now: Times
     put(db, record)?;
     db.execute(statement!("remove_expired_records"), [now.as_millis()])?;
     Ok(true)
+}
+
+/// Saves the record of a request, unless it is a repeat. Refuses a key that a different request has used.
+pub(super) fn take_request_key(db: &Db, key: &RequestKey, now: Timestamp) -> Result<()> {
+    let record = key.record();
+    if swap(db, None, record, now)? {
+        return Ok(());
+    }
+    list(db, &record.kind, Some(&record.key), now)?.iter().try_for_each(|saved| key.check(&saved.value))
 }

@@ -113,6 +113,13 @@ fn wrong_in(verbs: &[Verb]) -> Vec<String> {
     all
 }
 
+/// The problems that the first ANALYZE does not remove.
+fn wrong_before_analyse(verbs: &[Verb]) -> Vec<String> {
+    let mut wrong = wrong_in(verbs);
+    wrong.retain(|wrong| !BEFORE_ANALYSE.iter().any(|index| wrong.ends_with(&format!("by {index} (ns = ?)"))));
+    wrong
+}
+
 /// Runs a script and then the hot operations. Returns their plans and the server version.
 fn hot_verbs_after(script: &str) -> (Vec<Verb>, Vec<String>) {
     let _alone = capture::alone();
@@ -137,9 +144,15 @@ fn no_hot_path_scans_a_table() {
 #[test]
 fn a_ledger_that_was_never_analysed_is_not_scanned_either() {
     let (verbs, _) = hot_verbs_after("SELECT 1");
-    let mut wrong = wrong_in(&verbs);
-    wrong.retain(|wrong| !BEFORE_ANALYSE.iter().any(|index| wrong.ends_with(&format!("by {index} (ns = ?)"))));
-    assert_eq!(wrong, Vec::<String>::new());
+    assert_eq!(wrong_before_analyse(&verbs), Vec::<String>::new());
+}
+
+/// Autovacuum often finds a queue's tables empty, and a connection keeps the plans that it made then.
+#[test]
+fn a_ledger_that_was_analysed_while_empty_is_not_scanned_either() {
+    let _alone = capture::alone();
+    let verbs = acta_testkit::block_on(Stage::empty().hot_verbs());
+    assert_eq!(wrong_before_analyse(&verbs), Vec::<String>::new());
 }
 
 /// The negative control.

@@ -1,7 +1,7 @@
-//! Deliveries from an outbox.
+//! Deliveries from an outbox, and requests with an idempotency key.
 
 use acta_core::State;
-use acta_core::store::{Action, Delivered, JobSpec};
+use acta_core::store::{Action, Delivered, JobBatch, JobSpec, RequestKey};
 use acta_core::{Error, Label, Name};
 
 use crate::fixture::{Fixture, json, label, namespace, new_job, with_key};
@@ -139,4 +139,53 @@ pub async fn deliveries_preserve_order(fixture: Fixture) {
         assert_eq!(claimed.identity.payload, json(&number.to_string()));
         fixture.done(Q, &claimed).await;
     }
+}
+
+async fn request(fixture: &Fixture, content: &str, jobs: Vec<JobSpec>) -> Result<Vec<Delivered>, Error> {
+    let key = RequestKey::new(&namespace(Q), "key", content, Fixture::at(fixture.clock_at()))?;
+    fixture.store.add_request(JobBatch::new(namespace(Q), jobs), key).await
+}
+
+/// A repeat gets the same ids for a day. Another request cannot use the key for an hour.
+pub async fn request_is_added_once(fixture: Fixture) {
+    let jobs = || vec![new_job(), with_key("k"), with_key("k")];
+    let first = request(&fixture, "one", jobs()).await.unwrap();
+    let are_new: Vec<_> = first.iter().map(|answer| matches!(answer, Delivered::Now { created: true, .. })).collect();
+    assert_eq!(are_new, [true, true, false]);
+    let again: Vec<_> = first.iter().map(Delivered::again).collect();
+    assert_eq!(again[1], again[2]);
+    assert_eq!(request(&fixture, "one", jobs()).await.unwrap(), again);
+
+    let refused = request(&fixture, "other", vec![new_job()]).await.unwrap_err();
+    assert_eq!(refused, Error::conflict("this Idempotency-Key was used for a different request; use a new key"));
+    assert_eq!(fixture.all(Q).await.len(), 2);
+
+    fixture.pass(DAY - 1);
+    assert_eq!(request(&fixture, "one", jobs()).await.unwrap(), again);
+    fixture.pass(1);
+    assert!(matches!(request(&fixture, "one", jobs()).await.unwrap()[0], Delivered::Now { created: true, .. }));
+    fixture.pass(3_600);
+    request(&fixture, "other", vec![new_job()]).await.unwrap();
+    assert_eq!(fixture.all(Q).await.len(), 4);
+}
+
+/// A corrected request may use the key of one that was refused.
+pub async fn refused_request_leaves_its_key_free(fixture: Fixture) {
+    let refused = request(&fixture, "wrong", vec![new_job(), spec! { max_attempts: Some(0), ..new_job() }]).await;
+    assert!(matches!(refused, Err(Error::At { index: 1, .. })), "{refused:?}");
+    request(&fixture, "corrected", vec![new_job()]).await.unwrap();
+    assert_eq!(fixture.all(Q).await.len(), 1);
+}
+
+/// Only the queue's own jobs count, and with a row only the older ones.
+pub async fn newest_job_is_found_by_its_key(fixture: Fixture) {
+    let keyed = |key| spec! { key: Some(label(key)), ..new_job() };
+    let ids = fixture.add(Q, vec![keyed("a"), keyed("a"), keyed("b"), with_key("c")]).await;
+    fixture.add("other", vec![keyed("a"), keyed("d")]).await;
+    let asked = [("a", None), ("a", ids[1].row()), ("a", ids[0].row()), ("b", None), ("c", None), ("d", None)];
+    let found = fixture.store.newest_by_key(namespace(Q), asked.map(|(key, row)| (label(key), row)).into()).await;
+    let found: Vec<_> = found.unwrap().into_iter().map(|job| job.map(|job| job.id)).collect();
+    assert_eq!(found, [Some(1), Some(0), None, Some(2), None, None].map(|nth| nth.map(|nth: usize| ids[nth].clone())));
+    let missing = fixture.store.newest_by_key(namespace("missing"), vec![(label("a"), None)]).await;
+    assert!(missing.is_err_and(|error| error.is_not_found()));
 }

@@ -300,6 +300,9 @@ macro_rules! conformance {
                 delivered_job_keeps_its_dedup_key,
                 closed_delivery_creates_no_job,
                 invalid_delivery_fails_the_batch,
+                request_is_added_once,
+                refused_request_leaves_its_key_free,
+                newest_job_is_found_by_its_key,
             ],
             input: [
                 payloads_are_preserved_byte_for_byte,

@@ -92,7 +92,7 @@ macro_rules! work_guards {
         }, held_back_jobs_are_parked_and_unparked_in_rounds, expired_jobs_are_ended_in_rounds, a_queue_is_deleted_in_rounds);
         $crate::work_guards!($open, [$crate::work::SMALL, 10 * $crate::work::SMALL], |small, large| {
             $crate::work::is_flat(small.total, large.total)
-        }, nothing_reads_the_history_or_the_backlog);
+        }, nothing_reads_the_history_or_the_backlog, a_held_back_backlog_delays_no_other_job);
         $crate::work_guards!($open, [100, 1_000_000], |small, large| large.bytes < small.bytes + 500_000,
             counts_and_explanations_read_no_payloads, saving_a_step_reads_no_other_value);
     };

@@ -39,12 +39,12 @@ fn asking_why() -> Claim {
     Claim { why: true, ..Claim::one(namespace("q"), label("r")) }
 }
 
-/// One tenant's backlog stands before the jobs of two others. The order of the claims is still exact.
+/// One tenant's backlog from before its limit stands ahead of two others' jobs. The order of the claims is still exact.
 pub async fn held_back_jobs_are_parked_and_unparked_in_rounds(rig: &mut Rig, size: usize) {
-    rig.fixture.configure("q", ONE_PER_TENANT).await;
     let early = rig.fixture.add_one("q", of_tenant(9)).await;
     let backlog = rig.fixture.add("q", vec![of_tenant(0); size]).await;
     let late = rig.fixture.add("q", vec![of_tenant(1), of_tenant(2)]).await;
+    rig.fixture.configure("q", ONE_PER_TENANT).await;
     let held = rig.measure("a claim that finds some", async |fixture| fixture.claim("q", "r", 3).await).await;
     assert_eq!(ids(&held), [early, backlog[0].clone()]);
 
@@ -64,6 +64,21 @@ pub async fn held_back_jobs_are_parked_and_unparked_in_rounds(rig: &mut Rig, siz
     assert!(matches!(answer.outcome, ClaimOutcome::Nothing(_)), "running jobs wait for no more rounds: {answer:?}");
     let first = rig.measure("the next claim", async |fixture| fixture.claim("q", "r", 2).await).await;
     assert_eq!(ids(&first), backlog[1..3]);
+}
+
+/// Two tenants' backlogs are added in small batches while no worker runs.
+pub async fn a_held_back_backlog_delays_no_other_job(rig: &mut Rig, size: usize) {
+    rig.fixture.configure("q", ONE_PER_TENANT).await;
+    let mut firsts = Vec::new();
+    for tenant in 0..2 {
+        firsts.push(rig.fixture.add_one("q", of_tenant(tenant)).await);
+        for _ in 0..size / 500 {
+            rig.fixture.add("q", vec![of_tenant(tenant); 250]).await;
+        }
+    }
+    firsts.push(rig.fixture.add_one("q", of_tenant(2)).await);
+    let held = rig.measure("the first claim", async |fixture| fixture.claim("q", "r", 10).await).await;
+    assert_eq!(ids(&held), firsts);
 }
 
 /// Expired jobs stand before one that can be claimed.

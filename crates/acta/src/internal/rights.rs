@@ -155,13 +155,8 @@ impl<'t> Rights<'t> {
             }
             references.extend(job.attributes.reference.as_ref().map(|name| (name.as_str(), job)));
         }
-        for id in ids {
-            let of = ledger.jobs().outline(id).await;
-            // The ledger refuses an unknown id, and says which item has it.
-            let of = match of {
-                Err(error) if error.is_not_found() => continue,
-                of => of?,
-            };
+        // The ledger refuses an unknown id, and says which item has it.
+        for of in ledger.jobs().by_ids(&Vec::from_iter(ids), false).await?.into_values() {
             if may_claim || !self.may(Right::Add, Scope::Queue(&of.namespace)) {
                 self.require_on(Right::Read, Scope::Queue(&of.namespace), " on the queue of a dependency")?;
             }

@@ -1,19 +1,13 @@
 //! Adding jobs that have no Rust type.
 
-use acta_core::internal::request_key;
-use acta_core::store::{Delivered, Enqueued, JobBatch, JobQuery, JobSpec, RecordKind};
-use acta_core::{Error, JobId, Label, Namespace, QueueConfig, Result, State, Timestamp, rules};
+use acta_core::store::{Delivered, Enqueued, JobBatch, JobSpec, RequestKey};
+use acta_core::{Error, JobId, Label, Namespace, QueueConfig, Result, State, rules};
 use serde::Serialize;
 
 use super::{Exported, Queue, Session};
 use crate::internal::grants::Right;
-use crate::internal::records::Records;
-use crate::internal::sha256;
 
-const REQUESTS: Records<String> = Records::of(RecordKind::Request);
-/// How long a different request under the same key is refused. Repeats are recognised for at least as long.
-const CHECKED_MS: i64 = 3_600_000;
-/// The most keys to check for warnings. Each check costs a query.
+/// The most keys to check for warnings.
 const MAX_CHECKED: usize = 1_000;
 pub(super) const MAX_WARNINGS: usize = 10;
 
@@ -115,7 +109,7 @@ impl Queue {
         let keys: Vec<_> = jobs.iter().map(|job| Some(config.complete(job).dedup.as_ref()?.key.clone())).collect();
         let replacing: Vec<_> = jobs.iter().map(|job| job.attributes.replaces()).collect();
         let mut items: Vec<Added> = match key_and_digest {
-            Some((key, digest)) => self.add_once(jobs, &keys, &key, digest).await?,
+            Some((key, digest)) => self.add_once(jobs, &keys, self.request_key(&key, &digest)?).await?,
             None => store.add(JobBatch::new(self.namespace.clone(), jobs)).await?.into_iter().map(Into::into).collect(),
         };
         for (item, _) in items.iter_mut().zip(replacing).filter(|(_, replaces)| *replaces) {
@@ -128,49 +122,22 @@ impl Queue {
         Ok(AddOutcome { items, warnings })
     }
 
-    fn request_record(&self, key: &str) -> String {
-        sha256(format!("{} {key}", self.namespace))
-    }
-
-    /// Refuses a key that another request has used. For a repeat, returns when the request was first sent.
-    pub(super) async fn take_request_key(&self, key: &str, digest: &String) -> Result<Option<Timestamp>> {
-        let (ledger, record, now) = (&self.ledger, self.request_record(key), self.ledger.clock().now());
-        if REQUESTS.put(ledger, &record, None, digest, now.plus_ms(CHECKED_MS)).await? {
-            return Ok(None);
-        }
-        match REQUESTS.get(ledger, &record).await? {
-            Some(first) if first.value != *digest => {
-                Err(Error::conflict("this Idempotency-Key was used for a different request; use a new key"))
-            }
-            first => Ok(Some(first.map_or(now, |first| first.expires_at.plus_ms(-CHECKED_MS)))),
-        }
+    pub(super) fn request_key(&self, key: &str, digest: &str) -> Result<RequestKey> {
+        RequestKey::new(&self.namespace, key, digest, self.ledger.clock().now())
     }
 
     /// `unique` has the key under which each job is deduplicated, if any.
-    async fn add_once(
-        &self,
-        jobs: Vec<JobSpec>,
-        unique: &[Option<Label>],
-        key: &str,
-        digest: String,
-    ) -> Result<Vec<Added>> {
-        let (ledger, record) = (&self.ledger, self.request_record(key));
-        let is_first = self.take_request_key(key, &digest).await?.is_none();
+    async fn add_once(&self, jobs: Vec<JobSpec>, unique: &[Option<Label>], key: RequestKey) -> Result<Vec<Added>> {
+        let store = self.ledger.store();
         let unique: Vec<_> =
             jobs.iter().zip(unique).map(|(job, key)| Some((key.as_ref()?, rules::digest(&job.payload)))).collect();
-        let request = sha256(format!("{key} {digest}"));
-        let keys = (0..jobs.len()).map(|index| request_key(&request, index));
-        let delivered = ledger.store().add_once(self.namespace.clone(), keys.zip(jobs).collect()).await;
-        if delivered.as_ref().is_err_and(|error| error.is_invalid() || (is_first && !error.is_outcome_unknown())) {
-            // Nothing was added, so a corrected request may use the key. If this fails too, the first error says why.
-            let _ = REQUESTS.withdraw(ledger, &record, &digest).await;
-        }
-        let mut items: Vec<Added> = delivered?.into_iter().map(added).collect::<Result<_>>()?;
+        let delivered = store.add_request(JobBatch::new(self.namespace.clone(), jobs), key).await?;
+        let mut items: Vec<Added> = delivered.into_iter().map(added).collect::<Result<_>>()?;
         let existing = items.iter_mut().zip(unique).filter(|(item, _)| !item.created);
         let (keys, existing): (Vec<_>, Vec<_>) =
             existing.filter_map(|(item, unique)| unique.map(|(key, digest)| (key.clone(), (item, digest)))).unzip();
         if !keys.is_empty() {
-            let owners = ledger.store().key_records(self.namespace.clone(), keys).await?;
+            let owners = store.key_records(self.namespace.clone(), keys).await?;
             for (owner, (item, digest)) in owners.into_iter().zip(existing) {
                 item.payload_differs = owner.is_some_and(|owner| owner.id == item.id && owner.digest != digest);
             }
@@ -179,32 +146,33 @@ impl Queue {
     }
 
     async fn key_warnings(&self, config: &QueueConfig, keys: &[Option<Label>], items: &[Added]) -> Result<Vec<String>> {
-        let keyed: Vec<_> =
-            keys.iter().zip(items).filter_map(|(key, added)| Some((key.as_ref()?, added))).take(MAX_CHECKED).collect();
-        let mut warnings = Vec::new();
-        for (key, added) in keyed {
-            let name = key.as_str();
-            if added.created {
-                let query =
-                    JobQuery::new().queue(&self.namespace).key(name).after(added.id.row()).without_payloads().limit(1);
-                let earlier = self.ledger.jobs().list(query).await?.jobs.pop();
-                if let Some(earlier) = earlier.filter(|found| found.job.identity.dedup_key.as_ref() != Some(key)) {
-                    let id = earlier.id();
+        let keyed = keys.iter().zip(items).filter_map(|(key, added)| Some((key.as_ref()?, added))).take(MAX_CHECKED);
+        let (created, mut ended): (Vec<_>, Vec<_>) = keyed.partition(|(_, added)| added.created);
+        ended.retain(|(_, added)| added.state.is_some_and(State::is_final));
+        let (store, mut warnings) = (self.ledger.store(), Vec::new());
+        if !ended.is_empty() {
+            let keys = ended.iter().map(|(key, _)| (*key).clone()).collect();
+            for ((key, added), owner) in ended.into_iter().zip(store.key_records(self.namespace.clone(), keys).await?) {
+                if owner.is_none_or(|owner| owner.expires_at.is_some()) {
+                    let (name, id, kept) = (key.as_str(), &added.id, config.retention_of_key(key));
+                    warnings.push(format!(
+                        "key {name:?} belongs to {id}, which was pruned; a key stays taken for {kept} after its job ends"
+                    ));
+                }
+            }
+        }
+        if !created.is_empty() {
+            let keys = created.iter().map(|(key, added)| ((*key).clone(), added.id.row())).collect();
+            for ((key, _), earlier) in created.into_iter().zip(store.newest_by_key(self.namespace.clone(), keys).await?)
+            {
+                if let Some(earlier) = earlier.filter(|earlier| earlier.dedup_key.as_ref() != Some(key)) {
+                    let (name, id) = (key.as_str(), earlier.id);
                     warnings
                         .push(format!("key {name:?} was added again: {id} has it too, but was not added as unique"));
                 }
-            } else if added.state.is_some_and(State::is_final)
-                && self.ledger.store().key_holder(self.namespace.clone(), key.clone()).await?.is_none()
-            {
-                let (id, kept) = (&added.id, config.retention_of_key(key));
-                warnings.push(format!(
-                    "key {name:?} belongs to {id}, which was pruned; a key stays taken for {kept} after its job ends"
-                ));
-            }
-            if warnings.len() == MAX_WARNINGS {
-                break;
             }
         }
+        warnings.truncate(MAX_WARNINGS);
         Ok(warnings)
     }
 }

@@ -1,5 +1,7 @@
 //! Finding and reading jobs.
 
+use std::collections::{HashMap, HashSet};
+
 use acta_core::history::Entry;
 use acta_core::internal::{if_supported, waits};
 use acta_core::store::JobQuery;
@@ -7,6 +9,9 @@ use acta_core::{Error, Family, JobId, Json, Label, Name, Namespace, Result};
 
 use super::{BATCH, JobView, ScanProgress};
 use crate::Ledger;
+
+/// Fewer ids than this are cheaper to look up one by one than with a search, which reads the list of queues.
+const MIN_SEARCHED: usize = 4;
 
 /// The operations on the jobs of all queues. See [`Ledger::jobs`].
 #[derive(Clone, Debug)]
@@ -45,6 +50,31 @@ impl Jobs {
     /// Like [`Jobs::get`], but the payload may be null and the output missing.
     pub async fn outline(&self, id: &JobId) -> Result<JobView> {
         self.ledger.store().outline(id.clone()).await.map(Into::into)
+    }
+
+    /// The existing jobs with these ids, which it reads in batches. The payloads may be null unless `with_payloads`.
+    pub(crate) async fn by_ids(&self, ids: &[&JobId], with_payloads: bool) -> Result<HashMap<JobId, JobView>> {
+        let (wanted, mut found) = (ids.iter().copied().collect::<HashSet<_>>(), HashMap::new());
+        let rows: Vec<u64> = wanted.iter().filter_map(|id| id.row()).collect();
+        for rows in rows.chunks(BATCH).filter(|rows| rows.len() >= MIN_SEARCHED) {
+            let mut query = if with_payloads { JobQuery::new() } else { JobQuery::new().without_payloads() };
+            query.rows = rows.to_vec();
+            let keep = |job: JobView| {
+                found.extend(wanted.contains(job.id()).then(|| (job.id().clone(), job)));
+                Ok(())
+            };
+            self.for_each(query, keep).await?;
+        }
+        // An id that came from another ledger need not name its row.
+        for id in wanted {
+            if !found.contains_key(id) {
+                match if with_payloads { self.get(id).await } else { self.outline(id).await } {
+                    Err(error) if error.is_not_found() => {}
+                    job => drop(found.insert(id.clone(), job?)),
+                }
+            }
+        }
+        Ok(found)
     }
 
     /// Finds a job by its id, or by the id that `orchestrator run` gave it, `job-<queue>-<time>-<random>`.

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use acta_core::store::{JobQuery, JobSpec};
+use acta_core::store::JobSpec;
 use acta_core::{Label, Namespace, Result};
 use serde::Serialize;
 
@@ -11,7 +11,7 @@ use super::replacing::{self, Fate};
 use super::{AddRequest, BATCH, Queue, Session};
 
 const LISTED_REASONS: usize = 20;
-/// How many non-unique keys are checked for repeats. Each check costs a query.
+/// How many non-unique keys are checked for repeats.
 const SAMPLED_KEYS: usize = 100;
 
 /// What an [`AddRequest`] would do now.
@@ -74,13 +74,9 @@ impl Queue {
     }
 
     async fn repeated_keys_warning(&self, jobs: &[&JobSpec]) -> Result<Option<String>> {
-        let keys: Vec<_> = jobs.iter().filter_map(|job| job.key.as_ref()).take(SAMPLED_KEYS).collect();
-        let mut repeated = 0;
-        for key in &keys {
-            let query = JobQuery::new().queue(&self.namespace).key(key.as_str()).without_payloads().limit(1);
-            repeated += self.ledger.jobs().list(query).await?.jobs.len();
-        }
+        let keys: Vec<_> = jobs.iter().filter_map(|job| Some((job.key.clone()?, None))).take(SAMPLED_KEYS).collect();
         let checked = keys.len();
+        let repeated = self.ledger.store().newest_by_key(self.namespace.clone(), keys).await?.iter().flatten().count();
         Ok((repeated > 0).then(|| {
             format!(
                 "the queue already has {repeated} of the first {checked} keys, and those items would be added again"

@@ -52,12 +52,11 @@ impl Claims {
             Err(error) if error.is_not_found() => Vec::new(),
             renewed => renewed?,
         };
-        let mut held = Vec::new();
-        for ((id, fence), beat) in receipt.iter().zip(renewed) {
-            if beat.is_ok() {
-                let job = self.0.ledger.job(id).await?.job;
-                held.extend((job.standing.fence == *fence && job.standing.state.is_held()).then_some(job));
-            }
+        let ids: Vec<_> = receipt.iter().zip(renewed).filter_map(|((id, _), beat)| beat.ok().map(|_| id)).collect();
+        let (mut jobs, mut held) = (self.0.ledger.jobs().by_ids(&ids, true).await?, Vec::new());
+        for (id, fence) in receipt {
+            let job = jobs.remove(id).map(|job| job.into_stored().job);
+            held.extend(job.filter(|job| job.standing.fence == *fence && job.standing.state.is_held()));
         }
         Ok(held)
     }

@@ -1,4 +1,5 @@
 -- Names that build.rs substitutes for {NAME} in the functions and queries. The model test holds them to acta-core.
+-- An indented line continues a definition.
 
 -- standing.state
 \set BLOCKED              0
@@ -23,6 +24,9 @@
 \set FRESH                256
 \set OPTION_FLAGS         ({NOT_RETRYABLE} | {KEY_KEPT} | {KEY_WHILE_LIVE})
 
+-- The `amounts` of acta.changes, which has a counter for each state and for failures with the flag BUSINESS.
+\set NO_CHANGES           '{0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0}'
+
 -- Outcomes of a settlement.
 \set SUCCESS              0
 \set SYSTEM_FAILURE       1
@@ -37,10 +41,14 @@
 \set DEFAULT_BACKOFF      '{"initial":"1s","max":"5m"}'
 \set RETENTION            2592000000
 \set KEY_RETENTION        7776000000
+\set REQUEST_RETENTION    86400000
+\set MIN_REQUEST_RETENTION 3600000
 \set MAX_LOST_LEASES      5
 \set MAX_DUE              1000
 \set MAX_SKIPPED          2000
 \set MAX_PARKED           2000
+\set SAMPLE_EVERY         1009
+\set MAX_SAMPLED          100
 \set MAX_ADMITTED         1000
 \set MAX_SWEPT            1000
 \set MAX_BYTES            16777216
@@ -55,6 +63,7 @@
 \set WORKFLOWS_FORMAT     6
 \set ATTACHMENTS_FORMAT   7
 \set TRACES_FORMAT        9
+\set PARKING_FORMAT       10
 \set MAX_DEPENDENCIES     1000
 \set MAX_EDGES            100000
 \set MAX_SPAWNED          5000
@@ -64,6 +73,7 @@
 \set LEDGER_LOCK          1633907809
 \set RECORD_LOCK          1633907810
 \set CLAIM_LOCK           1633907811
+\set LIMITS_LOCK          1633907812
 \set REPLACING_LOCK       1633907821
 \set REPLACED_LANE_LOCK   1633907822
 \set LINK_LOCK            1633907831
@@ -83,19 +93,19 @@
 -- Workflows (acta-core: workflow). LINK_STATUS is that of a link to the row `s` of acta.standing.
 \set UNFINISHED           0
 \set MISSING              9
-\set LINK_STATUS          (CASE WHEN s.state >= {SUCCEEDED} THEN s.state WHEN s.state IS NULL THEN {MISSING} ELSE {UNFINISHED} END)::smallint
+\set LINK_STATUS          (CASE WHEN s.state >= {SUCCEEDED} THEN s.state
+                                WHEN s.state IS NULL THEN {MISSING} ELSE {UNFINISHED} END)::smallint
 \set FOR_DEPENDENCIES     'acta.dependencies'
 \set FOR_CHILDREN         ('acta.children', 'acta.children.signals')
 \set FOR_ANY_SIGNAL       ('acta.signals', 'acta.children.signals')
-\set AWAITS_DEPENDENCIES  (CASE WHEN s.flags & {HAS_DETAILS} <> 0 THEN acta._awaits_dependencies(s.job) ELSE false END)
-
--- Matches the stored attributes of a job that replaces its duplicate.
-\set REPLACES             '"onDuplicate": ?"replace"'
+\set AWAITS_DEPENDENCIES  (CASE WHEN s.flags & {HAS_DETAILS} <> 0 THEN acta._awaits_dependencies(s.job)
+                                ELSE false END)
 
 -- In place of the digest of a key that is free again (acta-core: KeyRecord::is_released).
 \set RELEASED             1
 
--- The outcome of an attempt that has passed its deadline, which a held job has in `wait_until` (acta-core: rules::timeouts).
+-- The outcome of an attempt that has passed its deadline, which a held job has in `wait_until` (acta-core:
+-- rules::timeouts).
 \set TIMED_OUT            the attempt did not finish within its timeout
 \set TIMED_OUT_MARK       (acta._digest('["failed","system","{TIMED_OUT}","timeout",null,null]') >> 4)
 
@@ -106,28 +116,46 @@
 \set IS_TAKEN             (s.xmax <> '0' AND s.xmax = ANY ((SELECT acta._rivals())::xid[]))
 \set IS_CANDIDATE         (s.state = {READY} AND NOT {IS_PAUSED} AND NOT {IS_EXPIRED})
 -- Under a pause of its lane or of the queue `space`, only a cancel request ends an expired lease.
-\set MAY_RECOVER          (NOT {IS_HELD} OR s.flags & {CANCEL_REQUESTED} <> 0 OR NOT (space.paused OR s.flags & {LANE_PAUSED} <> 0))
+\set MAY_RECOVER          (NOT {IS_HELD} OR s.flags & {CANCEL_REQUESTED} <> 0
+                           OR NOT (space.paused OR s.flags & {LANE_PAUSED} <> 0))
 \set SCAN_FLAGS           s.flags & ({PAUSED} | {LANE_PAUSED} | {FRESH})
 \set IS_FRESH             (s.state = {READY} AND {SCAN_FLAGS} = {FRESH})
 \set IS_PROMOTED          (s.state = {READY} AND {SCAN_FLAGS} = 0 AND s.limit_key IS NULL)
 \set IS_PARKED            (s.state = {READY} AND {SCAN_FLAGS} = 0 AND s.limit_key IS NOT NULL)
-\set IS_SUSPENDED         (s.state IN ({READY}, {SCHEDULED}, {WAITING}) AND ({IS_PAUSED} OR (s.state = {WAITING} AND s.wait_until IS NULL)))
+\set IS_SUSPENDED         (s.state IN ({READY}, {SCHEDULED}, {WAITING})
+                           AND ({IS_PAUSED} OR (s.state = {WAITING} AND s.wait_until IS NULL)))
 \set HOLDS_SLOT           ({IS_HELD} AND s.limit_key IS NOT NULL)
 
 -- The columns of `s` that the codec reads.
-\set STATE                s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+\set STATE                s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts,
+                          s.fence, s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at,
+                          s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at, s.settled,
+                          s.settled_run_at
 
--- Part of every update of a row `z` of acta.lane_sizes. A new key needs an index entry, and an old one collects dead versions.
+-- Whether a ready job has the time since which it is ready in `wait_until` (acta-core: Rules::note_ready), and a
+-- released key its last job.
+\set KEEPS_TRACES         (SELECT g.oldest_format >= {TRACES_FORMAT} FROM acta.ledger g)
+
+-- What every move `m` does to its row `s`. A settlement resets the lost leases, and only an attempt has an outcome.
+\set APPLY_MOVE           state = m.to_state, generation = space.generation, lease_expires_at = NULL, limit_key = NULL,
+                          lost_leases = CASE WHEN m.digest IS NULL THEN s.lost_leases + ({IS_HELD})::integer ELSE 0 END,
+                          settled = coalesce(m.digest << 4 | m.to_state, s.settled),
+                          settled_run_at = CASE WHEN m.digest IS NULL THEN s.settled_run_at ELSE m.due_at END
+
+-- Part of every update of a row `z` of acta.lane_sizes. A new key needs an index entry, and an old one collects dead
+-- versions.
 \set COUNT_WRITE          writes = z.writes + 1, turn = (z.writes + 1) / 8
 
--- A condition on the row `g` of acta.ledger. The library declares its format in the setting `acta.format`, or the highest one to
--- finish jobs that it holds. Callers of the documented functions declare none.
+-- A condition on the row `g` of acta.ledger. The library declares its format in the setting `acta.format`, or the
+-- highest one to finish jobs that it holds. Callers of the documented functions declare none.
 \set IS_ADMITTED          (g.oldest_format > nullif(current_setting('acta.format', true), '')::integer) IS NOT TRUE
 
 -- A deleted queue keeps its row, under the path `/<ns>`, until its data is purged. Valid paths sort after that.
 \set FIRST_PATH           '0'
 
--- Settings of entry points. A queue's statistics are always stale, so plans must not depend on them. Bitmap scans would
--- not mark dead index entries.
-\set STABLE_PLANS         SET search_path = acta, pg_temp SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET jit = off
-\set INDEX_PLANS          {STABLE_PLANS} SET enable_bitmapscan = off SET enable_hashjoin = off SET enable_mergejoin = off
+-- Settings of entry points. A queue's statistics are always stale, so plans must not depend on them. Bitmap scans
+-- would not mark dead index entries.
+\set STABLE_PLANS         SET search_path = acta, pg_temp SET enable_seqscan = off
+                          SET plan_cache_mode = force_generic_plan SET jit = off
+\set INDEX_PLANS          {STABLE_PLANS} SET enable_bitmapscan = off SET enable_hashjoin = off
+                          SET enable_mergejoin = off

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use acta_core::job::FailureKind;
 use acta_core::store::{
     Action, Claim, ClaimOutcome, Claimant, Dedup, Failure, Heartbeats, Hold, JobBatch, JobSpec, JobUpdate, Operation,
-    Outcome, Report, Settlement, Wave,
+    Outcome, Report, RequestKey, Settlement, Wave,
 };
 use acta_core::workflow::{LinkQuery, Relation, Spawn, wait_for_children};
 use acta_core::{
@@ -82,7 +82,15 @@ fn filled() -> &'static Database {
 impl Stage {
     /// A ledger with jobs in every state, after this script has been run on it.
     pub(crate) fn new(script: &str) -> Self {
-        let database = Database::new(Server::shared_url(), Some(filled()));
+        Self::after(Database::new(Server::shared_url(), Some(filled())), script)
+    }
+
+    /// A ledger without jobs that has been analysed.
+    pub(crate) fn empty() -> Self {
+        Self::after(ledger(), "VACUUM ANALYZE")
+    }
+
+    fn after(database: Database, script: &str) -> Self {
         let url = database.url();
         sql(&url, script).unwrap();
         let name = url.rsplit_once('/').unwrap().1;
@@ -324,6 +332,9 @@ impl Stage {
         store.steps(id()).await.unwrap();
         store.diagnose(id()).await.unwrap();
         store.key_records(queue(), vec![Label::trusted("key 7")]).await.unwrap();
+        store.newest_by_key(queue(), vec![(Label::trusted("key 7"), None)]).await.unwrap();
+        let key = RequestKey::new(&queue(), "key", "content", self.clock.now()).unwrap();
+        store.add_request(JobBatch::new(queue(), jobs(2, plain)), key).await.unwrap();
         store.check_writable().await.unwrap();
         for descending in [false, true] {
             let mut query = acta_core::store::RecordQuery::new(acta_core::store::RecordKind::Receipt, 10);

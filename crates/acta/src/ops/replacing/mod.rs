@@ -200,7 +200,7 @@ impl Queue {
         self.ledger.check_dependencies(&request.jobs).await?;
         let fates = self.fates(&request).await?;
         let first_sent = match &request.key_and_digest {
-            Some((key, digest)) => self.take_request_key(key, digest).await?,
+            Some((key, digest)) => self.request_key(key, digest)?.take(&**self.ledger.store()).await?,
             None => None,
         };
         let (mut items, mut new, mut corrections, mut warnings) =

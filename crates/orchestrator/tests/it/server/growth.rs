@@ -30,6 +30,33 @@ fn overviews_and_maintenance_send_no_statement_per_queue() {
 }
 
 #[test]
+fn adds_send_no_statement_per_item() {
+    let postgres = PostgresMeter::server();
+    let fixture = Fixture::on_server(&postgres.url("postgres"));
+    fixture.ok("migrate");
+    let (meter, server) = (PostgresMeter::new(&fixture.database_url().unwrap()), Served::start(&fixture, &[]));
+    // The lowest of several counts is free of the server's background work.
+    let statements = |items: usize, is_unique: bool, is_idempotent: bool| {
+        let count = |round| {
+            let name = format!("{items}-{is_unique}-{is_idempotent}-{round}");
+            let items: Vec<_> = (0..items)
+                .map(|nth| json!({ "payload": 1, "key": format!("{name}-{nth}"), "unique": is_unique }))
+                .collect();
+            let headers = Vec::from_iter(is_idempotent.then_some(("Idempotency-Key", name.as_str())));
+            block_on(meter.take());
+            let answer = server.send("POST /queues/jobs/q/items", &headers, &json!({ "items": items }).to_string());
+            assert_eq!(answer.status, 200);
+            block_on(meter.take()).statements
+        };
+        (0..8).map(count).min().unwrap()
+    };
+    let plain = statements(1, false, false);
+    assert_eq!(statements(1, false, true), plain);
+    assert_eq!(statements(500, true, false), plain + 1);
+    assert_eq!(statements(500, true, true), plain + 1);
+}
+
+#[test]
 fn one_round_of_maintenance_prunes_everything_and_finishes_a_deletion() {
     for provider in ["sqlite", "postgres"] {
         let fixture = Fixture::on(provider);

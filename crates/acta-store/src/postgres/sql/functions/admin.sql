@@ -25,8 +25,8 @@ BEGIN
         PERFORM 1 FROM acta.keys k WHERE k.ns = space.ns AND k.key = ANY (found_keys) ORDER BY k.key FOR UPDATE;
     END IF;
     -- Only now, because an enqueue that has a job's key may give it a lane.
-    SELECT array_agg(DISTINCT j.lane) INTO found_lanes
-    FROM acta.jobs j WHERE j.job = ANY (found_jobs) AND j.lane IS NOT NULL;
+    SELECT array_agg(DISTINCT j.lane) FILTER (WHERE j.lane IS NOT NULL) INTO found_lanes
+    FROM acta.jobs j WHERE j.job = ANY (found_jobs);
     IF found_lanes IS NOT NULL THEN
         SELECT array_agg(n.name) INTO arrived
         FROM unnest(found_lanes) n (name),

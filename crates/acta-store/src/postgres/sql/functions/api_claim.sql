@@ -62,7 +62,7 @@ BEGIN
     SELECT c.id, c.fence, c.payload::json, c.name, c.lane, c.attempts, c.max_attempts, _instant(c.lease_expires_at),
            _instant(c.created_at), c.key, c.traceparent
     -- The caller takes no rows for an empty queue, and may roll back then, which would undo a round.
-    FROM _take(queue, worker, claim.count, _interval_ms(lease), names, false, NULL, in_rounds => false) c
+    FROM _claim(queue, ROW(worker, claim.count, _interval_ms(lease), names, NULL, false, false), NULL) c
     WHERE c.job IS NOT NULL
     ORDER BY c.priority DESC, c.place;
 END $$;

@@ -1,173 +1,140 @@
 -- The public functions that add jobs.
 
--- The attributes of a job, with their types for `_members` (acta-core: Attributes).
+-- The attributes of a job, with their types for `_items` (acta-core: Attributes).
 CREATE OR REPLACE FUNCTION acta._attribute_kinds() RETURNS jsonb
-LANGUAGE sql IMMUTABLE AS $$ SELECT '{"scheduledAt": "instant", "timeout": "span", "onDuplicate": "text", "maxDelay": "span",
-                                      "after": "ids", "always": "flag", "ref": "name"}'::jsonb $$;
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT '{"scheduledAt": "instant", "timeout": "span", "onDuplicate": "text", "maxDelay": "span", "after": "ids",
+             "always": "flag", "ref": "name"}'::jsonb
+$$;
 
--- The stored form of an attribute of the `nth` job, from the text that `_members` has extracted.
+-- The stored form of an attribute of the `nth` job, from the text that `_items` has extracted.
 CREATE OR REPLACE FUNCTION acta._attribute(nth bigint, name text, given text) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     kind constant text := acta._attribute_kinds() ->> name;
 BEGIN
     IF kind = 'instant' THEN
-        PERFORM acta._demand(format('jobs[%s].%s', nth - 1, name), given, acta._instant_fault(acta._instant_of(given)));
+        PERFORM acta._demand(format('jobs[%s].%s', nth - 1, name), given,
+                             acta._instant_fault(acta._instant_of(given)));
         given := acta._instant_text(acta._instant_of(given));
     END IF;
     RETURN CASE WHEN kind IN ('instant', 'span', 'text', 'name') THEN to_jsonb(given) ELSE given::jsonb END;
 END $$;
 
--- Validates jobs and adds them in the caller's transaction. The arrays are parallel. `prefix` precedes an argument's
--- name in an error, with %s for the job's index.
-CREATE OR REPLACE FUNCTION acta._enqueue_checked(
-    queue text, prefix text, payloads text[], names text[], lanes text[], priorities integer[], run_ats timestamptz[],
-    expiries timestamptz[], leases bigint[], keys text[], dedup_keys text[], while_live boolean[], budgets integer[],
-    retryables boolean[], backoffs text[], traceparents text[], attribute_sets text[], lineage jsonb DEFAULT NULL
-) RETURNS TABLE (id text, created boolean, state text, payload_differs boolean)
+-- Validates a job, and gives it its times and the stored form of its back-off. `prefix` precedes a name in an error.
+CREATE OR REPLACE FUNCTION acta._checked_job(prefix text, job acta.new_job, run_at timestamptz, expires_at timestamptz)
+RETURNS acta.new_job
 LANGUAGE plpgsql AS $$
-#variable_conflict use_column
 DECLARE
-    bad record;
+    faults constant text[] := ARRAY[
+        CASE WHEN job.payload IS NULL THEN 'is missing; pass JSON null for an empty payload'
+             ELSE acta._json_fault(job.payload) END,
+        acta._name_fault(job.name),
+        acta._label_fault(job.lane),
+        CASE WHEN job.priority NOT BETWEEN 0 AND 100 THEN 'is not between 0 and 100' END,
+        acta._instant_fault(run_at),
+        acta._instant_fault(expires_at),
+        CASE WHEN job.lease_ms < 1 THEN 'must be greater than zero' END,
+        acta._label_fault(job.key),
+        acta._label_fault(job.dedup_key),
+        CASE WHEN job.while_live AND job.dedup_key IS NULL THEN 'requires a dedup key' END,
+        CASE WHEN job.max_attempts < 1 THEN 'must be at least 1' END,
+        acta._backoff_fault(job.backoff),
+        acta._traceparent_fault(job.traceparent)];
 BEGIN
-    queue := acta._queue_path(queue);
-    SELECT i.nth - 1 AS at, f.what, f.given, f.why INTO bad
-    FROM (
-        SELECT u.*, ARRAY[
-            CASE WHEN u.payload IS NULL THEN 'is missing; pass JSON null for an empty payload' ELSE acta._json_fault(u.payload) END,
-            acta._name_fault(u.name),
-            acta._label_fault(u.lane),
-            CASE WHEN u.priority NOT BETWEEN 0 AND 100 THEN 'is not between 0 and 100' END,
-            acta._instant_fault(u.run_at),
-            acta._instant_fault(u.expires_at),
-            CASE WHEN u.lease < 1 THEN 'must be greater than zero' END,
-            acta._label_fault(u.key),
-            acta._label_fault(u.dedup_key),
-            CASE WHEN u.is_while_live AND u.dedup_key IS NULL THEN 'requires a dedup key' END,
-            CASE WHEN u.budget < 1 THEN 'must be at least 1' END,
-            CASE WHEN u.backoff IS NOT NULL THEN acta._backoff_fault(u.backoff) END,
-            acta._traceparent_fault(u.traceparent)] AS faults
-        FROM unnest(payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys, while_live, budgets, backoffs,
-                    traceparents)
-             WITH ORDINALITY u (payload, name, lane, priority, run_at, expires_at, lease, key, dedup_key, is_while_live, budget,
-                                backoff, traceparent, nth)) i
-    CROSS JOIN LATERAL unnest(
-        '{payload,name,lane,priority,runAt,expiresAt,lease,key,dedupKey,whileLive,maxAttempts,backoff,traceparent}'::text[],
-        ARRAY[i.payload, i.name, i.lane, i.priority::text, i.run_at::text, i.expires_at::text, i.lease::text, i.key,
-              i.dedup_key, i.is_while_live::text, i.budget::text, i.backoff, i.traceparent],
-        i.faults) f (what, given, why)
-    WHERE num_nonnulls(VARIADIC i.faults) > 0 AND f.why IS NOT NULL
-    ORDER BY i.nth LIMIT 1;
-    IF FOUND THEN
-        PERFORM acta._demand(format(prefix, bad.at) || bad.what, bad.given, bad.why);
+    IF num_nonnulls(VARIADIC faults) > 0 THEN
+        PERFORM acta._demand(prefix || f.what, f.given, f.fault) FROM unnest(
+            ARRAY['payload', 'name', 'lane', 'priority', 'runAt', 'expiresAt', 'lease', 'key', 'dedupKey', 'whileLive',
+                  'maxAttempts', 'backoff', 'traceparent'],
+            ARRAY[job.payload, job.name, job.lane, job.priority, run_at, expires_at, job.lease_ms, job.key,
+                  job.dedup_key, job.while_live, job.max_attempts, job.backoff, job.traceparent]::text[],
+            faults) f (what, given, fault);
     END IF;
-    -- Omit columns that are null for every job, which is cheaper.
-    RETURN QUERY
-    SELECT e.id, e.created, acta._state_name(e.state), e.payload_differs
-    FROM acta._enqueue(queue, false, payloads,
-                       CASE WHEN cardinality(array_remove(names, NULL)) > 0 THEN names END,
-                       CASE WHEN cardinality(array_remove(lanes, NULL)) > 0 THEN lanes END,
-                       CASE WHEN cardinality(array_remove(priorities, NULL)) > 0 THEN priorities::smallint[] END,
-                       CASE WHEN cardinality(array_remove(run_ats, NULL)) > 0
-                            THEN ARRAY(SELECT acta._ms(t) FROM unnest(run_ats) WITH ORDINALITY u (t, nth) ORDER BY nth) END,
-                       CASE WHEN cardinality(array_remove(expiries, NULL)) > 0
-                            THEN ARRAY(SELECT acta._ms(t) FROM unnest(expiries) WITH ORDINALITY u (t, nth) ORDER BY nth) END,
-                       CASE WHEN cardinality(array_remove(leases, NULL)) > 0 THEN leases END,
-                       CASE WHEN cardinality(array_remove(keys, NULL)) > 0 THEN keys END,
-                       CASE WHEN cardinality(array_remove(dedup_keys, NULL)) > 0 THEN dedup_keys END,
-                       CASE WHEN cardinality(array_remove(while_live, NULL)) > 0 THEN while_live END,
-                       CASE WHEN cardinality(array_remove(budgets, NULL)) > 0 THEN budgets END,
-                       CASE WHEN cardinality(array_remove(retryables, NULL)) > 0 THEN retryables END,
-                       CASE WHEN cardinality(array_remove(backoffs, NULL)) > 0
-                            THEN ARRAY(SELECT acta._backoff_text(b) FROM unnest(backoffs) WITH ORDINALITY u (b, nth)
-                                       ORDER BY nth) END,
-                       CASE WHEN cardinality(array_remove(traceparents, NULL)) > 0 THEN traceparents END,
-                       CASE WHEN cardinality(array_remove(attribute_sets, NULL)) > 0 THEN attribute_sets END, NULL, NULL,
-                       lineage => lineage) e;
+    IF num_nonnulls(run_at, expires_at, job.backoff) > 0 THEN
+        job.run_at := acta._ms(run_at);
+        job.expires_at := acta._ms(expires_at);
+        job.backoff := acta._backoff_text(job.backoff);
+    END IF;
+    RETURN job;
 END $$;
 
 CREATE OR REPLACE FUNCTION acta.enqueue(
     queue text, payload json, name text DEFAULT NULL, lane text DEFAULT NULL, priority integer DEFAULT NULL,
-    run_at timestamptz DEFAULT NULL, expires_at timestamptz DEFAULT NULL, lease interval DEFAULT NULL, key text DEFAULT NULL,
-    dedup_key text DEFAULT NULL, while_live boolean DEFAULT false, max_attempts integer DEFAULT NULL,
-    retryable boolean DEFAULT NULL, backoff json DEFAULT NULL, traceparent text DEFAULT NULL, timeout interval DEFAULT NULL,
-    on_duplicate text DEFAULT NULL, max_delay interval DEFAULT NULL, after text[] DEFAULT NULL, always boolean DEFAULT false
+    run_at timestamptz DEFAULT NULL, expires_at timestamptz DEFAULT NULL, lease interval DEFAULT NULL,
+    key text DEFAULT NULL, dedup_key text DEFAULT NULL, while_live boolean DEFAULT false,
+    max_attempts integer DEFAULT NULL, retryable boolean DEFAULT NULL, backoff json DEFAULT NULL,
+    traceparent text DEFAULT NULL, timeout interval DEFAULT NULL, on_duplicate text DEFAULT NULL,
+    max_delay interval DEFAULT NULL, after text[] DEFAULT NULL, always boolean DEFAULT false
 ) RETURNS TABLE (id text, created boolean, state text, payload_differs boolean)
 LANGUAGE plpgsql
 SET search_path = acta, pg_temp AS $$
-#variable_conflict use_column
 DECLARE
-    attributes text;
+    attributes jsonb;
+    job new_job;
+    added added;
 BEGIN
     IF num_nonnulls(timeout, on_duplicate, max_delay, after) > 0 OR always THEN
         PERFORM _demand('after', a, _id_fault(a)) FROM unnest(after) a;
-        PERFORM _demand('timeout', timeout::text, CASE WHEN _interval_ms(timeout) < 1 THEN 'must be greater than zero' END);
+        PERFORM _demand('timeout', timeout::text,
+                        CASE WHEN _interval_ms(timeout) < 1 THEN 'must be greater than zero' END);
         PERFORM _demand('maxDelay', max_delay::text, CASE WHEN _interval_ms(max_delay) < 0 THEN 'is negative' END);
-        attributes := jsonb_strip_nulls(jsonb_build_object('timeout', _span_text(_interval_ms(timeout)), 'onDuplicate', on_duplicate,
-                                                           'maxDelay', _span_text(_interval_ms(max_delay)), 'after', after,
-                                                           'always', nullif(always, false)));
+        attributes := jsonb_strip_nulls(jsonb_build_object(
+            'timeout', _span_text(_interval_ms(timeout)), 'onDuplicate', on_duplicate,
+            'maxDelay', _span_text(_interval_ms(max_delay)), 'after', after, 'always', nullif(always, false)));
     END IF;
-    RETURN QUERY
-    SELECT e.id, e.created, e.state, e.payload_differs
-    FROM _enqueue_checked(queue, '', ARRAY[_json_text(payload)], ARRAY[name], ARRAY[lane], ARRAY[priority], ARRAY[run_at],
-                          ARRAY[expires_at], ARRAY[_interval_ms(lease)], ARRAY[key], ARRAY[dedup_key],
-                          ARRAY[CASE WHEN while_live THEN true END], ARRAY[max_attempts], ARRAY[retryable],
-                          ARRAY[nullif(_json_text(backoff), 'null')], ARRAY[traceparent], ARRAY[attributes]) e;
+    queue := _queue_path(queue);
+    job := ROW(_json_text(payload), name, lane, priority, NULL, NULL, _interval_ms(lease), key, dedup_key, while_live,
+               max_attempts, retryable, nullif(_json_text(backoff), 'null'), traceparent, attributes)::new_job;
+    added := (_add(queue, false, ARRAY[_checked_job('', job, run_at, expires_at)], NULL, NULL))[1];
+    RETURN QUERY SELECT added.id, added.created, _state_name(added.state), added.payload_differs;
 END $$;
-COMMENT ON FUNCTION acta.enqueue(text, json, text, text, integer, timestamptz, timestamptz, interval, text, text, boolean,
-                                 integer, boolean, json, text, interval, text, interval, text[], boolean)
+COMMENT ON FUNCTION acta.enqueue(text, json, text, text, integer, timestamptz, timestamptz, interval, text, text,
+                                 boolean, integer, boolean, json, text, interval, text, interval, text[], boolean)
 IS 'Adds a job in the caller''s transaction. The job becomes visible at commit; workers do not wait for it.';
 
--- Adds a JSON array of up to `most` jobs. `lineage` is as for acta._enqueue.
+-- The `nth` job of a JSON array, from the fields that `_items` has extracted.
+CREATE OR REPLACE FUNCTION acta._job_of(nth bigint, fields jsonb) RETURNS acta.new_job
+LANGUAGE plpgsql AS $$
+DECLARE
+    attributes jsonb;
+BEGIN
+    IF fields - '{payload,name}'::text[] <> '{}' THEN
+        SELECT jsonb_object_agg(f.key, acta._attribute(nth, f.key, f.value)) INTO attributes
+        FROM jsonb_each_text(fields - 'payload') f WHERE acta._attribute_kinds() ? f.key AND f.value IS NOT NULL;
+    END IF;
+    RETURN acta._checked_job(
+        format('jobs[%s].', nth - 1),
+        ROW(fields ->> 'payload', fields ->> 'name', fields ->> 'lane', (fields ->> 'priority')::integer, NULL, NULL,
+            acta._span_of(fields ->> 'lease'), fields ->> 'key', fields ->> 'dedupKey',
+            (fields ->> 'whileLive')::boolean, (fields ->> 'maxAttempts')::integer, (fields ->> 'retryable')::boolean,
+            fields ->> 'backoff', fields ->> 'traceparent', attributes)::acta.new_job,
+        acta._instant_of(fields ->> 'runAt'), acta._instant_of(fields ->> 'expiresAt'));
+END $$;
+
+-- Adds a JSON array of up to `most` jobs. `lineage` is as for acta._add.
 CREATE OR REPLACE FUNCTION acta._enqueue_items(queue text, jobs json, most integer, lineage jsonb)
 RETURNS TABLE (id text, created boolean, state text, payload_differs boolean, replaced boolean)
 LANGUAGE plpgsql
 SET search_path = acta, pg_temp AS $$
-#variable_conflict use_column
 DECLARE
-    supplied record := _members('jobs', jobs, most, _attribute_kinds() || '{"payload": "json", "name": "text", "lane": "text", "priority": "number",
-        "runAt": "instant", "expiresAt": "instant", "lease": "span", "key": "text", "dedupKey": "text", "whileLive": "flag",
+    items constant jsonb[] := _items('jobs', jobs, most, _attribute_kinds() || '{
+        "payload": "json", "name": "text", "lane": "text", "priority": "number", "runAt": "instant",
+        "expiresAt": "instant", "lease": "span", "key": "text", "dedupKey": "text", "whileLive": "flag",
         "maxAttempts": "number", "retryable": "flag", "backoff": "backoff", "traceparent": "text"}');
-    a record;
+    checked new_job[];
+    added added[];
 BEGIN
-    IF supplied.size = 0 THEN
-        PERFORM _queue_path(queue);
+    queue := _queue_path(queue);
+    IF cardinality(items) = 0 THEN
         RETURN;
     END IF;
-    WITH each AS (
-        SELECT m.nth,
-               max(m.val) FILTER (WHERE m.key = 'payload') AS payload, max(m.val) FILTER (WHERE m.key = 'name') AS name,
-               max(m.val) FILTER (WHERE m.key = 'lane') AS lane, max(m.val) FILTER (WHERE m.key = 'priority') AS priority,
-               max(m.val) FILTER (WHERE m.key = 'runAt') AS run_at, max(m.val) FILTER (WHERE m.key = 'expiresAt') AS expires_at,
-               max(m.val) FILTER (WHERE m.key = 'lease') AS lease, max(m.val) FILTER (WHERE m.key = 'key') AS key,
-               max(m.val) FILTER (WHERE m.key = 'dedupKey') AS dedup_key,
-               max(m.val) FILTER (WHERE m.key = 'whileLive') AS while_live,
-               max(m.val) FILTER (WHERE m.key = 'maxAttempts') AS budget,
-               max(m.val) FILTER (WHERE m.key = 'retryable') AS retryable,
-               max(m.val) FILTER (WHERE m.key = 'backoff') AS backoff,
-               max(m.val) FILTER (WHERE m.key = 'traceparent') AS traceparent,
-               (jsonb_object_agg(m.key, _attribute(m.nth, m.key, m.val))
-                    FILTER (WHERE m.val IS NOT NULL AND _attribute_kinds() ? m.key))::text AS attributes
-        FROM unnest(supplied.nths, supplied.keys, supplied.vals) m (nth, key, val)
-        GROUP BY m.nth
-    )
-    SELECT array_agg(e.payload ORDER BY n) AS payloads, array_agg(e.name ORDER BY n) AS names,
-           array_agg(e.lane ORDER BY n) AS lanes, array_agg(e.priority::integer ORDER BY n) AS priorities,
-           array_agg(_instant_of(e.run_at) ORDER BY n) AS run_ats, array_agg(_instant_of(e.expires_at) ORDER BY n) AS expiries,
-           array_agg(_span_of(e.lease) ORDER BY n) AS leases, array_agg(e.key ORDER BY n) AS keys,
-           array_agg(e.dedup_key ORDER BY n) AS dedup_keys,
-           array_agg(CASE WHEN e.while_live::boolean THEN true END ORDER BY n) AS while_live,
-           array_agg(e.budget::integer ORDER BY n) AS budgets, array_agg(e.retryable::boolean ORDER BY n) AS retryables,
-           array_agg(e.backoff ORDER BY n) AS backoffs, array_agg(e.traceparent ORDER BY n) AS traceparents,
-           array_agg(e.attributes ORDER BY n) AS attribute_sets
-    INTO a
-    FROM generate_series(1, supplied.size) n LEFT JOIN each e ON e.nth = n;
+    FOR i IN 1 .. cardinality(items) LOOP
+        checked[i] := _job_of(i, items[i]);
+    END LOOP;
+    added := _add(queue, false, checked, NULL, NULL, lineage => lineage);
     RETURN QUERY
-    SELECT e.id, e.created, e.state, e.payload_differs, NOT e.created AND (e.attributes ~ {REPLACES}) IS TRUE
-    FROM ROWS FROM (_enqueue_checked(queue, 'jobs[%s].', a.payloads, a.names, a.lanes, a.priorities, a.run_ats, a.expiries, a.leases,
-                                     a.keys, a.dedup_keys, a.while_live, a.budgets, a.retryables, a.backoffs, a.traceparents,
-                                     a.attribute_sets, lineage),
-                    unnest(a.attribute_sets)) e (id, created, state, payload_differs, attributes);
+    SELECT a.id, a.created, _state_name(a.state), a.payload_differs, NOT a.created AND _replaces(a.attributes)
+    FROM unnest(added, checked) a;
 END $$;
 
 CREATE OR REPLACE FUNCTION acta.enqueue_jobs(queue text, jobs json)

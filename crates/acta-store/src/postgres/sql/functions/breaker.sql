@@ -109,7 +109,7 @@ BEGIN
 END $$;
 
 -- The message of a move that is a system failure. Only that is parsed, because the details may be no valid text.
-CREATE OR REPLACE FUNCTION acta._system_failure(m acta.transition) RETURNS text
+CREATE OR REPLACE FUNCTION acta._system_failure(m acta.move) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN m.event IN ('failed', 'retried') THEN
         replace(substring(m.exception FROM '^\{"kind":"system","message":("(?:[^"\\]|\\.)*")'),
@@ -117,11 +117,11 @@ LANGUAGE sql IMMUTABLE AS $$
 $$;
 
 -- Counts the outcomes of `moves` in `gate`, and spares the jobs that fail during a suspension.
-CREATE OR REPLACE FUNCTION acta._count_outcomes(INOUT gate jsonb, INOUT moves acta.transition[], threshold integer,
+CREATE OR REPLACE FUNCTION acta._count_outcomes(INOUT gate jsonb, INOUT moves acta.move[], threshold integer,
                                                 may_set_aside boolean, now_ms bigint)
 LANGUAGE plpgsql AS $$
 DECLARE
-    m acta.transition;
+    m acta.move;
     message text;
     attempt jsonb;
     cost text;
@@ -157,8 +157,8 @@ END $$;
 --
 -- The holder of that lock may be an application's transaction that waits for this one. So after a quarter of a second,
 -- the moves are judged by the gate as it is, and not counted.
-CREATE OR REPLACE FUNCTION acta._trip(space acta.namespaces, moves acta.transition[], now_ms bigint)
-RETURNS acta.transition[]
+CREATE OR REPLACE FUNCTION acta._trip(space acta.namespaces, moves acta.move[], now_ms bigint)
+RETURNS acta.move[]
 LANGUAGE plpgsql AS $$
 DECLARE
     stored jsonb;

@@ -1,118 +1,26 @@
--- Claiming.
+-- Claiming, as in acta-core's rules::claim.
 
--- Other transactions that had not ended at the calling statement's snapshot. A row with one of these as its `xmax` is taken,
--- unless that is a multixact id that happens to be equal; the row is then passed over until that transaction ends.
+-- Claims jobs, as far as the byte budget allows, and returns them in no particular order.
 --
--- The snapshot does not list the newest ids. Only those older than the current transaction count, since a later one may belong to
--- its own savepoints. Others' savepoints can make them many, and a subset is enough, because claims also use SKIP LOCKED.
-CREATE OR REPLACE FUNCTION acta._rivals() RETURNS xid[]
-LANGUAGE plpgsql STABLE AS $$
-DECLARE
-    snapshot pg_snapshot := pg_current_snapshot();
-    unlisted xid8 := pg_snapshot_xmax(snapshot);
-BEGIN
-    RETURN ARRAY(SELECT pg_snapshot_xip(snapshot)::xid
-                 UNION ALL
-                 SELECT (unlisted::text::bigint + generate_series(0, least(age(unlisted::xid), 100) - 1))::text::xid8::xid);
-END $$;
-
--- The first `most` candidates in claim order, of the job names in `numbers` or of all. Parked jobs are left out, and with
--- `skips_taken` those that other transactions are known to have locked.
---
--- Fresh jobs are read from their watermark on, past the dead index entries that an old snapshot keeps. Jobs that
--- became ready later may be below it. They have an index of their own, which is read by generation.
-CREATE OR REPLACE FUNCTION acta._candidates(of_ns integer, numbers integer[], most bigint, now_ms bigint, skips_taken boolean DEFAULT false)
-RETURNS TABLE (at tid, job bigint, priority smallint, place bigint)
-LANGUAGE sql STABLE AS $$
-    WITH RECURSIVE promoted_names (generation, name) AS (
-        SELECT g, n FROM acta._generations(of_ns) g, unnest(coalesce(numbers, '{-1}')) n
-        UNION ALL
-        SELECT p.generation,
-               (SELECT min(s.name) FROM acta.standing s WHERE s.ns = of_ns AND s.generation = p.generation AND {IS_PROMOTED} AND s.name > p.name)
-        FROM promoted_names p WHERE numbers IS NULL AND p.name IS NOT NULL)
-    SELECT c.* FROM acta.lines l CROSS JOIN LATERAL (
-        SELECT s.ctid, s.job, s.priority, s.place FROM acta.standing s
-        WHERE s.ns = of_ns AND s.name = l.name AND s.priority = l.priority AND s.place >= l.floor AND {IS_FRESH} AND NOT {IS_EXPIRED}
-          AND NOT (skips_taken AND {IS_TAKEN})
-        ORDER BY s.place LIMIT most) c
-    WHERE l.ns = of_ns AND (numbers IS NULL OR l.name = ANY (numbers))
-    UNION ALL
-    SELECT c.* FROM promoted_names p CROSS JOIN LATERAL (
-        SELECT s.ctid, s.job, s.priority, s.place FROM acta.standing s
-        WHERE s.ns = of_ns AND s.generation = p.generation AND s.name = p.name AND {IS_PROMOTED} AND NOT {IS_EXPIRED}
-          AND NOT (skips_taken AND {IS_TAKEN})
-        ORDER BY s.priority DESC, s.place LIMIT most) c
-    ORDER BY 3 DESC, 4 LIMIT most
-$$;
-
--- The numbers of definitions; those that the ledger has never heard of can have no job.
-CREATE OR REPLACE FUNCTION acta._numbers(names text[]) RETURNS integer[]
-LANGUAGE plpgsql STABLE AS $$
-DECLARE
-    fault record;
-    numbers integer[];
-BEGIN
-    IF names IS NULL THEN
-        RETURN NULL;
-    END IF;
-    numbers := ARRAY(SELECT n.number FROM acta.names n WHERE n.name = ANY (names));
-    IF cardinality(numbers) < cardinality(names) THEN
-        SELECT i.name AS given, n.name AS existing INTO fault
-        FROM unnest(names) WITH ORDINALITY i (name, nth)
-        JOIN acta.names n ON lower(n.name) = lower(i.name COLLATE "C") AND n.name <> i.name
-        ORDER BY i.nth LIMIT 1;
-        IF FOUND THEN
-            PERFORM acta._refuse('case', format('name %I differs from the existing %I only by case', fault.given,
-                                                fault.existing), 'name', fault.given, fault.existing);
-        END IF;
-    END IF;
-    RETURN numbers;
-END $$;
-
--- Claims up to `most` jobs, as far as the byte budget allows, and returns them in no particular order.
---
--- A claim that took nothing because it spent its transaction on jobs in its way is cut short. It returns one row with only
--- `claimed_at`, and a repeat continues from there (acta-core: Rules::is_cut_short). Without `in_rounds`, it gets past them all.
---
--- With `admits`, pending lane members are attached first. That waits for lanes, so the transaction must hold no row yet.
--- With `receipt`, the claim is recorded under that key, and takes nothing if it has been recorded before.
-CREATE OR REPLACE FUNCTION acta._take(queue text, robot text, most integer, lease bigint, names text[], admits boolean, now_ms bigint,
-                                      receipt text DEFAULT NULL, in_rounds boolean DEFAULT true)
-RETURNS TABLE (
-    job bigint, place bigint, priority smallint, lane_number bigint, flags smallint, attempts integer, max_attempts integer,
-    fence bigint, lost_leases integer, run_at bigint, expires_at bigint, lease_expires_at bigint, claimed_at bigint,
-    retention_ms bigint, id text, name text, lane text, key text, dedup_key text, payload text, created_at bigint,
-    backoff text, lease_ms bigint, traceparent text, attributes text, detail text, timeout_at bigint)
+-- A claim that took nothing because it spent its transaction on jobs in its way is cut short. It returns one row with
+-- only `claimed_at`, and a repeat continues from there (acta-core: Rules::is_cut_short).
+CREATE OR REPLACE FUNCTION acta._claim(queue text, asked acta.request, now_ms bigint) RETURNS SETOF acta.claimed
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
-#variable_conflict use_column
 DECLARE
     space namespaces := _open(queue, required => false);
-    default_lease bigint := _lease_of(queue);
-    default_timeout bigint;
-    -- Concurrent claims may lock some of the first candidates, so read more than are wanted.
-    reach bigint := most + most / 4 + 8;
     numbers integer[];
-    picked tid[];
-    limit_keys text[];
-    turn_keys text[];
-    turn_counts integer[];
-    seen bigint;
-    claimed bigint[];
-    gate jsonb;
-    has_gate boolean;
-    has_due boolean;
-    has_notices boolean;
-    has_many_expired boolean;
-    unparked integer;
-    taken integer;
-    is_cut_short boolean := false;
+    has_arrivals_left boolean;
+    way record;
+    picks acta.picks;
+    leases acta.lease[];
+    cut_short acta.claimed;
 BEGIN
     IF space.ns IS NULL THEN
         RETURN;
     END IF;
-    numbers := _numbers(names);
-    IF admits AND _arrivals(space.ns) IS NOT NULL THEN
-        is_cut_short := _admit(space.ns, now_ms);
+    numbers := _numbers(asked.names);
+    IF asked.admits AND _arrivals(space.ns) IS NOT NULL THEN
+        has_arrivals_left := _admit(space.ns, now_ms);
         -- The queue may have been paused during the wait.
         space := _open(queue);
     END IF;
@@ -120,117 +28,197 @@ BEGIN
         PERFORM pg_advisory_xact_lock({CLAIM_LOCK}, space.ns);
         space := _open(queue);
     END IF;
-    IF receipt IS NOT NULL AND _has_receipt(receipt, now_ms) THEN
+    IF asked.receipt IS NOT NULL AND _has_receipt(asked.receipt, now_ms) THEN
         RETURN;
     END IF;
     now_ms := _now(now_ms);
-    SELECT EXISTS (SELECT FROM standing s WHERE s.ns = space.ns AND s.due_at BETWEEN space.due_from AND now_ms),
-           EXISTS (SELECT FROM notices n WHERE n.ns = space.ns),
-           EXISTS (SELECT FROM records r WHERE r.kind = 'gate' AND r.key = space.path)
+    way := _clear_the_way(space, asked, now_ms);
+    IF way.is_clear THEN
+        picks := _pick(space, asked, numbers, way.gate, now_ms);
+        way.has_more := has_arrivals_left OR picks.has_stopped;
+        IF picks.rows <> '{}' THEN
+            leases := _lease(space, asked, picks.rows, picks.limit_keys, way.gate, now_ms);
+        END IF;
+    END IF;
+    IF leases IS NOT NULL THEN
+        RETURN QUERY
+        UPDATE standing s
+        SET state = {CLAIMED}, attempts = s.attempts + 1, fence = s.fence + 1, flags = s.flags & ~{FRESH},
+            claimed_by = asked.robot, claimed_at = now_ms, settled = NULL, settled_run_at = NULL,
+            lease_expires_at = l.until, due_at = l.until, wait_until = l.deadline, limit_key = l.limit_key
+        FROM unnest(leases) l, jobs j WHERE s.ctid = l.at AND j.ctid = l.spec_at
+        RETURNING s.job, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases,
+                  s.run_at, s.expires_at, l.until, s.claimed_at, s.retention_ms, j.id, j.name, j.lane, j.key,
+                  j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes, l.detail,
+                  l.deadline;
+        IF num_nonnulls(picks.limit_keys, picks.turns, asked.receipt) > 0 THEN
+            PERFORM _record_starts(space, asked, leases, picks.turns, now_ms);
+        END IF;
+    ELSIF way.has_more THEN
+        cut_short.claimed_at := now_ms;
+        RETURN NEXT cut_short;
+    END IF;
+END $$;
+
+-- Does what must precede a claim: it recovers due jobs, follows notices, unparks jobs and tidies the gate. If the way
+-- is not clear, `has_more` says whether an immediate repeat would get further.
+CREATE OR REPLACE FUNCTION acta._clear_the_way(space acta.namespaces, asked acta.request, now_ms bigint,
+                                               OUT is_clear boolean, OUT has_more boolean, OUT gate jsonb)
+LANGUAGE plpgsql AS $$
+DECLARE
+    has_due boolean;
+    has_notices boolean;
+    has_gate boolean;
+    has_many_expired boolean := false;
+    unparked integer := 0;
+BEGIN
+    SELECT EXISTS (SELECT FROM acta.standing s WHERE s.ns = space.ns AND s.due_at BETWEEN space.due_from AND now_ms),
+           EXISTS (SELECT FROM acta.notices n WHERE n.ns = space.ns),
+           EXISTS (SELECT FROM acta.records r WHERE r.kind = 'gate' AND r.key = space.path)
     INTO has_due, has_notices, has_gate;
     IF has_due THEN
-        IF cardinality(_recover(space, space.due_from, now_ms)) = {MAX_DUE} AND in_rounds THEN
+        IF cardinality(acta._recover(space, space.due_from, now_ms)) = {MAX_DUE} AND asked.in_rounds THEN
             -- Expired jobs stay in the claim indexes until they are ended.
             SELECT count(*) FILTER (WHERE {IS_EXPIRED}) > {MAX_SKIPPED} INTO has_many_expired
-            FROM (SELECT o.fence, o.expires_at FROM standing o WHERE o.ns = space.ns AND o.due_at BETWEEN space.due_from AND now_ms
+            FROM (SELECT o.fence, o.expires_at FROM acta.standing o
+                  WHERE o.ns = space.ns AND o.due_at BETWEEN space.due_from AND now_ms
                   ORDER BY o.due_at, o.place LIMIT {MAX_DUE} + {MAX_SKIPPED}) s;
         END IF;
     END IF;
     IF has_notices OR has_due THEN
-        has_notices := (_follow(space, now_ms, in_rounds)).has_more;
+        -- The remaining notices may cancel jobs that this claim would take.
+        has_notices := (acta._follow(space, now_ms, asked.in_rounds)).has_more;
     END IF;
     IF space.paused THEN
         RETURN;
     ELSIF space.unparking THEN
-        SELECT u.has_more, u.moved INTO space.unparking, unparked FROM _unpark(space.ns, CASE WHEN in_rounds THEN {MAX_PARKED} END) u;
+        SELECT u.has_more, u.moved INTO space.unparking, unparked
+        FROM acta._unpark(space.ns, CASE WHEN asked.in_rounds THEN {MAX_PARKED} END) u;
     END IF;
     -- A timeout may have made the gate just now.
     IF has_gate OR (has_due AND space.policy ? 'breaker') THEN
-        gate := _tidy_gate(space, robot, names, now_ms);
-        numbers := _narrowed(gate, robot, numbers, now_ms);
+        gate := acta._tidy_gate(space, asked.robot, asked.names, now_ms);
     END IF;
-    IF has_notices THEN
-        -- The remaining ones may cancel jobs that this claim would take.
-        is_cut_short := true;
-    ELSIF has_many_expired OR space.unparking THEN
-        -- Jobs that other transactions have locked are no reason to repeat at once.
-        is_cut_short := has_many_expired IS TRUE OR unparked > 0;
-    ELSIF gate IS NOT NULL AND _is_shut_out(space.ns, gate, robot, now_ms) THEN
-        picked := '{}';
-    ELSIF space.policy ? 'fairBy' THEN
-        IF _park_for_turns(space, numbers, now_ms, in_rounds) THEN
-            is_cut_short := true;
-        ELSE
-            SELECT * INTO picked, limit_keys, turn_keys, turn_counts FROM _pick_in_turns(space, numbers, _audience(queue, names), most, now_ms);
+    is_clear := NOT (has_notices OR has_many_expired OR space.unparking);
+    -- Jobs that other transactions have locked are no reason to repeat at once.
+    has_more := has_notices OR has_many_expired OR unparked > 0;
+END $$;
+
+-- Locks the jobs that a claim takes by its queue's gate, turns and limits.
+CREATE OR REPLACE FUNCTION acta._pick(space acta.namespaces, asked acta.request, numbers integer[], gate jsonb,
+                                      now_ms bigint, OUT picks acta.picks)
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF gate IS NOT NULL THEN
+        IF acta._is_shut_out(space.ns, gate, asked.robot, now_ms) THEN
+            RETURN;
         END IF;
+        numbers := acta._narrowed(gate, asked.robot, numbers, now_ms);
+    END IF;
+    IF space.policy ? 'fairBy' THEN
+        picks := acta._pick_in_turns(space, asked, numbers, now_ms);
     ELSIF space.policy ? 'limits' THEN
-        SELECT p.picked, p.limit_keys, is_cut_short OR p.has_stopped INTO picked, limit_keys, is_cut_short
-        FROM _pick_within_limits(space.ns, space.policy -> 'limits', numbers, most, now_ms, in_rounds) p;
+        picks := acta._pick_within_limits(space, asked, numbers, now_ms);
     ELSE
-        LOOP
-            -- SKIP LOCKED alone would lock a job whose claim has just committed, and so delay its settle.
-            WITH first AS (SELECT c.at FROM _candidates(space.ns, numbers, reach, now_ms, skips_taken => true) c)
-            SELECT (SELECT count(*) FROM first), ARRAY(
-                SELECT l.ctid FROM first f CROSS JOIN LATERAL (
-                    SELECT s.ctid FROM standing s WHERE s.ctid = f.at AND {IS_CANDIDATE} AND NOT {IS_TAKEN}
-                    FOR UPDATE SKIP LOCKED) l LIMIT most)
-            INTO seen, picked;
-            EXIT WHEN cardinality(picked) = most OR seen < reach;
-            reach := reach * 4;
-        END LOOP;
+        picks.rows := acta._pick_first(space.ns, numbers, asked.most, now_ms);
     END IF;
-    IF picked <> '{}' AND (gate IS NOT NULL OR EXISTS (SELECT FROM standing s WHERE s.ctid = ANY (picked) AND s.lost_leases >= {APART_AFTER})) THEN
-        picked := picked[:_passing(space, gate, robot, picked, now_ms)];
-        limit_keys := limit_keys[:cardinality(picked)];
+END $$;
+
+-- The leases of those picked jobs that the gate and the byte budget let through, which it counts as claimed.
+CREATE OR REPLACE FUNCTION acta._lease(space acta.namespaces, asked acta.request, picked tid[], limit_keys text[],
+                                       gate jsonb, now_ms bigint) RETURNS acta.lease[]
+LANGUAGE plpgsql AS $$
+DECLARE
+    job record;
+    passing integer;
+    terms acta.names;
+    known acta.names[];
+    numbers integer[];
+    deadline bigint;
+    leases acta.lease[];
+    taken integer := 0;
+    bytes bigint := 0;
+    waits bigint := 0;
+    wait_ms bigint;
+BEGIN
+    FOR job IN
+        SELECT p AS at, s.job, s.name, s.flags, s.fence, s.lost_leases, j.*
+        FROM unnest(picked) p, acta.standing s, LATERAL (
+            SELECT o.ctid AS spec_at, o.lease_ms, o.attributes, octet_length(o.payload) AS bytes,
+                   greatest(o.created_at, s.run_at) AS ready_at
+            FROM acta.jobs o WHERE o.job = s.job OFFSET 0) j
+        WHERE s.ctid = p
+    LOOP
+        IF passing IS NULL AND (gate IS NOT NULL OR job.lost_leases >= {APART_AFTER}) THEN
+            passing := acta._passing(space, gate, asked.robot, picked, now_ms);
+        END IF;
+        EXIT WHEN taken >= passing OR bytes >= {MAX_BYTES};
+        IF job.name IS DISTINCT FROM terms.number THEN
+            terms := coalesce(known[array_position(numbers, job.name)], acta._terms(space, job.name));
+            known := known || terms;
+            numbers := numbers || job.name;
+        END IF;
+        deadline := now_ms + coalesce(acta._span_of(acta._attributes(job.attributes) ->> 'timeout'), terms.timeout_ms);
+        taken := taken + 1;
+        leases[taken] := ROW(
+            job.at, job.spec_at,
+            least(now_ms + coalesce(asked.lease_ms, job.lease_ms, terms.lease_ms), deadline, {MAX_TIME}), deadline,
+            limit_keys[taken], CASE WHEN job.flags & {HAS_DETAILS} <> 0 THEN acta._detail_of(job.job) END)::acta.lease;
+        bytes := bytes + job.bytes;
+        CONTINUE WHEN job.fence > 0;
+        waits := waits + 1;
+        wait_ms := coalesce(wait_ms, 0) + greatest(now_ms - job.ready_at, 0);
+    END LOOP;
+    IF taken > 0 THEN
+        -- From ready to claimed, with the waits of the jobs that are claimed for the first time.
+        INSERT INTO acta.changes (ns, at, amounts, measures)
+        VALUES (space.ns, now_ms, ARRAY[0, -taken, 0, taken], ARRAY[0, waits, wait_ms]);
     END IF;
-    IF picked <> '{}' THEN
-        IF receipt IS NOT NULL THEN
-            claimed := ARRAY(SELECT (SELECT s.job FROM standing s WHERE s.ctid = p) FROM unnest(picked) p);
-        END IF;
-        default_timeout := CASE WHEN space.policy ? 'timeout' THEN _span(space.policy ->> 'timeout') END;
-        RETURN QUERY
-        WITH held AS (
-            UPDATE standing s
-            SET state = {CLAIMED}, attempts = s.attempts + 1, fence = s.fence + 1, settled = NULL, settled_run_at = NULL,
-                claimed_by = robot, claimed_at = now_ms, flags = s.flags & ~{FRESH}, limit_key = j.limit_key,
-                lease_expires_at = least(j.until, j.deadline), due_at = least(j.until, j.deadline), wait_until = j.deadline
-            FROM (SELECT p.*, j.*, sum(octet_length(j.payload)) OVER (ROWS UNBOUNDED PRECEDING) - octet_length(j.payload) AS bytes_before
-                  FROM unnest(picked, limit_keys) p (at, limit_key) CROSS JOIN LATERAL (
-                      SELECT j.*, least({MAX_TIME}, now_ms + coalesce(lease, j.lease_ms,
-                          ((SELECT jsonb_object_agg(n.name, n.lease_ms) FROM names n WHERE n.lease_ms IS NOT NULL) ->> j.name)::bigint,
-                          space.lease_ms, _span_of(space.policy -> 'jobdefs' -> j.name ->> 'lease'), default_lease)) AS until,
-                          now_ms + coalesce(CASE WHEN strpos(j.attributes, '"timeout"') > 0 THEN _span_of(j.attributes::json ->> 'timeout') END,
-                          ((SELECT jsonb_object_agg(n.name, n.timeout_ms) FROM names n WHERE n.timeout_ms IS NOT NULL) ->> j.name)::bigint,
-                          default_timeout) AS deadline
-                      FROM jobs j WHERE j.job = (SELECT o.job FROM standing o WHERE o.ctid = p.at) LIMIT 1) j) j
-            WHERE s.ctid = j.at AND j.bytes_before < {MAX_BYTES}
-            RETURNING s.job, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
-                      s.expires_at, s.lease_expires_at, s.claimed_at, s.retention_ms, j.id, j.name, j.lane, j.key, j.dedup_key,
-                      j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes,
-                      CASE WHEN s.flags & {HAS_DETAILS} <> 0 THEN (
-                          SELECT json_build_array(d.wait, d.progress, d.started_at, d.output, d.exception)::text
-                          FROM details d WHERE d.job = s.job) END, s.wait_until
-        ), counted AS (
-            -- From ready to claimed, with the waits of the jobs that are claimed for the first time.
-            INSERT INTO changes (ns, at, amounts, measures)
-            SELECT space.ns, now_ms, ARRAY[0, -count(*), 0, count(*)],
-                   ARRAY[0, count(*) FILTER (WHERE h.fence = 1),
-                         sum(greatest(now_ms - greatest(h.created_at, h.run_at), 0)) FILTER (WHERE h.fence = 1)::bigint]
-            FROM held h HAVING count(*) > 0
-        )
-        SELECT * FROM held;
-        GET DIAGNOSTICS taken = ROW_COUNT;
-        IF limit_keys IS NOT NULL THEN
-            PERFORM _charge(space.ns, space.policy -> 'limits', limit_keys[1:taken], now_ms);
-        END IF;
-        IF turn_keys IS NOT NULL THEN
-            PERFORM _save_turns(_audience(queue, names), turn_keys[1:taken], turn_counts[1:taken], now_ms);
-        END IF;
-        IF receipt IS NOT NULL THEN
-            PERFORM _keep_receipt(receipt, claimed[1:taken], now_ms);
-        END IF;
-    ELSIF is_cut_short THEN
-        claimed_at := now_ms;
-        RETURN NEXT;
+    RETURN leases;
+END $$;
+
+-- A definition, with the lease and the timeout that apply to its jobs in this queue.
+CREATE OR REPLACE FUNCTION acta._terms(space acta.namespaces, of_number integer) RETURNS acta.names
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    named acta.names;
+BEGIN
+    SELECT n.name, n.lease_ms, n.timeout_ms INTO named.name, named.lease_ms, named.timeout_ms
+    FROM acta.names n WHERE n.number = of_number;
+    named.number := of_number;
+    named.lease_ms := coalesce(named.lease_ms, acta._default_lease(space, named.name));
+    named.timeout_ms := coalesce(named.timeout_ms, acta._span_of(space.policy ->> 'timeout'));
+    RETURN named;
+END $$;
+
+-- The lease of a job if neither it nor its definition has one.
+CREATE OR REPLACE FUNCTION acta._default_lease(space acta.namespaces, job_name text) RETURNS bigint
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT coalesce(space.lease_ms, acta._span_of(space.policy -> 'jobdefs' -> job_name ->> 'lease'),
+                    acta._lease_of(space.path))
+$$;
+
+CREATE OR REPLACE FUNCTION acta._detail_of(of_job bigint) RETURNS text
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT json_build_array(d.wait, d.progress, d.started_at, d.output, d.exception)
+            FROM acta.details d WHERE d.job = of_job);
+END $$;
+
+-- Charges the jobs that a claim has taken to their rates and turns, and keeps its receipt.
+CREATE OR REPLACE FUNCTION acta._record_starts(space acta.namespaces, asked acta.request, leases acta.lease[],
+                                               turns acta.turn[], now_ms bigint) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF space.policy @? '$.limits.**.rate' THEN
+        PERFORM acta._charge(space.ns, space.policy -> 'limits', ARRAY(SELECT l.limit_key FROM unnest(leases) l),
+                             now_ms);
+    END IF;
+    IF turns IS NOT NULL THEN
+        PERFORM acta._save_turns(acta._audience(space.path, asked.names), turns[:cardinality(leases)], now_ms);
+    END IF;
+    IF asked.receipt IS NOT NULL THEN
+        PERFORM acta._keep_receipt(asked.receipt, ARRAY(
+            SELECT (SELECT j.job FROM acta.jobs j WHERE j.ctid = l.spec_at) FROM unnest(leases) l), now_ms);
     END IF;
 END $$;

@@ -21,19 +21,26 @@ $$;
 
 -- Raises an error with a machine-readable SQLSTATE and detail.
 CREATE OR REPLACE FUNCTION acta._refuse(code text, message text, what text DEFAULT NULL, given text DEFAULT NULL,
-                                        existing text DEFAULT NULL, at_index integer DEFAULT NULL, hint text DEFAULT NULL)
-RETURNS void
+                                        existing text DEFAULT NULL, at_index integer DEFAULT NULL,
+                                        hint text DEFAULT NULL) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
     RAISE EXCEPTION USING
         ERRCODE = CASE code WHEN 'missing' THEN 'ACTA2' WHEN 'lost' THEN 'ACTA3' WHEN 'refused' THEN 'ACTA4'
-                            WHEN 'unfinalized' THEN 'ACTA4'
-                            WHEN 'closed' THEN 'ACTA5' WHEN 'isolation' THEN 'ACTA6' WHEN 'format' THEN 'ACTA7' ELSE 'ACTA1' END,
+                            WHEN 'unfinalized' THEN 'ACTA4' WHEN 'closed' THEN 'ACTA5' WHEN 'isolation' THEN 'ACTA6'
+                            WHEN 'format' THEN 'ACTA7' ELSE 'ACTA1' END,
         MESSAGE = message,
         DETAIL = json_strip_nulls(json_build_object('code', code, 'what', what, 'given', given, 'existing', existing,
                                                     'index', at_index))::text,
         HINT = coalesce(hint, '');
 END $$;
+
+-- Why a feature is refused while the ledger admits an older format.
+CREATE OR REPLACE FUNCTION acta._unfinalized(feature text, oldest integer) RETURNS text
+LANGUAGE sql STABLE AS $$
+    SELECT format('%s cannot be used while the ledger admits format %s; replace the older processes, '
+                  'then run `orchestrator migrate --finalize`', feature, oldest)
+$$;
 
 -- Takes the ledger's write lock in shared mode until the transaction ends. A copy takes it exclusively, and watermarks
 -- advance according to who holds it. `own` means that the caller ends its transaction immediately.
@@ -43,9 +50,10 @@ CREATE OR REPLACE FUNCTION acta._lock_ledger(own boolean) RETURNS text
 LANGUAGE plpgsql AS $$
 BEGIN
     IF current_setting('transaction_isolation') <> 'read committed' THEN
-        PERFORM acta._refuse('isolation', format('the ledger requires a READ COMMITTED transaction, but this one is %s',
-                             upper(current_setting('transaction_isolation'))),
-                             hint => 'use BEGIN ISOLATION LEVEL READ COMMITTED; reads after a lock wait must see the latest data');
+        PERFORM acta._refuse(
+            'isolation', format('the ledger requires a READ COMMITTED transaction, but this one is %s',
+                                upper(current_setting('transaction_isolation'))),
+            hint => 'use BEGIN ISOLATION LEVEL READ COMMITTED; reads after a lock wait must see the latest data');
     END IF;
     RETURN pg_advisory_xact_lock_shared({LEDGER_LOCK}, CASE WHEN own THEN 1 ELSE 2 END);
 END $$;
@@ -56,9 +64,11 @@ LANGUAGE plpgsql AS $$
 DECLARE
     supplied text := acta._lock_ledger(own);
 BEGIN
-    SELECT CASE WHEN {IS_ADMITTED} THEN g.openness END INTO supplied FROM acta.ledger g WHERE NOT (g.is_open AND {IS_ADMITTED});
+    SELECT CASE WHEN {IS_ADMITTED} THEN g.openness END INTO supplied
+    FROM acta.ledger g WHERE NOT (g.is_open AND {IS_ADMITTED});
     IF FOUND AND supplied IS NULL THEN
-        PERFORM acta._refuse('format', 'the ledger no longer admits this release', 'format', g.oldest_format::text) FROM acta.ledger g;
+        PERFORM acta._refuse('format', 'the ledger no longer admits this release', 'format', g.oldest_format::text)
+        FROM acta.ledger g;
     ELSIF FOUND THEN
         PERFORM acta._refuse('closed', 'the ledger is read-only: ' || supplied, 'openness', supplied);
     END IF;
@@ -88,12 +98,7 @@ LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN given IS NOT NULL THEN least(given::bigint, 2147483647)::integer END
 $$;
 
-CREATE OR REPLACE FUNCTION acta._default_attempts(space acta.namespaces) RETURNS integer
-LANGUAGE sql IMMUTABLE AS $$
-    SELECT coalesce(acta._integer_of(space.policy -> 'maxAttempts'), acta._attempts_of(space.path))
-$$;
-
--- A setting of a queue, or else what a worker has registered there for this job name (acta-core: QueueConfig::jobdefs).
+-- A setting of a queue, or else what a worker has registered for this job name (acta-core: QueueConfig::jobdefs).
 CREATE OR REPLACE FUNCTION acta._setting(policy jsonb, job_name text, setting text) RETURNS jsonb
 LANGUAGE sql IMMUTABLE AS $$
     SELECT coalesce(policy -> setting, policy -> 'jobdefs' -> job_name -> setting)
@@ -101,7 +106,8 @@ $$;
 
 CREATE OR REPLACE FUNCTION acta._lease_of(path text) RETURNS bigint
 LANGUAGE sql IMMUTABLE AS $$
-    SELECT CASE WHEN path LIKE 'queues/%' THEN 600000 WHEN path LIKE 'transactions/%' THEN 300000 ELSE 180000 END::bigint
+    SELECT CASE WHEN path LIKE 'queues/%' THEN 600000 WHEN path LIKE 'transactions/%' THEN 300000
+                ELSE 180000 END::bigint
 $$;
 
 -- The stored spelling of a queue's name (acta-core: Namespace). Rejects an invalid name.
@@ -109,12 +115,13 @@ CREATE OR REPLACE FUNCTION acta._queue_path(wanted text) RETURNS text
 LANGUAGE plpgsql AS $$
 BEGIN
     IF wanted IS NULL OR wanted !~ '^((jobs|queues|transactions|plain)/)?[A-Za-z0-9][A-Za-z0-9._-]{0,99}$' THEN
-        PERFORM acta._refuse('invalid', format('queue %L must be 1 to 100 letters, digits, dots, underscores or hyphens, starting '
-            'with a letter or digit, with an optional "jobs/", "transactions/" or "plain/" prefix', left(wanted, 200)),
+        PERFORM acta._refuse('invalid', format(
+            'queue %L must be 1 to 100 letters, digits, dots, underscores or hyphens, starting with a letter or digit, '
+            'with an optional "jobs/", "transactions/" or "plain/" prefix', left(wanted, 200)),
             'queue', left(wanted, 200));
     END IF;
-    RETURN CASE WHEN wanted LIKE 'jobs/%' THEN 'queues' || substr(wanted, 5) WHEN wanted LIKE 'plain/%' THEN substr(wanted, 7)
-                ELSE wanted END;
+    RETURN CASE WHEN wanted LIKE 'jobs/%' THEN 'queues' || substr(wanted, 5)
+                WHEN wanted LIKE 'plain/%' THEN substr(wanted, 7) ELSE wanted END;
 END $$;
 
 -- The namespace of this path; null if there is none.
@@ -125,8 +132,8 @@ DECLARE
 BEGIN
     SELECT * INTO found_one FROM acta.namespaces n WHERE lower(n.path) = lower(wanted COLLATE "C");
     IF found_one.path <> wanted THEN
-        PERFORM acta._refuse('case', format('queue %I differs from the existing %I only by case', wanted, found_one.path),
-                             'queue', wanted, found_one.path);
+        PERFORM acta._refuse('case', format('queue %I differs from the existing %I only by case', wanted,
+                                            found_one.path), 'queue', wanted, found_one.path);
     END IF;
     RETURN found_one;
 END $$;
@@ -145,14 +152,17 @@ BEGIN
     RETURN found_one;
 END $$;
 
--- A number in lower-case base 36.
+-- The last digit of a number in lower-case base 36.
+CREATE OR REPLACE FUNCTION acta._digit(number bigint) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$ SELECT substr('0123456789abcdefghijklmnopqrstuvwxyz', (number % 36)::integer + 1, 1) $$;
+
 CREATE OR REPLACE FUNCTION acta._base36(number bigint) RETURNS text
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
     digits text := '';
 BEGIN
     LOOP
-        digits := substr('0123456789abcdefghijklmnopqrstuvwxyz', (number % 36)::integer + 1, 1) || digits;
+        digits := acta._digit(number) || digits;
         number := number / 36;
         EXIT WHEN number = 0;
     END LOOP;
@@ -192,7 +202,8 @@ $$;
 CREATE OR REPLACE FUNCTION acta._span_of(written text) RETURNS bigint
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
-    part numeric[] := regexp_match(written, '^(?:([0-9]+)d)?(?:([0-9]+)h)?(?:([0-9]+)m)?(?:([0-9]+)s)?(?:([0-9]+)ms)?$');
+    part numeric[] := regexp_match(written,
+                                   '^(?:([0-9]+)d)?(?:([0-9]+)h)?(?:([0-9]+)m)?(?:([0-9]+)s)?(?:([0-9]+)ms)?$');
     ms numeric := coalesce(part[1] * 86400000, 0) + coalesce(part[2] * 3600000, 0) + coalesce(part[3] * 60000, 0)
                   + coalesce(part[4] * 1000, 0) + coalesce(part[5], 0);
 BEGIN
@@ -208,16 +219,18 @@ LANGUAGE sql IMMUTABLE AS $$
 $$;
 
 -- Begins a write and returns the queue's row. A missing queue is refused if it is `required`.
-CREATE OR REPLACE FUNCTION acta._open(queue text, required boolean DEFAULT true) RETURNS acta.namespaces
+CREATE OR REPLACE FUNCTION acta._open(queue text, required boolean DEFAULT true, own boolean DEFAULT true)
+RETURNS acta.namespaces
 LANGUAGE plpgsql AS $$
 DECLARE
-    locked constant text := acta._lock_ledger(true);
+    locked constant text := acta._lock_ledger(own);
     space acta.namespaces;
 BEGIN
-    SELECT * INTO space FROM acta.namespaces n WHERE n.path = queue AND (SELECT g.is_open AND {IS_ADMITTED} FROM acta.ledger g WHERE g.one);
+    SELECT * INTO space FROM acta.namespaces n
+    WHERE n.path = queue AND (SELECT g.is_open AND {IS_ADMITTED} FROM acta.ledger g);
     IF NOT FOUND THEN
         -- These refuse a closed ledger, a release that it does not admit, and a name that differs only by case.
-        PERFORM acta._begin(true);
+        PERFORM acta._begin(own);
         space := acta._namespace(queue);
         IF space.ns IS NULL AND required THEN
             PERFORM acta._refuse('missing', format('there is no queue %s', queue), 'queue', queue);
@@ -225,6 +238,19 @@ BEGIN
     END IF;
     RETURN space;
 END $$;
+
+-- A job's stored attributes. Text that PostgreSQL cannot read counts as none, so that it cannot block a queue.
+CREATE OR REPLACE FUNCTION acta._attributes(stored text) RETURNS jsonb
+LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+BEGIN
+    RETURN replace(stored, '\u0000', '\ufffd')::jsonb;
+EXCEPTION WHEN data_exception THEN
+    RETURN NULL;
+END $$;
+
+-- Whether a job with these attributes replaces its duplicate.
+CREATE OR REPLACE FUNCTION acta._replaces(attributes jsonb) RETURNS boolean
+LANGUAGE sql IMMUTABLE AS $$ SELECT (attributes ->> 'onDuplicate' = 'replace') IS TRUE $$;
 
 -- The job with this id: by the row number that the id carries, or as an external id.
 CREATE OR REPLACE FUNCTION acta._find(of_ns integer, number bigint, public_id text) RETURNS SETOF acta.jobs

@@ -57,7 +57,7 @@ $$;
 
 -- Parses an RFC 3339 timestamp; null if invalid. The zone is required, so that sessions agree on the result.
 CREATE OR REPLACE FUNCTION acta._instant_of(written text) RETURNS timestamptz
-LANGUAGE plpgsql STABLE AS $$
+LANGUAGE plpgsql STABLE STRICT AS $$
 BEGIN
     IF written ~ '^[0-9]{4}-[0-9]{2}-[0-9]{2}[Tt ][0-9]{2}:[0-9]{2}(:[0-9]{2}(\.[0-9]+)?)?'
                  '([Zz]|[+-][0-9]{2}(:?[0-9]{2})?)$' THEN
@@ -118,77 +118,4 @@ BEGIN
             format('%s %L %s', what, CASE WHEN length(given) > 80 THEN left(given, 80) || '…' ELSE given END, fault),
             what, left(given, 80));
     END IF;
-END $$;
-
--- Extracts the fields of an array of objects as text. `kinds` lists the allowed fields and their types. A null field
--- counts as absent.
-CREATE OR REPLACE FUNCTION acta._members(what text, list json, most integer, kinds jsonb,
-                                         OUT size integer, OUT nths bigint[], OUT keys text[], OUT vals text[])
-LANGUAGE plpgsql STABLE AS $$
-DECLARE
-    whole text := list::text;
-    marker text := '';
-    odd record;
-BEGIN
-    IF list IS NULL OR json_typeof(list) <> 'array' THEN
-        PERFORM acta._demand(what, whole, 'is not a JSON array of objects');
-    END IF;
-    size := json_array_length(list);
-    IF size > most THEN
-        PERFORM acta._demand('number of ' || what, size::text, format('is more than the %s allowed', most));
-    END IF;
-    -- PostgreSQL cannot split an object that contains an escape which text cannot represent, even in a value that is
-    -- only passed through. Mask the escapes during parsing.
-    IF whole ~* '\\u(0000|d[89a-f])' THEN
-        FOR i IN 0 .. length(whole) LOOP
-            marker := format('~%s~', i);
-            EXIT WHEN strpos(whole, marker) = 0;
-        END LOOP;
-        whole := regexp_replace(whole, '(?<!\\)((?:\\\\)*)\\u', '\1' || marker, 'g');
-    END IF;
-    SELECT e.nth - 1 AS at INTO odd FROM json_array_elements(whole::json) WITH ORDINALITY e (item, nth)
-    WHERE json_typeof(e.item) <> 'object' ORDER BY e.nth LIMIT 1;
-    IF FOUND THEN
-        PERFORM acta._refuse('invalid', format('%s[%s] is not a JSON object', what, odd.at), what,
-                             at_index => odd.at::integer);
-    END IF;
-    SELECT array_agg(e.nth), array_agg(m.key),
-           array_agg(CASE WHEN marker = '' THEN btrim(m.value::text, E' \t\n\r')
-                          ELSE replace(btrim(m.value::text, E' \t\n\r'), marker, '\u') END)
-    INTO nths, keys, vals
-    FROM json_array_elements(whole::json) WITH ORDINALITY e (item, nth), json_each(e.item) m;
-    SELECT m.nth - 1 AS at, m.key, m.val, m.why INTO odd FROM (
-        SELECT i.nth, i.key, i.val, CASE
-            WHEN kinds ->> i.key IS NULL
-                THEN 'is unknown; expected one of ' || (SELECT string_agg(k, ', ') FROM jsonb_object_keys(kinds) k)
-            WHEN i.val = 'null' OR kinds ->> i.key IN ('json', 'value') THEN NULL
-            WHEN kinds ->> i.key = 'number' THEN CASE WHEN i.val !~ '^-?[0-9]{1,9}$' THEN 'is not an integer' END
-            WHEN kinds ->> i.key = 'large' THEN CASE WHEN i.val !~ '^[0-9]{1,18}$' THEN 'is not an integer' END
-            WHEN kinds ->> i.key = 'flag'
-                THEN CASE WHEN i.val NOT IN ('true', 'false') THEN 'is neither true nor false' END
-            WHEN kinds ->> i.key = 'backoff' THEN acta._backoff_fault(i.val)
-            WHEN kinds ->> i.key = 'ids'
-                THEN CASE WHEN i.val !~ '^\[\s*("[A-Za-z0-9._-]+"\s*,?\s*)*\]$' THEN 'is not a list of ids' END
-            WHEN i.val NOT LIKE '"%' THEN 'is not a string'
-            WHEN kinds ->> i.key = 'instant' AND acta._instant_of(i.val::json #>> '{}') IS NULL
-                THEN 'is not RFC 3339 with a zone, like 2026-10-03T09:12:00.000Z'
-            WHEN kinds ->> i.key = 'name' THEN acta._name_fault(i.val::json #>> '{}')
-            WHEN kinds ->> i.key = 'span' AND acta._span_of(i.val::json #>> '{}') IS NULL
-                THEN 'is not a number with a unit, like 90s, 10m, 2h, 7d or 250ms, of at most 1000 years'
-            END AS why
-        FROM unnest(nths, keys, vals) i (nth, key, val)
-        UNION ALL
-        SELECT t.nth, t.key, NULL, 'appears twice' FROM unnest(nths, keys) t (nth, key) GROUP BY t.nth, t.key
-        HAVING count(*) > 1
-    ) m WHERE m.why IS NOT NULL ORDER BY m.nth LIMIT 1;
-    IF FOUND THEN
-        PERFORM acta._refuse('invalid', format('%s[%s].%s %s %s', what, odd.at, odd.key, left(odd.val, 80), odd.why),
-                             odd.key, left(odd.val, 80), at_index => odd.at::integer);
-    END IF;
-    vals := ARRAY(SELECT CASE WHEN kinds ->> i.key = 'json' THEN i.val
-                              WHEN i.val = 'null' THEN NULL
-                              WHEN i.val LIKE '"%' AND kinds ->> i.key NOT IN ('value', 'backoff')
-                                  THEN i.val::json #>> '{}'
-                              ELSE i.val END
-                  FROM unnest(keys, vals) WITH ORDINALITY i (key, val, nth) ORDER BY i.nth);
 END $$;

@@ -160,10 +160,14 @@ END $$;
 -- The lanes of up to 1,000 pending jobs.
 CREATE OR REPLACE FUNCTION acta._arrivals(of_ns integer) RETURNS text[]
 LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    names constant text[] := ARRAY(SELECT s.arriving FROM acta.standing s WHERE s.ns = of_ns AND s.arriving IS NOT NULL
+                                   ORDER BY s.arriving LIMIT {MAX_ADMITTED});
 BEGIN
-    RETURN (SELECT acta._admissible(of_ns, array_agg(DISTINCT a.arriving))
-            FROM (SELECT s.arriving FROM acta.standing s WHERE s.ns = of_ns AND s.arriving IS NOT NULL
-                  ORDER BY s.arriving LIMIT {MAX_ADMITTED}) a);
+    IF names = '{}' THEN
+        RETURN NULL;
+    END IF;
+    RETURN acta._admissible(of_ns, ARRAY(SELECT DISTINCT n COLLATE "C" FROM unnest(names) n ORDER BY 1));
 END $$;
 
 -- Appends some pending jobs to their lanes, and returns whether more may remain. Call it before locking any job row.
@@ -184,7 +188,7 @@ END $$;
 
 -- Makes the jobs whose attempt has failed for good hold their lanes (acta-core: rules::lane_holds). Returns the other
 -- moves.
-CREATE OR REPLACE FUNCTION acta._hold_lanes(moves acta.transition[]) RETURNS acta.transition[]
+CREATE OR REPLACE FUNCTION acta._hold_lanes(moves acta.move[]) RETURNS acta.move[]
 LANGUAGE plpgsql AS $$
 DECLARE
     holders bigint[] := ARRAY(
@@ -205,7 +209,7 @@ END $$;
 -- Each time a lane is deleted and created again, lookups of its name have one more dead row to read. One empty lane in
 -- four therefore stays for a while. A name in steady use soon gets such a lane, and most that are used once go
 -- immediately.
-CREATE OR REPLACE FUNCTION acta._leave_lanes(space acta.namespaces, moves acta.transition[], now_ms bigint) RETURNS void
+CREATE OR REPLACE FUNCTION acta._leave_lanes(space acta.namespaces, moves acta.move[], now_ms bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
     states smallint[];
@@ -242,8 +246,8 @@ BEGIN
             generation = space.generation,
             limit_key = CASE WHEN fair_by IS NOT NULL AND NOT j.waits AND (s.run_at > now_ms) IS NOT TRUE
                              THEN acta._turn_key_of(fair_by, s.priority, s.job) END,
-            wait_until = CASE WHEN NOT j.waits AND (s.run_at > now_ms) IS NOT TRUE
-                              THEN acta._ready_since(s.due_at, now_ms) END,
+            wait_until = CASE WHEN NOT j.waits AND (s.run_at > now_ms) IS NOT TRUE AND {KEEPS_TRACES}
+                              THEN least(s.due_at, now_ms) END,
             due_at = least(CASE WHEN s.run_at > now_ms AND NOT j.waits THEN s.run_at END, s.due_at),
             flags = s.flags | CASE WHEN j.paused THEN {LANE_PAUSED} ELSE 0 END
         FROM shrunk j WHERE s.ctid = j.next

@@ -1,6 +1,8 @@
--- Deletes jobs and all their data except their keys. A caller that has locked their rows can save a search with `locked`.
+-- Deletes jobs and all their data except their keys. `locked` saves a search, if the caller has locked their rows.
 CREATE OR REPLACE FUNCTION acta._forget(of_jobs bigint[], locked tid[] DEFAULT NULL) RETURNS void
 LANGUAGE plpgsql AS $$
+DECLARE
+    used text[];
 BEGIN
     IF locked IS NULL THEN
         DELETE FROM acta.standing s WHERE s.job = ANY (of_jobs);
@@ -8,23 +10,64 @@ BEGIN
         DELETE FROM acta.standing s WHERE s.ctid = ANY (locked);
     END IF;
     DELETE FROM acta.jobs j WHERE j.job = ANY (of_jobs);
-    PERFORM acta._unlink_jobs(of_jobs);
-    DELETE FROM acta.details d WHERE d.job = ANY (of_jobs);
-    DELETE FROM acta.events e WHERE e.job = ANY (of_jobs);
-    DELETE FROM acta.signals g WHERE g.job = ANY (of_jobs);
-    DELETE FROM acta.steps t WHERE t.job = ANY (of_jobs);
-    DELETE FROM acta.logs l WHERE l.job = ANY (of_jobs);
-    DELETE FROM acta.foreign_members m WHERE m.job = ANY (of_jobs);
-    -- A purge deletes them, a few chunks at a time.
-    UPDATE acta.attachments a SET job = NULL, expires_at = 0 WHERE a.job = ANY (of_jobs);
+    -- Only now, because the deletion may have waited for a transaction that has linked one of the jobs.
+    used := acta._tables_used_by(of_jobs);
+    IF used = '{}' THEN
+        RETURN;
+    END IF;
+    IF 'links' = ANY (used) THEN
+        PERFORM acta._unlink_jobs(of_jobs);
+    END IF;
+    IF 'details' = ANY (used) THEN
+        DELETE FROM acta.details d WHERE d.job = ANY (of_jobs);
+    END IF;
+    IF 'events' = ANY (used) THEN
+        DELETE FROM acta.events e WHERE e.job = ANY (of_jobs);
+    END IF;
+    IF 'steps' = ANY (used) THEN
+        DELETE FROM acta.steps t WHERE t.job = ANY (of_jobs);
+    END IF;
+    IF 'others' = ANY (used) THEN
+        DELETE FROM acta.signals g WHERE g.job = ANY (of_jobs);
+        DELETE FROM acta.logs l WHERE l.job = ANY (of_jobs);
+        DELETE FROM acta.foreign_members m WHERE m.job = ANY (of_jobs);
+        -- A purge deletes them, a few chunks at a time.
+        UPDATE acta.attachments a SET job = NULL, expires_at = 0 WHERE a.job = ANY (of_jobs);
+    END IF;
+END $$;
+
+-- The tables that may have rows of these jobs. One probe of their range replaces a search for each job, unless the
+-- range is so wide that it could hold many dead index entries.
+CREATE OR REPLACE FUNCTION acta._tables_used_by(of_jobs bigint[]) RETURNS text[]
+LANGUAGE plpgsql AS $$
+DECLARE
+    low bigint;
+    high bigint;
+BEGIN
+    SELECT min(j), max(j) INTO low, high FROM unnest(of_jobs) j;
+    IF high - low > 100 * cardinality(of_jobs) THEN
+        RETURN '{links,details,events,steps,others}';
+    END IF;
+    RETURN array_remove(ARRAY[
+        CASE WHEN EXISTS (SELECT FROM acta.links WHERE job BETWEEN low AND high)
+               OR EXISTS (SELECT FROM acta.links WHERE source BETWEEN low AND high) THEN 'links' END,
+        CASE WHEN EXISTS (SELECT FROM acta.details WHERE job BETWEEN low AND high) THEN 'details' END,
+        CASE WHEN EXISTS (SELECT FROM acta.events WHERE job BETWEEN low AND high) THEN 'events' END,
+        CASE WHEN EXISTS (SELECT FROM acta.steps WHERE job BETWEEN low AND high) THEN 'steps' END,
+        CASE WHEN EXISTS (SELECT FROM acta.signals WHERE job BETWEEN low AND high)
+               OR EXISTS (SELECT FROM acta.logs WHERE job BETWEEN low AND high)
+               OR EXISTS (SELECT FROM acta.foreign_members WHERE job BETWEEN low AND high)
+               OR EXISTS (SELECT FROM acta.attachments WHERE job BETWEEN low AND high) THEN 'others' END], NULL);
 END $$;
 
 -- The end of the retention of a finished job, by the current settings of its definition and its queue.
-CREATE OR REPLACE FUNCTION acta._kept_until(finished_at bigint, state smallint, of_name integer, success_ms bigint, other_ms bigint)
+CREATE OR REPLACE FUNCTION acta._kept_until(finished_at bigint, state smallint, of_name integer, success_ms bigint,
+                                            other_ms bigint)
 RETURNS TABLE (until bigint)
 LANGUAGE sql STABLE AS $$
     SELECT least({MAX_TIME}, finished_at + coalesce(
-        ((SELECT jsonb_object_agg(n.number, n.retention_ms) FROM acta.names n WHERE n.retention_ms IS NOT NULL) ->> of_name::text)::bigint,
+        ((SELECT jsonb_object_agg(n.number, n.retention_ms) FROM acta.names n WHERE n.retention_ms IS NOT NULL)
+         ->> of_name::text)::bigint,
         CASE state WHEN {SUCCEEDED} THEN success_ms ELSE other_ms END))
 $$;
 
@@ -34,7 +77,7 @@ LANGUAGE sql IMMUTABLE AS $$
     SELECT now_ms + least(greatest(now_ms - finished_at, 60000), 86400000)
 $$;
 
--- Whether the next debounced job needs this one, which ended unclaimed, to find the lane of its unfinished predecessor.
+-- Whether the next debounced job needs this one, which ended unclaimed, to find its unfinished predecessor's lane.
 CREATE OR REPLACE FUNCTION acta._guides_next_successor(of_job bigint) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -52,7 +95,8 @@ DECLARE
     success_ms bigint := acta._queue_retention(space, true);
     other_ms bigint := acta._queue_retention(space, false);
 BEGIN
-    UPDATE acta.standing s SET prune_at = (SELECT k.until FROM acta._kept_until(s.finished_at, s.state, s.name, success_ms, other_ms) k)
+    UPDATE acta.standing s
+    SET prune_at = (SELECT k.until FROM acta._kept_until(s.finished_at, s.state, s.name, success_ms, other_ms) k)
     WHERE s.job = ANY (of_jobs);
 END $$;
 
@@ -65,105 +109,146 @@ BEGIN
     -- The new dates may be below the watermark.
     UPDATE namespaces n SET marked_at = 0 WHERE n.ns = space.ns;
     rows := ARRAY(SELECT j.job FROM unnest(rows, ids) i (job, id), _find(space.ns, i.job, i.id) j);
-    PERFORM _redate(space, ARRAY(SELECT s.job FROM standing s WHERE s.job = ANY (rows) AND s.prune_at IS NOT NULL ORDER BY s.job FOR UPDATE));
+    PERFORM _redate(space, ARRAY(
+        SELECT s.job FROM standing s WHERE s.job = ANY (rows) AND s.prune_at IS NOT NULL ORDER BY s.job FOR UPDATE));
 END $$;
 
--- Starts the expiry of the keys that these jobs own, and frees those whose retention has passed (acta-core:
--- QueueConfig::retention_of_key). `busy` are the jobs whose keys another transaction has locked.
-CREATE OR REPLACE FUNCTION acta._leave_tombstones(space acta.namespaces, of_jobs bigint[], states smallint[], ends bigint[], now_ms bigint,
+-- Starts the expiry of the keys that the jobs in these rows own, and frees those whose retention has passed
+-- (acta-core: QueueConfig::retention_of_key). `busy` are the jobs whose keys another transaction has locked.
+CREATE OR REPLACE FUNCTION acta._leave_tombstones(space acta.namespaces, locked_jobs tid[], now_ms bigint,
                                                   OUT busy bigint[], OUT freed integer)
 LANGUAGE plpgsql AS $$
 DECLARE
     kept_ms bigint := coalesce(acta._span(space.policy ->> 'keyRetention'), {KEY_RETENTION});
     locked tid[];
+    states smallint[];
+    ends bigint[];
 BEGIN
     WITH owned AS MATERIALIZED (
-        SELECT i.*, j.*, (SELECT k.ctid FROM acta.keys k WHERE k.ns = space.ns AND k.key = j.dedup_key AND k.id = j.id FOR UPDATE SKIP LOCKED) AS at
-        FROM unnest(of_jobs, states, ends) i (job, state, ended),
-             LATERAL (SELECT o.id, o.dedup_key FROM acta.jobs o WHERE o.job = i.job AND o.dedup_key IS NOT NULL LIMIT 1) j
+        SELECT s.job, s.state, s.finished_at, j.*, (
+            SELECT k.ctid FROM acta.keys k WHERE k.ns = space.ns AND k.key = j.dedup_key AND k.id = j.id
+            FOR UPDATE SKIP LOCKED) AS at
+        FROM acta.standing s, LATERAL (
+            SELECT o.id, o.dedup_key FROM acta.jobs o WHERE o.job = s.job AND o.dedup_key IS NOT NULL OFFSET 0) j
+        WHERE s.ctid = ANY (locked_jobs)
     )
     SELECT array_agg(o.at), array_agg(o.state),
-           array_agg(least({MAX_TIME}, o.ended + CASE WHEN o.dedup_key LIKE ANY ('{outbox:%,schedule:%}') THEN greatest(kept_ms, {KEY_RETENTION})
-                                                      ELSE kept_ms END)),
+           array_agg(least({MAX_TIME}, o.finished_at + CASE
+               WHEN o.dedup_key LIKE ANY ('{outbox:%,schedule:%}') THEN greatest(kept_ms, {KEY_RETENTION})
+               ELSE kept_ms END)),
            array_agg(o.job) FILTER (WHERE o.at IS NULL AND (
                SELECT k.id FROM acta.keys k WHERE k.ns = space.ns AND k.key = o.dedup_key) = o.id)
     INTO locked, states, ends, busy FROM owned o;
     UPDATE acta.keys k SET state = t.state, expires_at = t.until, job = NULL
     FROM unnest(locked, states, ends) t (at, state, until) WHERE k.ctid = t.at AND t.until > now_ms;
-    DELETE FROM acta.keys k USING unnest(locked, ends) t (at, until) WHERE k.ctid = t.at AND t.until <= now_ms;
-    GET DIAGNOSTICS freed = ROW_COUNT;
+    freed := 0;
+    IF now_ms >= ANY (ends) THEN
+        DELETE FROM acta.keys k USING unnest(locked, ends) t (at, until) WHERE k.ctid = t.at AND t.until <= now_ms;
+        GET DIAGNOSTICS freed = ROW_COUNT;
+    END IF;
 END $$;
 
--- Deletes a limited number of jobs past their retention and of expired keys, and returns how many. A job whose retention was
--- raised after it finished, or that other jobs need, gets a new date instead. Locked rows are skipped until a later call, so
--- the order of the locks does not matter.
+-- Locks up to `most` jobs whose dates have come since `since`, and returns those that can go. A job whose retention was
+-- raised after it finished, or that other jobs need, gets a new date instead.
+CREATE OR REPLACE FUNCTION acta._lock_prunable(space acta.namespaces, since bigint, most bigint, now_ms bigint)
+RETURNS acta.prunable
+LANGUAGE plpgsql AS $$
+DECLARE
+    success_ms constant bigint := acta._queue_retention(space, true);
+    other_ms constant bigint := acta._queue_retention(space, false);
+    -- An open transaction that has added dependents keeps their dependencies locked; see acta._hold_dependencies.
+    is_alone constant boolean := pg_try_advisory_xact_lock({LINK_LOCK}, space.ns);
+    has_links constant boolean := NOT is_alone OR (SELECT true FROM acta.links l ORDER BY l.job DESC LIMIT 1) IS TRUE;
+    free bigint[];
+    due record;
+    jobs bigint[];
+    rows tid[];
+    counters integer[];
+    keyed tid[];
+    kept tid[];
+    dates bigint[];
+BEGIN
+    -- In a statement of its own, so that the next one sees the links of a transaction that has just committed.
+    IF NOT is_alone THEN
+        free := ARRAY(
+            SELECT j.job
+            FROM (SELECT o.job FROM acta.standing o WHERE o.ns = space.ns AND o.prune_at BETWEEN since AND now_ms
+                  ORDER BY o.prune_at, o.job) s,
+                 LATERAL (SELECT o.job FROM acta.jobs o WHERE o.job = s.job FOR UPDATE SKIP LOCKED) j
+            LIMIT most);
+    END IF;
+    FOR due IN
+        SELECT s.ctid AS at, s.job, s.state + (s.flags & {BUSINESS}) AS counter, s.fence, s.finished_at, k.until,
+               s.flags & ({KEY_KEPT} | {KEY_WHILE_LIVE}) <> 0 AS has_key
+        FROM acta.standing s, acta._kept_until(s.finished_at, s.state, s.name, success_ms, other_ms) k
+        WHERE s.ns = space.ns AND s.prune_at BETWEEN since AND now_ms AND (is_alone OR s.job = ANY (free))
+        ORDER BY s.prune_at, s.job LIMIT most FOR UPDATE OF s SKIP LOCKED
+    LOOP
+        IF has_links OR due.fence = 0 THEN
+            due.until := greatest(due.until,
+                                  CASE WHEN has_links THEN acta._needed_until(due.job, due.finished_at, now_ms) END,
+                                  CASE WHEN due.fence = 0 AND due.has_key AND acta._guides_next_successor(due.job)
+                                       THEN acta._recheck_at(due.finished_at, now_ms) END);
+        END IF;
+        IF due.until > now_ms THEN
+            kept := kept || due.at;
+            dates := dates || due.until;
+            CONTINUE;
+        ELSIF due.has_key THEN
+            keyed := keyed || due.at;
+        END IF;
+        jobs := jobs || due.job;
+        rows := rows || due.at;
+        counters := counters || due.counter::integer;
+    END LOOP;
+    IF kept IS NOT NULL THEN
+        UPDATE acta.standing s SET prune_at = k.until FROM unnest(kept, dates) k (at, until) WHERE s.ctid = k.at;
+    END IF;
+    RETURN ROW(jobs, rows, counters, keyed, kept IS NOT NULL)::acta.prunable;
+END $$;
+
+-- Deletes a limited number of jobs past their retention and of expired keys, and returns how many. Locked rows are
+-- skipped until a later call, so the order of the locks does not matter.
 CREATE OR REPLACE FUNCTION acta._prune(queue text, most bigint, now_ms bigint, OUT pruned integer, OUT freed integer)
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
-    space namespaces := _open(queue);
-    success_ms bigint := _queue_retention(space, true);
-    other_ms bigint := _queue_retention(space, false);
-    due record;
-    tombstones record;
-    expired integer;
+    space constant namespaces := _open(queue);
     since bigint;
-    free bigint[];
-    -- An open transaction that has added dependents keeps their dependencies locked; see acta._hold_dependencies.
-    is_alone constant boolean := pg_try_advisory_xact_lock({LINK_LOCK}, space.ns);
-    has_links constant boolean := NOT is_alone OR (SELECT true FROM links l ORDER BY l.job DESC LIMIT 1) IS TRUE;
+    due prunable;
+    busy bigint[];
+    expired integer;
 BEGIN
     now_ms := _now(now_ms);
     since := _since(space.prune_from, space.marked_at, now_ms);
     FOR round IN 1 .. 10 LOOP
-        -- In a statement of its own, so that the next one sees the links of a transaction that has just committed.
-        IF NOT is_alone THEN
-            free := ARRAY(SELECT j.job FROM (SELECT o.job FROM standing o WHERE o.ns = space.ns AND o.prune_at BETWEEN since AND now_ms
-                                             ORDER BY o.prune_at, o.job) s,
-                                            LATERAL (SELECT o.job FROM jobs o WHERE o.job = s.job FOR UPDATE SKIP LOCKED) j LIMIT most);
-        END IF;
-        SELECT array_agg(s.job) FILTER (WHERE k.until > now_ms) AS kept, array_agg(k.until) FILTER (WHERE k.until > now_ms) AS dates,
-               array_agg(s.job) FILTER (WHERE k.until <= now_ms) AS jobs,
-               array_agg(s.at) FILTER (WHERE k.until <= now_ms) AS locked,
-               array_agg(s.state + (s.flags & {BUSINESS})) FILTER (WHERE k.until <= now_ms) AS counters,
-               array_agg(s.job) FILTER (WHERE s.has_key AND k.until <= now_ms) AS keyed,
-               array_agg(s.state) FILTER (WHERE s.has_key AND k.until <= now_ms) AS states,
-               array_agg(s.finished_at) FILTER (WHERE s.has_key AND k.until <= now_ms) AS ends
-        INTO due
-        FROM (SELECT o.ctid AS at, o.job, o.state, o.flags, o.name, o.fence, o.finished_at, o.flags & ({KEY_KEPT} | {KEY_WHILE_LIVE}) <> 0 AS has_key
-              FROM standing o WHERE o.ns = space.ns AND o.prune_at BETWEEN since AND now_ms AND (is_alone OR o.job = ANY (free))
-              ORDER BY o.prune_at, o.job LIMIT most FOR UPDATE SKIP LOCKED) s,
-             LATERAL (SELECT greatest(r.until, CASE WHEN has_links THEN _needed_until(s.job, s.finished_at, now_ms) END,
-                                      CASE WHEN s.fence = 0 AND s.has_key AND _guides_next_successor(s.job)
-                                           THEN _recheck_at(s.finished_at, now_ms) END) AS until
-                      FROM _kept_until(s.finished_at, s.state, s.name, success_ms, other_ms) r LIMIT 1) k;
-        EXIT WHEN due.kept IS NULL;
-        UPDATE standing s SET prune_at = k.until FROM unnest(due.kept, due.dates) k (job, until) WHERE s.job = k.job;
-        EXIT WHEN due.jobs IS NOT NULL;
+        due := _lock_prunable(space, since, most, now_ms);
+        EXIT WHEN due.jobs IS NOT NULL OR NOT due.has_kept_some;
     END LOOP;
     freed := 0;
     IF due.keyed IS NOT NULL THEN
-        tombstones := _leave_tombstones(space, due.keyed, due.states, due.ends, now_ms);
-        freed := tombstones.freed;
-        IF tombstones.busy IS NOT NULL THEN
-            SELECT array_agg(i.job) AS jobs, array_agg(i.at) AS locked, array_agg(i.counter) AS counters INTO due
-            FROM unnest(due.jobs, due.locked, due.counters) i (job, at, counter) WHERE i.job <> ALL (tombstones.busy);
-        END IF;
+        SELECT * INTO busy, freed FROM _leave_tombstones(space, due.keyed, now_ms);
+    END IF;
+    IF busy IS NOT NULL THEN
+        SELECT array_agg(i.job), array_agg(i.at), array_agg(i.counter) INTO due.jobs, due.rows, due.counters
+        FROM unnest(due.jobs, due.rows, due.counters) i (job, at, counter) WHERE i.job <> ALL (busy);
     END IF;
     pruned := coalesce(cardinality(due.jobs), 0);
     IF pruned > 0 THEN
         PERFORM _count(space.ns, now_ms, due.counters, '{}');
-        PERFORM _forget(due.jobs, due.locked);
+        PERFORM _forget(due.jobs, due.rows);
     END IF;
-    DELETE FROM keys k WHERE k.ctid = ANY (ARRAY(
-        SELECT e.ctid FROM keys e WHERE e.ns = space.ns AND e.expires_at BETWEEN since AND now_ms
-        ORDER BY e.expires_at, e.key LIMIT most FOR UPDATE SKIP LOCKED));
-    GET DIAGNOSTICS expired = ROW_COUNT;
-    freed := freed + expired;
+    IF EXISTS (SELECT FROM keys e WHERE e.ns = space.ns AND e.expires_at BETWEEN since AND now_ms) THEN
+        DELETE FROM keys k WHERE k.ctid = ANY (ARRAY(
+            SELECT e.ctid FROM keys e WHERE e.ns = space.ns AND e.expires_at BETWEEN since AND now_ms
+            ORDER BY e.expires_at, e.key LIMIT most FOR UPDATE SKIP LOCKED));
+        GET DIAGNOSTICS expired = ROW_COUNT;
+        freed := freed + expired;
+    END IF;
     PERFORM _forget_vitals(space.ns, most, now_ms);
 END $$;
 
--- Deletes up to `most` rows of each kind that a deleted queue has left, or else the queue's own row. Returns whether more
--- remains of any deleted queue, unless another process is purging.
+-- Deletes up to `most` rows of each kind that a deleted queue has left, or else the queue's own row. Returns whether
+-- more remains of any deleted queue, unless another process is purging.
 CREATE OR REPLACE FUNCTION acta._purge(most integer) RETURNS boolean
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
@@ -176,16 +261,20 @@ BEGIN
         RETURN false;
     END IF;
     PERFORM _begin(true);
-    found_jobs := ARRAY(SELECT s.job FROM standing s WHERE s.attempts >= 0 AND s.ns = gone ORDER BY s.state + (s.flags & {BUSINESS}) LIMIT most);
+    found_jobs := ARRAY(SELECT s.job FROM standing s WHERE s.attempts >= 0 AND s.ns = gone
+                        ORDER BY s.state + (s.flags & {BUSINESS}) LIMIT most);
     PERFORM _forget(found_jobs);
     found_lanes := ARRAY(SELECT l.lane FROM lanes l WHERE l.ns = gone ORDER BY l.name LIMIT most FOR UPDATE);
     PERFORM _drop_lanes(found_lanes);
     WITH keys_gone AS (
-        DELETE FROM keys WHERE ctid = ANY (ARRAY(SELECT ctid FROM keys WHERE ns = gone ORDER BY key LIMIT most)) RETURNING 1
+        DELETE FROM keys WHERE ctid = ANY (ARRAY(SELECT ctid FROM keys WHERE ns = gone ORDER BY key LIMIT most))
+        RETURNING 1
     ), events_gone AS (
-        DELETE FROM events WHERE ctid = ANY (ARRAY(SELECT ctid FROM events WHERE ns = gone AND job IS NULL LIMIT most)) RETURNING 1
+        DELETE FROM events WHERE ctid = ANY (ARRAY(SELECT ctid FROM events WHERE ns = gone AND job IS NULL LIMIT most))
+        RETURNING 1
     ), throttles_gone AS (
-        DELETE FROM throttles WHERE ctid = ANY (ARRAY(SELECT ctid FROM throttles WHERE ns = gone LIMIT most)) RETURNING 1
+        DELETE FROM throttles WHERE ctid = ANY (ARRAY(SELECT ctid FROM throttles WHERE ns = gone LIMIT most))
+        RETURNING 1
     )
     SELECT EXISTS (TABLE keys_gone UNION ALL TABLE events_gone UNION ALL TABLE throttles_gone) INTO has_deleted;
     IF found_jobs = '{}' AND found_lanes = '{}' AND NOT has_deleted THEN

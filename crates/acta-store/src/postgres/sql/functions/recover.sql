@@ -5,33 +5,36 @@ CREATE OR REPLACE FUNCTION acta._recover(space acta.namespaces, since bigint, no
 LANGUAGE plpgsql AS $$
 DECLARE
     max_lost bigint := coalesce((space.policy ->> 'maxLostLeases')::bigint, {MAX_LOST_LEASES});
-    moves acta.transition[];
+    moves acta.move[];
     timed_out bigint[];
 BEGIN
     moves := ARRAY(
-        SELECT ROW(NULL, s.ctid, s.job, s.lane, s.flags, s.state,
+        SELECT ROW(s.job, s.ctid, s.flags, s.state, s.fence, s.claimed_at, s.claimed_by, s.lane,
                    CASE WHEN r.delay > 0 THEN {SCHEDULED} WHEN e.code IS NULL OR r.delay = 0 THEN {READY}
                         WHEN e.code = 'cancelled' THEN {CANCELLED} ELSE {FAILED} END,
-                   false, CASE WHEN r.delay > 0 THEN least(now_ms + r.delay, {MAX_TIME}) END, false,
-                   CASE WHEN e.code = 'timeout' THEN {TIMED_OUT_MARK} END, s.fence, s.claimed_by,
-                   CASE WHEN s.state = {WAITING} AND e.code IS NULL THEN 'wait-timed-out' WHEN r.delay IS NOT NULL THEN 'retried'
-                        WHEN e.code = 'timeout' THEN 'failed' ELSE nullif(e.code, 'lease-lost') END, NULL,
+                   NULL, CASE WHEN e.code = 'timeout' THEN {TIMED_OUT_MARK} END, NULL,
+                   CASE WHEN s.state = {WAITING} AND e.code IS NULL THEN 'wait-timed-out'
+                        WHEN r.delay IS NOT NULL THEN 'retried' WHEN e.code = 'timeout' THEN 'failed'
+                        ELSE nullif(e.code, 'lease-lost') END,
                    acta._system_exception(e.code, CASE e.code WHEN 'expired' THEN 'not claimed before it expired'
                                                               WHEN 'cancelled' THEN 'cancelled; the lease expired'
                                                               WHEN 'timeout' THEN '{TIMED_OUT}'
                                                               ELSE 'lease lost ' || s.lost_leases + 1 || ' times' END),
-                   NULL)::acta.transition
+                   NULL, CASE WHEN r.delay > 0 THEN least(now_ms + r.delay, {MAX_TIME}) END, false, false,
+                   false)::acta.move
         FROM acta.standing s CROSS JOIN LATERAL (SELECT CASE
             WHEN {IS_EXPIRED} THEN 'expired'
             WHEN {IS_HELD} AND s.flags & {CANCEL_REQUESTED} <> 0 THEN 'cancelled'
             WHEN {IS_HELD} AND s.lease_expires_at >= s.wait_until THEN 'timeout'
             WHEN {IS_HELD} AND s.lost_leases >= max_lost THEN 'lease-lost' END AS code) e
         -- The back-off of an attempt that has timed out, if the job is retried.
-        CROSS JOIN LATERAL (SELECT CASE WHEN e.code = 'timeout' AND s.flags & {NOT_RETRYABLE} = 0 AND s.attempts < s.max_attempts
+        CROSS JOIN LATERAL (SELECT CASE
+            WHEN e.code = 'timeout' AND s.flags & {NOT_RETRYABLE} = 0 AND s.attempts < s.max_attempts
             THEN acta._backoff_of(s.job, s.attempts) END AS delay) r
         WHERE s.ns = space.ns AND s.due_at BETWEEN since AND now_ms AND s.arriving IS NULL AND {MAY_RECOVER}
           AND (e.code IS NULL OR acta._try_lock_to_end(s))
-          AND CASE WHEN e.code = 'timeout' AND space.policy ? 'breaker' THEN acta._try_lock_gate(space.path) ELSE true END
+          AND CASE WHEN e.code = 'timeout' AND space.policy ? 'breaker' THEN acta._try_lock_gate(space.path)
+                   ELSE true END
         ORDER BY s.due_at, s.place LIMIT {MAX_DUE}
         FOR UPDATE OF s SKIP LOCKED);
     IF cardinality(moves) = 0 THEN
@@ -67,7 +70,7 @@ BEGIN
        AND (s.lane IS NULL OR EXISTS (SELECT FROM acta.lanes l WHERE l.lane = s.lane FOR UPDATE SKIP LOCKED));
 END $$;
 
--- Recovers a whole queue without claiming. `admits` is as for acta._take.
+-- Recovers a whole queue without claiming. `admits` is as in acta.request.
 CREATE OR REPLACE FUNCTION acta._recover_queue(queue text, admits boolean, now_ms bigint) RETURNS bigint[]
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE

@@ -14,8 +14,8 @@ DECLARE
     leases bigint[];
 BEGIN
     SELECT array_agg(j.job), array_agg(EXISTS (SELECT FROM standing s WHERE s.job = j.job FOR UPDATE SKIP LOCKED)),
-           array_agg(coalesce(lease, j.lease_ms, (SELECT n.lease_ms FROM names n WHERE n.name = j.name), space.lease_ms,
-                              _span_of(space.policy -> 'jobdefs' -> j.name ->> 'lease'), _lease_of(queue)))
+           array_agg(coalesce(lease, j.lease_ms, (SELECT n.lease_ms FROM names n WHERE n.name = j.name),
+                              _default_lease(space, j.name)))
     INTO rows, locked, leases
     FROM unnest(rows, ids) i (job, id) LEFT JOIN LATERAL _find(space.ns, i.job, i.id) j ON true;
     now_ms := _now(now_ms);

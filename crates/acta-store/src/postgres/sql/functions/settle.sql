@@ -1,127 +1,194 @@
--- Settles a wave and returns one row per settlement, in order. The arrays are parallel.
+-- Settling, as in acta-core's rules::settle.
+
+-- Settles a wave and returns an answer for each settlement, in order.
 --
--- `texts` holds the output, the exception or the signal's name; `times` the retry delay or the end of a wait. `randoms`
--- replaces random() for jitter, and `drew` says where one was used. `fault` is that of acta._fence_fault, or 'other' for
--- a claim that was settled with another outcome. With `admits`, pending lane members are attached for a claim that follows.
-CREATE OR REPLACE FUNCTION acta._settle(
-    queue text, rows bigint[], ids text[], fences bigint[], robots text[], outcomes smallint[], digests bigint[],
-    texts text[], times bigint[], randoms bigint[], now_ms bigint, admits boolean
-) RETURNS TABLE (fault text, state smallint, run_at bigint, fence bigint, holder text, drew boolean)
+-- `randoms` replaces random() for jitter. An answer's `fault` is that of acta._fence_fault, or 'other' for a claim that
+-- was settled with another outcome. With `admits`, pending lane members are attached for a claim that follows.
+CREATE OR REPLACE FUNCTION acta._end_claims(queue text, wave acta.settlement[], randoms bigint[] DEFAULT NULL,
+                                            now_ms bigint DEFAULT NULL, admits boolean DEFAULT false)
+RETURNS acta.settled[]
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
-#variable_conflict use_column
 DECLARE
-    space namespaces := _open(queue);
-    business_is_final boolean := (_family(queue)).business_is_final;
-    arrived text[] := CASE WHEN admits THEN _arrivals(space.ns) END;
-    backoffs text[];
-    freed_keys text[];
-    lane_names text[];
-    had_lanes boolean[];
-    moves transition[];
-    -- The moves before the breaker has spared any job.
-    unspared transition[];
-BEGIN
+    space constant namespaces := _open(queue);
     -- Lock keys, then lanes, then rows, each in order, as every writer does.
-    SELECT array_agg(j.job), array_agg(j.backoff), array_agg(j.lane) FILTER (WHERE j.lane IS NOT NULL), array_agg(j.lane IS NOT NULL),
-           array_agg(j.dedup_key) FILTER (
-               WHERE j.dedup_key IS NOT NULL AND (SELECT s.flags & {KEY_WHILE_LIVE} <> 0 FROM standing s WHERE s.job = j.job))
-    INTO rows, backoffs, lane_names, had_lanes, freed_keys
-    FROM unnest(rows, ids) i (job, id) LEFT JOIN LATERAL _find(space.ns, i.job, i.id) j ON true;
-    IF freed_keys IS NOT NULL THEN
-        PERFORM FROM (SELECT k COLLATE "C" AS key FROM unnest(freed_keys) k ORDER BY 1) w,
-                     LATERAL (SELECT FROM keys k WHERE k.ns = space.ns AND k.key = w.key FOR UPDATE) k;
-    END IF;
-    IF arrived IS NOT NULL THEN
-        PERFORM _lock_lanes(space.ns, arrived || lane_names);
-        PERFORM _admit_into(space.ns, arrived, {MAX_ADMITTED}, _now(now_ms));
-        PERFORM _drop_unused_lanes(space.ns, arrived || lane_names);
-    ELSIF lane_names IS NOT NULL THEN
-        PERFORM FROM (SELECT n COLLATE "C" AS name FROM unnest(lane_names) n ORDER BY 1) w,
-                     LATERAL (SELECT FROM lanes l WHERE l.ns = space.ns AND l.name = w.name FOR UPDATE) l;
-    END IF;
+    known constant record := _lock_surroundings(space.ns, wave, admits, now_ms);
+    lanes constant text[] := known.lanes;
+    moves acta.move[];
+    m acta.move;
+    answers acta.settled[] := array_fill(NULL::acta.settled, ARRAY[cardinality(wave)]);
+BEGIN
     now_ms := _now(now_ms);
-
-    WITH held AS (
-        -- The first valid settlement of each job. One with an old fence does not wait for the row.
-        SELECT DISTINCT ON (i.job) i.*, s.*
-        FROM (SELECT * FROM unnest(rows, fences, robots, outcomes, digests, texts, times, backoffs)
-                  WITH ORDINALITY i (job, given_fence, robot, outcome, digest, text, time, backoff, nth) ORDER BY job, nth) i
-        CROSS JOIN LATERAL (
-            SELECT s.ctid AS at, s.state, s.flags, s.lane, s.attempts, s.max_attempts, s.fence, s.claimed_by FROM standing s
-            WHERE s.job = i.job AND {IS_HELD} AND _fence_fault(s.fence, s.claimed_by, i.given_fence, i.robot) IS NULL
-            FOR UPDATE) s
-        ORDER BY i.job, i.nth
-    ), judged AS (
-        -- A success wins over a cancel request; nothing else does.
-        SELECT h.*, CASE
-            WHEN outcome = {SUCCESS} THEN NULL
-            WHEN outcome = {CANCEL} OR flags & {CANCEL_REQUESTED} <> 0 THEN 'cancelled'
-            WHEN outcome = {RELEASE} THEN 'released'
-            WHEN outcome = {WAIT} AND text IS NOT NULL THEN CASE WHEN NOT _take_signal(job, text) THEN 'waited' END
-            WHEN outcome IN ({WAIT}, {SNOOZE}) THEN 'snoozed'
-            WHEN (outcome = {BUSINESS_FAILURE} AND business_is_final) OR flags & {NOT_RETRYABLE} <> 0 OR attempts >= max_attempts THEN 'failed'
-            ELSE 'retried' END AS event,
-            time IS NOT NULL OR backoff IS DISTINCT FROM '"none"' AS has_jitter
-        FROM held h
-    ), timed AS (
-        SELECT j.*, CASE
-            WHEN event = 'retried' AND has_jitter THEN _retry_at(now_ms, time, backoff, attempts,
-                randoms[count(*) FILTER (WHERE event = 'retried' AND has_jitter) OVER (ORDER BY nth ROWS UNBOUNDED PRECEDING)])
-            WHEN event = 'waited' OR (event = 'snoozed' AND time > now_ms) THEN time END AS due_at
-        FROM judged j ORDER BY nth
-    )
-    SELECT ARRAY(SELECT ROW(
-        nth, at, job, lane, flags, state,
-        CASE WHEN outcome = {SUCCESS} THEN {SUCCEEDED} WHEN event = 'cancelled' THEN {CANCELLED} WHEN event = 'failed' THEN {FAILED}
-             WHEN event = 'waited' THEN {WAITING} WHEN due_at IS NULL THEN {READY} ELSE {SCHEDULED} END,
-        outcome = {BUSINESS_FAILURE} AND event = 'failed', due_at,
-        outcome IN ({WAIT}, {SNOOZE}, {RELEASE}) AND event IS DISTINCT FROM 'cancelled', digest, fence, claimed_by, event,
-        CASE WHEN outcome = {SUCCESS} THEN text END,
-        CASE WHEN outcome IN ({SYSTEM_FAILURE}, {BUSINESS_FAILURE}) THEN text
-             WHEN event = 'cancelled' THEN _system_exception('cancelled', 'cancelled; the robot stopped') END,
-        CASE WHEN event = 'waited' THEN text END)::transition FROM timed)
-    INTO moves;
-    -- A job without a lane may have been given one since, for its successor; see acta._debounce_key.
-    PERFORM FROM unnest(moves) m, LATERAL (SELECT FROM lanes l WHERE l.lane = m.lane FOR UPDATE) l WHERE m.lane IS NOT NULL AND NOT had_lanes[m.nth];
-    IF space.policy ? 'breaker' THEN
-        unspared := moves;
-        moves := _trip(space, moves, now_ms);
+    moves := _lock_held(wave, known.rows);
+    IF known.has_others OR space.policy ? 'breaker' THEN
+        moves := _judge_wave(space, wave, moves, randoms, now_ms);
     END IF;
-    PERFORM _apply(space, moves, now_ms);
-    IF cardinality(moves) < cardinality(ids) THEN
+    FOREACH m IN ARRAY moves LOOP
+        answers[m.nth] := ROW(NULL, m.to_state, m.due_at, m.fence, NULL, m.drew)::acta.settled;
+        -- A job without a lane may have been given one since, for its successor; see acta._debounce_key.
+        CONTINUE WHEN m.lane IS NULL OR lanes[m.nth] IS NOT NULL;
+        PERFORM FROM lanes l WHERE l.lane = m.lane FOR UPDATE;
+    END LOOP;
+    IF cardinality(moves) > 0 THEN
+        PERFORM _apply(space, moves, now_ms);
+    END IF;
+    IF cardinality(moves) < cardinality(wave) THEN
         PERFORM _await_standbys();
+        answers := _with_unchanged(answers, wave, known.rows);
     END IF;
-
-    -- The settlements that changed nothing are repeats or are refused.
-    RETURN QUERY
-    SELECT r.fault, r.state, r.run_at, r.fence, r.holder, r.drew FROM (
-        SELECT m.nth, NULL AS fault, m.to_state AS state, m.due_at AS run_at, m.fence, NULL AS holder,
-               m.event = 'retried' AND CASE WHEN unspared IS NULL THEN coalesce(m.due_at, times[m.nth]) IS NOT NULL ELSE m.nth IN (
-                   SELECT u.nth FROM unnest(unspared) u WHERE u.event = 'retried' AND coalesce(u.due_at, times[u.nth]) IS NOT NULL) END AS drew
-        FROM unnest(moves) m
-        UNION ALL
-        SELECT i.nth, CASE WHEN e.state IS NULL THEN f.fault END,
-               coalesce(e.state, CASE WHEN f.fault IS NULL THEN (s.settled & 15)::smallint ELSE s.state END),
-               CASE WHEN e.state IS NULL THEN s.settled_run_at ELSE e.run_at END, s.fence, s.claimed_by, false
-        FROM unnest(rows, fences, robots, digests, outcomes, texts, times) WITH ORDINALITY i (job, fence, robot, digest, outcome, text, time, nth)
-        LEFT JOIN LATERAL (SELECT * FROM standing o WHERE o.job = i.job LIMIT 1) s ON true
-        LEFT JOIN LATERAL _earlier_answer(CASE WHEN i.fence < s.fence THEN i.job END, i.fence, i.robot, i.outcome, i.text, i.time) e ON true
-        CROSS JOIN LATERAL (SELECT coalesce(_fence_fault(s.fence, s.claimed_by, i.fence, i.robot),
-            CASE WHEN s.settled >> 4 = i.digest THEN NULL WHEN s.settled >> 4 <> {TIMED_OUT_MARK} THEN 'other' ELSE 'lost' END) AS fault) f
-        WHERE cardinality(moves) < cardinality(ids) AND i.nth NOT IN (SELECT m.nth FROM unnest(moves) m)) r
-    ORDER BY r.nth;
+    RETURN answers;
 END $$;
 
--- The answer to the settlement of an earlier claim, if the history shows that it ended in this way (acta-core: rules::repeats).
-CREATE OR REPLACE FUNCTION acta._earlier_answer(of_job bigint, of_fence bigint, robot text, outcome smallint, supplied text, until bigint,
-                                                OUT state smallint, OUT run_at bigint)
+-- Locks the keys and lanes that settling these jobs may change. Returns the jobs' rows, with null for an unknown id,
+-- their lanes, and whether the wave has other outcomes than success.
+CREATE OR REPLACE FUNCTION acta._lock_surroundings(of_ns integer, wave acta.settlement[], admits boolean, now_ms bigint,
+                                                   OUT rows bigint[], OUT lanes text[], OUT has_others boolean)
+LANGUAGE plpgsql AS $$
+DECLARE
+    arrived constant text[] := CASE WHEN admits THEN acta._arrivals(of_ns) END;
+    keyed bigint[];
+BEGIN
+    SELECT array_agg(j.job), array_agg(j.lane), array_agg(j.job) FILTER (WHERE j.dedup_key IS NOT NULL),
+           bool_or(w.outcome <> {SUCCESS})
+    INTO rows, lanes, keyed, has_others
+    FROM unnest(wave) w LEFT JOIN LATERAL acta._find(of_ns, w.job, w.id) j ON true;
+    IF keyed IS NOT NULL THEN
+        keyed := ARRAY(SELECT s.job FROM acta.standing s WHERE s.job = ANY (keyed) AND s.flags & {KEY_WHILE_LIVE} <> 0);
+    END IF;
+    IF keyed <> '{}' THEN
+        PERFORM FROM (SELECT j.dedup_key FROM acta.jobs j WHERE j.job = ANY (keyed) ORDER BY 1) w,
+                     LATERAL (SELECT FROM acta.keys k WHERE k.ns = of_ns AND k.key = w.dedup_key FOR UPDATE) k;
+    END IF;
+    IF arrived IS NOT NULL THEN
+        PERFORM acta._lock_lanes(of_ns, arrived || lanes);
+        PERFORM acta._admit_into(of_ns, arrived, {MAX_ADMITTED}, acta._now(now_ms));
+        PERFORM acta._drop_unused_lanes(of_ns, arrived || lanes);
+    ELSIF array_remove(lanes, NULL) <> '{}' THEN
+        PERFORM FROM (SELECT n COLLATE "C" AS name FROM unnest(array_remove(lanes, NULL)) n ORDER BY 1) w,
+                     LATERAL (SELECT FROM acta.lanes l WHERE l.ns = of_ns AND l.name = w.name FOR UPDATE) l;
+    END IF;
+END $$;
+
+-- Locks the rows of the held jobs. Returns a move for the first valid settlement of each, as if that were a success.
+CREATE OR REPLACE FUNCTION acta._lock_held(wave acta.settlement[], rows bigint[]) RETURNS acta.move[]
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT DISTINCT ON (w.job)
+               ROW(w.job, s.ctid, s.flags, s.state, s.fence, s.claimed_at, s.claimed_by, s.lane, {SUCCEEDED}, w.nth,
+                   w.digest, w.detail, NULL, NULL, NULL, NULL, false, false, false)::acta.move
+        FROM (SELECT rows[g.ordinality] AS job, g.ordinality AS nth, g.fence, g.robot, g.digest, g.detail
+              FROM unnest(wave) WITH ORDINALITY g ORDER BY 1, 2) w, LATERAL (
+            SELECT s.ctid, s.flags, s.state, s.fence, s.claimed_at, s.claimed_by, s.lane FROM acta.standing s
+            -- A settlement with an old fence does not wait for the row.
+            WHERE s.job = w.job AND {IS_HELD} AND acta._fence_fault(s.fence, s.claimed_by, w.fence, w.robot) IS NULL
+            FOR UPDATE) s
+        ORDER BY w.job, w.nth);
+END $$;
+
+-- Decides the moves in the order of the wave, and lets the breaker count them. A success wins over a cancel request.
+CREATE OR REPLACE FUNCTION acta._judge_wave(space acta.namespaces, wave acta.settlement[], moves acta.move[],
+                                            randoms bigint[], now_ms bigint) RETURNS acta.move[]
+LANGUAGE plpgsql AS $$
+DECLARE
+    m acta.move;
+    draws integer := 0;
+    judged acta.move[] := array_fill(NULL::acta.move, ARRAY[cardinality(wave)]);
+BEGIN
+    FOREACH m IN ARRAY moves LOOP
+        judged[m.nth] := m;
+    END LOOP;
+    FOR i IN 1 .. cardinality(wave) LOOP
+        CONTINUE WHEN (wave[i]).outcome = {SUCCESS} OR judged[i] IS NULL;
+        judged[i] := acta._judge(space.path, judged[i], wave[i], randoms[draws + 1], now_ms);
+        draws := draws + (judged[i]).drew::integer;
+    END LOOP;
+    judged := array_remove(judged, NULL);
+    RETURN CASE WHEN space.policy ? 'breaker' THEN acta._trip(space, judged, now_ms) ELSE judged END;
+END $$;
+
+-- Decides the move for any outcome but a success.
+CREATE OR REPLACE FUNCTION acta._judge(queue text, m acta.move, given acta.settlement, random_bits bigint,
+                                       now_ms bigint) RETURNS acta.move
+LANGUAGE plpgsql AS $$
+DECLARE
+    job record;
+BEGIN
+    m.output := NULL;
+    m.exception := CASE WHEN given.outcome IN ({SYSTEM_FAILURE}, {BUSINESS_FAILURE}) THEN given.detail END;
+    IF given.outcome = {CANCEL} OR m.flags & {CANCEL_REQUESTED} <> 0 THEN
+        m.event := 'cancelled';
+        m.exception := coalesce(m.exception, acta._system_exception('cancelled', 'cancelled; the robot stopped'));
+    ELSIF given.outcome = {RELEASE} THEN
+        m.event := 'released';
+    ELSIF given.outcome = {WAIT} AND given.detail IS NOT NULL THEN
+        IF NOT acta._take_signal(m.job, given.detail) THEN
+            m.event := 'waited';
+            m.signal := given.detail;
+            m.due_at := given.time_ms;
+        END IF;
+    ELSIF given.outcome IN ({WAIT}, {SNOOZE}) THEN
+        m.event := 'snoozed';
+        m.due_at := CASE WHEN given.time_ms > now_ms THEN given.time_ms END;
+    ELSIF m.flags & {NOT_RETRYABLE} <> 0
+          OR (given.outcome = {BUSINESS_FAILURE} AND (acta._family(queue)).business_is_final) THEN
+        m.event := 'failed';
+    ELSE
+        SELECT s.attempts, s.max_attempts, (SELECT j.backoff FROM acta.jobs j WHERE j.job = m.job) INTO job
+        FROM acta.standing s WHERE s.ctid = m.at;
+        m.event := CASE WHEN job.attempts < job.max_attempts THEN 'retried' ELSE 'failed' END;
+        m.drew := m.event = 'retried' AND (given.time_ms IS NOT NULL OR job.backoff IS DISTINCT FROM '"none"');
+        IF m.drew THEN
+            m.due_at := acta._retry_at(now_ms, given.time_ms, job.backoff, job.attempts, random_bits);
+        END IF;
+    END IF;
+    m.to_state := CASE WHEN m.event = 'cancelled' THEN {CANCELLED} WHEN m.event = 'failed' THEN {FAILED}
+                       WHEN m.event = 'waited' THEN {WAITING} WHEN m.due_at IS NULL THEN {READY} ELSE {SCHEDULED} END;
+    m.business := given.outcome = {BUSINESS_FAILURE} AND m.to_state = {FAILED};
+    m.refund := given.outcome IN ({WAIT}, {SNOOZE}, {RELEASE}) AND m.to_state <> {CANCELLED};
+    RETURN m;
+END $$;
+
+-- Adds the answers for the settlements that have changed nothing, which are repeats or are refused.
+CREATE OR REPLACE FUNCTION acta._with_unchanged(answers acta.settled[], wave acta.settlement[], rows bigint[])
+RETURNS acta.settled[]
+LANGUAGE plpgsql AS $$
+DECLARE
+    given acta.settlement;
+    s acta.standing;
+    earlier record;
+    fault text;
+BEGIN
+    FOR i IN 1 .. cardinality(wave) LOOP
+        CONTINUE WHEN (answers[i]).state IS NOT NULL;
+        given := wave[i];
+        SELECT * INTO s FROM acta.standing o WHERE o.job = rows[i];
+        fault := coalesce(acta._fence_fault(s.fence, s.claimed_by, given.fence, given.robot), CASE
+            WHEN s.settled >> 4 = given.digest THEN NULL WHEN s.settled >> 4 <> {TIMED_OUT_MARK} THEN 'other'
+            ELSE 'lost' END);
+        answers[i] := ROW(fault, CASE WHEN fault IS NULL THEN s.settled & 15 ELSE s.state END, s.settled_run_at,
+                          s.fence, s.claimed_by, false)::acta.settled;
+        CONTINUE WHEN (given.fence < s.fence) IS NOT TRUE;
+        earlier := acta._earlier_answer(s.job, given.fence, given.robot, given.outcome, given.detail, given.time_ms);
+        IF earlier.state IS NOT NULL THEN
+            answers[i] := ROW(NULL, earlier.state, earlier.run_at, s.fence, s.claimed_by, false)::acta.settled;
+        END IF;
+    END LOOP;
+    RETURN answers;
+END $$;
+
+-- The answer to the settlement of an earlier claim, if the history shows that it ended in this way (acta-core:
+-- rules::repeats).
+CREATE OR REPLACE FUNCTION acta._earlier_answer(of_job bigint, of_fence bigint, robot text, outcome smallint,
+                                                supplied text, until bigint, OUT state smallint, OUT run_at bigint)
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    SELECT CASE WHEN e.kind = 'failed' THEN {FAILED} WHEN e.kind = 'waited' THEN {WAITING} WHEN e.run_at IS NULL THEN {READY} ELSE {SCHEDULED} END,
+    SELECT CASE WHEN e.kind = 'failed' THEN {FAILED} WHEN e.kind = 'waited' THEN {WAITING}
+                WHEN e.run_at IS NULL THEN {READY} ELSE {SCHEDULED} END,
            CASE WHEN e.kind = 'waited' THEN until ELSE e.run_at END
     INTO state, run_at FROM acta.events e
     WHERE e.job = of_job AND e.fence = of_fence AND (robot IS NULL OR e.actor = robot) AND CASE
-        WHEN outcome IN ({SYSTEM_FAILURE}, {BUSINESS_FAILURE}) THEN e.kind IN ('failed', 'retried') AND e.exception = supplied
+        WHEN outcome IN ({SYSTEM_FAILURE}, {BUSINESS_FAILURE})
+            THEN e.kind IN ('failed', 'retried') AND e.exception = supplied
         WHEN outcome = {WAIT} AND supplied IS NOT NULL THEN e.kind = 'waited'
         WHEN outcome IN ({WAIT}, {SNOOZE}) THEN e.kind = 'snoozed'
         WHEN outcome = {RELEASE} THEN e.kind = 'released' END;
@@ -153,18 +220,21 @@ BEGIN
 END $$;
 
 -- When a failed job is retried; null for at once. A delay that was `asked` for is never shortened.
-CREATE OR REPLACE FUNCTION acta._retry_at(now_ms bigint, asked bigint, backoff text, attempts integer, random_bits bigint) RETURNS bigint
+CREATE OR REPLACE FUNCTION acta._retry_at(now_ms bigint, asked bigint, backoff text, attempts integer,
+                                          random_bits bigint) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
     delay bigint := coalesce(asked, acta._backoff_delay(backoff, attempts));
     jitter bigint := acta._jitter(delay / 10, random_bits);
 BEGIN
-    RETURN CASE WHEN delay > 0 THEN least(now_ms + delay + CASE WHEN asked IS NULL THEN jitter ELSE abs(jitter) END, {MAX_TIME}) END;
+    RETURN CASE WHEN delay > 0
+        THEN least(now_ms + delay + CASE WHEN asked IS NULL THEN jitter ELSE abs(jitter) END, {MAX_TIME}) END;
 END $$;
 
--- Up to a tenth of a delay, either way: `tenth` milliseconds at the most. `random_bits` is 64 random bits, without a sign.
+-- Up to a tenth of a delay, either way: `tenth` milliseconds at the most. `random_bits` is an unsigned number.
 CREATE OR REPLACE FUNCTION acta._jitter(tenth bigint, random_bits bigint) RETURNS bigint
 LANGUAGE sql VOLATILE AS $$
     SELECT CASE WHEN random_bits IS NULL THEN floor(random() * (2 * tenth + 1))::bigint
-        ELSE mod(random_bits::numeric + CASE WHEN random_bits < 0 THEN 18446744073709551616 ELSE 0 END, 2 * tenth + 1)::bigint END - tenth
+        ELSE mod(random_bits::numeric + CASE WHEN random_bits < 0 THEN 18446744073709551616 ELSE 0 END,
+                 2 * tenth + 1)::bigint END - tenth
 $$;

@@ -58,6 +58,10 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._forget_vitals(of_ns integer, most bigint, now_ms bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
+    IF NOT EXISTS (SELECT FROM acta.minutes m WHERE m.ns = of_ns AND m.minute < acta._first_minute(now_ms))
+       AND NOT EXISTS (SELECT FROM acta.workers w WHERE w.ns = of_ns AND w.seen_at < now_ms - 86400000) THEN
+        RETURN;
+    END IF;
     DELETE FROM acta.minutes m WHERE m.ctid = ANY (ARRAY(
         SELECT o.ctid FROM acta.minutes o WHERE o.ns = of_ns AND o.minute < acta._first_minute(now_ms)
         ORDER BY o.minute LIMIT most FOR UPDATE SKIP LOCKED));

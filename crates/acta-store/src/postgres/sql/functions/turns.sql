@@ -16,11 +16,13 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._audience(queue text, names text[]) RETURNS text
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN queue || ' ' || acta._digest(array_to_string(ARRAY(SELECT DISTINCT n COLLATE "C" FROM unnest(names) n ORDER BY 1), ','));
+    names := ARRAY(SELECT DISTINCT n COLLATE "C" FROM unnest(names) n ORDER BY 1);
+    RETURN queue || ' ' || acta._digest(array_to_string(names, ','));
 END $$;
 
 -- Parks the new candidates. Returns whether it has stopped after one round, with more to come.
-CREATE OR REPLACE FUNCTION acta._park_for_turns(space acta.namespaces, numbers integer[], now_ms bigint, in_rounds boolean) RETURNS boolean
+CREATE OR REPLACE FUNCTION acta._park_for_turns(space acta.namespaces, numbers integer[], now_ms bigint,
+                                                in_rounds boolean) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
     has_more boolean;
@@ -32,20 +34,24 @@ BEGIN
                  LATERAL (SELECT o.payload FROM acta.jobs o WHERE o.job = c.job LIMIT 1) j
         ), parked AS (
             UPDATE acta.standing o
-            SET limit_key = acta._turn_key(space.policy ->> 'fairBy', c.priority, c.payload), flags = o.flags & ~{FRESH}
+            SET limit_key = acta._turn_key(space.policy ->> 'fairBy', c.priority, c.payload),
+                flags = o.flags & ~{FRESH}
             FROM sized c CROSS JOIN LATERAL (
                 SELECT s.ctid AS at FROM acta.standing s
-                WHERE s.ctid = c.at AND c.bytes - octet_length(c.payload) < {MAX_BYTES} AND {IS_CANDIDATE} FOR UPDATE SKIP LOCKED) l
+                WHERE s.ctid = c.at AND c.bytes - octet_length(c.payload) < {MAX_BYTES} AND {IS_CANDIDATE}
+                FOR UPDATE SKIP LOCKED) l
             WHERE o.ctid = l.at AND l.at = c.at RETURNING 1
         )
-        SELECT (count(*) = {MAX_PARKED} OR max(bytes) >= {MAX_BYTES}) AND EXISTS (TABLE parked) INTO has_more FROM sized;
+        SELECT (count(*) = {MAX_PARKED} OR max(bytes) >= {MAX_BYTES}) AND EXISTS (TABLE parked)
+        INTO has_more FROM sized;
         EXIT WHEN in_rounds OR has_more IS NOT TRUE;
     END LOOP;
     RETURN has_more IS TRUE;
 END $$;
 
 -- The first `most` turn keys from `low` up to, but without, `high`, found by skipping through the index.
-CREATE OR REPLACE FUNCTION acta._tenants(of_ns integer, numbers integer[], low text, high text, most integer) RETURNS text[]
+CREATE OR REPLACE FUNCTION acta._tenants(of_ns integer, numbers integer[], low text, high text, most integer)
+RETURNS text[]
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN ARRAY(
@@ -61,145 +67,168 @@ BEGIN
         ORDER BY 1 LIMIT most);
 END $$;
 
--- The first jobs of some lines, in the order in which `rounds` rounds take them. A line holds a tenant's jobs of one name,
--- from after a position. The lines of a tenant are adjacent.
-CREATE OR REPLACE FUNCTION acta._fronts(of_ns integer, weights jsonb, keys text[], numbers integer[], afters bigint[], rounds integer,
-                                        most integer, now_ms bigint)
+-- The first jobs of some lines, in the order in which `rounds` rounds take them. The lines of a tenant are adjacent.
+CREATE OR REPLACE FUNCTION acta._fronts(of_ns integer, weights jsonb, lines acta.line[], rounds integer, most integer,
+                                        now_ms bigint)
 RETURNS TABLE (line bigint, key text, weight integer, at tid, job bigint, place bigint, round bigint)
 LANGUAGE sql STABLE AS $$
     SELECT f.line, f.key, f.weight, f.at, f.job, f.place, f.round FROM (
         SELECT l.line, l.key, w.weight, p.*, min(l.line) OVER tenant AS turn,
                CASE WHEN rounds > 1 THEN (row_number() OVER tenant - 1) / w.weight ELSE 0 END AS round
-        FROM unnest(keys, numbers, afters) WITH ORDINALITY l (key, name, after, line)
+        FROM unnest(lines) WITH ORDINALITY l (key, name, after, line)
         CROSS JOIN LATERAL (SELECT coalesce((weights -> substr(l.key, 5))::integer, 1) AS weight) w
         CROSS JOIN LATERAL (
             SELECT s.ctid AS at, s.job, s.place FROM acta.standing s
-            WHERE s.ns = of_ns AND s.name = l.name AND s.limit_key = l.key AND s.priority = 100 - substr(l.key, 2, 3)::smallint
-              AND s.place > l.after AND {IS_PARKED} AND NOT {IS_EXPIRED} AND NOT {IS_TAKEN}
+            WHERE s.ns = of_ns AND s.name = l.name AND s.limit_key = l.key
+              AND s.priority = 100 - substr(l.key, 2, 3)::smallint AND s.place > l.after
+              AND {IS_PARKED} AND NOT {IS_EXPIRED} AND NOT {IS_TAKEN}
             ORDER BY s.place LIMIT least(w.weight * rounds, most)) p
-        WINDOW tenant AS (PARTITION BY l.key COLLATE "C" ORDER BY p.place ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING)) f
+        WINDOW tenant AS (PARTITION BY l.key COLLATE "C" ORDER BY p.place
+                          ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING)) f
     ORDER BY f.round, f.turn, f.place
 $$;
 
--- Locks the candidates whose turn it is and that the limits admit, in the order of their turns. `counts` says how many jobs
--- each one's tenant has then started in its turn. The caller has the queue's claim lock.
-CREATE OR REPLACE FUNCTION acta._pick_in_turns(space acta.namespaces, numbers integer[], audience text, most integer, now_ms bigint,
-                                               OUT picked tid[], OUT limit_keys text[], OUT turn_keys text[], OUT counts integer[])
+-- Takes up to `wanted` jobs in some rounds over `lines`, and returns the lines that may have more. `unfinished` is the
+-- turn that an earlier claim has begun, and `limit_keys` are those of the jobs that this one has taken so far.
+CREATE OR REPLACE FUNCTION acta._run_rounds(space acta.namespaces, INOUT lines acta.line[], rounds integer,
+                                            unfinished acta.turn, INOUT limit_keys text[], wanted integer,
+                                            now_ms bigint, OUT turns acta.turn[])
 LANGUAGE plpgsql AS $$
 DECLARE
-    limits jsonb := space.policy -> 'limits';
-    weights jsonb := space.policy -> 'fairWeights';
-    wanted integer := CASE WHEN limits IS NULL THEN most ELSE (acta._room(space.ns, limits, acta._overall_key(limits), most, now_ms)).room END;
-    level text COLLATE "C";
-    level_end text COLLATE "C" := '~';
-    last_key text COLLATE "C";
-    last_count integer;
-    -- The turn keys that the first round has yet to reach.
-    low text;
-    high text;
-    tenants text[];
-    -- The lines being read, and those of them and of earlier ones that may have more. A null position ends a line.
-    keys text[];
-    names integer[];
-    afters bigint[];
-    is_read boolean[];
-    next_keys text[];
-    next_names integer[];
-    next_afters bigint[];
-    rounds integer;
+    limits constant jsonb := space.policy -> 'limits';
+    has_jobs boolean[] := array_fill(false, ARRAY[cardinality(lines)]);
+    is_full boolean[] := has_jobs;
+    afters bigint[] := ARRAY(SELECT l.after FROM unnest(lines) l);
     front record;
-    visited text;
-    visited_round bigint;
-    started_count integer;
-    own_limit text;
+    turn acta.turn;
+    round bigint;
 BEGIN
+    turns := '{}';
+    FOR front IN SELECT * FROM acta._fronts(space.ns, space.policy -> 'fairWeights', lines, rounds, wanted, now_ms) LOOP
+        has_jobs[front.line] := true;
+        IF turn.key IS DISTINCT FROM front.key OR round <> front.round THEN
+            turn.key := front.key;
+            turn.started := coalesce(CASE WHEN front.key = unfinished.key THEN unfinished.started END, 0);
+            round := front.round;
+        END IF;
+        CONTINUE WHEN front.round >= rounds OR turn.started >= front.weight OR is_full[front.line];
+        IF limits IS NOT NULL THEN
+            turn.limit_key := (SELECT acta._limit_key(limits, j.name, j.payload) FROM acta.jobs j
+                               WHERE j.job = front.job);
+            is_full[front.line] := (acta._room(space.ns, limits, turn.limit_key, 2147483647, now_ms)).room
+                                   <= coalesce(cardinality(array_positions(limit_keys, turn.limit_key)), 0);
+            CONTINUE WHEN is_full[front.line];
+            limit_keys := limit_keys || turn.limit_key;
+        END IF;
+        afters[front.line] := front.place;
+        turn.at := front.at;
+        turn.started := turn.started + 1;
+        turns := turns || turn;
+        EXIT WHEN cardinality(turns) = wanted;
+    END LOOP;
+    lines := ARRAY(SELECT ROW(l.key, l.name, afters[l.ordinality])::acta.line FROM unnest(lines) WITH ORDINALITY l
+                   WHERE has_jobs[l.ordinality] AND NOT is_full[l.ordinality]);
+END $$;
+
+-- Takes up to `wanted` jobs of one priority, whose turn keys start with `level`, from after the turn `last`.
+CREATE OR REPLACE FUNCTION acta._turns_of_level(space acta.namespaces, numbers integer[], level text, last acta.turn,
+                                                INOUT limit_keys text[], wanted integer, now_ms bigint,
+                                                OUT turns acta.turn[])
+LANGUAGE plpgsql AS $$
+DECLARE
+    -- The turn keys that the first round has yet to reach. It wraps around at the end of the level.
+    low text := coalesce(last.key, level);
+    high text := acta._next_level(level);
+    tenants text[];
+    lines acta.line[];
+    later_lines acta.line[] := '{}';
+    rounds integer := 1;
+    taken record;
+BEGIN
+    turns := '{}';
+    WHILE wanted > 0 AND (low IS NOT NULL OR later_lines <> '{}') LOOP
+        IF low IS NULL THEN
+            lines := later_lines;
+            later_lines := '{}';
+            last := NULL;
+            -- Under limits, it is not known which jobs a round takes.
+            rounds := CASE WHEN space.policy ? 'limits' THEN 1 ELSE (wanted - 1) / cardinality(lines) + 1 END;
+        ELSE
+            tenants := acta._tenants(space.ns, numbers, low, high, wanted + 1);
+            IF cardinality(tenants) > wanted THEN
+                low := tenants[wanted + 1] || chr(1);
+            ELSIF high = acta._next_level(level) THEN
+                low := level;
+                high := coalesce(last.key, level);
+            ELSE
+                low := NULL;
+            END IF;
+            CONTINUE WHEN tenants = '{}';
+            lines := ARRAY(SELECT ROW(t.key, n, 0)::acta.line
+                           FROM unnest(tenants) WITH ORDINALITY t (key, nth), unnest(numbers) n ORDER BY t.nth, n);
+        END IF;
+        taken := acta._run_rounds(space, lines, rounds, last, limit_keys, wanted, now_ms);
+        later_lines := later_lines || taken.lines;
+        limit_keys := taken.limit_keys;
+        turns := turns || taken.turns;
+        wanted := wanted - cardinality(taken.turns);
+    END LOOP;
+END $$;
+
+-- What the turn keys of the next lower priority start with.
+CREATE OR REPLACE FUNCTION acta._next_level(level text) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$ SELECT '~' || lpad((substr(level, 2)::integer + 1)::text, 3, '0') $$;
+
+-- Locks the candidates whose turn it is and that the limits admit, in the order of their turns. The caller has the
+-- queue's claim lock.
+CREATE OR REPLACE FUNCTION acta._pick_in_turns(space acta.namespaces, asked acta.request, numbers integer[],
+                                               now_ms bigint) RETURNS acta.picks
+LANGUAGE plpgsql AS $$
+DECLARE
+    limits constant jsonb := space.policy -> 'limits';
+    audience constant text := acta._audience(space.path, asked.names);
+    wanted integer := asked.most;
+    level text := '~';
+    last acta.turn;
+    taken record;
+    picks acta.picks;
+BEGIN
+    picks.has_stopped := acta._park_for_turns(space, numbers, now_ms, asked.in_rounds);
+    IF picks.has_stopped THEN
+        RETURN picks;
+    ELSIF limits IS NOT NULL THEN
+        wanted := (acta._room(space.ns, limits, acta._overall_key(limits), wanted, now_ms)).room;
+    END IF;
     numbers := coalesce(numbers, ARRAY(
         WITH RECURSIVE t (name) AS (
             SELECT -1 UNION ALL
-            SELECT (SELECT min(s.name) FROM acta.standing s WHERE s.ns = space.ns AND {IS_PARKED} AND s.name > t.name) FROM t WHERE t.name IS NOT NULL)
+            SELECT (SELECT min(s.name) FROM acta.standing s WHERE s.ns = space.ns AND {IS_PARKED} AND s.name > t.name)
+            FROM t WHERE t.name IS NOT NULL)
         SELECT t.name FROM t WHERE t.name >= 0));
-    <<priorities>>
     WHILE wanted > 0 LOOP
-        level := left((acta._tenants(space.ns, numbers, level_end, '~~', 1))[1], 4);
+        level := left((acta._tenants(space.ns, numbers, level, '~~', 1))[1], 4);
         EXIT WHEN level IS NULL;
-        level_end := '~' || lpad((substr(level, 2)::integer + 1)::text, 3, '0');
-        SELECT r.value::json ->> 0, r.value::json ->> 1 INTO last_key, last_count
+        SELECT r.value::json ->> 0, r.value::json ->> 1 INTO last.key, last.started
         FROM acta.records r WHERE r.kind = 'turn' AND r.key = audience || level AND r.expires_at > now_ms;
-        last_key := coalesce(last_key, level);
-        low := last_key;
-        high := level_end;
-        next_keys := NULL;
-        next_names := NULL;
-        next_afters := NULL;
-        WHILE low IS NOT NULL OR next_keys <> '{}' LOOP
-            IF low IS NULL THEN
-                keys := next_keys;
-                names := next_names;
-                afters := next_afters;
-                next_keys := NULL;
-                next_names := NULL;
-                next_afters := NULL;
-                last_count := 0;
-                -- Under limits, it is not known which jobs a round takes.
-                rounds := CASE WHEN limits IS NULL THEN (wanted - 1) / cardinality(keys) + 1 ELSE 1 END;
-            ELSE
-                tenants := acta._tenants(space.ns, numbers, low, high, wanted + 1);
-                IF cardinality(tenants) > wanted THEN
-                    low := tenants[wanted + 1] || chr(1);
-                ELSIF high = level_end THEN
-                    low := level;
-                    high := last_key;
-                ELSE
-                    low := NULL;
-                END IF;
-                CONTINUE WHEN tenants = '{}';
-                SELECT array_agg(t.key ORDER BY t.nth, n), array_agg(n ORDER BY t.nth, n), array_agg(0) INTO keys, names, afters
-                FROM unnest(tenants) WITH ORDINALITY t (key, nth), unnest(numbers) n;
-                rounds := 1;
-            END IF;
-            is_read := array_fill(false, ARRAY[cardinality(keys)]);
-            visited := NULL;
-            FOR front IN SELECT * FROM acta._fronts(space.ns, weights, keys, names, afters, rounds, wanted, now_ms) LOOP
-                is_read[front.line] := true;
-                IF visited IS DISTINCT FROM front.key OR visited_round <> front.round THEN
-                    visited := front.key;
-                    visited_round := front.round;
-                    started_count := CASE WHEN front.key = last_key THEN coalesce(last_count, 0) ELSE 0 END;
-                END IF;
-                CONTINUE WHEN front.round >= rounds OR started_count >= front.weight OR afters[front.line] IS NULL;
-                IF limits IS NOT NULL THEN
-                    own_limit := (SELECT acta._limit_key(limits, j.name, j.payload) FROM acta.jobs j WHERE j.job = front.job);
-                    IF (acta._room(space.ns, limits, own_limit, most, now_ms)).room <= coalesce(cardinality(array_positions(limit_keys, own_limit)), 0) THEN
-                        afters[front.line] := NULL;
-                        CONTINUE;
-                    END IF;
-                    limit_keys := limit_keys || own_limit;
-                END IF;
-                afters[front.line] := front.place;
-                started_count := started_count + 1;
-                picked := picked || front.at;
-                turn_keys := turn_keys || front.key;
-                counts := counts || started_count;
-                wanted := wanted - 1;
-                EXIT priorities WHEN wanted = 0;
-            END LOOP;
-            SELECT next_keys || array_agg(l.key), next_names || array_agg(l.name), next_afters || array_agg(l.after)
-            INTO next_keys, next_names, next_afters
-            FROM unnest(keys, names, afters, is_read) l (key, name, after, has_jobs) WHERE l.has_jobs AND l.after IS NOT NULL;
-        END LOOP;
+        taken := acta._turns_of_level(space, numbers, level, last, picks.limit_keys, wanted, now_ms);
+        picks.limit_keys := taken.limit_keys;
+        picks.turns := picks.turns || taken.turns;
+        wanted := wanted - cardinality(taken.turns);
+        level := acta._next_level(level);
     END LOOP;
-    SELECT array_agg(l.ctid), array_agg(p.limit_key) FILTER (WHERE limits IS NOT NULL), array_agg(p.turn_key), array_agg(p.started)
-    INTO picked, limit_keys, turn_keys, counts
-    FROM unnest(picked, limit_keys, turn_keys, counts) p (at, limit_key, turn_key, started)
-    CROSS JOIN LATERAL (SELECT s.ctid FROM acta.standing s WHERE s.ctid = p.at AND {IS_CANDIDATE} FOR UPDATE SKIP LOCKED) l;
+    SELECT array_agg(t.at), array_agg(t.limit_key), array_agg(t) INTO picks.rows, picks.limit_keys, picks.turns
+    FROM unnest(picks.turns) t,
+         LATERAL (SELECT FROM acta.standing s WHERE s.ctid = t.at AND {IS_CANDIDATE} FOR UPDATE SKIP LOCKED) l;
+    RETURN picks;
 END $$;
 
--- Records where a claim has stopped in each priority. The expiry changes once a day, so that updates stay in their page.
-CREATE OR REPLACE FUNCTION acta._save_turns(audience text, turn_keys text[], counts integer[], now_ms bigint) RETURNS void
+-- Records where a claim has stopped in each priority. The expiry changes once a day, so that updates stay in one page.
+CREATE OR REPLACE FUNCTION acta._save_turns(audience text, turns acta.turn[], now_ms bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
     INSERT INTO acta.records (kind, key, value, expires_at)
-    SELECT 'turn', audience || left(t.key, 4), '[' || to_json(t.key) || ',' || t.started || ']', (now_ms / 86400000 + 2) * 86400000
-    FROM unnest(turn_keys, turn_keys[2:], counts) t (key, next_key, started) WHERE left(t.key, 4) IS DISTINCT FROM left(t.next_key, 4)
+    SELECT 'turn', audience || left(t.key, 4), '[' || to_json(t.key) || ',' || t.started || ']',
+           (now_ms / 86400000 + 2) * 86400000
+    FROM unnest(turns) WITH ORDINALITY t WHERE left(t.key, 4) IS DISTINCT FROM left((turns[t.ordinality + 1]).key, 4)
     ON CONFLICT (kind, key) DO UPDATE SET value = excluded.value, expires_at = excluded.expires_at;
 END $$;

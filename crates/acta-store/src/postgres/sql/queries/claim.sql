@@ -2,25 +2,30 @@
 
 -- name: any_head_named
 SELECT EXISTS (SELECT FROM acta._candidates($1, $2, 1, 0))
-    OR EXISTS (SELECT FROM unnest($2) n, LATERAL (SELECT FROM acta.standing s WHERE s.ns = $1 AND s.name = n AND {IS_PARKED} LIMIT 1) s)
-    OR EXISTS (SELECT FROM unnest($2) n, LATERAL (SELECT FROM acta.standing s WHERE s.ns = $1 AND s.name = n AND {IS_SUSPENDED} LIMIT 1) s)
+    OR EXISTS (SELECT FROM unnest($2) n, LATERAL (
+        SELECT FROM acta.standing s WHERE s.ns = $1 AND s.name = n AND {IS_PARKED} LIMIT 1) s)
+    OR EXISTS (SELECT FROM unnest($2) n, LATERAL (
+        SELECT FROM acta.standing s WHERE s.ns = $1 AND s.name = n AND {IS_SUSPENDED} LIMIT 1) s)
     -- The latest leases are the most likely to be live.
-    OR (SELECT s.job FROM acta.standing s WHERE s.ns = $1 AND s.due_at IS NOT NULL AND s.state <> {BLOCKED} AND s.name = ANY ($2)
+    OR (SELECT s.job FROM acta.standing s
+        WHERE s.ns = $1 AND s.due_at IS NOT NULL AND s.state <> {BLOCKED} AND s.name = ANY ($2)
         ORDER BY s.due_at DESC LIMIT 1) IS NOT NULL
 
 -- name: recover
 SELECT acta._recover_queue($1, $2, $3)
 
 -- name: upcoming
-SELECT s.* FROM acta._candidates($1, $2, $4, $3) c, LATERAL (SELECT {STATE} FROM acta.standing s WHERE s.ctid = c.at LIMIT 1) s
+SELECT s.* FROM acta._candidates($1, $2, $4, $3) c,
+                LATERAL (SELECT {STATE} FROM acta.standing s WHERE s.ctid = c.at LIMIT 1) s
 ORDER BY s.priority DESC, s.place
 
 -- name: claim
-SELECT * FROM acta._take($1, $2, $3, $4, $5, $7, $8, $6)
+SELECT * FROM acta._claim($1, ROW($2, $3, $4, $5, $6, $7, true), $8)
 
 -- name: queue_has_arrivals
 -- Notices count too: a claim passes over those whose jobs are locked.
-SELECT acta._arrivals(q.ns) IS NOT NULL OR (SELECT true FROM acta.notices n WHERE n.ns = q.ns ORDER BY n.job LIMIT 1) IS TRUE
+SELECT acta._arrivals(q.ns) IS NOT NULL
+    OR (SELECT true FROM acta.notices n WHERE n.ns = q.ns ORDER BY n.job LIMIT 1) IS TRUE
 FROM (SELECT (SELECT ns FROM acta.namespaces WHERE path = $1 AND NOT paused)) q
 
 -- name: is_busy
@@ -37,19 +42,16 @@ SELECT pg_advisory_xact_lock({CLAIM_LOCK}, $1)
 SELECT {STATE}
 FROM acta.standing s
 WHERE s.ns = $1 AND s.due_at <= $2
-  AND (s.state NOT IN ({CLAIMED}, {RUNNING}) OR s.flags & {CANCEL_REQUESTED} <> 0 OR ($3 AND s.flags & {LANE_PAUSED} = 0))
+  AND (s.state NOT IN ({CLAIMED}, {RUNNING}) OR s.flags & {CANCEL_REQUESTED} <> 0
+       OR ($3 AND s.flags & {LANE_PAUSED} = 0))
 ORDER BY s.due_at, s.place
 LIMIT $4
 
 -- name: exchange
--- The claimed jobs, with the results of the settle in the first row. The claim refers to `s`, so it runs second.
-WITH s AS (
-    SELECT array_agg(fault) AS faults, array_agg(state) AS states, array_agg(run_at) AS run_ats, array_agg(fence) AS fences,
-           array_agg(holder) AS holders, count(*) FILTER (WHERE drew) AS randoms_used
-    FROM acta._settle($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12))
-SELECT c.*, r.* FROM s
-LEFT JOIN LATERAL acta._take($1, $13, $14, $15, $16, s.randoms_used < 0, $11, $17) WITH ORDINALITY c ON true
-LEFT JOIN s r ON coalesce(c.ordinality, 1) = 1
+-- The claimed jobs, with the answers of the settle in the first row. The claim refers to `s`, so it runs second.
+SELECT c.*, CASE WHEN coalesce(c.ordinality, 1) = 1 THEN s.answers END
+FROM array_send(acta._end_claims($1, $2, $3, $4, $5)) s (answers)
+LEFT JOIN LATERAL acta._claim($1, ROW($6, $7, $8, $9, $10, s.answers IS NULL, true), $4) WITH ORDINALITY c ON true
 
 -- name: first_due
 -- The index is ordered by the earlier of a job's expiry and its due time, so the first row gives only a bound.
@@ -69,7 +71,8 @@ WHERE s.ns = $1 AND s.due_at <= b.at AND NOT {IS_SUSPENDED} AND s.state IN ({SCH
 -- name: first_lapse
 SELECT s.lease_expires_at
 FROM acta.standing s
-WHERE s.ns = $1 AND s.due_at IS NOT NULL AND s.lease_expires_at IS NOT NULL AND (s.flags & {CANCEL_REQUESTED} <> 0 OR s.flags & ({PAUSED} | {LANE_PAUSED}) = 0)
+WHERE s.ns = $1 AND s.due_at IS NOT NULL AND s.lease_expires_at IS NOT NULL
+  AND (s.flags & {CANCEL_REQUESTED} <> 0 OR s.flags & ({PAUSED} | {LANE_PAUSED}) = 0)
   AND ($2::integer[] IS NULL OR s.name = ANY ($2))
 ORDER BY s.due_at
 LIMIT 1
@@ -86,6 +89,7 @@ WHERE s.job IN (
     UNION ALL
     (SELECT s.job FROM acta.standing s WHERE s.ns = $1 AND {IS_SUSPENDED} LIMIT $2)
     UNION ALL
-    (SELECT s.job FROM acta.standing s WHERE s.ns = $1 AND s.due_at IS NOT NULL AND s.state <> {BLOCKED} ORDER BY s.due_at LIMIT $2))
+    (SELECT s.job FROM acta.standing s WHERE s.ns = $1 AND s.due_at IS NOT NULL AND s.state <> {BLOCKED}
+     ORDER BY s.due_at LIMIT $2))
 ORDER BY s.place
 LIMIT $2

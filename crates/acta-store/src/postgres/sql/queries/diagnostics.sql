@@ -13,7 +13,7 @@ WHERE s.due_at IS DISTINCT FROM
 -- Counts the jobs that have fewer links than dependencies or awaited children, and names one.
 SELECT count(DISTINCT j.job), min(j.id) FROM (
     SELECT o.job, false AS is_child, json_array_length(o.attributes::json -> 'after') AS wanted
-    FROM acta.jobs o WHERE o.attributes LIKE '%"after"%'
+    FROM acta.jobs o WHERE acta._attributes(o.attributes) ? 'after'
     UNION ALL
     SELECT t.job, true, max((t.value::json ->> 'children')::integer)
     FROM acta.steps t WHERE t.name LIKE 'acta.spawn:%' GROUP BY t.job) w

@@ -16,9 +16,10 @@ DELETE FROM acta.steps WHERE job = $1
 SELECT wait, progress, started_at, output, exception FROM acta.details WHERE job = $1
 
 -- name: enqueue
--- Returns parallel arrays, which are cheaper to send than one row per job.
-SELECT array_agg(e.id), array_agg(e.created), array_agg(e.state), array_agg(e.payload_differs)
-FROM acta._enqueue($1, true, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19) e
+SELECT array_send(acta._add($1, true, $2, $3, $4, $5))
+
+-- name: enqueue_request
+SELECT array_send(acta._add_request($1, $2, $3, $4, $5, $6, $7, $8))
 
 -- name: enqueue_many
 SELECT id, created, state, payload_differs FROM acta.enqueue_many($1, $2::text::json)
@@ -54,8 +55,8 @@ ORDER BY event
 SELECT acta._lock_for_action($1, $2, $3, $4, $5)
 
 -- name: identity
-SELECT j.id, j.name, j.lane, j.key, j.dedup_key, CASE WHEN $2 THEN j.payload ELSE 'null' END, j.created_at, j.backoff, j.lease_ms,
-       j.traceparent, j.attributes
+SELECT j.id, j.name, j.lane, j.key, j.dedup_key, CASE WHEN $2 THEN j.payload ELSE 'null' END, j.created_at,
+       j.backoff, j.lease_ms, j.traceparent, j.attributes
 FROM acta.jobs j
 WHERE j.job = $1
 
@@ -65,11 +66,11 @@ INSERT INTO acta.jobs (job, ns, id, is_foreign, name, lane, key, dedup_key, payl
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)
 
 -- name: insert_standing
-INSERT INTO acta.standing (job, ns, name, state, place, priority, lane, flags, attempts, max_attempts, fence, lost_leases,
-                           run_at, expires_at, wait_until, lease_expires_at, claimed_by, claimed_at, finished_at, retention_ms,
-                           prune_at, settled, settled_run_at, due_at)
-VALUES ($1, $2, coalesce((SELECT n.number FROM acta.names n WHERE n.name = $3), 0), $4, $5, $6, $7, $8, $9, $10, $11, $12,
-        $13, $14, $15, $16, $17, $18, $19, $20, $21, $22, $23, $24)
+INSERT INTO acta.standing (job, ns, name, state, place, priority, lane, flags, attempts, max_attempts, fence,
+                           lost_leases, run_at, expires_at, wait_until, lease_expires_at, claimed_by, claimed_at,
+                           finished_at, retention_ms, prune_at, settled, settled_run_at, due_at)
+VALUES ($1, $2, coalesce((SELECT n.number FROM acta.names n WHERE n.name = $3), 0), $4, $5, $6, $7, $8, $9, $10, $11,
+        $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22, $23, $24)
 
 -- name: last_number
 SELECT CASE WHEN is_called THEN last_value ELSE 0 END FROM acta.numbers
@@ -78,10 +79,12 @@ SELECT CASE WHEN is_called THEN last_value ELSE 0 END FROM acta.numbers
 SELECT acta._let_go($1, $2, $3)
 
 -- name: locate
-SELECT n.path, j.job FROM acta.jobs j JOIN acta.namespaces n ON n.ns = j.ns WHERE j.job = $1 AND j.id = $2 AND n.path >= {FIRST_PATH}
+SELECT n.path, j.job FROM acta.jobs j JOIN acta.namespaces n ON n.ns = j.ns
+WHERE j.job = $1 AND j.id = $2 AND n.path >= {FIRST_PATH}
 
 -- name: locate_foreign
-SELECT n.path, j.job FROM acta.jobs j JOIN acta.namespaces n ON n.ns = j.ns WHERE j.is_foreign AND j.id = $1 AND n.path >= {FIRST_PATH}
+SELECT n.path, j.job FROM acta.jobs j JOIN acta.namespaces n ON n.ns = j.ns
+WHERE j.is_foreign AND j.id = $1 AND n.path >= {FIRST_PATH}
 
 -- name: next_number
 SELECT nextval('acta.numbers')
@@ -119,13 +122,14 @@ INSERT INTO acta.events (ns, job, at, kind, lane, fence, actor, reason, run_at, 
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
 
 -- name: save
--- Clears the FRESH flag: the job may now be below its watermark, so claims must find it in `standing_late`, in generation 0.
--- A job that is not held is unparked, since the limits may change before it is a candidate again.
+-- Clears the FRESH flag: the job may now be below its watermark, so claims must find it in `standing_late`, in
+-- generation 0. A job that is not held is unparked, since the limits may change before it is a candidate again.
 UPDATE acta.standing
 SET state = $2, place = $3, priority = $4, lane = $5, flags = $6, attempts = $7, max_attempts = $8, fence = $9,
     lost_leases = $10, run_at = $11, expires_at = $12, wait_until = $13, lease_expires_at = $14, claimed_by = $15,
-    claimed_at = $16, finished_at = $17, retention_ms = $18, prune_at = $19, settled = $20, settled_run_at = $21, due_at = $22, generation = 0,
-    arriving = CASE WHEN $2 >= {SUCCEEDED} THEN NULL ELSE arriving END, limit_key = CASE WHEN $2 IN ({CLAIMED}, {RUNNING}) THEN limit_key END
+    claimed_at = $16, finished_at = $17, retention_ms = $18, prune_at = $19, settled = $20, settled_run_at = $21,
+    due_at = $22, generation = 0, arriving = CASE WHEN $2 >= {SUCCEEDED} THEN NULL ELSE arriving END,
+    limit_key = CASE WHEN $2 IN ({CLAIMED}, {RUNNING}) THEN limit_key END
 WHERE job = $1
 
 -- name: save_detail
@@ -139,9 +143,7 @@ SET wait = excluded.wait, progress = excluded.progress, started_at = excluded.st
 INSERT INTO acta.steps (job, name, value) VALUES ($1, $2, $3)
 
 -- name: settle
-SELECT array_agg(fault) AS faults, array_agg(state) AS states, array_agg(run_at) AS run_ats, array_agg(fence) AS fences,
-       array_agg(holder) AS holders, count(*) FILTER (WHERE drew) AS randoms_used
-FROM acta._settle($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)
+SELECT array_send(acta._end_claims($1, $2, $3, $4, $5))
 
 -- name: report
 SELECT * FROM acta._report($1, $2, $3, $4, $5, $6, $7, $8)
@@ -172,7 +174,8 @@ UPDATE acta.jobs SET payload = $2 WHERE job = $1
 -- name: save_handled
 -- A null removes the member. Attributes of a later release stay.
 UPDATE acta.jobs
-SET attributes = nullif((coalesce(attributes, '{}')::jsonb - 'handled') || jsonb_strip_nulls(jsonb_build_object('handled', $2::jsonb)), '{}')::text
+SET attributes = nullif((coalesce(attributes, '{}')::jsonb - 'handled')
+                        || jsonb_strip_nulls(jsonb_build_object('handled', $2::jsonb)), '{}')::text
 WHERE job = $1
 
 -- name: index_handled
@@ -181,5 +184,5 @@ UPDATE acta.details SET handled_in = $2 WHERE job = $1
 -- name: complete
 -- In a caller's transaction. A refusal is a result and not an error, so that it does not abort the transaction.
 SELECT fault, state, fence, holder
-FROM acta._settle($1, ARRAY[acta._row_of($2)], ARRAY[$2], ARRAY[$3::bigint], NULL, '{0}', ARRAY[$4::bigint], ARRAY[$5::text], NULL, NULL, NULL,
-                  false)
+FROM unnest(acta._end_claims($1, ARRAY[
+    ROW(acta._row_of($2), $2, $3::bigint, NULL, {SUCCESS}, $4::bigint, $5::text, NULL)::acta.settlement]))

@@ -8,7 +8,8 @@ FROM unnest($2::text[], $3::text[], $4::bigint[], $5::smallint[], $6::bigint[], 
      d (key, id, digest, state, expires_at, job)
 ORDER BY d.key COLLATE "C"
 ON CONFLICT (ns, key) DO UPDATE
-SET id = excluded.id, digest = excluded.digest, state = excluded.state, expires_at = excluded.expires_at, job = excluded.job
+SET id = excluded.id, digest = excluded.digest, state = excluded.state, expires_at = excluded.expires_at,
+    job = excluded.job
 WHERE k.expires_at <= $8
 
 -- name: key
@@ -31,4 +32,5 @@ DELETE FROM acta.keys WHERE ns = $1 AND key = $2
 INSERT INTO acta.keys (ns, key, id, state, digest, expires_at, job)
 VALUES ($1, $2, $3, $4, $5, $6, CASE WHEN $6::bigint IS NULL THEN $7::bigint END)
 ON CONFLICT (ns, key) DO UPDATE
-SET id = excluded.id, state = excluded.state, digest = excluded.digest, expires_at = excluded.expires_at, job = excluded.job
+SET id = excluded.id, state = excluded.state, digest = excluded.digest, expires_at = excluded.expires_at,
+    job = excluded.job

@@ -26,6 +26,10 @@ SELECT limit_key, until_us, interval_us FROM acta.throttles WHERE ns = $1 AND un
 -- name: lock_out_claims
 SELECT pg_advisory_xact_lock({LEDGER_LOCK}, 1)
 
+-- name: lock_limits
+-- Waits for the applications' transactions that have parked jobs; see acta._keep_limits.
+SELECT pg_advisory_xact_lock({LIMITS_LOCK}, hashtext($1))
+
 -- name: recount_slots
 -- Counts the held jobs against the new limits.
 UPDATE acta.standing s

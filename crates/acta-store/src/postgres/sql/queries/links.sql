@@ -20,7 +20,8 @@ SELECT acta._unlink_queue($1)
 SELECT * FROM acta._notified_queues()
 
 -- name: failed_dependency
-SELECT source_id, status FROM acta.links WHERE job = $1 AND NOT is_child AND status > {SUCCEEDED} ORDER BY position LIMIT 1
+SELECT source_id, status FROM acta.links WHERE job = $1 AND NOT is_child AND status > {SUCCEEDED}
+ORDER BY position LIMIT 1
 
 -- name: unfinished
 SELECT source_id FROM acta.links WHERE job = $1 AND is_child = $2 AND status = {UNFINISHED} ORDER BY position LIMIT $3
@@ -38,7 +39,8 @@ SELECT EXISTS (SELECT FROM acta.links WHERE source = $1) OR EXISTS (SELECT FROM 
 -- name: keyed_child
 SELECT l.source_id FROM acta.links l
 WHERE l.job = $1 AND l.is_child AND (
-    SELECT s.flags & {KEY_KEPT} <> 0 OR (s.flags & {KEY_WHILE_LIVE} <> 0 AND s.state < {SUCCEEDED}) FROM acta.standing s WHERE s.job = l.source)
+    SELECT s.flags & {KEY_KEPT} <> 0 OR (s.flags & {KEY_WHILE_LIVE} <> 0 AND s.state < {SUCCEEDED})
+    FROM acta.standing s WHERE s.job = l.source)
 ORDER BY l.position LIMIT 1
 
 -- name: outside_waiter
@@ -48,21 +50,26 @@ SELECT j.id FROM acta.jobs j WHERE j.job = (
 
 -- name: notify_held_waiters
 INSERT INTO acta.notices (ns, job) SELECT DISTINCT l.ns, l.job FROM acta.links l
-WHERE NOT l.is_child AND l.status > {SUCCEEDED} AND l.ns = $1 AND (SELECT s.state FROM acta.standing s WHERE s.job = l.job) < {SUCCEEDED}
+WHERE NOT l.is_child AND l.status > {SUCCEEDED} AND l.ns = $1
+  AND (SELECT s.state FROM acta.standing s WHERE s.job = l.job) < {SUCCEEDED}
 
 -- name: cancelled_dependents
 SELECT n.path, (SELECT j.id FROM acta.jobs j WHERE j.job = d.job)
-FROM acta.details d, LATERAL (SELECT o.ns FROM acta.standing o WHERE o.job = d.job AND o.state = {CANCELLED} LIMIT 1) s,
+FROM acta.details d,
+     LATERAL (SELECT o.ns FROM acta.standing o WHERE o.job = d.job AND o.state = {CANCELLED} LIMIT 1) s,
      LATERAL (SELECT o.path FROM acta.namespaces o WHERE o.ns = s.ns AND o.path >= {FIRST_PATH} LIMIT 1) n
 WHERE strpos(d.exception, '"code":"dependency-failed"') > 0
-  AND (SELECT true FROM acta.links l WHERE l.job = d.job AND NOT l.is_child AND l.status > {SUCCEEDED} LIMIT 1) IS NULL
+  AND (SELECT true FROM acta.links l
+       WHERE l.job = d.job AND NOT l.is_child AND l.status > {SUCCEEDED} LIMIT 1) IS NULL
 ORDER BY d.job LIMIT $1
 
 -- name: awaited_jobs
 SELECT l.position::bigint, l.source_id, l.status, l.source,
        coalesce((SELECT true FROM acta.links o WHERE o.source = l.source AND NOT o.is_child ORDER BY o.job LIMIT 1),
-                (SELECT true FROM acta.links o WHERE o.job = l.source AND o.is_child ORDER BY o.position LIMIT 1), false)
-FROM acta.links l WHERE l.job = $1 AND l.is_child = $6 AND l.position > $2 AND l.position <= $3 AND ($4 IS NULL OR l.status = $4)
+                (SELECT true FROM acta.links o WHERE o.job = l.source AND o.is_child ORDER BY o.position LIMIT 1),
+                false)
+FROM acta.links l
+WHERE l.job = $1 AND l.is_child = $6 AND l.position > $2 AND l.position <= $3 AND ($4 IS NULL OR l.status = $4)
 ORDER BY l.position LIMIT $5
 
 -- name: dependents
@@ -83,8 +90,7 @@ SELECT * FROM acta._parent_claim($1, $2, $3, $4, $5)
 SELECT saved, lineage::text FROM acta._begin_spawn($1, $2, $3, $4)
 
 -- name: add_children
-SELECT array_agg(e.id), array_agg(e.created)
-FROM acta._enqueue($1, true, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, false, $20::jsonb) e
+SELECT array_send(acta._add($1, true, $2, $3, $4, lineage => $5::jsonb))
 
 -- name: end_spawn
 SELECT acta._end_spawn($1, $2, $3, $4, $5)

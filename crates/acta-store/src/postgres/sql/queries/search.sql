@@ -42,6 +42,9 @@ SELECT j.job FROM json_array_elements_text($4::json) q CROSS JOIN LATERAL (
     ORDER BY {column} DESC, job DESC LIMIT $3) j
 ORDER BY j.job DESC LIMIT $3
 
+-- name: newest_by_key
+SELECT * FROM acta._newest_by_key($1, $2, $3)
+
 -- name: search_status
 -- Finds the job names of each group by skipping through the index, then merges the first rows of each.
 WITH RECURSIVE g (ns, counter, name) AS (
