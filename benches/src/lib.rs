@@ -1,5 +1,6 @@
 //! Shared code for the benchmarks that `cargo bench -p benches` runs.
 
+pub mod cost;
 pub mod flows;
 pub mod latency;
 pub mod outbox;

@@ -28,6 +28,8 @@ pub struct Server {
     binaries: PathBuf,
     port: u16,
     settings: Vec<String>,
+    /// The command that runs the server, such as a profiler.
+    wrapper: Vec<String>,
     watched: Mutex<Option<(Child, ChildStdin)>>,
 }
 
@@ -63,6 +65,13 @@ impl Server {
         Self::start_with(&std::env::temp_dir(), &settings, &[("server.crt", certificate), ("server.key", key)])
     }
 
+    /// Restarts the server under another program, given with its arguments.
+    pub fn restart_under(&mut self, wrapper: Vec<String>) {
+        self.stop(Stop::Fast);
+        self.wrapper = wrapper;
+        self.resume();
+    }
+
     /// Starts a streaming standby of this server.
     #[must_use]
     pub fn standby(&self) -> Self {
@@ -93,6 +102,7 @@ impl Server {
             binaries,
             port: free_port(),
             settings: settings.iter().map(ToString::to_string).collect(),
+            wrapper: Vec::new(),
             watched: Mutex::new(None),
         };
         for (name, text) in files {
@@ -126,7 +136,8 @@ impl Server {
     /// Restarts a stopped server and waits until it accepts connections.
     pub fn resume(&self) {
         let script = r#""$@" & cat > /dev/null; [ -f "$ACTA_DATA/postmaster.pid" ] && kill -QUIT "$(head -n 1 "$ACTA_DATA/postmaster.pid")"; wait; [ -n "$(ls "$ACTA_FOLDER/keep" 2> /dev/null)" ] || rm -rf "$ACTA_FOLDER""#;
-        let postgres = self.command("postgres");
+        let mut postgres = not_root(Path::new("env"));
+        postgres.args(&self.wrapper).arg(self.binaries.join("postgres"));
         let mut shell = Command::new("sh");
         shell.args(["-c", script, "sh"]).arg(postgres.get_program()).args(postgres.get_args());
         shell.arg("-D").arg(self.data());
