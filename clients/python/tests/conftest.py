@@ -81,6 +81,11 @@ def queue(client):
 
 
 @pytest.fixture
+def plain(client):
+    return client.queue(f"plain/q{uuid.uuid4().hex[:12]}")
+
+
+@pytest.fixture
 def proxy(server):
     with closing(Proxy(server.url)) as proxy:
         yield proxy

@@ -11,3 +11,8 @@ def check_guide(python, url):
     assert len(examples) == guide.count("```python") > 0
     for code, output in examples:
         assert run(python, "-I", "-c", code, ACTA_URL=url) == output
+
+
+def sentry_recipe():
+    guide = (REPOSITORY / "docs/PYTHON.md").read_text(encoding="utf-8")
+    return re.search(r"```py\n(import logging\nimport acta\nimport sentry_sdk\n.*?)```", guide, re.DOTALL)[1]

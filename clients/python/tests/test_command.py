@@ -236,7 +236,7 @@ def test_hold(acta_server):
     if PLACE != "ledger":
         acta_server.relay("shop.db" if PLACE == "sqlite" else URL)
     worker.run(wait=0)
-    assert [job.state for job in worker._queue.find()] == ["succeeded"]
+    assert [job.state for job in worker._served.first.find()] == ["succeeded"]
 """)
     with database(place.replace("ledger", "postgres"), tmp_path) as url:
         helpers = f"{Path(__file__).parent}{os.pathsep}{REPOSITORY / 'tests'}"
@@ -254,7 +254,7 @@ from app import hold, worker
 def test_hold(acta_server, acta_client, run):
     added = hold.enqueue()
     worker.run(wait=0)
-    assert [job.output for job in acta_client.queue(worker._queue.name).find()] == [hold.result(added.id)]
+    assert [job.output for job in acta_client.queue(worker._served.first.name).find()] == [hold.result(added.id)]
     configured = acta.Client("http://acta.invalid")
     acta_server.attach(configured)
     assert configured.job(added.id).id in acta_server.run("jobs", "show", added.id)

@@ -5,6 +5,7 @@ from ._async_item import AsyncChildren, AsyncItem
 from ._attachment import Attachment
 from ._children import Children
 from ._client import Client
+from ._current import current_item
 from ._errors import (
     ActaError,
     ApiError,
@@ -15,12 +16,14 @@ from ._errors import (
     Cancelled,
     JobFailed,
     LeaseLost,
+    QueueFull,
     Unavailable,
     UnsavableResult,
 )
 from ._isolation import Isolation
-from ._item import Item, current_item
+from ._item import Item
 from ._job import Added, Failure, Job, Staged
+from ._middleware import Middleware
 from ._options import ItemOptions, NewItem
 from ._queue import Queue
 from ._remainder import Remainder
@@ -61,8 +64,10 @@ __all__ = [
     "JobResult",
     "LeaseLost",
     "LinkStatus",
+    "Middleware",
     "NewItem",
     "Queue",
+    "QueueFull",
     "Remainder",
     "Retried",
     "Schedule",

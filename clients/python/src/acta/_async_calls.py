@@ -129,14 +129,6 @@ class AsyncCalls:
                 return
             await asyncio.sleep(_AWAIT_CHECK_INTERVAL)
 
-    def cancel_steps(self, handler: asyncio.Task[Any], reason: str) -> None:
-        """Cancel the handler, and the steps that it no longer awaits. All at once, so that each task sees one error."""
-        for task in {handler, *filter(None, list(self._steps.values()))}:
-            if task.get_loop() is handler.get_loop():
-                task.cancel(reason)
-            else:
-                task.get_loop().call_soon_threadsafe(task.cancel, reason)
-
     async def wait_for_steps(self) -> None:
         """`gather` leaves the other steps running when one raises. Even a cancelled step may be saving its result."""
         if _enclosing_steps.get():
@@ -180,6 +172,15 @@ class AsyncCalls:
 
     def _unstarted(self) -> list[tuple[str, Coroutine[Any, Any, Any]]]:
         return [entry for entry in self._expected if inspect.getcoroutinestate(entry[1]) == inspect.CORO_CREATED]
+
+
+def cancel_steps(calls: list[AsyncCalls], handler: asyncio.Task[Any], reason: str) -> None:
+    """Cancel a handler, and the steps that it no longer awaits. All at once, so that each task sees one error."""
+    for task in {handler, *(task for each in calls for task in list(each._steps.values()) if task)}:
+        if task.get_loop() is handler.get_loop():
+            task.cancel(reason)
+        else:
+            task.get_loop().call_soon_threadsafe(task.cancel, reason)
 
 
 def _new_future() -> Future[Any]:

@@ -7,7 +7,7 @@ from typing import Any
 
 from typing_extensions import Self, Unpack
 
-from . import _databases, _operations, _schedule
+from . import _operations, _schedule
 from ._attachment import Attachment, FilePath, Writable
 from ._client import BaseClient
 from ._downloads import Downloads
@@ -29,7 +29,7 @@ class AsyncQueue(BaseQueue):
 
     async def enqueue_many(self, items: Iterable[NewItem], *, idempotency_key: str | None = None) -> list[Added]:
         """Add all items or none. Pass an `idempotency_key` to make repeating the whole call safe too."""
-        return await self._http.run_async(_operations.enqueue_many(self._path, items, idempotency_key))
+        return await self._add_async(items, idempotency_key)
 
     async def enqueue_in(self, connection: Any, payload: Any = None, **options: Unpack[ItemOptions]) -> Staged:
         """Add one item in the transaction of an async connection or session: psycopg, asyncpg or SQLAlchemy."""
@@ -37,7 +37,7 @@ class AsyncQueue(BaseQueue):
 
     async def enqueue_many_in(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
         """Add several items in that transaction, with one statement."""
-        return await _databases.stage_async(connection, self._staging, self.name, items)
+        return await self._stage_async(connection, items)
 
     def find(
         self,
@@ -83,7 +83,7 @@ class AsyncClient(BaseClient):
 
         A bare name is a transaction queue.
         """
-        return AsyncQueue(self._http, name, self._staging)
+        return AsyncQueue(self._http, name, self._staging, self._middleware)
 
     async def job(self, job_id: str) -> Job:
         """Read a job."""

@@ -6,13 +6,15 @@ import asyncio
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator
 from contextvars import copy_context
+from datetime import datetime
 from functools import partial, wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, NoReturn, ParamSpec, TypeVar, overload
 
 from . import _children, _steps, _waits
 from ._attachment import Attachment, Content, FilePath, Writable
 from ._history import AWAITED_PREFIX, Within
+from ._hold import Held, hold
 from ._options import NewItem
 from ._wire import FOREVER, Duration
 from ._workflow import ChildCounts, JobResult, LinkStatus, Spawned
@@ -74,6 +76,12 @@ class AsyncItem:
         self, name: str, timeout: Duration = FOREVER, *, step: str | None = None
     ) -> Coroutine[Any, Any, Any]:
         return self._wait(_waits.SignalWait(self._item, name, timeout, step))
+
+    @_must_be_awaited
+    async def hold_limit(self, until: datetime | Duration, *, limit: str | None = None) -> NoReturn:
+        end = await self._call(hold, self._item, until, limit)
+        await self._item._calls.let_others_go_on()  # Their steps could not be saved afterwards.
+        raise Held(self._item, end, limit)
 
     @_must_be_awaited
     async def patched(self, name: str) -> bool:

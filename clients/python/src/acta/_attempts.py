@@ -10,7 +10,7 @@ import httpx
 
 from ._clock import monotonic
 from ._endpoint import Endpoint
-from ._errors import ActaError, ApiError, BadAttachment, CallTimedOut, LeaseLost, Unavailable
+from ._errors import ActaError, ApiError, BadAttachment, CallTimedOut, LeaseLost, QueueFull, Unavailable
 from ._json import encode
 from ._request import MAX_PATIENCE, Request
 from ._transfers import is_file
@@ -132,7 +132,9 @@ class Attempts:
         if error.code == "internal":
             self._internal_errors += 1
             # A claim serves no job yet.
-            return self._internal_errors < _MAX_INTERNAL_ERRORS or self._request.path.endswith("/claim")
+            return self._internal_errors < _MAX_INTERNAL_ERRORS or self._request.path.endswith(
+                ("/claim", "/on-failure")
+            )
         return error.status >= 500 or (error.code == "unexpected" and error.status not in REFUSED_BODY)
 
 
@@ -156,6 +158,8 @@ def _error_of(outcome: httpx.Response | httpx.TransportError, host: str) -> Exce
     detail = problem.get("detail", f"HTTP {status} from {host} is not an Acta response; check the URL")
     if status == 409 and "does not match its digest" in detail:
         return BadAttachment(detail)
+    if problem.get("code") == "queue-full":
+        return QueueFull(detail)
     if status in _TRANSIENT:
         unavailable = Unavailable(detail)
         if (retry_after := outcome.headers.get("retry-after", "")).isdecimal():
@@ -164,4 +168,6 @@ def _error_of(outcome: httpx.Response | httpx.TransportError, host: str) -> Exce
         return unavailable
     if problem.get("code") == "lease-lost":
         return LeaseLost(detail)
+    if detail.startswith(("unknown field `metadata`", "unknown field `cost`")):
+        detail = "this option needs a newer server; upgrade `orchestrator`"
     return ApiError(detail, status, problem.get("code", "unexpected"), problem.get("field"))

@@ -16,6 +16,7 @@ from subprocess import CalledProcessError
 from typing import Any, NamedTuple
 
 from . import _process_group
+from ._call import Call
 from ._coroutines import Coroutines
 from ._endpoint import Endpoint
 from ._errors import ActaError
@@ -27,7 +28,7 @@ from ._memory import resident_bytes
 from ._outcome import Outcome
 from ._process import exit_child
 from ._session import Session
-from ._shutdown import Shutdown
+from ._shutdown import Shutdown, is_from_stop_signal
 from ._trust import Verify
 from ._wire import Duration
 
@@ -44,7 +45,6 @@ class SetUp:
     handlers: bytes
     endpoint: Endpoint
     verify: Verify
-    path: str
     robot: str
     lease: Duration | None
     uses_django: bool
@@ -52,29 +52,38 @@ class SetUp:
     reports_memory: bool
 
 
-class Start(NamedTuple):
-    """To the child: run this job."""
-
+class Claimed(NamedTuple):
     raw: dict[str, Any]
     # The seconds since its claim.
     age: float
     timeout_at: datetime | None
 
 
-class Stop(NamedTuple):
-    """To the child: why the job should stop."""
+class Start(NamedTuple):
+    """To the child: call the handler of these jobs."""
 
-    lost: bool
-    cancel_requested: bool
-    aborting: bool
+    path: str
+    serves_failures: bool
+    jobs: list[Claimed]
+
+
+class Stop(NamedTuple):
+    """To the child: which jobs should stop, by position, and why."""
+
+    lost: tuple[int, ...] = ()
+    cancelled: tuple[int, ...] = ()
+    aborting: bool = False
 
 
 class Report(NamedTuple):
-    """To the parent. The first one has no outcome, and says that the child is ready."""
+    """To the parent. The first one has no outcomes, and says that the child is ready."""
 
-    outcome: Outcome | None = None
-    # False when the child acknowledges a job, and while the handler settles the job itself.
+    # Each with the position of its job.
+    outcomes: tuple[tuple[int, Outcome | None], ...] = ()
+    # False when the child acknowledges a call, and while it settles jobs itself.
     has_ended: bool = True
+    # Whether the server has answered the child's settle of those outcomes.
+    are_settled: bool = False
     memory: int = 0
     # The exit status of a program whose failure the handler has raised.
     program_status: int = 0
@@ -105,33 +114,41 @@ def main(pipe: Connection, set_up: SetUp) -> None:
         if set_up.uses_django and "DJANGO_SETTINGS_MODULE" in os.environ:
             importlib.import_module("django").setup()
         handlers, coroutines = pickle.loads(set_up.handlers), Coroutines(None, shutdown)
+        session.middleware = handlers.middleware
         if set_up.log_level:
             configure_logging(set_up.log_level)
         _has_loaded.set()
         session.report(Report())
-        while item := session.inbox.get():
-            report = Context().run(_run, item, handlers, coroutines)
+        while items := session.inbox.get():
+            report = Context().run(_run, Call(handlers.of(items[0]), items), handlers, coroutines)
             # Before the report, after which the next job may arrive.
-            session.current = item = None
+            session.current = items = []
             session.report(report._replace(memory=resident_bytes()) if set_up.reports_memory else report)
 
 
-def _run(item: Item, handlers: Handlers, coroutines: Coroutines) -> Report:
+def _run(call: Call, handlers: Handlers, coroutines: Coroutines) -> Report:
     error = None
     try:
-        handlers.call(item, coroutines.wait)
+        handlers.run(call, coroutines.wait)
     except BaseException as raised:
         error = raised
-    if item._session.owner.forked:
+    if call.session.owner.forked:
         exit_child(error)
-    status = error.returncode if isinstance(error, CalledProcessError) and item._outcome is None else 0
-    handlers.conclude(item, error)
+    status = error.returncode if isinstance(error, CalledProcessError) else 0
+    call.conclude(error)
     del error  # Its traceback holds this frame.
+    # Only this process can log a final failure with its exception. After a stop, the parent must first kill it.
+    last = [item for item in call.take_unsent() if item._failure_log.may_be_final(item._outcome)]
+    if last and not call.reason_to_stop() and not is_from_stop_signal(status):
+        with suppress(ActaError):  # The parent then tries.
+            call.session.settle(last)
+    for item in call.items:
+        item._failure_log.clear()
     # The parent may kill this process next.
     for stream in (sys.stdout, sys.stderr):
         with suppress(AttributeError, OSError, ValueError):
             stream.flush()
-    return Report(item._outcome, program_status=status)
+    return Report(tuple(enumerate(item._outcome for item in call.items)), program_status=status)
 
 
 class _ChildSession(Session):
@@ -141,9 +158,10 @@ class _ChildSession(Session):
         # It has, by the time that a job arrives.
         set_up.endpoint.has_answered = True
         http = Http(set_up.endpoint, 0, None, set_up.verify)
-        super().__init__(http, set_up.path, set_up.robot, set_up.lease)
-        self.inbox: SimpleQueue[Item | None] = SimpleQueue()
-        self.current: Item | None = None
+        # Each call brings the path of its queue.
+        super().__init__(http, "", set_up.robot, set_up.lease)
+        self.inbox: SimpleQueue[list[Item]] = SimpleQueue()
+        self.current: list[Item] = []
         self._pipe = pipe
         self._sending = threading.Lock()
 
@@ -152,9 +170,15 @@ class _ChildSession(Session):
             self._pipe.send(report)
 
     def settle(self, items: list[Item], claim: int = 0) -> list[Item]:
-        # Otherwise the parent would take the end of the lease for its loss.
-        self.report(Report(items[0]._outcome, has_ended=False))
-        return super().settle(items)
+        chosen = set(items)
+        outcomes = tuple((index, item._outcome) for index, item in enumerate(self.current) if item in chosen)
+        # Otherwise the parent would take the end of a lease for its loss.
+        self.report(Report(outcomes, has_ended=False))
+        current = self.current
+        super().settle(items)
+        if self.current is current:  # A thread that the handler left behind may outlast the call.
+            self.report(Report(outcomes, has_ended=False, are_settled=True))
+        return []
 
     def listen(self) -> None:
         try:
@@ -167,15 +191,21 @@ class _ChildSession(Session):
 
     def _take(self, message: Start | Stop | None) -> bool:
         if message is None:
-            self.inbox.put(None)
+            self.inbox.put([])
         elif isinstance(message, Start):
             # Before the handler can run: the parent releases a job whose child dies without this.
             self.report(Report(has_ended=False))
-            self.current = Item(self, message.raw, message.age)
-            self.current.timeout_at = message.timeout_at
+            self.path, self.serves_failures = message.path, message.serves_failures
+            self.current = [Item(self, job.raw, job.age) for job in message.jobs]
+            for item, job in zip(self.current, message.jobs, strict=True):
+                item.timeout_at = job.timeout_at
             self.inbox.put(self.current)
-        elif item := self.current:
-            item.lost, item.cancel_requested, self.aborting = message
+        elif items := self.current:
+            self.aborting = message.aborting
+            for index in message.lost:
+                items[index].lost = True
+            for index in message.cancelled:
+                items[index].cancel_requested = True
         return message is not None
 
     def _sign_on(self) -> None:

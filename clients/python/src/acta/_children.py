@@ -7,9 +7,9 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from . import _steps
-from ._batch import encode_items
 from ._errors import LeaseLost
 from ._history import SPAWN_PREFIX
+from ._new_items import copy_items, encode_items
 from ._options import NewItem
 from ._request import LONG_PATIENCE, Listing
 from ._tracing import trace_headers
@@ -49,28 +49,35 @@ def spawn(item: Item, step: str, items: Iterable[NewItem], queue: str | BaseQueu
     item._pending.stop_if_halted(item)
     item.check()
     name, saved = SPAWN_PREFIX + step, _steps.read(item)
-    if name not in saved:
-        batch = encode_items(islice(items, _MAX_SPAWNED + 1))
-        if len(batch) > _MAX_SPAWNED:
-            raise ValueError(f"a spawn takes at most {_MAX_SPAWNED} items; spawn them in several steps")
-        body: dict[str, Any] = {"fence": item.fence, "step": step, "detached": detached, "items": batch}
-        if queue is not None:
-            body["queue"] = "/".join(split_queue(queue)) if isinstance(queue, str) else queue.name
-        _steps.note_start(item, name)
-        _steps.note_if_inner(item, name)
-        item._run(upload_inputs(queue_path(body["queue"]) if "queue" in body else item._session.path, batch, None))
-        patience = LONG_PATIENCE + len(batch) / _SPAWNED_PER_SECOND
-        # The step's name makes a repeat harmless.
-        with item._explaining_refusals():
-            try:
-                response = item._session.post(
-                    f"{job_path(item.id)}/children", body, headers=trace_headers(), timeout=patience
-                )
-            except LeaseLost as error:
-                if item._outcome is None:
-                    item._session.lose(item, str(error))
-                raise
-        saved[name] = response.json()
+    if name in saved:
+        return
+    children = copy_items(islice(items, _MAX_SPAWNED + 1), item.metadata)
+    if len(children) > _MAX_SPAWNED:
+        raise ValueError(f"a spawn takes at most {_MAX_SPAWNED} items; spawn them in several steps")
+    body: dict[str, Any] = {"fence": item.fence, "step": step, "detached": detached}
+    if queue is not None:
+        body["queue"] = "/".join(split_queue(queue)) if isinstance(queue, str) else queue.name
+
+    def send(children: list[NewItem]) -> Spawned:
+        saved[name] = _send(item, name, body, encode_items(children))
+        return Spawned._parse(saved[name])
+
+    item._session.middleware.enqueue(body.get("queue", item.queue), children, send)
+
+
+def _send(item: Item, name: str, body: dict[str, Any], batch: list[dict[str, Any]]) -> Any:
+    _steps.note_start(item, name)
+    _steps.note_if_inner(item, name)
+    item._run(upload_inputs(queue_path(body.get("queue", item.queue)), batch, None))
+    path, patience = f"{job_path(item.id)}/children", LONG_PATIENCE + len(batch) / _SPAWNED_PER_SECOND
+    # The step's name makes a repeat harmless.
+    with item._explaining_refusals():
+        try:
+            return item._session.post(path, {**body, "items": batch}, headers=trace_headers(), timeout=patience).json()
+        except LeaseLost as error:
+            if item._outcome is None:
+                item._session.lose(item, str(error))
+            raise
 
 
 def pass_spawn(item: Item, step: str) -> Spawned:

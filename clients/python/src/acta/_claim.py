@@ -5,25 +5,34 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
 from email.utils import parsedate_to_datetime
+from typing import TypeVar
 
 import httpx
 
 from ._clock import monotonic
+from ._errors import Unavailable
+
+T = TypeVar("T")
+
+# Windows cannot interrupt a blocked read, so the length of a long poll bounds the time that a shutdown takes.
+LONG_POLL = 2.0
 
 
 class Claim:
     """Its idempotency key makes the server answer a repeat with the items that it claimed the first time."""
 
-    def __init__(self, count: int, retry_while: Callable[[], bool]) -> None:
+    def __init__(self, count: int, retry_while: Callable[[], bool], names: list[str] | None = None) -> None:
+        # In place of the session's.
+        self.names = names
         self.count = count
         self.headers = {"Idempotency-Key": uuid.uuid4().hex}
-        self._retry_while = retry_while
+        self.retry_while = retry_while
         self._first_sent = monotonic()
         self._repeated = False
 
     def should_retry(self) -> bool:
         self._repeated = True
-        return self._retry_while()
+        return self.retry_while()
 
     def age(self, claimed_at: datetime, response: httpx.Response) -> float:
         """At most how many seconds lie between an item's claim and the repeat that renewed its lease."""
@@ -34,3 +43,24 @@ class Claim:
             # The header is rounded down to a second.
             age = min(age, (parsedate_to_datetime(response.headers["date"]) - claimed_at).total_seconds() + 1)
         return max(age, 0.0)
+
+
+def poll(
+    send: Callable[[Claim, float], list[T]], count: int, wait: float, retry_for: float, stopped: Callable[[], bool]
+) -> list[T]:
+    """Send long polls until one has items. Returns none after `wait` seconds, or once `stopped`."""
+    deadline = monotonic() + wait
+
+    def should_retry() -> bool:
+        return not stopped() and monotonic() < deadline + retry_for
+
+    while not stopped():
+        try:
+            if items := send(Claim(count, should_retry), min(max(deadline - monotonic(), 0), LONG_POLL)):
+                return items
+        except Unavailable:
+            if not stopped():
+                raise
+        if monotonic() >= deadline:
+            break
+    return []

@@ -1,6 +1,6 @@
 """The connection to a server, and operations on single jobs."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +13,7 @@ from ._endpoint import Endpoint
 from ._following import Follower
 from ._http import Http
 from ._job import Job
+from ._middleware import Chain, Middleware
 from ._queue import Queue
 from ._schedule import Schedule
 from ._staging import Staging
@@ -32,18 +33,21 @@ class BaseClient:
         verify: Verify = True,
         outbox: str | None = None,
         wake: bool = False,
+        middleware: Sequence[Middleware] = (),
     ) -> None:
         """`url` and `token` default to ACTA_URL and ACTA_TOKEN.
 
         Network errors are retried for `retry_for`, and `timeout` bounds a request with its retries. `verify` may name
         a CA file, which each new connection reads again. For `enqueue_in`, `outbox` names the table to use, and `wake`
-        has PostgreSQL notify idle workers at the commit.
+        has PostgreSQL notify idle workers at the commit. `middleware`, the outermost first, surrounds this client's
+        enqueues and its workers' handlers.
         """
         endpoint = Endpoint(url, token)
         del url, token  # Error reporters print a frame's variables.
         limit = None if timeout is None else seconds("timeout", timeout)
         if limit == 0:
             raise ValueError("timeout must be greater than zero; leave it out to bound calls by retry_for")
+        self._middleware = Chain(middleware)
         self._staging = Staging(outbox, wake)
         self._http = Http(endpoint, seconds("retry_for", retry_for), limit, verify)
 
@@ -65,14 +69,25 @@ class Client(BaseClient):
 
         A bare name is a transaction queue.
         """
-        return Queue(self._http, name, self._staging)
+        return Queue(self._http, name, self._staging, self._middleware)
 
     def job(self, job_id: str) -> Job:
         """Read a job."""
         return self._http.run(_operations.job(job_id))
 
     def result(self, job_id: str, timeout: Duration = FOREVER) -> Any:
-        """Wait for a job and return its output. Raises JobFailed, or TimeoutError even if the server is silent."""
+        """Wait for a job and return its output. Raises JobFailed, or TimeoutError even if the server is silent.
+
+        With `timeout=0` it looks once; otherwise a silent server gets at least a second. It waits out an outage,
+        unless the client has a `timeout`. It waits on the server, but polls at least once a second on a server of
+        release 0.2, on a worker's background loop, and in `AsyncClient` beyond 100 waiting coroutines.
+
+        In an async handler, use `AsyncClient.result`. This call stops an application's loop. On the background loop,
+        the awaited job's handler keeps running, and new jobs and later ones of the caller's name get their own loops.
+        Other handlers pause for up to 30 seconds, or 2 while the awaited job is unclaimed; one that then blocks on a
+        `threading.Lock` of the caller stops the loop for good. Cancelling the handler raises CancelledError here.
+        On either loop, a call without `timeout` that would wait for ever raises ActaError.
+        """
         return self._http.run(Follower(job_id, timeout, self._http.timeout).result())
 
     def follow(self, job_id: str, timeout: Duration = FOREVER) -> Iterator[Job]:

@@ -22,18 +22,25 @@ from ._wire import FOREVER
 from ._worker import Worker
 
 _TICK = 0.05
-_INTERRUPTED = 130
+INTERRUPTED = 130
+
+Load = Callable[[], list[Worker]]
 
 
 def main() -> int:
     arguments = _parser().parse_args()
+    return run_workers(partial(_load_all, arguments.workers), arguments)
+
+
+def run_workers(load: Load, arguments: argparse.Namespace) -> int:
+    """Return the exit status. `arguments` has the values of `add_options`."""
     try:
         if arguments.processes == 1:
-            return _work(arguments, lambda: False, MISCONFIGURED)
+            return work(load, arguments, lambda: False, MISCONFIGURED)
         configure_logging(arguments.log_level)
-        return supervise(partial(_work, arguments), arguments.processes, arguments.until_idle)
+        return supervise(partial(work, load, arguments), arguments.processes, arguments.until_idle)
     except KeyboardInterrupt:
-        return _INTERRUPTED
+        return INTERRUPTED
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -48,6 +55,12 @@ def _parser() -> argparse.ArgumentParser:
         metavar="MODULE[:NAME]",
         help="an acta.Worker, or a function that returns one; NAME is `worker` by default",
     )
+    add_options(parser)
+    parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
+    return parser
+
+
+def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-p", "--processes", type=_positive, default=1, metavar="N", help="run N processes, and replace one that dies"
     )
@@ -57,8 +70,6 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--health", type=_address, metavar="HOST:PORT", help="answer HTTP health probes there")
     parser.add_argument("--until-idle", action="store_true", help="exit when there is nothing to claim")
     parser.add_argument("--log-level", default="info", choices=["debug", "info", "warning", "error"])
-    parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
-    return parser
 
 
 def _positive(text: str) -> int:
@@ -87,6 +98,10 @@ def _open_probe(arguments: argparse.Namespace, workers: list[Worker]) -> Probe |
         raise _UsageError(str(error)) from None
 
 
+def _load_all(targets: list[str]) -> list[Worker]:
+    return list(dict.fromkeys(map(_load, targets)))
+
+
 def _load(target: str) -> Worker:
     module_name, _, name = target.partition(":")
     name = name or "worker"
@@ -105,13 +120,13 @@ def _load(target: str) -> Worker:
     return found
 
 
-def _work(arguments: argparse.Namespace, is_dismissed: Callable[[], bool], load_failure: int) -> int:
+def work(load: Load, arguments: argparse.Namespace, is_dismissed: Callable[[], bool], load_failure: int) -> int:
     """Run the workers in this process, and return its exit status."""
     sys.path.insert(0, os.getcwd())
     try:
         if "DJANGO_SETTINGS_MODULE" in os.environ:
             importlib.import_module("django").setup()
-        workers = list(dict.fromkeys(map(_load, arguments.workers)))
+        workers = load()
         for worker in workers:
             worker._set_size(arguments.concurrency or worker._concurrency, worker._prefetch)
             worker._log_level = arguments.log_level
@@ -128,13 +143,14 @@ def _work(arguments: argparse.Namespace, is_dismissed: Callable[[], bool], load_
 
     def run(worker: Worker) -> None:
         worker._shared_probe = probe
-        names = ", ".join(worker._handlers.names or ["all jobs"])
-        logger.info("working on %s with concurrency %d: %s", worker._queue.name, worker._concurrency, names)
+        claimed = worker._handlers.names()
+        names = "all jobs" if claimed is None else ", ".join(claimed) or "only failures"
+        logger.info("working on %s with concurrency %d: %s", worker._served, worker._concurrency, names)
         try:
             worker.run(wait=0 if arguments.until_idle else FOREVER)
         except BaseException as error:
             trace = None if isinstance(error, ApiError | Unavailable) else error
-            logger.error("the worker of %s has stopped: %s", worker._queue.name, error, exc_info=trace)
+            logger.error("the worker of %s has stopped: %s", worker._served, error, exc_info=trace)
             statuses.append(MISCONFIGURED if isinstance(error, ApiError) and error.status < 500 else FAILED)
 
     threads = [threading.Thread(target=run, args=[worker], name="acta-worker", daemon=True) for worker in workers]

@@ -8,6 +8,8 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextvars import Context
 
+from ._async_calls import cancel_steps
+from ._call import Call
 from ._clock import monotonic
 from ._errors import ActaError, AttemptTimedOut
 from ._item import Item
@@ -18,7 +20,7 @@ from ._shutdown import Shutdown
 _WATCH_INTERVAL = 0.05
 _LONG_BLOCK = 2.0
 
-Finish = Callable[[Item, BaseException | None], object]
+Finish = Callable[[Call, BaseException | None], object]
 
 
 class Coroutines:
@@ -34,22 +36,22 @@ class Coroutines:
         if self._given_loop:
             self._loops.borrowed.remove(self._given_loop)
 
-    def start(self, items: list[Item], handle: Callable[[Item], Awaitable[None]], finish: Finish) -> None:
-        """From any thread, start a task for each item."""
+    def start(self, calls: list[Call], handle: Callable[[Call], Awaitable[None]], finish: Finish) -> None:
+        """From any thread, start a task for each call."""
 
-        def run_of(item: Item) -> Run:
+        def run_of(call: Call) -> Run:
             async def main(is_apart: bool) -> None:
                 watcher = Watcher(self._shutdown) if is_apart else self._watcher
-                finish(item, await watcher.supervise(item, handle(item)))
+                finish(call, await watcher.supervise(call, handle(call)))
 
-            return Run(item.id, (item._session.path, item.name), main)
+            return Run([item.id for item in call.items], (call.session.path, call.name), main)
 
-        self._loops.start([run_of(item) for item in items], self._given_loop)
+        self._loops.start([run_of(call) for call in calls], self._given_loop)
 
-    def wait(self, item: Item, work: Awaitable[None]) -> None:
+    def wait(self, call: Call, work: Awaitable[None]) -> None:
         """From a handler's thread, run the awaitable that the handler has returned."""
         end: Future[BaseException | None] = Future()
-        self.start([item], lambda _: work, lambda _, error: end.set_result(error))
+        self.start([call], lambda _: work, lambda _, error: end.set_result(error))
         if (error := end.result()) is not None:
             raise error
 
@@ -79,14 +81,14 @@ class Watcher:
         # While there are handlers: when the loop last ran the timer, and on which thread.
         self.last_seen: tuple[float, int] | None = None
         self._shutdown = shutdown
-        self._watched: dict[Item, asyncio.Task[object]] = {}
-        self._reasons: dict[Item, ActaError] = {}
+        self._watched: dict[Call, asyncio.Task[object]] = {}
+        self._reasons: dict[Call, ActaError] = {}
 
-    async def supervise(self, item: Item, work: Awaitable[None]) -> BaseException | None:
+    async def supervise(self, call: Call, work: Awaitable[None]) -> BaseException | None:
         """Return what `work` raised. A cancellation counts as the reason for it."""
         task = asyncio.current_task()
         assert task is not None
-        self._watched[item] = task
+        self._watched[call] = task
         if self.last_seen is None:
             self._set_timer()
         error = None
@@ -94,8 +96,8 @@ class Watcher:
             await work
         except BaseException as raised:
             error = raised
-        self._watched.pop(item, None)
-        reason = self._reasons.pop(item, None)
+        self._watched.pop(call, None)
+        reason = self._reasons.pop(call, None)
         if isinstance(reason, AttemptTimedOut) or (reason and isinstance(error, asyncio.CancelledError)):
             return reason
         if isinstance(error, asyncio.CancelledError):
@@ -110,15 +112,22 @@ class Watcher:
         asyncio.get_running_loop().call_later(_WATCH_INTERVAL, self._watch, context=Context())
 
     def _watch(self) -> None:
-        for item, task in list(self._watched.items()):
-            if item._outcome is None and (reason := item._reason_to_stop()) and not _may_finish_steps(item):
-                del self._watched[item]
-                self._reasons[item] = reason
-                item._calls.cancel_steps(task, str(reason))
+        for call, task in list(self._watched.items()):
+            if (reason := call.reason_to_stop()) and _must_cancel(call):
+                del self._watched[call]
+                self._reasons[call] = reason
+                cancel_steps([item._calls for item in call.items], task, str(reason))
         if self._watched:
             self._set_timer()
         else:
             self.last_seen = None
+
+
+def _must_cancel(call: Call) -> bool:
+    """A handler that has settled its jobs may go on. The worker itself settles a batch that has timed out."""
+    if call.is_shared and call.has_timed_out:
+        return True
+    return any(item._outcome is None for item in call.items) and not any(map(_may_finish_steps, call.items))
 
 
 def _may_finish_steps(item: Item) -> bool:

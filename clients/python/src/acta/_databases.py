@@ -64,7 +64,7 @@ async def stage_async(connection: Any, staging: Staging, queue: str, items: Iter
 
 class _Driver:
     def __init__(self, connection: Any) -> None:
-        packages = [kind.__module__.partition(".")[0] for kind in type(connection).__mro__]
+        packages = [kind.__module__.partition(".")[0] for kind in _classes_of(connection)]
         self._package = next((name for name in packages if name in ("sqlalchemy", "django", *_DIALECTS)), None)
         if self._package in _DIALECTS and not hasattr(connection, "cursor"):
             connection = getattr(connection, "connection", None)  # It is a cursor, or else a pool.
@@ -108,9 +108,14 @@ class _Driver:
         return self._connection.cursor()
 
     def _sql_for(self, cursor: Any, statement: Statement) -> str:
-        if any(kind.__name__ in ("RawCursor", "AsyncRawCursor") for kind in type(cursor).__mro__):
+        if any(kind.__name__ in ("RawCursor", "AsyncRawCursor") for kind in _classes_of(cursor)):
             return _numbered(statement, "${}".format)
         return statement.sql if self._package == "sqlite3" else statement.sql.replace("?", "%s")
+
+
+def _classes_of(value: object) -> tuple[type, ...]:
+    """An instrumentation's proxy has a type of its own, and gives the driver's as its `__class__`."""
+    return (*type(value).__mro__, *value.__class__.__mro__)
 
 
 def _bind_of(session: Any) -> Any:

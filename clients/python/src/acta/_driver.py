@@ -2,23 +2,25 @@
 
 import asyncio
 import atexit
+from collections import deque
 from collections.abc import Awaitable, Callable, Generator, Sequence
 from contextlib import ExitStack, closing
 from contextvars import Context
 from datetime import datetime, timedelta
 from functools import partial
 
+from ._batches import Batches, prepare
+from ._call import Call
 from ._client import Client
 from ._clock import monotonic, new_event_loop
 from ._coroutines import Watcher
 from ._errors import ActaError
 from ._following import has_finished
 from ._handlers import Handlers
-from ._item import Item
 from ._job import Job
 from ._outcome import Suspend, ungroup
 from ._process import PerProcess
-from ._session import Session
+from ._sessions import Sessions
 from ._shutdown import Shutdown
 from ._wire import FOREVER, Duration, job_path, parse_time, seconds, timestamp
 from ._worker import Worker
@@ -26,14 +28,14 @@ from ._worker import Worker
 _MAX_RUNS = 10_000
 _MAX_SKIPS = 10_000
 
-# Yields each claimed job, which the caller runs and settles, and returns the next time at which anything is due.
-_Runs = Generator[tuple[Handlers, Item], None, datetime | None]
-_Robots = list[tuple[Handlers, Session]]
+# Yields each call, which the caller runs and settles, and returns the next time at which anything is due.
+_Runs = Generator[tuple[Handlers, Call], None, datetime | None]
+_Robots = list[tuple[Handlers, Sessions]]
 _Plan = Callable[[_Robots], _Runs]
 
 
 class Driver:
-    """From `Server.driver`. It runs one job at a time. In an async test, use the methods that end in `_async`."""
+    """From `Server.driver`. It runs one call at a time. In an async test, use the methods that end in `_async`."""
 
     def __init__(self, client: Client, workers: Sequence[Worker], has_clock: bool, raise_errors: bool) -> None:
         for worker in workers:
@@ -74,46 +76,47 @@ class Driver:
 
     def _drive(self, plan: _Plan) -> None:
         with closing(self._claims(plan)) as claims:
-            for handlers, item in claims:
-                if handlers.is_async(item) and asyncio._get_running_loop():
+            for handlers, call in claims:
+                if call.is_async and asyncio._get_running_loop():
                     raise ActaError("in an async test, await run_due_async(), skip_async() or finish_async()")
                 error = None
                 try:
-                    Context().run(handlers.call_bare, item, _run_on_own_loop)
+                    Context().run(handlers.run, call, _run_on_own_loop, keeps_connections=True)
                 except BaseException as raised:
                     error = raised
-                self._settle(handlers, item, error)
+                self._settle(call, error)
 
     async def _drive_async(self, plan: _Plan) -> None:
         with closing(self._claims(plan)) as claims:
-            for handlers, item in claims:
-                call = Watcher(Shutdown()).supervise(item, handlers.call_async(item))
-                self._settle(handlers, item, await Context().run(asyncio.create_task, call))
+            for handlers, call in claims:
+                work = Watcher(Shutdown()).supervise(call, handlers.run_async(call))
+                self._settle(call, await Context().run(asyncio.create_task, work))
 
-    def _settle(self, handlers: Handlers, item: Item, error: BaseException | None) -> None:
-        was_settled = item._outcome is not None
-        handlers.conclude(item, error)
-        if not was_settled:
-            item._send_outcome()
-        cause, outcome = error and ungroup(error), item._outcome or {}
-        # Such as Ctrl+C and `pytest.fail`.
-        if cause and not isinstance(cause, Exception | Suspend):
-            raise cause
-        if self._raise_errors and isinstance(cause, Exception) and outcome["outcome"] != "cancelled":
-            raise cause
-        if self._raise_errors and not was_settled and outcome["outcome"] == "failed":
-            raise ActaError(f"{item.id} failed: {outcome['message']}")
+    def _settle(self, call: Call, error: BaseException | None) -> None:
+        results = call.output if error is None and call.output else [error] * len(call.items)
+        call.conclude(error)
+        if unsent := call.take_unsent():
+            call.session.settle(unsent)
+        for item, result in zip(call.items, results, strict=True):
+            cause, outcome = ungroup(result) if isinstance(result, BaseException) else None, item._outcome or {}
+            # Such as Ctrl+C and `pytest.fail`.
+            if cause and not isinstance(cause, Exception | Suspend):
+                raise cause
+            if self._raise_errors and isinstance(cause, Exception) and outcome["outcome"] != "cancelled":
+                raise cause
+            if self._raise_errors and outcome["outcome"] == "failed" and item in unsent:
+                raise ActaError(f"{item.id} failed: {outcome['message']}")
 
-    def _claims(self, plan: _Plan) -> Generator[tuple[Handlers, Item], None, None]:
+    def _claims(self, plan: _Plan) -> Generator[tuple[Handlers, Call], None, None]:
         with ExitStack() as stack:
             robots = []
             for worker in self._workers:
                 worker._check_run(0)
                 # Not through the worker's own client, which may belong to a real ledger.
-                session = Session(
-                    self._client._http, worker._queue._path, worker._robot, worker._lease, worker._handlers.names
-                )
-                robots.append((worker._handlers, stack.enter_context(closing(session))))
+                sessions = stack.enter_context(closing(worker._open_sessions(self._client._http, 1, None)))
+                # Before another worker or the clock can fail a job.
+                sessions.register_failures(lambda: False)
+                robots.append((worker._handlers, sessions))
             yield from plan(robots)
 
     def _run_due(self, robots: _Robots) -> _Runs:
@@ -121,14 +124,14 @@ class Driver:
         while True:
             now, next_tick = self._move_clock() if self._has_clock else (None, None)
             earlier_runs = runs
-            for handlers, session in robots:
-                for item in session.claim(1, 0):
+            for handlers, sessions in robots:
+                for call in _next_calls(handlers, sessions):
                     if (runs := runs + 1) > _MAX_RUNS:
                         raise ActaError(
-                            f"jobs are still due after {_MAX_RUNS} runs, such as {item.id} ({item.name or 'no name'}) "
-                            f"in {item.queue}; look for a handler that enqueues or retries without a delay"
+                            f"jobs are still due after {_MAX_RUNS} runs, such as {call} ({call.name or 'no name'}) "
+                            f"in {call.items[0].queue}; look for a handler that enqueues or retries without a delay"
                         )
-                    yield handlers, item
+                    yield handlers, call
             if runs == earlier_runs:
                 return now and _next_due(robots, now, next_tick)
 
@@ -173,8 +176,21 @@ class Driver:
         return parse_time(reply["now"]), parse_time(reply["nextTickAt"]) if reply.get("nextTickAt") else None
 
 
+def _next_calls(handlers: Handlers, sessions: Sessions) -> Generator[Call, None, None]:
+    """The calls that one claim leads to. A batch takes the jobs that are due, without waiting for more."""
+    batches, has_yielded = Batches(handlers, sessions), False
+    while not has_yielded and (calls := deque(batches.group(sessions.claim_or_explain(1, 0)))):
+        while calls:
+            if (call := calls.popleft()).handler.size:
+                batches.fill(call, 0, lambda: False, calls.extend)
+                sessions.settle(prepare(call), 0)
+            if call.items:
+                has_yielded = True
+                yield call
+
+
 def _next_due(robots: _Robots, now: datetime, next_tick: datetime | None) -> datetime | None:
-    headers = (session.empty_claim.get("acta-next-at") for _, session in robots)
+    headers = (session.empty_claim.get("acta-next-at") for _, sessions in robots for session in sessions.queues)
     times = [next_tick, *(parse_time(header) for header in headers if header)]
     return min((time for time in times if time and time > now), default=None)
 
@@ -196,6 +212,6 @@ def _open_loop() -> asyncio.AbstractEventLoop:
 _loop = PerProcess(_open_loop)
 
 
-def _run_on_own_loop(item: Item, work: Awaitable[None]) -> None:
-    if error := _loop.get().run_until_complete(Watcher(Shutdown()).supervise(item, work)):
+def _run_on_own_loop(call: Call, work: Awaitable[None]) -> None:
+    if error := _loop.get().run_until_complete(Watcher(Shutdown()).supervise(call, work)):
         raise error

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from ._job import Job
+from ._job import Job, parse_failure
 
 
 class _Picklable(Exception):
@@ -40,6 +40,13 @@ class ApiError(ActaError):
         self.field = field
 
 
+class QueueFull(ApiError):
+    """The queue has reached its `maxBacklog`, and nothing was added. The client does not retry, but the caller may."""
+
+    def __init__(self, detail: str) -> None:
+        super().__init__(detail, 429, "queue-full")
+
+
 class Unavailable(ActaError):
     """The server did not answer, despite retries. The request may have been applied."""
 
@@ -58,6 +65,14 @@ class UnsavableResult(ActaError):
 
 class WaitChanged(ActaError):
     """An unnamed wait cannot be the one that an earlier run of the job has saved."""
+
+
+class ProcessDied(ActaError):
+    """The isolated process of a handler has ended without an outcome."""
+
+    def __init__(self, cause: str) -> None:
+        super().__init__(f"the handler's process has died ({cause})")
+        self.code = cause.replace(" ", "-")
 
 
 class BadAttachment(ActaError):
@@ -80,5 +95,14 @@ class JobFailed(ActaError):
     """The job whose result was awaited failed or was cancelled."""
 
     def __init__(self, job: Job) -> None:
-        super().__init__(f"{job.id} {job.state}" + (f": {job.failure.message}" if job.failure else ""))
+        failure = parse_failure(job.raw)
+        super().__init__(f"{job.id} {job.state}" + (f": {failure.message}" if failure else ""))
         self.job = job
+
+
+def explain_missing_route(error: ApiError, feature: str) -> None:
+    """Raise a clearer error if the server does not know the request at all."""
+    # An older server takes a new action of a robot for one of an operator.
+    if "no such route" in str(error) or "unknown field `robot`" in str(error):
+        detail = f"{feature} needs a newer server; upgrade `orchestrator` ({error})"
+        raise ApiError(detail, error.status, error.code) from None

@@ -7,14 +7,13 @@ from dataclasses import dataclass
 from itertools import count
 from queue import SimpleQueue
 
+from ._call import Call
 from ._clock import monotonic
 from ._coroutines import Coroutines, place_of
-from ._errors import ActaError
+from ._errors import ActaError, AttemptTimedOut
 from ._handlers import Handlers
 from ._http import logger
-from ._item import Item
 from ._loops import loops
-from ._outcome import TIMED_OUT
 from ._pool import Pool
 from ._process import exit_child
 
@@ -29,8 +28,7 @@ _ADVICE = "restart it, and give the worker `isolation=True`, which can kill a ha
 
 
 @dataclass
-class _Call:
-    is_async: bool
+class _Progress:
     thread: int | None = None
     # When the job was first seen to have timed out.
     over_since: float | None = None
@@ -42,100 +40,106 @@ class InProcess:
         self._handlers = handlers
         self._coroutines = Coroutines(loop, pool.shutdown)
         self._lock = threading.Lock()
-        self._calls: dict[Item, _Call] = {}
+        self._calls: dict[Call, _Progress] = {}
         # Without the abandoned ones.
         self._threads = 0
         self._thread_numbers = count()
         # None tells a thread to exit.
-        self._ready: SimpleQueue[Item | None] = SimpleQueue()
+        self._ready: SimpleQueue[Call | None] = SimpleQueue()
         self._next_watch = 0.0
 
-    def start(self, items: list[Item]) -> None:
+    def start(self, calls: list[Call]) -> None:
         coroutines = []
         with self._lock:
-            for item in items:
-                call = self._calls[item] = _Call(self._handlers.is_async(item))
+            for call in calls:
+                self._calls[call] = _Progress()
                 if call.is_async:
-                    coroutines.append(item)
+                    coroutines.append(call)
                     continue
                 if self._threads < len(self._calls):
                     self._pool.spawn(f"handler-{next(self._thread_numbers)}", self._work)
                     self._threads += 1
-                self._ready.put(item)
+                self._ready.put(call)
         if coroutines:
             # The caller may be a job that has just ended, whose context variables the new ones must not inherit.
-            Context().run(self._coroutines.start, coroutines, self._handlers.call_async, self._finish)
+            Context().run(self._coroutines.start, coroutines, self._handlers.run_async, self._finish)
 
     def watch(self) -> None:
         blocked_for, now = self._coroutines.watch_loop(), monotonic()
         # A blocking `result` may be waiting for a job that this worker has yet to claim.
         self._pool.is_blocked = blocked_for > 0 and not loops.get().has_waits
+        self._give_back_late_batches()
         if now < self._next_watch:
             return
         self._next_watch = now + _WATCH_INTERVAL
         with self._lock:
-            over = [(item, call) for item, call in self._calls.items() if item._time_left() == 0]
-        for item, call in over:
-            call.over_since = call.over_since or now
+            over = [(call, progress) for call, progress in self._calls.items() if call.has_timed_out]
+        for call, progress in over:
+            progress.over_since = progress.over_since or now
             if call.is_async and blocked_for:
-                if min(blocked_for, now - call.over_since) > _LOOP_PATIENCE:
+                if min(blocked_for, now - progress.over_since) > _LOOP_PATIENCE:
                     self._pool.fail(ActaError(f"the worker has stopped, because its event loop is stuck; {_ADVICE}"))
-            elif now - call.over_since > _PATIENCE:
-                self._abandon(item)
+            elif now - progress.over_since > _PATIENCE:
+                self._abandon(call)
 
     def close(self) -> None:
         self._coroutines.close()
         for _ in range(self._threads):
             self._ready.put(None)
 
+    def _give_back_late_batches(self) -> None:
+        """Without waiting for their handlers, since the ledger would soon fail every job."""
+        with self._lock:
+            for call in self._calls:
+                if call.is_shared and call.has_timed_out:
+                    call.stop(AttemptTimedOut(f"{call} has timed out"))
+                    self._pool.send(call.take_unsent())
+
     def _work(self) -> None:
         while self._run(self._ready.get()):
             pass
 
-    def _run(self, item: Item | None) -> bool:
+    def _run(self, call: Call | None) -> bool:
         """Return whether this thread is still needed."""
-        if item is None:
+        if call is None:
             return False
-        if call := self._calls.get(item):
-            call.thread = threading.get_ident()
+        if progress := self._calls.get(call):
+            progress.thread = threading.get_ident()
         try:
-            Context().run(self._handlers.call, item, self._coroutines.wait)
+            Context().run(self._handlers.run, call, self._coroutines.wait)
         except BaseException as error:
-            return self._finish(item, error)
-        return self._finish(item, None)
+            return self._finish(call, error)
+        return self._finish(call, None)
 
-    def _finish(self, item: Item, error: BaseException | None) -> bool:
+    def _finish(self, call: Call, error: BaseException | None) -> bool:
         """Return whether the handler still had its slot."""
-        if self._pool.session.owner.forked:
+        if call.session.owner.forked:
             exit_child(error)
         with self._lock:
-            if not self._calls.pop(item, None):
-                self._pool.session.stuck_handlers -= 1
+            if not self._calls.pop(call, None):
+                call.session.stuck_handlers -= 1
                 return False
         try:
-            is_settled = item._outcome is not None
-            self._handlers.conclude(item, error)
-            if is_settled:
-                self._pool.vacate()
-            else:
-                self._pool.finish(item)
+            call.conclude(error)
+            self._pool.finish(call)
         except BaseException as unexpected:  # In a task, nothing else would notice.
             self._pool.fail(unexpected)
         return True
 
-    def _abandon(self, item: Item) -> None:
+    def _abandon(self, call: Call) -> None:
         with self._lock:
-            if not (call := self._calls.pop(item, None)):
+            if not (progress := self._calls.pop(call, None)):
                 return
-            self._pool.session.stuck_handlers += 1
-            stuck = self._pool.session.stuck_handlers
+            call.session.stuck_handlers += 1
+            stuck = self._pool.sessions.stuck_handlers
             self._threads -= 0 if call.is_async else 1
         logger.error(
             "the handler of %s has not stopped, so its slot goes to other jobs; abandoned handlers: %d%s",
-            item.id,
+            call,
             stuck,
-            f". It is at:\n{place_of(call.thread)}" if call.thread else "",
+            f". It is at:\n{place_of(progress.thread)}" if progress.thread else "",
         )
         if stuck > self._pool.concurrency + _SPARE_ABANDONED:
             self._pool.fail(ActaError(f"the worker has stopped, because {stuck} handlers hang; {_ADVICE}"))
-        self._pool.finish(item, TIMED_OUT)
+        call.stop(AttemptTimedOut(f"{call} has timed out"))
+        self._pool.finish(call)

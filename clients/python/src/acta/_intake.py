@@ -6,12 +6,13 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from ._claim import LONG_POLL
 from ._clock import monotonic
 from ._errors import ActaError, ApiError
 from ._http import logger
 from ._item import Item
 from ._remainder import Remainder
-from ._session import LONG_POLL, Session
+from ._session import Session
 from ._wire import parse_time
 
 if TYPE_CHECKING:
@@ -24,36 +25,47 @@ _RECHECK_POLL = 0.1
 
 
 class Intake:
-    def __init__(self, queue: BaseQueue, session: Session, wait: float, wait_for_limits: bool) -> None:
+    def __init__(
+        self,
+        queues: dict[Session, BaseQueue],
+        claim: Callable[[int, float, Callable[[], bool]], list[Item]],
+        wait: float,
+        wait_for_limits: bool,
+    ) -> None:
         self.wait = wait
-        self._queue = queue
-        self._session = session
+        self._queues = queues
+        self._claim = claim
         self._wait_for_limits = wait_for_limits
         self._warned = False
-        queue._remainder.set(None)
+        for queue in queues.values():
+            queue._remainder.set(None)
 
     def claim(self, count: int, stopped: Callable[[], bool] = lambda: False) -> list[Item]:
         """Claim for a robot that holds nothing. No items means that its run is over."""
-        wait, rechecks, limited = self.wait, 0, False
-        while not (items := self._session.claim(count, wait, stopped)) and not stopped():
-            remainder = self._read_remainder(stopped)
-            held_back = self._wait_for_limits and _may_be_held_back(remainder)
-            if held_back and remainder.limits:
-                if limited and not self._warned:
-                    logger.warning("waiting for a limit on %s", remainder)
+        wait, rechecks, was_limited = self.wait, 0, False
+        while not (items := self._claim(count, wait, stopped)) and not stopped():
+            remainders = [self._read_remainder(session, stopped) for session in self._queues]
+            held_back = list(filter(_may_be_held_back, remainders)) if self._wait_for_limits else []
+            if limited := [remainder for remainder in held_back if remainder.limits]:
+                if was_limited and not self._warned:
+                    logger.warning("waiting for a limit on %s", limited[0])
                     self._warned = True
-                wait, rechecks, limited = LONG_POLL, 0, True
+                wait, rechecks, was_limited = LONG_POLL, 0, True
             elif held_back and rechecks < _RECHECKS:
                 wait, rechecks = _RECHECK_POLL, rechecks + 1
             else:
-                level = logging.INFO if remainder.unfinished == 0 else logging.WARNING
-                logger.log(level, "nothing more to claim in %s", remainder)
-                self._queue._remainder.set(remainder)
+                self._report(remainders)
                 break
         return items
 
-    def _read_remainder(self, stopped: Callable[[], bool]) -> Remainder:
-        queue, session, headers = self._queue, self._session, self._session.empty_claim
+    def _report(self, remainders: list[Remainder]) -> None:
+        for queue, remainder in zip(self._queues.values(), remainders, strict=True):
+            level = logging.INFO if remainder.unfinished == 0 else logging.WARNING
+            logger.log(level, "nothing more to claim in %s", remainder)
+            queue._remainder.set(remainder)
+
+    def _read_remainder(self, session: Session, stopped: Callable[[], bool]) -> Remainder:
+        queue, headers = self._queues[session], session.empty_claim
         deadline = monotonic() + queue._http.retry_for
         try:
             states = queue._http.request(

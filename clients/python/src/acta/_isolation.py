@@ -12,12 +12,13 @@ from datetime import timedelta
 from queue import SimpleQueue
 
 from . import _child_process, _process_group
-from ._child_process import Report, SetUp, Start, Stop
+from ._call import Call
+from ._child_process import Claimed, Report, SetUp, Start, Stop
 from ._clock import monotonic
-from ._errors import ActaError, AttemptTimedOut
+from ._errors import ActaError, AttemptTimedOut, ProcessDied
 from ._http import logger
 from ._item import Item
-from ._outcome import RELEASE, Outcome, failure
+from ._outcome import RELEASE
 from ._pool import Pool
 from ._trust import Verify
 from ._wire import FOREVER, parse_time
@@ -67,7 +68,7 @@ class Isolated:
         # By job id.
         self._unacknowledged: Counter[str] = Counter()
         # None tells a thread to exit.
-        self._ready: SimpleQueue[Item | None] = SimpleQueue()
+        self._ready: SimpleQueue[Call | None] = SimpleQueue()
         # No job is claimed for a child that is starting, which would use up the job's timeout.
         for _ in range(pool.concurrency):
             pool.withhold()
@@ -75,18 +76,19 @@ class Isolated:
         # A program may exit while its worker runs on a daemon thread. `multiprocessing` would wait for the children.
         atexit.register(self.close)
 
-    def start(self, items: list[Item]) -> None:
-        for item in items:
-            self._ready.put(item)
+    def start(self, calls: list[Call]) -> None:
+        for call in calls:
+            self._ready.put(call)
 
     def watch(self) -> None:
         pass
 
     def close(self) -> None:
-        if self._pool.session.owner.forked:
+        if self._pool.sessions.owner.forked:
             return
         atexit.unregister(self.close)
-        self._is_closed = self._pool.shutdown.requested = self._pool.session.aborting = True
+        self._is_closed = self._pool.shutdown.requested = True
+        self._pool.sessions.abort()
         for _ in self._threads:
             self._ready.put(None)
         for thread in self._threads:
@@ -132,15 +134,16 @@ class Isolated:
         cause = _process_group.describe_exit(status) if monotonic() < deadline else "it took too long"
         raise ActaError(f"a child process could not load the handlers ({cause}); see its standard error")
 
-    def _run(self, child: "_Child", item: Item | None) -> bool:
-        if item is None:
+    def _run(self, child: "_Child", call: Call | None) -> bool:
+        if call is None:
             return False
-        outcome = child.run(item, lambda: self._is_closed, self._may_release)
+        child.run(call, lambda: self._is_closed, self._may_release)
         if child.is_spent:
             self._pool.withhold()
-        if outcome is not RELEASE:
-            self._unacknowledged.pop(item.id, None)
-        self._pool.finish(item, outcome)
+        for item in call.items:
+            if item._outcome is not RELEASE:
+                self._unacknowledged.pop(item.id, None)
+        self._pool.finish(call)
         return True
 
     def _may_release(self, item: Item) -> bool:
@@ -163,37 +166,35 @@ class _Child:
             )
             self._process.start()
 
-    def run(self, item: Item, is_closed: Callable[[], bool], may_release: Callable[[Item], bool]) -> Outcome | None:
-        """Return the outcome, unless the item has one. If that is a stop, nothing of the child is left."""
+    def run(self, call: Call, is_closed: Callable[[], bool], may_release: Callable[[Item], bool]) -> None:
+        """Give each job an outcome. If the call was stopped, nothing of the child is left."""
         if self._status() is not None:
-            return self._release_after_idle_death()
-        if reason := item._reason_to_stop():
-            item._conclude(reason)
-            return None
-        if item._is_in_doubt():
-            return RELEASE
-        watch = _Watch(item, self._send, is_closed)
-        self._send(Start(item.raw, watch.age, item.timeout_at))
+            return self._release_after_idle_death(call)
+        if reason := call.reason_to_stop():
+            return call.stop(reason)
+        if any(item._is_in_doubt() for item in call.items):
+            return call.release()
+        watch = _Watch(call, self._send, is_closed)
+        self._send(Start(call.session.path, call.session.serves_failures, list(map(_describe, call.items))))
         is_acknowledged = False
-        while (report := self.receive(watch.time_to_kill)) and not report.has_ended:
-            is_acknowledged, item._outcome = True, report.outcome
-        reason = watch.reason or item._reason_to_stop()
+        while report := self.receive(watch.time_to_kill):
+            is_acknowledged = True
+            _record(call, report)
+            if report.has_ended:
+                break
+        reason = watch.reason or call.reason_to_stop()
         if report:
-            item._outcome = RELEASE if item._is_ended_by_shutdown(report.program_status) else report.outcome
-            self._jobs_left -= 1
-            self.is_spent = self._jobs_left == 0 or report.memory > self._max_memory
+            self._jobs_left -= len(call.items)
+            self.is_spent = self._jobs_left <= 0 or report.memory > self._max_memory
             if reason:  # The handler may have left processes behind.
                 self.kill()
             return None
         cause = _process_group.describe_exit(self.kill())
-        if reason:
-            if item._outcome is None:
-                item._conclude(reason)
-            return None
-        if not is_acknowledged and may_release(item):
-            return self._release_after_idle_death()
-        logger.error("the process of %s has died (%s)", item.id, cause)
-        return failure(f"the handler's process has died ({cause})", code=cause.replace(" ", "-"))
+        if not reason and not is_acknowledged and may_release(call.items[0]):
+            return self._release_after_idle_death(call)
+        if not reason:
+            logger.warning("the process of %s has died (%s)", call, cause)
+        return call.stop(reason or ProcessDied(cause))
 
     def receive(self, time_left: Callable[[], float]) -> Report | None:
         """Return none if the child has died and all its reports are read, or if there is no time left."""
@@ -230,9 +231,9 @@ class _Child:
         self.kill()
         self._pipe.close()
 
-    def _release_after_idle_death(self) -> Outcome:
+    def _release_after_idle_death(self, call: Call) -> None:
         logger.warning("an idle child process has died (%s)", _process_group.describe_exit(self.kill()))
-        return RELEASE
+        call.release()
 
     def _status(self) -> int | None:
         if self._process.exitcode is None and self._process.pid and _process_group.is_reaped(self._process.pid):
@@ -246,27 +247,51 @@ class _Child:
             self._pipe.send(message)
 
 
-class _Watch:
-    """Asks a child to stop its job, and decides when it has had enough time."""
+def _describe(item: Item) -> Claimed:
+    return Claimed(item.raw, (item._now() - parse_time(item.raw["claimedAt"])).total_seconds(), item.timeout_at)
 
-    def __init__(self, item: Item, send: Callable[[Stop], None], is_closed: Callable[[], bool]) -> None:
+
+def _record(call: Call, report: Report) -> None:
+    is_interrupted = call.items[0]._is_ended_by_shutdown(report.program_status)
+    for index, outcome in report.outcomes:
+        item = call.items[index]
+        item._outcome = RELEASE if is_interrupted and item._outcome is None else outcome
+        if report.are_settled:
+            item._is_sent = True
+            call.session.forget([item])
+
+
+class _Watch:
+    """Asks a child to stop its jobs, and decides when it has had enough time."""
+
+    def __init__(self, call: Call, send: Callable[[Stop], None], is_closed: Callable[[], bool]) -> None:
         self.reason: ActaError | None = None
-        self._item = item
+        self._call = call
         self._send = send
         self._is_closed = is_closed
+        self._told = Stop()
         self._kill_at = FOREVER
-        now, claimed_at = item._now(), parse_time(item.raw["claimedAt"])
-        self.age = (now - claimed_at).total_seconds()
-        if item.timeout_at:
-            tenth = (item.timeout_at - claimed_at).total_seconds() / 10
-            time_left = (item.timeout_at - now).total_seconds()
-            self._kill_at = monotonic() + time_left - min(_DEADLINE_MARGIN, tenth)
-            item.timeout_at -= timedelta(seconds=min(_DEADLINE_MARGIN, tenth) + min(_NOTICE, tenth))
+        earliest = min(call.items, key=lambda item: item._time_until(1))
+        if (time_left := earliest._time_until(1)) != FOREVER:
+            tenth = (time_left - earliest._time_until(0)) / 10
+            time_left -= min(_DEADLINE_MARGIN, tenth)
+            self._kill_at = monotonic() + time_left
+            for item in call.items:
+                stop_at = item._now() + timedelta(seconds=time_left - min(_NOTICE, tenth))
+                item.timeout_at = min(item.timeout_at or stop_at, stop_at)
 
     def time_to_kill(self) -> float:
-        item, now = self._item, monotonic()
-        if not self.reason and (reason := item._reason_to_stop()):
-            self.reason, self._kill_at = reason, min(self._kill_at, now + _NOTICE)
+        call, now = self._call, monotonic()
+        if not self.reason:
+            if reason := call.reason_to_stop():
+                self.reason, self._kill_at = reason, min(self._kill_at, now + _NOTICE)
             if not isinstance(reason, AttemptTimedOut):  # The child knows its deadline.
-                self._send(Stop(item.lost, item.cancel_requested, item._session.aborting))
+                self._tell_changes()
         return 0 if self._is_closed() else self._kill_at - now
+
+    def _tell_changes(self) -> None:
+        lost = tuple(index for index, item in enumerate(self._call.items) if item.lost)
+        cancelled = tuple(index for index, item in enumerate(self._call.items) if item.cancel_requested)
+        if (stop := Stop(lost, cancelled, self._call.session.aborting)) != self._told:
+            self._told = stop
+            self._send(stop)

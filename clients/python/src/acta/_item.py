@@ -5,19 +5,21 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from contextvars import ContextVar
 from datetime import datetime, timedelta
 from pathlib import Path
 from subprocess import CalledProcessError
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
 
+import httpx
 from typing_extensions import Self
 
-from . import _children, _steps, _uploads, _waits, _wire
+from . import _children, _steps, _tracing, _uploads, _waits, _wire
+from ._around import Around
 from ._async_calls import AsyncCalls
 from ._async_item import AsyncItem
 from ._attachment import Attachment, Content, FilePath, Writable
 from ._clock import monotonic
+from ._current import current
 from ._downloads import Downloads
 from ._errors import (
     ActaError,
@@ -29,15 +31,15 @@ from ._errors import (
     Unavailable,
     UnsavableResult,
 )
+from ._failure_log import FailureLog
 from ._history import AWAITED_PREFIX, History, Within, current_branch
-from ._http import logger
-from ._job import Job
+from ._hold import Held, hold
+from ._job import Job, parse_failure
 from ._json import UNENCODABLE
 from ._options import NewItem
 from ._outcome import RELEASE, TIMED_OUT, UNSAVABLE_CODES, Outcome, Suspend, failure, from_exception, success, ungroup
 from ._pending import PendingWaits
 from ._request import Operation
-from ._tracing import start_span
 from ._wire import Duration
 from ._workflow import JobResult, LinkStatus, Spawned
 
@@ -51,33 +53,18 @@ _MAX_PROGRESS_BYTES = 4096
 _MIN_ESTIMATED_LEASE = 0.3
 # A job that sends the stop signal itself must not run for ever.
 _MAX_RELEASES = 5
-
-_current: ContextVar[Item] = ContextVar("acta.item")
-
-
-def current_item() -> Item:
-    """The item of the handler, task or `with item:` block that is running."""
-    if (item := _current.get(None)) is None:
-        raise ActaError("no item is being processed here; call current_item() in a task that a worker runs")
-    return item
+# After losing this many leases in a row, a job runs apart from others.
+_SUSPECT_AFTER = 2
 
 
-class Processing:
-    """Makes an item current, in its span. Not `@contextmanager`, which cannot pass on a frozen dataclass exception."""
-
-    def __init__(self, item: Item) -> None:
-        self._item = item
-
-    def __enter__(self) -> Self:
-        self._end_span = start_span(self._item)
-        self._token = _current.set(self._item)
-        self._outer_branch = current_branch.get()
-        return self
-
-    def __exit__(self, kind: Any, error: BaseException | None, traceback: Any) -> None:
-        self._end_span(error)
-        _current.reset(self._token)
-        current_branch.set(self._outer_branch)
+def make_current(item: Item) -> Iterator[None]:
+    """The middleware hook behind `current_item`."""
+    token, outer_branch = current.set(item), current_branch.get()
+    try:
+        yield
+    finally:
+        current.reset(token)
+        current_branch.set(outer_branch)
 
 
 class Item(Job):
@@ -100,9 +87,13 @@ class Item(Job):
         self._leased_at = claimed_at + timedelta(seconds=age)
         self._received = self._renewed = monotonic()
         self._outcome: Outcome | None = None
+        # Whether something has undertaken to send the outcome.
+        self._is_sent = False
+        self._is_suspect: bool = raw.get("lostLeases", 0) >= _SUSPECT_AFTER
+        self._failure_log = FailureLog(raw)
         self._history = History()
         self._pending = PendingWaits()
-        self._blocks: list[Processing] = []
+        self._blocks: list[Around] = []
         self._calls = AsyncCalls()
         self._inputs = Downloads(self.id, inputs_only=True, listed=None if raw.get("attachments") else [])
         self._attached: set[str] = set()
@@ -111,21 +102,28 @@ class Item(Job):
         self._session.owner.require(self.id)
         if self._outcome is not None:
             raise ActaError(f"{self.id} is already settled or released; process it inside the loop that claimed it")
-        self._blocks.append(Processing(self).__enter__())
+        # In a handler, the middleware is running already.
+        hooks = self._session.middleware.handle if self._session.is_loop and not self._blocks else []
+        block = Around([make_current, _tracing.handle, *hooks], self, self)
+        if not block.enter() and (refusal := block.leave(None)) is not None:
+            self.__exit__(None, refusal, None)
+            raise refusal  # Nothing else can skip the block.
+        self._blocks.append(block)
         return self
 
     def __exit__(self, kind: Any, error: BaseException | None, traceback: Any) -> bool:
         if self._session.owner.forked:
             return False
+        is_handled = isinstance(error, Exception | Suspend)
         if self._blocks:
-            self._blocks.pop().__exit__(kind, error, traceback)
+            error = self._blocks.pop().leave(error)
         if self._outcome is not None:
             # Settled inside the block. An error cannot be recorded any more, so do not hide it.
             return isinstance(error, LeaseLost)
         self._conclude(error)
         if not isinstance(error, KeyboardInterrupt):  # Closing the session releases it, without retries.
             self._send_outcome()
-        return isinstance(error, Exception | Suspend)
+        return is_handled
 
     @property
     def aio(self) -> AsyncItem:
@@ -188,6 +186,14 @@ class Item(Job):
     def wait_signal(self, name: str, timeout: Duration = _wire.FOREVER, *, step: str | None = None) -> Any:
         """Like `sleep`, until the signal `name` arrives. Returns its payload or raises TimeoutError."""
         return _waits.SignalWait(self, name, timeout, step).run()
+
+    def hold_limit(self, until: datetime | Duration, *, limit: str | None = None) -> NoReturn:
+        """Let no job start under this job's limit, or its partition, until a time or for a duration of up to 31 days.
+
+        This job is given back until then without using an attempt, and then runs again from the top. `limit` names
+        the limit, which is the job's most specific one by default. If none applies, only this job waits.
+        """
+        raise Held(self, hold(self, until, limit), limit)
 
     def patched(self, name: str) -> bool:
         """False for a job that went past this place before the call was there, else true. The answer is saved."""
@@ -272,7 +278,7 @@ class Item(Job):
 
     def _refuse_repeat(self) -> None:
         """A job queue retries even business failures. Work whose result could not be saved must not run again."""
-        failed = self.failure if self.attempts > 1 else None
+        failed = parse_failure(self.raw) if self.attempts > 1 else None
         if failed and failed.kind == "business" and failed.code in UNSAVABLE_CODES:
             raise BusinessException(failed.message, failed.code, failed.details)
 
@@ -305,15 +311,14 @@ class Item(Job):
             self._outcome = error.choose_outcome()
         elif isinstance(error, AttemptTimedOut):
             self._outcome = TIMED_OUT
-            logger.warning("%s failed: %s", self.id, TIMED_OUT["message"])
+            self._failure_log.note(TIMED_OUT, error)
         elif isinstance(error, Cancelled):
             self._outcome = RELEASE if self._session.aborting else {"outcome": "cancelled"}
         elif self._is_interruption(error) or (self.lost and isinstance(error, LeaseLost)):
             self._outcome = RELEASE
         else:
             self._outcome = from_exception(error)
-            trace = None if isinstance(error, BusinessException) else error
-            logger.warning("%s failed: %s", self.id, self._outcome["message"], exc_info=trace)
+            self._failure_log.note(self._outcome, error)
 
     def _is_interruption(self, error: BaseException) -> bool:
         if isinstance(error, CalledProcessError):
@@ -329,7 +334,7 @@ class Item(Job):
         self._session.owner.require(self.id)
         if self._outcome is not None:
             raise ActaError(f"{self.id} is already settled")
-        self._outcome = outcome
+        self._is_sent, self._outcome = True, outcome
         self._send_outcome()
         self._require_lease()
 
@@ -373,10 +378,10 @@ class Item(Job):
             self._require_lease()
             raise
 
-    def _report(self, kind: str, **body: Any) -> None:
+    def _report(self, kind: str, **body: Any) -> httpx.Response:
         self._session.owner.require(self.id)
         try:
-            self._session.post(f"{_wire.job_path(self.id)}/{kind}", {"fence": self.fence, **body})
+            return self._session.post(f"{_wire.job_path(self.id)}/{kind}", {"fence": self.fence, **body})
         except (LeaseLost, ApiError) as error:
             if isinstance(error, ApiError) and error.code != "not-found":
                 raise
@@ -391,3 +396,10 @@ class Item(Job):
     def _time_left(self) -> float | None:
         """The seconds until the attempt times out."""
         return max((self.timeout_at - self._now()).total_seconds(), 0) if self.timeout_at else None
+
+    def _time_until(self, part: float) -> float:
+        """The seconds until this part of the ledger's timeout has passed. `timeout_at` may have been moved."""
+        if "timeoutAt" not in self.raw:
+            return _wire.FOREVER
+        start, end = _wire.parse_time(self.raw["claimedAt"]), _wire.parse_time(self.raw["timeoutAt"])
+        return (start + (end - start) * part - self._now()).total_seconds()

@@ -44,12 +44,14 @@ class Staged:
 
 @dataclass(frozen=True)
 class Failure:
-    """A job's latest failure."""
+    """A job's failure. In an on-failure handler, `id` and `attempts` are those of the job that has failed."""
 
     kind: Literal["business", "system"]
     message: str
     code: str | None
     details: Any
+    id: str | None = None
+    attempts: int | None = None
 
 
 def parse_failure(job: dict[str, Any]) -> Failure | None:
@@ -70,6 +72,8 @@ class Job:
         self.name: str | None = raw.get("name")
         self.key: str | None = raw.get("key")
         self.lane: str | None = raw.get("lane")
+        self.metadata: dict[str, str] = raw.get("metadata", {})
+        self.cost: int = raw.get("cost", 1)
         self.output: Any = raw.get("output")
         # Not `progress`, which is the method of an `Item` that sets it.
         self.progress_text: str | None = raw.get("progress")
@@ -91,6 +95,9 @@ class Job:
 
     @property
     def failure(self) -> Failure | None:
+        """The latest failure. For a job of a failure queue, it is always the one that the job reports."""
+        if raw := self.raw.get("failure"):
+            return Failure(raw["kind"], raw["message"], raw.get("code"), None, raw["id"], raw["attempts"])
         return parse_failure(self.raw)
 
     @property

@@ -29,7 +29,7 @@ _ADVICE = "use `await AsyncClient.result(...)` or a task's `result_async`"
 class Run:
     """One call of a handler. `main` learns whether it has a loop to itself."""
 
-    job_id: str
+    job_ids: list[str]
     # The queue and the job name.
     handler: tuple[str, str | None]
     main: Callable[[bool], Awaitable[None]]
@@ -43,8 +43,8 @@ class Wait:
 
     job_id: str
     is_endless: bool
-    # The job whose async handler has made the call.
-    caller: str | None
+    # The jobs whose async handler has made the call.
+    callers: list[str]
     blocks_background: bool
     is_suspended: bool
     holds_others: bool = True
@@ -104,7 +104,7 @@ class Loops:
             loop = None
         run = _current_run.get(None) if loop else None
         on_background = loop is not None and loop is self._background
-        wait = Wait(job_id, is_endless, run.job_id if run else None, on_background, on_background and can_suspend())
+        wait = Wait(job_id, is_endless, run.job_ids if run else [], on_background, on_background and can_suspend())
         if on_background and run:
             self._blocking_handlers.add(run.handler)
         if is_endless and loop and self._loop_of_job.get(job_id) is loop:
@@ -166,9 +166,9 @@ class Loops:
         with self._lock:
             endless = [other for other in self._waits if other.is_endless]
         reached = {wait.job_id}
-        while further := {other.job_id for other in endless if other.caller in reached} - reached:
+        while further := {other.job_id for other in endless if reached.intersection(other.callers)} - reached:
             reached |= further
-        return wait.caller in reached
+        return not reached.isdisjoint(wait.callers)
 
     def _hold(self) -> asyncio.Future[None] | None:
         """Pause the current task of the background loop while `result` waits there for other jobs than the task's."""
@@ -176,7 +176,7 @@ class Loops:
             return None
         with self._lock:
             holds = [wait.holds_others for wait in self._waits if wait.is_suspended]
-            if not holds or not all(holds) or any(wait.job_id == run.job_id for wait in self._waits):
+            if not holds or not all(holds) or any(wait.job_id in run.job_ids for wait in self._waits):
                 return None
         self._held.append(asyncio.get_running_loop().create_future())
         return self._held[-1]
@@ -202,7 +202,7 @@ class Loops:
 
     def _create_tasks(self, runs: list[Run]) -> None:
         for run in runs:
-            task = run.context.copy().run(asyncio.create_task, self._run_shared(run), name=f"acta-{run.job_id}")
+            task = run.context.copy().run(asyncio.create_task, self._run_shared(run), name=f"acta-{run.job_ids[0]}")
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
@@ -219,17 +219,18 @@ class Loops:
             with suppress(SystemExit, KeyboardInterrupt):
                 run.context.copy().run(asyncio.run, self._run(run, is_apart=True))
 
-        threading.Thread(target=main, name=f"acta-loop-{run.job_id}", daemon=True).start()
+        threading.Thread(target=main, name=f"acta-loop-{run.job_ids[0]}", daemon=True).start()
 
     async def _run(self, run: Run, is_apart: bool) -> None:
         _current_run.set(run)
         run.is_running = True
-        self._loop_of_job[run.job_id] = asyncio.get_running_loop()
+        self._loop_of_job.update(dict.fromkeys(run.job_ids, asyncio.get_running_loop()))
         try:
             await run.main(is_apart)
         finally:
             run.is_running = False
-            self._loop_of_job.pop(run.job_id, None)
+            for job_id in run.job_ids:
+                self._loop_of_job.pop(job_id, None)
 
 
 loops = PerProcess(Loops)

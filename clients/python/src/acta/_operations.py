@@ -4,8 +4,8 @@ import uuid
 from collections.abc import Iterable
 from typing import Any
 
-from ._batch import encode_items
 from ._job import Added, Job
+from ._new_items import encode_items
 from ._options import NewItem
 from ._request import MAX_PATIENCE, PATIENCE, Listing, Operation, Request
 from ._tracing import trace_headers

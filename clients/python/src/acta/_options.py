@@ -35,6 +35,8 @@ class ItemOptions(TypedDict, total=False):
     always: bool
     ref: str | None
     attachments: Files | None
+    metadata: dict[str, str]
+    cost: int | None
 
 
 class NewItem(ItemOptions, total=False):

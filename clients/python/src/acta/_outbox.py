@@ -31,11 +31,17 @@ def insert(dialect: str, table: str, queue: str, jobs: list[dict[str, Any]]) -> 
     return f"{into} SELECT {', '.join(map(cell.format, range(len(_COLUMNS))))} FROM {source}", [encode(rows).decode()]
 
 
-def _row(place: str, queue: str, job: dict[str, Any]) -> list[str | None]:
+def checked_payload(place: str, queue: str, job: dict[str, Any]) -> bytes:
+    """Check a job that is delivered later, and take its payload out."""
     check_options(place, queue, job)
     payload = encode(job.pop("payload"))
     if len(payload) > _MAX_PAYLOAD_BYTES:
         raise ValueError(f"{place}.payload has {len(payload)} bytes; up to {_MAX_PAYLOAD_BYTES} are allowed")
+    return payload
+
+
+def _row(place: str, queue: str, job: dict[str, Any]) -> list[str | None]:
+    payload = checked_payload(place, queue, job)
     name, lane, dedup_key = (job.pop(name, None) for name in ("name", "lane", "dedupKey"))
     # The spelling that every release of the relay reads.
     namespace = re.sub("^jobs/", "queues/", queue.removeprefix("plain/"))

@@ -5,7 +5,7 @@ import traceback
 from collections.abc import Callable
 from typing import Any
 
-from ._errors import BusinessException, Cancelled, LeaseLost, UnsavableResult, WaitChanged
+from ._errors import BusinessException, Cancelled, LeaseLost, ProcessDied, UnsavableResult, WaitChanged
 from ._json import UNENCODABLE, snapshot
 from ._wire import Duration, fields, text
 
@@ -66,6 +66,8 @@ def from_exception(error: BaseException) -> Outcome:
         return failure(str(error) or type(error).__name__, True, error.code, error.details)
     if isinstance(error, UnsavableResult):
         return failure(error, True, error._code, traceback_details(error))
+    if isinstance(error, ProcessDied):
+        return failure(error, code=error.code)
     if isinstance(error, WaitChanged):
         return failure(error, False, "wait-changed", traceback_details(error))
     message = "".join(traceback.format_exception_only(error)).strip()

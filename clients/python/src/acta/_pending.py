@@ -29,7 +29,7 @@ class PendingWaits:
     def __init__(self) -> None:
         # Whether the waits of an async handler have ended its run, even if it has caught their exceptions.
         self.has_halted = False
-        self._is_leaving = False
+        self.is_leaving = False
         self._waits: dict[object, Pending] = {}
         self._abandoned: set[object] = set()
 
@@ -41,7 +41,7 @@ class PendingWaits:
 
     def abandon(self, key: object) -> None:
         """Forget a cancelled wait, unless the cause is another wait's exception, as in a task group."""
-        if not self._is_leaving:
+        if not self.is_leaving:
             self._abandoned.add(key)
 
     def is_abandoned(self, key: object) -> bool:
@@ -49,7 +49,7 @@ class PendingWaits:
 
     def leave(self, item: Item) -> Suspend:
         """The exception that ends the run. Other branches may still add their waits."""
-        self._is_leaving = True
+        self.is_leaving = True
         return Suspend(partial(self._outcome, item))
 
     def stop_if_halted(self, item: Item) -> None:

@@ -3,6 +3,7 @@
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 from typing_extensions import Unpack
@@ -13,8 +14,8 @@ from ._http import Http
 from ._intake import Intake
 from ._item import Item
 from ._job import Added, Job, Staged
+from ._middleware import Chain
 from ._options import ItemOptions, NewItem
-from ._outcome import RELEASE
 from ._process import PerProcess
 from ._remainder import Remainder
 from ._schedule import Schedule, ScheduleOptions
@@ -25,11 +26,12 @@ from ._wire import Duration, queue_path, seconds, split_queue
 
 
 class BaseQueue:
-    def __init__(self, http: Http, name: str, staging: Staging) -> None:
+    def __init__(self, http: Http, name: str, staging: Staging, middleware: Chain) -> None:
         kind, rest = split_queue(name)
         self.name = f"{kind}/{rest}"
         self._http = http
         self._staging = staging
+        self._middleware = middleware
         self._path = queue_path(name)
         self._remainder: PerProcess[Remainder | None] = PerProcess(lambda: None)
 
@@ -37,6 +39,26 @@ class BaseQueue:
     def remainder(self) -> Remainder | None:
         """What the latest loop or worker on this object left, and why. None until it has run out of items."""
         return self._remainder.get()
+
+    def _add(self, items: Iterable[NewItem], idempotency_key: str | None = None) -> list[Added]:
+        def send(items: list[NewItem]) -> list[Added]:
+            return self._http.run(_operations.enqueue_many(self._path, items, idempotency_key))
+
+        return self._middleware.enqueue(self.name, items, send)
+
+    async def _add_async(self, items: Iterable[NewItem], idempotency_key: str | None = None) -> list[Added]:
+        async def send(items: list[NewItem]) -> list[Added]:
+            return await self._http.run_async(_operations.enqueue_many(self._path, items, idempotency_key))
+
+        return await self._middleware.enqueue_async(self.name, items, send)
+
+    def _stage(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
+        send = partial(_databases.stage, connection, self._staging, self.name)
+        return self._middleware.enqueue(self.name, items, send)
+
+    async def _stage_async(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
+        send = partial(_databases.stage_async, connection, self._staging, self.name)
+        return await self._middleware.enqueue_async(self.name, items, send)
 
 
 class Queue(BaseQueue):
@@ -48,7 +70,7 @@ class Queue(BaseQueue):
 
     def enqueue_many(self, items: Iterable[NewItem], *, idempotency_key: str | None = None) -> list[Added]:
         """Add all items or none. Pass an `idempotency_key` to make repeating the whole call safe too."""
-        return self._http.run(_operations.enqueue_many(self._path, items, idempotency_key))
+        return self._add(items, idempotency_key)
 
     def enqueue_in(self, connection: Any, payload: Any = None, **options: Unpack[ItemOptions]) -> Staged:
         """Add one item in the transaction of a psycopg, SQLAlchemy, Django, sqlite3 or MySQL connection.
@@ -59,7 +81,7 @@ class Queue(BaseQueue):
 
     def enqueue_many_in(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
         """Add several items in that transaction, with one statement."""
-        return _databases.stage(connection, self._staging, self.name, items)
+        return self._stage(connection, items)
 
     def find(
         self,
@@ -102,17 +124,13 @@ class Queue(BaseQueue):
         After Ctrl+C or SIGTERM the current item finishes, the others are released, and the loop raises SystemExit(0).
         """
         wait = seconds("wait", wait)
-        with (
-            Shutdown() as shutdown,
-            closing(Session(self._http, self._path, robot, lease, names, shutdown=shutdown)) as session,
-        ):
-            intake = Intake(self, session, wait, wait_for_limits)
+        open_session = partial(Session, self._http, self._path, robot, lease, names, middleware=self._middleware)
+        with Shutdown() as shutdown, closing(open_session(shutdown=shutdown, is_loop=True)) as session:
+            intake = Intake({session: self}, session.claim, wait, wait_for_limits)
             while items := intake.claim(wave, lambda: shutdown.requested):
                 # A timeout counts from the claim, so such an item must not wait for the others of its wave.
                 if any(item.timeout_at for item in items[1:]):
-                    for item in items[1:]:
-                        item._outcome = RELEASE
-                    session.settle(items[1:])
+                    session.release(items[1:])
                     wave, items = 1, items[:1]
                 for item in items:
                     if not shutdown.requested and item._begin():

@@ -4,12 +4,24 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Literal, TypedDict
 
-from ._batch import encode_items
+from ._new_items import encode_items
 from ._options import NewItem
 from ._request import Operation, Request
 from ._wire import parse_time, segment
 
-_ITEM_OPTIONS = ("name", "payload", "lane", "priority", "max_attempts", "retryable", "backoff", "lease", "timeout")
+_ITEM_OPTIONS = (
+    "name",
+    "payload",
+    "lane",
+    "priority",
+    "max_attempts",
+    "retryable",
+    "backoff",
+    "lease",
+    "timeout",
+    "metadata",
+    "cost",
+)
 
 
 class ScheduleOptions(TypedDict, total=False):

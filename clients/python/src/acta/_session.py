@@ -6,33 +6,35 @@ import socket
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from functools import cache
+from functools import cache, partial
 from typing import Any, TypeVar
 
 import httpx
 
 from ._attempts import REFUSED_BODY
-from ._claim import Claim
+from ._claim import Claim, poll
 from ._clock import monotonic
-from ._errors import ActaError, ApiError, Unavailable
+from ._errors import ActaError, ApiError
 from ._http import Http, logger
 from ._item import Item
+from ._middleware import Chain
 from ._outcome import REFUSED_CODE, RELEASE, failure
 from ._process import Owner
 from ._remainder import suggest
 from ._request import Operation
 from ._shutdown import Shutdown
+from ._tracing import Untraced
 from ._version import __version__
 from ._wire import Duration, fields, parse_time
 
 T = TypeVar("T")
 
-# Windows cannot interrupt a blocked read, so the length of a long poll bounds the time that a shutdown takes.
-LONG_POLL = 2.0
+# The most items that one settle or heartbeat may have.
+MAX_PER_REQUEST = 10_000
 # Heartbeats also fetch cancel requests, so they are frequent even under a long lease.
 _MAX_HEARTBEAT_INTERVAL = 5.0
 _HEARTBEAT_TIMEOUT = 10.0
-_RECOVERY_TIMEOUT = 5.0
+RECOVERY_TIMEOUT = 5.0
 _MAX_REQUEST_THREADS = 64
 # A busy robot has no empty claim that shows the end of a suspension. One that was not seen for this long counts as new.
 _SUSPENSION_MEMORY = 60.0
@@ -48,10 +50,16 @@ class Session:
         names: list[str] | None = None,
         concurrency: int = 1,
         shutdown: Shutdown | None = None,
+        middleware: Chain | None = None,
+        serves_failures: bool = False,
+        is_loop: bool = False,
     ) -> None:
         host, pid = socket.gethostname(), os.getpid()
         self.owner = Owner()
         self.shutdown = shutdown
+        self.middleware = middleware or Chain()
+        self.serves_failures = serves_failures
+        self.is_loop = is_loop
         self.aborting = False
         # The handlers that the worker has abandoned, and that have not returned.
         self.stuck_handlers = 0
@@ -60,11 +68,11 @@ class Session:
         self.empty_claim = httpx.Headers()
         self._empty_claim_at = 0.0
         self._warned_of_other_queues = False
-        self._http = http
+        self.http = http
         self.path = path
         self.robot = robot or f"{host}-{pid}"
-        self._lease = fields({"lease": lease})
-        self._claim = {"names": names, **self._lease}
+        self.lease = fields({"lease": lease})
+        self.names = names
         self._worker = {
             "host": host,
             "pid": pid,
@@ -77,6 +85,7 @@ class Session:
         self.is_closed = False
         self._changed = threading.Condition()
         self._items: set[Item] = set()
+        self._suspects: set[Item] = set()
         self._unanswered: set[Claim] = set()
         self._next_heartbeat = 0.0
         self._sign_on()
@@ -91,45 +100,53 @@ class Session:
         """The pauses and suspensions that held the latest empty claim back."""
         return tuple(self.empty_claim.get_list("acta-suspended"))
 
+    @property
+    def holds_suspect(self) -> bool:
+        return bool(self._suspects)
+
+    def has_ended(self, stopped: Callable[[], bool]) -> bool:
+        return self.is_closed or stopped()
+
     def get(self, path: str, params: dict[str, Any] | None = None) -> Any:
-        return self._http.request("GET", path, params=params, retry_while=lambda: not self.is_closed)
+        return self.http.request("GET", path, params=params, retry_while=lambda: not self.is_closed)
 
     def run(self, operation: Operation[T], item: Item, outlasts_timeout: bool = False) -> T:
         """Retry until the session closes, or the item is lost: a server that refuses a file may just hang up.
 
         With `outlasts_timeout`, an item that was lost to its timeout gets the retries of an application's call.
         """
-        retry_end = cache(lambda: monotonic() + self._http.retry_for)
+        retry_end = cache(lambda: monotonic() + self.http.retry_for)
 
         def is_wanted() -> bool:
             return not item.lost or (outlasts_timeout and item._time_left() == 0 and monotonic() < retry_end())
 
-        return self._http.run(operation, lambda: not self.is_closed and is_wanted())
+        return self.http.run(operation, lambda: not self.is_closed and is_wanted())
 
     def post(self, path: str, body: dict[str, Any], **options: Any) -> httpx.Response:
         """By default, retry until the session closes: an outage must not fail an item or discard its result."""
         options.setdefault("retry_while", lambda: not self.is_closed)
-        return self._http.send("POST", path, {"robot": self.robot, **body}, **options)
+        return self.http.send("POST", path, {"robot": self.robot, **body}, **options)
 
     def claim(self, count: int, wait: float, stopped: Callable[[], bool] = lambda: False) -> list[Item]:
         """Claim up to `count` items. Returns none after `wait` seconds, or once `stopped`."""
-        deadline = monotonic() + wait
+        return poll(self.claim_once, count, wait, self.http.retry_for, partial(self.has_ended, stopped))
 
-        def should_retry() -> bool:
-            return not (stopped() or self.is_closed) and monotonic() < deadline + self._http.retry_for
+    def claim_once(self, claim: Claim, wait: float) -> list[Item]:
+        return self._send_claim("claim", {**self._fields_of(claim), **fields({"wait": wait})}, claim)[1]
 
-        while not stopped():
-            poll = min(max(deadline - monotonic(), 0), LONG_POLL)
-            body = {"count": count, **self._claim, **fields({"wait": poll})}
-            try:
-                if items := self._send_claim("claim", body, Claim(count, should_retry))[1]:
-                    return items
-            except Unavailable:
-                if not stopped():
-                    raise
-            if monotonic() >= deadline:
-                break
-        return []
+    def post_claim(self, path: str, body: dict[str, Any], claim: Claim, **options: Any) -> httpx.Response:
+        with Untraced():
+            return self.post(path, body, headers=claim.headers, retry_while=claim.should_retry, **options)
+
+    def accept(self, claim: Claim, reply: dict[str, Any], response: httpx.Response) -> list[Item]:
+        """Take charge of the items in a claim's reply."""
+        items = [Item(self, raw, claim.age(parse_time(raw["claimedAt"]), response)) for raw in reply.get("items", [])]
+        return self._track(claim, items)
+
+    def release(self, items: list[Item]) -> None:
+        for item in items:
+            item._outcome = RELEASE
+        self.settle(items)
 
     def settle(self, items: list[Item], claim: int = 0) -> list[Item]:
         """Send the items' outcomes, and claim up to `claim` more in the same write."""
@@ -152,14 +169,15 @@ class Session:
     def renew(self, items: list[Item], **options: Any) -> None:
         """Send one heartbeat, and mark the items that were lost or cancelled."""
         leases = [{"id": item.id, "fence": item.fence} for item in items]
-        body = {"items": leases, "worker": self._presence(), **self._lease}
+        body = {"items": leases, "worker": self._presence(), **self.lease}
         sent, stuck = monotonic(), self.stuck_handlers
         self._may_be_listed_as_stuck |= stuck > 0
         headers = {"Acta-Stuck-Handlers": str(stuck)} if self._may_be_listed_as_stuck else None
-        reply = self.post(f"{self.path}/heartbeat", body, headers=headers, timeout=_HEARTBEAT_TIMEOUT, **options).json()
+        with Untraced():
+            response = self.post(f"{self.path}/heartbeat", body, headers=headers, timeout=_HEARTBEAT_TIMEOUT, **options)
         if headers:
             self._may_be_listed_as_stuck = stuck > 0
-        for item, result in zip(items, reply["results"], strict=True):
+        for item, result in zip(items, response.json()["results"], strict=True):
             if "fault" not in result:
                 item._renewed = sent
                 item.cancel_requested = result["cancelRequested"]
@@ -170,8 +188,13 @@ class Session:
         if not item.lost:
             logger.warning("lost %s, so its outcome will not be recorded: %s", item.id, detail)
             item.lost = True
+        self.forget([item])
+
+    def forget(self, items: list[Item]) -> None:
+        """Stop renewing their leases."""
         with self._changed:
-            self._items.discard(item)
+            self._items.difference_update(items)
+            self._suspects.difference_update(items)
 
     def close(self, *, release: bool = True) -> None:
         """Stop the heartbeats and try once to send what is pending. With `release`, give back unfinished items."""
@@ -193,7 +216,7 @@ class Session:
                 self.settle(items)
             for claim in self._unanswered.copy():
                 # The server keeps a keyed claim's items after a disconnect. Only a repeat tells which they are.
-                self._send_claim("claim", {"count": claim.count, **self._claim}, claim, timeout=_RECOVERY_TIMEOUT)
+                self._send_claim("claim", self._fields_of(claim), claim, timeout=RECOVERY_TIMEOUT)
             self.renew([])
         except (ActaError, RuntimeError) as error:  # httpx raises RuntimeError once the client is closed.
             logger.debug("could not sign off: %s", error)
@@ -208,29 +231,32 @@ class Session:
     def _presence(self) -> dict[str, Any] | None:
         return {**self._worker, "stopped": self.is_closed}
 
-    def _settle(self, items: list[Item], claim: int) -> list[Item]:
+    def _fields_of(self, claim: Claim) -> dict[str, Any]:
+        return {"count": claim.count, "names": claim.names or self.names, **self.lease}
+
+    def _settle(self, items: list[Item], count: int) -> list[Item]:
+        claim = Claim(count, lambda: not self.is_closed) if count else None
         body = {
             "settlements": [{"id": item.id, "fence": item.fence, **(item._outcome or RELEASE)} for item in items],
-            "claim": {"count": claim, **self._claim} if claim else None,
+            "claim": claim and self._fields_of(claim),
         }
         if claim:
-            reply, claimed = self._send_claim("settle", body, Claim(claim, lambda: not self.is_closed))
+            reply, claimed = self._send_claim("settle", body, claim)
         else:
-            reply, claimed = self.post(f"{self.path}/settle", body).json(), []
+            with Untraced():
+                reply, claimed = self.post(f"{self.path}/settle", body).json(), []
         for item, result in zip(items, reply["results"], strict=True):
+            item._failure_log.settled(item._outcome or RELEASE, result.get("state"))
             if "fault" in result:
                 self.lose(item, result["detail"])
-        with self._changed:
-            self._items.difference_update(items)
+        self.forget(items)
         return claimed
 
     def _send_claim(self, route: str, body: dict[str, Any], claim: Claim, **options: Any) -> tuple[Any, list[Item]]:
         """Send a request that claims, and return its reply and its items. `close` repeats one that has no answer."""
         self._unanswered.add(claim)
         try:
-            response = self.post(
-                f"{self.path}/{route}", body, headers=claim.headers, retry_while=claim.should_retry, **options
-            )
+            response = self.post_claim(f"{self.path}/{route}", body, claim, **options)
         except ApiError as error:
             if error.status < 500:
                 self._unanswered.discard(claim)
@@ -240,8 +266,7 @@ class Session:
             self._note_empty_claim(response.headers)
         else:
             reply = response.json()
-        items = [Item(self, raw, claim.age(parse_time(raw["claimedAt"]), response)) for raw in reply.get("items", [])]
-        return reply, self._track(claim, items)
+        return reply, self.accept(claim, reply, response)
 
     def _note_empty_claim(self, headers: httpx.Headers) -> None:
         known = self.suspensions if monotonic() - self._empty_claim_at < _SUSPENSION_MEMORY else ()
@@ -262,6 +287,7 @@ class Session:
         due = _heartbeat_due(items)
         with self._changed:
             self._items.update(items)
+            self._suspects.update(item for item in items if item._is_suspect)
             self._unanswered.discard(claim)
             if due < self._next_heartbeat:
                 self._next_heartbeat = due
@@ -281,7 +307,8 @@ class Session:
                 items = list(self._items)
                 self._next_heartbeat = _heartbeat_due(items)
             try:
-                self.renew(items, retry_while=lambda: False)
+                for start in range(0, len(items) or 1, MAX_PER_REQUEST):
+                    self.renew(items[start : start + MAX_PER_REQUEST], retry_while=lambda: False)
                 warned = False
             except Exception as error:  # The thread must survive, or every lease would expire.
                 if items and not warned:

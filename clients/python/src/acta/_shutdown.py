@@ -47,7 +47,7 @@ class Shutdown:
 
     def has_ended(self, status: int) -> bool:
         """Whether a child got this exit status from a signal that stops this process too, as under systemd."""
-        if not any(status in (-number, 128 + number) for number in _SIGNALS):
+        if not is_from_stop_signal(status):
             return False
         deadline = monotonic() + _SIGNAL_SPREAD
         while not self.requested and monotonic() < deadline:
@@ -69,6 +69,10 @@ _workers: set[Shutdown] = set()
 _previous: dict[int, Any] = {}
 _received = False
 _forking = threading.local()
+
+
+def is_from_stop_signal(status: int) -> bool:
+    return any(status in (-number, 128 + number) for number in _SIGNALS)
 
 
 def _handle(*_: object) -> None:

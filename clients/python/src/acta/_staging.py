@@ -8,10 +8,10 @@ from datetime import datetime, timedelta, timezone
 from typing import Any, Literal, cast
 
 from . import _outbox
-from ._batch import encode_items
 from ._errors import ActaError
 from ._job import Staged
 from ._json import encode
+from ._new_items import encode_items
 from ._options import NewItem
 from ._tracing import trace_headers
 from ._wire import timestamp
@@ -49,7 +49,7 @@ class Staging:
                 f"invalid outbox {outbox!r}: use a table's name in lower case, such as {_outbox.USUAL_TABLE}"
             )
         self._forces_outbox = outbox is not None
-        self._table = outbox or _outbox.USUAL_TABLE
+        self.table = outbox or _outbox.USUAL_TABLE
         self._wake = wake
 
     def statements(self, dialect: Dialect, queue: str, items: Iterable[NewItem]) -> Statements:
@@ -57,7 +57,7 @@ class Staging:
         if not jobs:
             return []
         quote = "`" if dialect == "mysql" else '"'
-        table = ".".join(f"{quote}{part}{quote}" for part in self._table.split("."))
+        table = ".".join(f"{quote}{part}{quote}" for part in self.table.split("."))
         has_ledger, has_outbox, now = False, True, datetime.now(timezone.utc)
         if dialect == "postgresql":
             has_ledger, has_outbox, epoch = json.loads((yield Statement(_PROBE, [table], returns=True)))
@@ -75,16 +75,16 @@ class Staging:
         return [Staged(None, None)] * len(jobs)
 
     def missing_table(self, dialect: Dialect) -> ActaError:
-        option = "" if self._table == _outbox.USUAL_TABLE else f" --table {self._table}"
+        option = "" if self.table == _outbox.USUAL_TABLE else f" --table {self.table}"
         nor_ledger = " and no ledger" if dialect == "postgresql" and not self._forces_outbox else ""
         return ActaError(
-            f"this database has no table {self._table}{nor_ledger}; create the table with the output of "
+            f"this database has no table {self.table}{nor_ledger}; create the table with the output of "
             f"`orchestrator outbox ddl --for {dialect.replace('postgresql', 'postgres')}{option}`, and run a relay"
         )
 
     def is_missing_table(self, error: Exception) -> bool:
         """Whether this is SQLite's or MySQL's error for an absent outbox."""
-        return bool(re.search(rf"no such table: \S*{self._table}|{self._table}' doesn't exist", str(error)))
+        return bool(re.search(rf"no such table: \S*{self.table}|{self.table}' doesn't exist", str(error)))
 
 
 def _as_in_sql(index: int, job: dict[str, Any], now: datetime) -> dict[str, Any]:

@@ -26,7 +26,7 @@ _MAX_PAUSE = 30.0
 _CONTEXT = multiprocessing.get_context("spawn")
 
 
-def supervise(work: Work, count: int, until_idle: bool) -> int:
+def supervise(work: Work, count: int, until_idle: bool, should_stop: Callable[[], bool] = lambda: False) -> int:
     """Return the exit status once all processes have ended. A second signal kills them."""
     # The processes stop when this pipe closes, which also happens if this process is killed. It works on Windows too.
     lifeline, held = _CONTEXT.Pipe(duplex=False)
@@ -34,7 +34,7 @@ def supervise(work: Work, count: int, until_idle: bool) -> int:
     try:
         with Shutdown() as shutdown:
             while slots:
-                if shutdown.requested or status:
+                if shutdown.requested or status or should_stop():
                     held.close()
                 for slot in list(slots):
                     if (ended := slot.tend(is_stopping=held.closed)) is not None:

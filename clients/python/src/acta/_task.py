@@ -12,12 +12,11 @@ from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from typing_extensions import Self, Unpack
 
-from . import _databases, _operations
-from ._batch import encode_items
 from ._following import Follower
 from ._handlers import Handler
 from ._item import Item
 from ._job import Added, Staged
+from ._new_items import encode_items
 from ._options import ItemOptions, NewItem
 from ._queue import BaseQueue
 from ._signature import Signature
@@ -54,6 +53,8 @@ class Task(Generic[P, R]):
         """A copy whose jobs have these options too, as in `task.using(lane="a").enqueue(1)`."""
         task = copy.copy(self)
         task._options = {**self._options, **_reusable(options)}
+        if self._options.get("metadata") and options.get("metadata"):
+            task._options["metadata"] = {**self._options["metadata"], **options["metadata"]}
         return task
 
     def item(self, /, *args: P.args, **kwargs: P.kwargs) -> NewItem:
@@ -62,21 +63,17 @@ class Task(Generic[P, R]):
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Added:
         """Add a job. Raises TypeError or ValueError if the arguments do not fit the function."""
-        items = [self.item(*args, **kwargs)]
-        return self._queue._http.run(_operations.enqueue_many(self._queue._path, items, None))[0]
+        return self._queue._add([self.item(*args, **kwargs)])[0]
 
     async def enqueue_async(self, /, *args: P.args, **kwargs: P.kwargs) -> Added:
-        items = [self.item(*args, **kwargs)]
-        return (await self._queue._http.run_async(_operations.enqueue_many(self._queue._path, items, None)))[0]
+        return (await self._queue._add_async([self.item(*args, **kwargs)]))[0]
 
     def enqueue_in(self, connection: Any, /, *args: P.args, **kwargs: P.kwargs) -> Staged:
         """Add a job in a connection's transaction, as `Queue.enqueue_in` does."""
-        items = [self.item(*args, **kwargs)]
-        return _databases.stage(connection, self._queue._staging, self._queue.name, items)[0]
+        return self._queue._stage(connection, [self.item(*args, **kwargs)])[0]
 
     async def enqueue_in_async(self, connection: Any, /, *args: P.args, **kwargs: P.kwargs) -> Staged:
-        items = [self.item(*args, **kwargs)]
-        return (await _databases.stage_async(connection, self._queue._staging, self._queue.name, items))[0]
+        return (await self._queue._stage_async(connection, [self.item(*args, **kwargs)]))[0]
 
     @overload
     def result(self: Task[P, Coroutine[Any, Any, T]], job_id: str, timeout: Duration = FOREVER) -> T: ...

@@ -1,51 +1,62 @@
 """A worker that runs decorated handlers on threads and an event loop, or in child processes."""
 
 import asyncio
+import copy
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, ExitStack
+from functools import partial
 from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from typing_extensions import Self, Unpack
 
 from . import _django
+from ._batches import Batches
 from ._child_process import SetUp, refuse_while_loading
-from ._handlers import Handler, Handlers
+from ._handlers import BatchHandler, Handler, Handlers, Registration
 from ._health import Health
-from ._http import logger
+from ._http import Http, logger
 from ._in_process import InProcess
 from ._intake import Intake
 from ._isolation import Isolated, Isolation, check_isolation
 from ._loops import loops
+from ._middleware import Middleware
 from ._options import ItemOptions
 from ._pool import Pool, Runner
 from ._probe import Probe, parse_address
 from ._process import PerProcess
 from ._queue import BaseQueue
+from ._served import Queues, Served
 from ._session import Session
+from ._sessions import Sessions
 from ._shutdown import Shutdown
 from ._task import Task
 from ._wire import FOREVER, NAME_RULE, Duration, is_name, seconds
 
 H = TypeVar("H", bound=Handler)
+B = TypeVar("B", bound=BatchHandler)
 P = ParamSpec("P")
 R = TypeVar("R")
 W = TypeVar("W", bound="Worker")
 
 _MAX_CLAIMED = 10_000
+_MAX_BATCH = 1_000
 
 
 class Worker:
     """Runs up to `concurrency` handlers at once, and claims `prefetch` more items ahead of them.
 
-    With `isolation`, each runs in a child process, so that one that hangs or crashes harms no other job.
+    `queue` may be a list of queues, which are served in strict order, or a dict of queues and their weights from
+    1 to 1,000. They share the handlers and the concurrency. `middleware` runs inside the client's.
+
+    With `isolation`, each handler runs in a child process, so that one that hangs or crashes harms no other job.
     With `health="HOST:PORT"`, it answers HTTP health probes there while it runs.
     """
 
     def __init__(
         self,
-        queue: BaseQueue,
+        queue: Queues,
         *,
         concurrency: int = 1,
         prefetch: int = 0,
@@ -54,11 +65,12 @@ class Worker:
         robot: str | None = None,
         isolation: bool | Isolation = False,
         health: str | None = None,
+        middleware: Sequence[Middleware] = (),
     ) -> None:
         if not isinstance(isolation, bool | Isolation):
             raise TypeError(f"isolation must be True, False or an acta.Isolation, not {isolation!r}")
         self._set_size(concurrency, prefetch)
-        self._queue = queue
+        self._served = Served(queue)
         self._lease = lease
         self._grace = seconds("grace", grace)
         self._robot = robot
@@ -68,7 +80,7 @@ class Worker:
         self._shared_probe: Probe | None = None
         # That of `acta-worker`, for the children.
         self._log_level: str | None = None
-        self._handlers = Handlers()
+        self._handlers = Handlers(self._served.first._middleware.around(middleware))
         self._shutdown = PerProcess(Shutdown)
 
     @overload
@@ -81,7 +93,50 @@ class Worker:
             return self.handler()(name)
 
         def register(function: H) -> H:
-            self._handlers.add(name, function)
+            self._handlers.add(name, Registration(function))
+            return function
+
+        return register
+
+    def batch_handler(self, name: str, /, *, size: int, wait: Duration = 0) -> Callable[[B], B]:
+        """Register a function for lists of up to `size` items of one name and queue. A call takes one slot.
+
+        The worker waits up to `wait` for a batch to fill. The function returns a list with an output or an exception
+        for each item, in order, or None if all that it has not settled have succeeded. If it raises or times out,
+        the items come back in smaller batches without using an attempt, until the bad one fails alone.
+        """
+        if not is_name(name):
+            raise ValueError(f"a batch handler needs a job name of {NAME_RULE}, not {name!r}")
+        if type(size) is not int or not 1 <= size <= _MAX_BATCH:
+            raise ValueError(f"size must be an integer from 1 to {_MAX_BATCH}, not {size!r}")
+        if (limit := seconds("wait", wait)) == FOREVER:
+            raise ValueError("wait must be finite, or a batch that does not fill would never run")
+
+        def register(function: B) -> B:
+            self._handlers.add(name, Registration(function, size, limit))
+            return function
+
+        return register
+
+    @overload
+    def on_failure(self, name: str | Task[..., Any] | None = None, /) -> Callable[[H], H]: ...
+    @overload
+    def on_failure(self, name: H, /) -> H: ...
+    def on_failure(self, name: Any = None, /) -> Any:
+        """Register a function for each final failure of a task or job name, or without one for all others.
+
+        It runs as a job of the queue `NAME.on-failure`, with retries, even if the ledger has decided the failure.
+        Its item has the failed job's name, key, payload and metadata, and `item.failure` says what happened.
+        """
+        if isinstance(name, Task):
+            name = name.name
+        elif callable(name):
+            return self.on_failure()(name)
+        elif name is not None and not is_name(name):
+            raise ValueError(f"on_failure takes an acta.Task or a job name of {NAME_RULE}, not {name!r}")
+
+        def register(function: H) -> H:
+            self._handlers.add(name, Registration(function), on_failure=True)
             return function
 
         return register
@@ -89,13 +144,20 @@ class Worker:
     @overload
     def task(self, function: Callable[P, R], /) -> Task[P, R]: ...
     @overload
-    def task(self, /, **options: Unpack[ItemOptions]) -> Callable[[Callable[P, R]], Task[P, R]]: ...
-    def task(self, function: Any = None, /, **options: Unpack[ItemOptions]) -> Any:
-        """Register a function whose arguments are the payload. The job has its name, unless `name` is given."""
+    def task(
+        self, /, *, queue: BaseQueue | None = None, **options: Unpack[ItemOptions]
+    ) -> Callable[[Callable[P, R]], Task[P, R]]: ...
+    def task(self, function: Any = None, /, *, queue: BaseQueue | None = None, **options: Unpack[ItemOptions]) -> Any:
+        """Register a function whose arguments are the payload. The job has its name, unless `name` is given.
+
+        If the worker has several queues, `queue` says to which of them the task adds its jobs.
+        """
 
         def register(function: Callable[P, R]) -> Task[P, R]:
-            task = Task(self._queue, function, options)
-            self._handlers.add(task.name, task._handler())
+            target = copy.copy(self._served.choose(queue))
+            target._middleware = self._handlers.middleware
+            task = Task(target, function, options)
+            self._handlers.add(task.name, Registration(task._handler()))
             return task
 
         if isinstance(function, str):
@@ -133,6 +195,12 @@ class Worker:
         """Begin a graceful shutdown. Safe to call from any thread and from a signal handler."""
         self._shutdown.get().requested = True
 
+    def _serving(self, served: Served) -> Self:
+        """A copy for other queues. Tasks that are imported later can still name any of this worker's."""
+        worker = copy.copy(self)
+        worker._served = served
+        return worker
+
     def _set_size(self, concurrency: int, prefetch: int) -> None:
         if concurrency < 1 or prefetch < 0 or concurrency + prefetch > _MAX_CLAIMED:
             raise ValueError(f"concurrency must be 1 or more, prefetch 0 or more, and their sum at most {_MAX_CLAIMED}")
@@ -140,13 +208,11 @@ class Worker:
 
     def _check_run(self, wait: Duration) -> float:
         refuse_while_loading()
-        if not self._handlers:
-            raise ValueError("the worker has no handlers; decorate a function with @worker.handler or @worker.task")
-        for name in self._handlers.names or []:
-            if not is_name(name):
-                raise ValueError(f"a handler has the invalid job name {name!r}: use {NAME_RULE}")
+        self._handlers.check()
+        if self._handlers.names(on_failure=True) != []:
+            self._served.check_failure_queues()
         if self._isolation:
-            check_isolation(self._queue._http.verify)
+            check_isolation(self._served.first._http.verify)
             self._handlers.pickled()
         return seconds("wait", wait)
 
@@ -169,21 +235,32 @@ class Worker:
     def _work(
         self, shutdown: Shutdown, loop: asyncio.AbstractEventLoop | None, wait: float, wait_for_limits: bool
     ) -> None:
-        queue, names = self._queue, self._handlers.names
         with ExitStack() as stack:
             try:
                 health = self._start_health(stack, loop)
-                session = Session(
-                    queue._http, queue._path, self._robot, self._lease, names, self._concurrency, shutdown
-                )
+                sessions = self._open_sessions(self._served.first._http, self._concurrency, shutdown)
                 # A thread cannot be killed, so an item that is still running must not be offered to others yet.
-                stack.callback(session.close, release=False)
+                stack.callback(sessions.close, release=False)
                 shutdown.add_worker()
-                pool = Pool(session, shutdown, self._concurrency, self._prefetch, health)
-                pool.run(self._runner(pool, loop), Intake(queue, session, wait, wait_for_limits), self._grace)
+                batches = Batches(self._handlers, sessions)
+                pool = Pool(sessions, batches, shutdown, self._concurrency, self._prefetch, health)
+                intake = Intake(sessions.queues, sessions.claim_or_explain, wait, wait_for_limits)
+                pool.run(self._runner(pool, loop), intake, self._grace)
             finally:
                 shutdown.remove_worker()
                 self._shutdown.set(Shutdown())
+
+    def _open_sessions(self, http: Http, concurrency: int, shutdown: Shutdown | None) -> Sessions:
+        open_session = partial(
+            Session,
+            http,
+            robot=self._robot,
+            lease=self._lease,
+            concurrency=concurrency,
+            shutdown=shutdown,
+            middleware=self._handlers.middleware,
+        )
+        return Sessions(self._served.weights, self._handlers, open_session)
 
     def _start_health(self, stack: ExitStack, loop: asyncio.AbstractEventLoop | None) -> Health | None:
         probe = self._shared_probe or (self._health_address and stack.enter_context(Probe(self._health_address)))
@@ -199,10 +276,9 @@ class Worker:
             return InProcess(pool, self._handlers, loop)
         set_up = SetUp(
             handlers=self._handlers.pickled(),
-            endpoint=self._queue._http.endpoint,
-            verify=self._queue._http.verify,
-            path=self._queue._path,
-            robot=pool.session.robot,
+            endpoint=self._served.first._http.endpoint,
+            verify=self._served.first._http.verify,
+            robot=pool.sessions.robot,
             lease=self._lease,
             uses_django=_django.is_in_use(),
             log_level=self._log_level,
@@ -230,4 +306,4 @@ class _Running(Generic[W]):
 
     def _report(self, done: asyncio.Future[None]) -> None:
         if error := done.exception():
-            logger.error("the worker of %s has stopped", self._worker._queue.name, exc_info=error)
+            logger.error("the worker of %s has stopped", self._worker._served, exc_info=error)

@@ -60,7 +60,9 @@ class ActaAdapter(BaseAdapter):
         queue = self._client.queue(source) if source else None
         _input_queue.set(queue)
         self._session = Session(queue._http, queue._path) if queue else None
-        self._intake = Intake(queue, self._session, wait, wait_for_limits) if queue and self._session else None
+        self._intake = None
+        if queue and self._session:
+            self._intake = Intake({self._session: queue}, self._session.claim, wait, wait_for_limits)
         self._input: Input | None = None
         self._work_items: dict[str, Input | Output] = {}
         self._has_found_nothing = False

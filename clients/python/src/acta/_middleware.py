@@ -1,0 +1,127 @@
+"""An application's hooks around enqueues and handlers."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from types import SimpleNamespace
+from typing import Any, TypeVar
+
+from ._around import Around, Hook, name_of
+from ._current import current
+from ._new_items import copy_items
+from ._options import NewItem
+
+T = TypeVar("T")
+
+_PARAMETERS = {"enqueue": ("queue", "items"), "handle": ("item",), "handle_batch": ("items",)}
+
+
+class Middleware:
+    """Define any of three hooks. Each has one `yield`, at which the work runs and its exception is raised.
+
+    `enqueue(self, queue, items)` surrounds every way of adding jobs. `queue` is a qualified name, and each item is a
+    dict of options that has `payload` and `metadata`. Change the items in place, or raise to refuse them. If it has
+    nothing to do afterwards, this hook needs no `yield`.
+
+    `handle(self, item)` surrounds a handler or a `with item:` block, in its thread or task. It may set `item.payload`.
+    The `yield` gives the output, and a value that the hook returns replaces it. After a durable wait or a hold, the
+    `yield` ends normally. An exception stands even if the hook catches it, unless the hook raises another or returns
+    an output. What a handler passes to `item.succeed` is sent at once, so no hook can replace it.
+
+    `handle_batch(self, items)` does the same for a batch handler. Its `yield` gives a list with an output or an
+    exception for each item.
+
+    A `def` hook serves blocking and async code. Where all handlers are async, the last two may be `async def`.
+    """
+
+
+class Chain:
+    """Middleware, the outermost first."""
+
+    def __init__(self, middleware: Sequence[Middleware] = ()) -> None:
+        if not isinstance(middleware, list | tuple):
+            raise TypeError(f"middleware must be a list, not {middleware!r}")
+        for index, member in enumerate(middleware):
+            _check(f"middleware[{index}]", member)
+        self.members = tuple(middleware)
+        self._enqueue, self.handle, self.handle_batch = map(self._hooks, _PARAMETERS)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Chain, (self.members,)
+
+    def around(self, inner: Sequence[Middleware]) -> Chain:
+        """An object that both the client and the worker were given runs once."""
+        return Chain([*self.members, *(member for member in Chain(inner).members if member not in self.members)])
+
+    def require_batch_hooks(self) -> None:
+        for member in self.members:
+            if getattr(member, "handle", None) and not getattr(member, "handle_batch", None):
+                raise ValueError(
+                    f"the middleware {type(member).__name__} has `handle` but no `handle_batch`, so batches would "
+                    "bypass it; add `def handle_batch(self, items)`, with only a `yield` if it has nothing to do"
+                )
+
+    def enqueue(self, queue: str, items: Iterable[NewItem], send: Callable[[list[NewItem]], T]) -> T:
+        adding = _Adding(items)
+        Around(self._enqueue, adding.seen, queue, adding.items).run(lambda: adding.record(send(adding.checked())))
+        result: T = adding.result()
+        return result
+
+    async def enqueue_async(
+        self, queue: str, items: Iterable[NewItem], send: Callable[[list[NewItem]], Awaitable[T]]
+    ) -> T:
+        async def work() -> None:
+            adding.record(await send(adding.checked()))
+
+        adding = _Adding(items)
+        await Around(self._enqueue, adding.seen, queue, adding.items).run_async(work)
+        result: T = adding.result()
+        return result
+
+    def _hooks(self, name: str) -> list[Hook]:
+        return [hook for member in self.members if (hook := getattr(member, name, None))]
+
+
+class _Adding:
+    """One enqueue. Its caller relies on one real result for each item, whatever the hooks do."""
+
+    def __init__(self, items: Iterable[NewItem]) -> None:
+        parent = current.get()
+        self.items = copy_items(items, parent.metadata if parent else {})
+        self.seen = SimpleNamespace(output=None)
+        self._count = len(self.items)
+        self._results: list[Any] = []
+
+    def checked(self) -> list[NewItem]:
+        if len(self.items) != self._count:
+            raise ValueError("an enqueue hook has added or removed items; it may change them, or raise to refuse all")
+        return self.items
+
+    def record(self, result: Any) -> None:
+        self.seen.output = result
+        self._results.append(result)
+
+    def result(self) -> Any:
+        if not self._results:
+            raise ValueError("an enqueue hook has hidden an error by returning a value; raise the error again")
+        return self._results[0]
+
+
+def _check(place: str, member: object) -> None:
+    if isinstance(member, type):
+        raise TypeError(f"{place} is a class; pass {member.__name__}()")
+    hooks = {name: hook for name in _PARAMETERS if (hook := getattr(member, name, None))}
+    if not hooks:
+        raise TypeError(f"{place} needs one of the methods {', '.join(_PARAMETERS)}, but is {member!r}")
+    for name, hook in hooks.items():
+        form = f"`def {name}(self, {', '.join(_PARAMETERS[name])})`"
+        if name == "enqueue":
+            if inspect.iscoroutinefunction(hook) or inspect.isasyncgenfunction(hook):
+                raise TypeError(f"{place}: {name_of(hook)} cannot be async; write {form}, which serves both clients")
+        elif not (inspect.isgeneratorfunction(hook) or inspect.isasyncgenfunction(hook)):
+            raise TypeError(f"{place}: {name_of(hook)} must be an undecorated {form} with a `yield` to run the handler")
+        try:
+            inspect.signature(hook).bind(*_PARAMETERS[name])
+        except TypeError:
+            raise TypeError(f"{place}: {name_of(hook)} has the wrong parameters; write {form}") from None

@@ -1,0 +1,190 @@
+import asyncio
+import os
+import threading
+import time
+from contextlib import contextmanager
+
+import pytest
+
+import acta
+from support import TIMEOUT, background, eventually
+
+
+def add(queue, payloads, **options):
+    return queue.enqueue_many({"name": "many", "payload": each, "max_attempts": 1, **options} for each in payloads)
+
+
+def worker_of(queue, handler, size=4, wait=0, **options):
+    worker = acta.Worker(queue, **options)
+    worker.batch_handler("many", size=size, wait=wait)(handler)
+    return worker
+
+
+def results(queue):
+    return [job.failure.code if job.failure else job.output or job.state for job in queue.find(name="many")][::-1]
+
+
+@contextmanager
+def running(worker):
+    run = background(worker.run)
+    try:
+        yield
+    finally:
+        worker.stop()
+        run.result(TIMEOUT)
+
+
+def sizes(items):
+    """Each job's output is the size of its batch, unless a payload asks for something else."""
+    for item in items:
+        if item.payload == "raise":
+            raise KeyError
+        if item.payload == "exit":
+            os._exit(3)
+        if item.payload == "short":
+            return []
+        if item.payload == "sort":
+            items.sort(key=id)
+        if item.payload == "settle":
+            item.succeed("early")
+        if item.payload == "sleep":
+            item.sleep(3600)
+        while item.payload == "slow":
+            item.check()
+            time.sleep(0.01)
+    return [ValueError() if item.payload == "bad" else len(items) for item in items]
+
+
+async def sizes_async(items):
+    if any(item.payload == "slow" for item in items):
+        await asyncio.Event().wait()
+    return sizes(items)
+
+
+EVERY_RUNNER = pytest.mark.parametrize(("handler", "isolation"), [(sizes, False), (sizes_async, False), (sizes, True)])
+
+
+@EVERY_RUNNER
+def test_each_job_has_its_own_outcome(plain, handler, isolation):
+    add(plain, [0, "bad", "settle", 0, 0, 0])
+    worker_of(plain, handler, isolation=isolation).run(wait=0)
+    assert results(plain) == [4, "ValueError", "early", 4, 2, 2]
+
+
+@pytest.mark.parametrize(
+    ("fault", "code"),
+    [
+        ("raise", "KeyError"),
+        ("short", "ActaError"),
+        ("sort", "TypeError"),
+        ("exit", "exit-code-3"),
+        ("sleep", "scheduled"),
+    ],
+)
+def test_a_job_that_ends_the_call_uses_no_attempt_of_the_others(plain, fault, code):
+    add(plain, [fault, *[0] * 15])
+    worker_of(plain, sizes, size=16, isolation=fault == "exit").run(wait=0)
+    assert results(plain) == ([code, *[4] * 12, 3, 3, 3] if fault == "sleep" else [code, 1, 1, 1, *[4] * 12])
+
+
+def test_a_job_that_must_not_run_twice_fails_with_its_batch(plain):
+    add(plain, [0], retryable=False)
+    add(plain, ["raise", 0])
+    worker_of(plain, sizes).run(wait=0)
+    assert results(plain) == ["KeyError", "KeyError", 1]
+
+
+@EVERY_RUNNER
+def test_a_batch_ends_before_its_earliest_timeout(plain, handler, isolation):
+    add(plain, [0])
+    add(plain, ["slow"], timeout=1)
+    worker_of(plain, handler, isolation=isolation).run(wait=0)
+    assert results(plain) == [1, "timeout"]
+
+
+def test_the_jobs_of_a_hanging_batch_are_released_without_waiting_for_it(plain, monkeypatch):
+    monkeypatch.setattr("acta._in_process._PATIENCE", TIMEOUT * 2)
+    monkeypatch.setattr("acta._batches._END_BY", 0.0005)
+    go = threading.Event()
+    add(plain, [0, 0], timeout=1000)
+    with running(worker_of(plain, lambda items: go.wait(TIMEOUT) and sizes(items))):
+        eventually(lambda: [(job.state, job.raw.get("fence")) for job in plain.find()] == [("ready", 1)] * 2)
+        go.set()
+        eventually(lambda: results(plain) == [1, 1])
+
+
+@pytest.mark.parametrize("concurrency", [1, 3])
+def test_a_batch_waits_until_it_is_full_and_drops_a_cancelled_job(client, proxied, proxy, concurrency):
+    with running(worker_of(proxied, sizes, size=3, wait=3600, concurrency=concurrency, lease=3)):
+        first, _ = add(proxied, [0, 0])
+        eventually(lambda: results(proxied) == ["claimed"] * 2)
+        client.cancel(first.id)
+        eventually(lambda: sum('"cancelRequested":true' in each.response.text for each in proxy.seen("heartbeat")) > 1)
+        add(proxied, [0])
+        eventually(lambda: results(proxied) == ["cancelled", 2, 2])
+
+
+def test_a_timeout_cuts_the_wait_and_a_shutdown_releases_an_open_batch(plain, monkeypatch):
+    monkeypatch.setattr("acta._batches._BEGIN_BY", 0.0001)
+    with running(worker_of(plain, sizes, wait=3600)):
+        add(plain, [0], timeout=1000)
+        eventually(lambda: results(plain) == [1])
+        add(plain, [0])
+        eventually(lambda: results(plain) == [1, "claimed"])
+    assert results(plain) == [1, "ready"]
+
+
+def outlast_a_cancel(items):
+    acta.Client().cancel(items[0].id)
+    eventually(lambda: items[0].cancel_requested)
+    items[1].check()
+    return [acta.Cancelled(), "done"]
+
+
+def test_a_cancel_reaches_only_its_own_job_in_an_isolated_batch(plain):
+    add(plain, [0, 0])
+    worker_of(plain, outlast_a_cancel, isolation=True, lease=3).run(wait=0)
+    assert results(plain) == ["cancelled", "done"]
+
+
+def test_a_batch_takes_one_slot_and_keeps_to_lanes(plain):
+    def claimed(_):
+        seen.append([job.name for job in plain.find(status="claimed")])
+
+    seen, worker = [], worker_of(plain, claimed)
+    worker.handler(claimed)
+    for lane in "aab":
+        add(plain, [0], lane=lane)
+        plain.enqueue(name="one")
+    worker.run(wait=0)
+    assert sorted(seen) == [["many"], ["many", "many"], *[["one"]] * 3]
+
+
+def test_fresh_and_returning_jobs_all_run_once_on_several_slots(plain):
+    payloads = ["raise" if number % 37 == 0 else 0 for number in range(200)]
+    add(plain, payloads, timeout=3600)
+    worker_of(plain, sizes, size=20, concurrency=4).run(wait=0)
+    for job in plain.find():
+        assert (job.state, job.attempts) == ("failed" if job.payload else "succeeded", 1)
+        assert (job.output or 1) <= max(1, 20 >> 2 * (job.raw["fence"] - 1))
+
+
+def test_the_kit_runs_batches_through_their_middleware(kit):
+    class Tenfold:
+        def handle_batch(self, _):
+            outputs = yield
+            return [output * 10 for output in outputs]
+
+    queue = acta.Client(kit.url, middleware=[Tenfold()]).queue("plain/q")
+    add(queue, [0] * 5)
+    kit.driver(worker_of(queue, sizes, wait=3600)).run_due()
+    assert results(queue) == [40, 40, 40, 40, 10]
+    add(queue, [0, "bad"])
+    with pytest.raises(ValueError):
+        asyncio.run(kit.driver(worker_of(acta.Client(kit.url).queue("plain/q"), sizes_async)).run_due_async())
+
+
+@pytest.mark.parametrize("options", [{"size": 0}, {"size": 1001}, {"size": 2.0}, {"wait": -1}, {"wait": acta.FOREVER}])
+def test_bad_settings_are_refused(plain, options):
+    with pytest.raises(ValueError, match=f"{min(options)} must be"):
+        worker_of(plain, sizes, **options)
