@@ -1,0 +1,164 @@
+"""Enqueues Django's tasks, and finds their results."""
+
+import json
+from collections.abc import Callable
+from contextvars import copy_context
+from functools import partial
+from typing import Any
+
+from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
+from django.db import connections
+from django.utils import timezone
+
+from .. import _operations, _outbox
+from .._errors import ApiError, BusinessException
+from .._job import Job, Staged
+from .._json import snapshot
+from .._new_items import encode_items
+from .._options import NewItem
+from .._queue import Queue
+from .._wire import is_name
+from .._worker import Worker
+from . import _jobs, _results
+from ._framework import BaseTaskBackend, InvalidTask, TaskResultDoesNotExist, signals, task_backends
+from ._results import Result
+from ._settings import Settings, shared_settings
+
+
+class Backend(BaseTaskBackend):
+    """The `BACKEND` of an entry of `TASKS`. Django's queue NAME is the queue `plain/NAME`."""
+
+    supports_defer = supports_async_task = supports_get_result = supports_priority = True
+
+    def __init__(self, alias: str, params: dict[str, Any]) -> None:
+        super().__init__(alias, params)
+        self._entry = params
+
+    @property
+    def _settings(self) -> Settings:
+        """Not read at the first `@task`, because the middleware may import the module that has it."""
+        return shared_settings(self.alias, self._entry)
+
+    def check(self, **_: Any) -> list[Any]:
+        try:
+            shared_settings(self.alias, self._entry)
+        except ImproperlyConfigured as error:
+            return [checks.Error(str(error), id="acta.E001")]
+        return []
+
+    def enqueue(self, task: Any, args: Any, kwargs: Any) -> Result:
+        """The job exists only if the current transaction commits."""
+        self.validate_task(task)
+        try:
+            _jobs.import_task(task.module_path)
+        except ImportError as error:
+            raise InvalidTask(f"a worker could not import this task: {error}") from error
+        result = _results.ready(task, _results.new_id(task.queue_name), args, kwargs, self.alias)
+        target, items = self._settings.queue(task.queue_name), [_jobs.to_item(result, self._settings.job)]
+        if self._settings.database:
+            connection = connections[self._settings.database]
+            target.enqueue_many_in(connection, items)
+            _after_commit([connection], partial(self._announce, result))
+        else:
+            target._middleware.enqueue(target.name, items, partial(self._send_after_commit, target, result))
+        return result
+
+    def get_result(self, result_id: str) -> Result:
+        result_id = str(result_id)
+        try:
+            result = self._from_ledger(result_id)
+            if not result and self._settings.database:
+                # A relay may move the row between the first two reads.
+                result = self._from_outbox(result_id) or self._from_ledger(result_id)
+        except (BusinessException, ImportError) as error:
+            raise TaskResultDoesNotExist(f"{result_id}: {error}") from error
+        if not result:
+            raise TaskResultDoesNotExist(result_id)
+        return result
+
+    def _send_after_commit(self, target: Queue, result: Result, items: list[NewItem]) -> list[Staged]:
+        def send() -> None:
+            context.run(target._http.run, _operations.enqueue_many(target._path, items, None))
+            self._announce(result)
+
+        in_use, context = connections.all(initialized_only=True), copy_context()
+        if any(each.connection is not None and not (each.in_atomic_block or each.autocommit) for each in in_use):
+            raise ImproperlyConfigured("without autocommit, tasks need the option DATABASE to be part of a transaction")
+        # Now, while an error can still roll the transaction back.
+        items[0]["payload"] = snapshot(items[0]["payload"])
+        _outbox.checked_payload(result.task.module_path, target.name, encode_items(items)[0])
+        _after_commit(in_use, send)
+        return [Staged(None, None)]
+
+    def _announce(self, result: Result) -> None:
+        result.update(enqueued_at=timezone.now())
+        signals.task_enqueued.send(type(self), task_result=result)
+
+    def _from_ledger(self, result_id: str) -> Result | None:
+        try:
+            job = self._find_job(result_id)
+        except ApiError as error:
+            if error.code != "not-found":
+                raise
+            return None
+        name = self._settings.name_of(job.queue) if job else None
+        return _results.of_job(job, name, self.alias) if job and name and self._has_queue(name) else None
+
+    def _find_job(self, result_id: str) -> Job | None:
+        if name := _results.queue_name_in(result_id):
+            return next(self._settings.queue(name).find(key=result_id), None) if self._has_queue(name) else None
+        return self._settings.client.job(result_id) if is_name(result_id) else None
+
+    def _from_outbox(self, result_id: str) -> Result | None:
+        """A page that follows an enqueue may ask for the result before a relay has delivered the job."""
+        connection, table = connections[self._settings.database], self._settings.client._staging.table
+        if not (name := _results.queue_name_in(result_id)):
+            return None
+        if "." not in table and table not in connection.introspection.table_names():
+            return None
+        table = ".".join(map(connection.ops.quote_name, table.split(".")))
+        with connection.cursor() as cursor:
+            cursor.execute(f"SELECT payload FROM {table} WHERE options LIKE %s", [f'%"key":"{result_id}"%'])
+            row = cursor.fetchone()
+        return (
+            _results.of_call(_jobs.read_payload(None, json.loads(row[0])), result_id, name, self.alias) if row else None
+        )
+
+    def _has_queue(self, name: str) -> bool:
+        return name in self.queues if self.queues else is_name(name)
+
+
+def _after_commit(candidates: list[Any], action: Callable[[], None]) -> None:
+    """Act once none of these connections is in a transaction, unless one rolls back."""
+    waiting = {connection for connection in candidates if connection.in_atomic_block}
+
+    def committed(connection: Any) -> None:
+        waiting.discard(connection)
+        if not waiting:
+            action()
+
+    if not waiting:
+        action()
+    for connection in list(waiting):
+        connection.on_commit(partial(committed, connection))
+
+
+def worker(backend: str = "default") -> Worker:
+    """The worker that `acta_worker` runs. Add batch and on-failure handlers to it in a `tasks` module."""
+    return _settings_of(backend).worker
+
+
+def queue(name: str = "default", backend: str = "default") -> Queue:
+    """One of the backend's `QUEUES`, with its client and middleware, for schedules and for jobs of other handlers."""
+    if (known := task_backends[backend].queues) and name not in known:
+        raise ImproperlyConfigured(f"{name!r} is not in QUEUES of TASKS[{backend!r}]: {', '.join(sorted(known))}")
+    return _settings_of(backend).queue(name)
+
+
+def _settings_of(alias: str) -> Settings:
+    backend = task_backends[alias]
+    if isinstance(backend, Backend):
+        return backend._settings
+    # Tests often use another backend, and must still be able to import the modules that register handlers.
+    return shared_settings(alias, {"QUEUES": sorted(backend.queues)})

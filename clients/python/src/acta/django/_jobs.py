@@ -1,0 +1,90 @@
+"""A Django task as a job."""
+
+import math
+import re
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from django.utils import timezone
+from django.utils.module_loading import import_string
+from typing_extensions import Unpack
+
+from .._errors import BusinessException
+from .._new_items import encode_items
+from .._options import ItemOptions, NewItem, check_options
+from ._framework import base
+
+T = TypeVar("T")
+
+# The others are Django's to set, or would leave a result's id without its job.
+_OPTIONS = ("backoff", "cost", "expires_at", "lane", "lease", "max_attempts", "metadata", "retryable", "timeout")
+_ATTRIBUTE = "_acta_options"
+# Django has 201 priorities and the ledger 101. Those up to this far from zero stay distinct.
+_EXACT_PRIORITIES = 25
+
+
+def options(**given: Unpack[ItemOptions]) -> Callable[[T], T]:
+    """Give a task's jobs options that Django has no name for, such as `max_attempts`, `timeout` and `cost`.
+
+    It goes above or below `@task`. Other backends ignore it.
+    """
+    check_task_options(given)
+
+    def decorate(task: T) -> T:
+        setattr(getattr(task, "func", task), _ATTRIBUTE, given)
+        return task
+
+    return decorate
+
+
+def check_task_options(given: ItemOptions) -> ItemOptions:
+    if others := set(given).difference(_OPTIONS):
+        raise TypeError(f"a Django task cannot have the option {min(others)!r}; use {', '.join(_OPTIONS)}")
+    check_options("options", "plain/", encode_items([{"payload": None, **given}])[0])
+    return given
+
+
+def to_item(result: Any, defaults: ItemOptions) -> NewItem:
+    task = result.task
+    payload = {"task": task.module_path, "args": result.args, "kwargs": result.kwargs, "priority": task.priority}
+    if run_at := task.run_after:
+        payload["run_after"] = run_at.isoformat()
+        run_at = run_at if timezone.is_aware(run_at) else timezone.make_aware(run_at, timezone.get_default_timezone())
+    own: ItemOptions = getattr(task.func, _ATTRIBUTE, ItemOptions())
+    return {
+        **defaults,
+        **own,
+        "metadata": {**defaults.get("metadata", {}), **own.get("metadata", {})},
+        "name": re.sub(r"[^A-Za-z0-9._]", "-", task.module_path)[-100:].lstrip("._-") or "task",
+        "key": result.id,
+        "payload": payload,
+        "priority": _ledger_priority(int(task.priority)),
+        "run_at": run_at,
+    }
+
+
+def read_payload(name: str | None, payload: Any) -> dict[str, Any]:
+    """A job from elsewhere, such as a schedule's, needs only the task's path as its name."""
+    call: dict[str, Any] = {"task": name, "args": [], "kwargs": {}, "priority": None, "run_after": None}
+    if payload is None or (isinstance(payload, dict) and payload.keys() <= call.keys()):
+        call.update(payload or {})
+        if isinstance(call["task"], str) and isinstance(call["args"], list) and isinstance(call["kwargs"], dict):
+            return call
+    raise BusinessException(
+        f'{name} has no handler, or is a Django task whose payload is not like {{"args": [], "kwargs": {{}}}}',
+        "invalid-payload",
+    )
+
+
+def import_task(path: str) -> Any:
+    """Whoever may add jobs must not be able to call any function."""
+    task = import_string(path)
+    if not isinstance(task, base.Task):
+        raise ImportError(f"{path} is not a task; make @task its outermost decorator")
+    return task
+
+
+def _ledger_priority(priority: int) -> int:
+    exact = min(abs(priority), _EXACT_PRIORITIES)
+    distance = exact + math.ceil((abs(priority) - exact) / 3)
+    return 50 + distance if priority > 0 else 50 - distance

@@ -1,0 +1,96 @@
+"""The handler that runs Django's tasks."""
+
+import inspect
+import traceback
+from functools import lru_cache
+from typing import Any
+
+from asgiref.sync import sync_to_async
+from django.utils import timezone
+
+from .._errors import AttemptTimedOut, Cancelled, LeaseLost, UnsavableResult
+from .._handlers import Registration
+from .._item import Item
+from .._outcome import from_exception
+from . import _results
+from ._framework import base, normalize_json, signals, task_backends
+from ._jobs import import_task
+
+
+class TaskHandler(Registration):
+    """It takes every job name, because a task may be in any module."""
+
+    def __init__(self, alias: str) -> None:
+        super().__init__(self._handle)
+        self._alias = alias
+
+    def is_async(self, item: Item) -> bool:
+        path = item.payload.get("task") if isinstance(item.payload, dict) else None
+        try:
+            return _is_async(path or item.name)
+        except (Exception, SystemExit):  # The call then fails its job in the same way.
+            return False
+
+    def _handle(self, item: Item) -> Any:
+        attempt = _Attempt(task_backends[self._alias], item)
+        return attempt.run_async() if inspect.iscoroutinefunction(attempt.result.task.func) else attempt.run()
+
+
+@lru_cache(maxsize=1024)
+def _is_async(path: str) -> bool:
+    return inspect.iscoroutinefunction(import_task(path).func)
+
+
+class _Attempt:
+    def __init__(self, backend: Any, item: Item) -> None:
+        self.result = _results.of_job(item, backend._settings.name_of(item.queue), backend.alias)
+        self._sender = type(backend)
+        self._item = item
+
+    def run(self) -> Any:
+        self._send(signals.task_started)
+        try:
+            return self._succeed(self._call())
+        except (Exception, SystemExit) as error:
+            self._fail(error)
+            raise
+
+    async def run_async(self) -> Any:
+        """The signals' receivers may use the ORM."""
+        await sync_to_async(self._send)(signals.task_started)
+        try:
+            return await sync_to_async(self._succeed)(await self._call())
+        except (Exception, SystemExit) as error:
+            await sync_to_async(self._fail)(error)
+            raise
+
+    def _call(self) -> Any:
+        result = self.result
+        context = [base.TaskContext(task_result=result)] if result.task.takes_context else []
+        return result.task.func(*context, *result.args, **result.kwargs)
+
+    def _succeed(self, value: Any) -> Any:
+        try:
+            output = normalize_json(value)
+        except (TypeError, ValueError) as error:
+            raise UnsavableResult(f"the task's return value is not JSON: {error}") from error
+        self._finish(status=_results.Status.SUCCESSFUL, _return_value=output)
+        return output
+
+    def _fail(self, error: BaseException) -> None:
+        """A task that will run again has not finished."""
+        if isinstance(error, Cancelled | LeaseLost) and not isinstance(error, AttemptTimedOut):
+            return
+        if not self._item._failure_log.may_be_final(from_exception(error)):
+            return
+        path, text = f"{type(error).__module__}.{type(error).__qualname__}", "".join(traceback.format_exception(error))
+        self.result.errors.append(base.TaskError(exception_class_path=path, traceback=text))
+        self._finish(status=_results.Status.FAILED)
+
+    def _finish(self, **values: Any) -> None:
+        self.result.update(finished_at=timezone.now(), **values)
+        self._send(signals.task_finished)
+
+    def _send(self, signal: Any) -> None:
+        """A receiver's error is logged, and does not decide the job."""
+        signal.send_robust(self._sender, task_result=self.result)

@@ -1,0 +1,87 @@
+"""The client, queues and worker that one entry of `TASKS` describes."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.core.signals import setting_changed
+from django.utils.module_loading import import_string
+
+from .._client import Client
+from .._options import ItemOptions
+from .._queue import Queue
+from .._wire import NAME_RULE, is_name
+from .._worker import Worker
+from ._jobs import check_task_options
+from ._running import TaskHandler
+
+_OPTIONS = ("CLIENT", "DATABASE", "JOB", "MIDDLEWARE", "QUEUE_PREFIX", "WORKER")
+# A web request must not hang for the client's usual minute.
+_TIMEOUT = 10
+
+
+class Settings:
+    def __init__(self, alias: str, entry: Mapping[str, Any]) -> None:
+        self._alias = alias
+        options = entry.get("OPTIONS", {})
+        with self._reading("OPTIONS"):
+            if unknown := options.keys() - _OPTIONS:
+                raise ValueError(f"{min(unknown)!r} is not one of {', '.join(_OPTIONS)}")
+        with self._reading("DATABASE"):
+            self.database: str | None = options.get("DATABASE")
+            if self.database is not None and self.database not in settings.DATABASES:
+                raise ValueError(f"{self.database!r} is not in DATABASES")
+        with self._reading("JOB"):
+            # As with Django's own backends, a task is not retried unless the project asks for that.
+            self.job: ItemOptions = {"max_attempts": 1, **check_task_options(options.get("JOB", {}))}
+        with self._reading("MIDDLEWARE"):
+            middleware = [import_string(path)() for path in _as_list(options.get("MIDDLEWARE", []))]
+        with self._reading("CLIENT or MIDDLEWARE"):
+            self.client = Client(**{"timeout": _TIMEOUT, **options.get("CLIENT", {})}, middleware=middleware)
+        self._prefix = options.get("QUEUE_PREFIX", "")
+        with self._reading("QUEUES"):
+            queues = [self.queue(name) for name in _as_list(entry.get("QUEUES") or ["default"])]
+        with self._reading("WORKER"):
+            self.worker = Worker(dict.fromkeys(queues, 1), **options.get("WORKER", {}))
+        self.worker._handlers.add(None, TaskHandler(alias))
+
+    def queue(self, name: str) -> Queue:
+        if not is_name(self._prefix + name):
+            raise ValueError(f"invalid queue name {self._prefix + name!r}: use {NAME_RULE}")
+        return self.client.queue(f"plain/{self._prefix}{name}")
+
+    def name_of(self, queue: str) -> str | None:
+        """Django's name for a qualified queue, if it has one."""
+        start = f"plain/{self._prefix}"
+        return queue.removeprefix(start) if queue.startswith(start) else None
+
+    @contextmanager
+    def _reading(self, name: str) -> Iterator[None]:
+        try:
+            yield
+        except (ImportError, TypeError, ValueError) as error:
+            raise ImproperlyConfigured(f"{name} of TASKS[{self._alias!r}]: {error}") from error
+
+
+def _as_list(value: Any) -> list[str]:
+    if isinstance(value, str | Mapping) or not all(isinstance(member, str) for member in value):
+        raise TypeError(f"expected a list of strings, not {value!r}")
+    return list(value)
+
+
+# Django creates a backend for each thread and async request. They share one client and its connections.
+_by_alias: dict[str, Settings] = {}
+
+
+def shared_settings(alias: str, entry: Mapping[str, Any]) -> Settings:
+    return _by_alias.get(alias) or _by_alias.setdefault(alias, Settings(alias, entry))
+
+
+def _forget(setting: str, **_: object) -> None:
+    if setting == "TASKS":
+        _by_alias.clear()
+
+
+setting_changed.connect(_forget)

@@ -1,0 +1,85 @@
+"""`acta-worker` for a Django project."""
+
+import argparse
+import os
+import sys
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management.base import BaseCommand, CommandError
+from django.utils.module_loading import autodiscover_modules
+
+from .... import _command
+from ...._logging import configure_logging
+from ...._served import Served
+from ...._supervisor import MISCONFIGURED
+from ...._worker import Worker
+from ..._backend import Backend, queue, worker
+from ..._framework import task_backends
+from ..._reloading import supervise_with_reloads
+
+
+class Command(BaseCommand):
+    help = "Runs the project's tasks until Ctrl+C or SIGTERM."
+
+    def add_arguments(self, parser: argparse.ArgumentParser) -> None:
+        parser.add_argument(
+            "queues",
+            nargs="*",
+            metavar="QUEUE[=WEIGHT]",
+            help="in strict order, or by weight; by default, all of QUEUES with equal weights",
+        )
+        parser.add_argument("--backend", default="default", help="the entry of TASKS")
+        parser.add_argument(
+            "--reload",
+            action=argparse.BooleanOptionalAction,
+            help="restart when the code changes; by default, with DEBUG and without --until-idle",
+        )
+        _command.add_options(parser)
+
+    def handle(self, *, queues: list[str], backend: str, reload: bool | None, **options: Any) -> None:
+        # Other processes get these, and `call_command` may pass streams.
+        arguments = argparse.Namespace(**{**options, "stdout": None, "stderr": None})
+        try:
+            _choose_queues(backend, queues)
+            if reload and arguments.until_idle:
+                raise ValueError("--reload keeps the worker running, so leave out --until-idle")
+        except (ImproperlyConfigured, ValueError) as error:
+            raise CommandError(error, returncode=MISCONFIGURED) from error
+        if reload is None:
+            reload = settings.DEBUG and not arguments.until_idle and "DJANGO_SETTINGS_MODULE" in os.environ
+        run = _run_with_reloads if reload else _command.run_workers
+        if status := run(partial(_load, backend, queues), arguments):
+            sys.exit(status)
+
+
+def _run_with_reloads(load: _command.Load, arguments: argparse.Namespace) -> int:
+    with suppress(Exception):  # This only finds the modules to watch. The worker reports their errors.
+        load()
+    configure_logging(arguments.log_level)
+    try:
+        return supervise_with_reloads(partial(_command.work, load, arguments), arguments.processes)
+    except KeyboardInterrupt:
+        return _command.INTERRUPTED
+
+
+def _load(alias: str, queues: list[str]) -> list[Worker]:
+    autodiscover_modules("tasks")
+    return [worker(alias)._serving(_choose_queues(alias, queues))]
+
+
+def _choose_queues(alias: str, queues: list[str]) -> Served:
+    if not isinstance(task_backends[alias], Backend):
+        raise ImproperlyConfigured(f"the BACKEND of TASKS[{alias!r}] must be 'acta.django.Backend'")
+    if not any("=" in text for text in queues):
+        return Served([queue(name, alias) for name in queues]) if queues else worker(alias)._served
+    weights = {}
+    for text in queues:
+        name, _, weight = text.partition("=")
+        if not weight.isdecimal():
+            raise ValueError(f"{text!r} has no weight; give one to every queue, as in mail=3 default=1")
+        weights[queue(name, alias)] = int(weight)
+    return Served(weights)

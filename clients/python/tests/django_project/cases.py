@@ -1,0 +1,193 @@
+"""The backend's tests, which test_django.py runs in a copy of this project."""
+
+import asyncio
+import json
+import subprocess
+import sys
+from contextlib import suppress
+from datetime import timedelta
+from pathlib import Path
+
+import django
+import pytest
+from django.conf import settings
+from django.core.management import CommandError, call_command
+from django.db import connection, transaction
+from django.test import override_settings
+from django.utils import timezone
+
+import acta.django
+from acta.django._framework import TaskResultDoesNotExist, signals
+from chores import tasks
+from support import TIMEOUT, eventually
+
+django.setup()
+pytestmark = pytest.mark.usefixtures("acta_server")
+
+
+def configured(**options):
+    return override_settings(TASKS={"default": {**settings.TASKS["default"], "OPTIONS": options}})
+
+
+def work(*arguments):
+    tasks.calls.clear()
+    call_command("acta_worker", "--until-idle", *arguments)
+    return tasks.calls
+
+
+def fresh(result):
+    result.refresh()
+    return result
+
+
+def test_a_result_follows_its_task():
+    result = tasks.echo.using(priority=7, queue_name="mail").enqueue(1, two=(2,))
+    assert (fresh(result).status, result.attempts, result.started_at) == ("READY", 0, None)
+    work()
+    assert (fresh(result).return_value, result.attempts) == ([[1], {"two": [2]}], 1)
+    assert result.enqueued_at <= result.started_at <= result.finished_at
+    assert asyncio.run(tasks.echo.aget_result(result.id)) == result
+    for unknown in ("", "..", "a/b", 123, f"{'0' * 24}-default", f"{'0' * 24}-unknown"):
+        with pytest.raises(TaskResultDoesNotExist):
+            tasks.echo.get_result(unknown)
+
+
+def test_priorities_and_queues_set_the_order():
+    priorities = [-100, -50, -1, 0, 1, 2, 25, 26, 100]
+    for priority in priorities:
+        tasks.echo.using(priority=priority).enqueue(priority)
+    tasks.echo.using(queue_name="mail").enqueue("mail")
+    assert work("mail", "default") == ["mail", *reversed(priorities)]
+
+
+@pytest.mark.parametrize("has_zones", [True, False])
+def test_a_deferred_task_waits(acta_server, has_zones):
+    with override_settings(USE_TZ=has_zones):
+        result = tasks.echo.using(run_after=timezone.now() + timedelta(hours=2)).enqueue()
+        for status in ("READY", "SUCCESSFUL"):
+            acta_server.driver(acta.django.worker()).skip(4000)
+            assert fresh(result).status == status
+        assert result.finished_at > tasks.echo.get_result(result.id).task.run_after - timedelta(seconds=1)
+
+
+def test_errors_retries_and_signals(acta_server):
+    def record(task_result, **_):
+        connection.ensure_connection()
+        seen.setdefault(task_result.id, []).append(task_result.status)
+
+    seen = {}
+    for signal in (signals.task_enqueued, signals.task_started, signals.task_finished):
+        signal.connect(record)
+    failed, retried = asyncio.run(tasks.parse.aenqueue("{")), tasks.flaky.enqueue()
+    acta_server.driver(acta.django.worker(), raise_errors=False).skip(3600)
+    assert (fresh(failed).status, failed.errors[0].exception_class) == ("FAILED", json.JSONDecodeError)
+    assert "in parse" in failed.errors[0].traceback
+    assert fresh(retried).return_value == [1, retried.id]
+    assert seen == {
+        failed.id: ["READY", "RUNNING", "FAILED"],
+        retried.id: ["READY", "RUNNING", "RUNNING", "SUCCESSFUL"],
+    }
+
+
+def test_a_job_from_elsewhere_can_name_only_a_task(acta_client):
+    good, bad = acta.django.queue().enqueue_many({"name": name} for name in ("chores.tasks.version", "os.getpid"))
+    work()
+    assert tasks.version.get_result(good.id).return_value == "first"
+    assert "is not a task" in acta_client.job(bad.id).failure.message
+
+
+def test_a_task_is_sent_once_every_transaction_has_committed(acta_server):
+    with suppress(KeyError), transaction.atomic("other"):
+        with transaction.atomic():
+            tasks.echo.enqueue("the outer one rolls back")
+        raise KeyError
+    with transaction.atomic():
+        result = tasks.echo.enqueue("kept")
+        with pytest.raises(ValueError, match="bytes; up to"), transaction.atomic():
+            tasks.echo.enqueue("its savepoint rolls back")
+            tasks.echo.enqueue("x" * 2**20)
+        assert fresh(result).enqueued_at is None
+        acta_server.assert_enqueued(count=0)
+    assert result.enqueued_at
+    assert work() == ["kept"]
+
+
+def test_a_task_in_the_outbox_has_a_result(acta_server):
+    connection.cursor().executescript(acta_server.outbox_ddl("sqlite"))
+    with configured(DATABASE="default", QUEUE_PREFIX="shop-"):
+        with transaction.atomic():
+            tasks.echo.enqueue("lost")
+            transaction.set_rollback(True)
+        result = tasks.echo.enqueue("kept")
+        assert tasks.echo.get_result(result.id).args == ["kept"]
+        acta_server.relay("default.db")
+        acta_server.assert_enqueued(queue="plain/shop-default")
+        assert (work(), fresh(result).status) == (["kept"], "SUCCESSFUL")
+
+
+def test_async_tasks_have_their_own_threads_and_close_their_connections():
+    results = [tasks.meet.enqueue(), tasks.meet.enqueue()]
+    assert [used.connection for used in set(work("--concurrency", "2"))] == [None, None]
+    assert [fresh(result).status for result in results] == ["SUCCESSFUL"] * 2
+
+
+@pytest.mark.parametrize("isolation", [False, True])
+def test_middleware_reaches_an_async_task(isolation):
+    with configured(MIDDLEWARE=["chores.tasks.French"], WORKER={"isolation": isolation}):
+        result = tasks.language.enqueue()
+        work()
+        assert fresh(result).return_value == "fr"
+
+
+def test_mistakes_are_explained():
+    mistakes = {"URL": "x", "DATABASE": "none", "JOB": {"key": "k"}, "MIDDLEWARE": "a.B", "WORKER": {"threads": 1}}
+    for name, value in mistakes.items():
+        with configured(**{name: value}), pytest.raises(CommandError, match=name):
+            call_command("check")
+    for message, arguments in {"not in QUEUES": ["male"], "no weight": ["mail=2", "default"]}.items():
+        with pytest.raises(CommandError, match=message):
+            work(*arguments)
+
+
+def test_the_worker_reloads_and_outlives_a_syntax_error():
+    def version():
+        result = tasks.version.enqueue()
+        eventually(lambda: fresh(result).is_finished)
+        return result.return_value
+
+    source, log = Path("chores/tasks.py"), Path("log")
+    command = [sys.executable, "-m", "django", "acta_worker"]
+    with log.open("w") as errors, subprocess.Popen(command, stderr=errors) as process:
+        try:
+            assert version() == "first"
+            Path("chores/models.py").write_text("def")
+            eventually(lambda: "starts again when the code changes" in log.read_text())
+            source.write_text(source.read_text().replace('"first"', '"second"'))
+            Path("chores/models.py").unlink()
+            assert version() == "second"
+        finally:
+            process.terminate()
+        assert process.wait(TIMEOUT) == 0
+
+
+def test_an_instrumented_request_leads_to_one_trace_and_one_report():
+    """Last, because the instrumentation stays."""
+    from django.http import HttpResponse
+    from django.test import Client
+    from django.urls import path
+    from opentelemetry import trace
+
+    import instrumented
+
+    class Urls:
+        urlpatterns = (path("", transaction.atomic(lambda _: HttpResponse(tasks.parse.enqueue("{").id))),)
+
+    trace.set_tracer_provider(instrumented.provider)
+    instrumented.instrument("Django", "HTTPXClient", "SQLite3", "Threading", "Asyncio")
+    instrumented.start_sentry()
+    with override_settings(ROOT_URLCONF=Urls):
+        Client().get("/")
+    work()
+    traces = {span.kind.name: span.context.trace_id for span in instrumented.spans.get_finished_spans()}
+    assert traces["CONSUMER"] == traces["SERVER"]
+    assert [event["exception"]["values"][-1]["type"] for event in instrumented.events] == ["JSONDecodeError"]

@@ -1,0 +1,8 @@
+import django
+
+DEBUG = True
+SECRET_KEY = "test"
+INSTALLED_APPS = ["acta.django", "chores", *["django_tasks"] * (django.VERSION < (6,))]
+DATABASES = {name: {"ENGINE": "django.db.backends.sqlite3", "NAME": f"{name}.db"} for name in ("default", "other")}
+TASKS = {"default": {"BACKEND": "acta.django.Backend", "QUEUES": ["default", "mail"]}}
+ALLOWED_HOSTS = ["testserver"]
