@@ -4,6 +4,7 @@ import type { JobDefinition } from "./definition.js";
 import { refuseUnknown, ValidationError } from "./errors.js";
 import { type CheckedItem, checkItem, JOB_OPTIONS, type NamedItem } from "./items.js";
 import { decode } from "./json.js";
+import { inheritedMetadata } from "./metadata.js";
 import { isThenable, validate } from "./schema.js";
 
 /** Where jobs go. */
@@ -13,24 +14,22 @@ export interface Target {
 }
 
 export interface Batch {
+  target: Target;
   items: CheckedItem[];
   /** Set if the validator is asynchronous. The items are valid only once it has resolved. */
   validating: Promise<unknown> | undefined;
 }
 
 const ITEM = ["payload", ...JOB_OPTIONS];
-const NAMED_ITEM = ["name", ...ITEM];
+export const NAMED_ITEM = ["name", ...ITEM];
 
 /** With `single`, errors name no position. */
-export function prepare(
-  { queue, definition }: Target,
-  given: Iterable<NamedItem>,
-  most: number,
-  single = false,
-): Batch {
+export function prepare(target: Target, given: Iterable<NamedItem>, most: number, single = false): Batch {
   if (typeof (given as Partial<Iterable<unknown>> | null)?.[Symbol.iterator] !== "function") {
     throw new ValidationError("items must be an array or another iterable of objects such as { payload }");
   }
+  const { queue, definition } = target;
+  const inherited = inheritedMetadata();
   const items: CheckedItem[] = [];
   const validations: Promise<unknown>[] = [];
   for (const item of given) {
@@ -38,12 +37,12 @@ export function prepare(
     const position = `items[${items.length}]`;
     const prefix = single ? "" : `${position}.`;
     refuseUnknown(item, definition ? ITEM : NAMED_ITEM, position);
-    const checked = checkItem(queue, prefix, item, definition?.name ?? item.name, definition?.defaults);
+    const checked = checkItem(queue, prefix, item, definition?.name ?? item.name, definition?.defaults, inherited);
     items.push(checked);
     const verdict = validateStored(definition, `${prefix}payload`, checked.payload);
     if (isThenable(verdict)) validations.push(handled(Promise.resolve(verdict)));
   }
-  return { items, validating: validations.length > 0 ? handled(Promise.all(validations)) : undefined };
+  return { target, items, validating: validations.length > 0 ? handled(Promise.all(validations)) : undefined };
 }
 
 /** Validates the payload as the worker will read it, so that a `Date` which has become a string is noticed now. */

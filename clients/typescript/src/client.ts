@@ -11,7 +11,8 @@ import type { ChildCounts, Graph, Job, JobRef, LinkedJob, LinkStatus, Retried } 
 import { isFinished, toChildCounts, toJob, toLinkedJob } from "./job.js";
 import { encode, type Stored, withMember } from "./json.js";
 import { guard, type Logger } from "./logger.js";
-import { checkFlag, jobPath, keyHeader, qualify } from "./names.js";
+import { type Hooks, hooksOf, type Middleware } from "./middleware.js";
+import { checkFlag, jobPath, keyHeader } from "./names.js";
 import { Producer } from "./producer.js";
 import { Queue } from "./queue.js";
 import { deleteSchedule, putSchedule, type Schedule, type ScheduleOptions, toSchedule } from "./schedules.js";
@@ -21,6 +22,7 @@ import { checkTable } from "./transaction/outbox.js";
 import { MAX_TRY_MS, Transport } from "./transport.js";
 import { Watch } from "./watch.js";
 import type { Wire } from "./wire.js";
+import type { WorkerQueues } from "./worker/order.js";
 import { Worker, type WorkerOptions } from "./worker/worker.js";
 
 export interface ClientOptions {
@@ -36,8 +38,10 @@ export interface ClientOptions {
   outbox?: string | undefined;
   /** Whether an enqueue with a `connection` notifies a PostgreSQL ledger's workers at the commit. */
   wake?: boolean | undefined;
-  /** Takes the warnings, instead of `console`. */
+  /** Takes the warnings and the final failures of jobs, instead of `console`. */
   logger?: Logger | undefined;
+  /** Hooks around its enqueues and the handlers of its workers. The first is outermost. */
+  middleware?: readonly Middleware[] | undefined;
 }
 
 /** `timeout` bounds the request for each page. */
@@ -56,18 +60,21 @@ type Of<Input, Result = unknown> = JobDefinition<Input, Result, unknown>;
 export class Client {
   readonly #http: Http;
   readonly #producer: Producer;
+  readonly #hooks: Hooks;
 
   constructor(options: ClientOptions = {}) {
-    refuseUnknown(options, ["url", "token", "ca", "timeout", "outbox", "wake", "logger"]);
+    refuseUnknown(options, ["url", "token", "ca", "timeout", "outbox", "wake", "logger", "middleware"]);
     const { url = process.env.ACTA_URL || "http://127.0.0.1:7878", token = process.env.ACTA_TOKEN ?? "" } = options;
     const { ca, timeout = "30s", outbox, wake = false, logger } = options;
     const pems = ca === undefined ? ca : [ca].flat().map((pem) => Buffer.from(pem));
     const guarded = guard(logger);
     this.#http = new Http(new Transport(url, token, pems, guarded), limitMs("timeout", timeout), guarded);
+    this.#hooks = hooksOf("the client's middleware", options.middleware);
     this.#producer = new Producer(
       this.#http,
       outbox === undefined ? outbox : checkTable(outbox),
       checkFlag("wake", wake),
+      this.#hooks.enqueue,
     );
   }
 
@@ -84,9 +91,9 @@ export class Client {
     return new Queue(this.#http, this.#producer, name);
   }
 
-  /** Makes a worker for a queue. Give it handlers, then run it. */
-  worker(queue: string | Queue, options: WorkerOptions = {}): Worker {
-    return new Worker(this.#http, queue instanceof Queue ? queue.name : qualify(queue), options);
+  /** Makes a worker for a queue, or for several that share its concurrency. Give it handlers, then run it. */
+  worker(queues: WorkerQueues, options: WorkerOptions = {}): Worker {
+    return new Worker(this.#http, this.#hooks, queues, options);
   }
 
   /** Adds one job. */
@@ -167,7 +174,7 @@ export class Client {
 
   /**
    * Yields the job now, and whenever its state, attempts or progress have changed, until it has finished. `timeout` bounds
-   * the wait for each change, which has no bound by default.
+   * the wait for each change, which has no bound by default. Quick changes may arrive as one.
    */
   async *follow(job: string | JobRef, options: CallOptions = {}): AsyncGenerator<Job, void> {
     refuseUnknown(options, CALL_OPTIONS);

@@ -1,3 +1,4 @@
+import { brand } from "./copies.js";
 import { refuseUnknown, ValidationError } from "./errors.js";
 import { checkOptions, DEFAULTS, type JobDefaults } from "./items.js";
 import type { JobRef } from "./job.js";
@@ -14,7 +15,6 @@ export interface JobSpecification<Input, Payload> {
 }
 
 declare const TYPES: unique symbol;
-const BRAND = Symbol.for("acta-client.definition");
 
 /** A kind of job, from `defineJob`. Producers pass an `Input`, and the handler turns a `Payload` into a `Result`. */
 export class JobDefinition<Input = unknown, Result = unknown, Payload = Input> {
@@ -39,7 +39,6 @@ export class JobDefinition<Input = unknown, Result = unknown, Payload = Input> {
     refuseUnknown(defaults, DEFAULTS, "defaults");
     checkOptions(this.queue, "defaults.", DEFAULTS, defaults);
     this.defaults = { ...defaults };
-    Object.defineProperty(this, BRAND, { value: true });
   }
 
   /** The same definition, with the type of its result. */
@@ -63,9 +62,10 @@ export function defineJob<Input = unknown, Result = unknown, Payload = Input>(
   return new JobDefinition(specification);
 }
 
-/** Not `instanceof`: a bundler's hot reload may load the package again while the application keeps its client. */
+brand({ definition: JobDefinition });
+
 export function isDefinition(value: unknown): value is JobDefinition {
-  return typeof value === "object" && value !== null && BRAND in value;
+  return value instanceof JobDefinition;
 }
 
 export function checkDefinition(definition: JobDefinition): JobDefinition {

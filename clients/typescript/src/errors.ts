@@ -1,3 +1,4 @@
+import { brand } from "./copies.js";
 import type { Job } from "./job.js";
 import { type Duration, milliseconds } from "./time.js";
 
@@ -36,6 +37,15 @@ export class ApiError extends ActaError {
     readonly field?: string,
   ) {
     super(field ? `${field}: ${detail}` : detail);
+  }
+}
+
+/** The queue has reached its `maxBacklog`, and nothing was added. The client does not retry; you may, later. */
+export class QueueFullError extends ApiError {
+  override name = "QueueFullError";
+
+  constructor(detail: string) {
+    super(detail, 429, "queue-full");
   }
 }
 
@@ -126,11 +136,33 @@ export class SystemError extends Error {
   }
 }
 
+brand({
+  ActaError,
+  ApiError,
+  AttachmentError,
+  AttemptTimeoutError,
+  BusinessError,
+  CancelledError,
+  JobFailedError,
+  LeaseLostError,
+  QueueFullError,
+  ShutdownError,
+  Suspension,
+  SystemError,
+  TimeoutError,
+  UnavailableError,
+  ValidationError,
+});
+
+export function checkObject(value: unknown, what: string): asserts value is object {
+  if (Object.prototype.toString.call(value) !== "[object Object]")
+    throw new ValidationError(`${what} must be an object`);
+}
+
 /** Refuses anything but an object whose keys are all `known`. It never quotes a value, which could be a token. */
 export function refuseUnknown(options: unknown, known: readonly string[], what = "the options"): void {
-  if (Object.prototype.toString.call(options) !== "[object Object]")
-    throw new ValidationError(`${what} must be an object`);
-  for (const name of Object.keys(options as object)) {
+  checkObject(options, what);
+  for (const name of Object.keys(options)) {
     if (!known.includes(name)) {
       throw new ValidationError(
         `unknown option ${JSON.stringify(name)} in ${what}; expected one of ${known.join(", ")}`,
@@ -139,13 +171,11 @@ export function refuseUnknown(options: unknown, known: readonly string[], what =
   }
 }
 
-/** The message of whatever was thrown. */
-export function messageOf(error: unknown): string {
-  try {
-    const message = (error as { message?: unknown } | null | undefined)?.message;
-    if (typeof message === "string") return message;
-    return typeof error === "string" ? error : (JSON.stringify(error) ?? String(error));
-  } catch {
-    return "an error that cannot be printed";
-  }
+/** Rethrows the error of a request, with advice if the server does not know its route or one of its fields. */
+export function explainOlderServer(feature: string): (error: unknown) => never {
+  return (error) => {
+    if (!(error instanceof ApiError && /no such route|unknown field/.test(error.message))) throw error;
+    const detail = `${feature} needs a newer server; upgrade \`orchestrator serve\` (${error.message})`;
+    throw new ApiError(detail, error.status, error.code);
+  };
 }

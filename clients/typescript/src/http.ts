@@ -1,7 +1,7 @@
 // Requests with retries, and the errors of the API.
 
 import { bounded, type CallOptions, pause, type Scope } from "./bounds.js";
-import { ActaError, ApiError, LeaseLostError, UnavailableError } from "./errors.js";
+import { ActaError, ApiError, LeaseLostError, QueueFullError, UnavailableError } from "./errors.js";
 import { decode } from "./json.js";
 import type { Logger } from "./logger.js";
 import { type Address, type Exchange, type RawResponse, type Transport, TRY_MS } from "./transport.js";
@@ -101,6 +101,7 @@ export class Http {
     const problem: Partial<Record<keyof Wire<"Problem">, unknown>> = body ?? {};
     const said = (value: unknown) => (typeof value === "string" ? this.#transport.redact(value) : undefined);
     const heading = `HTTP ${status} from ${this.#transport.host}`;
+    if (problem.code === "queue-full") throw new QueueFullError(said(problem.detail) ?? heading);
     if (TRANSIENT.has(status)) throw new UnavailableError(said(problem.detail) ?? heading);
     const advice =
       status === 407 ? "; check the user and password in the proxy's URL" : " is not an Acta response; check the URL";

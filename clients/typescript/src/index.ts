@@ -16,6 +16,7 @@ export {
   type Issue,
   JobFailedError,
   LeaseLostError,
+  QueueFullError,
   ShutdownError,
   Suspension,
   SystemError,
@@ -24,15 +25,39 @@ export {
   ValidationError,
 } from "./errors.js";
 export type { Item, JobDefaults, JobOptions, NamedItem, RunOptions } from "./items.js";
-export type { ChildCounts, Failure, Graph, Job, JobRef, JobState, LinkedJob, LinkStatus, Retried } from "./job.js";
+export type {
+  ChildCounts,
+  Failure,
+  FinalFailure,
+  Graph,
+  Job,
+  JobRef,
+  JobState,
+  LinkedJob,
+  LinkStatus,
+  Retried,
+} from "./job.js";
 export type { Stored } from "./json.js";
 export type { Logger } from "./logger.js";
+export type { Metadata } from "./metadata.js";
+export type { Enqueue, Middleware } from "./middleware.js";
 export type { FindOptions, Queue } from "./queue.js";
 export type { Schedule, ScheduleOptions } from "./schedules.js";
 export type { Schema } from "./schema.js";
 export type { Duration, Time } from "./time.js";
 export type { Connection, Dialect, QueryFunction } from "./transaction/connection.js";
 export type { ActiveJob, Children, Spawned, SpawnOptions, WaitOptions } from "./worker/active-job.js";
-export type { Remainder } from "./worker/intake.js";
+export type { HoldOptions } from "./worker/hold.js";
 export type { Isolation } from "./worker/isolation/options.js";
-export type { Handler, Worker, WorkerOptions, WorkerRunOptions } from "./worker/worker.js";
+export type { WorkerQueues } from "./worker/order.js";
+export type { Remainder } from "./worker/remainder.js";
+export type {
+  BatchHandler,
+  BatchOptions,
+  BatchResults,
+  FailureHandler,
+  Handler,
+  Worker,
+  WorkerOptions,
+  WorkerRunOptions,
+} from "./worker/worker.js";

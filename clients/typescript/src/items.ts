@@ -4,6 +4,7 @@ import { checkSources, type NewAttachment, type Source } from "./attachments/sou
 import { refuseUnknown, ValidationError } from "./errors.js";
 import type { JobRef } from "./job.js";
 import { encode, withMember } from "./json.js";
+import { mergeMetadata, type Metadata } from "./metadata.js";
 import { checkChoice, checkFlag, checkId, checkInteger, checkLabel, checkName } from "./names.js";
 import { type Duration, formatMoment, type Moment, moment, span, type Time } from "./time.js";
 import type { Wire } from "./wire.js";
@@ -21,6 +22,13 @@ export interface RunOptions {
   lease?: Duration | undefined;
   /** How long an attempt may take. Other interfaces call it `timeout`, which here bounds a call. */
   attemptTimeout?: Duration | undefined;
+  /**
+   * Context for middleware and handlers: up to 32 entries and 4,096 bytes. Jobs that this one's handler adds inherit it.
+   * A value that is `undefined` is left out.
+   */
+  metadata?: Readonly<Record<string, string | undefined>> | undefined;
+  /** How many units of a rate limit each start uses, from 1 to 1,000,000. */
+  cost?: number | undefined;
 }
 
 export interface JobOptions extends RunOptions {
@@ -49,7 +57,10 @@ export interface JobOptions extends RunOptions {
   ref?: string | undefined;
   /** A W3C trace context, instead of the active one. */
   traceparent?: string | undefined;
-  /** Up to 100 input files of 100 MiB each. Not with a `connection`. */
+  /**
+   * Up to 100 input files of 100 MiB each. Not with a `connection`. Leave a file unchanged until the call has ended, except
+   * for appending. A repeat under one `idempotencyKey` sends the files again.
+   */
   attachments?: readonly NewAttachment[] | undefined;
 }
 
@@ -66,6 +77,8 @@ type Times = Partial<Record<"runAt" | "expiresAt" | "scheduledAt", Moment>>;
 export type Fields = Omit<Wire<"NewItem">, "payload" | "unique" | keyof Times> & Times;
 
 export interface CheckedItem {
+  /** What the caller passed. It is a copy, because a generator may reuse its object. */
+  given: NamedItem;
   /** JSON. */
   payload: string;
   fields: Fields;
@@ -75,6 +88,7 @@ export interface CheckedItem {
 
 const TRACEPARENT = /^(?!ff)[\da-f]{2}-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2}$/;
 const MAX_DEPENDENCIES = 1000;
+const MAX_COST = 1_000_000;
 
 type FieldOption = Exclude<keyof JobOptions, "attachments">;
 
@@ -112,6 +126,8 @@ const CHECKS: { [Name in FieldOption]: (what: string, value: NonNullable<JobOpti
   },
   always: checkFlag,
   ref: checkName,
+  metadata: mergeMetadata,
+  cost: (what, value) => checkInteger(what, value, 1, MAX_COST),
   traceparent(what, value) {
     if (typeof value === "string" && TRACEPARENT.test(value)) return value;
     throw new ValidationError(`${what} must be 00-<32 digits>-<16 digits>-<2 digits>, in lower-case hexadecimal`);
@@ -128,6 +144,8 @@ export const RUN_OPTIONS = [
   "backoff",
   "lease",
   "attemptTimeout",
+  "metadata",
+  "cost",
 ] as const;
 
 export const DEFAULTS = [
@@ -169,10 +187,13 @@ export function checkItem(
   item: NamedItem,
   name: string | undefined,
   defaults?: JobOptions,
+  inherited?: Metadata,
 ): CheckedItem {
   const { unique, ...fields } = checkOptions(queue, prefix, FIELD_OPTIONS, item, defaults);
   const refuse = (why: string) => new ValidationError(prefix + why);
   if (name !== undefined) fields.name = checkName(`${prefix}name`, name);
+  if (inherited || defaults?.metadata)
+    fields.metadata = mergeMetadata(`${prefix}metadata`, inherited, defaults?.metadata, item.metadata);
   if (unique && !fields.dedupKey) {
     if (!fields.key) throw refuse("unique needs a key");
     fields.dedupKey = fields.key;
@@ -185,7 +206,12 @@ export function checkItem(
   if (replaces && fields.after?.length) throw refuse('onDuplicate: "replace" cannot be used with after');
   const files = item.attachments === undefined ? undefined : checkSources(`${prefix}attachments`, item.attachments);
   if (replaces && files?.length) throw refuse('onDuplicate: "replace" cannot be used with attachments');
-  return { payload: encode(`${prefix}payload`, item.payload), fields, files: files?.length ? files : undefined };
+  return {
+    given: { ...item },
+    payload: encode(`${prefix}payload`, item.payload),
+    fields,
+    files: files?.length ? files : undefined,
+  };
 }
 
 export function hasRelativeTime({ fields }: CheckedItem): boolean {

@@ -1,5 +1,6 @@
 // Jobs and workflows as they are read.
 
+import type { Metadata } from "./metadata.js";
 import type { Wire } from "./wire.js";
 
 export type JobState = Wire<"State">;
@@ -24,6 +25,13 @@ export interface Failure {
   details: unknown;
 }
 
+/** The failure that an on-failure handler runs for. */
+export interface FinalFailure extends Omit<Failure, "details"> {
+  /** The id of the job that has failed. */
+  id: string;
+  attempts: number;
+}
+
 /** A job at the time it was read. */
 export interface Job {
   id: string;
@@ -38,6 +46,8 @@ export interface Job {
   attempts: number;
   maxAttempts: number;
   payload: unknown;
+  metadata: Metadata;
+  cost: number;
   output: unknown;
   failure: Failure | undefined;
   progress: string | undefined;
@@ -105,6 +115,8 @@ export function toJob(raw: Wire<"Item">): Job {
     attempts: raw.attempts,
     maxAttempts: raw.maxAttempts,
     payload: raw.payload,
+    metadata: raw.metadata ?? {},
+    cost: raw.cost ?? 1,
     output: raw.output,
     failure: toFailure(raw.exception),
     progress: raw.progress ?? undefined,

@@ -1,7 +1,8 @@
 // JSON that loses nothing silently. Ordinary values take the native parser and serializer.
 
 import { randomUUID } from "node:crypto";
-import { ActaError, messageOf, ValidationError } from "./errors.js";
+import { ActaError, ValidationError } from "./errors.js";
+import { messageOf } from "./thrown.js";
 
 /** A value as it is read back after it was saved as JSON. */
 export type Stored<T> = unknown extends T ? T : T extends undefined | void ? null : Member<T>;

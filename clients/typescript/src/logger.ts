@@ -1,22 +1,41 @@
 import { ValidationError } from "./errors.js";
+import { revive, summarize, traceOf } from "./thrown.js";
 
 /** Where the client reports what it cannot throw. `console`, pino and winston all fit. */
 export interface Logger {
   warn(message: string): void;
+  /** Takes each final failure of a job, with what the handler threw. Without this method, `warn` gets the message. */
+  error?(message: string, error: unknown): void;
 }
 
-const STANDARD: Logger = { warn: (message) => console.warn(`acta: ${message}`) };
+const STANDARD: Required<Logger> = {
+  warn: (message) => console.warn(`acta: ${message}`),
+  error: (message, error) => console.error("acta:", message, error),
+};
 
 /** Wraps a logger, so that its own failure cannot end a heartbeat or a settle. */
 export function guard(logger: Logger = STANDARD): Logger {
   if (typeof (logger as Partial<Logger> | null)?.warn !== "function")
     throw new ValidationError("logger must have a method `warn`");
+  const warn = (message: string) => {
+    try {
+      logger.warn(message);
+    } catch {
+      STANDARD.warn(message);
+    }
+  };
   return {
-    warn(message) {
+    warn,
+    error(message, error) {
+      // Some loggers, such as pino, drop a second argument.
+      const whole = `${message}\n${traceOf(error)}`;
       try {
-        logger.warn(message);
+        if (!logger.error) warn(whole);
+        // The console prints every property of an error, and those of HTTP clients hold credentials.
+        else if (logger === STANDARD || logger === console) STANDARD.error(`${message}\n`, revive(summarize(error)));
+        else logger.error(whole, error);
       } catch {
-        STANDARD.warn(message);
+        warn(whole);
       }
     },
   };

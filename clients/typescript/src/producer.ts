@@ -4,10 +4,12 @@ import { randomUUID } from "node:crypto";
 import { uploadInputs } from "./attachments/upload.js";
 import { type Batch, prepare, type Target } from "./batch.js";
 import { bounded, CALL_OPTIONS, checkSignal, type Scope } from "./bounds.js";
+import { writeThrough, writeThroughAtOnce } from "./enqueue-hooks.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
-import { refuseUnknown, ValidationError } from "./errors.js";
+import { ActaError, explainOlderServer, refuseUnknown, ValidationError } from "./errors.js";
 import { batchTryMs, type Http } from "./http.js";
 import { type CheckedItem, formatItems, JOB_OPTIONS, type NamedItem } from "./items.js";
+import type { Hooks } from "./middleware.js";
 import { checkFlag, keyHeader } from "./names.js";
 import { limitMs } from "./time.js";
 import { activeTraceparent, traceHeaders } from "./tracing.js";
@@ -15,6 +17,7 @@ import { adapt, type Database } from "./transaction/connection.js";
 import { stage } from "./transaction/outbox.js";
 import { enqueueOnPostgres } from "./transaction/postgres.js";
 import type { Wire } from "./wire.js";
+import { program } from "./worker/isolation/program.js";
 
 type Options = Omit<EnqueueOptions, "connection"> & Partial<Omit<TransactionOptions, "idempotencyKey" | "attachments">>;
 
@@ -28,6 +31,7 @@ export class Producer {
     private readonly http: Http,
     private readonly outbox: string | undefined,
     private readonly wake: boolean,
+    private readonly hooks: Hooks["enqueue"],
   ) {}
 
   one(target: Target, payload: unknown, options: Options & NamedItem): Promise<Added | Staged> {
@@ -48,53 +52,60 @@ export class Producer {
 
   /** Not `async`: a synchronous transaction awaits nothing, so only an error that is thrown at once rolls it back. */
   #enqueue({ queue }: Target, options: Options, makeBatch: () => Batch): Promise<(Added | Staged)[]> {
+    if (program.isStarting) {
+      throw new ActaError(
+        "each child process runs this program up to run(), and would repeat this enqueue; " +
+          "give `isolation` a module, or a bundle, that only exports the worker",
+      );
+    }
     const connection = (options as Options | null)?.connection;
     const database = connection === undefined ? undefined : adapt(connection);
     if (database?.maybeSynchronous) return this.#stageAtOnce(database, queue, makeBatch(), options);
 
     return bounded(options, this.http.timeoutMs, async (scope) => {
-      const { items, validating } = makeBatch();
+      const batch = makeBatch();
       const wake = checkFlag("wake", options.wake ?? this.wake);
-      if (database) adaptToTransaction(items, options);
-      if (validating) await validating;
-      if (items.length === 0) return [];
-      // After a timeout the caller may have ended the transaction, and a statement would run outside it.
-      scope.signal.throwIfAborted();
-      if (!database) return this.#post(queue, items, options.idempotencyKey, scope);
-      if (database.dialect !== "postgres") return stage(database, this.outbox, queue, items, Date.now());
-      return enqueueOnPostgres(database, { queue, items, outbox: this.outbox, wake }, scope.signal);
+      return writeThrough<(Added | Staged)[]>(this.hooks, batch, async (items) => {
+        if (database) adaptToTransaction(items, options);
+        if (items.length === 0) return [];
+        // After a timeout the caller may have ended the transaction, and a statement would run outside it.
+        scope.signal.throwIfAborted();
+        if (!database) return this.#post(queue, items, options.idempotencyKey, scope);
+        if (database.dialect !== "postgres") return stage(database, this.outbox, queue, items, Date.now());
+        return enqueueOnPostgres(database, { queue, items, outbox: this.outbox, wake }, scope.signal);
+      });
     });
   }
 
   /** Runs the statement before it returns, so that the job cannot be written after the transaction has ended. */
-  #stageAtOnce(database: Database, queue: string, { items, validating }: Batch, options: Options): Promise<Staged[]> {
-    if (validating) {
-      throw new ValidationError(
-        "a SQLite transaction may be synchronous, and cannot wait for an asynchronous validator",
-      );
-    }
+  #stageAtOnce(database: Database, queue: string, batch: Batch, options: Options): Promise<Staged[]> {
     if (options.timeout !== undefined) limitMs("timeout", options.timeout);
     checkSignal(options.signal);
     options.signal?.throwIfAborted();
-    adaptToTransaction(items, options);
-    const staged = items.length === 0 ? [] : stage(database, this.outbox, queue, items, Date.now());
-    return Array.isArray(staged) ? Promise.resolve(staged) : bounded(options, this.http.timeoutMs, () => staged);
+    return writeThroughAtOnce(this.hooks, batch, (items) => {
+      adaptToTransaction(items, options);
+      const staged = items.length === 0 ? [] : stage(database, this.outbox, queue, items, Date.now());
+      return Array.isArray(staged) ? Promise.resolve(staged) : bounded(options, this.http.timeoutMs, () => staged);
+    });
   }
 
   async #post(queue: string, items: CheckedItem[], key: string | undefined, scope: Scope): Promise<Added[]> {
     // First, so that an invalid key is refused before any upload.
     const headers = { "idempotency-key": keyHeader(key ?? randomUUID()), ...traceHeaders() };
     if (items.some(({ files }) => files)) await uploadInputs(this.http.send.bind(this.http), queue, items, scope, key);
-    const { body } = await this.http.send<Wire<"AddedItems">>(
-      {
-        method: "POST",
-        path: `/queues/${queue}/items`,
-        body: `{"items":${formatItems(items)}}`,
-        headers,
-        tryMs: batchTryMs(items.length),
-      },
-      scope,
-    );
+    const usesNewFields = items.some(({ fields }) => fields.metadata ?? fields.cost);
+    const { body } = await this.http
+      .send<Wire<"AddedItems">>(
+        {
+          method: "POST",
+          path: `/queues/${queue}/items`,
+          body: `{"items":${formatItems(items)}}`,
+          headers,
+          tryMs: batchTryMs(items.length),
+        },
+        scope,
+      )
+      .catch(usesNewFields ? explainOlderServer("a job with metadata or a cost") : undefined);
     for (const warning of body.warnings ?? []) this.http.logger.warn(`${queue}: ${warning}`);
     return body.items.map(({ id, created, payloadDiffers = false, replaced = false }) => ({
       id,

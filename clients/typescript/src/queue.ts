@@ -1,4 +1,5 @@
 import { CALL_OPTIONS, type CallOptions } from "./bounds.js";
+import { brand } from "./copies.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 import { refuseUnknown, ValidationError } from "./errors.js";
 import { get, type Http, type Page, paged } from "./http.js";
@@ -88,3 +89,5 @@ export class Queue {
     return deleteSchedule(this.#http, this.name, name, options);
   }
 }
+
+brand({ Queue });

@@ -2,10 +2,11 @@
 
 import { type Target, validateStored } from "./batch.js";
 import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
-import { refuseUnknown, ValidationError } from "./errors.js";
+import { explainOlderServer, refuseUnknown, ValidationError } from "./errors.js";
 import type { Http } from "./http.js";
 import { checkOptions, RUN_OPTIONS, type RunOptions } from "./items.js";
 import { encode, withMember } from "./json.js";
+import { mergeMetadata } from "./metadata.js";
 import { checkName, qualify } from "./names.js";
 import type { Wire } from "./wire.js";
 
@@ -57,6 +58,7 @@ export async function putSchedule(
   const path = pathOf(queue, name);
   const { schedule, timezone, missed, overlap, job = definition?.name } = options;
   const run = checkOptions(queue, "", RUN_OPTIONS, options, definition?.defaults);
+  run.metadata = mergeMetadata("metadata", definition?.defaults.metadata, options.metadata);
   const fields: Wire<"ScheduleRequest"> = { schedule, timezone, missed, overlap, job, ...run };
   const payload = encode("payload", options.payload);
   // A definition's handler must get the payload that was validated, and not the server's default.
@@ -64,7 +66,10 @@ export async function putSchedule(
     definition || options.payload !== undefined ? withMember(fields, "payload", payload) : JSON.stringify(fields);
   return bounded(options, http.timeoutMs, async (scope) => {
     await validateStored(definition, "payload", payload);
-    return toSchedule((await http.send<Wire<"ScheduleView">>({ method: "PUT", path, body }, scope)).body);
+    const reply = await http
+      .send<Wire<"ScheduleView">>({ method: "PUT", path, body }, scope)
+      .catch(explainOlderServer("this schedule"));
+    return toSchedule(reply.body);
   });
 }
 

@@ -1,25 +1,22 @@
-// Trace context, if the application has installed OpenTelemetry.
+// Trace context on new jobs, and the built-in middleware that gives handlers their spans.
 
-import type * as OpenTelemetry from "@opentelemetry/api";
+import type { Span, SpanContext, SpanOptions } from "@opentelemetry/api";
+import { type Hooks, hooksOf } from "./middleware.js";
+import { activeSpan, contextOf, inSpan, registry, remoteSpan } from "./opentelemetry.js";
 import { VERSION } from "./version.js";
+import type { ActiveJob } from "./worker/active-job.js";
 
-const api = load();
-const TRACEPARENT = /^[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})$/;
-
-function load(): typeof OpenTelemetry | undefined {
-  try {
-    // eslint-disable-next-line @typescript-eslint/no-require-imports -- the peer is optional
-    return require("@opentelemetry/api") as typeof OpenTelemetry;
-  } catch {
-    return undefined;
-  }
-}
+const TRACEPARENT = /^[\da-f]{2}-(?!0{32})([\da-f]{32})-(?!0{16})([\da-f]{16})-([\da-f]{2})$/;
+// `SpanKind.CONSUMER` and `SpanStatusCode.ERROR`.
+const CONSUMER = 4;
+const ERROR = 2;
 
 /** The active span in W3C form. The ledger stores only that form, whichever propagator the application uses. */
 export function activeTraceparent(): string | undefined {
-  const span = api?.trace.getSpanContext(api.context.active());
-  if (!span || !api?.isSpanContextValid(span)) return undefined;
-  return `00-${span.traceId}-${span.spanId}-${(span.traceFlags & 0xff).toString(16).padStart(2, "0")}`.toLowerCase();
+  const span = activeSpan()?.spanContext();
+  if (!span) return undefined;
+  const flags = (span.traceFlags & 0xff).toString(16).padStart(2, "0");
+  return TRACEPARENT.exec(`00-${span.traceId}-${span.spanId}-${flags}`.toLowerCase())?.[0];
 }
 
 /** As a header, the context is no part of the body, which must stay the same under one idempotency key. */
@@ -30,40 +27,64 @@ export function traceHeaders(): Record<string, string> {
 
 /** Sends the spans that the application's provider has collected. */
 export async function flushSpans(): Promise<void> {
-  const proxy = api?.trace.getTracerProvider() as { getDelegate?(): { forceFlush?(): Promise<void> } } | undefined;
-  await proxy?.getDelegate?.().forceFlush?.();
+  await registry()?.trace?.getDelegate?.().forceFlush?.();
 }
 
-export interface JobSpan {
-  within<T>(work: () => T): T;
-  /** With a message, the span has failed. */
-  end(failure: string | undefined): void;
+const TRACING = hooksOf("the built-in middleware", [
+  {
+    handle(job, next) {
+      const parent = producerOf(job);
+      return trace([job], { attributes: { "messaging.message.id": job.id } }, parent && remoteSpan(parent), next);
+    },
+    handleBatch(jobs, next) {
+      const links = jobs.flatMap((job) => producerOf(job) ?? []).map((context) => ({ context }));
+      return trace(jobs, { attributes: { "messaging.batch.message_count": jobs.length }, links }, undefined, next);
+    },
+  },
+]);
+
+/**
+ * Puts tracing outermost, if the application has a tracer by now.
+ * @internal
+ */
+export function withTracing(hooks: Hooks): Hooks {
+  if (!registry()?.trace) return hooks;
+  const handle = [...TRACING.handle, ...hooks.handle];
+  return { ...hooks, handle, handleBatch: [...TRACING.handleBatch, ...hooks.handleBatch] };
 }
 
-export function startJobSpan(
-  queue: string,
-  job: { id: string; name?: string | null; traceparent?: string | null },
-): JobSpan | undefined {
-  if (!api) return undefined;
-  // Not the active context: that is the one in which the worker was started.
-  let parent = api.ROOT_CONTEXT;
-  const [, traceId, spanId, flags] = TRACEPARENT.exec(job.traceparent ?? "") ?? [];
-  if (traceId && spanId && flags) {
-    parent = api.trace.setSpanContext(parent, { traceId, spanId, traceFlags: parseInt(flags, 16), isRemote: true });
-  }
+function producerOf({ raw }: ActiveJob): SpanContext | undefined {
+  const [, traceId, spanId, flags] = TRACEPARENT.exec(String(raw.traceparent)) ?? [];
+  return traceId && spanId && flags ? { traceId, spanId, traceFlags: parseInt(flags, 16), isRemote: true } : undefined;
+}
+
+/** The span lasts until each job has its outcome, which can be a failure even if the handler has returned. */
+async function trace(
+  jobs: readonly ActiveJob[],
+  options: SpanOptions,
+  parent: Span | undefined,
+  next: () => Promise<unknown>,
+): Promise<void> {
+  const { name, queue } = jobs[0] as ActiveJob;
   const attributes = {
     "messaging.system": "acta",
     "messaging.operation.type": "process",
     "messaging.destination.name": queue,
-    "messaging.message.id": job.id,
+    ...options.attributes,
   };
-  const tracer = api.trace.getTracer("acta-client", VERSION);
-  const span = tracer.startSpan(`process ${job.name ?? queue}`, { kind: api.SpanKind.CONSUMER, attributes }, parent);
-  return {
-    within: (work) => api.context.with(api.trace.setSpan(parent, span), work),
-    end(failure) {
-      if (failure !== undefined) span.setStatus({ code: api.SpanStatusCode.ERROR, message: failure });
-      span.end();
-    },
-  };
+  const tracer = registry()?.trace?.getTracer("acta-client", VERSION);
+  // Not in the active context: that is the one in which the worker was started.
+  const span = tracer?.startSpan(
+    `process ${name ?? queue}`,
+    { ...options, kind: CONSUMER, attributes },
+    contextOf(parent),
+  );
+  let left = jobs.length;
+  for (const job of jobs) {
+    job.onEnd((failure) => {
+      if (failure !== undefined) span?.setStatus({ code: ERROR, message: failure });
+      if (--left === 0) span?.end();
+    });
+  }
+  await (span ? inSpan(span, next) : next());
 }

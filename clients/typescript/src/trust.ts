@@ -3,8 +3,8 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { createSecureContext, type SecureContext } from "node:tls";
-import { messageOf } from "./errors.js";
 import type { Logger } from "./logger.js";
+import { messageOf } from "./thrown.js";
 
 // Node.js 20 forgets NODE_EXTRA_CA_CERTS in a context that has been changed.
 const FILE_VARIABLES = ["CURL_CA_BUNDLE", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"];

@@ -4,9 +4,10 @@ import assert from "node:assert/strict";
 import { symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe } from "node:test";
-import { fixture, PACKAGE, program, sharedServer, temporaryFolder, test } from "./support.mjs";
+import { fixture, node, numbered, PACKAGE, program, sharedServer, temporaryFolder, test } from "./support.mjs";
 
 const server = await sharedServer();
+const PROGRAM = "test/programs/isolated.mjs";
 
 /** Writes a module with an isolated worker and this source, and runs the worker until it is idle. */
 async function drain(context, source, { file = "worker.mjs", main = "", options, preload = "" } = {}) {
@@ -65,6 +66,19 @@ describe("isolation", { concurrency: true }, () => {
     assert.deepEqual([job.output, stderr], [true, ""]);
   });
 
+  test("a handler can start threads and processes of its own", async (context) => {
+    const source = `
+      import { fork } from "node:child_process";
+      import { once } from "node:events";
+      import { Worker } from "node:worker_threads";
+      const file = new URL("preload.cjs", import.meta.url);
+      const exit = async (started) => (await once(started, "exit"))[0];
+      worker.handle("start", async () => [await exit(new Worker(file)), await exit(fork(file)), process.execArgv]);
+      export { worker };`;
+    const { job, stderr } = await drain(context, source, { options: { name: "start" } });
+    assert.deepEqual([job.output, stderr], [[0, 0, []], ""]);
+  });
+
   test("a child sends its spans before it exits", async (context) => {
     const source = `
       import { BatchSpanProcessor, ConsoleSpanExporter, NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
@@ -82,6 +96,47 @@ describe("isolation", { concurrency: true }, () => {
     const source = "export { worker }; await new Promise((resolve) => setTimeout(resolve, 500));";
     const { code, job, stderr } = await drain(context, source, { preload });
     assert.deepEqual([code, job.state, stderr], [0, "succeeded", ""]);
+  });
+
+  test("a child has several queues, middleware, batches, holds and on-failure handlers", async (context) => {
+    const [{ client, queue, read }, other] = [fixture(server), fixture(server).queue];
+    const rows = await queue.enqueueMany([
+      ...numbered(3, { name: "crash", maxAttempts: 1 }),
+      ...numbered(2, { name: "cancel" }),
+    ]);
+    const singles = await other.enqueueMany([{ name: "hold" }, { name: "decline", metadata: { tenant: "north" } }]);
+    const running = node(context, [PROGRAM, queue.name, other.name], { ACTA_URL: server.url });
+    assert.deepEqual(
+      [await running.ended, running.stdout],
+      [[0, null], "exit-code-3\nBusinessError\n"],
+      running.stderr,
+    );
+    assert.deepEqual(
+      (await read([...rows, ...singles])).map(({ output, state }) => output ?? state),
+      ["failed", 1, 2, "cancelled", false, "scheduled", "failed"],
+    );
+    const [{ output }] = await server.assertEnqueued(client.queue(`${other.name}.on-failure`));
+    assert.deepEqual(output, { output: "no", isInChild: true, tenant: "north" });
+  });
+
+  test("a batch that blocks its child is killed and split", async (context) => {
+    const { queue } = fixture(server);
+    // The second has the timeout, so that it cannot end the wait for the batch.
+    const [added] = await queue.enqueueMany([
+      { name: "spin", maxAttempts: 1 },
+      { name: "spin", attemptTimeout: "2s" },
+    ]);
+    const running = node(context, [PROGRAM, queue.name], { ACTA_URL: server.url });
+    assert.deepEqual([await running.ended, await server.client.result(added)], [[0, null], null]);
+    assert.match(running.stderr, /smaller ones: the attempt did not finish within its timeout/);
+  });
+
+  test("a program that is its own module cannot repeat an enqueue in each child", async (context) => {
+    const { queue } = fixture(server);
+    const running = node(context, [PROGRAM, queue.name], { ACTA_URL: server.url, ENQUEUES: "1" });
+    assert.deepEqual(await running.ended, [1, null]);
+    assert.match(running.stderr, /would repeat this enqueue/);
+    await server.assertEnqueued(queue, { count: 1 });
   });
 
   test("its options are checked", () => {

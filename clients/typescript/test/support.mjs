@@ -79,7 +79,8 @@ export function fixture(server, { kind = "plain", queue: name = `${kind}/${uniqu
   const worker = (handler, settings) => client.worker(queue, { handleSignals: false, ...settings }).handle(handler);
   const drain = (handler, settings) => worker(handler, settings).run({ untilIdle: true });
   const reaches = (job, state) => eventually(async () => (await client.job(job)).state === state);
-  return { client, queue, warnings, worker, drain, reaches };
+  const read = (jobs) => Promise.all(jobs.map((job) => client.job(job)));
+  return { client, queue, warnings, worker, drain, reaches, read };
 }
 
 export async function orchestrator(server, ...args) {
@@ -111,6 +112,11 @@ export function fakeClientTimeouts(context) {
   const timers = createRequire(import.meta.url)("../dist/timers.js");
   context.mock.timers.enable({ apis: ["setTimeout"] });
   for (const name of ["setTimeout", "clearTimeout"]) context.mock.method(timers, name, globalThis[name]);
+}
+
+/** Items whose payloads count from 0. */
+export function numbered(count, options) {
+  return Array.from({ length: count }, (_, payload) => ({ payload, ...options }));
 }
 
 export function gate() {

@@ -4,7 +4,8 @@ import { open, stat } from "node:fs/promises";
 import { basename, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { isUint8Array } from "node:util/types";
-import { AttachmentError, messageOf, refuseUnknown, ValidationError } from "../errors.js";
+import { AttachmentError, refuseUnknown, ValidationError } from "../errors.js";
+import { messageOf } from "../thrown.js";
 import { setImmediate } from "../timers.js";
 import { faultOfName, MAX_FILE_BYTES, MAX_FILES, refuseCollisions } from "./attachment.js";
 

@@ -65,6 +65,10 @@ export interface components {
             robot: components["schemas"]["Label"];
             wait?: components["schemas"]["Span"] | null;
         };
+        ClaimedFromQueue: {
+            items: components["schemas"]["ClaimedItem"][];
+            queue: string;
+        };
         ClaimedItem: {
             after?: components["schemas"]["JobId"][];
             always?: boolean;
@@ -73,11 +77,13 @@ export interface components {
             cancelRequested?: boolean;
             claimedAt: components["schemas"]["Timestamp"];
             claimedBy: components["schemas"]["Label"];
+            cost?: number;
             createdAt: components["schemas"]["Timestamp"];
             dedupKey?: components["schemas"]["Label"];
             detached?: boolean;
             exception?: components["schemas"]["Exception"];
             expiresAt?: components["schemas"]["Timestamp"];
+            failure?: components["schemas"]["FailedJob"];
             fence: number;
             finishedAt?: components["schemas"]["Timestamp"];
             handled?: {
@@ -94,6 +100,9 @@ export interface components {
             lostLeases?: number;
             maxAttempts: number;
             maxDelay?: components["schemas"]["Span"];
+            metadata?: {
+                [key: string]: string;
+            };
             name?: components["schemas"]["Name"];
             namespace?: components["schemas"]["Name"];
             onDuplicate?: "skip" | "replace";
@@ -129,6 +138,13 @@ export interface components {
         Exception: {
             code?: string;
             details?: components["schemas"]["Json"];
+            kind: components["schemas"]["FailureKind"];
+            message: string;
+        };
+        FailedJob: {
+            attempts: number;
+            code?: string;
+            id: components["schemas"]["JobId"];
             kind: components["schemas"]["FailureKind"];
             message: string;
         };
@@ -174,11 +190,13 @@ export interface components {
             cancelRequested?: boolean;
             claimedAt?: components["schemas"]["Timestamp"];
             claimedBy?: components["schemas"]["Label"];
+            cost?: number;
             createdAt: components["schemas"]["Timestamp"];
             dedupKey?: components["schemas"]["Label"];
             detached?: boolean;
             exception?: components["schemas"]["Exception"];
             expiresAt?: components["schemas"]["Timestamp"];
+            failure?: components["schemas"]["FailedJob"];
             fence?: number;
             finishedAt?: components["schemas"]["Timestamp"];
             handled?: {
@@ -195,6 +213,9 @@ export interface components {
             lostLeases?: number;
             maxAttempts: number;
             maxDelay?: components["schemas"]["Span"];
+            metadata?: {
+                [key: string]: string;
+            };
             name?: components["schemas"]["Name"];
             namespace?: components["schemas"]["Name"];
             onDuplicate?: "skip" | "replace";
@@ -260,6 +281,7 @@ export interface components {
             always?: boolean | null;
             attachments?: components["schemas"]["AttachmentId"][] | null;
             backoff?: components["schemas"]["Backoff"] | null;
+            cost?: number | null;
             dedupKey?: components["schemas"]["Label"] | null;
             expiresAt?: components["schemas"]["When"] | null;
             key?: components["schemas"]["Label"] | null;
@@ -267,6 +289,9 @@ export interface components {
             lease?: components["schemas"]["Span"] | null;
             maxAttempts?: number | null;
             maxDelay?: components["schemas"]["Span"] | null;
+            metadata?: {
+                [key: string]: string;
+            } | null;
             name?: components["schemas"]["Name"] | null;
             onDuplicate?: ("skip" | "replace") | null;
             payload?: components["schemas"]["Json"];
@@ -301,6 +326,11 @@ export interface components {
             rates: components["schemas"]["Rates"];
             workers: components["schemas"]["WorkerStatus"][];
         };
+        QueueClaim: {
+            count?: number | null;
+            names?: components["schemas"]["Names"] | null;
+            queue: components["schemas"]["Namespace"];
+        };
         QueueConfig: {
             alertFailurePercent?: number | null;
             alertRunTime?: components["schemas"]["Span"] | null;
@@ -316,7 +346,9 @@ export interface components {
             keyRetention?: components["schemas"]["Span"] | null;
             lease?: components["schemas"]["Span"] | null;
             maxAttempts?: number | null;
+            maxBacklog?: number | null;
             maxLostLeases?: number | null;
+            onFailure?: string[] | null;
             onLaneFailure?: ("continue" | "hold") | null;
             retention?: components["schemas"]["Span"] | null;
             successRetention?: components["schemas"]["Span"] | null;
@@ -337,6 +369,12 @@ export interface components {
                 [key: string]: number;
             };
             suspensions?: components["schemas"]["Suspension"][];
+        };
+        QueuesClaimRequest: {
+            lease?: components["schemas"]["Span"] | null;
+            queues: components["schemas"]["QueueClaim"][];
+            robot: components["schemas"]["Label"];
+            wait?: components["schemas"]["Span"] | null;
         };
         Rates: {
             lastHour: components["schemas"]["Flow"];
@@ -361,10 +399,14 @@ export interface components {
         };
         ScheduleRequest: {
             backoff?: components["schemas"]["Backoff"] | null;
+            cost?: number | null;
             job?: components["schemas"]["Name"] | null;
             lane?: components["schemas"]["Label"] | null;
             lease?: components["schemas"]["Span"] | null;
             maxAttempts?: number | null;
+            metadata?: {
+                [key: string]: string;
+            } | null;
             missed?: components["schemas"]["Missed"] | null;
             overlap?: components["schemas"]["Overlap"] | null;
             payload?: components["schemas"]["Json"];

@@ -1,17 +1,20 @@
 // Runs workers' handlers one at a time for a test, and moves the server's clock between them.
 
 import { onAbort } from "../bounds.js";
-import { ActaError, refuseUnknown, ValidationError } from "../errors.js";
+import { ActaError, refuseUnknown, Suspension, ValidationError } from "../errors.js";
 import { get, type Http } from "../http.js";
 import { isFinished, toJob } from "../job.js";
 import { checkFlag } from "../names.js";
 import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "../worker/attempt.js";
+import { type Group, place } from "../worker/batches/group.js";
+import { Call } from "../worker/call.js";
+import { execute } from "../worker/execute.js";
 import { Link, NO_RETRY } from "../worker/link.js";
 import { RELEASE } from "../worker/outcome.js";
-import { type Routes, Run } from "../worker/run.js";
-import { Session } from "../worker/session.js";
+import type { Session } from "../worker/session.js";
+import { type Delivery, Sessions } from "../worker/sessions.js";
 import { Worker } from "../worker/worker.js";
 import type { Clock } from "./clock.js";
 
@@ -22,12 +25,13 @@ export interface TestRunOptions {
   recordFailures?: boolean | undefined;
 }
 
-/** One run of a handler. */
+/** One run of a handler. A batch has one for each job. */
 export interface TestRun {
   id: string;
   name: string | undefined;
   /** When it began, on the server's clock. */
   at: Date;
+  /** A job that its batch has released is `waiting`. */
   outcome: "succeeded" | "failed" | "cancelled" | "waiting";
   /** What a handler that failed has thrown. */
   error: unknown;
@@ -52,7 +56,7 @@ const ONE_TRY = { retry: NO_RETRY };
 export class Driver {
   readonly #bench: Bench;
   readonly #recordsFailures: boolean;
-  readonly #workers: { session: Session; routes: Routes }[];
+  readonly #workers: Sessions[];
   readonly #runs: TestRun[] = [];
 
   /** Lends a driver to `work`, and returns the runs that it has made. */
@@ -64,21 +68,15 @@ export class Driver {
   ): Promise<TestRun[]> {
     bench.stopped.throwIfAborted();
     const driver = new Driver(bench, workers, options);
-    const sessions = driver.#workers.map(({ session }) => session);
     // A test that has timed out leaves its handler behind, whose requests and heartbeats would keep the process alive.
-    const abandon = () => {
-      for (const { link, leases } of sessions) {
-        link.close();
-        leases.stop();
-      }
-    };
-    const forget = onAbort(bench.stopped, abandon);
+    const forget = onAbort(bench.stopped, () => driver.#workers.forEach((sessions) => sessions.abandon()));
     try {
+      for (const sessions of driver.#workers) await sessions.register(ONE_TRY);
       await work(driver);
       return driver.#runs;
     } finally {
       forget();
-      if (!bench.stopped.aborted) await Promise.all(sessions.map((session) => session.close()));
+      if (!bench.stopped.aborted) await Promise.all(driver.#workers.map((sessions) => sessions.close()));
     }
   }
 
@@ -88,8 +86,10 @@ export class Driver {
     this.#recordsFailures = checkFlag("recordFailures", options.recordFailures ?? false);
     // All are checked before any has a session.
     const checked = [workers].flat().map((worker) => partsOf(worker, bench.http));
-    this.#workers = checked.map(({ http, queue, names, routes }) => {
-      return { session: new Session(new Link(http, queue, ROBOT), { lease: LEASE, names, concurrency: 1 }), routes };
+    this.#workers = checked.map(({ http, queue, weights, handlers }) => {
+      // Without an interval, the order of the runs does not depend on how long they take.
+      const options = { weights, handlers, lease: LEASE, concurrency: 1, failureIntervalMs: 0 };
+      return new Sessions(Link.open(http, queue, ROBOT), options);
     });
   }
 
@@ -100,9 +100,9 @@ export class Driver {
     for (;;) {
       const reading = clock.isMovable ? await clock.move(toMs) : undefined;
       const before = this.#runs.length;
-      for (const { session, routes } of this.#workers) await this.#drain(session, routes, limit);
+      for (const sessions of this.#workers) await this.#drain(sessions, limit);
       if (this.#runs.length > before) continue;
-      return Math.min(reading?.nextTickMs ?? Infinity, ...this.#workers.map(({ session }) => nextAtMs(session)));
+      return Math.min(reading?.nextTickMs ?? Infinity, ...this.#workers.flatMap(({ all }) => all.map(nextAtMs)));
     }
   }
 
@@ -131,24 +131,30 @@ export class Driver {
     }
   }
 
-  async #drain(session: Session, routes: Routes, limit: number): Promise<void> {
-    for (;;) {
-      const [attempt] = await session.claim(1, 0, ONE_TRY);
-      if (!attempt) return;
-      if (this.#runs.length === limit) {
-        attempt.outcome = RELEASE;
-        throw new ActaError(
-          `jobs are still due after ${MAX_RUNS} runs, such as ${attempt.id}; does a handler add jobs without end?`,
-        );
+  async #drain(sessions: Sessions, limit: number): Promise<void> {
+    for (let delivery; (delivery = await sessions.claimInTurn(1, ONE_TRY));) {
+      const groups = await collect(sessions, delivery);
+      try {
+        for (const group of groups) await this.#run(group, limit);
+      } finally {
+        for (const attempt of groups.flatMap(({ attempts }) => attempts)) attempt.conclude(RELEASE);
       }
-      const thrown = await new Promise(
-        (done) => void new Run(attempt, session, (_, error) => done(error)).execute(routes),
-      );
-      await session.settle([attempt], 0, ONE_TRY);
-      const run = toTestRun(attempt, thrown);
-      this.#runs.push(run);
-      if (run.outcome === "failed" && !this.#recordsFailures) throw run.error;
     }
+  }
+
+  async #run({ session, route, attempts }: Group, limit: number): Promise<void> {
+    const call = new Call(session, route, attempts);
+    if (this.#runs.length >= limit) {
+      throw new ActaError(
+        `jobs are still due after ${MAX_RUNS} runs, such as ${call.first.id}; does a handler add jobs without end?`,
+      );
+    }
+    await execute(call);
+    await session.settle(attempts, 0, ONE_TRY);
+    const runs = attempts.map((attempt) => toTestRun(attempt, call));
+    this.#runs.push(...runs);
+    const failed = runs.find(({ error }) => error !== undefined);
+    if (failed && !this.#recordsFailures) throw failed.error;
   }
 
   async #explain(path: string): Promise<string> {
@@ -157,10 +163,22 @@ export class Driver {
   }
 }
 
+/** A batch gets the jobs that are due, and does not wait for more. */
+async function collect(sessions: Sessions, { session, attempts }: Delivery): Promise<Group[]> {
+  const groups: Group[] = [];
+  for (const attempt of attempts) place(groups, session, attempt);
+  const [first] = groups;
+  if (first?.route.batch && first.room > 0) {
+    const more = await sessions.claimNamed(session, first.route.batch.name, first.room, 0, ONE_TRY);
+    for (const attempt of more?.attempts ?? []) place(groups, session, attempt);
+  }
+  return groups;
+}
+
 function partsOf(worker: Worker, server: Http) {
   if (!(worker instanceof Worker))
     throw new ValidationError("expected a worker from client.worker(), or a list of them");
-  const { http, routes } = worker.parts();
+  const { http, weights, handlers } = worker.parts();
   const [its, ours] = [http.address().url, server.address().url];
   // Its handlers probably use the same client, and would add jobs to a real ledger.
   if (its !== ours) {
@@ -169,7 +187,8 @@ function partsOf(worker: Worker, server: Http) {
         `or set ACTA_URL to the server's url before your application makes its own`,
     );
   }
-  return { http, routes, queue: worker.queue, names: worker.claimedNames() };
+  handlers.check();
+  return { http, weights, handlers, queue: worker.queue };
 }
 
 function nextAtMs({ emptyClaim }: Session): number {
@@ -177,10 +196,11 @@ function nextAtMs({ emptyClaim }: Session): number {
   return time ? Date.parse(time) : Infinity;
 }
 
-function toTestRun({ id, raw, outcome }: Attempt, thrown: unknown): TestRun {
+function toTestRun({ id, raw, outcome, error: thrown }: Attempt, { isShared }: Call): TestRun {
   const run = { id, name: raw.name ?? undefined, at: new Date(raw.claimedAt ?? NaN) };
   // A result that cannot be saved fails the job without an error.
   if (outcome?.failure) return { ...run, outcome: "failed", error: thrown ?? new ActaError(outcome.failure.message) };
   const name = outcome?.name;
-  return { ...run, outcome: name === "succeeded" || name === "cancelled" ? name : "waiting", error: undefined };
+  if (name === "succeeded" || name === "cancelled") return { ...run, outcome: name, error: undefined };
+  return { ...run, outcome: "waiting", error: isShared && !(thrown instanceof Suspension) ? thrown : undefined };
 }

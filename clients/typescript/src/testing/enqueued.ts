@@ -20,6 +20,8 @@ type Part<Value> = Value extends readonly unknown[] | Date
 export interface Expected<Input = unknown> {
   /** An object in it matches one that has more properties. */
   payload?: Part<Input> | undefined;
+  /** It matches metadata that has more entries. */
+  metadata?: Job["metadata"] | undefined;
   key?: string | undefined;
   lane?: string | undefined;
   state?: JobState | undefined;
@@ -36,7 +38,7 @@ export async function assertEnqueued(
   subject: JobDefinition | Queue | string,
   expected: Expected,
 ): Promise<Job[]> {
-  refuseUnknown(expected, ["payload", "key", "lane", "state", "count"]);
+  refuseUnknown(expected, ["payload", "metadata", "key", "lane", "state", "count"]);
   const { count, ...fields } = expected;
   if (count !== undefined) checkInteger("count", count, 0, Number.MAX_SAFE_INTEGER);
   // As JSON, a `Date` equals the string that the ledger has, and what is `undefined` is left out.
@@ -71,8 +73,9 @@ function isRecord(value: unknown): value is Record<string, unknown> {
 
 function list(jobs: Job[]): string {
   if (jobs.length === 0) return "Nothing was enqueued.";
-  const lines = jobs.slice(-MAX_LISTED).map(({ queue, name = "(no name)", payload, state, key, lane }) => {
-    const notes = [state, key && `key ${key}`, lane && `lane ${lane}`].filter(Boolean).join(", ");
+  const lines = jobs.slice(-MAX_LISTED).map(({ queue, name = "(no name)", payload, state, key, lane, raw }) => {
+    const metadata = raw.metadata ? `metadata ${JSON.stringify(raw.metadata)}` : "";
+    const notes = [state, key && `key ${key}`, lane && `lane ${lane}`, metadata].filter(Boolean).join(", ");
     return `  ${queue} ${name} ${clip(encode("the payload", payload), MAX_PAYLOAD_BYTES)} (${notes})`;
   });
   const heading = jobs.length > MAX_LISTED ? `The last ${MAX_LISTED} of ${jobs.length} enqueued:` : "Enqueued:";

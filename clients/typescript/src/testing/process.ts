@@ -18,7 +18,9 @@ function packagedBinary(): string | undefined {
   const load = createRequire(join(process.cwd(), "package.json"));
   let launcher: string;
   try {
-    launcher = load.resolve("acta-orchestrator", { paths: [process.cwd(), __dirname] });
+    // A bundle that is an ES module has no `__dirname`.
+    const paths = typeof __dirname === "string" ? [process.cwd(), __dirname] : [process.cwd()];
+    launcher = load.resolve("acta-orchestrator", { paths });
   } catch {
     return undefined;
   }

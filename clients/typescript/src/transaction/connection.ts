@@ -95,14 +95,14 @@ function adaptDrizzle(given: Record<string, unknown>, dialect: Dialect): Databas
 }
 
 /**
- * Whether an error or one of its causes matches, because Drizzle wraps those of the driver.
+ * The first match among an error and its causes, because Drizzle wraps those of the driver.
  * @internal
  */
-export function isCausedBy(error: unknown, matches: (error: Record<string, unknown>) => boolean): boolean {
+export function findCause(error: unknown, matches: (error: Record<string, unknown>) => boolean): object | undefined {
   let cause = error;
   for (let depth = 0; depth < 5 && typeof cause === "object" && cause !== null; depth++) {
-    if (matches(cause as Record<string, unknown>)) return true;
+    if (matches(cause as Record<string, unknown>)) return cause;
     cause = (cause as Error).cause;
   }
-  return false;
+  return undefined;
 }

@@ -4,7 +4,7 @@ import type { Staged } from "../enqueued.js";
 import { ActaError, ValidationError } from "../errors.js";
 import { type CheckedItem, formatFields } from "../items.js";
 import { isThenable } from "../schema.js";
-import { type Database, type Dialect, isCausedBy } from "./connection.js";
+import { type Database, type Dialect, findCause } from "./connection.js";
 
 type Row = (string | null)[];
 
@@ -49,11 +49,11 @@ export function stage(
   const rows = items.map((item) => toRow(dialect, queue, item, nowMs));
   const staged = () => items.map(() => ({ id: undefined }));
   const explain = (error: unknown): never => {
-    const isMissing = isCausedBy(
+    const missing = findCause(
       error,
       ({ errno, message }) => errno === MYSQL_NO_SUCH_TABLE || /no such table/.test(String(message)),
     );
-    throw isMissing ? missingOutbox(dialect, table, error) : error;
+    throw missing ? missingOutbox(dialect, table, error) : error;
   };
   const [source, parameters] = select(dialect, rows);
   try {

@@ -1,9 +1,10 @@
 // Enqueues in a PostgreSQL transaction: into the ledger if it is in that database, and otherwise into the outbox.
 
 import type { Added, Staged } from "../enqueued.js";
-import { ActaError, ValidationError } from "../errors.js";
+import { ActaError, QueueFullError, ValidationError } from "../errors.js";
 import { type CheckedItem, formatItems, hasRelativeTime } from "../items.js";
-import { type Database, isCausedBy } from "./connection.js";
+import { messageOf } from "../thrown.js";
+import { type Database, findCause } from "./connection.js";
 import { missingOutbox, quoteTable, stage } from "./outbox.js";
 
 interface Enqueue {
@@ -28,6 +29,7 @@ const ENQUEUE = `
 
 const WAKE = "SELECT acta.wake($1::text)::text AS woken";
 const INSUFFICIENT_PRIVILEGE = "42501";
+const QUEUE_FULL = "ACTA8";
 
 // Connections that are known to reach a ledger. The absence of one is not remembered, because a migration can end it.
 const withLedger = new WeakSet<object>();
@@ -59,8 +61,10 @@ export async function enqueueOnPostgres(
   }
 
   const rows = await query(ENQUEUE, [queue, formatItems(items, nowMs)]).catch((error: unknown) => {
+    const full = findCause(error, ({ code }) => code === QUEUE_FULL);
+    if (full) throw Object.assign(new QueueFullError(messageOf(full)), { cause: error });
     if (identity) withLedger.delete(identity);
-    if (!isCausedBy(error, ({ code }) => code === INSUFFICIENT_PRIVILEGE)) throw error;
+    if (!findCause(error, ({ code }) => code === INSUFFICIENT_PRIVILEGE)) throw error;
     const fix = "have its owner run SELECT acta.grant_to('ROLE'), or set the client's option `outbox`";
     throw new ActaError(`this role may not use the ledger in its database; ${fix}`, { cause: error });
   });

@@ -5,15 +5,18 @@ import type { CallOptions } from "../bounds.js";
 import { isDefinition, type JobDefinition } from "../definition.js";
 import { refuseUnknown, ValidationError } from "../errors.js";
 import type { Item, NamedItem } from "../items.js";
-import { type ChildCounts, dateOf, type LinkedJob, type LinkStatus } from "../job.js";
+import { type ChildCounts, dateOf, type FinalFailure, type LinkedJob, type LinkStatus } from "../job.js";
 import { clip, type Stored } from "../json.js";
+import type { Metadata } from "../metadata.js";
 import { checkFlag, qualify } from "../names.js";
 import type { Fixed } from "../schema.js";
 import { type Duration, limitMs, moment, type Time } from "../time.js";
 import { Family } from "./family.js";
 import { attachmentsOf, Results } from "./files.js";
+import { FAILURE_SUFFIX } from "./handlers.js";
+import { holdLimit, type HoldOptions } from "./hold.js";
 import { Journal } from "./journal.js";
-import type { Route, Run } from "./run.js";
+import type { Run } from "./run.js";
 import { isInStepOf } from "./step-context.js";
 import { checkStepName, SPAWN_PREFIX } from "./step-names.js";
 import type { Place } from "./trail.js";
@@ -49,11 +52,17 @@ export interface Children {
 
 const MAX_PROGRESS_BYTES = 4096;
 
-/** The job that a handler is running. */
+/** The job that a handler is running. It is settled only after the calls on it have ended, awaited or not. */
 export class ActiveJob<Payload = unknown> {
   readonly id: string;
-  /** With a schema, the validator's output. */
-  readonly payload: Payload;
+  /** With a schema, the validator's output. Middleware sees the stored payload first, and may replace it. */
+  payload: Payload;
+  /** Jobs that a single handler adds inherit it, as do spawned children. */
+  readonly metadata: Readonly<Metadata>;
+  /** How many units of a rate limit each start uses. */
+  readonly cost: number;
+  /** In an on-failure handler: which job has failed, and how. */
+  readonly failure: FinalFailure | undefined;
   /** The qualified name. */
   readonly queue: string;
   readonly name: string | undefined;
@@ -69,7 +78,6 @@ export class ActiveJob<Payload = unknown> {
   /** The attempt's deadline, on the server's clock. */
   readonly timeoutAt: Date | undefined;
   readonly #run: Run;
-  readonly #handler: Route["handler"];
   // Made on first use, because most handlers need none of them.
   #madeJournal: Journal | undefined;
   #madeFamily: Family | undefined;
@@ -77,12 +85,14 @@ export class ActiveJob<Payload = unknown> {
   #madeWaits: Waits | undefined;
 
   /** @internal */
-  constructor(run: Run, payload: Payload, handler: Route["handler"]) {
+  constructor(run: Run) {
     const { raw, fence } = run.attempt;
     this.#run = run;
-    this.#handler = handler;
     this.id = raw.id;
-    this.payload = payload;
+    this.payload = raw.payload as Payload;
+    this.metadata = Object.freeze(raw.metadata ?? {});
+    this.cost = raw.cost ?? 1;
+    this.failure = raw.failure && { ...raw.failure, code: raw.failure.code };
     this.queue = run.session.link.queue;
     this.name = raw.name ?? undefined;
     this.key = raw.key ?? undefined;
@@ -104,7 +114,7 @@ export class ActiveJob<Payload = unknown> {
     return this.#run.attempt.raw;
   }
 
-  /** The job's files. A name stands for the input that has it, or else the newest result. The job's signal ends these calls. */
+  /** The job's files. A name stands for the input that has it, or else the newest result. The job's signal ends these calls, which have no default timeout. */
   get attachments(): Attachments {
     return attachmentsOf(this.#journal);
   }
@@ -135,7 +145,10 @@ export class ActiveJob<Payload = unknown> {
     );
   }
 
-  /** Adds a file as a result of this claim, replacing one of the same name. It works after the job's signal was aborted. */
+  /**
+   * Adds a file as a result of this claim, replacing one of the same name. It works after the job's signal was aborted,
+   * until the worker has stopped or, except after a timeout, the job is claimed again.
+   */
   attach(file: NewAttachment, options: CallOptions = {}): Promise<Attachment> {
     return this.#run.track(() => (this.#madeResults ??= new Results(this.#journal)).attach(file, options));
   }
@@ -152,9 +165,17 @@ export class ActiveJob<Payload = unknown> {
       const end = moment("a sleep", until);
       if (options.step !== undefined) return this.#waits.namedSleep(end, options.step);
       // eslint-disable-next-line @typescript-eslint/unbound-method -- It only marks a frame of the stack.
-      const site = callSite(ActiveJob.prototype.sleep, this.#handler);
+      const site = callSite(ActiveJob.prototype.sleep, this.#run.call.route.handler);
       return this.#waits.unnamedSleep(end, { after: place.after, site });
     });
+  }
+
+  /**
+   * Starts no job under this one's limit, or its partition, for a duration or until a time, on any worker. This job is
+   * given back for as long, without using an attempt, and its handler then runs again from the top. It works inside a step.
+   */
+  holdLimit(until: Time, options: HoldOptions = {}): Promise<never> {
+    return this.#run.track(() => holdLimit(this.#journal, until, options));
   }
 
   /** Like `sleep`, until a signal arrives. Returns its payload, whose type is not checked. */
@@ -184,7 +205,7 @@ export class ActiveJob<Payload = unknown> {
     items: Iterable<Item<Fixed<Input>>>,
     options?: SpawnOptions,
   ): Promise<Spawned>;
-  /** The same without a definition. `queue` is this job's by default. */
+  /** The same without a definition. `queue` is by default this job's, or in an on-failure handler the failed job's. */
   spawn(
     step: string,
     items: Iterable<NamedItem>,
@@ -195,7 +216,8 @@ export class ActiveJob<Payload = unknown> {
       const definition = isDefinition(rest[0]) ? (rest.shift() as JobDefinition) : undefined;
       const [items, options = {}] = rest as [Iterable<NamedItem>, (SpawnOptions & { queue?: string })?];
       refuseUnknown(options, definition ? ["detached"] : ["detached", "queue"]);
-      const queue = definition?.queue ?? qualify(options.queue ?? this.queue);
+      const own = this.failure ? this.queue.slice(0, -FAILURE_SUFFIX.length) : this.queue;
+      const queue = definition?.queue ?? qualify(options.queue ?? own);
       return this.#family.spawn(step, { queue, definition }, items, checkFlag("detached", options.detached ?? false));
     });
   }
@@ -223,6 +245,11 @@ export class ActiveJob<Payload = unknown> {
   ): AsyncGenerator<LinkedJob<Result>, void> {
     refuseUnknown(options, ["status"]);
     yield* this.#family.linked("dependencies", options) as AsyncGenerator<LinkedJob<Result>>;
+  }
+
+  /** @internal */
+  onEnd(listener: Run["onEnd"]): void {
+    this.#run.onEnd = listener;
   }
 
   #step<T>(name: string, operation: () => Promise<T>): Promise<T> {

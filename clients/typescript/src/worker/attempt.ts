@@ -4,6 +4,7 @@ import type { Wire } from "../wire.js";
 import type { Outcome } from "./outcome.js";
 
 const MIN_ESTIMATED_LEASE_MS = 300;
+const SUSPECT_LOST_LEASES = 2;
 
 /** One claim of one job: its lease, the server's clock, and why its handler should stop. */
 export class Attempt {
@@ -17,6 +18,8 @@ export class Attempt {
   lost = false;
   /** Set when the handler has ended, or will not start. */
   outcome: Outcome | undefined;
+  /** What ended the handler, if it threw. */
+  error: unknown;
   /** Whether it has failed because a termination signal ended a program of the handler. */
   isTerminated = false;
   /** Hears every reason to stop, also those after the first. */
@@ -60,6 +63,25 @@ export class Attempt {
   /** Whether heartbeats have failed for a whole lease, so that another worker may have the job. */
   get isInDoubt(): boolean {
     return !this.#stopReason && performance.now() - this.renewedAtMs >= this.leaseMs;
+  }
+
+  /** Whether the job may be what crashes its workers. */
+  get isSuspect(): boolean {
+    return (this.raw.lostLeases ?? 0) >= SUSPECT_LOST_LEASES;
+  }
+
+  /** The time until this part of its timeout has passed, or `Infinity`. */
+  untilPartOfTimeoutMs(part: number): number {
+    if (this.timeoutAtMs === undefined) return Infinity;
+    const timeoutMs = this.timeoutAtMs - Date.parse(this.raw.claimedAt ?? "");
+    return this.timeoutAtMs - (1 - part) * timeoutMs - this.nowMs();
+  }
+
+  /** The first outcome stays, so a handler that was abandoned changes nothing when it returns. */
+  conclude(outcome: Outcome, error?: unknown): void {
+    if (this.outcome) return;
+    this.outcome = outcome;
+    this.error = error;
   }
 
   /** The server's time, whatever this machine's clock says. */

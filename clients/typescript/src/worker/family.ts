@@ -3,6 +3,7 @@
 import { uploadInputs } from "../attachments/upload.js";
 import { prepare, type Target } from "../batch.js";
 import { bounded } from "../bounds.js";
+import { writeThrough } from "../enqueue-hooks.js";
 import { batchTryMs, paged, type Query } from "../http.js";
 import { type CheckedItem, formatItems, type NamedItem } from "../items.js";
 import { type ChildCounts, type LinkedJob, toChildCounts, toLinkedJob } from "../job.js";
@@ -25,11 +26,15 @@ export class Family {
   spawn(step: string, target: Target, given: Iterable<NamedItem>, detached: boolean): Promise<Wire<"Spawned">> {
     const journal = this.#journal;
     const spawned = journal.perform(SPAWN_PREFIX + checkStepName(step), async () => {
-      const { items, validating } = prepare(target, given, MAX_SPAWNED);
-      await validating;
-      if (items.some(({ files }) => files)) await this.#upload(target.queue, items);
-      const options = { headers: traceHeaders(), tryMs: batchTryMs(items.length) };
-      return journal.post("children", { step, queue: target.queue, detached }, ["items", formatItems(items)], options);
+      let saved: Wire<"Spawned"> | undefined;
+      await writeThrough(journal.run.call.route.hooks.enqueue, prepare(target, given, MAX_SPAWNED), async (items) => {
+        if (items.some(({ files }) => files)) await this.#upload(target.queue, items);
+        const options = { headers: traceHeaders(), tryMs: batchTryMs(items.length) };
+        const fields = { step, queue: target.queue, detached };
+        saved = await journal.post<Wire<"Spawned">>("children", fields, ["items", formatItems(items)], options);
+        return saved.ids.map((id) => ({ id }));
+      });
+      return saved;
     });
     this.#spawns.push(spawned);
     return spawned as Promise<Wire<"Spawned">>;

@@ -3,10 +3,10 @@
 import { AsyncResource } from "node:async_hooks";
 import { ActaError, AttemptTimeoutError } from "../errors.js";
 import { clearTimeout, setTimeout } from "../timers.js";
-import type { Attempt } from "./attempt.js";
+import type { Call } from "./call.js";
+import { execute } from "./execute.js";
 import { TIMED_OUT } from "./outcome.js";
 import type { Pool, Runner } from "./pool.js";
-import { type Routes, Run } from "./run.js";
 
 // How long a handler keeps its slot after its job has timed out.
 const PATIENCE_MS = 5000;
@@ -21,41 +21,41 @@ export function freshScopes(): (work: () => void) => void {
 
 export class InProcess implements Runner {
   readonly #inFreshScope = freshScopes();
-  readonly #abandoned = new Set<Attempt>();
+  readonly #abandoned = new Set<Call>();
 
   constructor(
     private readonly pool: Pool,
-    private readonly session: Run["session"],
-    private readonly routes: Routes,
     private readonly concurrency: number,
   ) {}
 
-  execute(attempt: Attempt): void {
+  execute(call: Call): void {
     let timer: NodeJS.Timeout | undefined;
-    attempt.onStop = (reason) => {
+    call.onStop = (reason) => {
       if (!(reason instanceof AttemptTimeoutError)) return;
-      this.#inFreshScope(() => (timer ??= setTimeout(() => this.#abandon(attempt), PATIENCE_MS).unref()));
+      const patienceMs = Math.max(Math.min(PATIENCE_MS, call.giveUpInMs), 0);
+      this.#inFreshScope(() => (timer ??= setTimeout(() => this.#abandon(call), patienceMs).unref()));
     };
     const done = () => {
       clearTimeout(timer);
-      attempt.onStop = undefined;
-      if (this.#abandoned.delete(attempt)) this.session.link.stuckHandlers--;
-      else this.#inFreshScope(() => this.pool.finish(attempt));
+      call.onStop = undefined;
+      if (this.#abandoned.delete(call)) call.session.link.worker.stuckHandlers--;
+      else this.#inFreshScope(() => this.pool.finish(call));
     };
-    this.#inFreshScope(() => void new Run(attempt, this.session, done).execute(this.routes));
+    this.#inFreshScope(() => void execute(call).then(done));
   }
 
-  #abandon(attempt: Attempt): void {
-    this.#abandoned.add(attempt);
-    const count = ++this.session.link.stuckHandlers;
-    this.session.link.logger.warn(
-      `the handler of ${attempt.id} has not stopped, so its slot goes to other jobs; abandoned handlers: ${count}`,
+  #abandon(call: Call): void {
+    const { worker, logger } = call.session.link;
+    this.#abandoned.add(call);
+    const count = ++worker.stuckHandlers;
+    logger.warn(
+      `the handler of ${call.label} has not stopped, so its slot goes to other jobs; abandoned handlers: ${count}`,
     );
     if (count > this.concurrency + SPARE_ABANDONED) {
       const advice = "restart it, and give the worker `isolation`, which can kill a handler";
       this.pool.fail(new ActaError(`the worker has stopped, because ${count} handlers hang; ${advice}`));
     }
-    attempt.outcome = TIMED_OUT;
-    this.pool.finish(attempt);
+    call.end(TIMED_OUT);
+    this.pool.finish(call);
   }
 }

@@ -1,31 +1,12 @@
 // Long polls, and the decision that a worker has run out of work.
 
 import { pause, type Scope } from "../bounds.js";
-import { type ActaError, ApiError } from "../errors.js";
-import { get } from "../http.js";
-import { dateOf, isFinished, type JobState } from "../job.js";
+import type { ActaError } from "../errors.js";
 import { clearTimeout, performance, setTimeout } from "../timers.js";
-import type { Wire } from "../wire.js";
-import type { Attempt } from "./attempt.js";
-import type { Session } from "./session.js";
-
-/** A queue at the time when a worker found nothing more to claim. */
-export interface Remainder {
-  /** The queue's jobs by state, if they could be counted. */
-  states: Partial<Record<JobState, number>> | undefined;
-  /** How many have not succeeded, failed or been cancelled, including those that other workers hold. */
-  unfinished: number | undefined;
-  /** Why the last claim was empty, such as `empty`, `deferred` or `queue-paused`. */
-  reason: string;
-  /** When that may change. */
-  nextAt: Date | undefined;
-  /** A description of each limit that was reached. */
-  limits: string[];
-  /** If the queue does not exist, the queues of other kinds with its name. */
-  otherQueues: string[];
-  /** A description of each pause or suspension that kept jobs from the worker. */
-  suspensions: string[];
-}
+import type { Group } from "./batches/group.js";
+import type { Manner } from "./claims.js";
+import { addUp, describe, mayBeHeldBack, readRemainder, type Remainder } from "./remainder.js";
+import type { Delivery, Sessions } from "./sessions.js";
 
 // A stopping worker lets its poll return, because the server may be claiming for it just then. So polls are short.
 const LONG_POLL_MS = 2000;
@@ -36,26 +17,28 @@ const MIN_POLL_MS = 50;
 // named limit therefore get a few more short polls. They may also just be paused.
 const RECHECKS = 3;
 const RECHECK_POLL_MS = 100;
+// How often an idle worker of several queues asks each why it gives nothing, to warn of suspensions.
+const SURVEY_MS = 30_000;
 
 /** @internal */
 export class Intake {
   remainder: Remainder | undefined;
-  readonly #session: Session;
+  readonly #sessions: Sessions;
   readonly #controller = new AbortController();
   readonly #scope: Scope = { signal: this.#controller.signal };
   #stopped = false;
   #overdue: NodeJS.Timeout | undefined;
-  #warnedOfOtherQueues = false;
+  #surveyAtMs = 0;
   #warnedOfLimit = false;
 
   /** An outage ends the run once it has lasted for `idleMs` and `outageMs`. */
   constructor(
-    session: Session,
+    sessions: Sessions,
     readonly idleMs: number,
     private readonly outageMs: number,
     private readonly waitForLimits: boolean,
   ) {
-    this.#session = session;
+    this.#sessions = sessions;
   }
 
   stop(): void {
@@ -68,99 +51,97 @@ export class Intake {
     this.#controller.abort();
   }
 
-  /** Claims up to `count` jobs. Returns none after `waitMs`, or once stopped. */
-  async claim(count: number, waitMs: number, outageMs = Infinity): Promise<Attempt[]> {
-    const { link } = this.#session;
-    const deadlineMs = performance.now() + waitMs;
-    const retry = (error: ActaError) =>
-      !this.#stopped && link.mayPass(error) && performance.now() < deadlineMs + outageMs;
-    try {
-      do {
-        const startMs = performance.now();
-        const pollMs = Math.min(Math.max(deadlineMs - startMs, 0), LONG_POLL_MS);
-        const attempts = await this.#session.claim(count, pollMs, { retry, scope: this.#scope });
-        if (attempts.length > 0) return attempts;
-        this.#warnOfOtherQueues();
-        const earlyMs = startMs + Math.min(pollMs, MIN_POLL_MS) - performance.now();
-        if (earlyMs > 0) await pause(earlyMs, this.#scope.signal);
-      } while (!this.#stopped && performance.now() < deadlineMs);
-    } catch (error) {
-      // The session repeats an unanswered claim when it closes, and reports it if that fails too.
-      if (!this.#stopped) throw error;
-    }
-    return [];
+  /** Claims for this many slots in one poll, which is shorter than `waitMs` if that is long. */
+  async poll(slots: number, waitMs: number, outageMs = Infinity): Promise<Delivery | undefined> {
+    const delivery = await this.#poll(waitMs, outageMs, async (pollMs, manner) => {
+      await this.#sessions.register(manner);
+      return this.#sessions.claim(slots, pollMs, manner);
+    });
+    return delivery ?? (performance.now() < this.#surveyAtMs ? undefined : this.#survey(slots, waitMs + outageMs));
+  }
+
+  /** The same for the room in a batch. */
+  fill({ session, route, room }: Group, waitMs: number): Promise<Delivery | undefined> {
+    return this.#poll(waitMs, Infinity, async (pollMs, manner) => {
+      if (!route.batch || !this.#sessions.mayClaim(session)) return undefined;
+      return this.#sessions.claimNamed(session, route.batch.name, room, pollMs, manner);
+    });
   }
 
   /** Claims for a worker that holds nothing. No jobs means that its run is over. */
-  async claimOrFinish(count: number): Promise<Attempt[]> {
-    const { logger, queue } = this.#session.link;
-    for (let waitMs = this.idleMs, rechecks = 0, limited = false; ;) {
-      const attempts = await this.claim(count, waitMs, this.outageMs);
-      if (attempts.length > 0 || this.#stopped) return attempts;
-      const remainder = await this.#readRemainder();
-      const heldBack = this.waitForLimits && mayBeHeldBack(remainder);
-      if (heldBack && remainder.limits.length > 0) {
-        if (limited && !this.#warnedOfLimit) {
-          logger.warn(`waiting for a limit on ${queue}: ${describe(remainder)}`);
+  async claimOrFinish(slots: number): Promise<Delivery | undefined> {
+    const { logger } = this.#sessions.link;
+    for (let waitMs = this.idleMs, rechecks = 0, wasLimited = false; ;) {
+      const delivery = (await this.#pollFor(slots, waitMs)) ?? (await this.#survey(slots, this.outageMs));
+      if (delivery || this.#stopped) return delivery;
+      const queues = await this.#readRemainders();
+      const heldBack = queues.filter(({ remainder }) => this.waitForLimits && mayBeHeldBack(remainder));
+      const limited = heldBack.find(({ remainder }) => remainder.limits.length > 0);
+      if (limited) {
+        if (wasLimited && !this.#warnedOfLimit) {
+          logger.warn(`waiting for a limit on ${limited.queue}: ${describe(limited.remainder)}`);
           this.#warnedOfLimit = true;
         }
-        [waitMs, rechecks, limited] = [LONG_POLL_MS, 0, true];
-      } else if (heldBack && rechecks < RECHECKS) {
+        [waitMs, rechecks, wasLimited] = [LONG_POLL_MS, 0, true];
+      } else if (heldBack.length > 0 && rechecks < RECHECKS) {
         [waitMs, rechecks] = [RECHECK_POLL_MS, rechecks + 1];
       } else {
-        if (remainder.unfinished !== 0) logger.warn(`nothing more to claim in ${queue}: ${describe(remainder)}`);
-        this.remainder = remainder;
-        return [];
+        for (const { queue, remainder } of queues)
+          if (remainder.unfinished !== 0) logger.warn(`nothing more to claim in ${queue}: ${describe(remainder)}`);
+        this.remainder = queues.map(({ remainder }) => remainder).reduce(addUp);
+        return undefined;
       }
     }
   }
 
-  get #otherQueues(): string[] {
-    return this.#session.emptyClaim["acta-other-queues"]?.flatMap((names) => names.split(", ")) ?? [];
+  async #pollFor(slots: number, waitMs: number): Promise<Delivery | undefined> {
+    const deadlineMs = performance.now() + waitMs;
+    do {
+      const delivery = await this.poll(slots, Math.max(deadlineMs - performance.now(), 0), this.outageMs);
+      if (delivery) return delivery;
+    } while (!this.#stopped && performance.now() < deadlineMs);
+    return undefined;
   }
 
-  /** A missing queue alone is no cause for a warning: workers often start before the first enqueue. */
-  #warnOfOtherQueues(): void {
-    const { logger, queue } = this.#session.link;
-    if (this.#warnedOfOtherQueues || this.#otherQueues.length === 0) return;
-    this.#warnedOfOtherQueues = true;
-    logger.warn(`${queue} does not exist; did you mean ${this.#otherQueues.join(" or ")}?`);
+  /** An empty claim on several queues gives no reasons, so this asks each queue. */
+  async #survey(slots: number, outageMs: number): Promise<Delivery | undefined> {
+    if (this.#sessions.all.length === 1 || this.#stopped) return undefined;
+    this.#surveyAtMs = performance.now() + SURVEY_MS;
+    return this.#poll(0, outageMs, (_, manner) => this.#sessions.claimInTurn(slots, manner));
   }
 
-  async #readRemainder(): Promise<Remainder> {
-    const { link, emptyClaim, suspensions } = this.#session;
-    const deadlineMs = performance.now() + this.outageMs;
-    const retry = (error: ActaError) => !this.#stopped && link.mayPass(error) && performance.now() < deadlineMs;
-    let states: Record<string, number> | undefined;
+  async #poll(
+    waitMs: number,
+    outageMs: number,
+    claim: (pollMs: number, manner: Manner) => Promise<Delivery | undefined>,
+  ): Promise<Delivery | undefined> {
+    const earliestEndMs = performance.now() + Math.min(waitMs, MIN_POLL_MS);
     try {
-      ({ states } = (
-        await link.send<Wire<"QueueSummary">>({ ...get(`/queues/${link.queue}`), retry }, this.#scope)
-      ).body);
+      const delivery = await claim(Math.min(waitMs, LONG_POLL_MS), this.#retryFor(waitMs + outageMs));
+      if (delivery) return delivery;
+      const earlyMs = earliestEndMs - performance.now();
+      if (earlyMs > 0) await pause(earlyMs, this.#scope.signal);
     } catch (error) {
-      if (error instanceof ApiError && error.code === "not-found") states = {};
+      // The session repeats an unanswered claim when it closes, and reports it if that fails too.
+      if (!this.#stopped) throw error;
     }
-    return {
-      states,
-      unfinished:
-        states && Object.entries(states).reduce((sum, [state, count]) => sum + (isFinished(state) ? 0 : count), 0),
-      reason: emptyClaim["acta-reason"]?.[0] ?? "unknown",
-      nextAt: dateOf(emptyClaim["acta-next-at"]?.[0]),
-      limits: emptyClaim["acta-limit"] ?? [],
-      otherQueues: this.#otherQueues,
-      suspensions,
-    };
+    return undefined;
   }
-}
 
-function mayBeHeldBack({ states, reason, nextAt, limits, suspensions }: Remainder): boolean {
-  // The robot is paused.
-  if (suspensions.length > 0 && !nextAt) return false;
-  if (!states) return limits.length > 0;
-  return reason !== "queue-paused" && reason !== "other-names" && (states.ready ?? 0) > 0;
-}
+  #readRemainders(): Promise<{ queue: string; remainder: Remainder }[]> {
+    const manner = this.#retryFor(this.outageMs);
+    return Promise.all(
+      this.#sessions.all.map(async (session) => ({
+        queue: session.link.queue,
+        remainder: await readRemainder(session, manner),
+      })),
+    );
+  }
 
-function describe({ unfinished, reason, nextAt, limits, suspensions }: Remainder): string {
-  const counts = unfinished === undefined ? "counts unavailable" : `${unfinished} unfinished`;
-  const next = nextAt ? [`next at ${nextAt.toISOString()}`] : [];
-  return [counts, `reason: ${reason}`, ...next, ...limits, ...suspensions].join("; ");
+  #retryFor(durationMs: number): Manner {
+    const { link } = this.#sessions;
+    const deadlineMs = performance.now() + durationMs;
+    const retry = (error: ActaError) => !this.#stopped && link.mayPass(error) && performance.now() < deadlineMs;
+    return { retry, scope: this.#scope };
+  }
 }

@@ -1,9 +1,10 @@
 // What a running job reads from the ledger and writes to it: steps, progress and its log.
 
 import type { Scope } from "../bounds.js";
-import { ApiError, LeaseLostError, messageOf, ValidationError } from "../errors.js";
+import { ApiError, LeaseLostError, ValidationError } from "../errors.js";
 import { get, type Page, type Query, type Reply, type Request } from "../http.js";
 import { decode, encode, withMember } from "../json.js";
+import { messageOf } from "../thrown.js";
 import type { Wire } from "../wire.js";
 import type { Run } from "./run.js";
 import { asStepOf, stepsOf } from "./step-context.js";

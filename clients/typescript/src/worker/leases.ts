@@ -1,11 +1,13 @@
 import { hostname } from "node:os";
 import type { Scope } from "../bounds.js";
-import { CancelledError, messageOf } from "../errors.js";
+import { ApiError, CancelledError } from "../errors.js";
 import type { Request } from "../http.js";
+import { messageOf } from "../thrown.js";
 import { clearTimeout, performance, setTimeout } from "../timers.js";
 import { VERSION } from "../version.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
+import { FAILURE_SUFFIX } from "./handlers.js";
 import { type Link, NO_RETRY } from "./link.js";
 import type { Standby } from "./standby.js";
 
@@ -26,6 +28,7 @@ export const MAX_PER_REQUEST = 10_000;
 /** The jobs that a worker holds, and the heartbeats that keep them. One timer serves all. */
 export class Leases {
   readonly held = new Set<Attempt>();
+  readonly #suspects = new Set<Attempt>();
   readonly #link: Link;
   readonly #lease: string | undefined;
   #worker: Wire<"WorkerInfo"> | undefined;
@@ -48,14 +51,22 @@ export class Leases {
     this.#schedule(performance.now());
   }
 
+  get hasSuspect(): boolean {
+    return this.#suspects.size > 0;
+  }
+
   hold(attempts: readonly Attempt[]): void {
-    for (const attempt of attempts) this.held.add(attempt);
+    for (const attempt of attempts) {
+      this.held.add(attempt);
+      if (attempt.isSuspect) this.#suspects.add(attempt);
+    }
     const interval = intervalMs(attempts);
-    this.#standby?.add(attempts, interval);
+    this.#standby?.add(this.#link.queue, attempts, interval);
     this.#schedule(performance.now() + interval);
   }
 
   drop(attempt: Attempt): void {
+    this.#suspects.delete(attempt);
     if (this.held.delete(attempt)) this.#standby?.remove(attempt);
   }
 
@@ -72,7 +83,8 @@ export class Leases {
     options: Pick<Request, "retry" | "tryMs"> = {},
     scope?: Scope,
   ): Promise<void> {
-    const { queue, robot, closed, stuckHandlers } = this.#link;
+    const { queue, robot, closed } = this.#link;
+    const { stuckHandlers } = this.#link.worker;
     const body: Wire<"HeartbeatRequest"> = {
       robot,
       items: attempts.map(({ id, fence }) => ({ id, fence })),
@@ -88,10 +100,14 @@ export class Leases {
       headers: tellsStuck ? { "acta-stuck-handlers": String(stuckHandlers) } : {},
       ...options,
     };
-    const { results } = (await this.#link.send<Wire<"Renewed">>(request, scope)).body;
+    const reply = await this.#link.sendUntraced<Wire<"Renewed">>(request, scope).catch((error: unknown) => {
+      // The worker may start before its failure queue exists. Any other missing queue may be misspelt.
+      const isMissing = error instanceof ApiError && error.code === "not-found";
+      if (!(isMissing && attempts.length === 0 && queue.endsWith(FAILURE_SUFFIX))) throw error;
+    });
     if (tellsStuck) this.#mayBeListedAsStuck = stuckHandlers > 0;
     attempts.forEach((attempt, index) => {
-      const result = results[index];
+      const result = reply?.body.results[index];
       if (!result) return;
       if (!result.fault) {
         attempt.renewedAtMs = sentAtMs;
@@ -105,7 +121,6 @@ export class Leases {
 
   stop(): void {
     clearTimeout(this.#timer);
-    this.#standby?.close();
   }
 
   #schedule(dueAtMs: number): void {

@@ -2,50 +2,69 @@ import type { Scope } from "../bounds.js";
 import { ActaError, ApiError, AttachmentError, LeaseLostError, ShutdownError, UnavailableError } from "../errors.js";
 import type { Http, Reply, Request } from "../http.js";
 import type { Logger } from "../logger.js";
+import { untraced } from "../opentelemetry.js";
 
 // An internal error that a request itself causes would otherwise hold up its job for ever.
 const MAX_TRIES_AFTER_INTERNAL_ERROR = 8;
 
+/** What the links of one worker share. */
+interface WorkerState {
+  readonly lifetime: AbortController;
+  hasReachedServer: boolean;
+  /** The handlers that the worker has abandoned, and that have not returned. */
+  stuckHandlers: number;
+}
+
 /** A worker's requests. They are retried until it has stopped: an outage must not fail a job or discard its result. */
 export class Link {
   readonly logger: Logger;
-  /** The handlers that the worker has abandoned, and that have not returned. */
-  stuckHandlers = 0;
   readonly #http: Http;
-  readonly #lifetime = new AbortController();
-  readonly #scope: Scope = { signal: this.#lifetime.signal };
-  #reached: boolean;
+  readonly #scope: Scope;
 
-  constructor(
+  static open(http: Http, queue: string, robot: string, hasReachedServer = false): Link {
+    return new Link(http, queue, robot, { lifetime: new AbortController(), hasReachedServer, stuckHandlers: 0 });
+  }
+
+  private constructor(
     http: Http,
     readonly queue: string,
     readonly robot: string,
-    reached = false,
+    readonly worker: WorkerState,
   ) {
-    this.#reached = reached;
     this.#http = http;
+    this.#scope = { signal: worker.lifetime.signal };
     this.logger = http.logger;
   }
 
+  forQueue(queue: string): Link {
+    return new Link(this.#http, queue, this.robot, this.worker);
+  }
+
   get closed(): boolean {
-    return this.#lifetime.signal.aborted;
+    return this.worker.lifetime.signal.aborted;
   }
 
   /** Aborted when the worker has stopped. */
   get lifetime(): AbortSignal {
-    return this.#lifetime.signal;
+    return this.worker.lifetime.signal;
   }
 
   async send<Body>(request: Request, scope = this.#scope): Promise<Reply<Body>> {
     const reply = await this.#http.send<Body>({ ...request, retry: request.retry ?? this.#retry }, scope);
-    this.#reached = true;
+    this.worker.hasReachedServer = true;
     return reply;
+  }
+
+  /** For the worker's own requests, which belong to no job's trace. */
+  sendUntraced<Body>(request: Request, scope?: Scope): Promise<Reply<Body>> {
+    return untraced(() => this.send<Body>(request, scope));
   }
 
   /** A wrong URL or CA is an error at the start. Later, the same symptoms come from a proxy or a deployment, and pass. */
   mayPass(error: ActaError): boolean {
     if (error instanceof UnavailableError) return true;
-    if (!this.#reached || error instanceof LeaseLostError || error instanceof AttachmentError) return false;
+    if (!this.worker.hasReachedServer || error instanceof LeaseLostError || error instanceof AttachmentError)
+      return false;
     return (
       !(error instanceof ApiError) || error.status >= 500 || (error.code === "unexpected" && !isRefusedBody(error))
     );
@@ -53,7 +72,7 @@ export class Link {
 
   /** Ends the requests that have no scope of their own. */
   close(): void {
-    this.#lifetime.abort(new ShutdownError("the worker has stopped"));
+    this.worker.lifetime.abort(new ShutdownError("the worker has stopped"));
   }
 
   readonly #retry = (error: ActaError, tries: number): boolean => {

@@ -1,15 +1,9 @@
 // How a claim ends, in the form that a settle takes.
 
 import { inspect } from "node:util";
-import {
-  type ActaError,
-  AttemptTimeoutError,
-  BusinessError,
-  CancelledError,
-  messageOf,
-  SystemError,
-} from "../errors.js";
+import { type ActaError, AttemptTimeoutError, BusinessError, CancelledError, SystemError } from "../errors.js";
 import { clip, encode, withMember } from "../json.js";
+import { messageOf, nameOf, traceOf } from "../thrown.js";
 import type { Wire } from "../wire.js";
 
 export interface Outcome {
@@ -29,7 +23,6 @@ interface Failure {
 
 const MAX_TEXT_BYTES = 64 * 1024;
 const MAX_CODE_BYTES = 200;
-const MAX_CAUSES = 5;
 
 export function plain(fields: Pick<Wire<"SettlementInput">, "outcome" | "until" | "signal">): Outcome {
   return { name: fields.outcome, json: JSON.stringify(fields) };
@@ -113,26 +106,4 @@ export function fromError(error: unknown): Outcome {
     // Anything can be thrown, including an object whose getters throw.
     return failed({ kind: "system", message: messageOf(error), code: "Error" });
   }
-}
-
-function nameOf(error: unknown): string {
-  const { name, constructor } = Object(error) as { name?: unknown; constructor?: { name: string } };
-  if (typeof name !== "string" || !name) return "Error";
-  // A subclass that sets no name inherits this one.
-  return name === "Error" ? constructor?.name || name : name;
-}
-
-/** The stacks of an error and its causes. Other properties are left out: those of HTTP clients hold credentials. */
-export function traceOf(error: unknown): string {
-  const stacks = [];
-  try {
-    for (let cause = error; stacks.length === 0 || (cause !== undefined && stacks.length < MAX_CAUSES);) {
-      const link = Object(cause) as { stack?: unknown; cause?: unknown };
-      stacks.push(typeof link.stack === "string" ? link.stack : messageOf(cause));
-      cause = link.cause;
-    }
-  } catch {
-    stacks.push(messageOf(error));
-  }
-  return stacks.join("\ncaused by ");
 }

@@ -1,26 +1,29 @@
 // The slots of a running worker.
 //
-// Each claimed job occupies a slot until it is settled. The settler sends finished jobs as one wave and refills their slots
-// in the same request. The poller long-polls for the slots that stayed empty, so a result never waits behind a poll.
+// Each job, or batch of jobs, occupies a slot until it is settled. A settle refills the slots of its wave in the same
+// request. The poller long-polls for the slots that stayed empty, so a result never waits behind a poll.
 
 import { ShutdownError } from "../errors.js";
 import { startTimer } from "../time.js";
-import { clearImmediate, clearTimeout, performance, setImmediate, setTimeout } from "../timers.js";
+import { clearImmediate, performance, setImmediate } from "../timers.js";
 import type { Attempt } from "./attempt.js";
+import { Collector } from "./batches/collector.js";
+import type { Group } from "./batches/group.js";
+import { Call } from "./call.js";
 import type { Intake } from "./intake.js";
-import { RELEASE } from "./outcome.js";
+import { RELEASE, stopped } from "./outcome.js";
 import type { Session } from "./session.js";
+import type { Delivery, Sessions } from "./sessions.js";
+import { Settler } from "./settler.js";
 
-// How long a finished job waits for others to join its wave.
-const LINGER_MS = 1;
 // How long prefetched jobs follow each other before the event loop gets a turn.
 const SLICE_MS = 20;
 // How long handlers get to react to their signal after the grace period.
 const ABORT_MS = 5000;
 // How often a worker that ends when idle checks whether it is.
 const IDLE_CHECK_MS = 250;
-// A character takes up to three bytes, and a request up to 32 MiB.
-const MAX_WAVE_CHARACTERS = 8 * 1024 * 1024;
+
+type Work = Pick<Group, "session" | "route" | "attempts">;
 
 export interface PoolOptions {
   concurrency: number;
@@ -30,40 +33,51 @@ export interface PoolOptions {
 }
 
 export interface Runner {
-  /** Runs a handler, sets the attempt's outcome, and then calls the pool's `finish`, never synchronously. */
-  execute(attempt: Attempt): void;
+  /** Runs a handler, sets the attempts' outcomes, and then calls the pool's `finish`, never synchronously. */
+  execute(call: Call): void;
   /** Called first, before any claim. */
   open?(): void;
   close?(): Promise<void>;
 }
 
 export class Pool {
-  readonly #session: Session;
+  readonly #sessions: Sessions;
   readonly #intake: Intake;
   readonly #options: PoolOptions;
   readonly #runner: Runner;
-  readonly #ready: Attempt[] = [];
-  readonly #running = new Set<Attempt>();
-  readonly #finished: Attempt[] = [];
+  readonly #collector: Collector;
+  readonly #settlers = new Map<Call["session"], Settler>();
+  readonly #ready: Work[] = [];
+  readonly #running = new Set<Call>();
   #slots: number;
   #occupied = 0;
+  /** The free slots that the current poll may fill. */
+  #promised = 0;
   #withheld = 0;
   #polling = true;
-  #settling = false;
   #stopping = false;
-  #linger: NodeJS.Timeout | undefined;
   #sliceStartMs = 0;
   #nextSlice: NodeJS.Immediate | undefined;
   #failure: { error: unknown } | undefined;
   #wakePoller: (() => void) | undefined;
   #wakeRun: (() => void) | undefined;
 
-  constructor(session: Session, intake: Intake, options: PoolOptions) {
-    this.#session = session;
+  constructor(sessions: Sessions, intake: Intake, options: PoolOptions) {
+    this.#sessions = sessions;
     this.#intake = intake;
     this.#options = options;
     this.#slots = options.concurrency + options.prefetch;
     this.#runner = options.runner(this);
+    this.#collector = new Collector(intake, {
+      receive: (delivery, group) => this.#refill(0, delivery, group),
+      dispatch: (group) => this.#dispatch(group),
+      release: (group) => this.#release(group, false),
+      fail: (error) => this.fail(error),
+    });
+    for (const session of sessions.all) {
+      const send = (wave: Attempt[], freed: number) => this.#settle(session, wave, freed);
+      this.#settlers.set(session, new Settler(send, (freed, delivery) => this.#refill(freed, delivery)));
+    }
   }
 
   get isStopping(): boolean {
@@ -80,15 +94,15 @@ export class Pool {
     this.#runner.open?.();
     void this.#poll();
     await this.#until(() => this.#stopping, Infinity);
-    const isDrained = () => !this.#polling && this.#occupied === this.#withheld;
+    const isDrained = () => !this.#polling && this.#occupied === this.#withheld && !this.#hasSlotlessWork;
     if (!(await this.#until(isDrained, this.#options.graceMs))) {
-      for (const attempt of this.#running) attempt.stop(new ShutdownError("the worker is shutting down"));
+      for (const call of this.#running) call.stop(new ShutdownError("the worker is shutting down"));
       await this.#until(isDrained, ABORT_MS);
     }
-    clearTimeout(this.#linger);
+    for (const settler of this.#settlers.values()) settler.close();
     this.#intake.close();
     await this.#runner.close?.();
-    await this.#session.close();
+    await this.#sessions.close();
     if (this.#failure) throw this.#failure.error;
   }
 
@@ -96,19 +110,20 @@ export class Pool {
     if (this.#stopping) return;
     this.#stopping = true;
     this.#intake.stop();
-    for (const attempt of this.#ready.splice(0)) this.#release(attempt);
+    this.#collector.closeAll();
+    for (const work of this.#ready.splice(0)) this.#release(work, true);
     this.#changed();
   }
 
   /** Stops, and has `run` throw this. */
   fail(error: unknown): void {
-    if (!this.#session.link.closed) this.#failure ??= { error };
+    if (!this.#sessions.link.closed) this.#failure ??= { error };
     this.stop();
   }
 
-  finish(attempt: Attempt): void {
-    this.#running.delete(attempt);
-    this.#finished.push(attempt);
+  finish(call: Call): void {
+    this.#running.delete(call);
+    this.#settlers.get(call.session)?.add(call.attempts, true);
     if (this.#ready.length > 0) {
       // Handlers that never wait for I/O would otherwise run the whole prefetch without a heartbeat or a settle.
       if (performance.now() - this.#sliceStartMs < SLICE_MS) this.#startReady();
@@ -125,11 +140,15 @@ export class Pool {
 
   restore(): void {
     this.#withheld--;
-    this.#refill(1, []);
+    this.#refill(1, undefined);
   }
 
   get #hasRoom(): boolean {
     return this.#running.size + this.#withheld < this.#options.concurrency;
+  }
+
+  get #hasSlotlessWork(): boolean {
+    return this.#collector.isBusy || [...this.#settlers.values()].some(({ isIdle }) => !isIdle);
   }
 
   #until(condition: () => boolean, timeoutMs: number): Promise<boolean> {
@@ -148,15 +167,8 @@ export class Pool {
     try {
       while (!this.#stopping) {
         const free = this.#slots - this.#occupied;
-        if (free <= 0) {
-          await new Promise<void>((resolve) => (this.#wakePoller = resolve));
-        } else if (this.#occupied > 0 && this.#intake.idleMs !== Infinity) {
-          this.#refill(0, await this.#intake.claim(free, IDLE_CHECK_MS));
-        } else {
-          const attempts = await this.#intake.claimOrFinish(free);
-          if (attempts.length === 0) this.stop();
-          this.#refill(0, attempts);
-        }
+        if (free > 0) await this.#claim(free);
+        else await new Promise<void>((resolve) => (this.#wakePoller = resolve));
       }
     } catch (error) {
       this.fail(error);
@@ -165,24 +177,61 @@ export class Pool {
     this.#changed();
   }
 
-  #refill(freed: number, attempts: readonly Attempt[]): void {
-    this.#occupied += attempts.length - freed;
+  async #claim(free: number): Promise<void> {
+    const intake = this.#intake;
+    const endsWhenIdle = intake.idleMs !== Infinity;
+    const mayFinish = endsWhenIdle && this.#occupied === 0 && !this.#hasSlotlessWork;
+    this.#promised = free;
+    const delivery = await (mayFinish
+      ? intake.claimOrFinish(free)
+      : intake.poll(free, endsWhenIdle ? IDLE_CHECK_MS : Infinity));
+    this.#promised = 0;
+    if (mayFinish && !delivery) this.stop();
+    this.#refill(0, delivery);
+  }
+
+  #refill(freed: number, delivery: Delivery | undefined, filling?: Group): void {
+    this.#occupied -= freed;
     this.#beginSlice();
-    for (const attempt of attempts) {
-      // A timeout counts from the claim, so such a job must not wait for a handler.
-      const isTimed = attempt.timeoutAtMs !== undefined;
-      if (isTimed) this.#slots = this.#options.concurrency;
-      if (this.#stopping) this.#release(attempt);
-      else if (this.#hasRoom) this.#start(attempt);
-      else if (isTimed) this.#release(attempt);
-      else this.#ready.push(attempt);
+    if (delivery) this.#accept(delivery, filling);
+    while (this.#collector.waiting > 0 && this.#occupied + this.#promised < this.#slots) {
+      this.#occupied++;
+      this.#collector.admit();
     }
     this.#changed();
   }
 
-  #start(attempt: Attempt): void {
-    this.#running.add(attempt);
-    this.#runner.execute(attempt);
+  #accept(delivery: Delivery, filling: Group | undefined): void {
+    const { session, attempts } = delivery;
+    if (this.#stopping || !this.#sessions.mayClaim(session)) return this.#release(delivery, false);
+    const batched = attempts.filter((attempt) => session.routeOf(attempt).batch);
+    if (batched.length > 0) this.#collector.add(session, batched, filling);
+    for (const attempt of attempts) {
+      const route = session.routeOf(attempt);
+      if (route.batch) continue;
+      this.#occupied++;
+      this.#dispatch({ session, route, attempts: [attempt] });
+    }
+  }
+
+  #dispatch(work: Work): void {
+    // A timeout counts from the claim, so such a job must not wait for a handler.
+    const isTimed = work.attempts.some(({ timeoutAtMs }) => timeoutAtMs !== undefined);
+    if (isTimed) this.#slots = this.#options.concurrency;
+    if (this.#stopping) this.#release(work, true);
+    else if (this.#hasRoom) this.#start(work);
+    else if (isTimed) this.#release(work, true);
+    else this.#ready.push(work);
+  }
+
+  #start({ session, route, attempts }: Work): void {
+    const live = attempts.filter(({ stopReason }) => !stopReason);
+    if (live.length < attempts.length)
+      this.#release({ session, attempts: attempts.filter(({ stopReason }) => stopReason) }, live.length === 0);
+    if (live.length === 0) return;
+    const call = new Call(session, route, live);
+    this.#running.add(call);
+    this.#runner.execute(call);
   }
 
   #beginSlice(): void {
@@ -196,9 +245,11 @@ export class Pool {
     for (let next; this.#hasRoom && (next = this.#ready.shift());) this.#start(next);
   }
 
-  #release(attempt: Attempt): void {
-    attempt.outcome = RELEASE;
-    this.#finished.push(attempt);
+  /** Settles jobs whose handler will not be called. */
+  #release({ session, attempts }: Delivery, hasSlot: boolean): void {
+    for (const attempt of attempts) attempt.conclude(attempt.stopReason ? stopped(attempt.stopReason) : RELEASE);
+    this.#settlers.get(session)?.add(attempts, hasSlot);
+    this.#gather(true);
   }
 
   #changed(): void {
@@ -207,31 +258,13 @@ export class Pool {
     this.#wakeRun?.();
   }
 
-  /** Sends a wave when no job is left to join it, or after a moment. */
-  #gather(): void {
-    if (this.#settling || this.#finished.length === 0 || this.#session.link.closed) return;
-    if (this.#running.size + this.#ready.length === 0) void this.#settle();
-    else this.#linger ??= setTimeout(() => void this.#settle(), LINGER_MS);
+  #gather(mayGrow = this.#running.size + this.#ready.length > 0): void {
+    if (!this.#sessions.link.closed) for (const settler of this.#settlers.values()) settler.gather(mayGrow);
   }
 
-  async #settle(): Promise<void> {
-    clearTimeout(this.#linger);
-    this.#linger = undefined;
-    this.#settling = true;
-    let characters = 0;
-    const excess = this.#finished.findIndex(
-      ({ outcome }) => (characters += outcome?.json.length ?? 0) > MAX_WAVE_CHARACTERS,
-    );
-    const wave = this.#finished.splice(0, excess < 0 ? Infinity : excess);
+  #settle(session: Session, wave: Attempt[], freed: number): Promise<Delivery | undefined> {
     // The other free slots are the poller's.
-    const room = this.#stopping ? 0 : wave.length - Math.max(this.#occupied - this.#slots, 0);
-    let claimed: Attempt[] = [];
-    try {
-      claimed = await this.#session.settle(wave, room);
-    } catch (error) {
-      this.fail(error);
-    }
-    this.#settling = false;
-    this.#refill(wave.length, claimed);
+    const room = this.#stopping ? 0 : freed - Math.max(this.#occupied - this.#slots, 0) - this.#collector.waiting;
+    return this.#sessions.settle(session, wave, room).catch((error: unknown) => void this.fail(error));
   }
 }

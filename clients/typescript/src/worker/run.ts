@@ -1,33 +1,18 @@
-// One run of a handler, and the choice of its outcome.
+// One job's part in a call of a handler, and the choice of its outcome.
 
 import type { Readable } from "node:stream";
 import { handled } from "../batch.js";
-import { ActaError, BusinessError, messageOf, Suspension, SystemError, ValidationError } from "../errors.js";
+import { ActaError, BusinessError, Suspension, SystemError, ValidationError } from "../errors.js";
 import { type Schema, validate } from "../schema.js";
-import { startTimer } from "../time.js";
+import { messageOf } from "../thrown.js";
 import { setImmediate } from "../timers.js";
-import { type JobSpan, startJobSpan } from "../tracing.js";
 import { ActiveJob } from "./active-job.js";
 import type { Attempt } from "./attempt.js";
 import { Branches } from "./branches.js";
-import { fromError, type Outcome, RELEASE, stopped, succeeded, TIMED_OUT, traceOf } from "./outcome.js";
-import type { Session } from "./session.js";
+import type { Call } from "./call.js";
+import { fromError, type Outcome, RELEASE, stopped } from "./outcome.js";
 import { isTermination, sharesSignal } from "./signals.js";
 import { isInStepOf } from "./step-context.js";
-
-export interface Route {
-  handler: (job: ActiveJob) => unknown;
-  schema?: Schema | undefined;
-}
-
-/** The routes of a worker, by job name. */
-export type Routes = Map<string | undefined, Route>;
-
-const UNKNOWN: Route = {
-  handler({ name }) {
-    throw new ActaError(`this worker has no handler for ${name ?? "jobs without a name"}`);
-  },
-};
 
 /** An outcome that stands whatever the handler does next, and the error that tells it so. */
 interface Verdict {
@@ -35,52 +20,41 @@ interface Verdict {
   error: Error;
 }
 
-/** Hears that the attempt has its outcome, and the error that ended the handler, if any. */
-type Done = (attempt: Attempt, error: unknown) => void;
+export interface Wait extends Verdict {
+  /** Set if the job has asked to hold a limit. */
+  hold?: { until: string; limit: string | undefined; isGranted: boolean } | undefined;
+}
 
 // The second is the Python client's.
 const UNSAVABLE_CODES = ["invalid-outcome", "ActaError"];
 
 export class Run {
-  readonly #done: Done;
+  readonly session: Call["session"];
+  readonly job: ActiveJob;
+  /** Hears that the job has its outcome, with a message if it or its batch has failed. */
+  onEnd: ((failure: string | undefined) => void) | undefined;
   #branches: Branches | undefined;
   #streams: Set<Readable> | undefined;
-  #suspension: Verdict | undefined;
+  #suspension: Wait | undefined;
   #failure: Verdict | undefined;
   #ended = false;
-  #span: JobSpan | undefined;
-  #cancelTimer: (() => void) | undefined;
 
   constructor(
     readonly attempt: Attempt,
-    readonly session: Pick<Session, "link" | "leases">,
-    done: Done,
+    readonly call: Call,
   ) {
-    this.#done = done;
+    this.session = call.session;
+    this.job = new ActiveJob(this);
+  }
+
+  /** Set once the job is to be given back until later. */
+  get wait(): Wait | undefined {
+    return this.#suspension;
   }
 
   /** Made on first use, because most handlers begin no operation. */
   get branches(): Branches {
     return (this.#branches ??= new Branches());
-  }
-
-  /** Never rejects. */
-  async execute(routes: Routes): Promise<void> {
-    const { attempt } = this;
-    const route = routes.get(attempt.raw.name ?? undefined) ?? routes.get(undefined) ?? UNKNOWN;
-    let output;
-    try {
-      if (attempt.timeoutAtMs !== undefined)
-        this.#cancelTimer = startTimer(attempt.timeoutAtMs - attempt.nowMs(), () => attempt.timeOut());
-      this.#span = startJobSpan(this.session.link.queue, attempt.raw);
-      output = await (this.#span ? this.#span.within(() => this.#call(route)) : this.#call(route));
-    } catch (error) {
-      // A wait that began after this error did not cause it, and must not hide it.
-      const outcome = this.#suspension?.outcome ?? this.#outcomeOf(error);
-      attempt.isTerminated = outcome.failure !== undefined && isTermination(error);
-      return this.#end(attempt.isTerminated && (await sharesSignal(attempt)) ? RELEASE : outcome, error);
-    }
-    return this.#end(succeeded(output));
   }
 
   /** Throws if work should stop. It makes no request, unless heartbeats have failed for a whole lease. */
@@ -129,7 +103,7 @@ export class Run {
       );
     }
     if (!this.#suspension) return this.track(operation);
-    void this.#end(this.#suspension.outcome);
+    this.call.leave?.(this.#suspension.error);
     return new Promise(() => undefined);
   }
 
@@ -143,8 +117,12 @@ export class Run {
   async suspend(outcome: () => Outcome): Promise<never> {
     // Other branches go on first. One may bring about what this waits for, or fail the job instead.
     await this.branches.exhaust();
+    return this.suspendNow(this.#suspension?.outcome ?? outcome());
+  }
+
+  suspendNow(outcome: Outcome, hold?: Wait["hold"]): never {
     const message = `${this.attempt.id} is waiting; rethrow this if you catch it`;
-    this.#suspension ??= { outcome: outcome(), error: new Suspension(message) };
+    this.#suspension ??= { outcome, hold, error: new Suspension(message) };
     throw this.#suspension.error;
   }
 
@@ -163,52 +141,52 @@ export class Run {
     throw this.#failure.error;
   }
 
-  async #call({ handler, schema }: Route): Promise<unknown> {
+  /** Throws if the handler must not be called. */
+  throwIfBarred(): void {
     const { attempt } = this;
-    if (attempt.isInDoubt) await this.check();
     attempt.throwIfStopped();
     const { attempts, exception } = attempt.raw;
     // A job queue retries even business failures. Work whose result could not be saved must not run again.
     if (attempts > 1 && exception?.kind === "business" && exception.code && UNSAVABLE_CODES.includes(exception.code)) {
       throw new BusinessError(exception.message, { code: exception.code, details: exception.details });
     }
-    let { payload } = attempt.raw;
+  }
+
+  /** Replaces the job's payload with the validator's output. */
+  async validate(schema: Schema): Promise<void> {
     try {
-      if (schema) payload = (await validate(schema, "the payload", payload)).value;
+      this.job.payload = (await validate(schema, "the payload", this.job.payload)).value;
     } catch (error) {
       if (!(error instanceof ValidationError)) throw error;
+      // An invalid payload may be the very failure that an on-failure handler must hear of.
+      if (this.job.failure) return;
       throw new BusinessError(error.message, { code: "invalid-payload", details: { issues: error.issues } });
     }
-    return handler(new ActiveJob(this, payload, handler));
   }
 
-  /** Libraries wrap or replace an abort's reason, so any error counts as that reason once the handler can have seen it. */
-  #outcomeOf(error: unknown): Outcome {
-    const reason = this.attempt.noticedReason;
-    return reason ? stopped(reason) : fromError(error);
+  async fail(error: unknown): Promise<void> {
+    const { attempt } = this;
+    // Libraries wrap or replace an abort's reason, so any error counts as that reason once the handler can have seen it.
+    const outcome = attempt.noticedReason ? stopped(attempt.noticedReason) : fromError(error);
+    attempt.isTerminated = outcome.failure !== undefined && isTermination(error);
+    return this.end(attempt.isTerminated && (await sharesSignal(attempt)) ? RELEASE : outcome, error);
   }
 
-  async #end(reached: Outcome, thrown?: unknown): Promise<void> {
-    if (this.#ended) return;
+  /** With `isOfCall`, the outcome is that of a whole batch, and the job gets its share. */
+  async end(reached: Outcome, thrown?: unknown, isOfCall = false): Promise<void> {
     this.#ended = true;
     // `Promise.all` rejects while its other steps are running. Their values must be saved, or a retry would repeat them.
     if (this.#branches?.operations.size) await Promise.allSettled(this.#branches.operations);
     this.#streams?.forEach((stream) => stream.destroy());
-    const waited = reached.name === "succeeded" ? this.#suspension : undefined;
-    const { outcome, error } = this.#failure ?? waited ?? { outcome: reached, error: thrown };
-    const { attempt, session } = this;
-    const { failure } = outcome;
-    attempt.outcome = outcome;
-    this.#cancelTimer?.();
-    if (failure) {
-      const hasTrace = failure.kind === "system" && outcome !== TIMED_OUT;
-      session.link.logger.warn(`${attempt.id} failed: ${hasTrace ? traceOf(error) : failure.message}`);
-    }
+    const { attempt, call, session } = this;
+    const waited = reached.name === "succeeded" || reached.name === "snooze" || isOfCall ? this.#suspension : undefined;
+    const share = isOfCall ? call.shareOf(attempt, reached) : reached;
+    const { outcome, error } = this.#failure ?? waited ?? { outcome: share, error: thrown };
+    attempt.conclude(outcome, error);
     try {
-      this.#span?.end(failure?.message);
+      this.onEnd?.((outcome.failure ?? reached.failure)?.message);
     } catch (fault) {
       session.link.logger.warn(`could not end the span of ${attempt.id}: ${messageOf(fault)}`);
     }
-    this.#done(attempt, error);
   }
 }

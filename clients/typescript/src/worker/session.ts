@@ -1,31 +1,21 @@
-import { randomUUID } from "node:crypto";
-import { bounded, type Scope } from "../bounds.js";
-import { ApiError, messageOf } from "../errors.js";
-import type { Reply, Request } from "../http.js";
+import { messageOf, revive, traceOf } from "../thrown.js";
 import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
-import { Attempt } from "./attempt.js";
+import type { Attempt } from "./attempt.js";
+import { Claim, Claims, type Manner } from "./claims.js";
+import type { Handlers, Route } from "./handlers.js";
 import { Leases, type Terms } from "./leases.js";
-import { isRefusedBody, type Link, NO_RETRY } from "./link.js";
+import { isRefusedBody, type Link } from "./link.js";
 import { RELEASE, replacement } from "./outcome.js";
 import type { Standby } from "./standby.js";
 
-/** One logical claim, which may be sent several times. Its key makes a repeat return the items of the first. */
-interface Claim {
-  readonly key: string;
-  readonly count: number;
-  readonly firstSentAtMs: number;
+interface Wanted {
+  count: number;
+  names: string[] | undefined;
 }
 
-/** How to send a request: by default, with retries until the worker has stopped. */
-interface Manner {
-  retry?: Request["retry"];
-  scope?: Scope;
-}
-
-type Claimed = { items?: Wire<"Item">[] | null } | undefined;
-
-const SIGN_OFF_MS = 5000;
+// Bounds the size of a response. It is also the size of the largest batch.
+const MAX_BATCHED_PER_CLAIM = 1000;
 // A busy worker has no empty claim that shows the end of a suspension. One that was not seen for this long counts as new.
 const SUSPENSION_MEMORY_MS = 60_000;
 
@@ -35,15 +25,20 @@ export class Session {
   /** The headers of the latest empty claim. */
   emptyClaim: NodeJS.Dict<string[]> = {};
   #emptyClaimAtMs = 0;
+  #warnedOfOtherQueues = false;
   readonly #terms: Terms;
-  readonly #unanswered = new Set<Claim>();
+  readonly #claims: Claims<Wanted>;
+  /** Whether the next jobs are likely to be on their first claim, and so to fit into whole batches. */
+  #expectsNewJobs = false;
 
   constructor(
     readonly link: Link,
+    private readonly handlers: Handlers,
     terms: Terms,
     standby?: Standby,
   ) {
     this.#terms = terms;
+    this.#claims = new Claims(link);
     this.leases = new Leases(link, terms.lease);
     this.leases.start(terms, standby);
   }
@@ -53,15 +48,39 @@ export class Session {
     return this.emptyClaim["acta-suspended"] ?? [];
   }
 
-  /** Claims up to `count` jobs, with a long poll of `waitMs`. */
-  claim(count: number, waitMs: number, manner: Manner): Promise<Attempt[]> {
-    return this.#poll(newClaim(count), waitMs, manner);
+  /** If the queue does not exist, the queues of other kinds with its name. */
+  get otherQueues(): string[] {
+    return this.emptyClaim["acta-other-queues"]?.flatMap((names) => names.split(", ")) ?? [];
   }
 
-  /** Sends the attempts' outcomes, and claims up to `count` more in the same write. */
-  async settle(wave: readonly Attempt[], count: number, manner: Manner = {}): Promise<Attempt[]> {
+  routeOf({ raw }: Attempt): Route {
+    return this.handlers.find(this.link.queue, raw.name);
+  }
+
+  /** What to claim for this many slots: a job for each, or a batch for each if the queue has no other handler. */
+  wanted(slots: number): Wanted {
+    const { names } = this.#terms;
+    const size = names?.length === 1 && this.handlers.find(this.link.queue, names[0]).batch?.size;
+    if (!size || !this.#expectsNewJobs) return { count: slots, names };
+    return { count: Math.min(slots, Math.floor(MAX_BATCHED_PER_CLAIM / size)) * size, names };
+  }
+
+  /** Claims with a long poll of `waitMs`. */
+  claim(wanted: Wanted, waitMs: number, manner: Manner): Promise<Attempt[]> {
+    return this.#poll(new Claim(wanted), waitMs, manner);
+  }
+
+  /** Takes charge of claimed jobs. */
+  receive(attempts: readonly Attempt[]): void {
+    this.#expectsNewJobs = attempts.length > 0 && attempts.every(({ fence }) => fence === 1);
+    this.leases.hold(attempts);
+  }
+
+  /** Sends the attempts' outcomes, and claims for this many slots in the same write. */
+  async settle(wave: readonly Attempt[], slots: number, manner: Manner = {}): Promise<Attempt[]> {
+    if (wave.some(({ outcome }) => outcome?.name === "release")) this.#expectsNewJobs = false;
     try {
-      return await this.#settle(wave, count, manner, true);
+      return await this.#settle(wave, slots, manner, true);
     } catch (error) {
       if (!isRefusedBody(error)) throw error;
       // One invalid outcome makes the server refuse the whole wave, and a proxy may refuse a large one.
@@ -75,39 +94,33 @@ export class Session {
     }
   }
 
-  /** Stops the heartbeats, and tries once to send what is pending. A job whose handler still runs is not released. */
-  async close(): Promise<void> {
-    const { link, leases } = this;
-    link.close();
-    leases.stop();
-    try {
-      await bounded({}, SIGN_OFF_MS, async (scope) => {
-        const manner = { retry: NO_RETRY, scope };
-        const finished = [...leases.held].filter(({ outcome }) => outcome);
-        if (finished.length > 0) await this.settle(finished, 0, manner);
-        // The server keeps a keyed claim's items after a disconnect. Only a repeat tells which they are.
-        for (const claim of [...this.#unanswered]) {
-          const attempts = await this.#poll(claim, 0, manner);
-          if (attempts.length > 0) await this.settle(attempts, 0, manner);
-        }
-        await leases.renew([], { retry: NO_RETRY }, scope);
-      });
-    } catch (error) {
-      link.logger.warn(`the worker of ${link.queue} could not sign off: ${messageOf(error)}`);
+  /** Sends what is pending, releases the jobs of unanswered claims, and lists the worker as stopped. */
+  async signOff(manner: Manner): Promise<void> {
+    const finished = [...this.leases.held].filter(({ outcome }) => outcome);
+    if (finished.length > 0) await this.settle(finished, 0, manner);
+    for (const claim of [...this.#claims.unanswered]) {
+      const attempts = await this.#poll(claim, 0, manner);
+      if (attempts.length > 0) await this.settle(attempts, 0, manner);
     }
-    if (leases.held.size > 0)
-      link.logger.warn(`${leases.held.size} unsettled jobs will run again when their leases expire`);
+    await this.leases.renew([], { retry: manner.retry }, manner.scope);
   }
 
-  async #poll(claim: Claim, waitMs: number, manner: Manner): Promise<Attempt[]> {
+  reportUnsettled(): void {
+    const { held } = this.leases;
+    for (const attempt of held) this.#logFailure(attempt, false);
+    if (held.size > 0) this.link.logger.warn(`${held.size} unsettled jobs will run again when their leases expire`);
+  }
+
+  async #poll(claim: Claim<Wanted>, waitMs: number, manner: Manner): Promise<Attempt[]> {
     const body: Wire<"ClaimRequest"> = {
       robot: this.link.robot,
       ...this.#claimFields(claim),
       wait: `${Math.ceil(waitMs)}ms`,
     };
-    const reply = await this.#post<Claimed>("claim", JSON.stringify(body), claim, manner);
+    const reply = await this.#claims.post(`/queues/${this.link.queue}/claim`, JSON.stringify(body), claim, manner);
     if (!reply.body) this.#noteEmptyClaim(reply.headers);
-    return this.#receive(claim, reply);
+    this.receive(reply.attempts);
+    return reply.attempts;
   }
 
   #noteEmptyClaim(headers: NodeJS.Dict<string[]>): void {
@@ -116,21 +129,26 @@ export class Session {
     for (const suspension of this.suspensions) {
       if (!known.includes(suspension)) this.link.logger.warn(`${this.link.queue} holds jobs back: ${suspension}`);
     }
+    // A missing queue alone is no cause for a warning: workers often start before the first enqueue.
+    if (this.#warnedOfOtherQueues || this.otherQueues.length === 0) return;
+    this.#warnedOfOtherQueues = true;
+    this.link.logger.warn(`${this.link.queue} does not exist; did you mean ${this.otherQueues.join(" or ")}?`);
   }
 
-  async #settle(wave: readonly Attempt[], count: number, manner: Manner, mayReplace: boolean): Promise<Attempt[]> {
-    const claim = count > 0 ? newClaim(count) : undefined;
+  async #settle(wave: readonly Attempt[], slots: number, manner: Manner, mayReplace: boolean): Promise<Attempt[]> {
+    const claim = slots > 0 ? new Claim(this.wanted(slots)) : undefined;
     const settlements = wave.map(
       ({ id, fence, outcome = RELEASE }) => `{"id":${JSON.stringify(id)},"fence":${fence},${outcome.json.slice(1)}`,
     );
     const next = claim ? `,"claim":${JSON.stringify(this.#claimFields(claim))}` : "";
     const body = `{"robot":${JSON.stringify(this.link.robot)},"settlements":[${settlements.join()}]${next}}`;
-    const reply = await this.#post<Wire<"Settled">>("settle", body, claim, manner);
-    const claimed = claim ? this.#receive(claim, reply) : [];
+    const reply = await this.#claims.post<Wire<"Settled">>(`/queues/${this.link.queue}/settle`, body, claim, manner);
+    if (claim) this.receive(reply.attempts);
 
     const invalid: Attempt[] = [];
     wave.forEach((attempt, index) => {
-      const { fault, detail } = reply.body.results[index] ?? {};
+      const { fault, detail, state } = reply.body.results[index] ?? {};
+      this.#logFailure(attempt, !fault && state === "failed");
       if (!fault) {
         this.leases.drop(attempt);
       } else if (fault === "invalid" && mayReplace) {
@@ -145,52 +163,27 @@ export class Session {
       }
     });
     if (invalid.length > 0) await this.#settle(invalid, 0, manner, false);
-    return claimed;
+    return reply.attempts;
   }
 
   #replaceOutcome(attempt: Attempt, why: string): void {
-    this.link.logger.warn(`${attempt.id} failed: the server refused its outcome: ${why}`);
     attempt.outcome = replacement(attempt.outcome ?? RELEASE, why);
   }
 
-  #claimFields({ count }: Claim): Omit<Wire<"ClaimRequest">, "robot" | "wait"> {
-    return { count, lease: this.#terms.lease, names: this.#terms.names };
-  }
-
-  async #post<Body>(
-    route: string,
-    body: string,
-    claim: Claim | undefined,
-    { retry, scope }: Manner,
-  ): Promise<Reply<Body>> {
-    const request: Request = { method: "POST", path: `/queues/${this.link.queue}/${route}`, body, retry };
-    if (!claim) return this.link.send(request, scope);
-    const wasSent = this.#unanswered.has(claim);
-    this.#unanswered.add(claim);
-    try {
-      const reply = await this.link.send<Body>({ ...request, headers: { "idempotency-key": claim.key } }, scope);
-      return wasSent ? { ...reply, repeated: true } : reply;
-    } catch (error) {
-      if (error instanceof ApiError && error.status < 500) this.#unanswered.delete(claim);
-      throw error;
+  /** Only the answer to a settle tells whether a failure is final. */
+  #logFailure({ id, outcome, error }: Attempt, isFinal: boolean): void {
+    if (!outcome?.failure) return;
+    const { kind, message, code = "Error" } = outcome.failure;
+    if (isFinal) {
+      const cause = error ?? revive({ name: code, message, stack: `${code}: ${message}` });
+      this.link.logger.error?.(`${id} failed: ${message} (it will not be retried)`, cause);
+    } else {
+      const hasTrace = kind === "system" && code !== "timeout" && error !== undefined;
+      this.link.logger.warn(`${id} failed: ${hasTrace ? traceOf(error) : message}`);
     }
   }
 
-  #receive(claim: Claim, { body, headers, repeated }: Reply<Claimed>): Attempt[] {
-    const receivedAtMs = performance.now();
-    // The longest time between an item's claim and the repeat that renewed its lease. `Date` is rounded down to a second.
-    const ageMs = (claimedAtMs: number) => {
-      if (!repeated) return 0;
-      const byServer = Date.parse(headers.date?.[0] ?? "") + 1000 - claimedAtMs;
-      return Math.max(Math.min(receivedAtMs - claim.firstSentAtMs, Number.isNaN(byServer) ? Infinity : byServer), 0);
-    };
-    const attempts = (body?.items ?? []).map((raw) => new Attempt(raw, receivedAtMs, ageMs));
-    this.#unanswered.delete(claim);
-    this.leases.hold(attempts);
-    return attempts;
+  #claimFields({ fields: { count, names } }: Claim<Wanted>): Omit<Wire<"ClaimRequest">, "robot" | "wait"> {
+    return { count, lease: this.#terms.lease, names };
   }
-}
-
-function newClaim(count: number): Claim {
-  return { key: randomUUID(), count, firstSentAtMs: performance.now() };
 }

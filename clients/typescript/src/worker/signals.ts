@@ -1,6 +1,7 @@
 // Turns the first termination signal into a graceful stop of all running workers.
 
 import { setTimeout as delay } from "node:timers/promises";
+import { shared } from "../copies.js";
 import { performance, setTimeout } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 
@@ -18,23 +19,30 @@ const MAX_RELEASES = 5;
 // The exit codes of a shell or a JVM after SIGINT and SIGTERM.
 const SIGNAL_CODES: unknown[] = [130, 143];
 
-const stops = new Set<() => void>();
-let received: { signal: NodeJS.Signals; atMs: number; isOursAlone: boolean } | undefined;
+interface State {
+  stops: Set<() => void>;
+  onSignal: typeof onSignal;
+  received?: { signal: NodeJS.Signals; atMs: number; isOursAlone: boolean } | undefined;
+}
+
+// With a listener each, two copies of the package would take the other's for the program's, and neither would end it.
+const state = shared<State>("signals", () => ({ stops: new Set(), onSignal }));
+const { stops } = state;
 
 /** Calls `stop` at a signal. Returns a function to call when the worker has stopped. */
 export function stopOnSignal(stop: () => void): () => void {
   // First in line, to count the program's listeners before those added with `once` are gone.
-  if (stops.size === 0) for (const signal of SIGNALS) process.prependListener(signal, onSignal);
+  if (stops.size === 0) for (const signal of SIGNALS) process.prependListener(signal, state.onSignal);
   stops.add(stop);
-  if (received) stop();
+  if (state.received) stop();
   return () => {
     stops.delete(stop);
     if (stops.size > 0) return;
     unlisten();
     // Listening has kept the signal from ending the process. If something else keeps that alive, such as a web server, and
     // the program has no listener of its own, the signal must still end it.
-    if (received?.isOursAlone) setTimeout(raise, EXIT_MS, received.signal).unref();
-    received = undefined;
+    if (state.received?.isOursAlone) setTimeout(raise, EXIT_MS, state.received.signal).unref();
+    state.received = undefined;
   };
 }
 
@@ -52,8 +60,8 @@ export function isTermination(error: unknown): boolean {
 /** Whether this worker gets the signal that has ended a job's program too, as under systemd. */
 export async function sharesSignal({ fence, raw }: Attempt): Promise<boolean> {
   if (stops.size === 0 || fence - raw.attempts >= MAX_RELEASES) return false;
-  for (const endMs = performance.now() + SPREAD_MS; !received && performance.now() < endMs;) await delay(10);
-  return received !== undefined;
+  for (const endMs = performance.now() + SPREAD_MS; !state.received && performance.now() < endMs;) await delay(10);
+  return state.received !== undefined;
 }
 
 /** In a child: a signal that reaches the whole service is left to the parent, which gives the job its grace period. */
@@ -63,17 +71,17 @@ export function ignoreSignals(): void {
 
 function onSignal(signal: NodeJS.Signals): void {
   const isOursAlone = process.listenerCount(signal) === 1;
-  if (!received) {
-    received = { signal, atMs: performance.now(), isOursAlone };
+  if (!state.received) {
+    state.received = { signal, atMs: performance.now(), isOursAlone };
     for (const stop of stops) stop();
-  } else if (isOursAlone && performance.now() - received.atMs > ECHO_MS) {
+  } else if (isOursAlone && performance.now() - state.received.atMs > ECHO_MS) {
     unlisten();
     raise(signal);
   }
 }
 
 function unlisten(): void {
-  for (const signal of SIGNALS) process.off(signal, onSignal);
+  for (const signal of SIGNALS) process.off(signal, state.onSignal);
 }
 
 function raise(signal: NodeJS.Signals): void {

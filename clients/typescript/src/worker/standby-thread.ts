@@ -3,34 +3,34 @@
 import { writeSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import { parentPort, workerData } from "node:worker_threads";
-import { messageOf } from "../errors.js";
 import { Http } from "../http.js";
+import { messageOf } from "../thrown.js";
 import { performance } from "../timers.js";
 import { Transport } from "../transport.js";
 import { MAX_PER_REQUEST, MIN_TRY_MS } from "./leases.js";
 import { Link, NO_RETRY } from "./link.js";
-import { type Change, type StandbySetUp, TICK_MS } from "./standby.js";
+import type { Change, StandbySetUp } from "./standby.js";
 
 // A loop that is blocked for longer may never go on. Its jobs are then left to other workers.
 const MAX_BLOCK_MS = 5 * 60_000;
 
-const { address, queue, robot, lease, ticks } = workerData as StandbySetUp;
+const { address, queue, robot, lease, ticks, tickMs } = workerData as StandbySetUp;
 // `console` and the application's logger need the blocked thread.
 const logger = { warn: (message: string) => void writeSync(2, `acta: ${message}\n`) };
 const pems = address.ca?.map((pem) => Buffer.from(pem));
 // The worker has given the same warnings about its settings.
 const transport = new Transport(address.url, address.token, pems, { warn: () => undefined });
-const link = new Link(new Http(transport, Infinity, logger), queue, robot);
-const held = new Map<string, { id: string; fence: number; intervalMs: number }>();
+const link = Link.open(new Http(transport, Infinity, logger), queue, robot);
+const held = new Map<string, { id: string; fence: number; queue: string; intervalMs: number }>();
 let dueMs = 0;
 
 parentPort?.on("message", ({ removed, added, intervalMs }: Change) => {
   for (const [id, fence] of removed) held.delete(`${id} ${fence}`);
-  for (const [id, fence] of added) held.set(`${id} ${fence}`, { id, fence, intervalMs });
+  for (const [id, fence, queue] of added) held.set(`${id} ${fence}`, { id, fence, queue, intervalMs });
 });
 
-async function renew(tryMs: number): Promise<void> {
-  const items = Array.from(held.values(), ({ id, fence }) => ({ id, fence }));
+async function renew(queue: string, tryMs: number): Promise<void> {
+  const items = [...held.values()].filter((job) => job.queue === queue).map(({ id, fence }) => ({ id, fence }));
   while (items.length > 0) {
     const body = JSON.stringify({ robot, lease, items: items.splice(0, MAX_PER_REQUEST) });
     await link.send({ method: "POST", path: `/queues/${queue}/heartbeat`, body, retry: NO_RETRY, tryMs });
@@ -41,12 +41,13 @@ async function renew(tryMs: number): Promise<void> {
 async function coverBlock(isBlocked: () => boolean): Promise<void> {
   const endMs = performance.now() + MAX_BLOCK_MS;
   let hasWarned = false;
-  for (; isBlocked() && performance.now() < endMs; await delay(TICK_MS)) {
+  for (; isBlocked() && performance.now() < endMs; await delay(tickMs)) {
     if (performance.now() < dueMs || held.size === 0) continue;
     const intervalMs = [...held.values()].reduce((least, job) => Math.min(least, job.intervalMs), Infinity);
     dueMs = performance.now() + intervalMs;
     try {
-      await renew(Math.max(intervalMs, MIN_TRY_MS));
+      const queues = new Set(Array.from(held.values(), (job) => job.queue));
+      await Promise.all(Array.from(queues, (each) => renew(each, Math.max(intervalMs, MIN_TRY_MS))));
     } catch (error) {
       if (!hasWarned) logger.warn(`a heartbeat failed: ${messageOf(error)}`);
       hasWarned = true;
@@ -58,13 +59,13 @@ async function coverBlock(isBlocked: () => boolean): Promise<void> {
         "give the worker `isolation`, which can kill a handler",
     );
   }
-  while (isBlocked()) await delay(TICK_MS);
+  while (isBlocked()) await delay(tickMs);
 }
 
 async function watch(): Promise<never> {
   for (;;) {
     const seen = Atomics.load(ticks, 0);
-    await delay(2 * TICK_MS);
+    await delay(2 * tickMs);
     await coverBlock(() => Atomics.load(ticks, 0) === seen);
   }
 }

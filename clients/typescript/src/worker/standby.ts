@@ -1,14 +1,14 @@
 // A thread that renews a worker's leases while a handler blocks its event loop.
 
-import { join } from "node:path";
 import type { Worker as Thread } from "node:worker_threads";
-import { messageOf } from "../errors.js";
 import type { Logger } from "../logger.js";
+import { messageOf } from "../thrown.js";
 import { clearInterval, setInterval } from "../timers.js";
 import type { Address } from "../transport.js";
 import type { Attempt } from "./attempt.js";
 import type { Link } from "./link.js";
-import { FOLDER, startThread } from "./threads.js";
+import { STANDBY_THREAD } from "./programs.js";
+import { startThread } from "./threads.js";
 
 export interface StandbySetUp {
   address: Address;
@@ -17,17 +17,18 @@ export interface StandbySetUp {
   lease: string | undefined;
   /** Counts the worker's ticks. It stands still while the event loop is blocked. */
   ticks: Int32Array;
+  tickMs: number;
 }
 
-/** A change to the jobs that the worker holds. A job is its id and its fence. */
+/** A change to the jobs that the worker holds. */
 export interface Change {
-  removed: [string, number][];
-  added: [string, number][];
+  removed: [id: string, fence: number][];
+  added: [id: string, fence: number, queue: string][];
   /** How often the added ones need a heartbeat. */
   intervalMs: number;
 }
 
-export const TICK_MS = 100;
+const TICK_MS = 100;
 
 export class Standby {
   readonly #setUp: StandbySetUp;
@@ -36,15 +37,15 @@ export class Standby {
   #started: { thread: Thread | undefined; ticker: NodeJS.Timeout } | undefined;
 
   constructor({ queue, robot, logger }: Link, address: Address, lease: string | undefined) {
-    this.#setUp = { address, queue, robot, lease, ticks: new Int32Array(new SharedArrayBuffer(4)) };
+    this.#setUp = { address, queue, robot, lease, ticks: new Int32Array(new SharedArrayBuffer(4)), tickMs: TICK_MS };
     this.#logger = logger;
   }
 
-  add(attempts: readonly Attempt[], intervalMs: number): void {
+  add(queue: string, attempts: readonly Attempt[], intervalMs: number): void {
     if (attempts.length === 0) return;
     this.#started ??= { thread: this.#startThread(), ticker: setInterval(() => this.#tick(), TICK_MS).unref() };
     this.#post(
-      attempts.map(({ id, fence }) => [id, fence]),
+      attempts.map(({ id, fence }) => [id, fence, queue]),
       intervalMs,
     );
   }
@@ -69,9 +70,9 @@ export class Standby {
     this.#removed = [];
   }
 
-  /** A bundler or Node's permission model can prevent it. The worker's own heartbeats do not depend on it. */
+  /** Node's permission model can prevent it. The worker's own heartbeats do not depend on it. */
   #startThread(): Thread | undefined {
-    return startThread(join(FOLDER, "standby-thread.js"), { workerData: this.#setUp }, (error) =>
+    return startThread(STANDBY_THREAD, this.#setUp, (error) =>
       this.#logger.warn(`leases will not be renewed while the event loop is blocked: ${messageOf(error)}`),
     );
   }

@@ -1,33 +1,70 @@
 import { hostname } from "node:os";
 import { checkSignal, onAbort } from "../bounds.js";
-import { isDefinition, type JobDefinition } from "../definition.js";
-import { ActaError, refuseUnknown, ValidationError } from "../errors.js";
+import { brand } from "../copies.js";
+import type { JobDefinition } from "../definition.js";
+import { ActaError, refuseUnknown } from "../errors.js";
 import type { Http } from "../http.js";
-import { checkFlag, checkInteger, checkLabel, checkName } from "../names.js";
+import type { FinalFailure } from "../job.js";
+import { type Hooks, hooksOf, type Middleware } from "../middleware.js";
+import { checkFlag, checkInteger, checkLabel } from "../names.js";
 import type { Fixed } from "../schema.js";
-import { type Duration, limitMs, span } from "../time.js";
+import { type Duration, limitMs, milliseconds, span } from "../time.js";
 import type { ActiveJob } from "./active-job.js";
+import { Handlers } from "./handlers.js";
 import { checkAddress, type ProbeAddress } from "./health/address.js";
 import { Probe } from "./health/probe.js";
 import { InProcess } from "./in-process.js";
-import { Intake, type Remainder } from "./intake.js";
+import { Intake } from "./intake.js";
+import { Host } from "./isolation/host.js";
 import { Isolated } from "./isolation/isolated.js";
 import { type Load, LOADING_VARIABLE } from "./isolation/messages.js";
 import { type CheckedIsolation, checkIsolation, type Isolation } from "./isolation/options.js";
+import { program } from "./isolation/program.js";
 import { Link } from "./link.js";
+import { checkQueues, type Weights, type WorkerQueues } from "./order.js";
 import { Pool, type Runner } from "./pool.js";
-import type { Routes } from "./run.js";
-import { Session } from "./session.js";
+import type { Remainder } from "./remainder.js";
+import { Sessions } from "./sessions.js";
 import { stopOnSignal } from "./signals.js";
 import { Standby } from "./standby.js";
 
 /** Returns the job's output. A `BusinessError` is a business failure, and any other error a system failure. */
 export type Handler<Payload = unknown, Result = unknown> = (job: ActiveJob<Payload>) => Result | PromiseLike<Result>;
 
+/** Its job has the name, key, payload and metadata of the one that has failed, and an id and attempts of its own. */
+export type FailureHandler<Payload = unknown> = (
+  job: ActiveJob<Payload> & { readonly failure: FinalFailure },
+) => unknown;
+
+/**
+ * An entry for each job, in order: its output, an `Error` that fails it, or a promise. The result of `Promise.allSettled`
+ * fits too. Without a list, every job succeeds.
+ */
+export type BatchResults<Result = unknown> =
+  | readonly (Result | Error | PromiseLike<Result | Error>)[]
+  | readonly PromiseSettledResult<Result>[]
+  | (undefined extends Result ? void : never);
+
+/**
+ * If it throws, its jobs run again in smaller batches, without using an attempt, until the bad one is alone. `signal` is
+ * aborted when the whole call should stop. A job's own is also aborted when only that job is cancelled or lost.
+ */
+export type BatchHandler<Payload = unknown, Result = unknown> = (
+  jobs: readonly ActiveJob<Payload>[],
+  batch: { readonly signal: AbortSignal },
+) => BatchResults<Result> | PromiseLike<BatchResults<Result>>;
+
+export interface BatchOptions {
+  /** The most jobs in one call, from 1 to 1,000. */
+  size: number;
+  /** How long to wait for a full batch; 0 by default. No job waits for more than a tenth of its timeout. */
+  wait?: Duration | undefined;
+}
+
 export interface WorkerOptions {
   /** How many handlers run at once; 1 by default. */
   concurrency?: number | undefined;
-  /** How many more jobs to claim ahead of them, which suits very short jobs; none by default. */
+  /** How many more jobs to claim ahead of them, which suits very short jobs without a timeout; none by default. */
   prefetch?: number | undefined;
   /** By default the job's or the queue's. */
   lease?: Duration | undefined;
@@ -41,10 +78,15 @@ export interface WorkerOptions {
   isolation?: Isolation | undefined;
   /** The `HOST:PORT` on which to answer HTTP health probes while the worker runs. */
   health?: string | undefined;
+  /** Hooks around its handlers and their spawns, inside those of the client. */
+  middleware?: readonly Middleware[] | undefined;
 }
 
 export interface WorkerRunOptions {
-  /** End when there is nothing to do, or has been nothing for this long. */
+  /**
+   * End when there is nothing to do, or has been nothing for this long. A pause or a suspension counts as nothing to do.
+   * The breaker's trials are up to 60 seconds apart, so a longer time outlasts an outage.
+   */
   untilIdle?: boolean | Duration | undefined;
   /** With `untilIdle`: whether to go on while a limit holds ready jobs back; true by default. */
   waitForLimits?: boolean | undefined;
@@ -52,12 +94,27 @@ export interface WorkerRunOptions {
   signal?: AbortSignal | undefined;
 }
 
-const MAX_CLAIMED = 10_000;
+/**
+ * What a child process or the test kit needs to run a worker's handlers.
+ * @internal
+ */
+export interface Parts {
+  http: Http;
+  weights: Weights;
+  handlers: Handlers;
+  lease: string | undefined;
+}
 
-/** Runs the jobs of one queue. It comes from `Client.worker`. */
+const MAX_CLAIMED = 10_000;
+const MAX_BATCH_SIZE = 1000;
+
+/** Runs the jobs of its queues. It comes from `Client.worker`. */
 export class Worker {
-  /** The qualified name. */
+  /** The qualified names. */
+  readonly queues: readonly string[];
+  /** The first of them. */
   readonly queue: string;
+  readonly #weights: Weights;
   readonly #http: Http;
   readonly #concurrency: number;
   readonly #prefetch: number;
@@ -67,11 +124,11 @@ export class Worker {
   readonly #handleSignals: boolean;
   readonly #isolation: CheckedIsolation | undefined;
   readonly #health: ProbeAddress | undefined;
-  readonly #routes: Routes = new Map();
+  readonly #handlers: Handlers;
   #current: { pool: Pool; ended: Promise<unknown> } | undefined;
 
   /** @internal */
-  constructor(http: Http, queue: string, options: WorkerOptions) {
+  constructor(http: Http, hooks: Hooks, queues: WorkerQueues, options: WorkerOptions) {
     refuseUnknown(options, [
       "concurrency",
       "prefetch",
@@ -81,6 +138,7 @@ export class Worker {
       "handleSignals",
       "isolation",
       "health",
+      "middleware",
     ]);
     const {
       concurrency = 1,
@@ -92,7 +150,10 @@ export class Worker {
       isolation,
       health,
     } = options;
-    this.queue = queue;
+    this.#weights = checkQueues(queues);
+    this.queues = [...this.#weights.keys()];
+    this.queue = this.queues[0] as string;
+    this.#handlers = new Handlers(this.queues, hooksOf("the worker's middleware", options.middleware, hooks));
     this.#http = http;
     this.#concurrency = checkInteger("concurrency", concurrency, 1, MAX_CLAIMED);
     this.#prefetch = checkInteger("prefetch", prefetch, 0, MAX_CLAIMED - concurrency);
@@ -109,24 +170,39 @@ export class Worker {
     job: JobDefinition<unknown, Result, Payload>,
     handler: Handler<Fixed<Payload>, Fixed<Result>>,
   ): this;
-  /** Handles the jobs of a name. */
+  /** Handles the jobs of a name, in each of the worker's queues. */
   handle(name: string, handler: Handler): this;
   /** Handles all other jobs. Without such a handler, the worker claims only the names that it knows. */
   handle(handler: Handler): this;
   handle(subject: JobDefinition | string | Handler, given?: Handler): this {
-    const definition = isDefinition(subject) ? subject : undefined;
-    const name = typeof subject === "function" ? undefined : checkName("a job's name", definition?.name ?? subject);
-    const handler = typeof subject === "function" ? subject : given;
-    if (typeof handler !== "function") throw new ValidationError("a handler must be a function");
-    if (definition && definition.queue !== this.queue) {
-      throw new ValidationError(
-        `${definition.name} belongs to ${definition.queue}, but this worker is for ${this.queue}`,
-      );
-    }
-    if (this.#routes.has(name)) throw new ValidationError(`there is already a handler for ${name ?? "all other jobs"}`);
-    if (this.#current) throw new ActaError("the worker is running; add handlers before run()");
-    this.#routes.set(name, { handler, schema: definition?.schema });
-    return this;
+    return this.#add(subject, given, {});
+  }
+
+  /** Handles the jobs of a definition in batches. Each batch takes one slot, and each job gets its own outcome. */
+  handleBatch<Result, Payload>(
+    job: JobDefinition<unknown, Result, Payload>,
+    options: BatchOptions,
+    handler: BatchHandler<Fixed<Payload>, Fixed<Result>>,
+  ): this;
+  /** The same for the jobs of a name. */
+  handleBatch(name: string, options: BatchOptions, handler: BatchHandler): this;
+  handleBatch(subject: JobDefinition | string, options: BatchOptions, handler: BatchHandler): this {
+    refuseUnknown(options, ["size", "wait"], "the options of handleBatch(job, { size }, handler)");
+    const size = checkInteger("size", options.size, 1, MAX_BATCH_SIZE);
+    return this.#add(subject, handler, { batch: { size, waitMs: milliseconds("wait", options.wait ?? 0) } });
+  }
+
+  /**
+   * Runs a job of its own after each final failure of a definition's jobs, also one that the ledger has decided. That holds
+   * from the worker's first run on. A payload that the schema refuses is passed as it is stored.
+   */
+  onFailure<Payload>(job: JobDefinition<unknown, unknown, Payload>, handler: FailureHandler<Fixed<Payload>>): this;
+  /** The same for the jobs of a name. */
+  onFailure(name: string, handler: FailureHandler): this;
+  /** The same for all other jobs. */
+  onFailure(handler: FailureHandler): this;
+  onFailure(subject: JobDefinition | string | FailureHandler, given?: FailureHandler): this {
+    return this.#add(subject, given, { onFailure: true });
   }
 
   /**
@@ -139,23 +215,24 @@ export class Worker {
     const idleMs = typeof untilIdle === "boolean" ? (untilIdle ? 0 : Infinity) : limitMs("untilIdle", untilIdle);
     checkFlag("waitForLimits", waitForLimits);
     checkSignal(signal);
-    const names = this.claimedNames();
+    this.#handlers.check();
     if (this.#current) throw new ActaError("the worker is already running");
+    if (program.intercept?.(this)) return new Promise(() => undefined);
     if (process.env[LOADING_VARIABLE]) {
       throw new ActaError("with isolation, each child process imports the worker's module; call run() in another one");
     }
     if (signal?.aborted) return undefined;
 
     const concurrency = this.#concurrency;
-    const link = new Link(this.#http, this.queue, this.#robot);
+    const link = Link.open(this.#http, this.queue, this.#robot);
     const standby = new Standby(link, this.#http.address(), this.#lease);
-    const session = new Session(link, { lease: this.#lease, names, concurrency }, standby);
-    const intake = new Intake(session, idleMs, this.#http.timeoutMs, waitForLimits);
-    const pool = new Pool(session, intake, {
+    const sessions = new Sessions(link, { ...this.parts(), concurrency, standby });
+    const intake = new Intake(sessions, idleMs, this.#http.timeoutMs, waitForLimits);
+    const pool = new Pool(sessions, intake, {
       concurrency,
       prefetch: this.#prefetch,
       graceMs: this.#graceMs,
-      runner: (pool) => this.#runner(pool, session),
+      runner: (pool) => this.#runner(pool),
     });
     const forgetSignals = this.#handleSignals ? stopOnSignal(() => pool.stop()) : undefined;
     const forgetAbort = signal && onAbort(signal, () => pool.stop());
@@ -176,44 +253,48 @@ export class Worker {
     await current?.ended.catch(() => undefined);
   }
 
-  /**
-   * The job names that it has handlers for, or `undefined` for all.
-   * @internal
-   */
-  claimedNames(): string[] | undefined {
-    if (this.#routes.size === 0) throw new ValidationError("the worker has no handlers; add one with handle()");
-    return this.#routes.has(undefined) ? undefined : ([...this.#routes.keys()] as string[]).sort();
+  /** @internal */
+  parts(): Parts {
+    return { http: this.#http, weights: this.#weights, handlers: this.#handlers, lease: this.#lease };
   }
 
   /**
-   * What a child process or the test kit needs to run its handlers.
+   * In a child process: runs the jobs that the parent sends.
    * @internal
    */
-  parts(): { http: Http; routes: Routes; lease: string | undefined; handlers: string } {
-    const names = Array.from(this.#routes.keys(), (name) => name ?? "all other jobs");
-    return { http: this.#http, routes: this.#routes, lease: this.#lease, handlers: names.sort().join(", ") };
+  serveParent(load: Load): Host {
+    return new Host(this.parts(), load);
+  }
+
+  #add(...handler: Parameters<Handlers["add"]>): this {
+    if (this.#current) throw new ActaError("the worker is running; add handlers before run()");
+    this.#handlers.add(...handler);
+    return this;
   }
 
   async #runPool(pool: Pool, link: Link): Promise<void> {
     if (!this.#health) return pool.run();
     // A graceful shutdown ends in time, however many handlers are stuck.
-    const probe = new Probe(this.#health, this.#concurrency, () => (pool.isLeaving ? 0 : link.stuckHandlers));
+    const probe = new Probe(this.#health, this.#concurrency, () => (pool.isLeaving ? 0 : link.worker.stuckHandlers));
     // A pool that has failed claims nothing, and closes the session.
     await probe.listen(link.logger).catch((error: unknown) => pool.fail(error));
     await pool.run().finally(() => probe.close());
   }
 
-  #runner(pool: Pool, session: Session): Runner {
+  #runner(pool: Pool): Runner {
     const isolation = this.#isolation;
-    if (!isolation) return new InProcess(pool, session, this.#routes, this.#concurrency);
+    if (!isolation) return new InProcess(pool, this.#concurrency);
     const load: Load = {
       kind: "load",
       module: isolation.module,
+      isProgram: isolation.isProgram,
       queue: this.queue,
       robot: this.#robot,
-      handlers: this.parts().handlers,
+      handlers: this.#handlers.describe(),
       reportsMemory: isolation.maxMemory !== Infinity,
     };
     return new Isolated(pool, isolation, load, this.#concurrency, this.#http.logger);
   }
 }
+
+brand({ Worker });

@@ -111,3 +111,19 @@ await client.enqueue(ship, order, { connection: postgres, attachments });
 await client.enqueue(ship, order, { connection: pool });
 // @ts-expect-error: a job in an outbox has no id
 await client.result(staged);
+
+const several = client.worker(
+  { "plain/orders": 3, "plain/mail": 1 },
+  { middleware: [{ handle: (_, next) => next() }] },
+);
+several.handleBatch(plain, { size: 10 }, (jobs) => jobs.map((job) => (job.payload.size === "small" ? 1 : new Error())));
+several.handleBatch(plain, { size: 10 }, (jobs) => Promise.allSettled(jobs.map(async () => 1)));
+several.handleBatch(tick, { size: 10, wait: "1s" }, async () => {});
+// @ts-expect-error: each result is checked
+several.handleBatch(plain, { size: 10 }, (jobs) => jobs.map(() => "1"));
+// @ts-expect-error: these jobs need results
+several.handleBatch(plain, { size: 10 }, async () => {});
+several.onFailure(ship, (job) => typeOf([job.failure.attempts, job.payload.order]).is<number[]>(true));
+several.handle(plain, (job) => job.holdLimit("30s"));
+// @ts-expect-error: metadata has only strings
+await client.enqueue(ship, order, { metadata: { tenant: 7 } });

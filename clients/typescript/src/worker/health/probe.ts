@@ -1,12 +1,13 @@
 // A worker's health probe. It answers from a thread, because a handler may block the event loop.
 
 import type { Server } from "node:http";
-import { join } from "node:path";
 import type { Worker as Thread } from "node:worker_threads";
-import { ActaError, messageOf } from "../../errors.js";
+import { ActaError } from "../../errors.js";
 import type { Logger } from "../../logger.js";
+import { messageOf } from "../../thrown.js";
 import { clearInterval, setInterval } from "../../timers.js";
-import { FOLDER, startThread } from "../threads.js";
+import { HEALTH_THREAD } from "../programs.js";
+import { startThread } from "../threads.js";
 import type { ProbeAddress } from "./address.js";
 import { type ProbeSetUp, serve } from "./server.js";
 
@@ -35,8 +36,8 @@ export class Probe {
     // It also keeps the process alive while the thread starts.
     this.#ticker = setInterval(() => this.#tick(), TICK_MS);
     const refusal = await new Promise<string | undefined>((resolve) => {
-      // A bundler or Node's permission model can prevent the thread.
-      this.#thread = startThread(join(FOLDER, "health", "thread.js"), { workerData: this.#setUp }, (error) => {
+      // Node's permission model can prevent the thread.
+      this.#thread = startThread(HEALTH_THREAD, this.#setUp, (error) => {
         logger.warn(`the health probe will not answer while the event loop is blocked: ${messageOf(error)}`);
         this.#server = serve(this.#setUp, resolve);
       })?.once("message", resolve);

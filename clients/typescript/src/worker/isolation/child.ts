@@ -1,18 +1,17 @@
 // A child process, as its parent sees it.
 
-import { type ChildProcess, fork } from "node:child_process";
-import { existsSync } from "node:fs";
-import { join } from "node:path";
-import { ActaError, messageOf } from "../../errors.js";
-import type { Logger } from "../../logger.js";
+import { type ChildProcess, spawn } from "node:child_process";
+import { ActaError } from "../../errors.js";
+import { messageOf, revive } from "../../thrown.js";
 import { startTimer } from "../../time.js";
 import { setImmediate } from "../../timers.js";
 import type { Attempt } from "../attempt.js";
-import { failed, type Outcome, RELEASE, stopped } from "../outcome.js";
+import type { Call } from "../call.js";
+import { failed, RELEASE, stopped } from "../outcome.js";
+import { CHILD_PROCESS } from "../programs.js";
 import { sharesSignal } from "../signals.js";
-import { FOLDER } from "../threads.js";
 import { describeExit, IS_DETACHED, killGroup } from "./group.js";
-import { type Load, LOADING_VARIABLE, type Order, type Report } from "./messages.js";
+import { type Ended, type Load, LOADING_VARIABLE, type Order, type Report } from "./messages.js";
 import type { CheckedIsolation } from "./options.js";
 
 // How long a child has between the request to stop and its kill. A shutdown waits a little longer.
@@ -22,7 +21,6 @@ const DEADLINE_MARGIN_MS = 500;
 // How long the channel of a dead child may stay open. A descendant that has left its group can hold it.
 const DRAIN_MS = 200;
 const START_TIMEOUT_MS = 5 * 60_000;
-const MAIN = join(FOLDER, "isolation", "main.js");
 
 export class Child {
   /** Whether it must get no further job. */
@@ -37,12 +35,12 @@ export class Child {
   #onReport: ((report: Report | undefined) => void) | undefined;
 
   constructor(isolation: CheckedIsolation) {
-    if (!existsSync(MAIN)) throw new ActaError("isolation needs the files of acta-client; keep it out of your bundle");
     this.#isolation = isolation;
-    this.#process = fork(MAIN, process.argv.slice(2), {
+    const options = [...process.execArgv.filter(isForChildren), "--eval", CHILD_PROCESS];
+    // The script's place has a file that exists, and that no module takes for itself.
+    this.#process = spawn(process.execPath, [...options, process.execPath, ...process.argv.slice(2)], {
       detached: IS_DETACHED,
       env: { ...process.env, [LOADING_VARIABLE]: "1" },
-      execArgv: process.execArgv.filter(isForChildren),
       // A payload may hold a bigint.
       serialization: "advanced",
       stdio: ["ignore", "inherit", "inherit", "ipc"],
@@ -82,49 +80,59 @@ export class Child {
   }
 
   /**
-   * If the job was asked to stop, nothing of the child is left afterwards. `mayRelease` is asked if the child dies without
-   * acknowledging the job.
+   * Gives each job of the call its outcome. If the call was asked to stop, nothing of the child is left afterwards.
+   * `mayRelease` is asked if the child dies without acknowledging the call.
    */
-  async run(attempt: Attempt, logger: Logger, mayRelease: () => boolean): Promise<Outcome> {
-    const timers: (() => void)[] = [];
-    let { raw } = attempt;
-    if (attempt.timeoutAtMs !== undefined) {
-      const tenthMs = (attempt.timeoutAtMs - Date.parse(raw.claimedAt ?? "")) / 10;
-      const killAtMs = attempt.timeoutAtMs - Math.min(DEADLINE_MARGIN_MS, tenthMs);
-      const stopAtMs = killAtMs - Math.min(NOTICE_MS, tenthMs);
-      raw = { ...raw, timeoutAt: new Date(stopAtMs).toISOString() };
-      timers.push(startTimer(stopAtMs - attempt.nowMs(), () => attempt.timeOut()));
-      timers.push(startTimer(killAtMs - attempt.nowMs(), () => this.kill()));
+  async run(call: Call, mayRelease: () => boolean): Promise<void> {
+    const report = await this.#supervise(call);
+    if (report?.kind === "ended") return this.#conclude(call, report);
+    const { stopReason } = call;
+    const cause = await this.#killAndWait();
+    if (stopReason) return call.end(stopped(stopReason));
+    if (!this.#hasAcknowledged && mayRelease()) {
+      call.session.link.logger.warn(`an idle child process has died (${cause})`);
+      return call.end(RELEASE);
     }
-    attempt.onStop = ({ name, message }) => {
-      attempt.onStop = undefined;
+    const message = `the handler's process has died (${cause})`;
+    call.end(failed({ kind: "system", message, code: cause.replaceAll(" ", "-") }));
+  }
+
+  async #supervise(call: Call): Promise<Report | undefined> {
+    const { first, attempts, session } = call;
+    const timers = call.isShared ? [call.watchTimeout(), startTimer(call.giveUpInMs, () => this.kill())] : [];
+    let items = attempts.map(({ raw }) => raw);
+    if (!call.isShared && first.timeoutAtMs !== undefined) {
+      const tenthMs = (first.timeoutAtMs - Date.parse(first.raw.claimedAt ?? "")) / 10;
+      const killAtMs = first.timeoutAtMs - Math.min(DEADLINE_MARGIN_MS, tenthMs);
+      const stopAtMs = killAtMs - Math.min(NOTICE_MS, tenthMs);
+      items = [{ ...first.raw, timeoutAt: new Date(stopAtMs).toISOString() }];
+      timers.push(startTimer(stopAtMs - first.nowMs(), () => first.timeOut()));
+      timers.push(startTimer(killAtMs - first.nowMs(), () => this.kill()));
+    }
+    call.onJobStop = ({ id }, { name, message }) => this.#send({ kind: "stop", id, name, message });
+    call.onStop = ({ name, message }) => {
+      call.onStop = undefined;
       this.#send({ kind: "stop", name, message });
       timers.push(startTimer(NOTICE_MS, () => this.kill()));
     };
     this.#hasAcknowledged = false;
-    const report = await this.#ask({ kind: "start", raw, nowMs: attempt.nowMs() });
-    attempt.onStop = undefined;
-    for (const cancel of timers) cancel();
+    const report = await this.#ask({ kind: "start", queue: session.link.queue, items, nowMs: first.nowMs() });
+    call.onStop = call.onJobStop = undefined;
+    for (const cancel of timers) cancel?.();
+    return report;
+  }
 
-    const { stopReason } = attempt;
-    if (report?.kind === "ended") {
-      const { maxJobs, maxMemory } = this.#isolation;
-      this.isSpent ||= ++this.#jobs >= maxJobs || report.memory > maxMemory || report.isDamaged;
-      // The handler may have left processes behind.
-      if (stopReason || report.outcome.failure?.code === "timeout") await this.#killAndWait();
-      return report.isTerminated && (await sharesSignal(attempt)) ? RELEASE : report.outcome;
-    }
-    const cause = await this.#killAndWait();
-    if (!stopReason && !this.#hasAcknowledged && mayRelease()) {
-      logger.warn(`an idle child process has died (${cause})`);
-      return RELEASE;
-    }
-    const message = `the handler's process has died (${cause})`;
-    const outcome = stopReason
-      ? stopped(stopReason)
-      : failed({ kind: "system", message, code: cause.replaceAll(" ", "-") });
-    if (outcome.failure) logger.warn(`${attempt.id} failed: ${outcome.failure.message}`);
-    return outcome;
+  async #conclude(call: Call, { jobs, hasTimedOut, memory, isDamaged }: Ended): Promise<void> {
+    const { maxJobs, maxMemory } = this.#isolation;
+    this.#jobs += jobs.length;
+    this.isSpent ||= this.#jobs >= maxJobs || memory > maxMemory || isDamaged;
+    // The handler may have left processes behind.
+    if (call.stopReason || hasTimedOut) await this.#killAndWait();
+    const ends = jobs.map(async ({ outcome, thrown, isTerminated }, index) => {
+      const attempt = call.attempts[index] as Attempt;
+      attempt.conclude(isTerminated && (await sharesSignal(attempt)) ? RELEASE : outcome, thrown && revive(thrown));
+    });
+    await Promise.all(ends);
   }
 
   /** Lets an idle child send its spans and run its exit listeners. */

@@ -21,7 +21,7 @@ export function dieWithParent(): void {
   process.on("disconnect", () => killGroup(process.pid));
   if (!IS_DETACHED) return;
   const source = `setInterval(() => process.ppid === ${process.ppid} || process.kill(-process.pid, "SIGKILL"), 200)`;
-  startThread(source, { eval: true }, (error) => console.error("acta: cannot watch the parent process:", error));
+  startThread(source, undefined, (error) => console.error("acta: cannot watch the parent process:", error));
 }
 
 /** In the words of `orchestrator worker`, so that such failures have the same codes. */

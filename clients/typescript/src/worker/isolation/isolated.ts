@@ -1,10 +1,11 @@
 // Runs each handler in a child process, which can be killed and replaced.
 
 import { setTimeout as delay } from "node:timers/promises";
-import { messageOf } from "../../errors.js";
 import type { Logger } from "../../logger.js";
+import { messageOf } from "../../thrown.js";
 import type { Attempt } from "../attempt.js";
-import { RELEASE, stopped } from "../outcome.js";
+import type { Call } from "../call.js";
+import { RELEASE } from "../outcome.js";
 import type { Pool, Runner } from "../pool.js";
 import { Child } from "./child.js";
 import type { Load } from "./messages.js";
@@ -36,14 +37,13 @@ export class Isolated implements Runner {
     for (let slot = 0; slot < this.concurrency; slot++) void this.#addChild();
   }
 
-  execute(attempt: Attempt): void {
+  execute(call: Call): void {
     const child = this.#idle.pop();
-    void this.#run(attempt, child).then((outcome) => {
-      attempt.outcome = outcome;
-      if (outcome !== RELEASE) this.#unacknowledged.delete(attempt.id);
+    void this.#run(call, child).then(() => {
+      for (const { id, outcome } of call.attempts) if (outcome !== RELEASE) this.#unacknowledged.delete(id);
       if (child?.isSpent) void this.#addChild(child.dismiss());
       else if (child) this.#idle.push(child);
-      this.pool.finish(attempt);
+      this.pool.finish(call);
     });
   }
 
@@ -53,9 +53,9 @@ export class Isolated implements Runner {
     await Promise.all(Array.from(this.#children, ({ exited }) => exited));
   }
 
-  async #run(attempt: Attempt, child: Child | undefined) {
-    if (attempt.stopReason) return stopped(attempt.stopReason);
-    return child && !attempt.isInDoubt ? child.run(attempt, this.logger, () => this.#mayRelease(attempt)) : RELEASE;
+  async #run(call: Call, child: Child | undefined): Promise<void> {
+    if (!child || call.attempts.some(({ isInDoubt }) => isInDoubt)) call.end(RELEASE);
+    else await child.run(call, () => this.#mayRelease(call.first));
   }
 
   /** Counts a child that has died without acknowledging this job. */

@@ -1,0 +1,107 @@
+// Calls a batch handler inside its middleware, and gives each job its outcome.
+
+import { ActaError } from "../../errors.js";
+import { around } from "../../middleware.js";
+import { withTracing } from "../../tracing.js";
+import type { Call } from "../call.js";
+import { fromError, RELEASE, stopped, succeeded } from "../outcome.js";
+import { Run, type Wait } from "../run.js";
+import type { BatchHandler } from "../worker.js";
+import { isError, readResults, toError } from "./results.js";
+
+const HOLDS_AT_ONCE = 16;
+
+export async function executeBatch(call: Call): Promise<void> {
+  const runs = await admit(call);
+  if (runs.length === 0) return;
+  let raised: Wait | undefined;
+  let hasFailed = false;
+  const recover = (error: unknown): unknown[] => {
+    // With one job, the error may wrap that of its wait, as in a single handler.
+    raised ??= runs.find(({ wait }) => wait && (wait.error === error || !(call.isShared || hasFailed)))?.wait;
+    if (raised) return runs.map(() => undefined);
+    hasFailed = true;
+    throw error;
+  };
+  const chain = { work: () => call.leavable(() => callHandler(call, runs)), replace, recover };
+  let results: unknown[];
+  try {
+    const hooks = withTracing(call.route.hooks).handleBatch;
+    results = await call.leavable(() => around(hooks, jobsOf(runs), chain)).catch(recover);
+    if (results.length !== runs.length) throw new ActaError("a handleBatch hook has changed the number of results");
+  } catch (error) {
+    return failTogether(call, runs, error);
+  }
+  if (raised) return waitTogether(runs, raised);
+
+  const interrupted = new Set(call.isShared && call.stopReason ? runs.filter((_, at) => isError(results[at])) : []);
+  const ends = runs.map(async (run, index) => {
+    if (!isError(results[index])) await run.end(succeeded(results[index]));
+    else if (!interrupted.has(run)) await run.fail(results[index]);
+  });
+  if (interrupted.size > 0) ends.push(failTogether(call, [...interrupted], call.stopReason));
+  await Promise.all(ends);
+}
+
+/** Ends the jobs that must not run, and returns the others. */
+async function admit(call: Call): Promise<Run[]> {
+  const runs = [];
+  for (const attempt of call.attempts) {
+    const run = new Run(attempt, call);
+    try {
+      if (attempt.isInDoubt) await call.session.leases.renew(call.attempts);
+      run.throwIfBarred();
+      runs.push(run);
+    } catch (error) {
+      await run.fail(error);
+    }
+  }
+  return runs;
+}
+
+/** Frozen, because results go by position: sorting it in place would give them to the wrong jobs. */
+function jobsOf(runs: Run[]) {
+  return Object.freeze(runs.map(({ job }) => job));
+}
+
+/** A job with an invalid payload fails alone, and the handler does not get it. */
+async function callHandler(call: Call, runs: Run[]): Promise<unknown[]> {
+  const { handler, schema } = call.route;
+  const results = new Map<Run, unknown>();
+  if (schema) await Promise.all(runs.map((run) => run.validate(schema).catch((why) => results.set(run, toError(why)))));
+  const valid = runs.filter((run) => !results.has(run));
+  if (valid.length > 0) {
+    const batch = {
+      get signal() {
+        return call.signal;
+      },
+    };
+    const returned = await (handler as BatchHandler)(jobsOf(valid), batch);
+    const entries = await readResults("the batch handler", returned, valid.length);
+    valid.forEach((run, index) => results.set(run, run.wait ? undefined : entries[index]));
+  }
+  return runs.map((run) => results.get(run));
+}
+
+/** A hook that maps every entry, as to encrypt it, must not turn a failure into an output. */
+async function replace(returned: unknown, results: unknown[]): Promise<unknown[]> {
+  const entries = await readResults("a handleBatch hook", returned, results.length);
+  return entries.map((entry, index) => (isError(results[index]) && !isError(entry) ? results[index] : entry));
+}
+
+async function failTogether(call: Call, runs: Run[], error: unknown): Promise<void> {
+  if (!call.isShared) return runs[0]?.fail(error);
+  const outcome = call.stopReason ? stopped(call.stopReason) : fromError(error);
+  call.warnOfSplit(outcome, error);
+  await Promise.all(runs.map((run) => run.end(outcome, error, true)));
+}
+
+/** One job's wait has ended the call. A hold applies to the others too. Any other wait is its own, so they are released. */
+async function waitTogether(runs: Run[], { outcome, hold }: Wait): Promise<void> {
+  // They may be in other partitions of the limit.
+  for (const others = runs.filter(({ wait }) => !wait); hold?.isGranted && others.length > 0;) {
+    const { until, limit } = hold;
+    await Promise.allSettled(others.splice(0, HOLDS_AT_ONCE).map(({ job }) => job.holdLimit(until, { limit })));
+  }
+  await Promise.all(runs.map((run) => (hold ? run.end(outcome) : run.end(RELEASE, undefined, true))));
+}

@@ -1,0 +1,53 @@
+// The jobs that will share a call.
+
+import { performance } from "../../timers.js";
+import type { Attempt } from "../attempt.js";
+import type { Route } from "../handlers.js";
+import type { Session } from "../session.js";
+
+// A job waits for its batch for at most this part of its timeout.
+const WAITING_PART = 0.1;
+
+/** For a single handler, it is full with one job. */
+export class Group {
+  readonly attempts: Attempt[] = [];
+  readonly openedAtMs = performance.now();
+  /** When a member's timeout allows no more waiting, on the monotonic clock. */
+  deadlineMs = Infinity;
+  #capacity = Infinity;
+
+  constructor(
+    readonly session: Session,
+    readonly route: Route,
+  ) {}
+
+  get room(): number {
+    return this.#capacity - this.attempts.length;
+  }
+
+  /** Adds the job if it fits. The first always does. */
+  offer(attempt: Attempt): boolean {
+    const capacity = Math.min(this.#capacity, capacityOf(attempt, this.route.batch?.size ?? 1));
+    if (this.attempts.length >= capacity) return false;
+    this.#capacity = capacity;
+    this.attempts.push(attempt);
+    this.deadlineMs = Math.min(this.deadlineMs, performance.now() + attempt.untilPartOfTimeoutMs(WAITING_PART));
+    return true;
+  }
+}
+
+/** A quarter with each further claim, so that a job which breaks its batches is soon alone. */
+function capacityOf({ fence, isSuspect }: Attempt, size: number): number {
+  return isSuspect ? 1 : Math.max(Math.floor(size / 4 ** (fence - 1)), 1);
+}
+
+/** Puts a job into the first of the groups that takes it, or else into a new one at their end. Returns its group. */
+export function place(groups: Group[], session: Session, attempt: Attempt): Group {
+  const route = session.routeOf(attempt);
+  const found = groups.find((group) => group.session === session && group.route === route && group.offer(attempt));
+  if (found) return found;
+  const group = new Group(session, route);
+  group.offer(attempt);
+  groups.push(group);
+  return group;
+}

@@ -1,0 +1,113 @@
+// One call of a handler, which takes one slot: a single job, or the jobs of a batch.
+
+import { type ActaError, AttemptTimeoutError, CancelledError } from "../errors.js";
+import { formatMoment, startTimer } from "../time.js";
+import { traceOf } from "../thrown.js";
+import type { Attempt } from "./attempt.js";
+import type { Route } from "./handlers.js";
+import { type Outcome, plain, RELEASE, stopped } from "./outcome.js";
+import type { Session } from "./session.js";
+
+// The parts of the earliest timeout at which a shared call is stopped and given up. Its jobs must be released before the
+// ledger times them out, which would use an attempt of each.
+const STOP_AT = 0.9;
+const GIVE_UP_AT = 0.95;
+
+export class Call {
+  /** Whether it has several jobs, so that a failure of the call is no one job's. */
+  readonly isShared: boolean;
+  /** Hears every reason to stop the whole call, also those after the first. */
+  onStop: ((reason: ActaError) => void) | undefined;
+  /** Hears that one job of a shared call should stop. */
+  onJobStop: ((attempt: Attempt, reason: ActaError) => void) | undefined;
+  /** Ends the innermost `leavable` work with this error. */
+  leave: ((error: Error) => void) | undefined;
+  readonly #controller: AbortController | undefined;
+
+  constructor(
+    readonly session: Pick<Session, "link" | "leases">,
+    readonly route: Route,
+    readonly attempts: readonly Attempt[],
+  ) {
+    this.isShared = attempts.length > 1;
+    this.#controller = this.isShared ? new AbortController() : undefined;
+    for (const attempt of attempts) attempt.onStop = (reason) => this.#hear(attempt, reason);
+  }
+
+  get first(): Attempt {
+    return this.attempts[0] as Attempt;
+  }
+
+  /** Names it in messages. */
+  get label(): string {
+    return this.isShared ? `${this.first.id} and ${this.attempts.length - 1} more` : this.first.id;
+  }
+
+  get signal(): AbortSignal {
+    return this.#controller?.signal ?? this.first.signal;
+  }
+
+  get stopReason(): ActaError | undefined {
+    return this.isShared ? (this.signal.reason as ActaError | undefined) : this.first.stopReason;
+  }
+
+  /** The time until the worker must stop waiting for the handler, whatever its patience. */
+  get giveUpInMs(): number {
+    return this.isShared ? this.#untilPartOfTimeoutMs(GIVE_UP_AT) : Infinity;
+  }
+
+  /** Stops the call when it has run out of time. Returns a function that cancels this. */
+  watchTimeout(): (() => void) | undefined {
+    const leftMs = this.#untilPartOfTimeoutMs(this.isShared ? STOP_AT : 1);
+    if (leftMs === Infinity) return undefined;
+    if (!this.isShared) return startTimer(leftMs, () => this.first.timeOut());
+    return startTimer(leftMs, () => this.stop(new AttemptTimeoutError(`the batch of ${this.label} has timed out`)));
+  }
+
+  stop(reason: ActaError): void {
+    if (this.isShared) this.onStop?.(reason);
+    this.#controller?.abort(reason);
+    for (const attempt of this.attempts) attempt.stop(reason);
+  }
+
+  leavable<T>(work: () => Promise<T>): Promise<T> {
+    const outer = this.leave;
+    return new Promise<T>((resolve, reject) => {
+      this.leave = reject;
+      work().then(resolve, reject);
+    }).finally(() => (this.leave = outer));
+  }
+
+  /** Gives its share of the call's outcome to each job that has none. */
+  end(outcome: Outcome, error?: unknown): void {
+    this.warnOfSplit(outcome, error);
+    for (const attempt of this.attempts) attempt.conclude(this.shareOf(attempt, outcome), error);
+  }
+
+  /** A released job comes back in a smaller batch, and so the bad one ends up alone. */
+  shareOf(attempt: Attempt, outcome: Outcome): Outcome {
+    const { raw, stopReason } = attempt;
+    if (!this.isShared) return outcome;
+    if (stopReason instanceof CancelledError) return stopped(stopReason);
+    if (outcome.failure && !raw.retryable) return outcome;
+    const delayMs = outcome.failure?.retryAfterMs;
+    return delayMs ? plain({ outcome: "snooze", until: formatMoment(delayMs, attempt.nowMs()) }) : RELEASE;
+  }
+
+  warnOfSplit({ failure }: Outcome, error: unknown): void {
+    if (!this.isShared || !failure || this.attempts.every(({ outcome, raw }) => outcome || !raw.retryable)) return;
+    const why = error === undefined ? failure.message : traceOf(error);
+    this.session.link.logger.warn(`the batch of ${this.label} failed, so its jobs will run in smaller ones: ${why}`);
+  }
+
+  #untilPartOfTimeoutMs(part: number): number {
+    return this.attempts.reduce((least, attempt) => Math.min(least, attempt.untilPartOfTimeoutMs(part)), Infinity);
+  }
+
+  #hear(attempt: Attempt, reason: ActaError): void {
+    if (!this.isShared) return this.onStop?.(reason);
+    if (this.stopReason || attempt.stopReason) return;
+    this.onJobStop?.(attempt, reason);
+    if (this.attempts.every((other) => other === attempt || other.stopReason)) this.stop(reason);
+  }
+}

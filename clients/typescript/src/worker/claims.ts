@@ -1,0 +1,67 @@
+// Requests that claim jobs, and the record of those without an answer.
+
+import { randomUUID } from "node:crypto";
+import type { Scope } from "../bounds.js";
+import { ApiError } from "../errors.js";
+import type { Reply, Request } from "../http.js";
+import { performance } from "../timers.js";
+import type { Wire } from "../wire.js";
+import { Attempt } from "./attempt.js";
+import type { Link } from "./link.js";
+
+/** How to send a request: by default, with retries until the worker has stopped. */
+export interface Manner {
+  retry?: Request["retry"];
+  scope?: Scope;
+}
+
+type Claimed = { items?: Wire<"Item">[] | null } | undefined;
+
+/** One logical claim, which may be sent several times. Its key makes a repeat return the items of the first. */
+export class Claim<Fields> {
+  readonly key = randomUUID();
+  readonly firstSentAtMs = performance.now();
+
+  constructor(readonly fields: Fields) {}
+}
+
+export class Claims<Fields> {
+  /** The server keeps a keyed claim's items after a disconnect. Only a repeat tells which they are. */
+  readonly unanswered = new Set<Claim<Fields>>();
+
+  constructor(private readonly link: Link) {}
+
+  /** Posts a body, which has the claim if there is one. */
+  async post<Body extends Claimed>(
+    path: string,
+    body: string,
+    claim: Claim<Fields> | undefined,
+    { retry, scope }: Manner,
+  ): Promise<Reply<Body> & { attempts: Attempt[] }> {
+    const request: Request = { method: "POST", path, body, retry };
+    if (!claim) return { ...(await this.link.sendUntraced<Body>(request, scope)), attempts: [] };
+    const wasSent = this.unanswered.has(claim);
+    this.unanswered.add(claim);
+    try {
+      const headers = { "idempotency-key": claim.key };
+      const reply = await this.link.sendUntraced<Body>({ ...request, headers }, scope);
+      reply.repeated ||= wasSent;
+      this.unanswered.delete(claim);
+      return { ...reply, attempts: toAttempts(reply, claim.firstSentAtMs) };
+    } catch (error) {
+      if (error instanceof ApiError && error.status < 500) this.unanswered.delete(claim);
+      throw error;
+    }
+  }
+}
+
+function toAttempts({ body, headers, repeated }: Reply<Claimed>, firstSentAtMs: number): Attempt[] {
+  const receivedAtMs = performance.now();
+  // The longest time between an item's claim and the repeat that renewed its lease. `Date` is rounded down to a second.
+  const ageMs = (claimedAtMs: number) => {
+    if (!repeated) return 0;
+    const byServer = Date.parse(headers.date?.[0] ?? "") + 1000 - claimedAtMs;
+    return Math.max(Math.min(receivedAtMs - firstSentAtMs, Number.isNaN(byServer) ? Infinity : byServer), 0);
+  };
+  return (body?.items ?? []).map((raw) => new Attempt(raw, receivedAtMs, ageMs));
+}

@@ -1,0 +1,55 @@
+// Calls a handler inside its middleware.
+
+import { Suspension } from "../errors.js";
+import { withMetadata } from "../metadata.js";
+import { around } from "../middleware.js";
+import { messageOf } from "../thrown.js";
+import { withTracing } from "../tracing.js";
+import { executeBatch } from "./batches/execute.js";
+import type { Call } from "./call.js";
+import { succeeded } from "./outcome.js";
+import { Run } from "./run.js";
+import type { Handler } from "./worker.js";
+
+/** Resolves when each of the call's attempts has its outcome. It never rejects. */
+export async function execute(call: Call): Promise<void> {
+  const cancelTimer = call.watchTimeout();
+  if (call.route.batch) await withMetadata(undefined, () => executeBatch(call));
+  else await withMetadata(call.first.raw.metadata, () => executeOne(call));
+  cancelTimer?.();
+}
+
+async function executeOne(call: Call): Promise<void> {
+  const run = new Run(call.first, call);
+  const { handler, hooks, schema } = call.route;
+  const work = () =>
+    call.leavable(async () => {
+      if (schema) await run.validate(schema);
+      return (handler as Handler)(run.job);
+    });
+  const chain = { work, replace: (returned: unknown) => returned, recover: hideWaits(run) };
+  let output;
+  try {
+    if (run.attempt.isInDoubt) await run.check();
+    run.throwIfBarred();
+    output = await call.leavable(() => around(withTracing(hooks).handle, run.job, chain));
+  } catch (error) {
+    if (!run.wait || error !== run.wait.error) return run.fail(error);
+  }
+  return run.end(succeeded(output));
+}
+
+/** A wait leaves the handler as an error, perhaps wrapped in another. Middleware must not take that for a failure. */
+function hideWaits(run: Run): (error: unknown) => undefined {
+  let verdict: "failed" | "waiting" | undefined;
+  return (error) => {
+    // A wait that began after an error did not cause it, and must not hide it.
+    if (!run.wait || (verdict === "failed" && !(error instanceof Suspension))) {
+      verdict = "failed";
+      throw error;
+    }
+    if (verdict === "waiting" && !(error instanceof Suspension))
+      run.session.link.logger.warn(`a hook failed after ${run.attempt.id} had begun to wait: ${messageOf(error)}`);
+    verdict = "waiting";
+  };
+}

@@ -1,0 +1,102 @@
+// A worker's handlers, by queue and job name.
+
+import { isDefinition, type JobDefinition } from "../definition.js";
+import { ActaError, ValidationError } from "../errors.js";
+import type { Hooks } from "../middleware.js";
+import { checkName } from "../names.js";
+import type { Schema } from "../schema.js";
+
+export interface Route {
+  handler: (...parameters: never[]) => unknown;
+  hooks: Hooks;
+  schema?: Schema | undefined;
+  batch?: { name: string; size: number; waitMs: number };
+}
+
+/** The routes of one queue. The key `undefined` is for all other jobs. */
+export type Routes = Map<string | undefined, Route>;
+
+export const FAILURE_SUFFIX = ".on-failure";
+const MAX_QUEUES = 100;
+
+export class Handlers {
+  /** Has the failure queues too, and no queue without a handler. */
+  readonly byQueue = new Map<string, Routes>();
+  /** The queues that have on-failure handlers. */
+  readonly watched = new Set<string>();
+
+  constructor(
+    private readonly queues: readonly string[],
+    private readonly hooks: Hooks,
+  ) {}
+
+  /** A definition applies to its own queue. A name, or a handler alone, applies to each of the worker's. */
+  add(subject: unknown, given: unknown, kind: { onFailure?: true; batch?: { size: number; waitMs: number } }): void {
+    const definition = isDefinition(subject) ? subject : undefined;
+    const isForAll = typeof subject === "function" && !kind.batch;
+    const name = isForAll ? undefined : checkName("a job's name", definition?.name ?? subject);
+    const handler = isForAll ? subject : given;
+    if (typeof handler !== "function") throw new ValidationError("a handler must be a function");
+    const route: Route = { handler: handler as Route["handler"], hooks: this.hooks, schema: definition?.schema };
+    if (kind.batch && name) route.batch = { name, ...kind.batch };
+
+    const queues = this.#queuesOf(definition);
+    const served = kind.onFailure ? queues.map((queue) => queue + FAILURE_SUFFIX) : queues;
+    if (served.some((queue) => this.byQueue.get(queue)?.has(name))) {
+      const what = kind.onFailure ? "an on-failure handler" : "a handler";
+      throw new ValidationError(`there is already ${what} for ${name ?? "all other jobs"}`);
+    }
+    for (const queue of served) this.byQueue.set(queue, new Map(this.byQueue.get(queue)).set(name, route));
+    if (kind.onFailure) for (const queue of queues) this.watched.add(queue);
+  }
+
+  /** Throws unless a worker can run with these. */
+  check(): void {
+    const { byQueue, hooks } = this;
+    if (byQueue.size === 0) throw new ValidationError("the worker has no handlers; add one with handle()");
+    const unserved = this.queues.find((queue) => !byQueue.has(queue) && !this.watched.has(queue));
+    if (unserved) throw new ValidationError(`the worker has no handler for ${unserved}; add one, or remove that queue`);
+    if (byQueue.size > MAX_QUEUES) {
+      throw new ValidationError(`a worker serves at most ${MAX_QUEUES} queues, including failure queues`);
+    }
+    const batch = [...byQueue.values()].flatMap((routes) => [...routes.values()]).find((route) => route.batch)?.batch;
+    const lacking = hooks.handle.find(({ owner }) => !hooks.handleBatch.some((hook) => hook.owner === owner));
+    if (batch && lacking) {
+      throw new ValidationError(
+        `${lacking.owner} has handle but not handleBatch, so batches of ${batch.name} would bypass it; add that hook`,
+      );
+    }
+  }
+
+  find(queue: string, name: string | undefined): Route {
+    const routes = this.byQueue.get(queue);
+    return routes?.get(name) ?? routes?.get(undefined) ?? { handler: refuse, hooks: this.hooks };
+  }
+
+  /** The job names to claim from a queue, or `undefined` for all. */
+  names(queue: string): string[] | undefined {
+    const names = [...(this.byQueue.get(queue)?.keys() ?? [])];
+    return names.includes(undefined) ? undefined : (names as string[]).sort();
+  }
+
+  /** Equal for the same worker in a parent and in its child. */
+  describe(): string {
+    const descriptions = [...this.byQueue].flatMap(([queue, routes]) =>
+      Array.from(routes, ([name = "all other jobs", { batch }]) => {
+        return (batch ? `batches of ${name}` : name) + (queue === this.queues[0] ? "" : ` in ${queue}`);
+      }),
+    );
+    return descriptions.sort().join(", ");
+  }
+
+  #queuesOf(definition: JobDefinition | undefined): readonly string[] {
+    if (!definition) return this.queues;
+    const { name, queue } = definition;
+    if (this.queues.includes(queue)) return [queue];
+    throw new ValidationError(`${name} belongs to ${queue}, but this worker is for ${this.queues.join(", ")}`);
+  }
+}
+
+function refuse({ name }: { name?: string }): never {
+  throw new ActaError(`this worker has no handler for ${name ?? "jobs without a name"}`);
+}

@@ -1,0 +1,37 @@
+// Holds a job's limit for all workers.
+
+import { ApiError, explainOlderServer, refuseUnknown, ValidationError } from "../errors.js";
+import { checkName } from "../names.js";
+import { formatMoment, moment, type Time } from "../time.js";
+import type { Journal } from "./journal.js";
+import { plain } from "./outcome.js";
+
+export interface HoldOptions {
+  /** The limit's name. By default it is the most specific one that applies to the job. */
+  limit?: string | undefined;
+}
+
+const MAX_HOLD_MS = 31 * 86_400_000;
+
+/**
+ * Holds the limit, and snoozes the job for as long.
+ * @internal
+ */
+export async function holdLimit(journal: Journal, time: Time, options: HoldOptions): Promise<never> {
+  refuseUnknown(options, ["limit"]);
+  const { run } = journal;
+  const limit = options.limit === undefined ? undefined : checkName("limit", options.limit);
+  const end = moment("a hold", time);
+  let until = formatMoment(end, journal.nowMs());
+  if (Date.parse(until) - journal.nowMs() > MAX_HOLD_MS) throw new ValidationError("a hold lasts at most 31 days");
+  const fields = typeof end === "number" ? { duration: formatMoment(end), limit } : { until, limit };
+  const hold = { until, limit, isGranted: true };
+  try {
+    ({ until } = await journal.post<{ until: string }>("hold", fields).catch(explainOlderServer("holdLimit")));
+  } catch (error) {
+    if (!(error instanceof ApiError && error.code === "refused")) throw error;
+    run.session.link.logger.warn(`${run.attempt.id} waits without holding a limit: ${error.message}`);
+    hold.isGranted = false;
+  }
+  return run.suspendNow(plain({ outcome: "snooze", until }), hold);
+}

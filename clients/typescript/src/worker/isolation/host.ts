@@ -1,0 +1,97 @@
+// The inside of a child process, which makes one call at a time for an isolated worker.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import { type ActaError, AttemptTimeoutError, CancelledError, LeaseLostError, ShutdownError } from "../../errors.js";
+import { summarize, traceOf } from "../../thrown.js";
+import { performance } from "../../timers.js";
+import { flushSpans } from "../../tracing.js";
+import { Attempt } from "../attempt.js";
+import { Call } from "../call.js";
+import { execute } from "../execute.js";
+import { freshScopes } from "../in-process.js";
+import { Leases } from "../leases.js";
+import { Link } from "../link.js";
+import { RELEASE } from "../outcome.js";
+import type { Parts } from "../worker.js";
+import { type JobEnd, type Load, type Order, report, type Start, type Stop } from "./messages.js";
+
+const STOP_REASONS: Partial<Record<string, new (message: string) => ActaError>> = {
+  AttemptTimeoutError,
+  CancelledError,
+  LeaseLostError,
+  ShutdownError,
+};
+
+const nameOf = ({ label, first }: Call) => `${label} (fence ${first.fence})`;
+
+export class Host {
+  readonly #link: Link;
+  readonly #inFreshScope = freshScopes();
+  /** The call whose code is running, even if it has ended. */
+  readonly #origin = new AsyncLocalStorage<string>();
+  #current: Call | undefined;
+  #isDamaged = false;
+
+  constructor(
+    private readonly parts: Parts,
+    private readonly load: Load,
+  ) {
+    this.#link = Link.open(parts.http, load.queue, load.robot, true);
+    process.on("uncaughtException", (error) => this.#onUncaught(error));
+    process.on("message", (order: Order) => {
+      if (order.kind === "start") this.#start(order);
+      else if (order.kind === "stop") this.#stop(order);
+      else if (order.kind === "exit") void flushSpans().finally(() => process.exit(0));
+    });
+  }
+
+  readonly isInJob = (): boolean => this.#origin.getStore() !== undefined;
+
+  #start({ queue, items, nowMs }: Start): void {
+    const { handlers, lease } = this.parts;
+    const link = this.#link.forQueue(queue);
+    const attempts = items.map((raw) => new Attempt(raw, performance.now(), (claimedAtMs) => nowMs - claimedAtMs));
+    const call = new Call({ link, leases: new Leases(link, lease) }, handlers.find(queue, items[0]?.name), attempts);
+    this.#current = call;
+    // The parent releases a job whose child dies without this, so it must have left before the handler runs.
+    report({ kind: "acknowledged" }, (error) => {
+      if (!error) this.#inFreshScope(() => void this.#origin.run(nameOf(call), () => this.#run(call)));
+    });
+  }
+
+  async #run(call: Call): Promise<void> {
+    await execute(call);
+    this.#current = undefined;
+    report({
+      kind: "ended",
+      jobs: call.attempts.map(toJobEnd),
+      hasTimedOut: call.stopReason instanceof AttemptTimeoutError,
+      memory: this.load.reportsMemory ? process.memoryUsage.rss() : 0,
+      isDamaged: this.#isDamaged,
+    });
+  }
+
+  #stop({ id, name, message }: Stop): void {
+    const [call, Reason] = [this.#current, STOP_REASONS[name]];
+    if (!call || !Reason) return;
+    const attempt = call.isShared ? call.attempts.find((each) => each.id === id) : call.first;
+    if (attempt && Reason === LeaseLostError) attempt.lost = true;
+    (attempt ?? call).stop(new Reason(message));
+  }
+
+  /** A promise that one job has forgotten to await must not fail the next. */
+  #onUncaught(error: unknown): void {
+    if (process.listenerCount("uncaughtException") > 1) return;
+    const job = this.#origin.getStore();
+    console.error(`acta: an uncaught error${job ? ` of ${job}` : ""}: ${traceOf(error)}`);
+    if (!job || (this.#current && job === nameOf(this.#current))) process.exit(1);
+    this.#isDamaged = true;
+  }
+}
+
+function toJobEnd({ outcome = RELEASE, error, isTerminated }: Attempt): JobEnd {
+  // A failure's details need not be cloneable, and are in the JSON already.
+  const failure = outcome.failure && { ...outcome.failure, details: undefined };
+  const thrown = failure && error !== undefined ? summarize(error) : undefined;
+  return { outcome: { ...outcome, failure }, thrown, isTerminated };
+}

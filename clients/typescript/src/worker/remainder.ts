@@ -1,0 +1,79 @@
+// What a worker leaves in its queues when it finds nothing more to claim.
+
+import { ApiError } from "../errors.js";
+import { get } from "../http.js";
+import { dateOf, isFinished, type JobState } from "../job.js";
+import type { Wire } from "../wire.js";
+import type { Manner } from "./claims.js";
+import type { Session } from "./session.js";
+
+/** A queue at the time when a worker found nothing more to claim. Several queues are added up. */
+export interface Remainder {
+  /** The queue's jobs by state, if they could be counted. */
+  states: Partial<Record<JobState, number>> | undefined;
+  /** How many have not succeeded, failed or been cancelled, including those that other workers hold. */
+  unfinished: number | undefined;
+  /** Why the last claim was empty, such as `empty`, `deferred` or `queue-paused`. */
+  reason: string;
+  /** When that may change. */
+  nextAt: Date | undefined;
+  /** A description of each limit that was reached. */
+  limits: string[];
+  /** If the queue does not exist, the queues of other kinds with its name. */
+  otherQueues: string[];
+  /** A description of each pause or suspension that kept jobs from the worker. */
+  suspensions: string[];
+}
+
+/** @internal */
+export async function readRemainder(session: Session, { retry, scope }: Manner): Promise<Remainder> {
+  const { link, emptyClaim, suspensions, otherQueues } = session;
+  let states: Record<string, number> | undefined;
+  try {
+    ({ states } = (
+      await link.sendUntraced<Wire<"QueueSummary">>({ ...get(`/queues/${link.queue}`), retry }, scope)
+    ).body);
+  } catch (error) {
+    if (error instanceof ApiError && error.code === "not-found") states = {};
+  }
+  return {
+    states,
+    unfinished:
+      states && Object.entries(states).reduce((sum, [state, count]) => sum + (isFinished(state) ? 0 : count), 0),
+    reason: emptyClaim["acta-reason"]?.[0] ?? "unknown",
+    nextAt: dateOf(emptyClaim["acta-next-at"]?.[0]),
+    limits: emptyClaim["acta-limit"] ?? [],
+    otherQueues,
+    suspensions,
+  };
+}
+
+/** The reason is that of the first queue with unfinished jobs. */
+export function addUp(one: Remainder, other: Remainder): Remainder {
+  const states = { ...one.states };
+  for (const [state, count] of Object.entries(other.states ?? {}) as [JobState, number][])
+    states[state] = (states[state] ?? 0) + count;
+  const areCounted = one.states && other.states;
+  return {
+    states: areCounted && states,
+    unfinished: areCounted && (one.unfinished ?? 0) + (other.unfinished ?? 0),
+    reason: one.unfinished === 0 && other.unfinished !== 0 ? other.reason : one.reason,
+    nextAt: !one.nextAt || (other.nextAt && other.nextAt < one.nextAt) ? other.nextAt : one.nextAt,
+    limits: [...one.limits, ...other.limits],
+    otherQueues: [...one.otherQueues, ...other.otherQueues],
+    suspensions: [...one.suspensions, ...other.suspensions],
+  };
+}
+
+export function mayBeHeldBack({ states, reason, nextAt, limits, suspensions }: Remainder): boolean {
+  // The robot is paused.
+  if (suspensions.length > 0 && !nextAt) return false;
+  if (!states) return limits.length > 0;
+  return reason !== "queue-paused" && reason !== "other-names" && (states.ready ?? 0) > 0;
+}
+
+export function describe({ unfinished, reason, nextAt, limits, suspensions }: Remainder): string {
+  const counts = unfinished === undefined ? "counts unavailable" : `${unfinished} unfinished`;
+  const next = nextAt ? [`next at ${nextAt.toISOString()}`] : [];
+  return [counts, `reason: ${reason}`, ...next, ...limits, ...suspensions].join("; ");
+}

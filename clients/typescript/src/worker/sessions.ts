@@ -1,0 +1,169 @@
+// A running worker's sessions, one for each queue, and the claims that choose between them.
+
+import { bounded } from "../bounds.js";
+import { ActaError, explainOlderServer } from "../errors.js";
+import { messageOf } from "../thrown.js";
+import type { Wire } from "../wire.js";
+import type { Attempt } from "./attempt.js";
+import { Claim, Claims, type Manner } from "./claims.js";
+import { FAILURE_SUFFIX, type Handlers } from "./handlers.js";
+import { type Link, NO_RETRY } from "./link.js";
+import { Order, type Weights } from "./order.js";
+import { Session } from "./session.js";
+import type { Standby } from "./standby.js";
+
+/** The jobs of one claim. There is at least one. */
+export interface Delivery {
+  session: Session;
+  attempts: Attempt[];
+}
+
+export interface SessionsOptions {
+  weights: Weights;
+  handlers: Handlers;
+  lease: string | undefined;
+  concurrency: number;
+  standby?: Standby;
+  /** How long a failure queue stays last in the order after it was empty. */
+  failureIntervalMs?: number;
+}
+
+type Entries = Wire<"QueueClaim">[];
+
+const SIGN_OFF_MS = 5000;
+const FAILURE_INTERVAL_MS = 1000;
+
+export class Sessions {
+  readonly all: Session[] = [];
+  readonly #options: SessionsOptions;
+  readonly #order: Order<Session>;
+  readonly #claims: Claims<Entries>;
+  readonly #unregistered: Set<string>;
+
+  constructor(
+    readonly link: Link,
+    options: SessionsOptions,
+  ) {
+    const { weights, handlers, lease, concurrency, standby, failureIntervalMs = FAILURE_INTERVAL_MS } = options;
+    this.#options = options;
+    this.#order = new Order(failureIntervalMs);
+    this.#claims = new Claims(link);
+    this.#unregistered = new Set(handlers.watched);
+    for (const queue of new Set([...weights.keys(), ...handlers.byQueue.keys()])) {
+      if (!handlers.byQueue.has(queue)) continue;
+      const terms = { lease, concurrency, names: handlers.names(queue) };
+      const session = new Session(link.forQueue(queue), handlers, terms, standby);
+      this.all.push(session);
+      this.#order.add(session, weights.get(queue));
+    }
+  }
+
+  /** Asks the ledger for the failures that the worker has handlers for, unless that is done. It must precede any claim. */
+  async register({ retry, scope }: Manner): Promise<void> {
+    for (const queue of this.#unregistered) {
+      const body = JSON.stringify({ names: this.#options.handlers.names(queue + FAILURE_SUFFIX) });
+      await this.link
+        .sendUntraced({ method: "POST", path: `/queues/${queue}/on-failure`, body, retry }, scope)
+        .catch(explainOlderServer("onFailure"));
+      this.#unregistered.delete(queue);
+    }
+  }
+
+  /** False while another queue's job is held that may be what crashes its workers. */
+  mayClaim(session: Session): boolean {
+    return this.all.every((other) => other === session || !other.leases.hasSuspect);
+  }
+
+  /** Claims for this many slots from the first queue that has jobs, with a long poll of `waitMs`. */
+  async claim(slots: number, waitMs: number, manner: Manner): Promise<Delivery | undefined> {
+    const order = this.#allowed();
+    const [first] = order;
+    if (!first) return undefined;
+    if (order.length === 1) return this.#note(order, first, await first.claim(first.wanted(slots), waitMs, manner));
+    const entries = order.map((session) => ({ queue: session.link.queue, ...session.wanted(slots) }));
+    const { session = first, attempts } = await this.#pollAll(new Claim(entries), waitMs, manner);
+    return this.#note(order, session, attempts);
+  }
+
+  /** The same without waiting, in a request for each queue. Only those tell why a queue has given nothing. */
+  async claimInTurn(slots: number, manner: Manner): Promise<Delivery | undefined> {
+    const order = this.#allowed();
+    for (const session of order) {
+      const attempts = await session.claim(session.wanted(slots), 0, manner);
+      if (attempts.length > 0) return this.#note(order, session, attempts);
+    }
+    return undefined;
+  }
+
+  /** Claims more jobs for a batch. */
+  async claimNamed(session: Session, name: string, count: number, waitMs: number, manner: Manner) {
+    return this.#note([session], session, await session.claim({ count, names: [name] }, waitMs, manner));
+  }
+
+  /** Settles a wave. If its queue is first in the order, the same request claims for this many slots. */
+  async settle(session: Session, wave: readonly Attempt[], slots: number): Promise<Delivery | undefined> {
+    const claims = slots > 0 && this.#order.current()[0] === session && this.mayClaim(session);
+    const attempts = await session.settle(wave, claims ? slots : 0);
+    return claims ? this.#note([session], session, attempts) : undefined;
+  }
+
+  /** Ends the heartbeats and the requests in progress. */
+  abandon(): void {
+    this.link.close();
+    for (const { leases } of this.all) leases.stop();
+    this.#options.standby?.close();
+  }
+
+  /** Tries once to send what is pending. A job whose handler still runs is not released. */
+  async close(): Promise<void> {
+    const { logger, queue } = this.link;
+    this.abandon();
+    try {
+      await bounded({}, SIGN_OFF_MS, async (scope) => {
+        const manner = { retry: NO_RETRY, scope };
+        const parts = [this.#releaseUnanswered(manner), ...this.all.map((session) => session.signOff(manner))];
+        for (const part of await Promise.allSettled(parts)) if (part.status === "rejected") throw part.reason;
+      });
+    } catch (error) {
+      logger.warn(`the worker of ${queue} could not sign off: ${messageOf(error)}`);
+    }
+    for (const session of this.all) session.reportUnsettled();
+  }
+
+  #allowed(): Session[] {
+    const order = this.#order.current();
+    const suspect = order.find(({ leases }) => leases.hasSuspect);
+    return suspect ? [suspect] : order;
+  }
+
+  #note(tried: readonly Session[], session: Session, attempts: Attempt[]): Delivery | undefined {
+    const delivery = attempts.length > 0 ? { session, attempts } : undefined;
+    this.#order.note(tried, delivery?.session, attempts.length);
+    return delivery;
+  }
+
+  async #pollAll(claim: Claim<Entries>, waitMs: number, manner: Manner) {
+    const { robot } = this.link;
+    const fields: Wire<"QueuesClaimRequest"> = {
+      robot,
+      queues: claim.fields,
+      lease: this.#options.lease,
+      wait: `${Math.ceil(waitMs)}ms`,
+    };
+    const { body, attempts } = await this.#claims
+      .post<Wire<"ClaimedFromQueue"> | undefined>("/claim", JSON.stringify(fields), claim, manner)
+      .catch(explainOlderServer("a worker of several queues"));
+    const session = this.all.find(({ link }) => link.queue === body?.queue);
+    if (body && !session)
+      throw new ActaError(`the server sent jobs of ${body.queue}, which this worker does not serve`);
+    session?.receive(attempts);
+    return { session, attempts };
+  }
+
+  async #releaseUnanswered(manner: Manner): Promise<void> {
+    for (const claim of [...this.#claims.unanswered]) {
+      const { session, attempts } = await this.#pollAll(claim, 0, manner);
+      await session?.settle(attempts, 0, manner);
+    }
+  }
+}

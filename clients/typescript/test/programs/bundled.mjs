@@ -1,0 +1,36 @@
+// A whole application for a bundler. It neither awaits at the top level nor exports its worker.
+
+import { execFileSync } from "node:child_process";
+import { trace } from "@opentelemetry/api";
+import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
+import { BusinessError, Client } from "acta-client";
+import { startServer } from "acta-client/testing";
+
+const { ACTA_URL, QUEUE, HEALTH } = process.env;
+const traceId = () => trace.getActiveSpan().spanContext().traceId;
+
+/** Blocks the event loop until the lease has been renewed twice and the probe has answered. */
+function block({ id }) {
+  const source = `
+    for (const ends = new Set(); ends.size < 3; await new Promise((resolve) => setTimeout(resolve, 50)))
+      ends.add((await (await fetch("${ACTA_URL}/jobs/${id}")).json()).leaseExpiresAt);
+    process.stdout.write(await (await fetch("http://${HEALTH}")).text());`;
+  return [
+    String(execFileSync(process.execPath, ["--input-type=module", "--eval", source], { timeout: 60_000 })),
+    traceId(),
+  ];
+}
+
+async function main() {
+  new NodeTracerProvider().register();
+  const client = new Client({ logger: { warn: console.warn, error() {} } });
+  const blocking = client.worker([QUEUE, `${QUEUE}-blocking`], { health: HEALTH, lease: 600 }).handle(block);
+  const isolated = client.worker(QUEUE, { isolation: { module: process.argv[1] } }).handle(() => {
+    throw new BusinessError("no", { details: [process.ppid, traceId()] });
+  });
+  await isolated.run({ untilIdle: true });
+  await blocking.run({ untilIdle: true });
+  await (await startServer()).stop();
+}
+
+void main();
