@@ -86,6 +86,8 @@ def test_the_required_fields_are_needed_and_sufficient_and_responses_conform(api
     minimal("appendLog", {**held, "text": "line"})
     minimal("saveStep", {**held, "name": "s", "value": None})
     minimal("spawnChildren", {**held, "step": "s", "items": [{}]})
+    api.ok("holdLimit", {**held, "duration": "1s"})
+    api.ok("resumeLimit")
     minimal("renewLeases", {"robot": "r"})
     worker = {"host": "h", "pid": 1, "version": "1", "concurrency": 1}
     api.ok("renewLeases", {"robot": "r", "worker": worker, "items": [{"id": first["id"], "fence": 1}]})
@@ -114,6 +116,16 @@ def test_the_required_fields_are_needed_and_sufficient_and_responses_conform(api
     api.ok("deleteSchedule")
 
 
+def test_a_claim_on_several_queues_and_the_job_of_a_failure_conform(api):
+    api.ok("reportFailures", {})
+    api.ok("addItems", {"items": [{"metadata": {"tenant": "north"}, "cost": 2}]})
+    claim = {"robot": "r", "queues": [{"queue": "plain/q.on-failure"}, {"queue": "plain/q"}]}
+    (job,) = api.ok("claimFromQueues", claim)["items"]
+    failed = {"id": job["id"], "fence": 1, "outcome": "failed", "kind": "business"}
+    api.ok("settleItems", {"robot": "r", "settlements": [failed]})
+    assert api.ok("claimFromQueues", claim)["items"][0]["failure"]["id"] == job["id"]
+
+
 @pytest.mark.parametrize(
     ("field", "values"),
     [
@@ -126,6 +138,8 @@ def test_the_required_fields_are_needed_and_sufficient_and_responses_conform(api
         ("dedupKey", LABELS),
         ("priority", [0, 100, 101, -1, None]),
         ("maxAttempts", [0, 1, None]),
+        ("cost", [0, 1, 1_000_000, 1_000_001, 1.5]),
+        ("metadata", [{}, {"a": ""}, {"a": 1}, ["a"]]),
         ("backoff", ["none", "some", {"initial": "1s", "max": "1m"}, {"initial": "1s"}]),
         ("traceparent", [f"00-{'a' * 32}-{'b' * 16}-01", f"00-{'A' * 32}-{'b' * 16}-01", "00"]),
     ],

@@ -56,9 +56,13 @@ def run_python_tests(release, python, *options, **variables):
     run_suite(python, "-m", "pytest", "--quiet", "--tb=short", *options, cwd=release / "clients/python", **variables)
 
 
-def run_typescript_tests(package, left_out=(), changed=()):
+def build_typescript(package):
     (package / "node_modules").symlink_to(REPOSITORY / "clients/typescript/node_modules")
     run("npm", "run", "build", "--", "--noCheck", cwd=package)
+
+
+def run_typescript_tests(package, left_out=(), changed=()):
+    build_typescript(package)
     files = [path for path in sorted(package.glob("test/*.test.mjs")) if path.name not in left_out]
     # Node.js 20 has no pattern for skipping. It runs a test if its name or an ancestor's matches, even the root's.
     obsolete = "|".join(map(re.escape, ["<root>", *OBSOLETE_TYPESCRIPT_TESTS, *changed]))
@@ -87,11 +91,23 @@ def test_the_old_typescript_client_works_with_the_new_server(release):
     run_typescript_tests(release / "clients/typescript")
 
 
-def test_the_new_typescript_client_passes_the_old_tests(release):
+def with_new_typescript_source(release):
     old, new = release / "clients/typescript", REPOSITORY / "clients/typescript"
     for folder in ["src", "scripts"]:
         shutil.rmtree(old / folder)
         shutil.copytree(new / folder, old / folder)
     for file in ["package.json", "tsconfig.json"]:
         shutil.copy(new / file, old)
-    run_typescript_tests(old, left_out=PRIVATE_TYPESCRIPT_FILES, changed=CHANGED_TYPESCRIPT_TESTS)
+    return old
+
+
+def test_the_new_typescript_client_passes_the_old_tests(release):
+    package = with_new_typescript_source(release)
+    run_typescript_tests(package, left_out=PRIVATE_TYPESCRIPT_FILES, changed=CHANGED_TYPESCRIPT_TESTS)
+
+
+def test_the_new_typescript_client_names_the_features_that_the_old_server_lacks(release):
+    package = with_new_typescript_source(release)
+    build_typescript(package)
+    program = shutil.copy(REPOSITORY / "clients/typescript/test/programs/older-server.mjs", package)
+    run("node", program, *binaries("PREVIOUS"))
