@@ -1,15 +1,16 @@
 // POST /orders saves an order and its job in one transaction. GET /orders/ID shows the order.
 
+import { randomUUID } from "node:crypto";
 import { createServer, type IncomingMessage } from "node:http";
 import type { AddressInfo } from "node:net";
 import { json } from "node:stream/consumers";
-import { Client } from "acta-client";
+import { QueueFullError } from "acta-client";
 import { z } from "zod";
+import { acta, requestId } from "./acta.js";
 import { pool, transaction } from "./database.js";
 import { fulfil } from "./jobs.js";
 
 const NewOrder = z.object({ customer: z.string().regex(/^\w{1,100}$/), cents: z.int32().positive() });
-const acta = new Client({ wake: true });
 
 function placeOrder({ customer, cents }: z.infer<typeof NewOrder>): Promise<number> {
   return transaction(async (connection) => {
@@ -32,10 +33,13 @@ async function route(request: IncomingMessage): Promise<[status: number, body: o
 }
 
 await pool.query(`CREATE TABLE IF NOT EXISTS orders (
-  id integer GENERATED ALWAYS AS IDENTITY PRIMARY KEY, customer text NOT NULL, cents integer NOT NULL, receipt text)`);
+  id integer GENERATED ALWAYS AS IDENTITY PRIMARY KEY, customer text NOT NULL, cents integer NOT NULL, receipt text,
+  status text NOT NULL DEFAULT 'placed')`);
 
 const server = createServer(async (request, response) => {
-  const [status, body] = await route(request).catch((error): [number, object] => {
+  const id = String(request.headers["x-request-id"] ?? randomUUID()).slice(0, 100);
+  const [status, body] = await requestId.run(id, route, request).catch((error): [number, object] => {
+    if (error instanceof QueueFullError) return [503, { error: "too many open orders; try again later" }];
     console.error(error);
     return [500, { error: "internal error" }];
   });

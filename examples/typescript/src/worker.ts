@@ -1,26 +1,38 @@
-// Fulfils orders, and counts them each weekday morning. Ctrl+C lets running jobs finish.
+// Fulfils and confirms orders, and counts them each weekday morning. Ctrl+C lets running jobs finish.
 
-import { setTimeout as delay } from "node:timers/promises";
-import { BusinessError, Client } from "acta-client";
+import { BusinessError } from "acta-client";
+import { acta, requestId } from "./acta.js";
 import { pool } from "./database.js";
-import { fulfil, QUEUE, report } from "./jobs.js";
+import { confirm, fulfil, MAIL_QUEUE, QUEUE, report } from "./jobs.js";
+import { charge } from "./payments.js";
 
-/** Stands for a payment provider. A real one should get the order as its idempotency key. */
-async function charge(order: number, cents: number, signal: AbortSignal): Promise<string> {
-  await delay(100, undefined, { signal });
-  if (cents > 100_000) throw new BusinessError("the card was declined", { code: "DECLINED" });
-  return `R-${order}`;
-}
-
-const acta = new Client();
-const worker = acta.worker(QUEUE, { concurrency: 10 });
+// While both queues have jobs, orders get three of every four starts.
+const worker = acta.worker({ [QUEUE]: 3, [MAIL_QUEUE]: 1 }, { concurrency: 10 });
 
 worker.handle(fulfil, async (job) => {
   const { order, cents } = job.payload;
   // If the update fails, the retry gets the saved receipt and does not charge again.
-  const receipt = await job.step("charge", () => charge(order, cents, job.signal));
+  const receipt = await job.step("charge", async () => {
+    const answer = await charge(order, cents, job.signal);
+    // Every worker leaves the provider alone for that long, and the job uses no attempt.
+    if (answer.status === 429) return job.holdLimit(`${answer.retryAfterSeconds}s`);
+    if (answer.status === 402) throw new BusinessError("the card was declined", { code: "DECLINED" });
+    return answer.receipt;
+  });
   await pool.query("UPDATE orders SET receipt = $1 WHERE id = $2", [receipt, order]);
+  await acta.enqueue(confirm, { order, receipt }, { dedupKey: receipt });
   return { receipt };
+});
+
+worker.onFailure(fulfil, async ({ payload, failure }) => {
+  console.log(`[${requestId.getStore()}] order ${payload.order} failed: ${failure.message}`);
+  await pool.query("UPDATE orders SET status = 'failed' WHERE id = $1", [payload.order]);
+});
+
+worker.handleBatch(confirm, { size: 100, wait: "500ms" }, async (jobs) => {
+  for (const { metadata, payload } of jobs) console.log(`[${metadata.requestId}] mailed ${payload.receipt}`);
+  const orders = jobs.map(({ payload }) => payload.order);
+  await pool.query("UPDATE orders SET status = 'confirmed' WHERE id = ANY($1)", [orders]);
 });
 
 worker.handle(report, async () => {

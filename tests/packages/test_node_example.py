@@ -1,0 +1,71 @@
+"""examples/typescript, compiled against the client's package and run as its README says."""
+
+import json
+import os
+import shutil
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
+
+from support import REPOSITORY, TIMEOUT, Server, eventually, run
+from support.postgres import Postgres
+
+from .machine import DIST, package
+
+# The build of the package has installed the example's other dependencies, so the test needs no registry.
+TOOLS = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target") / "tools"
+INSTALLED = TOOLS / "package-typescript/clients/typescript/node_modules"
+
+
+def install(machine, registry):
+    """Returns the path of the packaged binary."""
+    machine.npm("install", *DIST.glob("*.tgz"), registry=registry)
+    ignore = shutil.ignore_patterns("node_modules", "dist")
+    shutil.copytree(REPOSITORY / "examples/typescript", machine.folder, ignore=ignore, dirs_exist_ok=True)
+    manifest = json.loads((machine.folder / "package.json").read_text())
+    wanted = manifest["dependencies"] | manifest["devDependencies"]
+    assert wanted.pop("acta-client").endswith(package("acta-client-*.tgz").name)
+    for name in wanted:
+        link = machine.folder / "node_modules" / name
+        link.parent.mkdir(exist_ok=True)
+        link.symlink_to(INSTALLED / name)
+    machine.run("node", "node_modules/typescript/bin/tsc")
+    return machine.run("node", "--print", "require('acta-orchestrator').binaryPath()").stdout.strip()
+
+
+def test_the_shop_takes_fulfils_declines_and_mails_orders(machine, registry):
+    binary = install(machine, registry)
+    machine.run("node", "--test", "dist/trial.test.js")
+    with ExitStack() as stack:
+        postgres = stack.enter_context(closing(Postgres(machine.folder / "postgres.log")))
+        postgres.create()
+        url = postgres.url("postgres")
+        run(binary, "--provider", "postgres", "--database-url", url, "migrate", cwd=machine.folder)
+        server = Server(machine.folder / "ledger", binary=binary, database_url=url, maintenance=True)
+        stack.callback(server.close)
+        machine.env |= {"ACTA_URL": server.url, "DATABASE_URL": url, "PORT": "0"}
+        web = stack.enter_context(machine.start("node", "dist/web.js"))
+        address = web.stdout.readline().strip().removeprefix("listening on http://")
+
+        def ask(method, path, body=None):
+            with closing(HTTPConnection(address, timeout=TIMEOUT)) as connection:
+                connection.request(method, path, body and json.dumps(body), {"x-request-id": "r-7"})
+                response = connection.getresponse()
+                return response.status, json.load(response)
+
+        def order(cents):
+            return ask("POST", "/orders", {"customer": "north", "cents": cents})[0]
+
+        readme = (machine.folder / "README.md").read_text().splitlines()
+        for line in readme:
+            if line.startswith(("orchestrator queues", "orchestrator limits")):
+                run(*server.command, *line.replace("10000", "2").split()[1:])
+        assert [order(200_000), order(1250)] == [201, 201]
+        # The cap on the backlog is approximate.
+        eventually(lambda: order(1) == 503)
+
+        worker = stack.enter_context(machine.start("node", "dist/worker.js"))
+        eventually(lambda: [ask("GET", f"/orders/{n}")[1]["status"] for n in (1, 2)] == ["failed", "confirmed"])
+        worker.terminate()
+        printed, _ = worker.communicate(timeout=TIMEOUT)
+        assert worker.returncode == 0
+        assert {"[r-7] order 1 failed: the card was declined", "[r-7] mailed R-2"} <= set(printed.splitlines())
