@@ -102,6 +102,62 @@ def test_a_batch_ends_before_its_earliest_timeout(plain, handler, isolation):
     assert results(plain) == [1, "timeout"]
 
 
+def use_up_the_time(items):
+    eventually(lambda: len(items) == 1 or items[0]._time_left() == 0)
+
+
+def collect_errors(items):
+    def attempt(item):
+        try:
+            item.check()
+        except Exception as error:
+            return error
+
+    use_up_the_time(items)
+    return [attempt(item) for item in items]
+
+
+def settle_in_blocks(items):
+    use_up_the_time(items)
+    for item in items:
+        with item:
+            item.check()
+
+
+@pytest.mark.parametrize("handler", [collect_errors, settle_in_blocks])
+def test_a_batch_that_catches_its_timeout_uses_no_attempts(plain, monkeypatch, handler):
+    monkeypatch.setattr("acta._batches._END_BY", 0.001)
+    add(plain, [0], retryable=False)
+    add(plain, [0, 0], timeout=1000)
+    worker_of(plain, handler, isolation=True).run(wait=0)
+    assert results(plain) == ["timeout", "succeeded", "succeeded"]
+
+
+class Wrapping:
+    def handle_batch(self, _):
+        return [f"<{result}>" for result in (yield)]
+
+
+class WrappingInPlace:
+    def handle_batch(self, _):
+        outputs = yield
+        outputs[:] = [f"<{result}>" for result in outputs]
+
+
+@pytest.mark.parametrize("hook", [Wrapping(), WrappingInPlace()])
+def test_a_hook_that_maps_every_result_hides_no_failure(plain, hook):
+    add(plain, [0, "bad"])
+    worker_of(plain, sizes, middleware=[hook]).run(wait=0)
+    assert results(plain) == ["<2>", "ValueError"]
+
+
+def test_a_hook_has_results_to_map_after_a_wait(plain, caplog):
+    add(plain, ["sleep"])
+    worker_of(plain, sizes, middleware=[Wrapping()]).run(wait=0)
+    assert results(plain) == ["scheduled"]
+    assert "TypeError" not in caplog.text
+
+
 def test_the_jobs_of_a_hanging_batch_are_released_without_waiting_for_it(plain, monkeypatch):
     monkeypatch.setattr("acta._in_process._PATIENCE", TIMEOUT * 2)
     monkeypatch.setattr("acta._batches._END_BY", 0.0005)

@@ -3,6 +3,7 @@ import shutil
 import sys
 from pathlib import Path
 
+from databases import SERVERS
 from support import BINARY, REPOSITORY, run
 
 
@@ -12,4 +13,5 @@ def test_the_task_backend(tmp_path):
     project = shutil.copytree(tests / "django_project", tmp_path / "project")
     path = os.pathsep.join(map(str, [tests, REPOSITORY / "tests"]))
     variables = {"DJANGO_SETTINGS_MODULE": "settings", "ACTA_ORCHESTRATOR": BINARY, "PYTHONPATH": path}
+    variables.update(ACTA_TEST_ORCHESTRATOR=BINARY, ACTA_TEST_POSTGRES=SERVERS["postgres"] or "")
     run(sys.executable, "-m", "pytest", "-q", "--tb=short", "cases.py", cwd=project, **variables)

@@ -130,6 +130,34 @@ def test_hooks_nest_and_take_no_wait_for_a_failure(kit):
     assert events == ["a", "b", "/b", "/a", "a", "b", "KeyError()", "KeyError()"]
 
 
+def test_a_wait_stands_if_a_hook_fails_for_lack_of_an_output(plain, caplog):
+    worker = acta.Worker(plain, middleware=[Reversing()])
+    worker.handler(lambda item: item.sleep(3600))
+    plain.enqueue("", max_attempts=1)
+    worker.run(wait=0)
+    assert [(job.state, job.attempts) for job in plain.find()] == [("scheduled", 0)]
+    assert "Reversing.handle failed after" in caplog.text
+
+
+def test_a_task_that_outlives_its_handler_passes_on_no_metadata(client, plain):
+    async def send_later():
+        await go.wait()
+        return await asyncio.to_thread(plain.enqueue, name="later")
+
+    go, senders, worker = asyncio.Event(), [], acta.Worker(plain)
+
+    @worker.handler("order")
+    async def order(_):
+        if not senders:
+            return senders.append(asyncio.create_task(send_later()))
+        go.set()
+        await senders[0]
+
+    plain.enqueue_many({"name": "order", "metadata": {"tenant": name}} for name in ("north", "south"))
+    worker.run(wait=0)
+    assert client.job(senders[0].result().id).metadata == {}
+
+
 def test_a_faulty_hook_makes_no_job_succeed(plain):
     def handle(self, item):
         if item.key == "skips":

@@ -1,10 +1,11 @@
+import json
 import threading
 
 import httpx
 import pytest
 
 import acta
-from support import TIMEOUT, background, eventually
+from support import TIMEOUT, background, eventually, run
 
 
 @pytest.fixture
@@ -100,3 +101,50 @@ def test_bad_queues_are_refused(queues, plain):
             acta.Worker(given)
     with pytest.raises(ValueError, match="one of its worker's queues"):
         acta.Worker(queues).task(starts)
+
+
+def test_the_queues_sign_off_together(proxy, plain, monkeypatch):
+    """In turn, a silent server would delay the exit by a timeout for each."""
+
+    def hold_sign_off(piece, _):
+        if b'"stopped":true' in piece:
+            meeting.wait(TIMEOUT)
+        return piece
+
+    meeting, client = threading.Barrier(3), acta.Client(proxy.url)
+    worker = acta.Worker([client.queue(plain.name + letter) for letter in "abc"])
+    worker.handler(print)
+    proxy.on_sent = hold_sign_off
+    monkeypatch.setattr("acta._session._HEARTBEAT_TIMEOUT", TIMEOUT * 2)
+    worker.run(wait=0)
+    assert not meeting.broken
+
+
+def hold_or_fail(item):
+    if item.fence == 1:
+        item.hold_limit(0.001)
+    raise acta.BusinessException("no")
+
+
+def report_failure(item):
+    return item.step("report", lambda: item.failure.message)
+
+
+@pytest.mark.parametrize("isolation", [False, True])
+def test_a_token_that_only_consumes_is_enough(own_server, caplog, isolation):
+    names = ["plain/a", "transactions/b", "jobs/new"]
+    grants = [f"--grant=consume={name}" for name in names]
+    token = json.loads(run(*own_server.command, "tokens", "create", "worker", *grants))["token"]
+    operator = acta.Client(own_server.url, own_server.token("operator", "operator"))
+    # A running server may take a second to notice its first token.
+    own_server.close()
+    own_server.start()
+    for name in names[:2]:
+        operator.queue(name).enqueue()
+        run(*own_server.command, "limits", "set", "api", "--queue", name, "--concurrency", "1")
+    worker = acta.Worker(list(map(acta.Client(own_server.url, token).queue, names)), isolation=isolation)
+    worker.handler(hold_or_fail)
+    worker.on_failure(report_failure)
+    worker.run(wait=0.1)
+    assert [job.output for name in names[:2] for job in operator.queue(f"{name}.on-failure").find()] == ["no", "no"]
+    assert [line.message for line in caplog.records if line.levelname == "WARNING"] == []

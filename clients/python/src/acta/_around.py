@@ -9,6 +9,7 @@ from types import AsyncGeneratorType, GeneratorType
 from typing import Any, Protocol
 
 from ._errors import ActaError, Cancelled, LeaseLost
+from ._http import logger
 from ._outcome import Suspend, ungroup
 
 Hook = Callable[..., Any]
@@ -98,6 +99,9 @@ class Around:
             except BaseException as error:
                 if error is self._error:  # Hooks that only pass it on would bury the handler's frames.
                     error.with_traceback(frames)
+                elif self._error is not None and not has_failed and isinstance(error, Exception):
+                    # It has probably expected an output, and would otherwise turn every wait into a failure.
+                    logger.warning("%s failed after its job had begun to wait", name_of(steps), exc_info=error)
                 elif not _wraps_stop(error, self._error):
                     self._error = error
 

@@ -47,11 +47,10 @@ class AsyncCalls:
         return call
 
     def find_forgotten(self) -> ActaError | None:
-        forgotten = self._unstarted()
+        if not (forgotten := self._expected and self._unstarted()):
+            return None
         for _, call in forgotten:
             call.close()
-        if not forgotten:
-            return None
         return ActaError(f"{forgotten[0][0]} is async and was never awaited; await it, in an `async def` handler")
 
     async def run_step(self, step: Callable[[], Awaitable[T]]) -> T:

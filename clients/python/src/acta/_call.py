@@ -24,6 +24,8 @@ class Call:
         self.is_async = handler.is_async(items[0])
         # Of a batch handler: an output or an exception for each job.
         self.output: Any = None
+        # The same as the handler gave it, before any hook.
+        self._results: tuple[Any, ...] = ()
         self._is_concluded = False
         self._lock = threading.Lock()
 
@@ -52,16 +54,16 @@ class Call:
         if not self.handler.size:
             if output is not None:
                 self.items[0].output = output
-        elif output is None:
-            self.output = [item.output for item in self.items]
-        elif isinstance(output, list | tuple) and len(output) == len(self.items):
-            self.output = list(output)
         else:
-            found = f"{len(output)} results" if isinstance(output, list | tuple) else f"a {type(output).__name__}"
-            raise ActaError(
-                f"the batch handler for {self.name} returned {found} for {len(self.items)} jobs; "
-                "return a list with an output or an exception for each job, or None if all have succeeded"
-            )
+            self.output = self._checked_results(output, "the batch handler")
+            self._results = tuple(self.output)
+
+    def accept_from_hooks(self) -> None:
+        """A hook that maps every result of a batch, as to encrypt it, must not turn a failure into an output."""
+        self.output = output = self._checked_results(self.output, "a handle_batch hook")
+        for index, result in enumerate(self._results):
+            if isinstance(result, BaseException) and not isinstance(output[index], BaseException):
+                output[index] = result
 
     def conclude(self, error: BaseException | None) -> None:
         """Give an outcome to each job that the handler has not settled. Only the first conclusion counts."""
@@ -69,17 +71,16 @@ class Call:
             if self._is_concluded:
                 return
             self._is_concluded = True
-            unsettled = [item for item in self.items if item._outcome is None]
             if error is None:
                 self._conclude_each()
-            elif not unsettled:
+            elif not (unsettled := [item for item in self.items if item._outcome is None]):
                 if not all(item.lost for item in self.items):
                     logger.error("the handler raised after it had settled %s", self, exc_info=error)
             elif self.is_shared:
                 self._conclude_together(unsettled, ungroup(error))
             else:
                 unsettled[0]._conclude(error)
-            self.output = None
+            self.output, self._results = None, ()
 
     def stop(self, reason: ActaError) -> None:
         """Conclude without the handler, which has been killed or does not end."""
@@ -97,6 +98,17 @@ class Call:
             for item in unsent:
                 item._is_sent = True
         return unsent
+
+    def _checked_results(self, output: Any, source: str) -> list[Any]:
+        if output is None:
+            return [item.output for item in self.items]
+        if isinstance(output, list | tuple) and len(output) == len(self.items):
+            return list(output)
+        found = f"{len(output)} results" if isinstance(output, list | tuple) else f"a {type(output).__name__}"
+        raise ActaError(
+            f"{source} for {self.name} returned {found} for {len(self.items)} jobs; "
+            "return a list with an output or an exception for each job, or None if all have succeeded"
+        )
 
     def _conclude_each(self) -> None:
         for item, result in zip(self.items, self.output or [None], strict=True):

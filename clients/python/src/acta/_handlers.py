@@ -95,7 +95,8 @@ class Handlers:
             call.items[0]._refuse_repeat()
         try:
             self._around(call, [] if keeps_connections else [_django.renew_connections]).run(work)
-            call.accept(call.output)  # A hook may have replaced it.
+            if call.handler.size:
+                call.accept_from_hooks()
         except BaseException as error:
             _keep_context(call)
             if call.is_shared and isinstance(held := ungroup(error), Held):
@@ -109,7 +110,8 @@ class Handlers:
             first._refuse_repeat()
         try:
             await self._around(call, [_django.own_orm_thread]).run_async(lambda: _await(call, lambda: _invoke(call)))
-            call.accept(call.output)
+            if call.handler.size:
+                call.accept_from_hooks()
         except BaseException as error:
             _keep_context(call)
             if call.is_shared and isinstance(held := ungroup(error), Held):
@@ -127,6 +129,9 @@ class Handlers:
 
     def _around(self, call: Call, outer: list[Hook]) -> Around:
         if call.handler.size:
+            call.output = [None] * len(call.items)  # What the hooks get after a wait.
+            for item in call.items:
+                item._shares_deadline = call.is_shared
             return Around([*outer, _tracing.handle_batch, *self.middleware.handle_batch], call, list(call.items))
         (item,) = call.items
         return Around([*outer, make_current, _tracing.handle, *self.middleware.handle], item, item)

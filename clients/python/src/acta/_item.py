@@ -60,9 +60,11 @@ _SUSPECT_AFTER = 2
 def make_current(item: Item) -> Iterator[None]:
     """The middleware hook behind `current_item`."""
     token, outer_branch = current.set(item), current_branch.get()
+    was_running, item._is_running = item._is_running, True
     try:
         yield
     finally:
+        item._is_running = was_running
         current.reset(token)
         current_branch.set(outer_branch)
 
@@ -89,6 +91,10 @@ class Item(Job):
         self._outcome: Outcome | None = None
         # Whether something has undertaken to send the outcome.
         self._is_sent = False
+        # Whether its handler or block is in progress.
+        self._is_running = False
+        # Whether `timeout_at` is that of a batch, which any of its jobs may have delayed.
+        self._shares_deadline = False
         self._is_suspect: bool = raw.get("lostLeases", 0) >= _SUSPECT_AFTER
         self._failure_log = FailureLog(raw)
         self._history = History()
@@ -309,6 +315,8 @@ class Item(Job):
                 self._conclude(UnsavableResult(f"the output is not JSON: {invalid}"))
         elif isinstance(error, Suspend):
             self._outcome = error.choose_outcome()
+        elif isinstance(error, AttemptTimedOut) and self._shares_deadline and self.raw["retryable"]:
+            self._outcome = RELEASE
         elif isinstance(error, AttemptTimedOut):
             self._outcome = TIMED_OUT
             self._failure_log.note(TIMED_OUT, error)

@@ -26,11 +26,11 @@ class Middleware:
 
     `handle(self, item)` surrounds a handler or a `with item:` block, in its thread or task. It may set `item.payload`.
     The `yield` gives the output, and a value that the hook returns replaces it. After a durable wait or a hold, the
-    `yield` ends normally. An exception stands even if the hook catches it, unless the hook raises another or returns
-    an output. What a handler passes to `item.succeed` is sent at once, so no hook can replace it.
+    `yield` ends normally and the wait stands. An exception stands even if the hook catches it, unless the hook raises
+    another or returns an output. What a handler passes to `item.succeed` is sent at once, so no hook can replace it.
 
     `handle_batch(self, items)` does the same for a batch handler. Its `yield` gives a list with an output or an
-    exception for each item.
+    exception for each item. Only another exception can replace such an exception.
 
     A `def` hook serves blocking and async code. Where all handlers are async, the last two may be `async def`.
     """
@@ -88,7 +88,8 @@ class _Adding:
 
     def __init__(self, items: Iterable[NewItem]) -> None:
         parent = current.get()
-        self.items = copy_items(items, parent.metadata if parent else {})
+        # A background task keeps the context of the handler that started it, and may go on to serve other jobs.
+        self.items = copy_items(items, parent.metadata if parent and parent._is_running else {})
         self.seen = SimpleNamespace(output=None)
         self._count = len(self.items)
         self._results: list[Any] = []

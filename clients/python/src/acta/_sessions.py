@@ -1,5 +1,6 @@
 """A worker's sessions, one for each of its queues, and the claims that choose among them."""
 
+import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
@@ -51,13 +52,20 @@ class Sessions:
             session.aborting = True
 
     def close(self, *, release: bool = True) -> None:
-        for session in self.queues:
-            session.close(release=release)
-        if not self.owner.forked:
-            # Only a repeat tells which jobs a claim has taken. A closed session releases them.
-            with suppress(ActaError, RuntimeError):
-                for claim, order in self._unanswered.copy().items():
-                    self._claim_first(order, claim, 0, timeout=RECOVERY_TIMEOUT)
+        """All at once, because each may wait out a silent server."""
+        if self.owner.forked:
+            return
+        first, *others = (partial(session.close, release=release) for session in self.queues)
+        threads = [threading.Thread(target=close, name="acta-sign-off", daemon=True) for close in others]
+        for thread in threads:
+            thread.start()
+        first()
+        for thread in threads:
+            thread.join()
+        # Only a repeat tells which jobs a claim has taken. A closed session releases them.
+        with suppress(ActaError, RuntimeError):
+            for claim, order in self._unanswered.copy().items():
+                self._claim_first(order, claim, 0, timeout=RECOVERY_TIMEOUT)
 
     def register_failures(self, retry_while: Callable[[], bool]) -> None:
         """Have the ledger keep final failures for the on-failure handlers."""

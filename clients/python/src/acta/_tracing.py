@@ -61,13 +61,14 @@ def _origin(job: Job) -> "context.Context":
 
 def _span(job: Job, parent: "context.Context", links: "list[trace.Link]", own: dict[str, Any]) -> Iterator[None]:
     """OpenTelemetry's context managers assign to an exception's traceback, which a frozen dataclass refuses."""
+    queue = job.queue
     attributes = {
         "messaging.system": "acta",
         "messaging.operation.type": "process",
-        "messaging.destination.name": job.queue,
+        "messaging.destination.name": queue,
         **own,
     }
-    span = _TRACER.start_span(f"process {job.name or job.queue}", parent, trace.SpanKind.CONSUMER, attributes, links)
+    span = _TRACER.start_span(f"process {job.name or queue}", parent, trace.SpanKind.CONSUMER, attributes, links)
     token = context.attach(trace.set_span_in_context(span))
     try:
         yield

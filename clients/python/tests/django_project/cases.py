@@ -4,21 +4,24 @@ import asyncio
 import json
 import subprocess
 import sys
-from contextlib import suppress
+from contextlib import closing, suppress
 from datetime import timedelta
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import django
 import pytest
 from django.conf import settings
 from django.core.management import CommandError, call_command
-from django.db import connection, transaction
+from django.db import connection, connections, transaction
 from django.test import override_settings
 from django.utils import timezone
 
 import acta.django
+import acta.testing
 from acta.django._framework import TaskResultDoesNotExist, signals
 from chores import tasks
+from databases import create_outbox, database
 from support import TIMEOUT, eventually
 
 django.setup()
@@ -123,6 +126,41 @@ def test_a_task_in_the_outbox_has_a_result(acta_server):
         acta_server.relay("default.db")
         acta_server.assert_enqueued(queue="plain/shop-default")
         assert (work(), fresh(result).status) == (["kept"], "SUCCESSFUL")
+
+
+@pytest.fixture
+def postgres():
+    with database("postgres", None) as url, closing(connections["postgres"]) as own:
+        parts = urlsplit(url)
+        own.settings_dict.update(
+            HOST=parts.hostname, PORT=parts.port, USER=parts.username, PASSWORD=parts.password, NAME=parts.path[1:]
+        )
+        yield url
+
+
+@pytest.mark.parametrize("has_ledger", [True, False])
+def test_a_task_is_part_of_a_postgresql_transaction(postgres, has_ledger):
+    if not has_ledger:
+        create_outbox(postgres)
+    with (
+        acta.testing.Server(database_url=postgres if has_ledger else None) as server,
+        configured(DATABASE="postgres", CLIENT={"url": server.url}, JOB={"cost": 2, "metadata": {"tenant": "north"}}),
+    ):
+        with transaction.atomic("postgres"):
+            lost = tasks.echo.enqueue("lost")
+            transaction.set_rollback(True, "postgres")
+        with transaction.atomic("postgres"):
+            kept = tasks.echo.enqueue("100% kept")
+            assert fresh(kept).status == "READY"
+        later = tasks.echo.using(run_after=timezone.now() + timedelta(hours=1)).enqueue("later")
+        tasks.echo.using(priority=5).enqueue("urgent")
+        assert tasks.echo.get_result(kept.id).args == ["100% kept"]
+        if not has_ledger:
+            server.relay(postgres)
+        assert (work(), fresh(kept).status, fresh(later).status) == (["urgent", "100% kept"], "SUCCESSFUL", "READY")
+        assert [(job.cost, job.metadata) for job in acta.django.queue().find()] == [(2, {"tenant": "north"})] * 3
+        with pytest.raises(TaskResultDoesNotExist):
+            tasks.echo.get_result(lost.id)
 
 
 def test_async_tasks_have_their_own_threads_and_close_their_connections():
