@@ -192,6 +192,16 @@ test("a hold applies to every job of the call, and a wait only to its own", asyn
   assert.deepEqual(summary(await slept.jobs()), ["scheduled 0", "succeeded 1"]);
 });
 
+test("a hold that the handler returns as the error of other jobs holds those too", async () => {
+  const seen = [];
+  const settings = { middleware: [{ handleBatch: async (_, next) => void seen.push(...(await next())) }] };
+  const handler = ([, job]) => job.holdLimit("1h").catch((error) => ["done", error, error]);
+  const { worker, jobs } = await batches(3, { size: 3 }, handler, { settings });
+  await worker.run(IDLE);
+  assert.deepEqual(summary(await jobs()), ["succeeded 1", "scheduled 0", "scheduled 0"]);
+  assert.deepEqual(seen, ["done", undefined, undefined]);
+});
+
 test("the test kit runs batches without waiting, and rejects with a call's error", async () => {
   const handler = (jobs) => assert.ok(!payloads(jobs).includes(4), "poison");
   const { worker, calls } = await batches(5, { size: 3, wait: "1h" }, handler);

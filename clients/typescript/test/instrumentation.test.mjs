@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { transform } from "esbuild";
 import { ddl, migrate, mysqlDatabase, postgresDatabase } from "./databases.mjs";
-import { node, PACKAGE, sharedServer, temporaryFolder, test, unique } from "./support.mjs";
+import { fixture, node, PACKAGE, sharedServer, temporaryFolder, test, unique } from "./support.mjs";
 
 const POSTGRES = await postgresDatabase();
 const server = await sharedServer({ args: await migrate(POSTGRES) });
@@ -70,3 +70,13 @@ for (const withOpenTelemetry of [false, true]) {
     if (withOpenTelemetry) assert.equal(traceOf("process copy"), traceOf("request"));
   });
 }
+
+test("with isolation, Sentry gets final failures, and an uncaught error still ends the child", async (context) => {
+  const { queue, read } = fixture(server);
+  const added = await queue.enqueueMany(["row", "row", "fail", "crash"].map((name) => ({ name, maxAttempts: 1 })));
+  const env = { ACTA_URL: server.url, QUEUE: queue.name, RECIPE: await writeRecipe(context) };
+  const running = node(context, ["test/programs/sentry-isolated.mjs"], env);
+  assert.deepEqual(await running.ended, [0, null], running.stderr);
+  assert.equal(running.stdout, "in a batch\nsingle\nuncaught\n");
+  assert.equal((await read(added)).at(-1).failure.code, "exit-code-1");
+});

@@ -72,10 +72,14 @@ export class Call {
 
   leavable<T>(work: () => Promise<T>): Promise<T> {
     const outer = this.leave;
-    return new Promise<T>((resolve, reject) => {
+    const ended = new Promise<T>((resolve, reject) => {
       this.leave = reject;
       work().then(resolve, reject);
-    }).finally(() => (this.leave = outer));
+    });
+    // `finally` would make three promises.
+    const restore = () => void (this.leave = outer);
+    ended.then(restore, restore);
+    return ended;
   }
 
   /** Gives its share of the call's outcome to each job that has none. */
@@ -101,7 +105,9 @@ export class Call {
   }
 
   #untilPartOfTimeoutMs(part: number): number {
-    return this.attempts.reduce((least, attempt) => Math.min(least, attempt.untilPartOfTimeoutMs(part)), Infinity);
+    let leastMs = Infinity;
+    for (const attempt of this.attempts) leastMs = Math.min(leastMs, attempt.untilPartOfTimeoutMs(part));
+    return leastMs;
   }
 
   #hear(attempt: Attempt, reason: ActaError): void {

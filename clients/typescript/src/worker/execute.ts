@@ -12,11 +12,12 @@ import { Run } from "./run.js";
 import type { Handler } from "./worker.js";
 
 /** Resolves when each of the call's attempts has its outcome. It never rejects. */
-export async function execute(call: Call): Promise<void> {
+export function execute(call: Call): Promise<void> {
   const cancelTimer = call.watchTimeout();
-  if (call.route.batch) await withMetadata(undefined, () => executeBatch(call));
-  else await withMetadata(call.first.raw.metadata, () => executeOne(call));
-  cancelTimer?.();
+  const ended = call.route.batch
+    ? withMetadata(undefined, () => executeBatch(call))
+    : withMetadata(call.first.raw.metadata, () => executeOne(call));
+  return cancelTimer ? ended.then(cancelTimer) : ended;
 }
 
 async function executeOne(call: Call): Promise<void> {

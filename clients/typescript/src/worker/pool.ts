@@ -204,13 +204,17 @@ export class Pool {
   #accept(delivery: Delivery, filling: Group | undefined): void {
     const { session, attempts } = delivery;
     if (this.#stopping || !this.#sessions.mayClaim(session)) return this.#release(delivery, false);
-    const batched = attempts.filter((attempt) => session.routeOf(attempt).batch);
-    if (batched.length > 0) this.#collector.add(session, batched, filling);
+    const batched = [];
+    const singles = [];
     for (const attempt of attempts) {
       const route = session.routeOf(attempt);
-      if (route.batch) continue;
+      if (route.batch) batched.push(attempt);
+      else singles.push({ session, route, attempts: [attempt] });
+    }
+    if (batched.length > 0) this.#collector.add(session, batched, filling);
+    for (const work of singles) {
       this.#occupied++;
-      this.#dispatch({ session, route, attempts: [attempt] });
+      this.#dispatch(work);
     }
   }
 

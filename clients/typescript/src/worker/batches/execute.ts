@@ -23,7 +23,8 @@ export async function executeBatch(call: Call): Promise<void> {
     hasFailed = true;
     throw error;
   };
-  const chain = { work: () => call.leavable(() => callHandler(call, runs)), replace, recover };
+  const cutShort = new Map<Run, Wait>();
+  const chain = { work: () => call.leavable(() => callHandler(call, runs, cutShort)), replace, recover };
   let results: unknown[];
   try {
     const hooks = withTracing(call.route.hooks).handleBatch;
@@ -34,12 +35,19 @@ export async function executeBatch(call: Call): Promise<void> {
   }
   if (raised) return waitTogether(runs, raised);
 
-  const interrupted = new Set(call.isShared && call.stopReason ? runs.filter((_, at) => isError(results[at])) : []);
+  const interrupted = new Set(
+    call.isShared && call.stopReason ? runs.filter((run, at) => isError(results[at]) && !cutShort.has(run)) : [],
+  );
   const ends = runs.map(async (run, index) => {
+    if (cutShort.has(run)) return;
     if (!isError(results[index])) await run.end(succeeded(results[index]));
     else if (!interrupted.has(run)) await run.fail(results[index]);
   });
   if (interrupted.size > 0) ends.push(failTogether(call, [...interrupted], call.stopReason));
+  for (const wait of new Set(cutShort.values())) {
+    const affected = runs.filter((run) => cutShort.get(run) === wait);
+    ends.push(waitTogether(affected, wait));
+  }
   await Promise.all(ends);
 }
 
@@ -64,8 +72,11 @@ function jobsOf(runs: Run[]) {
   return Object.freeze(runs.map(({ job }) => job));
 }
 
-/** A job with an invalid payload fails alone, and the handler does not get it. */
-async function callHandler(call: Call, runs: Run[]): Promise<unknown[]> {
+/**
+ * A job with an invalid payload fails alone, and the handler does not get it. `cutShort` gets the jobs whose result is
+ * the error of another job's wait, as from a `catch` around the whole handler. Those have not failed.
+ */
+async function callHandler(call: Call, runs: Run[], cutShort: Map<Run, Wait>): Promise<unknown[]> {
   const { handler, schema } = call.route;
   const results = new Map<Run, unknown>();
   if (schema) await Promise.all(runs.map((run) => run.validate(schema).catch((why) => results.set(run, toError(why)))));
@@ -78,7 +89,13 @@ async function callHandler(call: Call, runs: Run[]): Promise<unknown[]> {
     };
     const returned = await (handler as BatchHandler)(jobsOf(valid), batch);
     const entries = await readResults("the batch handler", returned, valid.length);
-    valid.forEach((run, index) => results.set(run, run.wait ? undefined : entries[index]));
+    const waits = valid.flatMap(({ wait }) => wait ?? []);
+    for (const [index, run] of valid.entries()) {
+      if (run.wait) continue;
+      const wait = waits.find(({ error }) => error === entries[index]);
+      if (wait) cutShort.set(run, wait);
+      else results.set(run, entries[index]);
+    }
   }
   return runs.map((run) => results.get(run));
 }

@@ -37,7 +37,11 @@ export class Host {
     private readonly load: Load,
   ) {
     this.#link = Link.open(parts.http, load.queue, load.robot, true);
-    process.on("uncaughtException", (error) => this.#onUncaught(error));
+    // Not a standing listener: Sentry's ends the process only if it is alone, and the call would otherwise hang.
+    process.on("uncaughtExceptionMonitor", () => {
+      if (process.listenerCount("uncaughtException") === 0)
+        process.once("uncaughtException", (error) => this.#onUncaught(error));
+    });
     process.on("message", (order: Order) => {
       if (order.kind === "start") this.#start(order);
       else if (order.kind === "stop") this.#stop(order);
@@ -81,7 +85,6 @@ export class Host {
 
   /** A promise that one job has forgotten to await must not fail the next. */
   #onUncaught(error: unknown): void {
-    if (process.listenerCount("uncaughtException") > 1) return;
     const job = this.#origin.getStore();
     console.error(`acta: an uncaught error${job ? ` of ${job}` : ""}: ${traceOf(error)}`);
     if (!job || (this.#current && job === nameOf(this.#current))) process.exit(1);
