@@ -9,21 +9,22 @@ pub use crate::loops::relay::batch::{Deliverable, batches, cut};
 pub use crate::loops::relay::row::Delivery;
 pub use crate::loops::relay::validation::Polled;
 pub use crate::model::attributes::{
-    encode_attributes, follower, initial_attributes, set_follower, with_stored_attributes,
+    MAX_METADATA, encode_attributes, follower, initial_attributes, set_follower, with_stored_attributes,
 };
 pub use crate::model::definition::feature_of_definition;
 pub use crate::model::grouping::Signature;
 pub use crate::model::history::is_known_event;
 pub use crate::model::queue_config::{feature_of_config, has_partitions, join_config, split_config};
 pub use crate::model::retention::{SCHEDULE_PREFIX, STALE_STATS_MS, is_request_key, request_key, request_retention};
-pub use crate::model::{bounded, gate, log, successor_lanes, unknown, waits};
+pub use crate::model::{bounded, failure_queue, gate, log, successor_lanes, unknown, waits};
 pub use crate::rules::debounce::is_replaced_by;
 pub use crate::rules::deliver::delivery_record;
+pub use crate::rules::load::LimitState;
 pub use crate::rules::timeouts::timed_out;
 pub use crate::rules::turns::TURN_PREFIX;
 pub use crate::value::digest::{hex, sha256};
 pub use crate::value::error::{check_size, if_supported};
-pub use crate::value::format::{FOLLOWERS, Feature, PAUSED_ROBOTS, STORED_SCHEDULES};
+pub use crate::value::format::{FOLLOWERS, Feature, PAUSED_ROBOTS, SCHEDULE_ATTRIBUTES, STORED_SCHEDULES};
 pub use crate::value::pointer::has_value_at;
 
 pub mod links {

@@ -32,6 +32,7 @@ pub use interface::changes::{self, Changes};
 pub use interface::store::Store;
 pub use memory::MemoryQueue;
 pub use model::attributes::{Attributes, Handled, OnDuplicate};
+pub use model::failure_queue::FailedJob;
 pub use model::item::{self, Item};
 pub use model::job::{Detail, Identity, Job, JobState};
 pub use model::process::Process;

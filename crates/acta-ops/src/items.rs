@@ -1,6 +1,8 @@
 //! Items to add, as people and programs write them.
 
-use acta_core::internal::bounded;
+use std::collections::BTreeMap;
+
+use acta_core::internal::{MAX_METADATA, bounded};
 use acta_core::store::{Dedup, JobSpec};
 use acta_core::workflow::MAX_EDGES;
 use acta_core::{
@@ -77,6 +79,18 @@ pub struct NewItem {
     /// The ids of up to 100 uploads, which become its input files.
     #[serde(default, deserialize_with = "bounded::optional_list::<{ Attachment::MAX_COUNT }, _, _>")]
     pub attachments: Option<Vec<AttachmentId>>,
+    /// Context such as a request id or a tenant, which the job's children inherit: up to 32 entries and 4,096 bytes.
+    #[serde(default, deserialize_with = "metadata")]
+    pub metadata: Option<BTreeMap<String, String>>,
+    /// How many units of its limits' rates and windows each start uses; 1 by default.
+    #[schema(minimum = 1, maximum = 1_000_000)]
+    pub cost: Option<u32>,
+}
+
+pub(crate) fn metadata<'de, D: Deserializer<'de>>(input: D) -> Result<Option<BTreeMap<String, String>>, D::Error> {
+    #[derive(Deserialize)]
+    struct Entries(#[serde(deserialize_with = "bounded::map::<MAX_METADATA, _, _, _>")] BTreeMap<String, String>);
+    Ok(Option::<Entries>::deserialize(input)?.map(|entries| entries.0))
 }
 
 /// The schema of what [`timestamp`] parses.
@@ -135,6 +149,8 @@ impl NewItem {
             max_delay: self.max_delay.or(defaults.max_delay),
             after: self.after.or(defaults.after),
             always: self.always.or(defaults.always),
+            metadata: Some(defaults.metadata.into_iter().chain(self.metadata).flatten().collect()),
+            cost: self.cost.or(defaults.cost),
             reference: self.reference,
             attachments: self.attachments,
         }
@@ -177,6 +193,7 @@ impl NewItem {
             |text: &String| JobId::new(text).map_err(|_| Error::invalid("after", text, "is neither an id nor a ref"));
         job.attributes.after = self.after.iter().flatten().map(id).collect::<Result<_>>()?;
         job.attributes.attachments = self.attachments.unwrap_or_default();
+        (job.attributes.metadata, job.attributes.cost) = (self.metadata.unwrap_or_default(), self.cost);
         job.attributes.always = self.always == Some(true);
         job.attributes.reference = self.reference.map(|name| Name::new("ref", &name)).transpose()?;
         Ok(job)

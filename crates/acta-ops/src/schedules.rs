@@ -1,5 +1,7 @@
 //! Schedules as commands and routes show them, and the names of their actions.
 
+use std::collections::BTreeMap;
+
 use acta::{Ledger, Missed, Overlap, Schedule, ScheduleStatus};
 use acta_core::{Backoff, Definition, JobId, Json, Label, Name, Namespace, Result, Span, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -85,6 +87,12 @@ pub struct ScheduleRequest {
     lease: Option<Span>,
     /// How long an attempt may take.
     timeout: Option<Span>,
+    /// The metadata of each job.
+    #[serde(default, deserialize_with = "crate::items::metadata")]
+    metadata: Option<BTreeMap<String, String>>,
+    /// The cost of each job under its limits.
+    #[schema(minimum = 1, maximum = 1_000_000)]
+    cost: Option<u32>,
 }
 
 pub async fn store(ledger: &Ledger, queue: Namespace, name: Name, request: ScheduleRequest) -> Result<ScheduleView> {
@@ -97,6 +105,8 @@ pub async fn store(ledger: &Ledger, queue: Namespace, name: Name, request: Sched
         .missed(request.missed.unwrap_or_default())
         .overlap(request.overlap.unwrap_or_default());
     schedule.name = name;
+    schedule.metadata = request.metadata.unwrap_or_default();
+    schedule.cost = request.cost;
     view(ledger.store_schedule(schedule).await?, ledger.clock().now())
 }
 

@@ -77,6 +77,7 @@ const senders = {
   limit(form, path) {
     const { limit, ...fields } = JSON.parse(toJson(form));
     form.dataset.done = `${form.dataset.done?.split(":")[0]}: ${limit}`;
+    for (const list of ["windows", "sharedWith"]) fields[list] &&= fields[list].trim().split(/\s*,\s*/);
     // An empty partition is sent too: it names the jobs without a value.
     return api("PUT", `${path}/limits/${limit}`, { ...fields, partition: new FormData(form).get("partition") });
   },

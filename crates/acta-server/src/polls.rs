@@ -1,9 +1,9 @@
 //! Long polls.
 //!
-//! Polls for the same queue and names wait in line, and only the first one queries the ledger. A robot that is
+//! Polls for the same queues and names wait in line, and only the first one queries the ledger. A robot that is
 //! suspended or isolating a job leaves the line, so that it does not block the others.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use acta::ops::{ClaimRequest, Claims, JobView};
 use acta_core::store::{ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Outcome, SettleAnswer, Settlement};
 use acta_core::{Job, Label, Name, Namespace, Result, Span};
 use acta_store::internal::health::Recurring;
+use futures_util::future::{select_all, try_join_all};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -26,7 +27,7 @@ const RECEIPT_INTERVAL: Duration = Duration::from_secs(10);
 const MARGIN: Duration = Duration::from_millis(100);
 const MAX_WAIT: Duration = Duration::from_mins(1);
 
-type Key = (Namespace, Option<Vec<Name>>);
+type Key = BTreeSet<(Namespace, Option<Vec<Name>>)>;
 
 #[derive(Default)]
 pub(crate) struct Polls(Mutex<HashMap<Key, Weak<Waiters>>>);
@@ -82,27 +83,67 @@ pub(crate) async fn follow(
     caller.require_job(&job).map(|()| job)
 }
 
-/// Claims, waiting up to `wait` for a job.
+/// The claims that a poll tries, in order.
+struct Poll<'a> {
+    app: &'a App,
+    caller: &'a Caller,
+    claims: Vec<(Claims, &'a ClaimRequest)>,
+}
+
+/// The index and the jobs of the first claim that has any, or else the reason of each claim.
+type Attempt = Result<(usize, ClaimOutcome), Vec<Option<EmptyClaim>>>;
+
+impl Poll<'_> {
+    /// The claim in which an earlier request with this key has taken jobs.
+    async fn repeated(&self) -> Result<Option<usize>> {
+        for (index, (claims, claim)) in self.claims.iter().enumerate() {
+            if claims.is_repeat(claim).await? {
+                return Ok(Some(index));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn attempt(&self) -> Result<Attempt, Problem> {
+        self.caller.check_current(self.app).await?;
+        let repeated = if self.claims.len() > 1 { self.repeated().await? } else { None };
+        let (mut reasons, mut fault) = (vec![None; self.claims.len()], None::<acta_core::Error>);
+        for index in repeated.into_iter().chain(0..self.claims.len()) {
+            let (claims, claim) = self.claims[index].clone();
+            match exchange(claims, Vec::new(), claim.clone()).await? {
+                Ok((_, ClaimOutcome::Nothing(empty))) => reasons[index] = empty,
+                Ok((_, outcome)) => {
+                    fault.inspect(|error| tracing::warn!(%error, "a claim has passed over a queue"));
+                    return Ok(Ok((index, outcome)));
+                }
+                Err(error) if error.is_outcome_unknown() || repeated == Some(index) => return Err(error.into()),
+                Err(error) => fault = fault.or(Some(error)),
+            }
+        }
+        fault.map_or(Ok(Err(reasons)), |error| Err(error.into()))
+    }
+
+    async fn once(&self) -> Result<(usize, ClaimOutcome), Problem> {
+        Ok(self.attempt().await?.unwrap_or_else(|reasons| (0, ClaimOutcome::Nothing(reasons[0]))))
+    }
+}
+
+/// Claims from the first of these queues that has jobs, waiting up to `wait` for one, and returns its index too.
 pub(crate) async fn claim(
     app: &App,
     caller: &Caller,
-    queue: &Namespace,
-    claim: ClaimRequest,
+    asked: &[(Namespace, ClaimRequest)],
     wait: Duration,
-) -> Result<ClaimOutcome, Problem> {
-    let claims = app.ledger.queue_at(queue).claims();
-    let attempt = async || {
-        caller.check_current(app).await?;
-        Ok::<_, Problem>(settle_and_claim(claims.clone(), Vec::new(), claim.clone()).await?.1)
-    };
+) -> Result<(usize, ClaimOutcome), Problem> {
+    let claims = asked.iter().map(|(queue, claim)| (app.ledger.queue_at(queue).claims(), claim)).collect();
+    let poll = Poll { app, caller, claims };
     if wait.is_zero() {
-        return attempt().await;
+        return poll.once().await;
     }
     let (_permit, deadline) = (app.admit_waiting()?, Instant::now() + wait);
-    let waiters = shared(&app.polls.0, (queue.clone(), claim.names.clone()));
-    let repeats = claim.idempotency_key.clone().map(|key| shared(&waiters.repeats, key)).unwrap_or_default();
-    // A repeated request must not wait in line for the jobs that it already holds.
-    let is_repeat = || claims.is_repeat(&claim);
+    let waiters =
+        shared(&app.polls.0, asked.iter().map(|(queue, claim)| (queue.clone(), claim.names.clone())).collect());
+    let repeats = asked[0].1.idempotency_key.clone().map(|key| shared(&waiters.repeats, key)).unwrap_or_default();
     let mut over = std::pin::pin!(app.config.shutdown.run_until_cancelled(sleep_until(deadline)));
     let (mut turn, mut pause) = (std::pin::pin!(waiters.front.lock()), Duration::ZERO);
     let mut front = loop {
@@ -110,44 +151,54 @@ pub(crate) async fn claim(
             biased;
             _ = &mut over => {
                 let empty = *waiters.empty.borrow();
-                return if empty.is_some() && !is_repeat().await? { Ok(ClaimOutcome::Nothing(empty)) } else { attempt().await };
+                let is_known = empty.is_some() && poll.repeated().await?.is_none();
+                return if is_known { Ok((0, ClaimOutcome::Nothing(empty))) } else { poll.once().await };
             }
             front = &mut turn => break Some(front),
             _ = tokio::time::timeout(pause, repeats.notified()) => pause = RECEIPT_INTERVAL,
         }
-        if is_repeat().await?
-            && let held @ ClaimOutcome::Claimed(_) = attempt().await?
+        // A repeated request must not wait in line for the jobs that it already holds.
+        if poll.repeated().await?.is_some()
+            && let Ok(held) = poll.attempt().await?
         {
             repeats.notify_one();
             return Ok(held);
         }
     };
     loop {
-        // Read the version first, so that a job added during the claim wakes the poll.
-        let seen = claims.changed(None).await?;
-        let outcome = attempt().await?;
-        let ClaimOutcome::Nothing(empty) = outcome else {
-            waiters.empty.send_replace(None);
-            repeats.notify_one();
-            return Ok(outcome);
+        // Read the versions first, so that a job added during the claim wakes the poll.
+        let seen = try_join_all(poll.claims.iter().map(|(claims, _)| claims.changed(None))).await;
+        let reasons = match poll.attempt().await? {
+            Ok(claimed) => {
+                waiters.empty.send_replace(None);
+                repeats.notify_one();
+                return Ok(claimed);
+            }
+            Err(reasons) => reasons,
         };
-        let hold = hold_of(&claims, &claim, empty).await?;
-        if hold.is_some() {
-            front = None;
+        let (mut pause, mut apart_for) = (SECOND, Duration::MAX);
+        for ((claims, claim), empty) in poll.claims.iter().zip(&reasons) {
+            let due_ms = empty.and_then(|empty| Some(empty.next_at?.since_ms(empty.at).max(10).unsigned_abs()));
+            let due = due_ms.map_or(Duration::MAX, Duration::from_millis);
+            pause = pause.min(due);
+            if let Some(hold) = hold_of(claims, claim, *empty).await? {
+                front = None;
+                apart_for = if hold == Hold::Apart { apart_for.min(due) } else { apart_for };
+            }
         }
-        let held_at = Instant::now();
-        waiters.empty.send_replace(empty.filter(|_| front.is_some()));
-        let due = empty.and_then(|empty| Some(empty.next_at?.since_ms(empty.at).max(10).unsigned_abs()));
+        let (held_at, nothing) = (Instant::now(), Ok((0, ClaimOutcome::Nothing(reasons[0]))));
+        waiters.empty.send_replace(reasons[0].filter(|_| front.is_some()));
+        let changed =
+            select_all(poll.claims.iter().zip(seen?).map(|((claims, _), seen)| Box::pin(claims.changed(Some(seen)))));
         tokio::select! {
             biased;
-            _ = &mut over => return Ok(outcome),
-            changed = claims.changed(Some(seen)) => { changed?; }
-            () = sleep(due.map_or(SECOND, Duration::from_millis).min(SECOND)) => {}
+            _ = &mut over => return nothing,
+            (changed, ..) = changed => { changed?; }
+            () = sleep(pause) => {}
         }
         // The isolated job may have frozen its worker. If this poll claimed the next job, that lease would be lost too.
-        if hold == Some(Hold::Apart) && due.is_some_and(|due| held_at.elapsed() + MARGIN >= Duration::from_millis(due))
-        {
-            return Ok(outcome);
+        if held_at.elapsed() + MARGIN >= apart_for {
+            return nothing;
         }
     }
 }
@@ -175,6 +226,15 @@ pub(crate) async fn settle_and_claim(
     settlements: Vec<Settlement>,
     claim: ClaimRequest,
 ) -> Result<Exchanged, Problem> {
+    Ok(exchange(claims, settlements, claim).await??)
+}
+
+/// The inner error is the ledger's.
+async fn exchange(
+    claims: Claims,
+    settlements: Vec<Settlement>,
+    claim: ClaimRequest,
+) -> Result<Result<Exchanged>, Problem> {
     let (sender, receiver) = oneshot::channel();
     tokio::spawn(async move {
         let result = claims.settle_and_claim(settlements, &claim).await;
@@ -182,7 +242,7 @@ pub(crate) async fn settle_and_claim(
             release(&claims, jobs).await;
         }
     });
-    Ok(receiver.await.map_err(Problem::internal)??)
+    receiver.await.map_err(Problem::internal)
 }
 
 async fn release(claims: &Claims, jobs: Vec<Job>) {

@@ -20,7 +20,7 @@ pub(crate) struct Problem {
     pub(crate) status: u16,
     pub(crate) title: &'static str,
     pub(crate) detail: String,
-    /// For programs, such as `invalid`, `not-found`, `refused`, `lease-lost` or `unavailable`.
+    /// For programs, such as `invalid`, `not-found`, `refused`, `lease-lost`, `queue-full` or `unavailable`.
     pub(crate) code: &'static str,
     /// The field or parameter at fault, such as `items[2].lane`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -86,6 +86,9 @@ impl From<Error> for Problem {
         match error {
             Error::At { index, source } => Self::from(*source).within("items", index),
             Error::Invalid { what, .. } | Error::CaseDiffers { what, .. } => Self::invalid(what, detail),
+            _ if error.is_queue_full() => {
+                Self { code: "queue-full", ..Self::new(StatusCode::TOO_MANY_REQUESTS, detail) }
+            }
             _ if error.is_forbidden() => Self::forbidden(detail),
             _ if error.is_not_found() => Self::new(StatusCode::NOT_FOUND, detail),
             _ if error.is_lease_lost() => Self { code: "lease-lost", ..Self::new(StatusCode::CONFLICT, detail) },
@@ -102,7 +105,7 @@ impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let extra = match self.code {
             "unauthorized" => Some([(header::WWW_AUTHENTICATE, "Bearer")]),
-            "unavailable" => Some([(header::RETRY_AFTER, "1")]),
+            "unavailable" | "queue-full" => Some([(header::RETRY_AFTER, "1")]),
             _ => None,
         };
         (self.status(), [(header::CONTENT_TYPE, "application/problem+json")], extra, Json(self)).into_response()

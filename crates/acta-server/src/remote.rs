@@ -47,7 +47,7 @@ async fn call(
         Err(error) => Err(error),
     };
     let answer = answer.unwrap_or_else(|error| {
-        if error.is_unavailable() {
+        if error.is_unavailable() && !error.is_queue_full() {
             LEDGER_FAILURES.warn(&error);
         }
         remote::refusal(error)

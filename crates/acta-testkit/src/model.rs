@@ -2,10 +2,12 @@
 
 mod controls;
 mod generators;
+mod quotas;
 mod workflows;
 
 use std::fmt::Write;
 
+use acta_core::internal::failure_queue::Notice;
 use acta_core::internal::gate::Gate;
 use acta_core::job::FailureKind;
 use acta_core::stats::{Presence, WorkerInfo};
@@ -21,7 +23,7 @@ use crate::fixture::{Fixture, Provider, block_on, json, label, namespace, refere
 use crate::invariants::{all_jobs, violations};
 use crate::spec;
 pub use generators::{ClaimShape, ClaimantShape, JobShape, OutcomeShape, Step, steps};
-use generators::{NAMES, PATHS, Pick, backlog_steps, breaker_steps, control_steps, workflow_steps};
+use generators::{NAMES, PATHS, Pick, backlog_steps, breaker_steps, control_steps, quota_steps, workflow_steps};
 pub use workflows::LinkedShape;
 
 /// Runs `cases` random sequences of up to `most` steps on the reference model and every provider.
@@ -52,6 +54,11 @@ pub fn compare_controls(providers: &[Provider], cases: u32, most: usize) {
 /// Like [`compare`], with the breaker and with jobs that run apart.
 pub fn compare_breakers(providers: &[Provider], cases: u32, most: usize) {
     compare_sequences(providers, cases, &breaker_steps(most));
+}
+
+/// Like [`compare`], with shared limits, windows, costs and holds.
+pub fn compare_quotas(providers: &[Provider], cases: u32, most: usize) {
+    compare_sequences(providers, cases, &quota_steps(most));
 }
 
 /// Like [`compare`], with dependencies and children across queues. Every graph must come to an end.
@@ -160,6 +167,9 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
         Step::Controls(path, bits) => controls::configure(store, *path, *bits).await,
         Step::Add(path, jobs) => controls::add(fixture, *path, jobs).await,
         Step::Amend(path, pick, number) => controls::amend(store, *path, *pick, *number).await,
+        Step::Quotas(bits) => quotas::configure(fixture, *bits).await,
+        Step::AddCostly(path, jobs) => quotas::add(fixture, *path, jobs).await,
+        Step::HoldLimit(path, key, until) => quotas::hold(fixture, *path, key, *until).await,
         Step::Link(path, shapes) => workflows::add(fixture, *path, shapes).await,
         Step::Spawn(from, to, shapes, bits) => workflows::spawn(fixture, (*from, *to), shapes, *bits).await,
         Step::Delete(path) => format!("{:?}", store.delete_queue(namespace(PATHS[*path]), true).await),
@@ -197,16 +207,7 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
             };
             format!("{:?}", store.heartbeat(beats).await)
         }
-        Step::Report(path, pick, who, news) => {
-            let id = picked(&jobs_of(store).await, *pick);
-            let claimant = claimant(store, &id, *who).await;
-            let news = match news % 4 {
-                0 | 1 => JobUpdate::Started,
-                2 => JobUpdate::Progress(format!("{news} %")),
-                _ => JobUpdate::Step { name: format!("step-{}", news % 8), value: json(&news.to_string()) },
-            };
-            format!("{:?}", store.report(Report { namespace: namespace(PATHS[*path]), id, claimant, news }).await)
-        }
+        Step::Report(path, pick, who, news) => report(store, *path, *pick, *who, *news).await,
         Step::Operate(path, picks, action, number) => operate(fixture, *path, picks, *action, *number).await,
         Step::Hold(path, lane, paused) => {
             let hold = Hold {
@@ -232,6 +233,17 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
             String::new()
         }
     }
+}
+
+async fn report(store: &dyn Store, path: usize, pick: Pick, who: ClaimantShape, news: u8) -> String {
+    let id = picked(&jobs_of(store).await, pick);
+    let claimant = claimant(store, &id, who).await;
+    let news = match news % 4 {
+        0 | 1 => JobUpdate::Started,
+        2 => JobUpdate::Progress(format!("{news} %")),
+        _ => JobUpdate::Step { name: format!("step-{}", news % 8), value: json(&news.to_string()) },
+    };
+    format!("{:?}", store.report(Report { namespace: namespace(PATHS[path]), id, claimant, news }).await)
 }
 
 async fn operate(fixture: &Fixture, path: usize, picks: &[Pick], action: u8, number: i8) -> String {
@@ -460,6 +472,10 @@ async fn ledger(store: &dyn Store) -> String {
     let _ = writeln!(text, "{:?}", store.cancelled_dependents().await);
     for record in store.records(RecordKind::Gate.name().into(), None).await.unwrap_or_default() {
         let _ = writeln!(text, "{} {:?}", record.key, record.decode::<Gate>());
+    }
+    for record in store.records(RecordKind::Failure.name().into(), None).await.unwrap_or_default() {
+        let job = record.decode::<Notice>().and_then(|notice| notice.into_job(&acta_core::QueueConfig::default()));
+        let _ = writeln!(text, "{} {job:?}", record.key);
     }
     for path in PATHS {
         let _ = writeln!(text, "{:?}", store.lanes(LaneFilter::all(namespace(path))).await);

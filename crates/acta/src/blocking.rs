@@ -7,10 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use acta_core::store::Outcome;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use crate::handler::Running;
+use crate::Next;
 
 const NUDGE_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -63,7 +62,7 @@ impl Spare {
     }
 
     /// Polls a handler and drops `first` after the first poll. A task woken before then would wait for this thread.
-    pub(crate) fn guard<T>(&self, mut running: Running, first: T) -> impl Future<Output = Outcome> + use<T> {
+    pub(crate) fn guard<T, O>(&self, mut running: Next<O>, first: T) -> impl Future<Output = O> + use<T, O> {
         let (seats, mut first) = (self.seats, Some(first));
         poll_fn(move |context| {
             let _first = first.take();

@@ -13,9 +13,9 @@ use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use acta_core::store::{Claimant, JobUpdate, Report};
+use acta_core::store::{Claimant, JobUpdate, Outcome, Report};
 use acta_core::worker::{StopReason, Ticket};
-use acta_core::{Clock, JobId, Json, Namespace, Result, Span, Store, Timestamp, Traceparent};
+use acta_core::{Clock, FailedJob, JobId, Json, Name, Namespace, Result, Span, Store, Timestamp, Traceparent};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, sleep};
 
@@ -100,6 +100,10 @@ impl Context {
         (&self.inner.queue.namespace, &self.inner.stop_signal)
     }
 
+    pub(crate) fn stop_signal(&self) -> &StopSignal {
+        &self.inner.stop_signal
+    }
+
     pub(crate) fn queue(&self) -> &QueueHandle {
         &self.inner.queue
     }
@@ -112,6 +116,47 @@ impl Context {
     /// The `traceparent` header value captured when the job was enqueued, if any.
     pub fn traceparent(&self) -> Option<&Traceparent> {
         self.inner.job.identity.traceparent.as_ref()
+    }
+
+    /// The job's queue.
+    pub fn namespace(&self) -> &Namespace {
+        &self.inner.queue.namespace
+    }
+
+    /// The job's metadata, which the jobs that its handler enqueues inherit.
+    pub fn metadata(&self) -> &BTreeMap<String, String> {
+        &self.inner.job.identity.attributes().metadata
+    }
+
+    /// In an [on-failure handler](crate::Worker::on_failure): the job that has failed, and why.
+    pub fn failure(&self) -> Option<&FailedJob> {
+        self.inner.job.identity.attributes().failure.as_deref()
+    }
+
+    /// Lets no job under this one's most specific limit or partition start for `duration`, on any worker. Return the
+    /// error, and this job waits as long without using an attempt. It also does so if it has no limit.
+    #[must_use = "return the error, or the job will not run again"]
+    pub async fn hold_limit(&self, duration: Duration) -> JobError {
+        self.hold(None, duration).await
+    }
+
+    /// Like [`Context::hold_limit`], for the limit with this name.
+    #[must_use = "return the error, or the job will not run again"]
+    pub async fn hold_named_limit(&self, limit: &str, duration: Duration) -> JobError {
+        self.hold(Some(Name::trusted(limit)), duration).await
+    }
+
+    async fn hold(&self, limit: Option<Name>, duration: Duration) -> JobError {
+        let (claims, until) = (self.queue().ledger.queue_at(self.namespace()).claims(), self.after(duration));
+        match self
+            .with_retries(|| claims.hold_limit(self.id(), Claimant::fence(self.fence()), limit.clone(), until))
+            .await
+        {
+            Err(error) if error.is_invalid() => return error.into(),
+            Err(error) => tracing::warn!(job = %self.id(), %error, "no limit was held, so only this job waits"),
+            Ok(()) => {}
+        }
+        JobError::wait(Outcome::Snooze(until))
     }
 
     /// The current time by the ledger's clock.

@@ -1,53 +1,146 @@
-//! A worker's store call that settles and claims.
+//! A worker's store calls that settle and claim.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::store::{Claim, ClaimOutcome, Claimant, EmptyClaim, Outcome, SettleAnswer, Settlement, Wave};
-use acta_core::worker::{Exchanged, Ticket};
-use acta_core::{Error, Label, Name, Result};
+use acta_core::store::{Claim, ClaimOutcome, EmptyClaim, EmptyReason, Settlement, Wave};
+use acta_core::worker::Exchanged;
+use acta_core::{Label, Name, Result};
+use acta_store::internal::health::Recurring;
 
-use crate::context::QueueHandle;
+use crate::served::Served;
 
-/// Settles and claims jobs. If `reason_in` is zero, also returns the reason for an empty claim.
-pub(crate) async fn exchange(
-    queue: &QueueHandle,
-    robot: Label,
-    names: Vec<Name>,
-    settlements: Vec<(Ticket, Outcome)>,
-    wanted: usize,
-    is_idle: bool,
-    reason_in: Duration,
-) -> Result<(Exchanged, Option<EmptyClaim>)> {
-    let QueueHandle { store, namespace, .. } = queue;
-    let settle = |(ticket, outcome): (Ticket, Outcome)| Settlement {
-        id: ticket.id,
-        claimant: Claimant::fence(ticket.fence),
-        outcome,
-    };
-    let settlements: Vec<Settlement> = settlements.into_iter().map(settle).collect();
-    let wave = Wave { namespace: namespace.clone(), settlements };
-    if wanted == 0 {
-        let settled: Vec<Result<SettleAnswer, Error>> = store.settle(wave).await?;
-        return Ok((Exchanged { settled, claimed: Vec::new(), next_in_ms: None }, None));
+/// One claim that a worker may make.
+#[derive(Clone)]
+pub(crate) struct Ask {
+    /// The index of its queue.
+    pub(crate) queue: usize,
+    /// The job name whose batch it fills. Otherwise it is for all the queue's handlers.
+    pub(crate) fills: Option<Name>,
+    pub(crate) count: usize,
+}
+
+/// What a worker has to settle, and the claims to try in order until one has jobs.
+pub(crate) struct Exchange {
+    pub(crate) queues: Arc<[Served]>,
+    pub(crate) robot: Label,
+    pub(crate) settlements: ByQueue<Settlement>,
+    pub(crate) asks: Vec<Ask>,
+    pub(crate) is_idle: bool,
+    /// The time until an empty claim may ask for its reason.
+    pub(crate) reason_in: Duration,
+}
+
+/// The claims that an exchange has made. Any jobs are from the last.
+#[derive(Default)]
+pub(crate) struct Tried {
+    pub(crate) asks: Vec<Ask>,
+    /// The queues whose claims may have been held back by a pause or a suspension.
+    pub(crate) held: Vec<(usize, EmptyClaim)>,
+}
+
+/// A list that is split into one call for each queue.
+pub(crate) struct ByQueue<T> {
+    pub(crate) parts: BTreeMap<usize, Vec<T>>,
+    /// The queue of each element.
+    order: Vec<usize>,
+}
+
+impl<T> ByQueue<T> {
+    pub(crate) fn split(elements: impl Iterator<Item = (usize, T)>) -> Self {
+        let mut split = Self { parts: BTreeMap::new(), order: Vec::new() };
+        for (queue, element) in elements {
+            split.parts.entry(queue).or_default().push(element);
+            split.order.push(queue);
+        }
+        split
     }
-    let why = reason_in.is_zero();
-    let claim = Claim { count: wanted, names: Some(names), why, ..Claim::one(namespace.clone(), robot) };
-    // An exchange gives up sooner at a lock or a backlog, so that the results of running jobs do not wait behind it.
-    let (settled, answer) = if wave.settlements.is_empty() && is_idle {
-        (Vec::new(), store.claim(claim).await?)
-    } else {
-        store.exchange(wave, claim).await?
-    };
-    // Use two of the ledger's timestamps, because the local clock may differ.
-    let until = |EmptyClaim { at, next_at, .. }: EmptyClaim| {
-        next_at.map(|next| u64::try_from(next.since_ms(at)).unwrap_or_default())
-    };
-    let empty = if let ClaimOutcome::Nothing(empty) = answer.outcome { empty } else { None };
-    let (claimed, next_in_ms) = match answer.outcome {
-        ClaimOutcome::Claimed(jobs) => (jobs, None),
-        ClaimOutcome::Nothing(_) if !why => (Vec::new(), u64::try_from(reason_in.as_millis() + 1).ok()),
-        ClaimOutcome::Nothing(why) => (Vec::new(), why.and_then(until)),
-        ClaimOutcome::Mismatch { .. } => (Vec::new(), None),
-    };
-    Ok((Exchanged { settled, claimed, next_in_ms }, empty))
+
+    /// Puts the answers of the queues in the order of the list.
+    pub(crate) fn join<A>(&self, answers: Vec<(usize, Vec<A>)>) -> Vec<A> {
+        let mut answers: BTreeMap<_, _> = answers.into_iter().map(|(queue, part)| (queue, part.into_iter())).collect();
+        self.order.iter().map_while(|queue| answers.get_mut(queue)?.next()).collect()
+    }
+}
+
+/// The answer for `count` jobs of one queue. If the queue was deleted, they are lost, and the other queues go on.
+pub(crate) fn unless_deleted<A: Clone>(answer: Result<Vec<Result<A>>>, count: usize) -> Result<Vec<Result<A>>> {
+    answer.or_else(|error| if error.is_not_found() { Ok(vec![Err(error); count]) } else { Err(error) })
+}
+
+impl Exchange {
+    /// Claims nothing if it fails, and its settlements are safe to repeat.
+    pub(crate) async fn run(mut self, tried: &mut Tried) -> Result<Exchanged> {
+        static SKIPPED: Recurring = Recurring::new("a queue refuses this worker's claims");
+        let (mut waves, mut answers) = (std::mem::take(&mut self.settlements.parts), Vec::new());
+        // The results for the queue of the first claim share its commit.
+        let mut with_claim = self.asks.first().and_then(|ask| waves.remove(&ask.queue));
+        for (index, settlements) in waves {
+            let (queue, count) = (&self.queues[index].queue, settlements.len());
+            let settled = queue.store.settle(Wave { namespace: queue.namespace.clone(), settlements }).await;
+            answers.push((index, unless_deleted(settled, count)?));
+        }
+        let (mut claimed, mut next_in_ms, mut refusals) = (Vec::new(), None, Vec::new());
+        for ask in &self.asks {
+            let (settlements, served) = (with_claim.take().unwrap_or_default(), &self.queues[ask.queue]);
+            let (queue, settles) = (&served.queue, !settlements.is_empty());
+            tried.asks.push(ask.clone());
+            queue.ledger.fill_failure_queue(&queue.namespace).await;
+            // An exchange gives up sooner at a lock or a backlog, so that the results of running jobs do not wait.
+            let answer = if self.is_idle && !settles {
+                queue.store.claim(self.claim(ask)).await.map(|answer| (Vec::new(), answer))
+            } else {
+                queue.store.exchange(Wave { namespace: queue.namespace.clone(), settlements }, self.claim(ask)).await
+            };
+            let (settled, answer) = match answer {
+                // One queue that is locked, damaged or forbidden must not keep the worker from the others.
+                Err(error) if !settles && (error.is_busy() || !error.is_unavailable()) => {
+                    refusals.push((&queue.namespace, error));
+                    continue;
+                }
+                answer => answer?,
+            };
+            answers.extend(settles.then_some((ask.queue, settled)));
+            match answer.outcome {
+                ClaimOutcome::Claimed(jobs) => {
+                    claimed = jobs;
+                    break;
+                }
+                ClaimOutcome::Nothing(empty) => {
+                    next_in_ms = next_in_ms.into_iter().chain(self.next_in_ms(empty)).min();
+                    tried
+                        .held
+                        .extend(empty.filter(|empty| empty.why == EmptyReason::Held).map(|empty| (ask.queue, empty)));
+                }
+                ClaimOutcome::Mismatch { .. } => {}
+            }
+        }
+        for (queue, error) in &refusals {
+            if refusals.len() == self.asks.len() {
+                return Err(error.clone());
+            }
+            SKIPPED.warn(&format_args!("{}: {error}", queue.path()));
+            // A locked queue is not known to be empty.
+            next_in_ms = if error.is_busy() { Some(0) } else { next_in_ms };
+        }
+        Ok(Exchanged { settled: self.settlements.join(answers), claimed, next_in_ms })
+    }
+
+    fn claim(&self, ask: &Ask) -> Claim {
+        let served = &self.queues[ask.queue];
+        let names = Some(ask.fills.clone().map_or_else(|| served.names(), |name| vec![name]));
+        let one = Claim::one(served.queue.namespace.clone(), self.robot.clone());
+        Claim { count: ask.count, names, why: self.reason_in.is_zero(), ..one }
+    }
+
+    /// When to claim again after an empty claim, if that is known.
+    fn next_in_ms(&self, empty: Option<EmptyClaim>) -> Option<u64> {
+        if !self.reason_in.is_zero() {
+            return u64::try_from(self.reason_in.as_millis() + 1).ok();
+        }
+        // Use two of the ledger's timestamps, because the local clock may differ.
+        let EmptyClaim { at, next_at, .. } = empty?;
+        Some(u64::try_from(next_at?.since_ms(at)).unwrap_or_default())
+    }
 }

@@ -1,124 +1,125 @@
 //! Runs handlers and converts their results to outcomes.
 
-use std::collections::BTreeMap;
 use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::worker::StopReason;
-use acta_core::{Definition, Error, Json, Name, Result, Span, State};
+use acta_core::{Definition, Error, Json, Result, State};
 use serde::Serialize;
-use tracing::Instrument as _;
 
+use crate::batch::{self, Batching, RunBatch};
 use crate::context::{Context, QueueHandle};
 use crate::error::JobError;
 use crate::job::{Job, definition_of};
+use crate::middleware::{Middleware as _, Next};
 use crate::stop_signal::StopSignal;
-use crate::trace_context;
 
-/// The future of one handler invocation.
-pub(crate) type Running = Pin<Box<dyn Future<Output = Outcome> + Send>>;
-
-type Run = Arc<dyn Fn(Context) -> Running + Send + Sync>;
-
-/// The handlers of a worker, by the definition's name.
-#[derive(Clone, Default)]
-pub(crate) struct Handlers {
-    by_name: BTreeMap<Name, (Definition, Run)>,
-    /// Whether a handler is only told of its timeout, and may finish.
-    pub(crate) outlast_timeouts: bool,
+/// The handler of one job name.
+#[derive(Clone)]
+pub(crate) struct Handler {
+    pub(crate) definition: Definition,
+    pub(crate) run: Run,
+    /// Whether the handler is only told of its timeout, and may finish.
+    pub(crate) outlasts_timeout: bool,
 }
 
-impl Handlers {
-    /// Adds a handler, replacing any handler with the same name.
-    pub(crate) fn add<J, T, F>(&mut self, handler: impl Fn(J, Context) -> F + Send + Sync + 'static) -> Result<()>
+#[derive(Clone)]
+pub(crate) enum Run {
+    One(Arc<dyn Fn(Context) -> Next + Send + Sync>),
+    Batch(Batching, RunBatch),
+}
+
+impl Handler {
+    pub(crate) fn typed<J, T, F>(handler: impl Fn(J, Context) -> F + Send + Sync + 'static) -> Result<Self>
     where
         J: Job,
         T: Serialize,
         F: Future<Output = Result<T, JobError>> + Send + 'static,
     {
-        let definition = definition_of::<J>()?;
-        let handler = Arc::new(handler);
-        let run = move |context: Context| -> Running {
-            let decoded = decode::<J>(&context.job().identity.payload);
-            let handler = Arc::clone(&handler);
-            match decoded {
-                Ok(job) => {
-                    let running = handler(job, context);
-                    Box::pin(async move { outcome_of(running.await) })
+        Ok(Self::raw(definition_of::<J>()?, move |context: Context| {
+            let running = decode::<J>(&context.job().identity.payload).map(|job| handler(job, context));
+            async move {
+                match running {
+                    Ok(running) => outcome_of(running.await),
+                    Err(failure) => Outcome::Failed(failure),
                 }
-                Err(failure) => Box::pin(std::future::ready(Outcome::Failed(failure))),
             }
-        };
-        self.by_name.insert(definition.name.clone(), (definition, Arc::new(run)));
-        Ok(())
+        }))
     }
 
-    /// Adds a handler that decodes the payload itself.
-    pub(crate) fn add_raw<F>(&mut self, definition: Definition, handler: impl Fn(Context) -> F + Send + Sync + 'static)
+    /// A handler that decodes the payload itself.
+    pub(crate) fn raw<F>(definition: Definition, handler: impl Fn(Context) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
-        let run = move |context: Context| -> Running { Box::pin(handler(context)) };
-        self.by_name.insert(definition.name.clone(), (definition, Arc::new(run)));
+        let handler = Arc::new(handler);
+        let run = move |context: Context| -> Next {
+            let handler = Arc::clone(&handler);
+            // Call the handler inside the future, so that code before its first await also runs inside the middleware.
+            Box::pin(async move { handler(context).await })
+        };
+        Self { definition, run: Run::One(Arc::new(run)), outlasts_timeout: false }
     }
 
-    /// The names of the jobs that can be run.
-    pub(crate) fn names(&self) -> Vec<Name> {
-        self.by_name.keys().cloned().collect()
+    pub(crate) fn batching(&self) -> Option<Batching> {
+        if let Run::Batch(batching, _) = self.run { Some(batching) } else { None }
     }
 
-    pub(crate) fn definitions(&self) -> impl Iterator<Item = &Definition> {
-        self.by_name.values().map(|(definition, _)| definition)
-    }
-
-    /// Creates the future that runs a claimed job. `stop` signals when the handler should stop.
-    pub(crate) fn run(&self, queue: QueueHandle, job: acta_core::Job, stop: Arc<StopSignal>) -> Running {
-        let handler = job.identity.name.as_ref().and_then(|name| self.by_name.get(name));
-        match handler.map(|(_, run)| Arc::clone(run)) {
-            // Call the handler inside the future, so that code before its first await also runs in the job's task.
-            Some(run) => {
-                let identity = &job.identity;
-                let span = tracing::info_span!(
-                    "job",
-                    id = %identity.id,
-                    name = identity.name.as_ref().map(tracing::field::display),
-                    namespace = %queue.namespace,
-                    attempt = job.standing.attempts,
-                    traceparent = identity.traceparent.as_ref().map(tracing::field::display),
-                );
-                let (trace, outlasts) = (identity.traceparent.clone(), self.outlast_timeouts);
-                let running = async move {
-                    let context = Context::new(queue, job, Arc::clone(&stop));
-                    let outcome = within(context.job().standing.timeout(), run(context.clone()), &stop, outlasts).await;
-                    match stop.completion() {
-                        Some(success) => Box::pin(after_completion(&context, success, outcome)).await,
-                        None if context.is_waiting() => Box::pin(context.with_all_waits(outcome)).await,
-                        None => outcome,
-                    }
-                };
-                Box::pin(trace_context::within(trace, running.instrument(span)))
+    /// Creates the future that runs claimed jobs for at most `timeout`. Only a batch handler gets more than one.
+    pub(crate) fn call(
+        &self,
+        queue: QueueHandle,
+        jobs: Vec<(acta_core::Job, Arc<StopSignal>)>,
+        timeout: Option<Duration>,
+    ) -> Next<Vec<Outcome>> {
+        let (run, outlasts) = (self.run.clone(), self.outlasts_timeout);
+        Box::pin(async move {
+            let contexts: Vec<_> = jobs.into_iter().map(|(job, stop)| Context::new(queue.clone(), job, stop)).collect();
+            let stack = &queue.ledger.stack;
+            let mut outcomes = match run {
+                Run::One(run) => {
+                    let running = stack.handle(&contexts[0], run(contexts[0].clone()));
+                    vec![within(timeout, running, &contexts, outlasts).await.unwrap_or_else(|timed_out| timed_out)]
+                }
+                Run::Batch(_, run) => {
+                    let running = stack.handle_batch(&contexts, run(contexts.clone()));
+                    batch::outcomes(&contexts, within(timeout, running, &contexts, outlasts).await.flatten())
+                }
+            };
+            for (context, outcome) in contexts.iter().zip(&mut outcomes) {
+                if let Some(success) = context.stop_signal().completion() {
+                    *outcome = Box::pin(after_completion(context, success, outcome.clone())).await;
+                } else if context.is_waiting() {
+                    *outcome = Box::pin(context.with_all_waits(outcome.clone())).await;
+                }
             }
-            // Not expected: a worker claims only jobs that it has handlers for.
-            None => Box::pin(std::future::ready(Outcome::Release)),
-        }
+            outcomes
+        })
     }
 }
 
 /// Runs a handler. At its timeout, signals a lost lease and drops the handler, unless `outlasts` is set.
-async fn within(timeout: Option<Span>, mut running: Running, stop: &StopSignal, outlasts: bool) -> Outcome {
-    let Some(timeout) = timeout else { return running.await };
-    if let Ok(outcome) = Box::pin(tokio::time::timeout(timeout.to_std(), &mut running)).await {
-        return outcome;
+async fn within<T>(
+    timeout: Option<Duration>,
+    mut running: Next<T>,
+    jobs: &[Context],
+    outlasts: bool,
+) -> Result<T, Outcome> {
+    let Some(timeout) = timeout else { return Ok(running.await) };
+    if let Ok(result) = Box::pin(tokio::time::timeout(timeout, &mut running)).await {
+        return Ok(result);
     }
-    tracing::warn!(%timeout, "the handler has timed out");
-    stop.tell(StopReason::Lost);
+    tracing::warn!(job = %jobs[0].id(), timeout = %acta_core::Span::of(timeout), "the handler has timed out");
+    for job in jobs {
+        job.stop_signal().tell(StopReason::Lost);
+    }
     if outlasts {
         running.await;
     }
-    acta_core::internal::timed_out()
+    Err(acta_core::internal::timed_out())
 }
 
 /// The outcome of a handler that has written `success` in its own transaction. The worker may only repeat that success,
@@ -136,7 +137,7 @@ async fn after_completion(context: &Context, success: Outcome, returned: Outcome
 }
 
 /// Decodes the payload. A retry cannot fix invalid input, so an error is a business failure.
-fn decode<J: Job>(payload: &Json) -> Result<J, Failure> {
+pub(crate) fn decode<J: Job>(payload: &Json) -> Result<J, Failure> {
     let mut text = serde_json::Deserializer::from_str(payload.as_str());
     serde_path_to_error::deserialize(&mut text).map_err(|error| {
         let (path, why) = (error.path(), error.inner());
@@ -146,7 +147,7 @@ fn decode<J: Job>(payload: &Json) -> Result<J, Failure> {
 }
 
 /// Converts a handler's result. A value that serialises to `null`, such as `()` or `None`, stores no output.
-fn outcome_of<T: Serialize>(result: Result<T, JobError>) -> Outcome {
+pub(crate) fn outcome_of<T: Serialize>(result: Result<T, JobError>) -> Outcome {
     let written = match result {
         Ok(output) => serde_json::to_string(&output).map_err(JobError::from),
         Err(error) => Err(error),

@@ -16,23 +16,24 @@ use crate::context::QueueHandle;
 use crate::internal::admission::Admission;
 use crate::job::{Job, definition_of, namespace_of};
 use crate::job_set::JobSet;
+use crate::middleware::{Inheritance, Middleware, Stack};
 use crate::ops::remote::{Performer, Remote};
 use crate::ops::{Author, Followers, JobAction};
 use crate::prepare::{Prepared, new_jobs};
-use crate::trace_context::Traces;
 
 /// A handle to a ledger. Cheap to clone; clones share one store.
 #[derive(Clone)]
 pub struct Ledger {
     inner: Arc<Inner>,
     author: Arc<Author>,
+    pub(crate) stack: Stack,
 }
 
 struct Inner {
     store: Arc<dyn Store>,
     clock: Arc<dyn Clock>,
     enqueues: Arc<Batcher<JobSpec, Enqueued>>,
-    traces: Traces,
+    inheritance: Arc<Inheritance>,
     /// The same store as its concrete type, if the ledger is behind a server.
     remote: Option<Arc<Remote>>,
     admission: Admission,
@@ -51,7 +52,7 @@ impl Inner {
             store,
             clock,
             enqueues: Arc::default(),
-            traces: Traces::default(),
+            inheritance: Arc::default(),
             remote: None,
             admission: Admission::default(),
             followers: Followers::default(),
@@ -78,7 +79,7 @@ impl Ledger {
         let opened = address.opened(Arc::new(SystemClock)).await?;
         let store: Arc<dyn Store> = Arc::new(crate::Observed::over(opened.store()));
         let inner = Inner { opened: Some(opened), ..Inner::new(store, Arc::new(SystemClock)) };
-        Ok(Self { inner: Arc::new(inner), author: Arc::default() })
+        Ok(Self::of(inner))
     }
 
     /// Like [`Ledger::open`], and first upgrades a ledger of an earlier release, as `orchestrator migrate` does.
@@ -98,12 +99,16 @@ impl Ledger {
 
     /// Wraps any store that uses this clock.
     pub fn by_clock(store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
-        Self { inner: Arc::new(Inner::new(store, clock)), author: Arc::default() }
+        Self::of(Inner::new(store, clock))
     }
 
     pub(crate) fn behind(remote: Arc<Remote>, clock: Arc<dyn Clock>) -> Self {
         let inner = Inner { remote: Some(Arc::clone(&remote)), ..Inner::new(remote, clock) };
-        Self { inner: Arc::new(inner), author: Arc::default() }
+        Self::of(inner)
+    }
+
+    fn of(inner: Inner) -> Self {
+        Self { stack: Stack::new(Arc::clone(&inner.inheritance)), inner: Arc::new(inner), author: Arc::default() }
     }
 
     /// The operations that run here, or on the server if the ledger is behind one.
@@ -121,13 +126,16 @@ impl Ledger {
     /// The trace is stored with the job ([`Context::traceparent`](crate::Context::traceparent)). Jobs that its handler
     /// enqueues inherit the trace, unless `source` returns another.
     pub fn traced_by(self, source: impl Fn() -> Option<String> + Send + Sync + 'static) -> Self {
-        self.inner.traces.ask(move || source().and_then(|header| Traceparent::new(&header).ok()));
+        let source = move || source().and_then(|header| Traceparent::new(&header).ok());
+        // Other users of the ledger may already rely on an earlier source.
+        self.inner.inheritance.trace_source.get_or_init(|| Box::new(source));
         self
     }
 
-    /// The trace context for a job enqueued by the current task.
-    pub(crate) fn traceparent(&self) -> Option<Traceparent> {
-        self.inner.traces.current()
+    /// Adds middleware to this handle, and so to the workers that are made from it. The first is outermost.
+    #[must_use = "only the returned handle has the middleware"]
+    pub fn middleware(self, middleware: impl Middleware) -> Self {
+        Self { stack: self.stack.with(middleware), ..self }
     }
 
     pub(crate) fn admission(&self) -> &Admission {
@@ -143,7 +151,7 @@ impl Ledger {
     }
 
     pub(crate) fn with_author(&self, author: Author) -> Self {
-        Self { inner: Arc::clone(&self.inner), author: Arc::new(author) }
+        Self { author: Arc::new(author), ..self.clone() }
     }
 
     /// The underlying store. [`crate::ops`] has the operations that add validation and auditing to it.
@@ -165,7 +173,7 @@ impl Ledger {
 
     /// Enqueues jobs, atomically; one result each, in order.
     pub async fn enqueue_many<'j, J: Job>(&self, jobs: impl IntoIterator<Item = &'j J>) -> Result<Vec<Enqueued>> {
-        let jobs = new_jobs(self.traceparent().as_ref(), jobs)?;
+        let jobs = new_jobs(&self.stack, jobs)?;
         if jobs.is_empty() {
             return Ok(Vec::new());
         }

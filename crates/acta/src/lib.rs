@@ -6,6 +6,7 @@
 //!
 #![doc = include_str!(concat!("../", env!("CARGO_PKG_README")))]
 
+mod batch;
 mod blocking;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
@@ -20,6 +21,7 @@ mod job;
 mod job_set;
 mod ledger;
 mod maintenance;
+mod middleware;
 mod observed;
 pub mod ops;
 #[cfg(any(feature = "sqlite", feature = "postgres"))]
@@ -30,22 +32,22 @@ mod presence;
 mod probe;
 mod pruning;
 mod schedule;
+mod served;
 mod shutdown;
 mod stop_signal;
 mod stuck;
 pub mod testing;
-mod trace_context;
 mod worker;
 mod worker_loop;
 
 /// The rules and all types of the [`Store`] trait, for applications that depend on `acta` alone.
 pub use acta_core;
 pub use acta_core::job::FailureKind;
-pub use acta_core::limit::{Limit, LimitUsage, Quota, Rate};
+pub use acta_core::limit::{Limit, LimitUsage, Quota, Rate, Windows};
 pub use acta_core::store::{Enqueued, Failure, Found, Operated, Outcome};
 pub use acta_core::worker::{Note, StopReason, Ticket};
 pub use acta_core::{
-    Attributes, Item, Job as StoredJob, ManualClock, OnDuplicate, OnLaneFailure, QueueConfig, QueuePolicy,
+    Attributes, FailedJob, Item, Job as StoredJob, ManualClock, OnDuplicate, OnLaneFailure, QueueConfig, QueuePolicy,
     QueueSettings, store,
 };
 pub use acta_core::{
@@ -61,6 +63,7 @@ pub use error::JobError;
 pub use job::Job;
 pub use job_set::JobSet;
 pub use ledger::Ledger;
+pub use middleware::{Middleware, Next, NextBatch};
 pub use observed::Observed;
 pub use prepare::Prepared;
 pub use probe::HealthProbe;

@@ -14,7 +14,8 @@ use crate::pruning::Pruner;
 
 /// How often a pass that is still pruning looks for due jobs again.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(1);
-/// A worker purges the data of deleted queues once in this many passes.
+/// A worker purges the data of deleted queues, and delivers the failures that no claim has asked for, once
+/// in this many passes.
 const PASSES_PER_PURGE: u32 = 60;
 
 /// An interval of about one second, jittered so that workers do not run together.
@@ -35,13 +36,14 @@ pub(crate) async fn maintain(queue: QueueHandle, mut pace: Pace) {
     let mut health = Health::new(format!("maintenance of {}", queue.namespace));
     for number in (0..PASSES_PER_PURGE).cycle() {
         sleep(pace.next()).await;
-        health.observe(pass(&*queue.store, Some(&queue.namespace), number == 0).await);
+        health.observe(pass(&queue.ledger, Some(&queue.namespace), number == 0).await);
     }
 }
 
 /// Recovers due jobs, and prunes until nothing is past its retention: in `only`, or else in all queues, which take
 /// turns. One queue's error does not stop the others.
-async fn pass(store: &dyn Store, only: Option<&Namespace>, mut purges: bool) -> Result<()> {
+async fn pass(ledger: &Ledger, only: Option<&Namespace>, mut purges: bool) -> Result<()> {
+    let (store, delivers) = (&**ledger.store(), purges);
     let (mut pruners, mut result) = (VecDeque::<Pruner>::new(), Ok(()));
     // A queue that does not exist needs nothing.
     let mut note = |error: acta_core::Error| {
@@ -60,6 +62,9 @@ async fn pass(store: &dyn Store, only: Option<&Namespace>, mut purges: bool) -> 
                 Ok(queue) => pruners.push_back(Pruner::new(queue)),
                 Err(error) => note(error),
             }
+        }
+        if delivers {
+            ledger.deliver_failures(only, RECOVERY_INTERVAL).await.unwrap_or_else(&mut note);
         }
         let recovered = Instant::now();
         while recovered.elapsed() < RECOVERY_INTERVAL {
@@ -107,7 +112,7 @@ impl Ledger {
     ///
     /// Workers do this for their own queue. Call it every few seconds for queues without a [`Worker`](crate::Worker).
     pub async fn maintain(&self) -> Result<()> {
-        let passed = pass(&**self.store(), None, true).await;
+        let passed = pass(self, None, true).await;
         passed.and(self.follow_links().await)
     }
 }

@@ -8,6 +8,7 @@ use acta_core::{Backoff, JobId, Json, Label, Name, OnDuplicate, Result, Span, Ti
 
 use crate::job::{Job, name_of, namespace_of};
 use crate::ledger::{Ledger, unwritable};
+use crate::middleware::{Middleware as _, Stack};
 
 /// A job to be enqueued. Options set here override those of the job and its type.
 #[must_use = "nothing is enqueued before `enqueue` is called"]
@@ -22,7 +23,7 @@ pub struct Prepared<'l, J> {
 }
 
 /// Serialises a typed job.
-fn new_job<J: Job>(traceparent: Option<Traceparent>, job: &J) -> Result<JobSpec> {
+fn new_job<J: Job>(job: &J) -> Result<JobSpec> {
     let text = serde_json::to_string(job).map_err(|error| unwritable("payload", &error))?;
     let label = |what, text: Option<String>| text.map(|text| Label::new(what, &text)).transpose();
     let dedup = label("dedup key", job.dedup_key())?;
@@ -31,22 +32,23 @@ fn new_job<J: Job>(traceparent: Option<Traceparent>, job: &J) -> Result<JobSpec>
     spec.lane = label("lane", job.lane())?;
     spec.key = label("key", job.key())?;
     spec.dedup = dedup.map(|key| Dedup { key, while_live: J::DEDUP_WHILE_LIVE });
-    spec.traceparent = traceparent;
     Ok(spec)
 }
 
+/// The job as the middleware leaves it.
+fn through<J: Job>(stack: &Stack, mut job: JobSpec) -> Result<JobSpec> {
+    stack.enqueue(&namespace_of::<J>()?, &mut job).map(|()| job)
+}
+
 /// Serialises typed jobs, in order.
-pub(crate) fn new_jobs<'j, J: Job>(
-    traceparent: Option<&Traceparent>,
-    jobs: impl IntoIterator<Item = &'j J>,
-) -> Result<Vec<JobSpec>> {
-    let new = |(index, job)| new_job(traceparent.cloned(), job).map_err(|error| error.at(index));
+pub(crate) fn new_jobs<'j, J: Job>(stack: &Stack, jobs: impl IntoIterator<Item = &'j J>) -> Result<Vec<JobSpec>> {
+    let new = |(index, job)| new_job(job).and_then(|job| through::<J>(stack, job)).map_err(|error| error.at(index));
     jobs.into_iter().enumerate().map(new).collect()
 }
 
 impl<'l, J: Job> Prepared<'l, J> {
     pub(crate) fn new(ledger: &'l Ledger, job: &J) -> Self {
-        Self { ledger, job: new_job(ledger.traceparent(), job), now: None, of: PhantomData }
+        Self { ledger, job: new_job(job), now: None, of: PhantomData }
     }
 
     fn with(mut self, change: impl FnOnce(&mut JobSpec) -> Result<()>) -> Self {
@@ -142,6 +144,22 @@ impl<'l, J: Job> Prepared<'l, J> {
         })
     }
 
+    /// Sets an entry of the job's [metadata](crate::Attributes::metadata).
+    pub fn metadata(self, key: &str, value: &str) -> Self {
+        self.with(|job| {
+            job.attributes.metadata.insert(key.into(), value.into());
+            Ok(())
+        })
+    }
+
+    /// Sets how many units of its limits' rates and windows each start of the job uses.
+    pub fn cost(self, units: u32) -> Self {
+        self.with(|job| {
+            job.attributes.cost = Some(units);
+            Ok(())
+        })
+    }
+
     /// Sets the maximum number of attempts.
     pub fn max_attempts(self, attempts: u32) -> Self {
         self.with(|job| {
@@ -195,12 +213,12 @@ impl<'l, J: Job> Prepared<'l, J> {
     }
 
     pub(crate) fn into_parts(self) -> (&'l Ledger, Result<JobSpec>) {
-        (self.ledger, self.job)
+        (self.ledger, self.job.and_then(|job| through::<J>(&self.ledger.stack, job)))
     }
 
     /// Enqueues the job. It is durable when this returns.
     pub async fn enqueue(self) -> Result<Enqueued> {
-        let job = self.job?;
+        let job = through::<J>(&self.ledger.stack, self.job?)?;
         self.ledger.define::<J>().await?;
         self.ledger.send(namespace_of::<J>()?, job).await
     }

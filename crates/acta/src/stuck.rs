@@ -3,8 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use acta_core::worker::Ticket;
-use acta_core::{Error, Span};
+use acta_core::Error;
 use tokio::task::{AbortHandle, Id};
 use tokio::time::Instant;
 
@@ -16,13 +15,15 @@ const SPARE: usize = 20;
 #[derive(Default)]
 pub(crate) struct Stuck {
     /// The running handlers that have a timeout, and when they are given up.
-    timed: HashMap<Id, (Instant, Ticket, AbortHandle)>,
+    timed: HashMap<Id, (Instant, AbortHandle)>,
     abandoned: HashSet<Id>,
 }
 
 impl Stuck {
-    pub(crate) fn watch(&mut self, task: AbortHandle, ticket: Ticket, timeout: Span) {
-        self.timed.insert(task.id(), (Instant::now() + timeout.to_std() + PATIENCE, ticket, task));
+    pub(crate) fn watch(&mut self, task: AbortHandle, timeout: Duration, jobs: usize) {
+        // The jobs of a batch must be released before the ledger times them all out.
+        let patience = if jobs > 1 { PATIENCE.min(timeout / 50) } else { PATIENCE };
+        self.timed.insert(task.id(), (Instant::now() + timeout + patience, task));
     }
 
     /// Notes the end of a task, and returns whether it had been given up.
@@ -30,13 +31,13 @@ impl Stuck {
         self.timed.remove(&task).is_none() && self.abandoned.remove(&task)
     }
 
-    /// Gives up on the overdue handlers, and returns their claims.
-    pub(crate) fn abandon(&mut self) -> Vec<Ticket> {
+    /// Gives up on the overdue handlers, and returns their tasks.
+    pub(crate) fn abandon(&mut self) -> Vec<Id> {
         let now = Instant::now();
-        let overdue = self.timed.extract_if(|_, (at, ..)| *at <= now).map(|(id, (_, ticket, task))| {
+        let overdue = self.timed.extract_if(|_, (at, ..)| *at <= now).map(|(id, (_, task))| {
             task.abort();
             self.abandoned.insert(id);
-            ticket
+            id
         });
         overdue.collect()
     }

@@ -7,14 +7,17 @@ use std::time::Duration;
 
 use acta_core::internal::if_supported;
 use acta_core::snapshot::MemoryStore;
-use acta_core::store::{Claim, ClaimOutcome, Claimant, JobQuery, Outcome, Settlement, Wave};
+use acta_core::store::{Claim, ClaimOutcome, Claimant, JobQuery, Outcome};
 use acta_core::worker::Ticket;
 use acta_core::{Clock, Item, JobId, Label, ManualClock, Result, Seeded, Span, State, Store, Timestamp};
 
-use crate::handler::panicked;
+use crate::batch::is_spared;
+use crate::handler::{Handler, panicked};
 use crate::internal::test_clock::catch_up;
 use crate::job::{Job, name_of, namespace_of};
 use crate::ledger::Ledger;
+use crate::prefetch::{Call, Prefetched};
+use crate::served::Served;
 use crate::worker::Worker;
 
 /// The initial time: 2026-01-01T00:00:00Z.
@@ -60,34 +63,49 @@ impl TestLedger {
         self.clock.advance_ms(Span::of(duration).as_millis());
     }
 
-    /// Runs claimable jobs one at a time with the handlers of `worker`, until none is left. Returns their ids and
+    /// Runs claimable jobs one call at a time with the handlers of `worker`, until none is left. Returns their ids and
     /// outcomes in order. Advance the clock to run delayed jobs.
     ///
     /// # Panics
     /// If jobs remain after 10,000 have run.
     pub async fn run(&self, worker: &Worker) -> Result<Vec<(JobId, Outcome)>> {
-        let (handlers, namespace) = worker.set_up()?;
-        for definition in handlers.definitions() {
-            self.ledger.register(definition.clone()).await?;
-        }
-        let store = self.ledger.store();
-        let (claim, mut ran) = (claim_of(worker)?, Vec::new());
-        loop {
-            let ClaimOutcome::Claimed(jobs) = store.claim(claim.clone()).await?.outcome else { return Ok(ran) };
-            for job in jobs {
-                assert!(ran.len() < MAX_JOBS, "{MAX_JOBS} jobs have run, and there are more");
-                let Ticket { id, fence } = Ticket::of(&job);
-                let running = handlers.run(self.ledger.queue_handle(namespace.clone()), job, Arc::default());
-                let outcome = tokio::spawn(running).await.unwrap_or_else(panicked);
-                let claimant = Claimant::fence(fence);
-                let settlement = Settlement { id: id.clone(), claimant, outcome: outcome.clone() };
-                let wave = Wave { namespace: namespace.clone(), settlements: vec![settlement] };
-                for answer in store.settle(wave).await? {
-                    answer?;
-                }
-                ran.push((id, outcome));
+        let (queues, mut ran) = (worker.set_up(&self.ledger)?, Vec::new());
+        for served in &queues {
+            served.subscribe().await?;
+            for handler in served.handlers.values() {
+                self.ledger.register(handler.definition.clone()).await?;
             }
         }
+        while let Some(mut claimed) = self.claim(&queues).await? {
+            assert!(ran.len() < MAX_JOBS, "{MAX_JOBS} jobs have run, and there are more");
+            for call in claimed.drain() {
+                ran.extend(run_call(&queues[call.queue], call).await?);
+            }
+        }
+        Ok(ran)
+    }
+
+    /// Claims one job from the first queue that has any, and the rest of its batch.
+    async fn claim(&self, queues: &[Served]) -> Result<Option<Prefetched>> {
+        let store = self.ledger.store();
+        for (index, served) in queues.iter().enumerate() {
+            self.ledger.fill_failure_queue(&served.queue.namespace).await;
+            let ClaimOutcome::Claimed(mut jobs) = store.claim(claim_of(served)).await?.outcome else { continue };
+            let batching = served.handler_of(&jobs[0]).and_then(Handler::batching);
+            let count = batching.map_or(0, |batching| batching.size_for(&jobs[0]) - 1);
+            let rest = Claim { count, names: Some(Vec::from_iter(jobs[0].identity.name.clone())), ..claim_of(served) };
+            if count > 0
+                && let ClaimOutcome::Claimed(more) = store.claim(rest).await?.outcome
+            {
+                jobs.extend(more);
+            }
+            let mut claimed = Prefetched::default();
+            for job in jobs {
+                claimed.push(index, job, batching);
+            }
+            return Ok(Some(claimed));
+        }
+        Ok(None)
     }
 
     /// Like [`TestLedger::run`], for a workflow that spans queues: the workers take turns until none has a job left.
@@ -151,8 +169,9 @@ impl TestLedger {
     async fn run_due(&self, workers: &[&Worker], ran: &mut Vec<(JobId, Outcome)>) -> Result<Option<Timestamp>> {
         let mut next = catch_up(&self.ledger).await?;
         ran.extend(self.run_all(workers).await?);
-        for worker in workers {
-            let claim = Claim { why: true, ..claim_of(worker)? };
+        let queues = workers.iter().map(|worker| worker.set_up(&self.ledger)).collect::<Result<Vec<_>>>()?;
+        for served in queues.iter().flatten() {
+            let claim = Claim { why: true, ..claim_of(served) };
             if let ClaimOutcome::Nothing(Some(empty)) = self.ledger.store().claim(claim).await?.outcome {
                 next = next.into_iter().chain(empty.next_at).min();
             }
@@ -202,7 +221,25 @@ impl TestLedger {
     }
 }
 
-fn claim_of(worker: &Worker) -> Result<Claim> {
-    let (handlers, namespace) = worker.set_up()?;
-    Ok(Claim { names: Some(handlers.names()), ..Claim::one(namespace, Label::new("robot", "test")?) })
+fn claim_of(served: &Served) -> Claim {
+    Claim { names: Some(served.names()), ..Claim::one(served.queue.namespace.clone(), Label::trusted("test")) }
+}
+
+/// Runs a handler and settles its jobs.
+async fn run_call(served: &Served, call: Call) -> Result<Vec<(JobId, Outcome)>> {
+    let Some(handler) = served.handler_of(&call.jobs[0]) else { unreachable!("only handled jobs are claimed") };
+    let jobs = call.jobs.iter().map(|job| (job.clone(), Arc::default())).collect();
+    let result = tokio::spawn(handler.call(served.queue.clone(), jobs, call.timeout())).await.map_err(panicked);
+    let (claims, mut ran) = (served.queue.ledger.queue_at(&served.queue.namespace).claims(), Vec::new());
+    for (index, job) in call.jobs.iter().enumerate() {
+        let outcome = match &result {
+            Ok(outcomes) => outcomes[index].clone(),
+            Err(_) if is_spared(job, call.jobs.len()) => Outcome::Release,
+            Err(panic) => panic.clone(),
+        };
+        let Ticket { id, fence } = Ticket::of(job);
+        claims.settle_one(&id, Claimant::fence(fence), outcome.clone()).await?;
+        ran.push((id, outcome));
+    }
+    Ok(ran)
 }

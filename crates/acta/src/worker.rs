@@ -1,5 +1,6 @@
 //! The worker builder.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,43 +9,62 @@ use std::time::Duration;
 use acta_core::store::Outcome;
 use acta_core::worker::{Note, Settings};
 use acta_core::{Definition, Error, Label, Namespace, Result};
+use acta_store::internal::health::Health;
 use serde::Serialize;
 
+use crate::batch::{self, Batching};
 use crate::context::Context;
 use crate::error::JobError;
-use crate::handler::Handlers;
+use crate::handler::Handler;
 use crate::internal::admission::Role;
 use crate::job::Job;
 use crate::ledger::Ledger;
+use crate::middleware::Middleware;
 use crate::probe::HealthProbe;
+use crate::served::Served;
 use crate::worker_loop::{Listener, WorkerLoop};
 
-/// Claims jobs from one queue, runs a handler for each and settles them.
+/// Claims jobs from one or more queues, runs a handler for each and settles them.
 ///
 /// Any number of workers, in any number of processes, may work on one queue.
 #[must_use = "nothing is run before `run` is called"]
 pub struct Worker {
     ledger: Ledger,
-    queue: String,
-    handlers: Handlers,
+    queues: Vec<String>,
+    weights: Vec<(String, u32)>,
+    /// Configuration errors are reported by `run`.
+    handlers: Vec<(Purpose, Result<Handler>)>,
     settings: Settings,
     prefetch: usize,
     robot: Option<String>,
     version: Option<String>,
     listener: Option<Listener>,
     probe: Option<HealthProbe>,
-    /// A configuration error, reported by `run`.
-    fault: Option<Error>,
+    outlasts_timeouts: bool,
 }
+
+/// What a handler is for.
+#[derive(Debug)]
+enum Purpose {
+    AllQueues,
+    Queue(String),
+    FailuresOf(String),
+}
+
+const MAX_QUEUES: usize = 100;
+const MAX_WEIGHT: u32 = 1_000;
+/// The delay before a failed registration of on-failure handlers is retried.
+const SUBSCRIBE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Tells the workers of one process apart.
 static LAST_WORKER: AtomicU64 = AtomicU64::new(0);
 
 impl std::fmt::Debug for Worker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let names = self.handlers.iter().flat_map(|(_, handler)| handler).map(|handler| &handler.definition.name);
         f.debug_struct("Worker")
-            .field("queue", &self.queue)
-            .field("names", &self.handlers.names())
+            .field("queues", &self.queues)
+            .field("names", &names.collect::<Vec<_>>())
             .field("settings", &self.settings)
             .finish_non_exhaustive()
     }
@@ -55,16 +75,34 @@ impl Worker {
     pub fn new(ledger: &Ledger, queue: &str) -> Self {
         Self {
             ledger: ledger.clone(),
-            queue: queue.to_owned(),
-            handlers: Handlers::default(),
+            queues: vec![queue.to_owned()],
+            weights: Vec::new(),
+            handlers: Vec::new(),
             settings: Settings::default(),
             prefetch: 0,
             robot: None,
             version: None,
             listener: None,
             probe: None,
-            fault: None,
+            outlasts_timeouts: false,
         }
+    }
+
+    /// Serves a further queue with the same slots. Without weights, a queue gets only those that the earlier ones leave.
+    pub fn queue(mut self, queue: &str) -> Self {
+        self.queues.push(queue.to_owned());
+        self
+    }
+
+    /// Shares the starts among the queues that have jobs in proportion to their weights, 1 to 1,000. The default is 1.
+    pub fn weight(mut self, queue: &str, weight: u32) -> Self {
+        self.weights.push((queue.to_owned(), weight));
+        self
+    }
+
+    /// Adds middleware inside [that of the ledger](Ledger::middleware).
+    pub fn middleware(self, middleware: impl Middleware) -> Self {
+        Self { ledger: self.ledger.middleware(middleware), ..self }
     }
 
     /// Registers the handler for a job type. Jobs of other types are left to other workers.
@@ -77,20 +115,47 @@ impl Worker {
         T: Serialize,
         F: Future<Output = Result<T, JobError>> + Send + 'static,
     {
-        let added = if J::QUEUE == self.queue
-            || J::QUEUE.parse::<Namespace>().is_ok_and(|queue| Ok(queue) == self.queue.parse())
-        {
-            self.handlers.add(handler)
-        } else {
-            let why = format!("differs from this worker's queue, {}, so the handler would never run", self.queue);
-            Err(Error::invalid("queue", J::QUEUE, why))
-        };
-        self.fault = self.fault.or(added.err());
+        self.handlers.push((Purpose::Queue(J::QUEUE.into()), Handler::typed(handler)));
+        self
+    }
+
+    /// Registers a handler that takes up to `size` jobs, 1 to 1,000, in one call and one slot. A batch waits up to `wait`
+    /// for more jobs, but no longer than a tenth of their timeout.
+    ///
+    /// Return one result for each job, in order. If the call as a whole fails, panics or nears its timeout, its jobs run
+    /// again in ever smaller batches, and only one that fails alone uses an attempt.
+    pub fn handle_batch<J, T, F>(
+        mut self,
+        size: usize,
+        wait: Duration,
+        handler: impl Fn(Vec<(J, Context)>) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        J: Job,
+        T: Serialize,
+        F: Future<Output = Result<Vec<Result<T, JobError>>, JobError>> + Send + 'static,
+    {
+        self.handlers.push((Purpose::Queue(J::QUEUE.into()), batch::handler(Batching { size, wait }, handler)));
+        self
+    }
+
+    /// Registers a handler for the final failures of a job type, including timeouts, lost leases and expiries.
+    /// [`Context::failure`] says what happened.
+    ///
+    /// It runs as a job of the queue `NAME.on-failure`, with retries. Once a worker has registered it, the ledger adds
+    /// those jobs even while no worker runs.
+    pub fn on_failure<J, T, F>(mut self, handler: impl Fn(J, Context) -> F + Send + Sync + 'static) -> Self
+    where
+        J: Job,
+        T: Serialize,
+        F: Future<Output = Result<T, JobError>> + Send + 'static,
+    {
+        self.handlers.push((Purpose::FailuresOf(J::QUEUE.into()), Handler::typed(handler)));
         self
     }
 
     /// Like [`Worker::handle`], but untyped: the handler reads the payload from [`Context::job`] and returns the
-    /// outcome directly.
+    /// outcome directly. It serves all the worker's queues.
     pub fn handle_raw<F>(
         mut self,
         definition: Definition,
@@ -99,7 +164,22 @@ impl Worker {
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
-        self.handlers.add_raw(definition, handler);
+        self.handlers.push((Purpose::AllQueues, Ok(Handler::raw(definition, handler))));
+        self
+    }
+
+    /// [`Worker::handle_raw`] for one of the worker's queues.
+    #[doc(hidden)]
+    pub fn handle_raw_in<F>(
+        mut self,
+        queue: &Namespace,
+        definition: Definition,
+        handler: impl Fn(Context) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Outcome> + Send + 'static,
+    {
+        self.handlers.push((Purpose::Queue(queue.path()), Ok(Handler::raw(definition, handler))));
         self
     }
 
@@ -183,7 +263,7 @@ impl Worker {
     /// their own work when told so.
     #[doc(hidden)]
     pub fn outlasting_timeouts(mut self) -> Self {
-        self.handlers.outlast_timeouts = true;
+        self.outlasts_timeouts = true;
         self
     }
 
@@ -196,22 +276,21 @@ impl Worker {
     /// It also shuts down if more than its concurrency plus 20 handlers block their threads past their timeouts. Then
     /// call [`std::process::exit`], because dropping the runtime would wait for them.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<()> {
-        let (handlers, namespace) = self.set_up()?;
+        let queues = self.set_up(&self.ledger)?;
         let robot = match &self.robot {
             Some(robot) => Label::new("robot", robot)?,
             None => default_robot()?,
         };
         let version = Label::new("version", self.version.as_deref().unwrap_or(env!("CARGO_PKG_VERSION")))?;
-        let role = Role::new(&self.ledger, format!("worker of {}", namespace.path()));
-        let worker_loop = WorkerLoop::new(
-            &self.ledger,
-            namespace,
-            (robot, version),
-            handlers,
-            self.settings,
-            self.prefetch,
-            self.listener,
-        )?;
+        let mut shutdown = std::pin::pin!(shutdown);
+        tokio::select! {
+            biased;
+            subscribed = Box::pin(subscribe(&queues)) => subscribed?,
+            () = &mut shutdown => return Ok(()),
+        }
+        let role = Role::new(&self.ledger, format!("worker of {}", queues[0].queue.namespace.path()));
+        let worker_loop =
+            WorkerLoop::new(&self.ledger, queues, (robot, &version), self.settings, self.prefetch, self.listener)?;
         if let Some(probe) = &self.probe {
             probe.watch(worker_loop.pulse());
         }
@@ -219,16 +298,68 @@ impl Worker {
         role.run(Box::pin(worker_loop.run(shutdown))).await?
     }
 
-    /// Validates the configuration and returns the handlers and their queue.
-    pub(crate) fn set_up(&self) -> Result<(Handlers, Namespace)> {
-        if let Some(error) = &self.fault {
-            return Err(error.clone());
+    /// Validates the configuration, and returns the queues of `ledger` that have handlers.
+    pub(crate) fn set_up(&self, ledger: &Ledger) -> Result<Vec<Served>> {
+        acta_core::internal::check_size("number of queues", self.queues.len(), MAX_QUEUES)?;
+        let namespaces = self.queues.iter().map(|queue| queue.parse()).collect::<Result<Vec<Namespace>>>()?;
+        let index_of = |queue: &str| {
+            let why = || {
+                format!(
+                    "differs from this worker's queue, {}, so the handler would never run",
+                    self.queues.join(" or ")
+                )
+            };
+            let index = namespaces.iter().position(|own| queue.parse().as_ref() == Ok(own));
+            index.ok_or_else(|| Error::invalid("queue", queue, why()))
+        };
+        let mut weights = vec![(!self.weights.is_empty()).then_some(1); namespaces.len()];
+        for (queue, weight) in &self.weights {
+            let why = format!("must be from 1 to {MAX_WEIGHT}, and for one of the worker's queues");
+            let index = index_of(queue).ok().filter(|_| (1..=MAX_WEIGHT).contains(weight));
+            weights[index.ok_or_else(|| Error::invalid("weight", &format!("{queue}={weight}"), why))?] = Some(*weight);
         }
-        if self.handlers.names().is_empty() {
-            return Err(Error::invalid("worker", &self.queue, "has no handler"));
+        let (mut ledger, mut queues) = (ledger.clone(), Vec::new());
+        ledger.stack = self.ledger.stack.clone();
+        for (index, (queue, weight)) in self.queues.iter().zip(weights).enumerate() {
+            if index_of(queue)? != index {
+                return Err(Error::invalid("queue", queue, "is listed twice"));
+            }
+            let (mut handlers, mut on_failure) = (BTreeMap::new(), BTreeMap::new());
+            for (purpose, handler) in &self.handlers {
+                let by_name = match purpose {
+                    Purpose::Queue(queue) | Purpose::FailuresOf(queue) if index_of(queue)? != index => continue,
+                    Purpose::Queue(_) | Purpose::AllQueues => &mut handlers,
+                    Purpose::FailuresOf(_) => &mut on_failure,
+                };
+                let handler = Handler { outlasts_timeout: self.outlasts_timeouts, ..handler.clone()? };
+                by_name.insert(handler.definition.name.clone(), handler);
+            }
+            if handlers.is_empty() && on_failure.is_empty() {
+                return Err(Error::invalid("worker", queue, "has no handler"));
+            }
+            let source = acta_core::internal::failure_queue::source(&namespaces[index]);
+            let served = Served { queue: ledger.queue_handle(namespaces[index].clone()), weight, handlers, source };
+            let failures = (!on_failure.is_empty()).then(|| served.for_failures(on_failure)).transpose()?;
+            queues.extend((!served.handlers.is_empty()).then_some(served));
+            queues.extend(failures);
         }
-        Ok((self.handlers.clone(), self.queue.parse()?))
+        Ok(queues)
     }
+}
+
+/// Registers the on-failure handlers, and waits out an outage. A job that failed before that would go unreported.
+async fn subscribe(queues: &[Served]) -> Result<()> {
+    let mut health = Health::new("registration of on-failure handlers");
+    for served in queues {
+        while let Err(error) = served.subscribe().await {
+            if !error.is_unavailable() {
+                return Err(error);
+            }
+            health.failed(&error);
+            tokio::time::sleep(SUBSCRIBE_PAUSE).await;
+        }
+    }
+    Ok(())
 }
 
 fn millis(duration: Duration) -> u64 {

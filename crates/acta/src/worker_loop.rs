@@ -1,5 +1,8 @@
 //! The worker runtime: performs the state machine's store calls, handlers and timers.
 
+mod notes;
+mod requests;
+
 use std::collections::HashMap;
 use std::future::Future;
 use std::pin::pin;
@@ -7,58 +10,54 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use acta_core::policy::WORKER_PAUSE;
-use acta_core::store::{Claimant, EmptyClaim, EmptyReason, Heartbeats, Outcome};
+use acta_core::store::Outcome;
 use acta_core::worker::{Action, Event, Note, Settings, StopReason, Ticket, Worker};
-use acta_core::{Error, Label, Name, Namespace, Random, Result};
+use acta_core::{Error, Label, Random, Result};
+use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use self::requests::Watch;
+use crate::batch::{is_spared, log_failure};
 use crate::blocking::Spare;
-use crate::context::QueueHandle;
-use crate::exchange::exchange;
-use crate::handler::{Handlers, died, panicked};
-use crate::internal::admission;
+use crate::exchange::{Ask, Tried};
+use crate::handler::{Handler, died, panicked};
 use crate::ledger::Ledger;
 use crate::maintenance;
-use crate::prefetch::Prefetched;
+use crate::prefetch::{Call, Prefetched};
 use crate::presence::Registration;
 use crate::probe::{Pulse, lock};
+use crate::served::{Rota, Served};
 use crate::stop_signal::StopSignal;
 use crate::stuck::Stuck;
 
 /// The result of a spawned task.
 enum TaskOutput {
     Event(Event),
-    /// An exchange whose claim may have been held back by a pause or a suspension.
-    Held(Event, EmptyClaim),
-    /// The namespace's current change token.
-    Seen(Result<u64>),
+    /// The outcomes of a handler's jobs.
+    Handled(Vec<Outcome>),
+    Exchanged(Event, Tried),
+    /// A queue's index and its current change token.
+    Seen(usize, Result<u64>),
 }
 
 /// A task's purpose, needed to report its failure if it panics.
 enum TaskKind {
-    Handler(Ticket),
+    /// A handler's jobs, each with whether it [is spared](is_spared).
+    Handler(Vec<(Ticket, bool)>),
     Exchange(u64),
     Heartbeat,
-    Watch,
+    Watch(usize),
 }
 
-/// The delay before a failed watch is retried. The worker polls in the meantime.
-const WATCH_PAUSE: Duration = Duration::from_secs(1);
 /// How long results are held for handlers that have not started, unless those handlers occupy every thread.
 const BATCH_DELAY: Duration = Duration::from_millis(5);
 /// From this many slots on, two half batches on two connections are faster than one batch.
 const PARALLEL_FROM_SLOTS: usize = 64;
 
-/// On a remote store, finding the reason for an empty claim costs several round trips. A busy worker is soon woken
-/// anyway, so it asks only after this long without a job, and at most this often.
-const REASON_INTERVAL: Duration = Duration::from_millis(50);
-
 /// How often the loop checks for stuck handlers, and updates the health probe.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a worker logs that it is paused or suspended.
-const EXPLAIN_INTERVAL: Duration = Duration::from_mins(1);
 
 /// A callback for worker events.
 pub(crate) type Listener = Arc<dyn Fn(&Note) + Send + Sync>;
@@ -66,11 +65,20 @@ pub(crate) type Listener = Arc<dyn Fn(&Note) + Send + Sync>;
 /// A running worker.
 pub(crate) struct WorkerLoop {
     ledger: Ledger,
-    queue: QueueHandle,
+    queues: Arc<[Served]>,
+    /// One for each queue, as are the watches.
+    registrations: Arc<[Registration]>,
+    watches: Vec<Watch>,
+    rota: Rota,
     robot: Label,
-    registration: Registration,
-    names: Vec<Name>,
-    handlers: Handlers,
+    concurrency: usize,
+    prefetch: usize,
+    has_batches: bool,
+    until_idle: bool,
+    /// The number of running handlers.
+    calls: usize,
+    /// The claims that have been answered since the state machine's last step.
+    answered: Vec<Ask>,
     worker: Worker,
     prefetched: Prefetched,
     listener: Option<Listener>,
@@ -91,10 +99,6 @@ pub(crate) struct WorkerLoop {
     explain_at: Instant,
     /// Each handler holds a receiver until it has started.
     beginning: watch::Sender<()>,
-    /// The last change token. The next fields record whether a watch is running and whether the last one failed.
-    seen: Option<u64>,
-    is_watching: bool,
-    has_failed: bool,
     /// The time from which an empty claim asks for its reason; `None` if it always does.
     reason_from: Option<Instant>,
     /// The origin of the state machine's clock.
@@ -104,34 +108,43 @@ pub(crate) struct WorkerLoop {
 impl WorkerLoop {
     pub(crate) fn new(
         ledger: &Ledger,
-        namespace: Namespace,
-        (robot, version): (Label, Label),
-        handlers: Handlers,
+        queues: Vec<Served>,
+        (robot, version): (Label, &Label),
         settings: Settings,
         prefetch: usize,
         listener: Option<Listener>,
     ) -> Result<Self> {
         let mut random: Box<dyn Random> = Box::new(acta_store::random::system_random()?);
-        let registration = Registration::new(
-            ledger.queue_at(&namespace),
-            robot.clone(),
-            version,
-            &handlers.names(),
-            settings.slots,
-            random.as_mut(),
-        )?;
-        let mut with_prefetch = settings.with_slots(settings.slots.saturating_add(prefetch));
-        if ledger.store().is_parallel() && with_prefetch.slots >= PARALLEL_FROM_SLOTS {
+        let register = |served: &Served| {
+            let queue = ledger.queue_at(&served.queue.namespace);
+            Registration::new(queue, robot.clone(), version.clone(), &served.names(), settings.slots, random.as_mut())
+        };
+        let registrations = queues.iter().map(register).collect::<Result<_>>()?;
+        let handlers = queues.iter().flat_map(|served| served.handlers.values());
+        let batch_size = handlers.filter_map(Handler::batching).map(|batching| batching.size).max();
+        let concurrency = settings.slots.max(1);
+        let mut with_prefetch =
+            settings.with_slots(concurrency.saturating_add(prefetch).saturating_mul(batch_size.unwrap_or(1)));
+        if queues.len() > 1 || batch_size.is_some() {
+            // Each claim depends on what the one before it has found.
+            with_prefetch.flights = 1;
+        } else if ledger.store().is_parallel() && with_prefetch.slots >= PARALLEL_FROM_SLOTS {
             with_prefetch.flights = 2;
         }
         Ok(Self {
-            registration,
             ledger: ledger.clone(),
-            queue: ledger.queue_handle(namespace),
+            registrations,
+            watches: vec![Watch::default(); queues.len()],
+            rota: Rota::new(&queues),
+            queues: queues.into(),
             robot,
-            names: handlers.names(),
-            handlers,
-            prefetched: Prefetched::new(settings.slots.max(1)),
+            concurrency,
+            prefetch,
+            has_batches: batch_size.is_some(),
+            until_idle: settings.until_idle,
+            calls: 0,
+            answered: Vec::new(),
+            prefetched: Prefetched::default(),
             worker: Worker::new(with_prefetch),
             listener,
             random,
@@ -142,17 +155,10 @@ impl WorkerLoop {
             background: JoinSet::new(),
             spare: Spare::start(),
             stuck: Stuck::default(),
-            pulse: Arc::new(Mutex::new(Pulse {
-                at: std::time::Instant::now(),
-                stuck: 0,
-                concurrency: settings.slots.max(1),
-            })),
+            pulse: Arc::new(Mutex::new(Pulse { at: std::time::Instant::now(), stuck: 0, concurrency })),
             report_at: Instant::now(),
             explain_at: Instant::now(),
             beginning: watch::Sender::default(),
-            seen: None,
-            is_watching: false,
-            has_failed: false,
             reason_from: (ledger.store().is_parallel() && !settings.until_idle).then(Instant::now),
             start: Instant::now(),
         })
@@ -166,36 +172,36 @@ impl WorkerLoop {
     pub(crate) async fn run(mut self, shutdown: impl Future<Output = ()>) -> Result<()> {
         let (mut shutdown, mut check) = (pin!(shutdown), pin!(sleep(CHECK_INTERVAL)));
         let (mut is_shutting_down, mut fault) = (false, None);
-        let background = &mut self.background;
-        // A server maintains its own ledger, and a remote worker has registered what its token allows.
-        if !self.ledger.is_remote() {
-            let definitions = self.handlers.definitions().cloned().collect();
-            background.spawn(maintenance::register(self.ledger.clone(), definitions));
-            background.spawn(maintenance::maintain(self.queue.clone(), maintenance::Pace::new(self.random.next_u64())));
-        }
-        background.spawn(self.registration.clone().keep(self.queue.clone()));
+        self.start_background();
         let mut events = vec![Event::Tick];
         loop {
-            let now_ms = self.now_ms();
+            let (now, now_ms) = (Instant::now(), self.now_ms());
+            self.update_room();
             let actions = self.worker.step(now_ms, events.drain(..), self.random.as_mut());
+            // No sooner, or a batch would start before the jobs that were claimed for it have joined it.
+            let answered = std::mem::take(&mut self.answered);
+            self.set_asked(&answered, true);
             for action in actions {
                 if matches!(action, Action::End) {
-                    self.registration.end(&self.queue).await;
+                    join_all(self.registrations.iter().zip(&*self.queues).map(|(own, served)| own.end(&served.queue)))
+                        .await;
                     return fault.map_or(Ok(()), Err);
                 }
                 self.act(action, &mut events);
             }
             self.completed.clear();
             self.start_handlers();
-            let timed = self.prefetched.remove_timed(self.stop_signal.len());
+            let timed = self.prefetched.remove_timed(self.free_slots());
             events.extend(timed.into_iter().map(|ticket| Event::Returned(ticket, Outcome::Release)));
             if !events.is_empty() {
                 continue;
             }
-            if self.worker.awaits_changes() && !self.is_watching {
+            self.update_room();
+            if self.worker.awaits_changes() {
                 self.watch();
             }
             let alarm = self.worker.alarm_ms().map(|at_ms| self.start + Duration::from_millis(at_ms));
+            let alarm = alarm.into_iter().chain(self.prefetched.alarm(self.free_slots(), now)).min();
             tokio::select! {
                 Some(output) = self.tasks.join_next_with_id() => {
                     self.take(output, &mut events);
@@ -208,7 +214,7 @@ impl WorkerLoop {
                 () = &mut check => {
                     check.as_mut().reset(Instant::now() + CHECK_INTERVAL);
                     if let Some(error) = self.check(&mut events).filter(|_| fault.is_none()) {
-                        tracing::error!(namespace = %self.queue.namespace, "{error}");
+                        tracing::error!(namespace = %self.queues[0].queue.namespace, "{error}");
                         fault = Some(error);
                         self.shut_down(&mut events);
                     }
@@ -221,25 +227,53 @@ impl WorkerLoop {
         }
     }
 
+    fn start_background(&mut self) {
+        for (served, registration) in self.queues.iter().zip(&*self.registrations) {
+            // A server maintains its own ledger, and a remote worker has registered what its token allows.
+            if !self.ledger.is_remote() {
+                // An on-failure handler has the name of the failed job, whose definition it must not replace.
+                if served.source.is_none() {
+                    let definitions = served.handlers.values().map(|handler| handler.definition.clone()).collect();
+                    self.background.spawn(maintenance::register(self.ledger.clone(), definitions));
+                }
+                // Jobs must expire and time out even if only their on-failure handlers have a worker.
+                let is_unserved = |source: &&_| self.queues.iter().all(|other| other.queue.namespace != **source);
+                for namespace in served.source.iter().filter(is_unserved).chain([&served.queue.namespace]) {
+                    let pace = maintenance::Pace::new(self.random.next_u64());
+                    self.background.spawn(maintenance::maintain(self.ledger.queue_handle(namespace.clone()), pace));
+                }
+            }
+            self.background.spawn(registration.clone().keep(served.queue.clone()));
+        }
+    }
+
+    fn free_slots(&self) -> usize {
+        self.concurrency.saturating_sub(self.calls)
+    }
+
     fn shut_down(&mut self, events: &mut Vec<Event>) {
-        tracing::info!(namespace = %self.queue.namespace, running = self.worker.running(), "shutting down");
+        tracing::info!(namespace = %self.queues[0].queue.namespace, running = self.worker.running(), "shutting down");
         events.push(Event::ShutDown);
-        events.extend(self.prefetched.remove_all().map(|ticket| Event::Returned(ticket, Outcome::Release)));
+        let waiting = self.prefetched.drain().flat_map(|call| call.jobs);
+        events.extend(waiting.map(|job| Event::Returned(Ticket::of(&job), Outcome::Release)));
     }
 
     /// Frees the slots of stuck handlers, and reports them. Returns an error if there are too many.
     fn check(&mut self, events: &mut Vec<Event>) -> Option<Error> {
         while self.background.try_join_next().is_some() {}
-        for ticket in self.stuck.abandon() {
-            let namespace = &self.queue.namespace;
-            tracing::error!(%namespace, job = %ticket.id, "the handler blocks its thread, so its slot goes to other jobs");
-            self.stop_signal.remove(&ticket).inspect(|signal| signal.tell(StopReason::Lost));
-            events.push(Event::Returned(ticket, acta_core::internal::timed_out()));
+        for task in self.stuck.abandon() {
+            let Some(TaskKind::Handler(jobs)) = self.task_kinds.remove(&task) else { continue };
+            let (namespace, job) = (&self.queues[self.rota.home(&jobs[0].0)].queue.namespace, &jobs[0].0.id);
+            tracing::error!(%namespace, %job, "the handler blocks its thread, so its slot goes to other jobs");
+            for (ticket, _) in &jobs {
+                self.stop_signal.get(ticket).inspect(|signal| signal.tell(StopReason::Lost));
+            }
+            self.fail_call(jobs, &acta_core::internal::timed_out(), events);
         }
         let (mut pulse, count) = (lock(&self.pulse), self.stuck.count());
         if count != pulse.stuck || (count > 0 && self.report_at <= Instant::now()) {
             self.report_at = Instant::now() + WORKER_PAUSE.to_std();
-            self.background.spawn(self.registration.clone().keep_stuck(count));
+            self.background.spawn(self.registrations[0].clone().keep_stuck(count));
         }
         (pulse.at, pulse.stuck) = (std::time::Instant::now(), count);
         self.stuck.overflow(pulse.concurrency)
@@ -255,9 +289,9 @@ impl WorkerLoop {
                 self.take(output, events);
             }
             // Quick handlers work through the prefetched jobs before their results are sent, which keeps batches large.
-            let running = self.stop_signal.len();
+            let running = self.calls;
             self.start_handlers();
-            if have_begun && self.stop_signal.len() == running {
+            if have_begun && self.calls == running {
                 return;
             }
             if Instant::now() >= over {
@@ -276,24 +310,46 @@ impl WorkerLoop {
     /// Starts handlers for claimed jobs, as far as the concurrency allows.
     fn start_handlers(&mut self) {
         let now_ms = self.now_ms();
-        while let Some(job) =
-            self.prefetched.next(self.stop_signal.len(), |ticket| self.worker.has_lease(ticket, now_ms))
-        {
-            let ticket = Ticket::of(&job);
-            let stop_signal = Arc::<StopSignal>::default();
-            self.stop_signal.insert(ticket.clone(), Arc::clone(&stop_signal));
-            let timed =
-                job.standing.timeout().filter(|_| !self.handlers.outlast_timeouts).map(|of| (ticket.clone(), of));
-            let running = self.handlers.run(self.queue.clone(), job, stop_signal);
-            let running = self.spare.guard(running, self.beginning.subscribe());
-            let task = self.spawn(TaskKind::Handler(ticket.clone()), async move {
-                TaskOutput::Event(Event::Returned(ticket, running.await))
-            });
-            if let Some((ticket, timeout)) = timed {
-                self.stuck.watch(task, ticket, timeout);
-            }
+        while let Some(call) = self.prefetched.next(self.free_slots(), |ticket| self.worker.has_lease(ticket, now_ms)) {
+            self.start_call(call);
         }
-        self.registration.set_running(self.stop_signal.len());
+        self.registrations.iter().for_each(|registration| registration.set_running(self.calls));
+    }
+
+    fn start_call(&mut self, call: Call) {
+        let (served, timeout, count) = (&self.queues[call.queue], call.timeout(), call.jobs.len());
+        let Some(handler) = served.handler_of(&call.jobs[0]) else { unreachable!("only handled jobs wait") };
+        let tickets = call.jobs.iter().map(|job| (Ticket::of(job), is_spared(job, count))).collect();
+        let with_signal = |job| {
+            let signal = Arc::clone(self.stop_signal.entry(Ticket::of(&job)).or_default());
+            (job, signal)
+        };
+        let running = handler.call(served.queue.clone(), call.jobs.into_iter().map(with_signal).collect(), timeout);
+        let running = self.spare.guard(running, self.beginning.subscribe());
+        let timeout = timeout.filter(|_| !handler.outlasts_timeout);
+        let task = self.spawn(TaskKind::Handler(tickets), async move { TaskOutput::Handled(running.await) });
+        self.calls += 1;
+        if let Some(timeout) = timeout {
+            self.stuck.watch(task, timeout, count);
+        }
+    }
+
+    fn end_call(&mut self, jobs: Vec<(Ticket, bool)>, outcomes: Vec<Outcome>, events: &mut Vec<Event>) {
+        self.calls -= 1;
+        for ((ticket, _), outcome) in jobs.into_iter().zip(outcomes) {
+            if self.stop_signal.remove(&ticket).is_some_and(|signal| signal.completion().is_some()) {
+                self.completed.push(ticket.clone());
+            }
+            events.push(Event::Returned(ticket, outcome));
+        }
+    }
+
+    /// Ends a call that has panicked or is stuck.
+    fn fail_call(&mut self, jobs: Vec<(Ticket, bool)>, failure: &Outcome, events: &mut Vec<Event>) {
+        log_failure(jobs.len(), failure);
+        let outcomes =
+            jobs.iter().map(|(_, is_spared)| if *is_spared { Outcome::Release } else { failure.clone() }).collect();
+        self.end_call(jobs, outcomes, events);
     }
 
     fn now_ms(&self) -> u64 {
@@ -316,75 +372,32 @@ impl WorkerLoop {
         if self.stuck.end(id) {
             return;
         }
-        let output = match (output, kind) {
-            (Ok((_, output)), _) => output,
-            (Err(task), Some(TaskKind::Handler(ticket))) => TaskOutput::Event(Event::Returned(ticket, panicked(task))),
+        match (output.map(|(_, output)| output), kind) {
+            (Ok(TaskOutput::Event(event)), _) => events.push(event),
+            (Ok(TaskOutput::Exchanged(event, tried)), _) => self.take_exchanged(event, tried, events),
+            (Ok(TaskOutput::Seen(queue, token)), _) => events.extend(self.watches[queue].end(token.ok())),
+            (Ok(TaskOutput::Handled(outcomes)), Some(TaskKind::Handler(jobs))) => self.end_call(jobs, outcomes, events),
+            (Err(task), Some(TaskKind::Handler(jobs))) => self.fail_call(jobs, &panicked(task), events),
             (Err(task), Some(TaskKind::Exchange(number))) => {
-                TaskOutput::Event(Event::Exchanged { number, answer: Err(died(&task)) })
+                events.push(Event::Exchanged { number, answer: Err(died(&task)) });
             }
-            (Err(task), Some(TaskKind::Heartbeat)) => TaskOutput::Event(Event::Beaten(Err(died(&task)))),
-            (Err(task), Some(TaskKind::Watch)) => TaskOutput::Seen(Err(died(&task))),
-            (Err(_), None) => return,
-        };
-        match output {
-            TaskOutput::Event(event) => {
-                if let Event::Returned(ticket, _) = &event
-                    && self.stop_signal.remove(ticket).is_some_and(|signal| signal.completion().is_some())
-                {
-                    self.completed.push(ticket.clone());
-                }
-                events.push(event);
-            }
-            TaskOutput::Held(event, empty) => {
-                if self.explain_at <= Instant::now() {
-                    self.explain_at = Instant::now() + EXPLAIN_INTERVAL;
-                    self.background.spawn(self.registration.clone().explain(empty));
-                }
-                events.push(event);
-            }
-            TaskOutput::Seen(answer) => {
-                self.is_watching = false;
-                self.has_failed = answer.is_err();
-                if let Ok(number) = answer {
-                    self.seen = Some(number);
-                    events.push(Event::Changed);
-                }
-            }
+            (Err(task), Some(TaskKind::Heartbeat)) => events.push(Event::Beaten(Err(died(&task)))),
+            (Err(_), Some(TaskKind::Watch(queue))) => events.extend(self.watches[queue].end(None)),
+            (Ok(TaskOutput::Handled(_)), _) | (Err(_), None) => {}
         }
-    }
-
-    /// Waits for a change after the last token seen.
-    fn watch(&mut self) {
-        self.is_watching = true;
-        let (queue, seen, has_failed) = (self.queue.clone(), self.seen, self.has_failed);
-        self.spawn(TaskKind::Watch, async move {
-            if has_failed {
-                sleep(WATCH_PAUSE).await;
-            }
-            TaskOutput::Seen(queue.store.changed(queue.namespace, seen).await)
-        });
     }
 
     fn act(&mut self, action: Action, events: &mut Vec<Event>) {
         match action {
-            Action::Exchange { number, settlements, wanted } => {
-                let (queue, robot, names) = (self.queue.clone(), self.robot.clone(), self.names.clone());
-                let (is_idle, reason_in) = (self.worker.running() == 0, self.reason_in(wanted));
-                self.spawn(TaskKind::Exchange(number), async move {
-                    let answer = exchange(&queue, robot, names, settlements, wanted, is_idle, reason_in).await;
-                    let empty = answer.as_ref().ok().and_then(|(_, empty)| *empty);
-                    let event = Event::Exchanged { number, answer: answer.map(|(exchanged, _)| exchanged) };
-                    match empty {
-                        Some(empty) if empty.why == EmptyReason::Held => TaskOutput::Held(event, empty),
-                        _ => TaskOutput::Event(event),
-                    }
-                });
-            }
+            Action::Exchange { number, settlements, wanted } => self.exchange(number, settlements, wanted),
             Action::Start(job) => {
                 self.postpone_reason();
-                self.prefetched.push(*job);
-                if let Some(slots) = self.prefetched.reduced_slots() {
-                    self.worker.reduce_slots(slots);
+                let ticket = Ticket::of(&job);
+                let queue = self.rota.home(&ticket);
+                match self.queues[queue].handler_of(&job) {
+                    Some(handler) => self.prefetched.push(queue, *job, handler.batching()),
+                    // Not expected: a worker claims only jobs that it has handlers for.
+                    None => events.push(Event::Returned(ticket, Outcome::Release)),
                 }
             }
             Action::Tell(ticket, reason) => {
@@ -395,69 +408,9 @@ impl WorkerLoop {
                     events.push(Event::Returned(ticket, Outcome::Release));
                 }
             }
-            Action::Heartbeat(tickets) => {
-                let queue = self.queue.clone();
-                let beats = tickets.into_iter().map(|ticket| (ticket.id, Claimant::fence(ticket.fence))).collect();
-                let (namespace, registration) = (queue.namespace.clone(), self.registration.clone());
-                let heartbeats = Heartbeats { namespace, beats, lease: None, worker: Some(registration.presence()) };
-                self.spawn(TaskKind::Heartbeat, async move {
-                    TaskOutput::Event(Event::Beaten(registration.send(&queue, heartbeats).await))
-                });
-            }
-            Action::Note(Note::Failing(error, _)) if admission::is_refusal(&error) => {
-                admission::notice(&self.ledger, &error);
-            }
-            Action::Note(Note::Lost(ticket, _))
-                if self.completed.contains(&ticket)
-                    || self.stop_signal.get(&ticket).is_some_and(|signal| signal.completion().is_some()) => {}
-            Action::Note(note) => {
-                self.tell(&note);
-                if let Some(listener) = &self.listener {
-                    listener(&note);
-                }
-            }
+            Action::Heartbeat(tickets) => self.heartbeat(tickets),
+            Action::Note(note) => self.take_note(&note, events),
             Action::End => {}
-        }
-    }
-
-    /// The time until a claim may ask why it is empty; zero if the claim about to be sent may.
-    fn reason_in(&mut self, wanted: usize) -> Duration {
-        let left = self.reason_from.map(|from| from.saturating_duration_since(Instant::now())).unwrap_or_default();
-        if left.is_zero() && wanted > 0 {
-            self.postpone_reason();
-        }
-        left
-    }
-
-    fn postpone_reason(&mut self) {
-        self.reason_from = self.reason_from.map(|_| Instant::now() + REASON_INTERVAL);
-    }
-
-    fn tell(&self, note: &Note) {
-        let namespace = &self.queue.namespace;
-        match note {
-            // Normal completions are counted in metrics but not logged.
-            Note::Settled(..) => {}
-            // The ledger already timed the attempt out itself, and the job has run again since.
-            Note::Dropped(_, outcome, fault)
-                if fault.is_lease_lost() && *outcome == acta_core::internal::timed_out() => {}
-            Note::Lost(ticket, fault) => {
-                tracing::warn!(%namespace, job = %ticket.id, fence = ticket.fence, %fault, "lease lost while running");
-            }
-            Note::Dropped(ticket, outcome, fault) => {
-                tracing::error!(
-                    %namespace, job = %ticket.id, fence = ticket.fence, ?outcome, %fault,
-                    "a result could not be settled and is dropped"
-                );
-                metrics::counter!("acta_results_dropped_total", &crate::observed::labels(namespace)).increment(1);
-            }
-            Note::Failing(fault, again_in_ms) => {
-                tracing::warn!(%namespace, %fault, again_in_ms, "the ledger is unavailable; retrying");
-            }
-            Note::Recovered => tracing::info!(%namespace, "the ledger is available again"),
-            Note::Abandoned(ticket) => {
-                tracing::warn!(%namespace, job = %ticket.id, "the handler did not stop in time; its lease will expire");
-            }
         }
     }
 }

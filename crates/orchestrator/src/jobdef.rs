@@ -106,6 +106,11 @@ impl Jobdef {
         if self.is_qualified() { self.home() == *queue } else { self.home().name() == queue.name() }
     }
 
+    /// Whether it is an on-failure handler. It then has the failed job's name, whose definition it must not replace.
+    pub(crate) fn handles_failures(&self) -> bool {
+        acta_core::internal::failure_queue::source(&self.home()).is_some()
+    }
+
     /// The environment variables from `env`, then those that `pass_env` takes from this process, which override them.
     pub(crate) fn variables(&self) -> impl Iterator<Item = (String, std::ffi::OsString)> {
         let passed = self.pass_env.iter().filter_map(|name| Some((name.0.clone(), std::env::var_os(&name.0)?)));

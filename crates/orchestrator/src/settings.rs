@@ -381,12 +381,13 @@ impl QueueArgs {
 
     /// The selected queue. Fails if no flag selects one.
     pub(crate) fn the_namespace(&self) -> Result<Namespace> {
-        let missing = || {
-            let hint = "pass --queue jobs/NAME, --queue transactions/NAME or --queue plain/NAME";
-            CliError::new(Exit::Usage, "no queue specified").hint(hint)
-        };
-        Ok(self.namespace()?.ok_or_else(missing)?)
+        Ok(self.namespace()?.ok_or_else(no_queue)?)
     }
+}
+
+pub(crate) fn no_queue() -> CliError {
+    let hint = "pass --queue jobs/NAME, --queue transactions/NAME or --queue plain/NAME";
+    CliError::new(Exit::Usage, "no queue specified").hint(hint)
 }
 
 impl crate::args::WhyArgs {

@@ -42,6 +42,8 @@ pub enum RecordKind {
     Gate,
     /// How many handlers of a worker have not stopped, by queue and worker.
     Stuck,
+    /// The final failures that have yet to reach their failure queue, by queue and job.
+    Failure,
 }
 
 impl RecordKind {
@@ -52,6 +54,7 @@ impl RecordKind {
             Self::Audit => "audit",
             Self::Drain => "drain",
             Self::DrainStart => "drain-start",
+            Self::Failure => "failure",
             Self::Gate => "gate",
             Self::Mapping => "mapping",
             Self::Process => "process",

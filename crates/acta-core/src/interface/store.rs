@@ -131,6 +131,12 @@ forwardable!(
             released::swap_config(self, namespace, expected, config).await
         }
 
+        /// Lets no job of the partition `key`, which is `LIMIT:VALUE`, start before `until`. A longer hold stays, and
+        /// `None` ends the one that was set in this queue.
+        async fn hold_limit(&self, namespace: Namespace, key: String, until: Option<Timestamp>) -> Result<()> {
+            Err(Error::unsupported("hold_limit"))
+        }
+
         /// Applies the current retention to finished jobs, even if that shortens it. Other ids are ignored.
         async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
             Err(Error::unsupported("apply_retention"))

@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 
 use super::{Contents, MemoryQueue};
 use crate::interface::Spawned;
-use crate::model::{Job, LinkStatus, Queue, SPAWN_PREFIX};
+use crate::model::{Identity, Job, LinkStatus, Queue, SPAWN_PREFIX};
 use crate::rules::links::{EndedWaiter, Links, MAX_HOPS, Peer};
-use crate::value::{JobId, Json, Result, State};
+use crate::value::{JobId, Json, Namespace, Result, State};
 
 /// What the rules need to know about a job.
 #[derive(Clone, Debug)]
@@ -70,6 +70,8 @@ pub(super) struct Surroundings {
     pub(super) own: Option<Edges>,
     others: Edges,
     jobs: HashMap<JobId, Summary>,
+    /// The claimed jobs of the other queues.
+    pub(super) holders: HashMap<Namespace, Vec<Identity>>,
     /// A queue could not be read, so a job that is not found may still exist.
     is_incomplete: bool,
     has_announced: bool,
@@ -83,6 +85,8 @@ impl MemoryQueue {
             return;
         };
         self.surroundings.others.add(other);
+        let held = other.jobs.values().filter(|job| job.standing.state.is_held()).map(|job| job.identity.clone());
+        self.surroundings.holders.insert(other.queue.namespace.clone(), held.collect());
         let summary = |job: &Job| (job.identity.id.clone(), Summary::of(job, &other.queue));
         self.surroundings.jobs.extend(other.jobs.values().map(summary));
     }

@@ -9,7 +9,8 @@ use crate::model::{
     QueueConfig, Registered, Tallies, Tally, Throttle,
 };
 use crate::rules::Rows;
-use crate::value::{Error, JobId, Json, Label, Name, Result, State, Timestamp};
+use crate::rules::load::LimitState;
+use crate::value::{Error, JobId, Json, Label, Name, Namespace, Result, State, Timestamp};
 
 fn is_named(job: &Job, names: Option<&[Name]>) -> bool {
     let own = job.identity.name.as_ref().map_or("", Name::as_str);
@@ -33,6 +34,15 @@ impl Rows for MemoryQueue {
         let mut throttles = self.common.throttles.get(&self.contents.queue.namespace).cloned().unwrap_or_default();
         throttles.retain(|_, throttle| throttle.until_us > now_us);
         Ok(throttles)
+    }
+
+    fn limit_state_of(&mut self, queue: &Namespace, now_us: i64) -> Result<LimitState> {
+        let config = self.common.policies.get(queue).cloned().unwrap_or_default();
+        let holders = self.surroundings.holders.get(queue).into_iter().flatten();
+        let slots = holders.map(|job| (job.id.clone(), config.limit_key(job))).collect();
+        let mut throttles = self.common.throttles.get(queue).cloned().unwrap_or_default();
+        throttles.retain(|_, throttle| throttle.until_us > now_us);
+        Ok(LimitState { config: config.into(), slots, throttles })
     }
 
     fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {

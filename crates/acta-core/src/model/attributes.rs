@@ -1,9 +1,16 @@
 //! The optional attributes of a job.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Identity, Job, MAX_EDGES, Span, bounded, check_timeout};
+use crate::model::{FailedJob, Identity, Job, MAX_EDGES, Span, bounded, check_quantity, check_timeout};
 use crate::value::{Attachment, AttachmentId, Error, Format, JobId, Label, Name, Result, State, Timestamp};
+
+/// The most entries in a job's metadata.
+pub const MAX_METADATA: usize = 32;
+/// The most bytes in the keys and values of a job's metadata.
+const MAX_METADATA_BYTES: usize = 4_096;
 
 /// Optional values that are set at enqueue. Every provider stores them as one JSON object, so a new one needs no new
 /// column.
@@ -41,6 +48,15 @@ pub struct Attributes {
         deserialize_with = "bounded::list::<{ Attachment::MAX_COUNT }, _, _>"
     )]
     pub attachments: Vec<AttachmentId>,
+    /// Context such as a request id or a tenant, which the job's children inherit: up to 32 entries and 4,096 bytes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "bounded::map::<MAX_METADATA, _, _, _>")]
+    pub metadata: BTreeMap<String, String>,
+    /// How many units of its limits' rates and windows each start uses; 1 by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cost: Option<u32>,
+    /// In a failure queue: the failure that the job reports.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<Box<FailedJob>>,
     /// See [`Identity::parent`](crate::Identity::parent).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
@@ -97,14 +113,40 @@ impl Job {
 
 impl Attributes {
     /// The JSON names of the attributes that an outbox row can have.
-    pub(crate) const NAMES: &[&str] = &["scheduledAt", "timeout", "onDuplicate", "maxDelay", "after", "always"];
+    pub(crate) const NAMES: &[&str] =
+        &["scheduledAt", "timeout", "onDuplicate", "maxDelay", "after", "always", "metadata", "cost"];
 
     /// Whether the job replaces the one that has its deduplication key.
     pub fn replaces(&self) -> bool {
         self.on_duplicate == Some(OnDuplicate::Replace)
     }
 
+    /// Adds the entries of a parent's metadata that the job does not set itself.
+    #[doc(hidden)]
+    pub fn inherit(&mut self, metadata: &BTreeMap<String, String>) {
+        for (key, value) in metadata {
+            self.metadata.entry(key.clone()).or_insert_with(|| value.clone());
+        }
+    }
+
+    pub(crate) fn check_metadata(&self) -> Result<()> {
+        let entries = || self.metadata.iter();
+        let bytes: usize = entries().map(|(key, value)| key.len() + value.len()).sum();
+        if self.metadata.len() > MAX_METADATA || bytes > MAX_METADATA_BYTES {
+            let why = format!(
+                "is more than the {MAX_METADATA} entries and {MAX_METADATA_BYTES} bytes allowed; move data to the payload"
+            );
+            return Err(Error::invalid("metadata", &format!("{} entries, {bytes} bytes", self.metadata.len()), why));
+        }
+        match entries().find(|(key, value)| key.is_empty() || key.contains('\0') || value.contains('\0')) {
+            Some((key, _)) => Err(Error::invalid("metadata", key, "needs a key and a string, both without NUL")),
+            None => Ok(()),
+        }
+    }
+
     pub(crate) fn check(&self, has_dedup_key: bool) -> Result<()> {
+        self.check_metadata()?;
+        check_quantity("cost", self.cost)?;
         if self.replaces() && !has_dedup_key {
             return Err(Error::invalid(
                 "onDuplicate",
@@ -130,6 +172,12 @@ impl Attributes {
     }
 
     pub(crate) fn require(&self, format: Format) -> Result<()> {
+        if !self.metadata.is_empty() {
+            return format.require("metadata", Format::METADATA);
+        }
+        if self.cost.is_some() {
+            return format.require("cost", Format::QUOTAS);
+        }
         if !self.attachments.is_empty() {
             return format.require("an attachment", Format::ATTACHMENTS);
         }

@@ -1,124 +1,22 @@
 //! Concurrency and rate limits, shared by all workers of a queue.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Identity, QueueConfig, Span};
-use crate::value::{Error, JobId, Label, Name, Result, Timestamp, pointer};
+pub use crate::model::meter::Throttle;
+pub use crate::model::quota::{Quota, Rate, Windows};
+use crate::model::{Identity, JobSpec, QueueConfig};
+use crate::value::{Error, JobId, Json, Label, Name, Namespace, Result, Timestamp, check_size, pointer};
 
-const MAX_NUMBER: u32 = 1_000_000;
-const MAX_PERIOD_MS: i64 = 31 * 86_400_000;
+/// The most queues that a limit can be shared with.
+#[doc(hidden)]
+pub const MAX_SHARERS: usize = 20;
 pub(crate) const MAX_LIMITS: usize = 100;
 const MAX_OVERRIDES: usize = 1_000;
 /// The maximum number of a partition's running jobs that a message lists.
 pub(crate) const MAX_NAMED: usize = 5;
-
-/// Starts per period, written like `100/1m`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct Rate {
-    count: u32,
-    period: Span,
-}
-
-impl Rate {
-    /// The time between two starts, rounded up.
-    pub(crate) fn interval_us(self) -> i64 {
-        (self.period.as_millis() * 1_000 - 1) / i64::from(self.count) + 1
-    }
-}
-
-impl FromStr for Rate {
-    type Err = Error;
-
-    fn from_str(text: &str) -> Result<Self> {
-        let rate = text.split_once('/').and_then(|(count, period)| {
-            Some(Self {
-                count: count.parse().ok()?,
-                period: period.parse().or_else(|_| format!("1{period}").parse()).ok()?,
-            })
-        });
-        rate.filter(|rate| {
-            (1..=MAX_NUMBER).contains(&rate.count) && (1..=MAX_PERIOD_MS).contains(&rate.period.as_millis())
-        })
-        .ok_or_else(|| {
-            Error::invalid("rate", text, format!("is not like 100/1m: 1 to {MAX_NUMBER} starts per 1ms to 31d"))
-        })
-    }
-}
-
-impl fmt::Display for Rate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.count, self.period)
-    }
-}
-
-impl TryFrom<String> for Rate {
-    type Error = Error;
-
-    fn try_from(text: String) -> Result<Self> {
-        text.parse()
-    }
-}
-
-impl From<Rate> for String {
-    fn from(rate: Rate) -> Self {
-        rate.to_string()
-    }
-}
-
-/// The numbers of a limit, or of one of its partitions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
-pub struct Quota {
-    /// How many jobs may be claimed at once.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub concurrency: Option<u32>,
-    /// How often a job may be claimed, retries included.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub rate: Option<Rate>,
-    /// How many starts may happen together after an idle time; 1 by default.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub burst: Option<u32>,
-}
-
-impl Quota {
-    /// Sets the concurrency.
-    pub fn concurrency(self, jobs: impl Into<Option<u32>>) -> Self {
-        Self { concurrency: jobs.into(), ..self }
-    }
-
-    /// Sets the rate.
-    pub fn rate(self, rate: impl Into<Option<Rate>>) -> Self {
-        Self { rate: rate.into(), ..self }
-    }
-
-    /// Sets the burst.
-    pub fn burst(self, starts: impl Into<Option<u32>>) -> Self {
-        Self { burst: starts.into(), ..self }
-    }
-
-    fn check(self) -> Result<()> {
-        for (what, number) in [("concurrency", self.concurrency), ("burst", self.burst)] {
-            if let Some(number) = number.filter(|number| !(1..=MAX_NUMBER).contains(number)) {
-                return Err(Error::invalid(what, &number.to_string(), format!("is not between 1 and {MAX_NUMBER}")));
-            }
-        }
-        match self {
-            Self { rate: None, burst: Some(burst), .. } => {
-                Err(Error::invalid("burst", &burst.to_string(), "needs a rate, like 100/1m"))
-            }
-            Self { rate: None, concurrency: None, .. } => {
-                Err(Error::invalid("concurrency", "", "or a rate is required, like 5 or 100/1m"))
-            }
-            _ => Ok(()),
-        }
-    }
-}
 
 /// A limit on a queue. One with neither `job` nor `by` is the queue's overall limit.
 ///
@@ -142,6 +40,9 @@ pub struct Limit {
     /// Other numbers for single partitions. Those that are not set come from the limit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub partitions: BTreeMap<String, Quota>,
+    /// The other queues whose jobs count against the same quota. Each has a copy of the limit.
+    #[serde(default, rename = "sharedWith", skip_serializing_if = "Vec::is_empty")]
+    pub shared_with: Vec<Namespace>,
 }
 
 /// Reads a [`Limit`] without `flatten`, which would hide the members that a later release has added.
@@ -153,20 +54,33 @@ struct StoredLimit {
     concurrency: Option<u32>,
     rate: Option<Rate>,
     burst: Option<u32>,
+    #[serde(default)]
+    windows: Windows,
+    #[serde(default, rename = "sharedWith", deserialize_with = "crate::model::bounded::list::<MAX_SHARERS, _, _>")]
+    shared_with: Vec<Namespace>,
     #[serde(default, deserialize_with = "crate::model::bounded::map::<MAX_OVERRIDES, _, _, _>")]
     partitions: BTreeMap<String, Quota>,
 }
 
 impl From<StoredLimit> for Limit {
-    fn from(StoredLimit { name, job, by, concurrency, rate, burst, partitions }: StoredLimit) -> Self {
-        Self { name, job, by, quota: Quota { concurrency, rate, burst }, partitions }
+    fn from(
+        StoredLimit { name, job, by, concurrency, rate, burst, windows, shared_with, partitions }: StoredLimit,
+    ) -> Self {
+        Self { name, job, by, quota: Quota { concurrency, rate, burst, windows }, partitions, shared_with }
     }
 }
 
 impl Limit {
     /// An overall limit.
     pub fn new(name: &str, quota: Quota) -> Result<Self> {
-        Ok(Self { name: Name::new("limit", name)?, job: None, by: None, quota, partitions: BTreeMap::new() })
+        Ok(Self {
+            name: Name::new("limit", name)?,
+            job: None,
+            by: None,
+            quota,
+            partitions: BTreeMap::new(),
+            shared_with: Vec::new(),
+        })
     }
 
     /// Restricts the limit to jobs with this name.
@@ -187,11 +101,22 @@ impl Limit {
 
     /// The partition that a job counts against, or `None` if the limit does not apply to it.
     pub fn partition_of(&self, job: &Identity) -> Option<String> {
-        let value = || self.by.as_ref().and_then(|by| pointer::scalar_at(job.payload.as_str(), by));
-        (self.job.is_none() || self.job == job.name).then(|| value().unwrap_or_default())
+        self.partition_for(job.name.as_ref(), &job.payload)
     }
 
-    fn is_overall(&self) -> bool {
+    fn partition_for(&self, name: Option<&Name>, payload: &Json) -> Option<String> {
+        let value = || self.by.as_ref().and_then(|by| pointer::scalar_at(payload.as_str(), by));
+        (self.job.is_none() || self.job.as_ref() == name).then(|| value().unwrap_or_default())
+    }
+
+    /// Makes the jobs of another queue count against the same quota.
+    pub fn shared_with(mut self, queue: &str) -> Result<Self> {
+        self.shared_with.push(queue.parse()?);
+        Ok(self)
+    }
+
+    /// Whether the limit has one quota for all the queue's jobs.
+    pub fn is_overall(&self) -> bool {
         self.job.is_none() && self.by.is_none()
     }
 
@@ -201,11 +126,13 @@ impl Limit {
             concurrency: own.concurrency.or(base.concurrency),
             rate: own.rate.or(base.rate),
             burst: own.burst.or(base.burst),
+            windows: if own.windows.is_empty() { base.windows } else { own.windows },
         }
     }
 
     fn check(&self) -> Result<()> {
         self.by.iter().try_for_each(|by| pointer::check("by", by))?;
+        check_size("number of queues in sharedWith", self.shared_with.len(), MAX_SHARERS)?;
         for value in self.partitions.keys() {
             if self.by.is_none() || value.chars().count() > pointer::MAX_CHARS || self.partitions.len() > MAX_OVERRIDES
             {
@@ -252,6 +179,24 @@ impl QueueConfig {
         self.fair_by == other.fair_by && self.limits.iter().map(scope).eq(other.limits.iter().map(scope))
     }
 
+    /// Refuses a job that costs more than one of its limits ever has room for.
+    pub(crate) fn check_cost(&self, job: &JobSpec) -> Result<()> {
+        let Some(cost) = job.attributes.cost else { return Ok(()) };
+        let capacities = self.limits.iter().filter_map(|limit| {
+            let partition = limit.partition_for(job.name.as_ref(), &job.payload)?;
+            Some((limit.quota_of(&partition).capacity()?, limit.name.as_str()))
+        });
+        let Some((most, limit)) = capacities.min().filter(|(most, _)| cost > *most) else { return Ok(()) };
+        let why =
+            format!("is more than the {most} that the limit {limit} allows at once; raise its burst or its windows");
+        Err(Error::invalid("cost", &cost.to_string(), why))
+    }
+
+    /// The other queues that share a limit with this one.
+    pub(crate) fn sharers(&self) -> BTreeSet<&Namespace> {
+        self.limits.iter().flat_map(|limit| &limit.shared_with).collect()
+    }
+
     pub(crate) fn overall_key(&self) -> Option<String> {
         self.limits.iter().find(|limit| limit.is_overall()).map(|limit| format!("{}:", limit.name))
     }
@@ -263,14 +208,16 @@ impl QueueConfig {
         specific.find_map(|limit| Some(format!("{}:{}", limit.name, limit.partition_of(job)?)))
     }
 
+    /// The limit that a key belongs to, unless it was removed.
+    pub(crate) fn limit_of(&self, key: &str) -> Option<&Limit> {
+        let (name, _) = key.split_once(':')?;
+        self.limits.iter().find(|limit| limit.name.as_str() == name)
+    }
+
     /// The quota for a limit key. It is empty if the key's limit was removed.
     pub(crate) fn quota(&self, key: &str) -> Quota {
-        let (name, partition) = key.split_once(':').unwrap_or_default();
-        self.limits
-            .iter()
-            .find(|limit| limit.name.as_str() == name)
-            .map(|limit| limit.quota_of(partition))
-            .unwrap_or_default()
+        let (_, partition) = key.split_once(':').unwrap_or_default();
+        self.limit_of(key).map(|limit| limit.quota_of(partition)).unwrap_or_default()
     }
 }
 
@@ -291,9 +238,15 @@ pub struct LimitUsage {
     pub holders: Vec<JobId>,
     /// Every slot is taken.
     pub full: bool,
-    /// When the rate allows the next start, if it does not now.
+    /// When the rate, the windows and any hold allow the next start, if they do not now.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_start_at: Option<Timestamp>,
+    /// The end of a hold that a handler has set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held_until: Option<Timestamp>,
+    /// How many units each window has counted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub used: Vec<u64>,
 }
 
 impl LimitUsage {
@@ -309,27 +262,10 @@ impl fmt::Display for LimitUsage {
         let holders: Vec<_> = self.holders.iter().take(MAX_NAMED).map(JobId::as_str).collect();
         let full = self.full.then(|| format!("is full, with {} running ({})", self.holders.len(), holders.join(", ")));
         let rate = self.next_start_at.map(|at| format!("allows the next start at {at}"));
-        let reasons: Vec<_> = full.into_iter().chain(rate).collect();
+        let held = self.held_until.map(|_| "is held by a handler".to_owned());
+        let reasons: Vec<_> = full.into_iter().chain(held).chain(rate).collect();
         let partition = if self.partition.is_empty() { String::new() } else { format!(" for {:?}", self.partition) };
         let reasons = if reasons.is_empty() { "has room".into() } else { reasons.join(" and ") };
         write!(f, "limit {}{partition} {reasons}", self.limit)
-    }
-}
-
-/// The stored state of a rate limit (GCRA), in microseconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct Throttle {
-    /// The time until which past starts have used up the rate.
-    pub until_us: i64,
-    /// The interval between starts when they were charged. A throttle with a different interval is ignored.
-    pub interval_us: i64,
-}
-
-impl Throttle {
-    /// Creates a throttle from its stored values.
-    pub fn new(until_us: i64, interval_us: i64) -> Self {
-        Self { until_us, interval_us }
     }
 }

@@ -1,7 +1,7 @@
 //! Schemas of the types that have their own `Serialize`.
 
 use utoipa::openapi::schema::SchemaType;
-use utoipa::openapi::{KnownFormat, ObjectBuilder, OneOfBuilder, RefOr, Schema, SchemaFormat, Type};
+use utoipa::openapi::{ArrayBuilder, KnownFormat, ObjectBuilder, OneOfBuilder, RefOr, Schema, SchemaFormat, Type};
 use utoipa::{PartialSchema, ToSchema};
 
 use crate::model::{Backoff, Span};
@@ -52,6 +52,7 @@ schemas! {
     Span => matching("A duration such as `90s` or `1h30m`.", &span()),
     Timestamp => text("RFC 3339.").format(Some(SchemaFormat::KnownFormat(KnownFormat::DateTime))),
     crate::model::Rate => matching("Starts per period, such as `100/1m`.", &format!("0*[1-9][0-9]*/(ms|s|m|h|d|{})", span())),
+    crate::model::Windows => ArrayBuilder::new().items(crate::model::Rate::schema()).max_items(Some(crate::model::MAX_WINDOWS)),
     Traceparent => matching("A W3C `traceparent`.", "[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}"),
     Json => ObjectBuilder::new().schema_type(SchemaType::AnyValue).description(Some("Any JSON value up to 1 MiB.")),
     Backoff => OneOfBuilder::new().item(text("Retry at once.").enum_values(Some(["none"]))).item(

@@ -11,7 +11,8 @@ use crate::value::{Error, Family, Random};
 /// robot is not retried forever.
 pub const MAX_LOST_LEASES: u32 = 5;
 /// The number of consecutive lost leases after which a job runs alone. A single loss is an ordinary machine failure.
-pub(crate) const APART_AFTER: u32 = 2;
+#[doc(hidden)]
+pub const APART_AFTER: u32 = 2;
 /// The maximum number of due jobs that one claim or recover processes.
 pub const MAX_DUE: usize = 1_000;
 /// How many jobs one call may claim, settle or operate on.

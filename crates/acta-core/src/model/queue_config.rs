@@ -1,19 +1,20 @@
 //! The settings of a queue.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::model::{
-    Backoff, Dedup, Definition, JobSpec, MAX_LIMITS, MAX_LOST_LEASES, Span, WORKER_LOST, WORKER_PAUSE, bounded,
-    check_budget, check_lease, check_timeout,
+    ALL_JOBS, Backoff, Dedup, Definition, JobSpec, MAX_LIMITS, MAX_LOST_LEASES, Span, WORKER_LOST, WORKER_PAUSE,
+    bounded, check_budget, check_lease, check_timeout,
 };
-use crate::value::{Error, Feature, Format, Name, Result};
+use crate::value::{Error, Feature, Format, Name, Namespace, Result};
 
 const MAX_JOBDEFS: usize = 1_000;
+const MAX_BACKLOG: u32 = 1_000_000_000;
 const MAX_WEIGHTS: usize = 1_000;
 const MAX_WEIGHT: u32 = 1_000;
 
@@ -93,6 +94,14 @@ pub struct QueueConfig {
     /// Alert when this share of the recently finished jobs has failed, 1 to 100. The default is 10.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alert_failure_percent: Option<u32>,
+    /// Refuse adds while the queue has this many unfinished jobs. A call that begins below it is accepted whole.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_backlog: Option<u32>,
+    /// The job names whose final failures add a job to the queue `NAME.on-failure`; `*` stands for all. Workers with
+    /// on-failure handlers set it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty", deserialize_with = "job_names")]
+    #[cfg_attr(feature = "openapi", schema(nullable))]
+    pub on_failure: BTreeSet<String>,
     /// Concurrency and rate limits. They also apply to jobs that are already queued.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "bounded::list::<MAX_LIMITS, _, _>")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
@@ -126,6 +135,8 @@ impl QueueConfig {
         "alertWaitTime",
         "alertSilence",
         "alertFailurePercent",
+        "maxBacklog",
+        "onFailure",
     ];
     /// A [`breaker`](QueueConfig::breaker) that suits most queues.
     pub const USUAL_BREAKER: u32 = 5;
@@ -140,6 +151,11 @@ impl QueueConfig {
             check_lease(jobdef.lease)?;
             check_budget(jobdef.max_attempts)?;
         }
+        crate::value::check_size("number of names in onFailure", self.on_failure.len(), MAX_JOBDEFS)?;
+        for name in self.on_failure.iter().filter(|name| *name != ALL_JOBS) {
+            Name::new("onFailure", name)?;
+        }
+        check_range("maxBacklog", self.max_backlog, 1..=MAX_BACKLOG)?;
         check_range("breaker", self.breaker, 2..=100)?;
         check_range("alertFailurePercent", self.alert_failure_percent, 1..=100)?;
         if let Some(silence) = self.alert_silence.filter(|silence| *silence < WORKER_LOST) {
@@ -167,6 +183,15 @@ impl QueueConfig {
             return Err(Error::invalid("fairWeights", tenant, why));
         }
         Ok(())
+    }
+
+    /// Refuses new jobs if the queue, which has `backlog` unfinished ones, is full.
+    #[doc(hidden)]
+    pub fn check_backlog(&self, queue: &Namespace, backlog: u64) -> Result<()> {
+        match self.max_backlog {
+            Some(cap) if backlog >= u64::from(cap) => Err(Error::queue_full(queue, cap)),
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn holds_lanes(&self) -> bool {
@@ -201,10 +226,10 @@ impl QueueConfig {
         Ok(())
     }
 
-    /// Resets all settings. The limits stay.
+    /// Resets all settings. The limits stay, and so does what workers have registered.
     pub fn reset(&mut self) {
-        let Self { limits, jobdefs, .. } = std::mem::take(self);
-        *self = Self { limits, jobdefs, ..Self::default() };
+        let Self { on_failure, limits, jobdefs, .. } = std::mem::take(self);
+        *self = Self { on_failure, limits, jobdefs, ..Self::default() };
     }
 
     /// [`QueueConfig::max_lost_leases`], or its default of five.
@@ -225,7 +250,11 @@ impl QueueConfig {
     }
 }
 
-fn check_range(what: &'static str, value: Option<u32>, range: RangeInclusive<u32>) -> Result<()> {
+fn job_names<'de, D: serde::Deserializer<'de>>(input: D) -> Result<BTreeSet<String>, D::Error> {
+    bounded::list::<MAX_JOBDEFS, _, String>(input).map(BTreeSet::from_iter)
+}
+
+pub(super) fn check_range(what: &'static str, value: Option<u32>, range: RangeInclusive<u32>) -> Result<()> {
     let Some(value) = value.filter(|value| !range.contains(value)) else { return Ok(()) };
     Err(Error::invalid(what, &value.to_string(), format!("is not between {} and {}", range.start(), range.end())))
 }
@@ -254,8 +283,16 @@ pub fn join_config(settings: &QueueSettings, rest: QueueConfig) -> QueueConfig {
 
 /// The newest feature that these settings use.
 pub fn feature_of_config(config: &QueueConfig) -> Option<Feature> {
-    let breaker = config.breaker.map(|_| ("breaker", Format::GATES));
-    breaker.or(config.newest_feature().map(|name| (name, Format::CONTROLS)))
+    let mut quotas = config.limits.iter().flat_map(|limit| limit.partitions.values().chain([&limit.quota]));
+    let features = [
+        (("an on-failure handler", Format::METADATA), !config.on_failure.is_empty()),
+        (("maxBacklog", Format::QUOTAS), config.max_backlog.is_some()),
+        (("a shared limit", Format::QUOTAS), !config.sharers().is_empty()),
+        (("a limit's window", Format::QUOTAS), quotas.any(|quota| !quota.windows.is_empty())),
+        (("breaker", Format::GATES), config.breaker.is_some()),
+    ];
+    let newest = features.into_iter().find_map(|(feature, is_used)| is_used.then_some(feature));
+    newest.or(config.newest_feature().map(|name| (name, Format::CONTROLS)))
 }
 
 /// Whether a job's limit key depends on the payload.

@@ -1,6 +1,7 @@
 //! Claiming jobs.
 
 use super::limits::{Slot, rank};
+use super::load::Load;
 use super::turns::Turns;
 use super::{Rows, Rules};
 use crate::interface::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
@@ -78,33 +79,49 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// The candidates in the order in which they are taken, and their slots.
-    fn choose(&mut self, claim: &Claim, turns: &mut Turns) -> Result<(Vec<Candidate>, Vec<Slot>)> {
+    fn choose(
+        &mut self,
+        claim: &Claim,
+        mut load: Option<&mut Load>,
+        turns: &mut Turns,
+    ) -> Result<(Vec<Candidate>, Vec<Slot>)> {
         if self.rows.queue().paused || self.is_cut_short || self.is_shut_out(&claim.robot)? {
             return Ok((Vec::new(), Vec::new()));
         }
+        if let Some(load) = &mut load {
+            self.lift_needs(load, claim.names.as_deref())?;
+        }
         let narrowed = self.narrowed_names(claim)?;
         let names = narrowed.as_deref().or(claim.names.as_deref());
-        if self.policy()?.fair_by.is_some() {
-            self.in_turns(claim, names, turns)
-        } else if self.policy()?.limits.is_empty() {
-            let candidates = self.rows.candidates(self.now, names, claim.count)?;
-            Ok((within_budget(candidates.into_iter().map(Ok))?, Vec::new()))
-        } else {
-            self.admitted(names, claim.count)
+        loop {
+            let (mut candidates, slots) = if self.policy()?.fair_by.is_some() {
+                self.in_turns(claim, names, load.as_deref(), turns)?
+            } else if let Some(load) = &load {
+                self.admitted(load, names, claim.count)?
+            } else {
+                let candidates = self.rows.candidates(self.now, names, claim.count)?;
+                (within_budget(candidates.into_iter().map(Ok))?, Vec::new())
+            };
+            if let Some(load) = load.as_mut().filter(|_| !candidates.is_empty()) {
+                match self.affordable(load, &candidates, &slots)? {
+                    0 => continue,
+                    count => candidates.truncate(count),
+                }
+            }
+            return Ok((candidates, slots));
         }
     }
 
     fn pick(&mut self, claim: &Claim) -> Result<ClaimOutcome> {
-        let mut turns = Turns::default();
-        let (mut candidates, mut slots) = self.choose(claim, &mut turns)?;
+        let (mut turns, mut load) = (Turns::default(), self.limit_load()?);
+        let (mut candidates, mut slots) = self.choose(claim, load.as_mut(), &mut turns)?;
         if self.is_cut_short {
             return Ok(ClaimOutcome::Nothing(claim.why.then(|| crate::interface::cut_short(self.now))));
         }
         let (count, gate) = self.passing(&claim.robot, &candidates)?;
         candidates.truncate(count);
         slots.truncate(count);
-        candidates.sort_by_key(|(_, state, _)| rank(state));
-        let found = candidates.first().map(|(_, _, identity)| &identity.id);
+        let found = candidates.iter().min_by_key(|(_, state, _)| rank(state)).map(|(_, _, identity)| &identity.id);
         let mismatch = claim.expect.as_ref().filter(|expected| Some(*expected) != found);
         if let Some(gate) = gate.filter(|_| mismatch.is_none() || found.is_none()) {
             self.save_gate(gate)?;
@@ -116,6 +133,10 @@ impl<R: Rows> Rules<'_, R> {
             let why = if claim.why { Some(self.why_nothing(claim)?) } else { None };
             return Ok(ClaimOutcome::Nothing(why));
         }
+        if let Some(load) = &load {
+            self.charge(load, &candidates, &slots)?;
+        }
+        candidates.sort_by_key(|(_, state, _)| rank(state));
         let mut jobs = Vec::with_capacity(candidates.len());
         for (row, mut job_state, identity) in candidates {
             let lease = self.lease_of(claim.lease, &identity)?;
@@ -133,7 +154,7 @@ impl<R: Rows> Rules<'_, R> {
             jobs.push(Job { row, identity, standing: job_state, detail });
         }
         if !slots.is_empty() {
-            self.charge(&slots)?;
+            self.rows.save_slots(&slots)?;
         }
         self.save_turns(turns, count)?;
         Ok(ClaimOutcome::Claimed(jobs))

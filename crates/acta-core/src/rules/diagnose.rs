@@ -1,7 +1,8 @@
 //! Everything that keeps an unclaimed job from starting.
 
 use super::due::judge;
-use super::limits::{Load, rank};
+use super::limits::rank;
+use super::load::Load;
 use super::{Rows, Rules};
 use crate::model::{
     APART_AFTER, Cause, CauseCode, Diagnosis, Event, Identity, JobState, LimitUsage, MAX_DUE, MAX_NAMED,

@@ -49,6 +49,7 @@ impl<R: Rows> Rules<'_, R> {
     fn check(&mut self, job: &JobSpec) -> Result<()> {
         let definition = self.definition_of(job)?;
         job.check(self.rows.queue().namespace.family(), definition.as_ref())?;
+        self.policy()?.check_cost(job)?;
         if job.attributes.is_empty() { Ok(()) } else { job.attributes.require(self.rows.format()?) }
     }
 
@@ -135,6 +136,12 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Adds a job whose deduplication key, if any, is free.
     pub(super) fn insert(&mut self, new: &JobSpec, dedup: Option<&Dedup>, lanes: &mut Lanes) -> Result<Enqueued> {
+        // Children are exempt from the cap, because a queue that is full of their parents would never drain.
+        if !lanes.has_room && new.attributes.parent.is_none() && self.policy()?.max_backlog.is_some() {
+            let backlog = self.backlog()?;
+            self.policy()?.check_backlog(&self.rows.queue().namespace, backlog)?;
+        }
+        lanes.has_room = true;
         let new = &*self.resolved(new, &lanes.references)?;
         let row = self.rows.next_number()?;
         let id = JobId::of_row(self.rows.queue().namespace.name(), self.now, row, self.random);
@@ -236,6 +243,8 @@ pub(super) struct Lanes {
     /// The keys under which the new jobs can be parked, by row.
     pub(super) parking_keys: BTreeMap<u64, String>,
     references: References,
+    /// Whether the backlog was below its cap before the first new job.
+    has_room: bool,
     /// The first and the last row of the jobs that have dependencies.
     waiters: Option<std::ops::RangeInclusive<u64>>,
 }

@@ -13,6 +13,7 @@ mod diagnose;
 mod due;
 mod enqueue;
 mod explain;
+mod failure_notices;
 mod fencing;
 #[doc(hidden)]
 pub mod files;
@@ -22,6 +23,7 @@ mod lane_holds;
 mod lanes;
 mod limits;
 pub(crate) mod links;
+pub(crate) mod load;
 mod operate;
 mod overview;
 mod parking;
@@ -87,13 +89,17 @@ impl<'a, R: Rows> Rules<'a, R> {
         }
     }
 
+    /// The number of unfinished jobs.
+    fn backlog(&mut self) -> Result<u64> {
+        Ok(self.rows.tallies()?.iter().filter(|(tally, _)| !tally.0.is_final()).map(|(_, count)| count).sum())
+    }
+
     /// Refuses to delete a queue that has unfinished jobs or that a job elsewhere needs, unless `force` is set.
     pub fn check_deletion(&mut self, force: bool) -> Result<()> {
         if force {
             return Ok(());
         }
-        let live: u64 =
-            self.rows.tallies()?.iter().filter(|(tally, _)| !tally.0.is_final()).map(|(_, count)| count).sum();
+        let live = self.backlog()?;
         let why = if live > 0 {
             format!("has unfinished jobs ({live}); finish or cancel them")
         } else if let Some(waiter) = self.rows.links().map_or(Ok(None), Links::outside_waiter)? {
@@ -153,6 +159,9 @@ impl<'a, R: Rows> Rules<'a, R> {
         let mut ended_lane = None;
         if step.effects.contains(&Effect::Finish) {
             ended_lane = self.finish(row, job_state)?;
+            if job_state.state == State::Failed {
+                self.note_failure(row, job_state)?;
+            }
             let has_failed_attempt = before.0.is_held() && job_state.state == State::Failed;
             if has_failed_attempt
                 && self.policy()?.holds_lanes()

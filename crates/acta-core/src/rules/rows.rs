@@ -10,7 +10,7 @@ use crate::model::{
     Definition, Detail, Entry, Flow, Identity, Job, JobState, KeyRecord, Lane, LaneNumber, Measures, Minute, Queue,
     QueueConfig, Registered, Tallies, Tally, Throttle,
 };
-use crate::value::{JobId, Json, Label, Name, Result, Timestamp};
+use crate::value::{JobId, Json, Label, Name, Namespace, Result, Timestamp};
 
 /// The rows of one namespace, inside one atomic operation.
 ///
@@ -231,6 +231,11 @@ pub trait Rows {
     /// The throttles that last beyond `now_us`, by limit key.
     fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
         Err(crate::value::Error::unsupported("limits"))
+    }
+    /// The slots and throttles of another queue, which shares a limit with this one. A missing queue has none.
+    #[doc(hidden)]
+    fn limit_state_of(&mut self, queue: &Namespace, now_us: i64) -> Result<super::load::LimitState> {
+        Err(crate::value::Error::unsupported("shared limits"))
     }
     /// Saves throttles and drops the expired ones.
     fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {

@@ -2,10 +2,11 @@
 //! parent's queue, and the second in that of the children.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use super::{Rows, Rules};
 use crate::interface::{JobUpdate, Spawn, Spawned};
-use crate::model::{JobSpec, LANE_PREFIX, MAX_CHILDREN, MAX_DEPTH, MAX_PER_CALL, MAX_SPAWNED};
+use crate::model::{Attributes, JobSpec, LANE_PREFIX, MAX_CHILDREN, MAX_DEPTH, MAX_PER_CALL, MAX_SPAWNED};
 use crate::value::{Error, Format, JobId, Json, Label, Result};
 
 /// What new children inherit.
@@ -15,6 +16,7 @@ pub struct Lineage {
     /// `None` for detached children.
     depth: Option<u32>,
     earlier: u64,
+    metadata: BTreeMap<String, String>,
 }
 
 impl Lineage {
@@ -35,7 +37,8 @@ impl<R: Rows> Rules<'_, R> {
             return Spawned::from_step(&saved).map(Err);
         }
         crate::value::check_size("number of steps", steps + 1, MAX_PER_CALL)?;
-        let depth = (!spawn.detached).then_some(self.rows.outline(row)?.attributes().depth.unwrap_or(0) + 1);
+        let Attributes { depth, metadata, .. } = self.rows.outline(row)?.attributes().clone();
+        let depth = (!spawn.detached).then_some(depth.unwrap_or(0) + 1);
         let earlier = self.links()?.child_count(row)?;
         if depth > Some(MAX_DEPTH) {
             let why = format!("is more than the {MAX_DEPTH} allowed; spawn the jobs detached");
@@ -46,7 +49,7 @@ impl<R: Rows> Rules<'_, R> {
             let why = format!("is more than the {MAX_CHILDREN} allowed; let children spawn the rest");
             return Err(Error::invalid("number of children", &total.to_string(), why));
         }
-        Ok(Ok(Lineage { parent: JobId::trusted(spawn.id.as_str()), depth, earlier }))
+        Ok(Ok(Lineage { parent: JobId::trusted(spawn.id.as_str()), depth, earlier, metadata }))
     }
 
     /// Adds the children.
@@ -63,6 +66,8 @@ impl<R: Rows> Rules<'_, R> {
     fn adopt(&mut self, job: Cow<'_, JobSpec>, lineage: &Lineage) -> Result<JobSpec> {
         let mut job = job.into_owned();
         (job.attributes.parent, job.attributes.depth) = (Some(lineage.parent.clone()), lineage.depth);
+        job.attributes.inherit(&lineage.metadata);
+        job.attributes.check_metadata()?;
         if let Some(parent) = lineage.awaiting_parent() {
             let lane = job.lane.take().or(self.definition_of(&job)?.and_then(|definition| definition.lane));
             job.lane = lane.map(|lane| Label::new("lane", &format!("{LANE_PREFIX}{parent}:{lane}"))).transpose()?;

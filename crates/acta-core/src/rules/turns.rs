@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use super::claim::{Candidate, within_budget};
-use super::limits::{Load, Slot};
+use super::limits::Slot;
+use super::load::Load;
 use super::{Rows, Rules};
 use crate::interface::{Claim, MAX_PARKED, Record, RecordKind};
 use crate::model::{JobState, MAX_BYTES_PER_CALL, MAX_PRIORITY};
@@ -57,15 +58,15 @@ struct Visit {
 }
 
 /// A claim in progress.
-struct Picking {
+struct Picking<'l> {
     lines: Lines,
     wanted: usize,
-    load: Option<Load>,
+    load: Option<&'l Load>,
     started: HashMap<String, usize>,
     picked: Vec<(Slot, JobState, Position)>,
 }
 
-impl Picking {
+impl Picking<'_> {
     fn is_done(&self) -> bool {
         self.picked.len() == self.wanted
     }
@@ -77,14 +78,15 @@ impl<R: Rows> Rules<'_, R> {
         &mut self,
         claim: &Claim,
         names: Option<&[Name]>,
+        load: Option<&Load>,
         turns: &mut Turns,
     ) -> Result<(Vec<Candidate>, Vec<Slot>)> {
         let Some(lines) = self.lines(names)? else {
             self.is_cut_short = true;
             return Ok((Vec::new(), Vec::new()));
         };
-        let load = self.limit_load()?;
-        let wanted = load.as_ref().map_or(usize::MAX, Load::overall_room).min(claim.count);
+        turns.positions.clear();
+        let wanted = load.map_or(usize::MAX, Load::overall_room).min(claim.count);
         let mut picking = Picking { lines, wanted, load, started: HashMap::new(), picked: Vec::new() };
         // Keep a position per set of job names, so that workers that run other jobs do not move this worker's position.
         let names = claim.names.iter().flatten().map(Name::as_str).collect::<BTreeSet<_>>();
@@ -137,7 +139,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Visits the tenants of one priority, whose keys are from `level` to `end`, starting at `position`.
-    fn go_round(&mut self, picking: &mut Picking, level: &str, end: &str, (last, count): Position) -> Result<()> {
+    fn go_round(&mut self, picking: &mut Picking<'_>, level: &str, end: &str, (last, count): Position) -> Result<()> {
         let mut again = VecDeque::new();
         for (mut from, to) in [(last.clone(), end), (level.into(), last.as_str())] {
             while !picking.is_done()
@@ -162,7 +164,7 @@ impl<R: Rows> Rules<'_, R> {
     /// A job that a limit holds back keeps the tenant's later jobs of the same name waiting, so their order holds.
     fn visit(
         &mut self,
-        picking: &mut Picking,
+        picking: &mut Picking<'_>,
         Visit { position: (key, mut count), mut lines }: Visit,
     ) -> Result<Option<Visit>> {
         let policy = self.policy()?;
@@ -178,8 +180,8 @@ impl<R: Rows> Rules<'_, R> {
             let Some((index, (row, state))) = fronts.into_iter().min_by_key(|(_, (_, state))| state.place) else {
                 return Ok(None);
             };
-            let limit_key = picking.load.as_ref().map(|_| self.rows.limit_key(row, &policy)).transpose()?.flatten();
-            if picking.load.as_ref().is_none_or(|load| load.admits(&mut picking.started, limit_key.as_ref())) {
+            let limit_key = picking.load.map(|_| self.rows.limit_key(row, &policy)).transpose()?.flatten();
+            if picking.load.is_none_or(|load| load.admits(&mut picking.started, limit_key.as_ref())) {
                 (lines[index].1, count) = (state.place, count + 1);
                 picking.picked.push(((row, limit_key), state, (key.clone(), count)));
             } else {

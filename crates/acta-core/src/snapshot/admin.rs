@@ -1,7 +1,7 @@
 //! Queue settings, deletion, the format, logs and records for stores that load whole queues.
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::interface::Record;
+use crate::interface::{Record, RecordKind};
 use crate::memory::MemoryQueue;
 use crate::model::{QueueConfig, join_config, log, split_config};
 use crate::value::{JobId, Json, Namespace, Result};
@@ -45,6 +45,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     pub(super) fn limit_usage(&mut self, namespace: &Namespace) -> Result<Vec<crate::model::LimitUsage>> {
         let Some(mut loaded) = self.find(namespace)? else { return Ok(Vec::new()) };
+        self.introduce(&mut loaded, false)?;
         let usage = crate::rules::Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()).limit_usage();
         self.keeper.put_back(loaded.into_contents());
         usage
@@ -94,7 +95,8 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         let is_wanted = |record: &&Record| {
             record.kind == kind && key.is_none_or(|key| record.key == key) && record.expires_at > now
         };
-        Ok(self.keeper.common()?.records().filter(is_wanted).cloned().collect())
+        let records: Vec<_> = self.keeper.common()?.records().filter(is_wanted).cloned().collect();
+        if kind == RecordKind::Failure.name() { self.true_notices(&records) } else { Ok(records) }
     }
 
     pub(super) fn swap_record(&mut self, expected: Option<&Json>, record: Record) -> Result<bool> {

@@ -8,6 +8,7 @@ mod receipts;
 mod shared;
 mod stats;
 mod transfer;
+mod void;
 mod workflows;
 
 use std::path::Path;
@@ -175,7 +176,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     ) -> Result<T> {
         let before = loaded.common().clone();
         before.openness.check(self.keeper.place())?;
-        receipts::remove_void(&mut loaded);
+        void::remove_void(&mut loaded);
         let answer = verb(&mut Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()))?;
         self.save(loaded, &before, is_new)?;
         Ok(answer)

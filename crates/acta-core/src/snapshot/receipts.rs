@@ -1,11 +1,12 @@
 //! Claims with an idempotency key, for stores that load whole queues.
 
+use super::void::remove_void;
 use super::{SnapshotBackend, SnapshotStore};
 use crate::interface::receipt::Receipt;
 use crate::interface::{Claim, ClaimAnswer, Record, RecordKind, SettleAnswer, Wave, receipt};
 use crate::memory::MemoryQueue;
 use crate::rules::{Rows as _, Rules};
-use crate::value::{JobId, Result, Timestamp};
+use crate::value::{Result, Timestamp};
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
     pub(super) fn exchange_once(
@@ -41,20 +42,6 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         }
         self.save(loaded, &before, false)?;
         Ok((settled, answer))
-    }
-}
-
-/// Removes the receipts of claims that were never saved. A receipt is saved before its jobs, so a crash can leave it
-/// behind, and the next claim of such a job would get the fence that the receipt lists.
-pub(super) fn remove_void(queue: &mut MemoryQueue) {
-    let is_ahead = |(id, fence): &(JobId, u64)| queue.job(id).is_some_and(|job| job.standing.fence < *fence);
-    let is_void = |record: &&Record| {
-        record.kind == receipt::KIND && record.decode::<Receipt>().is_ok_and(|claims| claims.iter().any(is_ahead))
-    };
-    let void: Vec<_> = queue.common().records().filter(is_void).cloned().collect();
-    for record in void {
-        queue.common_mut().put_record(record.expiring(Timestamp::MIN));
-        queue.common_mut().remove_expired_records(Timestamp::MIN);
     }
 }
 

@@ -12,7 +12,7 @@ use crate::interface::{
     Record, Report, SettleAnswer, Spawn, Spawned, Store, Wave,
 };
 use crate::model::{ChildCounts, Diagnosis, Entry, JobSpec, KeyRecord, LaneView, LimitUsage, QueueConfig, Trend};
-use crate::value::{Format, JobId, Json, Label, Namespace, Result};
+use crate::value::{Format, JobId, Json, Label, Namespace, Result, Timestamp};
 
 /// The access that an operation needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -186,6 +186,10 @@ impl<S: Shared> Store for S {
 
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
         read(self, move |store| store.limit_usage(&namespace)).await
+    }
+
+    async fn hold_limit(&self, namespace: Namespace, key: String, until: Option<Timestamp>) -> Result<()> {
+        change(self, move |store| store.on(&namespace, |rules| rules.hold_limit(&key, until))).await
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {

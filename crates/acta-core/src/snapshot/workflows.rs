@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::{SnapshotBackend, SnapshotStore};
 use crate::interface::{Contents, Found, LinkPage, LinkQuery, Record, Relation, Spawn, Spawned};
 use crate::memory::{Edges, MemoryQueue};
-use crate::model::{ChildCounts, LinkStatus, SPAWN_PREFIX};
+use crate::model::{ChildCounts, LinkStatus, QueueConfig, SPAWN_PREFIX};
 use crate::rules::Rules;
 use crate::rules::links::MAX_LISTED_DEPENDENTS;
 use crate::value::{Error, JobId, Json, Namespace, Result, State, Timestamp};
@@ -15,13 +15,19 @@ use crate::value::{Error, JobId, Json, Namespace, Result, State, Timestamp};
 const SPAWN_INTENT: &str = "spawn";
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
-    /// Tells a loaded queue about the others, if the operation needs that or the queue has unfinished linked jobs.
+    /// Tells a loaded queue about the others, if the operation needs that, or the queue has unfinished linked jobs or
+    /// shares a limit with them.
     pub(super) fn introduce(&mut self, loaded: &mut MemoryQueue, is_needed: bool) -> Result<()> {
-        if !is_needed && loaded.linked_rows().next().is_none() {
+        let own = loaded.contents().queue.namespace.clone();
+        let others = if is_needed || loaded.linked_rows().next().is_some() {
+            self.keeper.namespaces()?
+        } else {
+            loaded.common().policies.get(&own).into_iter().flat_map(QueueConfig::sharers).cloned().collect()
+        };
+        if others.is_empty() {
             return Ok(());
         }
-        let own = loaded.contents().queue.namespace.clone();
-        for namespace in self.keeper.namespaces()?.into_iter().filter(|namespace| *namespace != own) {
+        for namespace in others.into_iter().filter(|namespace| *namespace != own) {
             match self.keeper.load(&namespace) {
                 Ok(None) => {}
                 Ok(Some(other)) => {

@@ -1,6 +1,6 @@
 //! The error type shared by all stores.
 
-use crate::value::{JobId, State};
+use crate::value::{JobId, Namespace, State};
 
 /// The result of every fallible call of this crate and of the stores.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -96,7 +96,7 @@ pub enum Error {
         /// The underlying error message.
         why: String,
     },
-    /// A resource that the call needs is locked. Other calls are unaffected, and this one may be retried.
+    /// A resource that the call needs is locked or full. Other calls are unaffected, and this one may be retried.
     #[error("{place}: {why}")]
     Busy {
         /// File or address.
@@ -144,6 +144,9 @@ pub enum Error {
 /// Ends the message of an [`Error::Unavailable`] whose call may have taken effect.
 const OUTCOME_UNKNOWN: &str = "; the outcome is unknown";
 
+/// Begins the message of an [`Error::Busy`] for a full queue. Released remote commands could not read a new variant.
+const QUEUE_FULL: &str = "the queue is full";
+
 fn held_by(holder: Option<&str>) -> String {
     holder.map(|robot| format!(" by {robot:?}")).unwrap_or_default()
 }
@@ -177,6 +180,18 @@ impl Error {
     /// Whether a write may have been committed. A settle is safe to repeat, as is an enqueue with a deduplication key.
     pub fn is_outcome_unknown(&self) -> bool {
         matches!(self.root(), Self::Unavailable { why, .. } if why.ends_with(OUTCOME_UNKNOWN))
+    }
+
+    /// The error for an add to a queue whose backlog has reached its cap.
+    #[doc(hidden)]
+    pub fn queue_full(queue: &Namespace, max_backlog: u32) -> Self {
+        let why = format!("{QUEUE_FULL}: its unfinished jobs have reached the maxBacklog of {max_backlog}");
+        Self::Busy { place: queue.path(), why }
+    }
+
+    /// Whether nothing was added because the queue's backlog has reached its cap. The call may be retried later.
+    pub fn is_queue_full(&self) -> bool {
+        matches!(self.root(), Self::Busy { why, .. } if why.starts_with(QUEUE_FULL))
     }
 
     /// Creates an [`Error::Conflict`]: the current state does not allow the call.
@@ -286,7 +301,7 @@ impl Error {
         matches!(self.root(), Self::Unavailable { .. } | Self::Busy { .. } | Self::Misconfigured { .. })
     }
 
-    /// Whether a resource that the call needs is locked.
+    /// Whether a resource that the call needs is locked or full.
     pub fn is_busy(&self) -> bool {
         matches!(self.root(), Self::Busy { .. })
     }
@@ -302,6 +317,7 @@ impl Error {
             Self::NotFound { what: "queue", .. } => Some("`queues list` shows the existing queues".into()),
             Self::NotAdmitted { .. } => Some("replace this program with a newer release".into()),
             _ if self.is_outcome_unknown() => Some("a write may have been committed: check before repeating it; an add with --key and --unique, or a settle with --fence, is safe to repeat".into()),
+            _ if self.is_queue_full() => Some("nothing was added; try again when jobs have finished, or raise the cap with `queues set --max-backlog`".into()),
             Self::Unavailable { .. } | Self::Busy { .. } => Some("nothing was changed; try again".into()),
             Self::Invalid { .. }
             | Self::NotFound { .. }

@@ -28,7 +28,7 @@ impl Default for Format {
 
 impl Format {
     /// The format of this release.
-    pub const CURRENT: u32 = 10;
+    pub const CURRENT: u32 = 11;
     /// This release's format, and the oldest format that can run alongside it. A migration stops admitting older ones.
     #[doc(hidden)]
     pub const RELEASE: Self = Self::of(Self::CURRENT, 8);
@@ -46,6 +46,10 @@ impl Format {
     pub(crate) const GATES: u32 = 9;
     /// The first format with waits for any signal, and with tokens that follow their jobs.
     pub(crate) const WAITS: u32 = 9;
+    /// The first format with shared limits, windows, costs, holds and a cap on the backlog.
+    pub(crate) const QUOTAS: u32 = 11;
+    /// The first format with metadata and failure queues.
+    pub(crate) const METADATA: u32 = 11;
     /// The format assumed for ledgers of release 0.1, which record none.
     #[doc(hidden)]
     pub const UNRECORDED: Self = Self::of(2, 1);
@@ -125,6 +129,8 @@ pub type Feature = (&'static str, u32);
 
 /// Schedules that are stored in the ledger, so that any scheduler can fire them.
 pub const STORED_SCHEDULES: Feature = ("a stored schedule", Format::STORED_SCHEDULES);
+/// Schedules whose jobs have metadata or a cost.
+pub const SCHEDULE_ATTRIBUTES: Feature = ("a schedule with metadata or a cost", Format::METADATA);
 
 /// Robots that an operator pauses.
 pub const PAUSED_ROBOTS: Feature = ("pausing a robot", Format::GATES);

@@ -72,7 +72,7 @@ wire_structs! {
     OpenFailure { namespace, row, state, at, exception }
     LaneFilter { namespace, name, after, limit }
     LaneView { name, live, paused, pause, head }
-    LimitUsage { limit, partition, quota, holders, full, next_start_at }
+    LimitUsage { limit, partition, quota, holders, full, next_start_at, held_until, used }
 
     QueueFilter { namespace, activity }
     Overview { queues, pauses, activity, unreadable }
@@ -182,7 +182,14 @@ impl Wire for Attributes {
 
     fn decode(text: &str) -> Result<Self> {
         let given: Option<Self> = super::decode_by_serde(text)?;
-        Ok(Self { parent: None, depth: None, follower: None, handled: None, ..given.unwrap_or_default() })
+        Ok(Self {
+            parent: None,
+            depth: None,
+            follower: None,
+            handled: None,
+            failure: None,
+            ..given.unwrap_or_default()
+        })
     }
 
     fn dependencies(&self) -> usize {

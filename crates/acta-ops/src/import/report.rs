@@ -1,6 +1,6 @@
 //! Reports that were exported, edited and imported again. Rebuilds each row's payload with its types.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use acta::ops::Exported;
 use acta_core::{JobId, Json, Name};
@@ -40,12 +40,15 @@ pub(super) fn of_json(line: &str) -> Option<Reported> {
         name: Option<String>,
         after: Option<Vec<String>>,
         always: Option<bool>,
+        metadata: Option<BTreeMap<String, String>>,
+        cost: Option<u32>,
     }
-    let Line { id, finished_at, payload, key, dedup_key, lane, name, after, always, .. } =
+    let Line { id, finished_at, payload, key, dedup_key, lane, name, after, always, metadata, cost, .. } =
         serde_json::from_str(line).ok()?;
     let unique = (key.is_some() && key == dedup_key).then_some(true);
     let origin = exported(id.as_deref(), finished_at.as_deref()).ok()?;
-    Some((NewItem { payload: Some(payload), key, unique, lane, name, after, always, ..NewItem::default() }, origin))
+    let payload = Some(payload);
+    Some((NewItem { payload, name, lane, key, unique, after, always, metadata, cost, ..NewItem::default() }, origin))
 }
 
 /// Makes a row whose dependency is an earlier row wait for that row's job, which may be a copy.

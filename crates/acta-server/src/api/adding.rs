@@ -1,5 +1,9 @@
 //! Adding items, from JSON or from a file.
 
+use std::borrow::Cow;
+
+use acta_core::internal::bounded;
+use serde_json::value::RawValue;
 use std::sync::Arc;
 
 use acta::internal::grants::{Right, Scope};
@@ -140,7 +144,7 @@ async fn add(
     let (mut imported, mapping) = read(&app, &queue, intent, params, &upload, trace.into_defaults()).await?;
     let mut request = imported.request(intent.replace_failed);
     if let Some(key) = key {
-        let digest = sha256(sha256(&upload.bytes) + uri.query().unwrap_or_default());
+        let digest = sha256(sha256(without_metadata(&upload.bytes)) + uri.query().unwrap_or_default());
         request = request.idempotent(&format!("{} {key}", caller.name()), &digest);
     }
     let mut outcome = caller.session(&app, None)?.add(&namespace, request).await?;
@@ -154,6 +158,37 @@ async fn add(
     }
     outcome.warnings.splice(..0, imported.warnings);
     Ok(Json(outcome))
+}
+
+/// The part of a body that a repeated request must match. Metadata may differ, since it can hold the id of each request.
+fn without_metadata(body: &[u8]) -> Cow<'_, [u8]> {
+    #[derive(Deserialize)]
+    struct Body<'a> {
+        #[serde(borrow, deserialize_with = "bounded::list::<MAX_ENQUEUED, _, _>")]
+        items: Vec<Item<'a>>,
+    }
+    #[derive(Deserialize)]
+    struct Item<'a> {
+        #[serde(borrow)]
+        metadata: Option<&'a RawValue>,
+    }
+    let items = serde_json::from_slice::<Body<'_>>(body).map(|body| body.items).unwrap_or_default();
+    let (mut kept, mut rest) = (Vec::new(), body);
+    for value in items.iter().filter_map(|item| item.metadata).map(RawValue::get) {
+        let start = value.as_ptr().addr() - rest.as_ptr().addr();
+        let separator = rest[..start].iter().rposition(|byte| b",{".contains(byte)).unwrap_or(start);
+        let is_first_member = rest[separator] == b'{';
+        kept.extend_from_slice(&rest[..separator + usize::from(is_first_member)]);
+        rest = &rest[start + value.len()..];
+        if is_first_member {
+            rest = rest.strip_prefix(b",").unwrap_or(rest).trim_ascii_start();
+        }
+    }
+    if kept.is_empty() {
+        return Cow::Borrowed(body);
+    }
+    kept.extend_from_slice(rest);
+    Cow::Owned(kept)
 }
 
 async fn preview(

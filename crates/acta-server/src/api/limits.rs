@@ -1,7 +1,7 @@
 //! Concurrency and rate limits.
 
-use acta::ops::{LimitRequest, LimitView};
-use acta_core::Name;
+use acta::ops::{LimitRequest, LimitView, Limits};
+use acta_core::{Name, Namespace};
 use axum::extract::State;
 use axum::http::StatusCode;
 use serde::Deserialize;
@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 
 use super::route::{Route, route};
 use super::{List, OPERATOR, WithReason, list};
-use crate::app::AppState;
+use crate::app::{App, AppState};
 use crate::auth::{Access, Caller};
 use crate::extract::{Body, Params, Path, Queue};
 use crate::problem::{Problem, Reply};
@@ -25,6 +25,14 @@ pub(super) fn routes() -> Vec<Route> {
         route("DELETE Q/limits/{limit} deleteLimit", OPERATOR, remove, "Remove a limit")
             .query::<Removal>()
             .no_content("Removed."),
+        route(
+            "DELETE Q/limits/{limit}/hold resumeLimit",
+            OPERATOR,
+            resume,
+            "End the holds that handlers have put on a limit",
+        )
+        .query::<Removal>()
+        .no_content("Resumed."),
     ]
 }
 
@@ -37,6 +45,21 @@ async fn all(State(app): AppState, Queue(queue): Queue) -> Reply<List<LimitView>
     Ok(list(app.ledger.queue_at(&queue).limits().list().await?))
 }
 
+/// A queue's limits, if the caller may operate every queue that shares `limit` or is `joining` it.
+async fn permitted(
+    app: &App,
+    caller: &Caller,
+    (queue, limit): (&Namespace, &Name),
+    joining: &[Namespace],
+    reason: Option<String>,
+) -> Result<Limits, Problem> {
+    let limits = caller.acting(app, reason.as_deref())?.queue_at(queue).limits();
+    for sharer in limits.sharers(limit.as_str(), joining).await? {
+        caller.rights().require_sharer(&sharer)?;
+    }
+    Ok(limits)
+}
+
 async fn set(
     app: AppState,
     caller: Caller,
@@ -45,17 +68,25 @@ async fn set(
     params: Params,
     Body(request): Body<LimitRequest>,
 ) -> Reply<List<LimitView>> {
-    let ledger = caller.acting(&app, params.parse::<WithReason>()?.reason.as_deref())?;
-    ledger.queue_at(&queue.0).limits().update(limit.as_str(), request).await?;
+    let (reason, joining) = (params.parse::<WithReason>()?.reason, request.shared_with.clone().unwrap_or_default());
+    permitted(&app, &caller, (&queue.0, &limit), &joining, reason).await?.update(limit.as_str(), request).await?;
     all(app, queue).await
 }
 
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Removal {
-    /// Remove only this partition's own numbers.
+    /// Only this partition's own numbers, or its hold.
     partition: Option<String>,
     reason: Option<String>,
+}
+
+impl Removal {
+    fn of(uri: &axum::http::Uri) -> Result<Self, Problem> {
+        // An empty value counts here: it names the partition of the jobs without one.
+        serde_urlencoded::from_str(uri.query().unwrap_or_default())
+            .map_err(|error| Problem::invalid("query", error.to_string()))
+    }
 }
 
 async fn remove(
@@ -65,14 +96,19 @@ async fn remove(
     Path(Named { limit }): Path<Named>,
     uri: axum::http::Uri,
 ) -> Result<StatusCode, Problem> {
-    // An empty value counts here: it names the shared partition.
-    let Removal { partition, reason } = serde_urlencoded::from_str(uri.query().unwrap_or_default())
-        .map_err(|error| Problem::invalid("query", error.to_string()))?;
-    caller
-        .acting(&app, reason.as_deref())?
-        .queue_at(&queue)
-        .limits()
-        .remove(limit.as_str(), partition.as_deref())
-        .await?;
+    let Removal { partition, reason } = Removal::of(&uri)?;
+    permitted(&app, &caller, (&queue, &limit), &[], reason).await?.remove(limit.as_str(), partition.as_deref()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn resume(
+    State(app): AppState,
+    caller: Caller,
+    Queue(queue): Queue,
+    Path(Named { limit }): Path<Named>,
+    uri: axum::http::Uri,
+) -> Result<StatusCode, Problem> {
+    let Removal { partition, reason } = Removal::of(&uri)?;
+    permitted(&app, &caller, (&queue, &limit), &[], reason).await?.resume(limit.as_str(), partition.as_deref()).await?;
     Ok(StatusCode::NO_CONTENT)
 }

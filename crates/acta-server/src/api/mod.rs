@@ -12,6 +12,7 @@ mod monitoring;
 mod openapi;
 mod outbox;
 mod queues;
+mod reports;
 mod robots;
 pub(crate) mod route;
 mod schedules;
@@ -37,7 +38,7 @@ const JSONL: &str = "application/x-ndjson";
 fn sections() -> [(&'static str, Vec<Route>); 14] {
     [
         ("Adding items", adding::routes()),
-        ("Robots", robots::routes()),
+        ("Robots", robots::routes().into_iter().chain(reports::routes()).collect()),
         ("Jobs", jobs::routes()),
         ("Job actions", actions::routes()),
         ("Workflows", workflows::routes()),

@@ -1,10 +1,10 @@
-//! What robots do: claim, heartbeat, report and settle.
+//! What robots do: claim, heartbeat and settle.
 
 use acta::internal::grants::{Right, Scope};
 use acta::ops::{self, Claims, JobView, Renewal};
 use acta_core::policy::MAX_PER_CALL;
 use acta_core::stats::{Presence, WorkerInfo};
-use acta_core::store::{Beat, ClaimOutcome, JobUpdate, Settlement};
+use acta_core::store::{Beat, ClaimOutcome, Settlement};
 use acta_core::{Error, JobId, Label, Name, Namespace, Span, Timestamp};
 use acta_ops::settlement::SettlementInput;
 use axum::Json;
@@ -16,17 +16,18 @@ use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
 use super::route::{Route, route};
-use crate::app::{App, AppState};
+use crate::app::AppState;
 use crate::auth::claimant;
 use crate::auth::{Access, Caller};
-use crate::extract::{Body, IdempotencyKey, Job, Queue};
+use crate::extract::{Body, IdempotencyKey, Queue};
 use crate::polls;
 use crate::problem::{Problem, Reply};
 
+pub(super) const ROBOT: Access = Access::Queue(Right::Consume);
 const MAX_NAMES: usize = 1_000;
+const MAX_QUEUES: usize = 100;
 
 pub(super) fn routes() -> Vec<Route> {
-    const ROBOT: Access = Access::Queue(Right::Consume);
     const KEY: &str = "A repeated claim with the same key returns the items that the robot still holds from the first.";
     vec![
         route("POST Q/claim claimItems", ROBOT, claim, "Claim items, optionally waiting for one")
@@ -41,6 +42,11 @@ pub(super) fn routes() -> Vec<Route> {
                 ("Acta-Suspended", "A pause or a suspension that binds this robot. May be repeated."),
                 ("Acta-Other-Queues", "The queues that have the name of this missing one."),
             ]),
+        route("POST /claim claimFromQueues", ROBOT, claim_first, "Claim items from the first of several queues that has any")
+            .header("Idempotency-Key", KEY)
+            .body::<QueuesClaimRequest>()
+            .returns::<ClaimedFromQueue>()
+            .no_content("Nothing to claim."),
         route("POST Q/settle settleItems", ROBOT, settle, "Settle items in one write, and optionally claim the next")
             .header("Idempotency-Key", KEY)
             .body::<SettleRequest>()
@@ -49,16 +55,9 @@ pub(super) fn routes() -> Vec<Route> {
             .header("Acta-Stuck-Handlers", "How many of the worker's handlers have not stopped after their timeout.")
             .body::<HeartbeatRequest>()
             .returns::<Renewed>(),
-        route("POST /jobs/{id}/start startJob", ROBOT, start, "Mark a claimed job as started")
-            .body::<Start>()
+        route("POST Q/on-failure reportFailures", ROBOT, on_failure, "Have final failures add jobs to the queue NAME.on-failure")
+            .body::<OnFailureRequest>()
             .no_content("Recorded."),
-        route("POST /jobs/{id}/progress setProgress", ROBOT, progress, "Set a job's progress text")
-            .body::<TextReport>()
-            .no_content("Recorded."),
-        route("POST /jobs/{id}/steps saveStep", ROBOT, step, "Save a step's result; the first one under a name stays")
-            .body::<StepReport>()
-            .no_content("Recorded."),
-        route("POST /jobs/{id}/logs appendLog", ROBOT, log, "Append to a job's log").body::<TextReport>().no_content("Recorded."),
     ]
 }
 
@@ -128,7 +127,7 @@ async fn claim(
     let claims = app.ledger.queue_at(&queue).claims();
     let mut claim = request.into_claim(&claims, robot, key)?;
     claim.explain = true;
-    let outcome = polls::claim(&app, &caller, &queue, claim.clone(), wait).await?;
+    let (_, outcome) = polls::claim(&app, &caller, &[(queue.clone(), claim.clone())], wait).await?;
     let ClaimOutcome::Nothing(empty) = outcome else { return Ok(super::list(items(&queue, outcome)).into_response()) };
     // There is no reason when other robots were claiming the remaining jobs at that moment.
     let reason = serde_json::json!(empty.map(|empty| empty.why)).as_str().unwrap_or("leased").to_owned();
@@ -143,6 +142,83 @@ async fn claim(
     let causes = limits.chain(suspensions).map(|(name, text)| (name, printable(text)));
     Ok((StatusCode::NO_CONTENT, [("acta-reason", reason)], next_at, others, axum::response::AppendHeaders(causes), ())
         .into_response())
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct QueuesClaimRequest {
+    robot: Label,
+    /// Tried in order.
+    #[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_QUEUES, _, _>")]
+    #[schema(min_items = 1, max_items = 100)]
+    queues: Vec<QueueClaim>,
+    lease: Option<Span>,
+    /// How long to wait for a job, up to 60s.
+    wait: Option<Span>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct QueueClaim {
+    queue: Namespace,
+    /// Only jobs with these names. Any job by default.
+    names: Option<Names>,
+    /// 1 by default.
+    #[schema(minimum = 1, maximum = 10_000)]
+    count: Option<usize>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ClaimedFromQueue {
+    /// The qualified name, such as `jobs/mail`.
+    queue: String,
+    #[schema(value_type = Vec<ClaimedItem>)]
+    items: Vec<JobView>,
+}
+
+async fn claim_first(
+    State(app): AppState,
+    caller: Caller,
+    IdempotencyKey(key): IdempotencyKey,
+    Body(request): Body<QueuesClaimRequest>,
+) -> Result<Response, Problem> {
+    let (robot, wait, mut asked) = (caller.robot(request.robot)?, polls::checked_wait(request.wait)?, Vec::new());
+    for (index, QueueClaim { queue, names, count }) in request.queues.into_iter().enumerate() {
+        let one = ClaimRequest { robot: None, count, lease: request.lease, names, wait: None };
+        let claim = one.into_claim(&app.ledger.queue_at(&queue).claims(), robot.clone(), key.clone());
+        let mut claim = caller.require_queue(&queue).and(claim).map_err(|problem| problem.within("queues", index))?;
+        // The reason says when to look again.
+        claim.explain = !wait.is_zero();
+        asked.push((queue, claim));
+    }
+    if asked.is_empty() {
+        return Err(Problem::invalid("queues", "list at least one queue"));
+    }
+    Ok(match polls::claim(&app, &caller, &asked, wait).await? {
+        (_, ClaimOutcome::Nothing(_)) => StatusCode::NO_CONTENT.into_response(),
+        (index, outcome) => {
+            let (queue, _) = &asked[index];
+            Json(ClaimedFromQueue { queue: queue.path(), items: items(queue, outcome) }).into_response()
+        }
+    })
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct OnFailureRequest {
+    /// Only for jobs with these names. For all jobs by default.
+    names: Option<Names>,
+}
+
+async fn on_failure(
+    app: AppState,
+    caller: Caller,
+    Queue(queue): Queue,
+    Body(request): Body<OnFailureRequest>,
+) -> Result<StatusCode, Problem> {
+    let names = request.names.map(|names| names.0);
+    caller.acting(&app, None)?.queue_at(&queue).report_failures(names.as_deref()).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -325,85 +401,4 @@ async fn heartbeat(
     };
     let results = request.items.iter().zip(results).map(|(item, result)| ItemResult::of(&item.id, result.map(renewed)));
     Ok(Json(Renewed { results: results.collect() }))
-}
-
-#[derive(Deserialize, ToSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct Start {
-    robot: Label,
-    fence: u64,
-}
-
-#[derive(Deserialize, ToSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct TextReport {
-    robot: Label,
-    fence: u64,
-    text: String,
-}
-
-#[derive(Deserialize, ToSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct StepReport {
-    robot: Label,
-    fence: u64,
-    name: Label,
-    value: acta_core::Json,
-}
-
-async fn report(
-    app: &App,
-    found: &JobView,
-    robot: &Label,
-    fence: u64,
-    update: JobUpdate,
-) -> Result<StatusCode, Problem> {
-    app.ledger.queue_at(&found.namespace).claims().report(found.id(), claimant(robot, fence), update).await?;
-    Ok(StatusCode::NO_CONTENT)
-}
-
-async fn start(
-    State(app): AppState,
-    caller: Caller,
-    Job(found): Job,
-    Body(body): Body<Start>,
-) -> Result<StatusCode, Problem> {
-    report(&app, &found, &caller.robot(body.robot)?, body.fence, JobUpdate::Started).await
-}
-
-async fn progress(
-    State(app): AppState,
-    caller: Caller,
-    Job(found): Job,
-    Body(body): Body<TextReport>,
-) -> Result<StatusCode, Problem> {
-    report(&app, &found, &caller.robot(body.robot)?, body.fence, JobUpdate::Progress(body.text)).await
-}
-
-async fn step(
-    State(app): AppState,
-    caller: Caller,
-    Job(found): Job,
-    Body(body): Body<StepReport>,
-) -> Result<StatusCode, Problem> {
-    report(
-        &app,
-        &found,
-        &caller.robot(body.robot)?,
-        body.fence,
-        JobUpdate::Step { name: body.name.to_string(), value: body.value },
-    )
-    .await
-}
-
-/// Appends to a job's log. The latest claim may do so even after it has settled.
-async fn log(
-    State(app): AppState,
-    caller: Caller,
-    Job(found): Job,
-    Body(body): Body<TextReport>,
-) -> Result<StatusCode, Problem> {
-    let claimant = claimant(&caller.robot(body.robot)?, body.fence);
-    app.ledger.queue_at(&found.namespace).claims().append_log(found.id(), &claimant, body.text).await?;
-    Ok(StatusCode::NO_CONTENT)
 }

@@ -120,6 +120,8 @@ impl JobPage {
             "lease": identity.lease,
             "backoff": identity.backoff,
             "timeout": identity.attributes().timeout,
+            "metadata": identity.attributes().metadata,
+            "cost": identity.attributes().cost,
             "scheduledAt": identity.scheduled_at(),
         })
     }

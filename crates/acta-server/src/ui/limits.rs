@@ -36,14 +36,10 @@ pub(super) fn rows(view: &LimitView) -> Vec<Row<'_>> {
 }
 
 impl Row<'_> {
-    pub(super) fn numbers(&self) -> String {
-        let quota = self.quota.unwrap_or_default();
-        let parts = [
-            quota.concurrency.map(|jobs| format!("{jobs} at once")),
-            quota.rate.map(|rate| format!("rate {rate}")),
-            quota.burst.map(|starts| format!("burst {starts}")),
-        ];
-        parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    /// What each window has counted, such as `17 of 100/1d`.
+    pub(super) fn used(&self) -> Vec<String> {
+        let windows = self.usage.into_iter().flat_map(|usage| usage.used.iter().zip(usage.quota.windows.rates()));
+        windows.map(|(used, window)| format!("{used} of {window}")).collect()
     }
 
     pub(super) fn slots(&self) -> Option<u32> {
@@ -52,11 +48,11 @@ impl Row<'_> {
 
     /// The initial values of the edit dialog.
     pub(super) fn form_values(&self) -> Value {
-        let (Limit { name, job, by, .. }, Quota { concurrency, rate, burst, .. }) =
+        let (Limit { name, job, by, .. }, Quota { concurrency, rate, burst, windows, .. }) =
             (self.limit, self.quota.unwrap_or_default());
         json!({
             "limit": name, "job": job, "by": by, "partition": self.partition,
-            "concurrency": concurrency, "rate": rate, "burst": burst,
+            "concurrency": concurrency, "rate": rate, "burst": burst, "windows": windows,
         })
     }
 }

@@ -66,7 +66,7 @@ fn setting(label: &'static str, field: &'static str, value: Option<impl ToString
 }
 
 impl QueuePage {
-    fn settings(&self) -> [Setting; 16] {
+    fn settings(&self) -> [Setting; 17] {
         let (config, family) = (&self.queue.settings, self.namespace.family());
         let number = |setting| Setting { input: "number", ..setting };
         let delays = |backoff| match backoff {
@@ -95,6 +95,7 @@ impl QueuePage {
                 (!config.fair_weights.is_empty()).then(|| json!(config.fair_weights)),
                 &"1 each",
             ),
+            number(setting("Max backlog", "maxBacklog", config.max_backlog, &"none")),
             number(setting("Breaker", "breaker", config.breaker, &"off")),
             setting("Alert on run time", "alertRunTime", config.alert_run_time, &Span::of(Alert::RUN_TIME)),
             setting("Alert on wait time", "alertWaitTime", config.alert_wait_time, &Span::of(Alert::WAIT_TIME)),

@@ -135,7 +135,7 @@ impl Connections {
         let mut budget = self.capacity.lock_budget(call);
         loop {
             let error = match attempt(client, budget.timeout_ms()).await {
-                Err(error) if error.is_busy() => error,
+                Err(error) if error.is_busy() && !error.is_queue_full() => error,
                 result => return result,
             };
             if !budget.pause().await {

@@ -23,7 +23,9 @@ struct Refused {
 const REFUSED: &str = "ACTA";
 
 /// The fields that `acta._refuse_link` can reject.
-const LINK_FIELDS: [&str; 11] = [
+const LINK_FIELDS: [&str; 13] = [
+    "metadata",
+    "cost",
     "attachments",
     "after",
     "always",
@@ -135,6 +137,10 @@ fn refused(place: String, family: Option<Family>, refusal: &Refused, message: &s
                 _ => Error::Unavailable { place, why: message.into() },
             };
         }
+        "full" => match (refusal.given.parse(), refusal.existing.parse()) {
+            (Ok(queue), Ok(cap)) => Error::queue_full(&queue, cap),
+            _ => Error::Busy { place, why: message.into() },
+        },
         "format" => return Error::not_admitted(place, refusal.given.parse().unwrap_or(u32::MAX)),
         "unfinalized" | "reused" => Error::conflict(message),
         "link" => {
@@ -158,6 +164,7 @@ fn validation_error(family: Option<Family>, refusal: &Refused) -> Option<Error> 
     match refusal.what.as_str() {
         "priority" => check_priority(family?, u8::try_from(number).unwrap_or(u8::MAX)).err(),
         "maxAttempts" => check_budget(u32::try_from(number).ok()).err(),
+        "cost" => Some(Error::invalid("cost", &refusal.given, &refusal.existing)),
         "lease" => check_lease(Some(Span::from_millis(number))).err(),
         _ => None,
     }

@@ -1,11 +1,15 @@
-//! The reads of limit state that explanations need. Claims use the SQL functions.
+//! The limit state that explanations and holds need. Claims use the SQL functions.
 
-use acta_core::{JobId, JobState, Name, QueueConfig, Result, Timestamp};
+use std::collections::BTreeMap;
+
+use acta_core::limit::Throttle;
+use acta_core::{Clock, JobId, JobState, Name, Namespace, QueueConfig, Result, Timestamp};
 use tokio_postgres::Row;
 
 use super::codec::{self, get};
 use super::rows::{PgRows, most};
-use super::session::{params, statement};
+use super::session::{Session, params, statement};
+use super::transaction::{existing, with_rules};
 
 pub(super) fn slots(rows: &PgRows<'_>) -> Result<Vec<(JobId, Option<String>)>> {
     let slots = rows.session.all(statement!("slots"), params![rows.ns => INT4])?;
@@ -45,4 +49,25 @@ pub(super) fn parked(
         Ok((row, state, get(job, job.len() - 1)?))
     };
     rows.session.all(statement!("parked"), params)?.iter().map(decode).collect()
+}
+
+pub(super) fn save_throttles(rows: &PgRows<'_>, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
+    for (key, Throttle { until_us, interval_us, .. }) in throttles {
+        let params = params![rows.ns => INT4, key => TEXT, until_us => INT8, interval_us => INT8];
+        rows.session.all(statement!("save_throttle"), params)?;
+    }
+    rows.session.execute(statement!("remove_throttles"), params![rows.ns => INT4, now_us => INT8]).map(drop)
+}
+
+pub(super) fn hold(
+    session: &Session,
+    clock: Option<&dyn Clock>,
+    queue: &Namespace,
+    key: &str,
+    until: Option<Timestamp>,
+) -> Result<()> {
+    session.all(statement!("begin"), &[])?;
+    let (ns, _) = existing(queue, session.namespace(queue)?)?;
+    session.all(statement!("lock_claims"), params![ns => INT4])?;
+    existing(queue, with_rules(session, clock, queue, |rules| rules.hold_limit(key, until))?)
 }

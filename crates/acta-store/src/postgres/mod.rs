@@ -387,6 +387,11 @@ impl Store for PostgresStore {
         Ok(self.query(&namespace, |rules| rules.limit_usage()).await?.unwrap_or_default())
     }
 
+    async fn hold_limit(&self, namespace: Namespace, key: String, until: Option<Timestamp>) -> Result<()> {
+        let clock = self.clock.clone();
+        self.write(move |session| limits::hold(session, clock.as_deref(), &namespace, &key, until)).await
+    }
+
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
         let attempts = admin::Attempts::default();
         self.write(move |session| admin::delete_queue(session, &attempts, &namespace, force)).await

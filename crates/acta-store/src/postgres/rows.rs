@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use acta_core::history::Entry;
+use acta_core::internal::LimitState;
 use acta_core::job::{LaneNumber, Tally};
 use acta_core::limit::Throttle;
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
@@ -175,6 +176,19 @@ impl Rows for PgRows<'_> {
     fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
         let rows = self.session.all(statement!("throttles"), params![self.ns => INT4, now_us => INT8])?;
         rows.iter().map(|row| Ok((get(row, 0)?, Throttle::new(get(row, 1)?, get(row, 2)?)))).collect()
+    }
+
+    fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
+        limits::save_throttles(self, throttles, now_us)
+    }
+
+    fn limit_state_of(&mut self, other: &acta_core::Namespace, now_us: i64) -> Result<LimitState> {
+        let Some((ns, queue)) = self.session.namespace(other)? else { return Ok(LimitState::default()) };
+        LimitState::read(
+            &mut PgRows::new(self.session, ns, queue, self.now),
+            self.session.policy(other)?.into(),
+            now_us,
+        )
     }
 
     fn policy(&mut self) -> Result<QueueConfig> {

@@ -48,7 +48,7 @@ use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
 use acta_core::{
     Attachment, AttachmentId, Changes, Clock, Error, Format, Identity, JobId, Json, Label, Namespace, Result, Rules,
-    Seeded, Store, SystemClock,
+    Seeded, Store, SystemClock, Timestamp,
 };
 use async_trait::async_trait;
 
@@ -409,6 +409,10 @@ impl Store for SqliteStore {
         self.reader
             .run(move |session| Ok(session.rules(&namespace, |rules| rules.limit_usage())?.unwrap_or_default()))
             .await
+    }
+
+    async fn hold_limit(&self, namespace: Namespace, key: String, until: Option<Timestamp>) -> Result<()> {
+        self.change(namespace, move |rules| rules.hold_limit(&key, until)).await
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {

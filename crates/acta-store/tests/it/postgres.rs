@@ -31,3 +31,8 @@ fn random_operations_with_a_breaker_agree_with_the_model() {
 fn random_operations_on_workflows_agree_with_the_model_and_end() {
     acta_testkit::model::compare_workflows(&[common::postgres], acta_testkit::scaled(12, 300), 40);
 }
+
+#[test]
+fn random_operations_under_shared_limits_agree_with_the_model() {
+    acta_testkit::model::compare_quotas(&[common::postgres], acta_testkit::scaled(3, 100), 60);
+}

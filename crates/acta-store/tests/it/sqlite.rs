@@ -31,3 +31,8 @@ fn random_operations_with_a_breaker_agree_with_the_model() {
 fn random_operations_on_workflows_agree_with_the_model_and_end() {
     acta_testkit::model::compare_workflows(&[common::sqlite], acta_testkit::scaled(60, 3_000), 40);
 }
+
+#[test]
+fn random_operations_under_shared_limits_agree_with_the_model() {
+    acta_testkit::model::compare_quotas(&[common::sqlite], acta_testkit::scaled(8, 300), 60);
+}

@@ -18,6 +18,8 @@ pub mod leases;
 pub mod limiting;
 pub mod operating;
 pub mod ordering;
+pub mod passing_on;
+pub mod quotas;
 pub mod reasons;
 pub mod retaining;
 pub mod settling;
@@ -144,6 +146,19 @@ macro_rules! conformance {
                 the_oldest_ready_jobs_of_several_queues_are_read_at_once,
                 every_queue_with_work_is_due,
                 a_traced_claim_on_a_missing_queue_ends,
+            ],
+            passing_on: [
+                children_inherit_metadata,
+                every_kind_of_final_failure_leaves_a_notice,
+            ],
+            quotas: [
+                no_span_has_more_starts_than_its_window,
+                a_costly_job_waits_for_its_units,
+                units_are_saved_only_for_a_job_that_is_asked_for,
+                a_cost_that_never_fits_is_refused,
+                queues_count_against_the_limit_that_they_share,
+                a_hold_stops_one_partition_in_every_queue,
+                a_full_queue_refuses_only_new_jobs,
             ],
             limiting: [
                 a_rate_allows_its_burst_and_then_spaces_the_starts,
@@ -354,6 +369,8 @@ mod tests {
             include_str!("keys.rs"),
             include_str!("edges.rs"),
             include_str!("limiting.rs"),
+            include_str!("passing_on.rs"),
+            include_str!("quotas.rs"),
             include_str!("leases.rs"),
             include_str!("operating.rs"),
             include_str!("ordering.rs"),

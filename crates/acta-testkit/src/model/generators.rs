@@ -22,6 +22,12 @@ pub enum Step {
     Add(usize, Vec<(JobShape, u8)>),
     /// Restarts, marks or signals a job.
     Amend(usize, Pick, u8),
+    /// Replaces the limits that two queues share.
+    Quotas(u8),
+    /// Adds jobs that have costs.
+    AddCostly(usize, Vec<(JobShape, u32)>),
+    /// Holds the partition with this limit key, or ends its hold.
+    HoldLimit(usize, &'static str, Option<i8>),
     /// Adds jobs that have dependencies.
     Link(usize, Vec<LinkedShape>),
     /// A job of the first queue spawns children in the second.
@@ -203,6 +209,33 @@ pub(super) fn breaker_steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
         let start = vec![Step::Controls(path, bits | 6), Step::Enqueue(path, jobs)];
         prop::collection::vec(step, most / 2..most).prop_map(move |steps| [start.clone(), steps].concat())
     })
+}
+
+/// Sequences on two queues that share limits, whose jobs have costs.
+pub(super) fn quota_steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
+    let path = || 1..PATHS.len();
+    let valid = job_shape().prop_map(|job| JobShape {
+        priority: job.priority.map(|priority| priority % 100),
+        lane: job.lane.filter(|lane| *lane == 0),
+        max_attempts: None,
+        lease: Some(3),
+        ..job
+    });
+    let jobs = prop::collection::vec((valid, 0..5_u32), 1..5);
+    // PostgreSQL undoes a claim that expected another job, and with it the saving up for a costly one.
+    let claim = claim_shape().prop_map(|claim| ClaimShape { expect: None, ..claim });
+    let (outcomes, keys) = (prop::collection::vec(outcome_shape(), 0..4), &["all:", "each:0", "each:1"][..]);
+    let step = prop_oneof![
+        8 => (path(), jobs).prop_map(|(path, jobs)| Step::AddCostly(path, jobs)),
+        20 => (path(), claim, outcomes).prop_map(|(path, claim, outcomes)| Step::Work(path, claim, outcomes)),
+        8 => (0..4_000_u32).prop_map(Step::Pass),
+        2 => (path(), prop::sample::select(keys), prop::option::weighted(0.7, -2..12_i8))
+            .prop_map(|(path, key, until)| Step::HoldLimit(path, key, until)),
+        2 => (path(), any::<Pick>(), 0..9_u8).prop_map(|(path, pick, action)| Step::Operate(path, vec![pick], action, 0)),
+        1 => any::<u8>().prop_map(Step::Quotas),
+    ];
+    (any::<u8>(), prop::collection::vec(step, most / 2..most))
+        .prop_map(|(bits, steps)| [vec![Step::Quotas(bits)], steps].concat())
 }
 
 pub(super) fn workflow_steps(most: usize) -> impl Strategy<Value = Vec<Step>> {

@@ -32,7 +32,7 @@ impl Ledger {
         transaction: &Transaction<'_>,
         jobs: impl IntoIterator<Item = &'j J>,
     ) -> Result<(Vec<Enqueued>, Wake)> {
-        self.blocking_add_in::<J>(transaction, new_jobs(self.traceparent().as_ref(), jobs)?)
+        self.blocking_add_in::<J>(transaction, new_jobs(&self.stack, jobs)?)
     }
 
     /// Completes a handler's job in an open transaction on the ledger's SQLite file, so that the job succeeds if and

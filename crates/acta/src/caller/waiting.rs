@@ -33,7 +33,7 @@ impl Ledger {
         caller: &mut C,
         jobs: impl IntoIterator<Item = &'j J>,
     ) -> Result<(Vec<Enqueued>, Wake)> {
-        self.add_in::<J, C>(caller, new_jobs(self.traceparent().as_ref(), jobs)?).await
+        self.add_in::<J, C>(caller, new_jobs(&self.stack, jobs)?).await
     }
 
     /// Completes a handler's job in the caller's open transaction, so the job succeeds if and only if that commits.

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use acta_core::internal::failure_queue;
 use acta_core::{Error, Namespace, Result};
 use serde::{Deserialize, Serialize};
 
@@ -66,11 +67,15 @@ pub enum Scope<'q> {
 }
 
 impl Scope<'_> {
-    /// Whether a right on these queues is enough. An empty list stands for the whole ledger.
-    pub(crate) fn is_within(self, queues: &[Namespace]) -> bool {
+    /// Whether a right on these queues is enough. An empty list stands for the whole ledger. Every right but that
+    /// to add covers the failure queues too.
+    pub(crate) fn is_within(self, right: Right, queues: &[Namespace]) -> bool {
         match self {
             Self::SomeQueue => true,
-            Self::Queue(queue) => queues.is_empty() || queues.contains(queue),
+            Self::Queue(queue) if queues.is_empty() || queues.contains(queue) => true,
+            Self::Queue(queue) => {
+                right != Right::Add && failure_queue::source(queue).is_some_and(|source| queues.contains(&source))
+            }
             Self::AllQueues | Self::Ledger => queues.is_empty(),
         }
     }

@@ -37,6 +37,11 @@ impl<'t> Rights<'t> {
         self.require_on(right, scope, " on this queue")
     }
 
+    /// A change to a shared limit affects all its queues.
+    pub fn require_sharer(self, queue: &Namespace) -> Result<()> {
+        self.require_on(Right::Operate, Scope::Queue(queue), " on a queue that shares the limit")
+    }
+
     /// `queue` describes the scope's queue for the error without naming it, because the caller may not know the name.
     fn require_on(self, right: Right, scope: Scope<'_>, queue: &str) -> Result<()> {
         let (place, condition) = match scope {

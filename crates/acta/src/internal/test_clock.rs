@@ -31,6 +31,7 @@ pub async fn catch_up(ledger: &Ledger) -> Result<Option<Timestamp>> {
         ledger.store().recover(queue?).await?;
     }
     ledger.follow_links().await?;
+    ledger.deliver_failures(None, std::time::Duration::from_secs(1)).await?;
     let stored = ledger.schedules().await?.into_iter().filter(|status| status.stored_by.is_some() && !status.paused);
     Ok(stored.filter_map(|status| status.next_at).min())
 }

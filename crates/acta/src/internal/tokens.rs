@@ -73,15 +73,20 @@ pub struct Token {
 impl Token {
     pub fn allows(&self, right: Right, scope: Scope<'_>) -> bool {
         let by_role = |role: &Role| role.right().includes(right) || (right == Right::Read && scope != Scope::Ledger);
-        (scope.is_within(&self.queues) && self.roles.iter().any(by_role))
-            || self.grants.iter().any(|grant| grant.right.includes(right) && scope.is_within(grant.queue.as_slice()))
+        (scope.is_within(right, &self.queues) && self.roles.iter().any(by_role))
+            || self
+                .grants
+                .iter()
+                .any(|grant| grant.right.includes(right) && scope.is_within(right, grant.queue.as_slice()))
     }
 
     /// The queues on which the token has a right; `None` means all queues.
     pub fn queues_with(&self, right: Right) -> Option<Vec<Namespace>> {
         let named = self.queues.iter().chain(self.grants.iter().flat_map(|grant| &grant.queue));
+        let named =
+            named.flat_map(|queue| [Ok(queue.clone()), acta_core::internal::failure_queue::of(queue)]).flatten();
         (!self.allows(right, Scope::AllQueues))
-            .then(|| named.filter(|queue| self.allows(right, Scope::Queue(queue))).cloned().collect())
+            .then(|| named.filter(|queue| self.allows(right, Scope::Queue(queue))).collect())
     }
 
     pub fn is_expired(&self, now: Timestamp) -> bool {

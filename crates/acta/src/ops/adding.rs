@@ -5,6 +5,7 @@ use acta_core::{Error, JobId, Label, Namespace, QueueConfig, Result, State, rule
 use serde::Serialize;
 
 use super::{Exported, Queue, Session};
+use crate::Middleware as _;
 use crate::internal::grants::Right;
 
 /// The most keys to check for warnings.
@@ -103,8 +104,10 @@ impl Queue {
     }
 
     pub(super) async fn add_new(&self, AddRequest { mut jobs, key_and_digest, .. }: AddRequest) -> Result<AddOutcome> {
-        let (store, trace) = (self.ledger.store(), self.ledger.traceparent());
-        jobs.iter_mut().filter(|job| job.traceparent.is_none()).for_each(|job| job.traceparent.clone_from(&trace));
+        for (index, job) in jobs.iter_mut().enumerate() {
+            self.ledger.stack.enqueue(&self.namespace, job).map_err(|error| error.at(index))?;
+        }
+        let store = self.ledger.store();
         let config = store.policies(vec![self.namespace.clone()]).await?.pop().unwrap_or_default();
         let keys: Vec<_> = jobs.iter().map(|job| Some(config.complete(job).dedup.as_ref()?.key.clone())).collect();
         let replacing: Vec<_> = jobs.iter().map(|job| job.attributes.replaces()).collect();

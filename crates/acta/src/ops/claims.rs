@@ -117,6 +117,7 @@ impl Claims {
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimOutcome)> {
         let (store, claim) = (self.0.ledger.store(), request.on(&self.0.namespace));
         claim.check()?;
+        self.0.ledger.fill_failure_queue(&self.0.namespace).await;
         let _followers = self.0.ledger.followers().take(&self.0.namespace, &settlements);
         let (settled, answer) = match &request.idempotency_key {
             Some(key) => return self.exchange_once(settlements, &claim, key).await,

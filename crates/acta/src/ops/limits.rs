@@ -1,7 +1,9 @@
 //! The concurrency and rate limits of a queue.
 
-use acta_core::internal::has_value_at;
-use acta_core::limit::{Limit, LimitUsage, Quota, Rate};
+use std::collections::BTreeSet;
+
+use acta_core::internal::{bounded, has_value_at};
+use acta_core::limit::{Limit, LimitUsage, MAX_SHARERS, Quota, Rate, Windows};
 use acta_core::{Error, Name, Namespace, Result};
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +35,11 @@ pub struct LimitRequest {
     pub rate: Option<Rate>,
     /// How many starts may happen together after an idle time.
     pub burst: Option<u32>,
+    /// The most starts within any span of these lengths, such as `10000/1d`.
+    pub windows: Option<Windows>,
+    /// Further queues whose jobs count against the same quota. One leaves when the limit is removed from it.
+    #[serde(default, deserialize_with = "bounded::optional_list::<MAX_SHARERS, _, _>")]
+    pub shared_with: Option<Vec<Namespace>>,
 }
 
 /// A limit and its use.
@@ -102,13 +109,10 @@ impl Limits {
         self.0.ledger.store().limit_usage(self.0.namespace.clone()).await
     }
 
-    /// Adds a limit, or replaces the one of the same name with all its partitions.
+    /// Adds a limit, or replaces the one of the same name with all its partitions, in every queue that shares it.
     pub async fn set(&self, limit: Limit) -> Result<()> {
-        self.change(|limits| {
-            match find(limits, limit.name.as_str()) {
-                Ok(existing) => existing.clone_from(&limit),
-                Err(_) => limits.push(limit.clone()),
-            }
+        self.change(limit.name.as_str(), &limit.shared_with, |limits| {
+            put(limits, limit.clone());
             Ok(())
         })
         .await
@@ -117,14 +121,15 @@ impl Limits {
     /// Adds or changes a limit. Its partitions keep their own quotas unless the pointer changes.
     pub async fn update(&self, name: &str, request: LimitRequest) -> Result<()> {
         let quota = Quota::default().concurrency(request.concurrency).rate(request.rate).burst(request.burst);
-        self.change(|limits| {
+        let quota = quota.windows(request.windows.unwrap_or_default());
+        self.change(name, request.shared_with.as_deref().unwrap_or_default(), |limits| {
             if request.partition.is_none() && find(limits, name).is_err() {
                 limits.push(Limit::new(name, quota)?);
             }
             let limit = find(limits, name)?;
             if let Some(value) = &request.partition {
                 if request.job.is_some() || request.by.is_some() || quota == Quota::default() {
-                    let why = "takes a concurrency, rate or burst, and no job or pointer";
+                    let why = "takes a concurrency, rate, burst or window, and no job or pointer";
                     return Err(Error::invalid("partition", value, why));
                 }
                 limit.partitions.insert(value.clone(), quota);
@@ -137,9 +142,9 @@ impl Limits {
         .await
     }
 
-    /// Removes a limit, or only one partition's own quota.
+    /// Removes a limit from this queue, or only one partition's own quota.
     pub async fn remove(&self, name: &str, partition: Option<&str>) -> Result<()> {
-        self.change(|limits| {
+        self.change(name, &[], |limits| {
             let limit = find(limits, name)?;
             match partition {
                 Some(value) if limit.partitions.remove(value).is_none() => {
@@ -153,8 +158,93 @@ impl Limits {
         .await
     }
 
-    async fn change(&self, change: impl Fn(&mut Vec<Limit>) -> Result<()>) -> Result<()> {
-        self.0.configure(|config| change(&mut config.limits)).await.map(drop)
+    /// Ends the holds that handlers have put on a limit, or on one of its partitions.
+    pub async fn resume(&self, name: &str, partition: Option<&str>) -> Result<()> {
+        let name = find(&mut self.0.config().await?.limits, name)?.name.clone();
+        for queue in self.sharers(name.as_str(), &[]).await? {
+            self.0.ledger.perform().resume_limit(queue, name.clone(), partition.map(Into::into)).await?;
+        }
+        Ok(())
+    }
+
+    /// The queues that share a limit once `joining` do: this one, those, and all that share it with one of them.
+    #[doc(hidden)]
+    pub async fn sharers(&self, name: &str, joining: &[Namespace]) -> Result<BTreeSet<Namespace>> {
+        let mut queues: BTreeSet<_> = joining.iter().chain([&self.0.namespace]).cloned().collect();
+        let (store, mut listed) = (self.0.ledger.store(), Vec::new());
+        for mut config in store.policies(queues.iter().cloned().collect()).await? {
+            listed.extend(find(&mut config.limits, name).into_iter().flat_map(|limit| limit.shared_with.clone()));
+        }
+        // A queue that was deleted must not come back.
+        for (mut config, queue) in store.policies(listed.clone()).await?.into_iter().zip(listed) {
+            queues.extend(find(&mut config.limits, name).is_ok().then_some(queue));
+        }
+        Ok(queues)
+    }
+
+    /// Changes the limit `name` here, and then copies it to the queues that share it. A repeat finishes a change that
+    /// was interrupted.
+    async fn change(
+        &self,
+        name: &str,
+        joining: &[Namespace],
+        change: impl Fn(&mut Vec<Limit>) -> Result<()>,
+    ) -> Result<()> {
+        let (own, mut queues) = (&self.0.namespace, self.sharers(name, joining).await?);
+        let others: Vec<_> =
+            queues.iter().filter(|queue| *queue != own).map(|queue| self.0.ledger.queue_at(queue)).collect();
+        // Limits that become one keep the quotas of their partitions.
+        let mut merged = Vec::new();
+        for other in &others {
+            let is_merged = |limit: &Limit| limit.name.as_str() == name && !limit.shared_with.contains(own);
+            merged.extend(other.config().await?.limits.into_iter().filter(is_merged));
+        }
+        let change = |limits: &mut Vec<Limit>| -> Result<()> {
+            change(limits)?;
+            if let Ok(Limit { by, partitions, .. }) = find(limits, name) {
+                for (value, quota) in merged.iter().filter(|other| other.by == *by).flat_map(|other| &other.partitions)
+                {
+                    partitions.entry(value.clone()).or_insert(*quota);
+                }
+            }
+            Ok(())
+        };
+        let mut planned = self.0.config().await?;
+        change(&mut planned.limits)?;
+        planned.check()?;
+        let planned = find(&mut planned.limits, name).ok().cloned();
+        queues.retain(|queue| queue != own || planned.is_some());
+        let apply = |queue: &Namespace, limits: &mut Vec<Limit>| {
+            if queue == own {
+                change(limits)?;
+            } else if let Some(limit) = &planned {
+                put(limits, limit.clone());
+            }
+            if let Ok(limit) = find(limits, name) {
+                limit.shared_with = queues.iter().filter(|other| *other != queue).cloned().collect();
+            }
+            Ok(())
+        };
+        // Find a clash with another limit before any queue has changed.
+        for other in &others {
+            let mut config = other.config().await?;
+            apply(&other.namespace, &mut config.limits)?;
+            let refuse = |error| {
+                Error::invalid("sharedWith", &other.namespace.path(), format!("cannot take the limit: {error}"))
+            };
+            config.check().map_err(refuse)?;
+        }
+        for queue in std::iter::once(&self.0).chain(&others) {
+            queue.configure(|config| apply(&queue.namespace, &mut config.limits)).await?;
+        }
+        Ok(())
+    }
+}
+
+fn put(limits: &mut Vec<Limit>, limit: Limit) {
+    match find(limits, limit.name.as_str()) {
+        Ok(existing) => *existing = limit,
+        Err(_) => limits.push(limit),
     }
 }
 

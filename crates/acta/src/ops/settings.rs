@@ -1,6 +1,6 @@
 //! Changing a queue's settings.
 
-use acta_core::internal::{feature_of_config, feature_of_definition};
+use acta_core::internal::{failure_queue, feature_of_config, feature_of_definition};
 use acta_core::limit::Limit;
 use acta_core::store::{Define, JobQuery};
 use acta_core::{Definition, Error, JobState, Namespace, QueueConfig, Result, State};
@@ -95,6 +95,9 @@ impl Queue {
             if old.is_none_or(|old| (&old.job, &old.by, old.quota) != (&new.job, &new.by, new.quota)) {
                 actions.push(format!("set limit {name} on {queue} to {}", json!(new.quota)));
             }
+            if old.map(|old| old.shared_with.as_slice()).unwrap_or_default() != new.shared_with {
+                actions.push(format!("share limit {name} on {queue} with {}", json!(new.shared_with)));
+            }
             let old = old.map(|old| old.partitions.clone()).unwrap_or_default();
             for (value, quota) in new.partitions.iter().filter(|(value, quota)| old.get(*value) != Some(quota)) {
                 actions.push(format!("set limit {name} for {value:?} on {queue} to {}", json!(quota)));
@@ -150,6 +153,26 @@ impl Session<'_> {
         self.ledger.store().define(Define::Job(definition)).await
     }
 
+    /// Checks the settings that involve other queues.
+    fn check_other_queues(&self, own: &Namespace, ConfigChange { before, after }: &ConfigChange) -> Result<()> {
+        if !after.on_failure.is_empty() {
+            failure_queue::of(own)?;
+        }
+        let changed = before.limits.iter().chain(&after.limits);
+        let changed = changed.filter(|limit| !(before.limits.contains(limit) && after.limits.contains(limit)));
+        for other in changed.flat_map(|limit| &limit.shared_with) {
+            if other == own {
+                return Err(Error::invalid(
+                    "sharedWith",
+                    &own.path(),
+                    "is the limit's own queue; list only the others",
+                ));
+            }
+            self.rights.require_sharer(other)?;
+        }
+        Ok(())
+    }
+
     /// Returns false if the settings are no longer those that the change started from.
     pub(crate) async fn configure(
         &self,
@@ -161,6 +184,7 @@ impl Session<'_> {
             (self.queue(Right::Operate, &namespace)?, ConfigChange { before: *before, after: *after });
         let ConfigChange { before, after } = change.clone();
         after.check()?;
+        self.check_other_queues(&namespace, &change)?;
         self.ledger.require(feature_of_config(&after)).await?;
         // A longer retention is written to a finished job only when its pruning is due, so write it before shortening.
         for state in change.shortened() {

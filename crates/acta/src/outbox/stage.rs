@@ -5,6 +5,7 @@ use acta_core::relay::Staged;
 use acta_store::outbox::TableName;
 
 use crate::job::{Job, namespace_of};
+use crate::middleware::{Middleware, Stack};
 use crate::prepare::new_jobs;
 
 /// The application's handle to its outbox table. A staged job reaches the ledger after the transaction commits, and a
@@ -12,12 +13,19 @@ use crate::prepare::new_jobs;
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
     table: TableName,
+    stack: Stack,
 }
 
 impl Outbox {
     /// Uses the given table. [`Outbox::default`] uses `acta_outbox`.
     pub fn new(table: TableName) -> Self {
-        Self { table }
+        Self { table, stack: Stack::default() }
+    }
+
+    /// Adds middleware, whose [`enqueue`](Middleware::enqueue) hook sees every staged job.
+    #[must_use = "only the returned handle has the middleware"]
+    pub fn middleware(self, middleware: impl Middleware) -> Self {
+        Self { stack: self.stack.with(middleware), ..self }
     }
 
     /// Stages a job in the transaction that is open on this connection.
@@ -29,7 +37,7 @@ impl Outbox {
         feature = "tokio-postgres"
     ))]
     pub async fn stage_in<J: Job>(&self, connection: &mut impl acta_store::outbox::Stager, job: &J) -> Result<()> {
-        connection.stage(&self.table, &staged([job])?).await
+        connection.stage(&self.table, &staged(&self.stack, [job])?).await
     }
 
     /// Stages jobs, in order, in the transaction that is open on this connection.
@@ -45,19 +53,19 @@ impl Outbox {
         connection: &mut impl acta_store::outbox::Stager,
         jobs: &[J],
     ) -> Result<()> {
-        connection.stage(&self.table, &staged(jobs)?).await
+        connection.stage(&self.table, &staged(&self.stack, jobs)?).await
     }
 
     /// Stages jobs, in order, in a rusqlite transaction.
     #[cfg(feature = "rusqlite")]
     pub fn blocking_stage_in<J: Job>(&self, transaction: &rusqlite::Transaction<'_>, jobs: &[J]) -> Result<()> {
-        acta_store::outbox::stage_blocking(transaction, &self.table, &staged(jobs)?)
+        acta_store::outbox::stage_blocking(transaction, &self.table, &staged(&self.stack, jobs)?)
     }
 }
 
 /// Converts typed jobs to rows. An error includes the index of the invalid job.
-fn staged<'j, J: Job>(jobs: impl IntoIterator<Item = &'j J>) -> Result<Vec<Staged>> {
+fn staged<'j, J: Job>(stack: &Stack, jobs: impl IntoIterator<Item = &'j J>) -> Result<Vec<Staged>> {
     let namespace = namespace_of::<J>()?;
-    let jobs = new_jobs(crate::trace_context::of_job().as_ref(), jobs)?;
+    let jobs = new_jobs(stack, jobs)?;
     jobs.iter().enumerate().map(|(index, job)| Staged::new(&namespace, job).map_err(|error| error.at(index))).collect()
 }

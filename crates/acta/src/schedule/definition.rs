@@ -1,5 +1,7 @@
 //! What an application or a jobdef declares about a schedule.
 
+use std::collections::BTreeMap;
+
 use acta_core::internal::SCHEDULE_PREFIX;
 use acta_core::store::{Dedup, JobBatch, JobSpec};
 use acta_core::{Definition, Error, Json, Label, Name, Namespace, Result, Timestamp};
@@ -53,6 +55,12 @@ pub struct Schedule {
     pub overlap: Overlap,
     /// Where the jobs go.
     pub queue: Namespace,
+    /// The metadata of each job.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub metadata: BTreeMap<String, String>,
+    /// The [cost](crate::Prepared::cost) of each job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cost: Option<u32>,
     pub(super) definition: Definition,
     pub(super) payload: Json,
 }
@@ -78,6 +86,8 @@ impl Schedule {
             missed,
             overlap,
             queue,
+            metadata: BTreeMap::new(),
+            cost: None,
             definition,
             payload,
         })
@@ -126,6 +136,8 @@ impl Schedule {
         job.dedup = tick.map(|tick| Dedup { key: Label::trusted(format!("{key}:{tick}{suffix}")), while_live: false });
         job.lane = (self.overlap == Overlap::Queue && self.definition.lane.is_none()).then_some(key);
         job.attributes.scheduled_at = tick;
+        job.attributes.metadata.clone_from(&self.metadata);
+        job.attributes.cost = self.cost;
         if is_stored {
             let options = &self.definition;
             job.lane = job.lane.or_else(|| options.lane.clone());

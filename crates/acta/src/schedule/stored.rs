@@ -2,7 +2,7 @@
 
 use std::collections::btree_map::{BTreeMap, Entry};
 
-use acta_core::internal::STORED_SCHEDULES;
+use acta_core::internal::{SCHEDULE_ATTRIBUTES, STORED_SCHEDULES};
 use acta_core::{Error, Label, Namespace, Result, Timestamp};
 use acta_store::internal::health::Health;
 use futures_util::StreamExt;
@@ -27,6 +27,9 @@ impl Ledger {
     pub async fn store_schedule(&self, schedule: Schedule) -> Result<ScheduleStatus> {
         check(&schedule)?;
         self.require(Some(STORED_SCHEDULES)).await?;
+        if schedule.cost.is_some() || !schedule.metadata.is_empty() {
+            self.require(Some(SCHEDULE_ATTRIBUTES)).await?;
+        }
         let name = schedule.name.as_str();
         let author = self.author().actor.clone().unwrap_or_else(|| Label::trusted("application"));
         loop {

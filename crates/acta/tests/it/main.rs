@@ -4,6 +4,7 @@
 mod common;
 mod alerting;
 mod bad_jobs;
+mod batching;
 mod controlling;
 mod deploying;
 mod enqueuing;
@@ -11,6 +12,7 @@ mod fixing;
 mod footprint;
 mod guide;
 mod interruptions;
+mod middleware;
 mod observed;
 mod operating;
 mod partition;
@@ -20,6 +22,7 @@ mod promises;
 mod registration;
 mod robot_alerts;
 mod scheduling;
+mod serving;
 mod shutting_down;
 #[cfg(all(
     feature = "mysql-async",

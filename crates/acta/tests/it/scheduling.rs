@@ -229,3 +229,18 @@ async fn a_stored_schedule_follows_the_same_policies_and_yields_only_to_a_starti
     assert!(handle.withdraw(&"q".parse()?).await.is_err());
     Ok(())
 }
+
+#[tokio::test]
+async fn a_tick_waits_for_room_in_a_full_queue() {
+    let fixture = Fixture::open(reference);
+    fixture.configure("q", r#"{"maxBacklog": 1}"#).await;
+    fixture.add_one("q", acta_testkit::fixture::new_job()).await;
+    let ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
+    let scheduler = Scheduler::new(&ledger).schedule(every("@every 1m").unwrap());
+    scheduler.tick().await.unwrap();
+    fixture.pass(60);
+    assert!(scheduler.tick().await.unwrap_err().is_queue_full());
+    fixture.done("q", &fixture.claim_one("q", "r").await).await;
+    scheduler.tick().await.unwrap();
+    assert_eq!(fixture.claim_one("q", "r").await.identity.scheduled_at(), Some(Fixture::at(60)));
+}

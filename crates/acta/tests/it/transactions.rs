@@ -14,8 +14,9 @@ use acta_core::store::{JobBatch, JobSpec, QueueFilter};
 use acta_core::{Name, checks};
 use acta_testkit::spec;
 use controls::{
-    a_chain_is_added_and_completed_in_transactions, a_job_follows_the_predecessor_of_a_cancelled_successor,
-    job_succeeds_with_the_commit, lost_job_cannot_be_completed, the_last_payload_survives_a_race_with_claims,
+    a_chain_is_added_and_completed_in_transactions, a_full_queue_refuses_the_job,
+    a_job_follows_the_predecessor_of_a_cancelled_successor, job_succeeds_with_the_commit, lost_job_cannot_be_completed,
+    the_last_payload_survives_a_race_with_claims,
 };
 use serde::{Deserialize, Serialize};
 use shop::{Shop, TestDb};
@@ -307,6 +308,7 @@ with_every_driver! {
     rejected_job_leaves_the_transaction_usable,
     job_succeeds_with_the_commit,
     lost_job_cannot_be_completed,
+    a_full_queue_refuses_the_job,
     a_chain_is_added_and_completed_in_transactions,
     a_job_follows_the_predecessor_of_a_cancelled_successor,
     the_last_payload_survives_a_race_with_claims,

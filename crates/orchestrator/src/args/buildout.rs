@@ -68,8 +68,8 @@ pub(crate) struct AddArgs {
     ///
     /// Each JSON line is an object with `payload` and any of lane, key, unique, maxAttempts, retryable, runAt,
     /// expiresAt, lease, priority, name and scheduledAt. Columns with these names set the same fields, except that
-    /// scheduledAt needs --map; the other columns form the payload. JSON lines may also have ref, after, always, timeout, onDuplicate and
-    /// maxDelay. Flags supply defaults for fields that a row omits.
+    /// scheduledAt needs --map; the other columns form the payload. JSON lines may also have ref, after, always, timeout, onDuplicate,
+    /// maxDelay, metadata and cost. Flags supply defaults for fields that a row omits.
     #[arg(long, value_name = "FILE")]
     pub(crate) from: Option<PathBuf>,
 
@@ -139,6 +139,14 @@ pub(crate) struct AddArgs {
     /// With --on-duplicate replace: how long after it was first added the job is due at the latest
     #[arg(long, value_name = "DURATION")]
     pub(crate) max_delay: Option<String>,
+
+    /// Context that the job and its children carry; may be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = entry)]
+    pub(crate) metadata: Vec<(String, String)>,
+
+    /// How many units of its limits' rates and windows each start uses [default: 1]
+    #[arg(long, value_name = "N")]
+    pub(crate) cost: Option<u32>,
 
     /// Run only after this job has succeeded; may be repeated
     #[arg(long, value_name = "ID", conflicts_with = "replace_failed")]
@@ -283,6 +291,11 @@ pub(crate) struct AttachArgs {
     pub(crate) files: Vec<PathBuf>,
 }
 
+fn entry(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("write a key and a value, such as tenant=acme")?;
+    Ok((key.into(), value.into()))
+}
+
 impl AddArgs {
     /// The item that the flags describe. For a file, it has the defaults.
     pub(crate) fn item(&self) -> acta_core::Result<NewItem> {
@@ -302,6 +315,8 @@ impl AddArgs {
             timeout: self.timeout.clone(),
             on_duplicate: self.on_duplicate,
             max_delay: self.max_delay.clone(),
+            metadata: Some(self.metadata.iter().cloned().collect()),
+            cost: self.cost,
             after: Some(self.after.clone()),
             always: self.always.then_some(true),
             ..NewItem::default()

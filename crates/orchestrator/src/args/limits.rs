@@ -10,7 +10,8 @@ pub(crate) enum LimitsCommand {
     /// Add or replace a limit; it also applies to jobs already queued
     #[command(after_help = "Examples:
   orchestrator limits set per-tenant --queue jobs/reports --by /tenant --concurrency 2
-  orchestrator limits set api --queue jobs/mail --rate 100/1m")]
+  orchestrator limits set api --queue jobs/mail --rate 100/1m
+  orchestrator limits set crm --queue jobs/sync --share-with jobs/export --window 10/1s --window 5000/1d")]
     Set {
         #[command(flatten)]
         limit: LimitArgs,
@@ -29,11 +30,19 @@ pub(crate) enum LimitsCommand {
         /// Starts that may happen together after an idle time [default: 1]
         #[arg(long, value_name = "N")]
         burst: Option<u32>,
+        /// The most starts within any span of that length, such as 5000/1d; may be repeated
+        #[arg(long, value_name = "N/PERIOD")]
+        window: Vec<acta::Rate>,
+        /// Another queue whose jobs count against the same limit; may be repeated
+        #[arg(long, value_name = "QUEUE")]
+        share_with: Vec<String>,
     },
     /// List limits with their usage
     List(QueueArgs),
-    /// Remove a limit
+    /// Remove a limit from one queue
     Remove(LimitArgs),
+    /// End the holds that handlers have put on a limit
+    Resume(LimitArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -43,7 +52,7 @@ pub(crate) struct LimitArgs {
     pub(crate) name: Name,
     #[command(flatten)]
     pub(crate) target: QueueWhyArgs,
-    /// Apply the change only to the override for this value of --by
+    /// Apply the change only to this value of --by
     #[arg(long, value_name = "VALUE")]
     pub(crate) partition: Option<String>,
 }

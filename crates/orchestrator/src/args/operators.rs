@@ -237,6 +237,14 @@ pub(crate) struct QueueSetArgs {
     #[arg(long, value_name = "N", value_parser = breaker)]
     pub(crate) breaker: Option<Setting<u32>>,
 
+    /// Refuse adds while the queue has this many unfinished jobs, or none
+    #[arg(long, value_name = "N", value_parser = |text: &str| Setting::parse(text, str::parse::<u32>))]
+    pub(crate) max_backlog: Option<Setting<u32>>,
+
+    /// The job names whose final failures add a job to the queue NAME.on-failure: a list with commas, * or none
+    #[arg(long, value_name = "NAMES", value_parser = |text: &str| Setting::parse(text, str::parse::<String>))]
+    pub(crate) on_failure: Option<Setting<String>>,
+
     /// Alert when an attempt has run for this long [default: 30m, unless it has a timeout]
     #[arg(long, value_name = "DURATION", value_parser = span)]
     pub(crate) alert_run_time: Option<Setting<Span>>,

@@ -2,14 +2,51 @@
 
 use std::path::PathBuf;
 
-use acta_core::Span;
+use acta_core::{Error, Family, Namespace, Result, Span};
 
-use super::QueueArgs;
+/// Selects a worker's queues. The flags are mutually exclusive.
+#[derive(Debug, clap::Args)]
+#[group(multiple = false)]
+pub(crate) struct WorkerQueueArgs {
+    /// Queue: jobs/NAME, transactions/NAME or plain/NAME. A bare name is a job queue
+    ///
+    /// Repeat it to serve several queues in strict order. With weights, such as jobs/mail=3, they share the starts in
+    /// that proportion instead.
+    #[arg(long, value_name = "QUEUE[=WEIGHT]")]
+    pub(crate) queue: Vec<String>,
+
+    /// Like --queue, but a bare name is a transaction queue
+    #[arg(long, value_name = "QUEUE")]
+    pub(crate) transactions: Vec<String>,
+
+    /// Like --queue, but a bare name is a plain queue
+    #[arg(long, value_name = "NAME")]
+    pub(crate) namespace: Vec<String>,
+}
+
+impl WorkerQueueArgs {
+    /// The queues in order, each with its weight if it has one.
+    pub(crate) fn weighted(&self) -> Result<Vec<(Namespace, Option<u32>)>> {
+        let flags = [
+            (&self.queue, Family::JobQueue),
+            (&self.transactions, Family::TransactionQueue),
+            (&self.namespace, Family::Plain),
+        ];
+        let parse = |text: &str, bare| {
+            let Some((queue, weight)) = text.split_once('=') else {
+                return Ok((Namespace::parse_as(text, bare)?, None));
+            };
+            let weight = weight.parse().map_err(|_| Error::invalid("weight", text, "is not like jobs/mail=3"))?;
+            Ok((Namespace::parse_as(queue, bare)?, Some(weight)))
+        };
+        flags.into_iter().flat_map(|(texts, bare)| texts.iter().map(move |text| parse(text, bare))).collect()
+    }
+}
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct WorkerArgs {
     #[command(flatten)]
-    pub(crate) queue: QueueArgs,
+    pub(crate) queues: WorkerQueueArgs,
 
     /// Number of jobs to run at once
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1000))]

@@ -1,7 +1,7 @@
 //! `limits`.
 
 use acta::ops::{LimitRequest, LimitView, SummaryOptions};
-use acta_core::Name;
+use acta_core::{Name, Namespace};
 use anyhow::Result;
 
 use crate::args::LimitsCommand;
@@ -14,10 +14,13 @@ pub(crate) async fn limits(settings: &Settings, printer: &Printer, command: Limi
     let ledger = if creates { settings.open_or_make().await? } else { settings.open(printer).await? };
     let namespace = match command {
         LimitsCommand::List(queue) => queue.namespace()?,
-        LimitsCommand::Set { limit, job, by, concurrency, rate, burst } => {
+        LimitsCommand::Set { limit, job, by, concurrency, rate, burst, window, share_with } => {
             let (queue, mut request) = (limit.target.queue.the_namespace()?, LimitRequest::default());
             (request.job, request.by, request.partition) = (job, by, limit.partition);
             (request.concurrency, request.rate, request.burst) = (concurrency, rate, burst);
+            request.windows = Some(acta::Windows::new(&window)?);
+            let others = share_with.iter().map(|other| Namespace::parse_as(other, queue.family()));
+            request.shared_with = Some(others.collect::<Result<_, _>>()?);
             limit.target.why.on(&ledger)?.queue_at(&queue).limits().update(limit.name.as_str(), request).await?;
             Some(queue)
         }
@@ -25,6 +28,12 @@ pub(crate) async fn limits(settings: &Settings, printer: &Printer, command: Limi
             let queue = limit.target.queue.the_namespace()?;
             let limits = limit.target.why.on(&ledger)?.queue_at(&queue).limits();
             limits.remove(limit.name.as_str(), limit.partition.as_deref()).await?;
+            Some(queue)
+        }
+        LimitsCommand::Resume(limit) => {
+            let queue = limit.target.queue.the_namespace()?;
+            let limits = limit.target.why.on(&ledger)?.queue_at(&queue).limits();
+            limits.resume(limit.name.as_str(), limit.partition.as_deref()).await?;
             Some(queue)
         }
     };
@@ -39,6 +48,9 @@ pub(crate) async fn limits(settings: &Settings, printer: &Printer, command: Limi
         views.extend(ledger.queue_at(queue).limits().list().await?);
     }
     for view in &views {
+        for usage in view.usage.iter().filter(|usage| usage.held_until.is_some()) {
+            printer.complain(&format!("note: {usage}; `limits resume` ends the hold"));
+        }
         view.warning
             .iter()
             .for_each(|warning| printer.complain(&format!("warning: limit {}: {warning}", view.limit.name)));
@@ -47,17 +59,10 @@ pub(crate) async fn limits(settings: &Settings, printer: &Printer, command: Limi
 }
 
 fn row(LimitView { queue, limit, running, .. }: &LimitView) -> Vec<String> {
-    let own = limit.partitions.iter().map(|(value, quota)| format!("{value:?}: {}", allowance(*quota)));
-    let allows: Vec<_> = std::iter::once(allowance(limit.quota)).chain(own).collect();
+    let own = limit.partitions.iter().map(|(value, quota)| format!("{value:?}: {quota}"));
+    let sharers: Vec<_> = limit.shared_with.iter().map(Namespace::path).collect();
+    let shared = (!sharers.is_empty()).then(|| format!("shared with {}", sharers.join(", ")));
+    let allows: Vec<_> = std::iter::once(limit.quota.to_string()).chain(own).chain(shared).collect();
     let (job, by) = (limit.job.as_ref().map_or("-", Name::as_str), limit.by.as_deref().unwrap_or("-"));
     vec![limit.name.to_string(), queue.to_string(), job.into(), by.into(), allows.join("; "), running.to_string()]
-}
-
-fn allowance(quota: acta::Quota) -> String {
-    let parts = [
-        quota.concurrency.map(|jobs| format!("{jobs} at once")),
-        quota.rate.map(String::from),
-        quota.burst.map(|burst| format!("burst {burst}")),
-    ];
-    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }

@@ -49,7 +49,7 @@ pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Pri
         Command::Run(args) => run::run(settings, printer, &args).await,
         Command::Worker(args) => worker::worker(settings, printer, &args).await,
         Command::Serve(args) => serve::serve(settings, printer, &args).await,
-        Command::Demo(args) => demo::demo(printer, &args).await,
+        Command::Demo(args) => Box::pin(demo::demo(printer, &args)).await,
         Command::Drain(args) => drain::drain(settings, printer, &args).await,
         Command::Alerts => attention::alerts(settings, printer).await,
         Command::Audit { limit } => attention::audit(settings, printer, limit.into()).await,

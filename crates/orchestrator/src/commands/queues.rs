@@ -109,6 +109,11 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Resu
         config.alert_silence = args.alert_silence.as_ref().map_or(config.alert_silence, |threshold| threshold.0);
         config.alert_failure_percent =
             args.alert_failure_percent.as_ref().map_or(config.alert_failure_percent, |threshold| threshold.0);
+        config.max_backlog = args.max_backlog.as_ref().map_or(config.max_backlog, |cap| cap.0);
+        if let Some(names) = &args.on_failure {
+            config.on_failure =
+                names.0.iter().flat_map(|names| names.split(',')).map(|name| name.trim().into()).collect();
+        }
         if let Some(pointer) = &args.fair_by {
             config.fair_by.clone_from(&pointer.0);
             config.fair_weights.retain(|_, _| pointer.0.is_some());

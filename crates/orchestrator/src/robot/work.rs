@@ -96,11 +96,16 @@ impl Work<'_> {
         let trace = job.identity.traceparent.as_ref().map(|parent| ("TRACEPARENT", parent.to_string()));
         let key = job.identity.key.as_ref().map(|key| ("ACTA_KEY", key.to_string()));
         let tick = job.identity.scheduled_at().map(|tick| ("ACTA_SCHEDULED_AT", tick.to_string()));
+        let metadata = Some(&job.identity.attributes().metadata).filter(|entries| !entries.is_empty());
+        let metadata = metadata.map(|entries| ("ACTA_METADATA", serde_json::json!(entries).to_string()));
+        let failure = job.identity.attributes().failure.as_deref().map(|job| ("ACTA_FAILURE", shortened(job)));
         let variables = variables
             .into_iter()
             .chain(trace)
             .chain(key)
             .chain(tick)
+            .chain(metadata)
+            .chain(failure)
             .chain(phase.variables())
             .chain(folders.variables());
         let mut process = match self.start(variables, input.to_string()) {
@@ -191,7 +196,10 @@ impl Work<'_> {
             ("ACTA_ROBOT", self.robot.to_string()),
         ];
         let ours = shared.into_iter().chain(variables).map(|(name, value)| {
-            debug_assert!(name == "TRACEPARENT" || super::VARIABLES.contains(&name), "{name} is not reserved");
+            debug_assert!(
+                matches!(name, "TRACEPARENT" | "ACTA_METADATA" | "ACTA_FAILURE") || super::VARIABLES.contains(&name),
+                "{name} is not reserved"
+            );
             (name.to_owned(), value.into())
         });
         let env = self.jobdef.variables().chain(ours).collect();
@@ -204,4 +212,11 @@ impl Work<'_> {
             stdin,
         })
     }
+}
+
+/// A failure as JSON that fits into an environment variable on every platform.
+fn shortened(failure: &acta::FailedJob) -> String {
+    let mut failure = failure.clone();
+    failure.message.truncate(failure.message.floor_char_boundary(4_096));
+    serde_json::json!(failure).to_string()
 }

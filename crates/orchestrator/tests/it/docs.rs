@@ -70,6 +70,11 @@ fn the_recipes_for_job_controls_run_on_every_provider() {
 }
 
 #[test]
+fn the_recipes_for_workers_run_on_every_provider() {
+    check_on_every_provider("docs/WORKERS.md");
+}
+
+#[test]
 fn the_recipe_for_attachments_runs_on_every_provider() {
     check_on_every_provider("docs/ATTACHMENTS.md");
 }

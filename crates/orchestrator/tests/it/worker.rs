@@ -1,5 +1,7 @@
 //! `orchestrator worker`, with real worker and job processes.
 
+mod queues;
+
 use crate::common;
 
 use std::io::{BufRead, BufReader, Lines};

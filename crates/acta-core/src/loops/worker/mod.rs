@@ -1,6 +1,6 @@
 //! A worker as a pure state machine: events in, actions out.
 //!
-//! A worker claims jobs from one namespace, runs them, extends their leases and settles them. [`Worker::step`] takes
+//! A worker claims jobs, runs them, extends their leases and settles them. [`Worker::step`] takes
 //! [`Event`]s and the current time and returns [`Action`]s, without I/O. The runtime calls the store, runs the
 //! handlers, and steps again with their results or at [`Worker::alarm_ms`].
 //!
@@ -187,6 +187,8 @@ pub struct Worker {
     /// Exchanges in flight, by number.
     flights: BTreeMap<u64, InFlight>,
     last_flight: u64,
+    /// The most jobs that the runtime can take now, if the slots alone do not say.
+    room: usize,
     /// There may be something to claim.
     may_have_work: bool,
     /// The last claim was empty and asked for an immediate retry.
@@ -213,6 +215,7 @@ impl Worker {
             pending: Vec::new(),
             flights: BTreeMap::new(),
             last_flight: 0,
+            room: usize::MAX,
             may_have_work: true,
             is_work_due: false,
             poll_at_ms: 0,
@@ -279,6 +282,12 @@ impl Worker {
         self.settings.slots = self.settings.slots.min(slots.max(1));
     }
 
+    /// Claims no more than this many further jobs. A runtime whose handlers take several jobs sets it before each step.
+    #[doc(hidden)]
+    pub fn set_room(&mut self, jobs: usize) {
+        self.room = jobs;
+    }
+
     /// The number of running handlers.
     pub fn running(&self) -> usize {
         self.held.len()
@@ -292,7 +301,7 @@ impl Worker {
     /// The free slots, less those reserved by claims in flight.
     fn free_slots(&self) -> usize {
         let coming: usize = self.flights.values().map(|flight| flight.wanted).sum();
-        self.settings.slots.saturating_sub(self.held.len() + coming)
+        self.settings.slots.saturating_sub(self.held.len()).min(self.room).saturating_sub(coming)
     }
 
     fn note(&mut self, note: Note) {

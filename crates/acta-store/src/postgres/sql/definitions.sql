@@ -64,6 +64,13 @@
 \set ATTACHMENTS_FORMAT   7
 \set TRACES_FORMAT        9
 \set PARKING_FORMAT       10
+\set QUOTAS_FORMAT        11
+\set METADATA_FORMAT      11
+\set MAX_METADATA         32
+\set MAX_METADATA_BYTES   4096
+\set MAX_COST             1000000
+\set SLICES               10
+\set NEED_US              10000000
 \set MAX_DEPENDENCIES     1000
 \set MAX_EDGES            100000
 \set MAX_SPAWNED          5000
@@ -74,6 +81,7 @@
 \set RECORD_LOCK          1633907810
 \set CLAIM_LOCK           1633907811
 \set LIMITS_LOCK          1633907812
+\set SHARED_LIMIT_LOCK    1633907813
 \set REPLACING_LOCK       1633907821
 \set REPLACED_LANE_LOCK   1633907822
 \set LINK_LOCK            1633907831
@@ -100,6 +108,9 @@
 \set FOR_ANY_SIGNAL       ('acta.signals', 'acta.children.signals')
 \set AWAITS_DEPENDENCIES  (CASE WHEN s.flags & {HAS_DETAILS} <> 0 THEN acta._awaits_dependencies(s.job)
                                 ELSE false END)
+
+-- Whether a limit of the queue `space` counts units.
+\set COUNTS_UNITS         (space.policy @? '$.limits.**.rate' OR space.policy @? '$.limits.**.windows')
 
 -- In place of the digest of a key that is free again (acta-core: KeyRecord::is_released).
 \set RELEASED             1

@@ -119,6 +119,17 @@ impl Snapshot {
         Ok(snapshot)
     }
 
+    /// Refuses new jobs if the queue is full. The rules cannot tell, because they see only the jobs that were loaded.
+    pub(super) async fn check_backlog(&self, executor: &mut impl SqlExecutor) -> Result<()> {
+        let queue = &self.contents.queue.namespace;
+        let Some(policy) = self.common.policies.get(queue).filter(|policy| policy.max_backlog.is_some()) else {
+            return Ok(());
+        };
+        let first_final = Cell::Integer(State::Succeeded.code().into());
+        let backlog = one(executor, statement!("backlog"), &[Cell::Integer(self.ns), first_final]).await?;
+        policy.check_backlog(queue, whole(&backlog, 0)?)
+    }
+
     async fn load_lane(&mut self, executor: &mut impl SqlExecutor, name: Option<&Label>) -> Result<()> {
         if let Some(name) = name.filter(|name| self.contents.lanes.values().all(|lane| lane.name != **name))
             && let Some(lane) = lane(executor, self.ns, name).await?

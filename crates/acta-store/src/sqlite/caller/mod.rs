@@ -51,6 +51,9 @@ pub(super) async fn run(
             }
         }
     };
+    if answers.iter().any(|answer| answer.created) {
+        snapshot.check_backlog(executor).await?;
+    }
     snapshot.save(executor, memory).await?;
     Ok(answers)
 }

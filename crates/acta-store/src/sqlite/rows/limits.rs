@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::{self, MAX_PARKED};
+use acta_core::internal::{self, LimitState, MAX_PARKED};
 use acta_core::limit::Throttle;
 use acta_core::rows::Rows;
-use acta_core::{JobId, QueueConfig, Result};
+use acta_core::{JobId, Namespace, QueueConfig, Result};
 use rusqlite::Row;
 
 use super::{SqlRows, count_of};
@@ -80,6 +80,15 @@ impl SqlRows<'_, '_> {
 pub(super) fn throttles(rows: &mut SqlRows<'_, '_>, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
     let read = |row: &Row<'_>| Ok((row.get(0)?, Throttle::new(row.get(1)?, row.get(2)?)));
     Ok(rows.session.db.all(statement!("throttles"), (rows.ns, now_us), read)?.into_iter().collect())
+}
+
+pub(super) fn state_of(rows: &mut SqlRows<'_, '_>, other: &Namespace, now_us: i64) -> Result<LimitState> {
+    rows.flush()?;
+    let Some((ns, queue)) = rows.session.namespace(other)? else { return Ok(LimitState::default()) };
+    let config = rows.session.policy(other)?;
+    // Not `SqlRows::new`, which would clear the cached states of this queue.
+    let mut other = SqlRows { session: rows.session, ns, queue, keys: Vec::new(), announced: Vec::new() };
+    LimitState::read(&mut other, config.into(), now_us)
 }
 
 pub(super) fn save_throttles(

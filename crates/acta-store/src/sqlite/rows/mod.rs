@@ -97,6 +97,10 @@ impl Rows for SqlRows<'_, '_> {
         limits::throttles(self, now_us)
     }
 
+    fn limit_state_of(&mut self, queue: &acta_core::Namespace, now_us: i64) -> Result<acta_core::internal::LimitState> {
+        limits::state_of(self, queue, now_us)
+    }
+
     fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
         limits::save_throttles(self, throttles, now_us)
     }

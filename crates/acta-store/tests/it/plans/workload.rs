@@ -267,7 +267,27 @@ impl Stage {
         record_plans("prune, keys as well");
         self.workflow().await;
         record_plans("a workflow, from its enqueue to its pruning");
+        self.quota().await;
+        record_plans("costs, windows and a hold under a shared limit; a capped add; a failure's notice");
         verbs
+    }
+
+    async fn quota(&self) {
+        let (store, own) = (&self.store, "quota".parse::<Namespace>().unwrap());
+        let limit = serde_json::json!({
+            "name": "tenants", "rate": "1/1s", "burst": 3, "windows": ["9/1m"], "concurrency": 9_000, "sharedWith": [queue()],
+        });
+        let config = serde_json::json!({ "limits": [limit], "maxBacklog": 9, "onFailure": ["*"], "maxLostLeases": 0 });
+        store.swap_config(own.clone(), QueueConfig::default(), serde_json::from_value(config).unwrap()).await.unwrap();
+        capture::take();
+        let mut job = acta_testkit::fixture::new_job();
+        job.attributes.cost = Some(2);
+        store.add(JobBatch::new(own.clone(), vec![job; 2])).await.unwrap();
+        for pause_ms in [0, 0, 700_000] {
+            self.clock.advance_ms(pause_ms);
+            store.claim(Claim { namespace: own.clone(), names: None, ..Self::asks(2) }).await.unwrap();
+        }
+        store.hold_limit(own, "tenants:".into(), None).await.unwrap();
     }
 
     /// The statistics are those of a ledger that has no links yet.

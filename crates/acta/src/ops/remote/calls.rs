@@ -36,6 +36,8 @@ calls! {
         Retry: retry(id: JobId) -> BulkOutcome;
         Hold: hold(queue: Namespace, lane: Option<Label>, paused: bool) -> ();
         HoldRobot: hold_robot(queue: Namespace, robot: Label, paused: bool) -> ();
+        HoldLimit: hold_limit(queue: Namespace, id: JobId, claimant: Claimant, limit: Option<Name>, until: Timestamp) -> ();
+        ResumeLimit: resume_limit(queue: Namespace, limit: Name, partition: Option<String>) -> ();
         Configure: configure(queue: Namespace, before: Box<QueueConfig>, after: Box<QueueConfig>) -> bool;
         ApplyRetention: apply_retention(queue: Namespace) -> ();
         Delete: delete(queue: Namespace, force: bool) -> ();

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use acta_core::internal::wire::Wire;
-use acta_core::{Clock, Error, Label, Result};
+use acta_core::{Clock, Error, Label, Namespace, Result};
 use async_trait::async_trait;
 use tokio::time::{Instant, sleep};
 
@@ -45,10 +45,10 @@ pub(crate) struct Remote {
     patience: Duration,
     /// This process's worker name, if it is a worker.
     pub(super) worker: Option<Label>,
-    /// The idempotency key of a claim whose response was lost. The next claim reuses the key to get the same jobs.
-    pub(super) unanswered: Mutex<Option<Label>>,
-    /// The latest change token of each server process behind the address.
-    pub(super) seen: Mutex<BTreeMap<String, u64>>,
+    /// The idempotency key of a claim whose response was lost. Its queue's next claim reuses it to get the same jobs.
+    pub(super) unanswered: Mutex<BTreeMap<Namespace, Label>>,
+    /// For each queue, the latest change token of each server process behind the address.
+    pub(super) seen: Mutex<BTreeMap<Namespace, BTreeMap<String, u64>>>,
 }
 
 /// Opens the ledger behind a server. Calls retry for up to `patience`, except those that a `worker` retries itself.

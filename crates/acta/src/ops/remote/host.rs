@@ -80,6 +80,18 @@ fn keep_newer_settings(before: &mut QueueConfig, after: &mut QueueConfig, curren
     keep(&mut before.alert_wait_time, &mut after.alert_wait_time, current.alert_wait_time);
     keep(&mut before.alert_silence, &mut after.alert_silence, current.alert_silence);
     keep(&mut before.alert_failure_percent, &mut after.alert_failure_percent, current.alert_failure_percent);
+    keep(&mut before.max_backlog, &mut after.max_backlog, current.max_backlog);
+    if before.on_failure.is_empty() && after.on_failure.is_empty() {
+        (before.on_failure, after.on_failure) = (current.on_failure.clone(), current.on_failure);
+    }
+    // They also leave out the windows of limits, and the queues that share them.
+    for limit in current.limits {
+        let is_named = |sent: &&mut crate::Limit| sent.name == limit.name;
+        let Some(old) = before.limits.iter_mut().find(is_named) else { continue };
+        if let Some(new) = after.limits.iter_mut().find(is_named).filter(|new| **new == *old) {
+            (*old, *new) = (limit.clone(), limit);
+        }
+    }
     (before.jobdefs, after.jobdefs) = (current.jobdefs.clone(), current.jobdefs);
 }
 

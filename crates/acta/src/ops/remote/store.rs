@@ -65,12 +65,12 @@ impl Store for Remote {
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         let Claim { namespace: queue, robot, count, lease, names, expect, why, .. } = claim;
         let (mut settled, settlements) = self.settle_excess(wave).await?;
-        let earlier = lock(&self.unanswered).take();
+        let earlier = lock(&self.unanswered).remove(&queue);
         let key = earlier.map_or_else(|| Label::new("idempotency key", &random_hex::<16>()?), Ok)?;
         let request =
             ClaimRequest { robot, count, lease, names, expect, explain: why, idempotency_key: Some(key.clone()) };
-        let answer = self.call(Call::Claim { queue, settlements, request }).await;
-        let (rest, outcome): (Vec<_>, _) = answer.inspect_err(|_| *lock(&self.unanswered) = Some(key))?;
+        let answer = self.call(Call::Claim { queue: queue.clone(), settlements, request }).await;
+        let (rest, outcome): (Vec<_>, _) = answer.inspect_err(|_| drop(lock(&self.unanswered).insert(queue, key)))?;
         settled.extend(rest);
         Ok((settled, ClaimAnswer { outcome, trace: None }))
     }
@@ -100,9 +100,10 @@ impl Store for Remote {
     /// A change token is valid only for the server process that issued it, so the tokens of all servers are sent.
     async fn changed(&self, queue: Namespace, last: Option<u64>) -> Result<u64> {
         loop {
-            let seen = if last.is_some() { lock(&self.seen).clone() } else { [].into() };
+            let seen = last.and_then(|_| lock(&self.seen).get(&queue).cloned()).unwrap_or_default();
             let (server, token): (String, u64) = self.call(Call::Changed { queue: queue.clone(), seen }).await?;
-            let mut seen = lock(&self.seen);
+            let mut by_queue = lock(&self.seen);
+            let seen = by_queue.entry(queue.clone()).or_default();
             if seen.len() > MAX_SERVERS {
                 seen.clear();
             }

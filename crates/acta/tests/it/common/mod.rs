@@ -27,13 +27,16 @@ pub(crate) struct Bench {
     pub(crate) ledger: Ledger,
     pub(crate) clock: Arc<ManualClock>,
     pub(crate) outage: Arc<Outage>,
+    /// The same ledger without failure injection, which passes on only the calls that a plain worker makes.
+    pub(crate) direct: Ledger,
 }
 
 impl Bench {
     fn over(clock: Arc<ManualClock>, store: Arc<dyn Store>) -> Self {
+        let direct = Ledger::by_clock(Arc::clone(&store), Arc::clone(&clock) as Arc<dyn Clock>);
         let outage = Arc::new(Outage::over(Arc::new(Observed::over(store))));
         let ledger = Ledger::by_clock(Arc::clone(&outage) as Arc<dyn Store>, Arc::clone(&clock) as Arc<dyn Clock>);
-        Self { ledger, clock, outage }
+        Self { ledger, clock, outage, direct }
     }
 
     /// The timestamp `seconds` after the start of the test.
@@ -115,6 +118,11 @@ macro_rules! on_every_store {
 /// Awaits `future`, panicking on timeout.
 pub(crate) async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, future).await.expect("timed out")
+}
+
+/// Runs a worker until it has nothing to do.
+pub(crate) async fn drain(worker: Worker) {
+    worker.until_idle().run(std::future::pending()).await.unwrap();
 }
 
 /// A worker running in a background task.

@@ -168,3 +168,13 @@ pub(super) async fn the_last_payload_survives_a_race_with_claims<S: Shop>(db: Te
     );
     assert_eq!(jobs(&ledger).await.to_string(), runs.values().map(Vec::len).sum::<usize>().to_string());
 }
+
+pub(super) async fn a_full_queue_refuses_the_job<S: Shop>(db: TestDb) {
+    let (ledger, mut shop, cap) = (db.ledger().await, S::open(&db).await, serde_json::json!({ "maxBacklog": 2 }));
+    ledger.queue("orders").unwrap().configure(|config| config.patch(cap.as_object().unwrap())).await.unwrap();
+    ledger.enqueue(&ship("ada", 1)).await.unwrap();
+    shop.begin().await;
+    assert!(shop.enqueue(&ledger, &ship("ada", 2)).await.unwrap().0.created);
+    assert!(shop.enqueue(&ledger, &ship("ada", 3)).await.unwrap_err().is_queue_full());
+    shop.rollback().await;
+}

@@ -61,7 +61,9 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
         let schedule =
             jobdef.schedule().map_err(|error| CliError::new(Exit::Usage, format!("{}: {error}", path.display())))?;
         scheduler = schedule.into_iter().fold(scheduler, Scheduler::schedule);
-        ledger.register(jobdef.definition()).await?;
+        if !jobdef.handles_failures() {
+            ledger.register(jobdef.definition()).await?;
+        }
         jobdefs.push(jobdef);
     }
     let (stop, abort, grace) = (CancellationToken::new(), CancellationToken::new(), args.grace.to_std());
@@ -99,6 +101,7 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
         let worker = worker::local(&ledger, of_queue[0].home(), of_queue.to_vec())?;
         tasks.spawn(worker.concurrency(args.robots.into()).grace(grace).run(stopped()).err_into());
     }
+    jobdefs.retain(|jobdef| !jobdef.handles_failures());
     if !args.no_drains && !jobdefs.is_empty() {
         let runner = format!("{}-{}", robot_name(None)?, acta::internal::random_hex::<2>()?);
         tasks.spawn(Supervisor { ledger, jobdefs, runner, stop: stop.clone(), abort: abort.clone() }.run());
@@ -153,7 +156,8 @@ fn api(
     recorder: PrometheusHandle,
 ) -> Server {
     let server = Server::new(ledger).metrics(move || recorder.render());
-    let server = jobdefs.iter().fold(server, |server, jobdef| match jobdef.home() {
+    let processors = jobdefs.iter().filter(|jobdef| !jobdef.handles_failures());
+    let server = processors.fold(server, |server, jobdef| match jobdef.home() {
         home if jobdef.is_qualified() => server.processor_on(jobdef.name.clone(), &home),
         home => server.processor(jobdef.name.clone(), home.name().clone()),
     });

@@ -11,28 +11,30 @@ use crate::jobdef::Jobdef;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
-/// The definitions for one queue, from the given paths or the default folder.
+/// Each queue with its definitions, from the given paths or the default folder.
 pub(super) fn load(
     settings: &Settings,
     printer: &Printer,
     named: &[PathBuf],
-    namespace: &Namespace,
-) -> Result<Vec<Jobdef>> {
-    let mut ours = Vec::new();
-    for (path, jobdef) in all(settings, named)? {
-        if jobdef.serves(namespace) {
-            ours.push(jobdef);
-        } else {
-            let (path, home) = (path.display(), jobdef.home());
-            let queue = if jobdef.is_qualified() { home.path() } else { home.name().to_string() };
-            printer.complain(&format!("skipping {path}: its queue is {queue}, this worker's is {namespace}"));
+    queues: &[&Namespace],
+) -> Result<Vec<(Namespace, Vec<Jobdef>)>> {
+    let all = all(settings, named)?;
+    for (path, jobdef) in all.iter().filter(|(_, jobdef)| !queues.iter().any(|queue| jobdef.serves(queue))) {
+        let (path, home) = (path.display(), jobdef.home());
+        let queue = if jobdef.is_qualified() { home.path() } else { home.name().to_string() };
+        let own: Vec<_> = queues.iter().map(ToString::to_string).collect();
+        printer.complain(&format!("skipping {path}: its queue is {queue}, this worker's is {}", own.join(" or ")));
+    }
+    let with_jobdefs = |queue: &Namespace| {
+        let ours: Vec<_> =
+            all.iter().map(|(_, jobdef)| jobdef).filter(|jobdef| jobdef.serves(queue)).cloned().collect();
+        if ours.is_empty() {
+            let message = format!("no job definition uses queue {}", queue.name());
+            return Err(CliError::new(Exit::Usage, message).hint(HINT).into());
         }
-    }
-    if ours.is_empty() {
-        let message = format!("no job definition uses queue {}", namespace.name());
-        return Err(CliError::new(Exit::Usage, message).hint(HINT).into());
-    }
-    Ok(ours)
+        Ok((queue.clone(), ours))
+    };
+    queues.iter().copied().map(with_jobdefs).collect()
 }
 
 const HINT: &str = "pass job definition files or folders with --jobdefs";
@@ -76,14 +78,15 @@ pub(crate) fn all(settings: &Settings, named: &[PathBuf]) -> Result<Vec<(PathBuf
         }
         named => expand(named)?,
     };
-    let mut found: BTreeMap<String, (PathBuf, Jobdef)> = BTreeMap::new();
+    let mut found: BTreeMap<_, (PathBuf, Jobdef)> = BTreeMap::new();
     for path in paths {
         let jobdef = Jobdef::read(&path, "nothing was claimed")?;
-        if let Some((other, _)) = found.get(jobdef.name.as_str()) {
+        let key = (jobdef.name.to_string(), jobdef.handles_failures());
+        if let Some((other, _)) = found.get(&key) {
             let message = format!("{} and {} both define {}", other.display(), path.display(), jobdef.name);
             return Err(CliError::new(Exit::Usage, message).hint("rename or remove one of the definitions").into());
         }
-        found.insert(jobdef.name.to_string(), (path, jobdef));
+        found.insert(key, (path, jobdef));
     }
     Ok(found.into_values().collect())
 }

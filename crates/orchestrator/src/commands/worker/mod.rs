@@ -1,4 +1,4 @@
-//! `worker`: processes a queue on this machine.
+//! `worker`: processes queues on this machine.
 //!
 //! The library's worker claims jobs, renews leases and settles. Each job runs as a child process.
 
@@ -23,7 +23,7 @@ use crate::exit::Exit;
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
 use crate::robot::{Interrupts, STOPPING, robot_name};
-use crate::settings::Settings;
+use crate::settings::{Settings, no_queue};
 
 /// The maximum heartbeat interval, which bounds how long a cancellation takes to arrive.
 const HEARTBEAT: Duration = Duration::from_secs(2);
@@ -33,30 +33,28 @@ const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
 
 pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &WorkerArgs) -> Result<Exit> {
     let printer = &*printer;
-    let namespace = args.queue.the_namespace()?;
+    let weighted = Some(args.queues.weighted()?).filter(|queues| !queues.is_empty()).ok_or_else(no_queue)?;
     let robot = robot_name(args.robot.as_deref())?;
-    let jobdefs = jobdefs::load(settings, printer, &args.jobdefs, &namespace)?;
+    let queues: Vec<_> = weighted.iter().map(|(queue, _)| queue).collect();
+    let queues = jobdefs::load(settings, printer, &args.jobdefs, &queues)?;
     let mut interrupts = Interrupts::listen()?;
     // Start the probe before opening the ledger, which may be unreachable.
     let probe = args.health.as_deref().map(HealthProbe::listen).transpose()?;
     let ledger = settings.open_as(Some(robot.clone())).await?;
     // Register before the first claim, which takes its lease from the definition.
-    tokio::select! {
-        biased;
-        registered = register(&ledger, &namespace, printer, &jobdefs, settings.server().is_some() && !args.once) => registered?,
-        () = interrupts.next(), if settings.server().is_some() => return Ok(Exit::Done),
+    for (namespace, jobdefs) in &queues {
+        tokio::select! {
+            biased;
+            registered = register(&ledger, namespace, printer, jobdefs, settings.server().is_some() && !args.once) => registered?,
+            () = interrupts.next(), if settings.server().is_some() => return Ok(Exit::Done),
+        }
     }
     let (news, mut events) = mpsc::unbounded_channel();
     let (kill, is_over) = watch::channel(false);
-    let names: Vec<_> = jobdefs.iter().map(|jobdef| jobdef.name.clone()).collect();
-    let runner = Runner {
-        namespace: namespace.clone(),
-        robot: robot.clone(),
-        ledger: ledger.clone(),
-        is_over,
-        news: news.clone(),
-    };
-    let worker = set_up(&ledger, runner, jobdefs)
+    let runner = Runner { robot: robot.clone(), ledger: ledger.clone(), is_over, news: news.clone() };
+    let weights = weighted.iter().filter_map(|(queue, weight)| Some((queue.path(), (*weight)?)));
+    let worker = weights
+        .fold(set_up(runner, &queues), |worker, (queue, weight)| worker.weight(&queue, weight))
         .concurrency(args.robots.into())
         .grace(args.grace.to_std())
         .poll(args.poll.to_std())
@@ -92,8 +90,9 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     ended?;
     let had_nothing = reporter.began() == 0;
     reporter.close()?;
-    if args.once && shut_down.is_some() {
-        match acta::internal::leftovers::describe(&ledger, &namespace, Some(&names)).await {
+    for (namespace, jobdefs) in queues.iter().filter(|_| args.once && shut_down.is_some()) {
+        let names: Vec<_> = jobdefs.iter().map(|jobdef| jobdef.name.clone()).collect();
+        match acta::internal::leftovers::describe(&ledger, namespace, Some(&names)).await {
             Ok(lines) => lines.iter().for_each(|line| printer.complain(&format!("left {line}"))),
             Err(error) if error.is_forbidden() => {}
             Err(error) => printer.complain(&format!("warning: cannot tell what is left: {error}")),
@@ -114,7 +113,7 @@ async fn register(
     jobdefs: &[Jobdef],
     waits: bool,
 ) -> Result<()> {
-    for jobdef in jobdefs {
+    for jobdef in jobdefs.iter().filter(|jobdef| !jobdef.handles_failures()) {
         while let Err(error) = ledger.queue_at(queue).register(jobdef.definition()).await {
             if error.is_forbidden() {
                 // If the token has no rights on this queue at all, the first claim reports that.
@@ -152,21 +151,20 @@ fn differ<T: PartialEq>(one: Option<T>, other: Option<T>) -> bool {
     one.zip(other).is_some_and(|(one, other)| one != other)
 }
 
-fn set_up(ledger: &Ledger, runner: Runner, jobdefs: Vec<Jobdef>) -> Worker {
+fn set_up(runner: Runner, queues: &[(Namespace, Vec<Jobdef>)]) -> Worker {
     let runner = Arc::new(runner);
-    let mut worker = Worker::new(ledger, &runner.namespace.to_string())
-        .named(runner.robot.as_str())
-        .notice(STOPPING)
-        .outlasting_timeouts()
-        .heartbeat(HEARTBEAT);
-    for jobdef in jobdefs {
-        let (runner, definition, jobdef) = (Arc::clone(&runner), jobdef.definition(), Arc::new(jobdef));
-        worker = worker.handle_raw(definition, move |context: Context| {
-            let (runner, jobdef) = (Arc::clone(&runner), Arc::clone(&jobdef));
-            async move { runner.work(&jobdef, context).await }
-        });
+    let first = Worker::new(&runner.ledger, &queues[0].0.path());
+    let mut worker = queues[1..].iter().fold(first, |worker, (queue, _)| worker.queue(&queue.path()));
+    for (queue, jobdefs) in queues {
+        for jobdef in jobdefs {
+            let (runner, jobdef) = (Arc::clone(&runner), Arc::new(jobdef.clone()));
+            worker = worker.handle_raw_in(queue, jobdef.definition(), move |context: Context| {
+                let (runner, jobdef) = (Arc::clone(&runner), Arc::clone(&jobdef));
+                async move { runner.work(&jobdef, context).await }
+            });
+        }
     }
-    worker
+    worker.named(runner.robot.as_str()).notice(STOPPING).outlasting_timeouts().heartbeat(HEARTBEAT)
 }
 
 /// A worker for `serve`. It logs warnings and prints nothing per job.
@@ -180,5 +178,5 @@ pub(super) fn local(ledger: &Ledger, namespace: Namespace, jobdefs: Vec<Jobdef>)
         }
     });
     let is_over = watch::channel(false).1;
-    Ok(set_up(ledger, Runner { namespace, robot: robot_name(None)?, ledger: ledger.clone(), is_over, news }, jobdefs))
+    Ok(set_up(Runner { robot: robot_name(None)?, ledger: ledger.clone(), is_over, news }, &[(namespace, jobdefs)]))
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use acta::{Context, StopReason, Ticket};
+use acta_core::Label;
 use acta_core::store::Outcome;
-use acta_core::{Label, Namespace};
 use anyhow::Result;
 use tokio::sync::{mpsc, watch};
 
@@ -17,7 +17,6 @@ const SNOOZE_DELAY: Duration = Duration::from_secs(10);
 
 /// State shared by a worker's handlers.
 pub(super) struct Runner {
-    pub(super) namespace: Namespace,
     pub(super) robot: Label,
     pub(super) ledger: acta::Ledger,
     /// Set when all processes must be killed.
@@ -59,7 +58,7 @@ impl Runner {
                 result => result?,
             },
         }
-        let work = Work { jobdef, namespace: &self.namespace, robot: &self.robot, ledger: &self.ledger };
+        let work = Work { jobdef, namespace: context.namespace(), robot: &self.robot, ledger: &self.ledger };
         Ok(match work.run(context.job(), scratch, &mut orders, None).await? {
             Worked::Ended(outcome) => outcome,
             Worked::Stopped(stop) => outcome_after_stop(&stop),

@@ -53,11 +53,16 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
             ("GET", _) => "reader producer robot",
             (
                 "POST",
-                "claim" | "settle" | "heartbeat" | "start" | "progress" | "steps" | "logs" | "children" | "attachments",
+                "claim" | "settle" | "heartbeat" | "start" | "progress" | "steps" | "logs" | "children" | "attachments"
+                | "hold" | "on-failure",
             ) => "robot",
             _ => "",
         };
-        let body = if path.contains("bulk") { r#"{"filter": {"queue": "transactions/t"}}"# } else { "" };
+        let body = match path {
+            "/claim" => r#"{"robot": "r", "queues": [{"queue": "transactions/t", "names": ["other"]}]}"#,
+            _ if path.contains("bulk") => r#"{"filter": {"queue": "transactions/t"}}"#,
+            _ => "",
+        };
         let send = |token: &str| server.send(&line, &[("authorization", token)], body);
         assert_eq!((server.send(&line, &[], body).status, send("Bearer wrong").status), (401, 401), "{line}");
         for (role, token) in &roles {

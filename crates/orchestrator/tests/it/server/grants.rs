@@ -19,9 +19,10 @@ fn each_right_opens_only_its_routes_and_shows_no_payload() {
         ("metrics", "GET metrics"),
         (
             "consume=transactions/t",
-            "GET t, POST attachments, POST children, POST claim, POST heartbeat, POST logs, POST progress, POST settle, POST start, POST steps",
+            "GET t, POST attachments, POST children, POST claim, POST claim, POST heartbeat, POST hold, POST logs, POST on-failure, POST progress, POST settle, POST start, POST steps",
         ),
-        ("add=jobs/t --grant consume=plain/t --grant signal=transactions/other", ""),
+        // The queues of `/claim` are in its body, which is empty here.
+        ("add=jobs/t --grant consume=plain/t --grant signal=transactions/other", "POST claim"),
     ];
     for (index, (grant, expected)) in grants.into_iter().enumerate() {
         let (token, mut opened) = (token(&fixture, &format!("t{index} --grant {grant}")), Vec::new());

@@ -28,8 +28,8 @@ fn two_servers_fire_a_stored_schedule_once_for_each_tick_and_through_a_kill() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
         let (first, second) = (Served::start(&fixture, &[]), Served::start(&fixture, &[]));
-        let body =
-            r#"{"schedule": "@every 1s", "job": "report", "payload": {"n": 1}, "maxAttempts": 7, "timeout": "1m"}"#;
+        let body = r#"{"schedule": "@every 1s", "job": "report", "payload": {"n": 1}, "maxAttempts": 7, "timeout": "1m",
+            "cost": 3, "metadata": {"tenant": "north"}}"#;
         let stored = first.ok("PUT Q/schedules/often", body);
         assert_eq!((&stored["job"], &stored["storedBy"]), (&json!("report"), &json!("anonymous")));
         let jobs = || second.ok("GET /jobs", "")["items"].as_array().unwrap().clone();
@@ -43,6 +43,7 @@ fn two_servers_fire_a_stored_schedule_once_for_each_tick_and_through_a_kill() {
         assert_eq!(ticks.len(), jobs.len(), "{provider}");
         let fields = ["name", "payload", "maxAttempts", "timeout"].map(|name| jobs[0][name].clone());
         assert_eq!(fields, [json!("report"), json!({ "n": 1 }), json!(7), json!("1m")]);
+        assert_eq!((&jobs[0]["cost"], &jobs[0]["metadata"]), (&json!(3), &json!({ "tenant": "north" })));
         assert_eq!(second.ok("GET /schedules", "")["items"], json!([]));
     }
 }

@@ -4,7 +4,7 @@
 CREATE OR REPLACE FUNCTION acta._attribute_kinds() RETURNS jsonb
 LANGUAGE sql IMMUTABLE AS $$
     SELECT '{"scheduledAt": "instant", "timeout": "span", "onDuplicate": "text", "maxDelay": "span", "after": "ids",
-             "always": "flag", "ref": "name"}'::jsonb
+             "always": "flag", "ref": "name", "metadata": "value", "cost": "number"}'::jsonb
 $$;
 
 -- The stored form of an attribute of the `nth` job, from the text that `_items` has extracted.
@@ -64,7 +64,8 @@ CREATE OR REPLACE FUNCTION acta.enqueue(
     key text DEFAULT NULL, dedup_key text DEFAULT NULL, while_live boolean DEFAULT false,
     max_attempts integer DEFAULT NULL, retryable boolean DEFAULT NULL, backoff json DEFAULT NULL,
     traceparent text DEFAULT NULL, timeout interval DEFAULT NULL, on_duplicate text DEFAULT NULL,
-    max_delay interval DEFAULT NULL, after text[] DEFAULT NULL, always boolean DEFAULT false
+    max_delay interval DEFAULT NULL, after text[] DEFAULT NULL, always boolean DEFAULT false,
+    metadata jsonb DEFAULT NULL, cost integer DEFAULT NULL
 ) RETURNS TABLE (id text, created boolean, state text, payload_differs boolean)
 LANGUAGE plpgsql
 SET search_path = acta, pg_temp AS $$
@@ -73,14 +74,15 @@ DECLARE
     job new_job;
     added added;
 BEGIN
-    IF num_nonnulls(timeout, on_duplicate, max_delay, after) > 0 OR always THEN
+    IF num_nonnulls(timeout, on_duplicate, max_delay, after, metadata, cost) > 0 OR always THEN
         PERFORM _demand('after', a, _id_fault(a)) FROM unnest(after) a;
         PERFORM _demand('timeout', timeout::text,
                         CASE WHEN _interval_ms(timeout) < 1 THEN 'must be greater than zero' END);
         PERFORM _demand('maxDelay', max_delay::text, CASE WHEN _interval_ms(max_delay) < 0 THEN 'is negative' END);
         attributes := jsonb_strip_nulls(jsonb_build_object(
             'timeout', _span_text(_interval_ms(timeout)), 'onDuplicate', on_duplicate,
-            'maxDelay', _span_text(_interval_ms(max_delay)), 'after', after, 'always', nullif(always, false)));
+            'maxDelay', _span_text(_interval_ms(max_delay)), 'after', after, 'always', nullif(always, false),
+            'metadata', metadata, 'cost', cost));
     END IF;
     queue := _queue_path(queue);
     job := ROW(_json_text(payload), name, lane, priority, NULL, NULL, _interval_ms(lease), key, dedup_key, while_live,
@@ -89,7 +91,8 @@ BEGIN
     RETURN QUERY SELECT added.id, added.created, _state_name(added.state), added.payload_differs;
 END $$;
 COMMENT ON FUNCTION acta.enqueue(text, json, text, text, integer, timestamptz, timestamptz, interval, text, text,
-                                 boolean, integer, boolean, json, text, interval, text, interval, text[], boolean)
+                                 boolean, integer, boolean, json, text, interval, text, interval, text[], boolean,
+                                 jsonb, integer)
 IS 'Adds a job in the caller''s transaction. The job becomes visible at commit; workers do not wait for it.';
 
 -- The `nth` job of a JSON array, from the fields that `_items` has extracted.

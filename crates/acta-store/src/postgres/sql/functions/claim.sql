@@ -27,6 +27,9 @@ BEGIN
     IF space.policy ?| '{limits,fairBy}' OR space.unparking THEN
         PERFORM pg_advisory_xact_lock({CLAIM_LOCK}, space.ns);
         space := _open(queue);
+        IF space.policy @? '$.limits.sharedWith' THEN
+            PERFORM _lock_shared_limits(space.policy -> 'limits');
+        END IF;
     END IF;
     IF asked.receipt IS NOT NULL AND _has_receipt(asked.receipt, now_ms) THEN
         RETURN;
@@ -108,6 +111,8 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._pick(space acta.namespaces, asked acta.request, numbers integer[], gate jsonb,
                                       now_ms bigint, OUT picks acta.picks)
 LANGUAGE plpgsql AS $$
+DECLARE
+    affordable integer;
 BEGIN
     IF gate IS NOT NULL THEN
         IF acta._is_shut_out(space.ns, gate, asked.robot, now_ms) THEN
@@ -115,13 +120,20 @@ BEGIN
         END IF;
         numbers := acta._narrowed(gate, asked.robot, numbers, now_ms);
     END IF;
-    IF space.policy ? 'fairBy' THEN
-        picks := acta._pick_in_turns(space, asked, numbers, now_ms);
-    ELSIF space.policy ? 'limits' THEN
-        picks := acta._pick_within_limits(space, asked, numbers, now_ms);
-    ELSE
+    IF NOT space.policy ?| '{limits,fairBy}' THEN
         picks.rows := acta._pick_first(space.ns, numbers, asked.most, now_ms);
+        RETURN;
+    ELSIF {COUNTS_UNITS} THEN
+        PERFORM acta._lift_needs(space.ns, space.policy -> 'limits', asked.names, now_ms);
     END IF;
+    LOOP
+        picks := CASE WHEN space.policy ? 'fairBy' THEN acta._pick_in_turns(space, asked, numbers, now_ms)
+                      ELSE acta._pick_within_limits(space, asked, numbers, now_ms) END;
+        EXIT WHEN picks.rows IS NULL OR NOT {COUNTS_UNITS};
+        affordable := acta._affordable(space.ns, space.policy -> 'limits', picks, now_ms);
+        picks.rows := picks.rows[:affordable];
+        EXIT WHEN affordable > 0;
+    END LOOP;
 END $$;
 
 -- The leases of those picked jobs that the gate and the byte budget let through, which it counts as claimed.
@@ -210,9 +222,10 @@ CREATE OR REPLACE FUNCTION acta._record_starts(space acta.namespaces, asked acta
                                                turns acta.turn[], now_ms bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
-    IF space.policy @? '$.limits.**.rate' THEN
-        PERFORM acta._charge(space.ns, space.policy -> 'limits', ARRAY(SELECT l.limit_key FROM unnest(leases) l),
-                             now_ms);
+    IF {COUNTS_UNITS} THEN
+        PERFORM acta._charge(space.ns, space.policy -> 'limits', array_agg(l.limit_key), now_ms,
+                             array_agg((SELECT acta._cost(j.attributes) FROM acta.jobs j WHERE j.ctid = l.spec_at)))
+        FROM unnest(leases) l;
     END IF;
     IF turns IS NOT NULL THEN
         PERFORM acta._save_turns(acta._audience(space.path, asked.names), turns[:cardinality(leases)], now_ms);

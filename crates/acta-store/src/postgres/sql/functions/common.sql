@@ -28,7 +28,7 @@ BEGIN
     RAISE EXCEPTION USING
         ERRCODE = CASE code WHEN 'missing' THEN 'ACTA2' WHEN 'lost' THEN 'ACTA3' WHEN 'refused' THEN 'ACTA4'
                             WHEN 'unfinalized' THEN 'ACTA4' WHEN 'closed' THEN 'ACTA5' WHEN 'isolation' THEN 'ACTA6'
-                            WHEN 'format' THEN 'ACTA7' ELSE 'ACTA1' END,
+                            WHEN 'format' THEN 'ACTA7' WHEN 'full' THEN 'ACTA8' ELSE 'ACTA1' END,
         MESSAGE = message,
         DETAIL = json_strip_nulls(json_build_object('code', code, 'what', what, 'given', given, 'existing', existing,
                                                     'index', at_index))::text,
@@ -243,7 +243,11 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._attributes(stored text) RETURNS jsonb
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 BEGIN
-    RETURN replace(stored, '\u0000', '\ufffd')::jsonb;
+    IF strpos(stored, '\u0000') > 0 THEN
+        -- After an escaped backslash, these characters are ordinary text.
+        stored := replace(replace(stored, '\\', '\u005c'), '\u0000', '\ufffd');
+    END IF;
+    RETURN stored::jsonb;
 EXCEPTION WHEN data_exception THEN
     RETURN NULL;
 END $$;

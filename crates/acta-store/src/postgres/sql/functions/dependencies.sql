@@ -100,13 +100,19 @@ RETURNS acta.new_job[]
 LANGUAGE plpgsql AS $$
 DECLARE
     job acta.new_job;
+    metadata jsonb;
     children acta.new_job[] := '{}';
 BEGIN
     IF parent IS NOT NULL THEN
         jobs := acta._with_default_lanes(jobs, acta._survey(space, jobs));
     END IF;
     FOREACH job IN ARRAY jobs LOOP
+        metadata := (lineage -> 'metadata') || (job.attributes -> 'metadata');
         job.attributes := coalesce(job.attributes || lineage, lineage);
+        IF metadata IS NOT NULL THEN
+            PERFORM acta._check_metadata(metadata, cardinality(children));
+            job.attributes := jsonb_set(job.attributes, '{metadata}', metadata);
+        END IF;
         IF parent IS NOT NULL AND job.lane IS NOT NULL THEN
             job.lane := 'child:' || parent || ':' || job.lane;
             IF acta._label_fault(job.lane) IS NOT NULL THEN

@@ -21,12 +21,21 @@ BEGIN
     IF space.policy ?| '{jobName,uniqueKeys}' THEN
         jobs := _with_queue_options(space.policy, jobs);
     END IF;
+    IF space.policy ? 'maxBacklog' THEN
+        IF lineage IS NULL AND _backlog(space.ns) >= (space.policy -> 'maxBacklog')::bigint THEN
+            -- Duplicates and replacements still get their answers, so acta._add_unless_known refuses the call.
+            space.policy := space.policy || '{"isFull": true}';
+        END IF;
+    END IF;
     batch := _survey(space, jobs);
     IF batch.has_new_names OR batch.has_options THEN
         PERFORM _check_options(queue, jobs, batch);
     END IF;
     IF batch.has_attributes OR lineage IS NOT NULL THEN
         wanted := _check_attributes(jobs);
+        IF {COUNTS_UNITS} THEN
+            PERFORM _check_costs(space.policy -> 'limits', jobs);
+        END IF;
         IF wanted.links OR lineage IS NOT NULL THEN
             RETURN _add_linked(space, own, jobs, stems, now_ms, wanted.replacing, lineage);
         ELSIF wanted.replacing THEN
@@ -68,6 +77,12 @@ BEGIN
         lanes := CASE WHEN own THEN acta._enter_lanes(space.ns, jobs, now_ms) END;
     END IF;
     IF cardinality(jobs) > 0 THEN
+        IF space.policy ? 'isFull' THEN
+            PERFORM acta._refuse(
+                'full', format('the queue %s is full: its unfinished jobs have reached the maxBacklog of %s',
+                               space.path, space.policy -> 'maxBacklog'),
+                'queue', space.path, space.policy ->> 'maxBacklog');
+        END IF;
         now_ms := acta._now(now_ms);
         placed := acta._place(space.path, jobs, batch, lanes, stems, now_ms);
         IF space.policy ?| '{limits,fairBy}' THEN

@@ -27,35 +27,6 @@ BEGIN
                     || CASE WHEN own ? 'by' THEN acta._value_at(payload, own ->> 'by') ELSE '' END, '');
 END $$;
 
--- How many jobs of a partition may start now, up to `most`, and its throttle if it has a rate (GCRA).
-CREATE OR REPLACE FUNCTION acta._room(of_ns integer, limits jsonb, of_key text, most integer, now_ms bigint,
-                                      OUT room integer, OUT until_us bigint, OUT interval_us bigint)
-LANGUAGE plpgsql STABLE AS $$
-DECLARE
-    own jsonb := jsonb_path_query_first(limits, '$[*] ? (@.name == $name)',
-                                        jsonb_build_object('name', split_part(of_key, ':', 1)));
-    override jsonb := own -> 'partitions' -> substr(of_key, strpos(of_key, ':') + 1);
-    slots integer := coalesce(override -> 'concurrency', own -> 'concurrency');
-    rate text := coalesce(override ->> 'rate', own ->> 'rate');
-    starts bigint;
-BEGIN
-    IF slots IS NOT NULL AND own ?| '{job,by}' THEN
-        slots := slots - (SELECT count(*) FROM acta.standing s
-                          WHERE s.ns = of_ns AND {HOLDS_SLOT} AND s.limit_key = of_key);
-    ELSIF slots IS NOT NULL THEN
-        slots := slots - (SELECT count(*) FROM acta.standing s WHERE s.ns = of_ns AND {HOLDS_SLOT});
-    END IF;
-    IF rate IS NOT NULL THEN
-        interval_us := (acta._span(split_part(rate, '/', 2)) * 1000 - 1) / split_part(rate, '/', 1)::bigint + 1;
-        until_us := greatest(now_ms * 1000, (
-            SELECT t.until_us FROM acta.throttles t
-            WHERE t.ns = of_ns AND t.limit_key = of_key AND t.interval_us = _room.interval_us));
-        starts := coalesce(override -> 'burst', own -> 'burst', '1')::integer
-                  - (until_us - now_ms * 1000 + interval_us - 1) / interval_us;
-    END IF;
-    room := greatest(least(most, slots, starts), 0);
-END $$;
-
 -- The pairs of job name and limit key that have parked jobs, found by skipping through the index.
 CREATE OR REPLACE FUNCTION acta._parked_groups(of_ns integer, numbers integer[])
 RETURNS TABLE (name integer, limit_key text)
@@ -237,18 +208,4 @@ BEGIN
         RETURN false;
     END IF;
     RETURN EXISTS (SELECT FROM acta.namespaces n WHERE n.ns = space.ns AND n.policy = space.policy AND NOT n.unparking);
-END $$;
-
--- Charges the starts of jobs with these limit keys to their rates.
-CREATE OR REPLACE FUNCTION acta._charge(of_ns integer, limits jsonb, limit_keys text[], now_ms bigint) RETURNS void
-LANGUAGE plpgsql AS $$
-BEGIN
-    INSERT INTO acta.throttles (ns, limit_key, until_us, interval_us)
-    SELECT of_ns, c.limit_key, r.until_us + c.starts * r.interval_us, r.interval_us
-    FROM (SELECT k, count(*) FROM unnest(limit_keys) k GROUP BY k
-          UNION ALL SELECT acta._overall_key(limits), cardinality(limit_keys)) c (limit_key, starts),
-         acta._room(of_ns, limits, c.limit_key, 0, now_ms) r
-    WHERE r.interval_us IS NOT NULL
-    ON CONFLICT (ns, limit_key) DO UPDATE SET until_us = excluded.until_us, interval_us = excluded.interval_us;
-    DELETE FROM acta.throttles t WHERE t.ns = of_ns AND t.until_us <= now_ms * 1000;
 END $$;

@@ -170,17 +170,58 @@ BEGIN
         ('onDuplicate', 'is neither skip nor replace', a ->> 'onDuplicate' NOT IN ('skip', 'replace')),
         ('maxDelay', 'requires onDuplicate: replace', a ? 'maxDelay' AND NOT acta._replaces(a)),
         ('timeout', 'must be greater than zero', acta._span_of(a ->> 'timeout') = 0),
+        ('cost', 'is not between 1 and {MAX_COST}', (a -> 'cost')::bigint NOT BETWEEN 1 AND {MAX_COST}),
+        ('metadata', NULL, oldest < {METADATA_FORMAT} AND a -> 'metadata' <> '{}'),
+        ('cost', NULL, oldest < {QUOTAS_FORMAT} AND a ? 'cost'),
         ('onDuplicate', NULL, oldest < {CONTROLS_FORMAT} AND acta._replaces(a)),
         ('timeout', NULL, oldest < {CONTROLS_FORMAT} AND a ? 'timeout')) f (what, why, applies)
     WHERE f.applies ORDER BY j.ordinality, f.why LIMIT 1;
     IF bad.why IS NOT NULL THEN
-        PERFORM acta._refuse('invalid', format('%s %L %s', bad.what, bad.given, bad.why), bad.what, bad.given,
-                             at_index => bad.at);
+        PERFORM acta._refuse('invalid', format('%s %L %s', bad.what, bad.given, bad.why), bad.what, bad.given, bad.why,
+                             bad.at);
     ELSIF FOUND THEN
         PERFORM acta._refuse('unfinalized', acta._unfinalized(bad.what, oldest), bad.what, at_index => bad.at);
     END IF;
+    PERFORM acta._check_metadata(j.attributes -> 'metadata', j.ordinality - 1)
+    FROM unnest(jobs) WITH ORDINALITY j WHERE j.attributes ? 'metadata';
     SELECT bool_or(acta._replaces(j.attributes)) IS TRUE, bool_or(j.attributes ?| '{after,always,ref,parent}') IS TRUE
     INTO replacing, links FROM unnest(jobs) j;
+END $$;
+
+-- Refuses the metadata of the job at `at_index` if it is invalid (acta-core: Attributes::check_metadata).
+CREATE OR REPLACE FUNCTION acta._check_metadata(metadata jsonb, at_index bigint) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    entries record;
+BEGIN
+    IF jsonb_typeof(metadata) <> 'object' THEN
+        PERFORM acta._refuse_link('metadata', left(metadata::text, 80), 'is not a JSON object', at_index);
+    END IF;
+    SELECT count(*), sum(octet_length(e.key) + octet_length(e.value #>> '{}')) AS bytes,
+           min(e.key) FILTER (WHERE e.key = '' OR jsonb_typeof(e.value) <> 'string') AS bad_key
+    INTO entries FROM jsonb_each(metadata) e;
+    IF entries.count > {MAX_METADATA} OR entries.bytes > {MAX_METADATA_BYTES} THEN
+        PERFORM acta._refuse_link(
+            'metadata', format('%s entries, %s bytes', entries.count, entries.bytes),
+            'is more than the {MAX_METADATA} entries and {MAX_METADATA_BYTES} bytes allowed; move data to the payload',
+            at_index);
+    ELSIF entries.bad_key IS NOT NULL THEN
+        PERFORM acta._refuse_link('metadata', entries.bad_key, 'needs a key and a string, both without NUL', at_index);
+    END IF;
+END $$;
+
+-- Refuses the first job that costs more than one of its limits ever has room for (acta-core: QueueConfig::check_cost).
+CREATE OR REPLACE FUNCTION acta._check_costs(limits jsonb, jobs acta.new_job[]) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM acta._refuse_link('cost', bad.cost, format(
+        'is more than the %s that the limit %s allows at once; raise its burst or its windows', bad.most, bad.name),
+        bad.at)
+    FROM (SELECT j.ordinality - 1 AS at, most, quota ->> 'name' COLLATE "C" AS name, j.attributes ->> 'cost' AS cost
+          FROM unnest(jobs) WITH ORDINALITY j,
+               unnest(ARRAY[acta._limit_key(limits, j.name, j.payload), acta._overall_key(limits)]) k,
+               acta._quota(limits, k) quota, acta._capacity(quota) most
+          WHERE j.attributes ? 'cost' AND (j.attributes -> 'cost')::bigint > most ORDER BY 1, 2, 3 LIMIT 1) bad;
 END $$;
 
 -- Registers job names. Nulls are skipped.

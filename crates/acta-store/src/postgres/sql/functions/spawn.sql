@@ -37,6 +37,7 @@ BEGIN
     END IF;
     SELECT jsonb_strip_nulls(jsonb_build_object(
         'parent', j.id,
+        'metadata', _attributes(j.attributes) -> 'metadata',
         'depth', CASE WHEN NOT is_detached THEN coalesce((j.attributes::json ->> 'depth')::integer, 0) + 1 END))
     INTO lineage FROM jobs j WHERE j.job = parent;
     IF (SELECT count(*) FROM steps t WHERE t.job = parent AND t.name NOT LIKE {NOTES}) >= {MAX_STEPS} THEN

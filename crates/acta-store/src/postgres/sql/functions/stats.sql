@@ -73,3 +73,11 @@ END $$;
 -- The oldest minute retained: one day, including the current minute.
 CREATE OR REPLACE FUNCTION acta._first_minute(now_ms bigint) RETURNS bigint
 LANGUAGE sql IMMUTABLE AS $$ SELECT now_ms / 60000 - 1439 $$;
+
+-- The number of a queue's unfinished jobs.
+CREATE OR REPLACE FUNCTION acta._backlog(of_ns integer) RETURNS bigint
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT coalesce(sum(c.value), 0) FROM acta.counts c WHERE c.ns = of_ns AND c.counter < {SUCCEEDED})
+         + (SELECT coalesce(sum(a), 0) FROM acta.changes g, unnest(g.amounts[:{SUCCEEDED}]) a WHERE g.ns = of_ns);
+END $$;

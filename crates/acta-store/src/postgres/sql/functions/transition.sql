@@ -65,6 +65,9 @@ BEGIN
     END IF;
     IF has_events THEN
         PERFORM acta._record_moves(space.ns, moves, now_ms);
+        IF space.policy ? 'onFailure' THEN
+            PERFORM acta._note_failures(space, moves);
+        END IF;
     END IF;
     IF has_requeued THEN
         PERFORM acta._requeue_jobs(space, moves, now_ms);
@@ -91,6 +94,20 @@ BEGIN
         UNION ALL
         SELECT m.event, NULL, NULL, NULL, NULL WHERE m.digest IS NULL) e
     WHERE m.to_state <> {SUCCEEDED} AND e.event IS NOT NULL;
+END $$;
+
+-- Leaves a notice for each final failure that has an on-failure handler (acta-core: failure_queue::Notice).
+CREATE OR REPLACE FUNCTION acta._note_failures(space acta.namespaces, moves acta.move[]) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO acta.records (kind, key, value, expires_at)
+    SELECT 'failure', format('%s %s:%s:%s', n.queue, n.id, n.fence, n.place), to_json(n), {MAX_TIME}
+    FROM (SELECT space.path AS queue, j.id, s.fence, s.place, s.attempts, j.name, j.key, j.traceparent, j.payload,
+                 j.attributes, m.exception
+          FROM unnest(moves) m, LATERAL (SELECT * FROM acta.jobs o WHERE o.job = m.job LIMIT 1) j,
+               LATERAL (SELECT * FROM acta.standing o WHERE o.ctid = m.at LIMIT 1) s
+          WHERE m.to_state = {FAILED} AND space.policy -> 'onFailure' ?| ARRAY['*', j.name]) n
+    ON CONFLICT DO NOTHING;
 END $$;
 
 -- Applies the moves after which a job is ready, scheduled or waiting.

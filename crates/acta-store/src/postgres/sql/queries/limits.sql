@@ -23,6 +23,12 @@ FROM unnest($2, $3, $4) g (name, limit_key, most), acta._parked($1, g.name, g.li
 -- name: throttles
 SELECT limit_key, until_us, interval_us FROM acta.throttles WHERE ns = $1 AND until_us > $2
 
+-- name: save_throttle
+SELECT acta._save_throttle($1, $2, $3, $4)
+
+-- name: remove_throttles
+DELETE FROM acta.throttles WHERE ns = $1 AND until_us <= $2
+
 -- name: lock_out_claims
 SELECT pg_advisory_xact_lock({LEDGER_LOCK}, 1)
 

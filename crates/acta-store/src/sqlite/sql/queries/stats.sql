@@ -29,6 +29,9 @@ SELECT count(*) FROM acta_details WHERE handled_in = ?1
 -- name: counts
 SELECT counter, value FROM acta_counters WHERE ns = ?1 AND value > 0
 
+-- name: backlog
+SELECT coalesce(sum(value), 0) FROM acta_counters WHERE ns = ?1 AND counter < ?2
+
 -- name: minutes
 SELECT minute, added, claimed, succeeded, failed, cancelled FROM acta_minutes
 WHERE ns = ?1 AND minute >= ?2 AND added + claimed + succeeded + failed + cancelled > 0 ORDER BY minute

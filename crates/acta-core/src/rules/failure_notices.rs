@@ -1,0 +1,34 @@
+//! Telling a [failure queue](crate::model::failure_queue) of a final failure.
+
+use super::{Rows, Rules};
+use crate::interface::{Record, RecordKind};
+use crate::model::{ALL_JOBS, JobState, Notice, encode_attributes};
+use crate::value::Result;
+
+impl<R: Rows> Rules<'_, R> {
+    /// Leaves a notice for a job that has just failed for good, if it has an on-failure handler.
+    pub(super) fn note_failure(&mut self, row: u64, state: &JobState) -> Result<()> {
+        let handled = &self.policy()?.on_failure;
+        if handled.is_empty() {
+            return Ok(());
+        }
+        let job = self.rows.identity(row)?;
+        if !handled.contains(ALL_JOBS) && !handled.contains(super::gate::name_of(&job)) {
+            return Ok(());
+        }
+        let notice = Notice {
+            queue: self.rows.queue().namespace.clone(),
+            attributes: encode_attributes(job.attributes()),
+            exception: serde_json::to_string(&self.rows.detail(row)?.exception).unwrap_or_default(),
+            payload: job.payload.as_str().to_owned(),
+            id: job.id,
+            name: job.name,
+            key: job.key,
+            traceparent: job.traceparent,
+            fence: state.fence,
+            place: state.place,
+            attempts: state.attempts,
+        };
+        self.rows.save_shared(Record::new(RecordKind::Failure.name(), &notice.record_key(), &notice)?)
+    }
+}

@@ -1,0 +1,154 @@
+//! What robots report about a job that they hold.
+
+use acta::ops::JobView;
+use acta_core::store::JobUpdate;
+use acta_core::{Label, Name, Span, Timestamp};
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::robots::ROBOT;
+use super::route::{Route, route};
+use crate::app::{App, AppState};
+use crate::auth::{Caller, claimant};
+use crate::extract::{Body, Job};
+use crate::problem::{Problem, Reply};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        route("POST /jobs/{id}/start startJob", ROBOT, start, "Mark a claimed job as started")
+            .body::<Start>()
+            .no_content("Recorded."),
+        route("POST /jobs/{id}/progress setProgress", ROBOT, progress, "Set a job's progress text")
+            .body::<TextReport>()
+            .no_content("Recorded."),
+        route("POST /jobs/{id}/steps saveStep", ROBOT, step, "Save a step's result; the first one under a name stays")
+            .body::<StepReport>()
+            .no_content("Recorded."),
+        route("POST /jobs/{id}/logs appendLog", ROBOT, log, "Append to a job's log")
+            .body::<TextReport>()
+            .no_content("Recorded."),
+        route(
+            "POST /jobs/{id}/hold holdLimit",
+            ROBOT,
+            hold,
+            "Let no job under this one's limit or partition start until a time",
+        )
+        .body::<HoldRequest>()
+        .returns::<LimitHeld>(),
+    ]
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Start {
+    robot: Label,
+    fence: u64,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct TextReport {
+    robot: Label,
+    fence: u64,
+    text: String,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct StepReport {
+    robot: Label,
+    fence: u64,
+    name: Label,
+    value: acta_core::Json,
+}
+
+async fn report(
+    app: &App,
+    found: &JobView,
+    robot: &Label,
+    fence: u64,
+    update: JobUpdate,
+) -> Result<StatusCode, Problem> {
+    app.ledger.queue_at(&found.namespace).claims().report(found.id(), claimant(robot, fence), update).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn start(
+    State(app): AppState,
+    caller: Caller,
+    Job(found): Job,
+    Body(body): Body<Start>,
+) -> Result<StatusCode, Problem> {
+    report(&app, &found, &caller.robot(body.robot)?, body.fence, JobUpdate::Started).await
+}
+
+async fn progress(
+    State(app): AppState,
+    caller: Caller,
+    Job(found): Job,
+    Body(body): Body<TextReport>,
+) -> Result<StatusCode, Problem> {
+    report(&app, &found, &caller.robot(body.robot)?, body.fence, JobUpdate::Progress(body.text)).await
+}
+
+async fn step(
+    State(app): AppState,
+    caller: Caller,
+    Job(found): Job,
+    Body(body): Body<StepReport>,
+) -> Result<StatusCode, Problem> {
+    report(
+        &app,
+        &found,
+        &caller.robot(body.robot)?,
+        body.fence,
+        JobUpdate::Step { name: body.name.to_string(), value: body.value },
+    )
+    .await
+}
+
+/// Appends to a job's log. The latest claim may do so even after it has settled.
+async fn log(
+    State(app): AppState,
+    caller: Caller,
+    Job(found): Job,
+    Body(body): Body<TextReport>,
+) -> Result<StatusCode, Problem> {
+    let claimant = claimant(&caller.robot(body.robot)?, body.fence);
+    app.ledger.queue_at(&found.namespace).claims().append_log(found.id(), &claimant, body.text).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct HoldRequest {
+    robot: Label,
+    fence: u64,
+    /// At most 31 days from now. Give either this or a duration.
+    until: Option<Timestamp>,
+    duration: Option<Span>,
+    /// The job's most specific limit by default.
+    limit: Option<Name>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct LimitHeld {
+    /// Snooze the job until then.
+    until: Timestamp,
+}
+
+async fn hold(
+    State(app): AppState,
+    caller: Caller,
+    Job(found): Job,
+    Body(body): Body<HoldRequest>,
+) -> Reply<LimitHeld> {
+    let until = body.until.xor(body.duration.map(|duration| app.now().plus_ms(duration.as_millis())));
+    let until = until.ok_or_else(|| Problem::invalid("until", "give either until or duration"))?;
+    let claimant = claimant(&caller.robot(body.robot)?, body.fence);
+    app.ledger.queue_at(&found.namespace).claims().hold_limit(found.id(), claimant, body.limit, until).await?;
+    Ok(Json(LimitHeld { until }))
+}

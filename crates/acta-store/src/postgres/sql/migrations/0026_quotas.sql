@@ -1,0 +1,1 @@
+-- Only functions change: shared limits, windows, costs and holds; metadata, failure notices and the backlog's cap.

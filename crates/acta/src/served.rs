@@ -1,0 +1,142 @@
+//! The queues that a worker serves, and the order in which it claims from them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use acta_core::internal::failure_queue;
+use acta_core::policy::APART_AFTER;
+use acta_core::worker::Ticket;
+use acta_core::{Job, Name, Namespace, Result};
+use tokio::time::Instant;
+
+use crate::context::QueueHandle;
+use crate::handler::Handler;
+
+/// How often a busy worker looks into a failure queue that was empty.
+const FAILURES_INTERVAL: Duration = Duration::from_secs(1);
+/// What one start adds to the pass of a queue of weight 1.
+const STRIDE: u64 = 1_000_000;
+
+/// One queue of a worker.
+pub(crate) struct Served {
+    pub(crate) queue: QueueHandle,
+    /// Absent if the worker's queues are in strict order.
+    pub(crate) weight: Option<u32>,
+    pub(crate) handlers: BTreeMap<Name, Handler>,
+    /// If these are on-failure handlers: the queue whose failures they get.
+    pub(crate) source: Option<Namespace>,
+}
+
+impl Served {
+    pub(crate) fn names(&self) -> Vec<Name> {
+        self.handlers.keys().cloned().collect()
+    }
+
+    pub(crate) fn handler_of(&self, job: &Job) -> Option<&Handler> {
+        self.handlers.get(job.identity.name.as_ref()?)
+    }
+
+    /// The failure queue of this one, with these handlers.
+    pub(crate) fn for_failures(&self, handlers: BTreeMap<Name, Handler>) -> Result<Self> {
+        let QueueHandle { ledger, namespace, .. } = &self.queue;
+        let queue = ledger.queue_handle(failure_queue::of(namespace)?);
+        Ok(Self { queue, weight: None, handlers, source: Some(namespace.clone()) })
+    }
+
+    /// Has the ledger report the failures that these handlers are for.
+    pub(crate) async fn subscribe(&self) -> Result<()> {
+        let Some(source) = &self.source else { return Ok(()) };
+        self.queue.ledger.queue_at(source).report_failures(Some(&self.names())).await
+    }
+}
+
+/// Whether a job may be what crashes its workers.
+pub(crate) fn is_suspect(job: &Job) -> bool {
+    job.standing.lost_leases >= APART_AFTER
+}
+
+/// A queue's claim to go first.
+#[derive(Clone, Copy)]
+enum Turn {
+    Fixed,
+    /// Stride scheduling: the lowest pass goes first, and each start adds the stride.
+    Weighted {
+        pass: u64,
+        stride: u64,
+    },
+    /// A failure queue goes first from this time on, and last before it.
+    Due(Instant),
+}
+
+/// Orders a worker's queues, which it knows by their indexes, and remembers where each claimed job is from.
+pub(crate) struct Rota {
+    turns: Vec<Turn>,
+    /// The queues of the jobs that are not from the first one.
+    homes: HashMap<Ticket, usize>,
+    /// The ledger keeps a suspect apart from the jobs of its own queue only.
+    suspect: Option<Ticket>,
+}
+
+impl Rota {
+    pub(crate) fn new(queues: &[Served]) -> Self {
+        let turn = |served: &Served| match served.weight {
+            _ if served.source.is_some() => Turn::Due(Instant::now()),
+            Some(weight) => Turn::Weighted { pass: 0, stride: STRIDE / u64::from(weight) },
+            None => Turn::Fixed,
+        };
+        Self { turns: queues.iter().map(turn).collect(), homes: HashMap::new(), suspect: None }
+    }
+
+    /// The queues to claim from, in order.
+    pub(crate) fn order(&self) -> Vec<usize> {
+        if let Some(suspect) = &self.suspect {
+            return vec![self.home(suspect)];
+        }
+        let (mut order, now) = ((0..self.turns.len()).collect::<Vec<_>>(), Instant::now());
+        order.sort_by_key(|queue| match self.turns[*queue] {
+            Turn::Due(at) if at <= now => (0, 0),
+            Turn::Fixed => (1, 0),
+            Turn::Weighted { pass, .. } => (1, pass),
+            Turn::Due(_) => (2, 0),
+        });
+        order
+    }
+
+    /// Notes that a queue has given these jobs. For a claim in [`Rota::order`], `empty` are the queues before it.
+    pub(crate) fn claimed(&mut self, queue: usize, jobs: &[Job], empty: impl Iterator<Item = usize>) {
+        let mut reached = 0;
+        match &mut self.turns[queue] {
+            Turn::Weighted { pass, stride } => (reached, *pass) = (*pass, *pass + *stride * jobs.len() as u64),
+            Turn::Due(at) => *at = Instant::now(),
+            Turn::Fixed => {}
+        }
+        for other in empty {
+            match &mut self.turns[other] {
+                // An empty queue earns no credit.
+                Turn::Weighted { pass, .. } => *pass = reached.max(*pass),
+                Turn::Due(at) => *at = Instant::now() + FAILURES_INTERVAL,
+                Turn::Fixed => {}
+            }
+        }
+        if queue > 0 {
+            self.homes.extend(jobs.iter().map(|job| (Ticket::of(job), queue)));
+        }
+        if let Some(suspect) = jobs.iter().find(|job| is_suspect(job)) {
+            self.suspect = Some(Ticket::of(suspect));
+        }
+    }
+
+    pub(crate) fn has_suspect(&self) -> bool {
+        self.suspect.is_some()
+    }
+
+    pub(crate) fn home(&self, ticket: &Ticket) -> usize {
+        self.homes.get(ticket).copied().unwrap_or(0)
+    }
+
+    /// Forgets a claim that has ended. Returns whether it kept the worker from its other queues.
+    pub(crate) fn forget(&mut self, ticket: &Ticket) -> bool {
+        self.homes.remove(ticket);
+        self.suspect.take_if(|suspect| suspect == ticket).is_some()
+    }
+}

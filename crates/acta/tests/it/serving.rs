@@ -1,0 +1,138 @@
+//! Workers with several queues, on-failure handlers, and handlers that hold a limit.
+
+use std::sync::mpsc::channel;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use acta::ops::{AddRequest, ClaimRequest, JobSpec};
+use acta::{Context, Definition, JobError, Json, Label, Ledger, Limit, Name, Outcome, Quota, State, Worker};
+
+use crate::common::{Bench, Order, Running, drain, memory};
+
+on_every_store!(
+    queues_are_served_in_order_or_by_weight,
+    each_final_failure_reaches_its_handler,
+    a_handler_holds_its_partition_without_using_an_attempt,
+);
+
+async fn fill(ledger: &Ledger, queue: &str, count: usize) {
+    let mut job = JobSpec::new(Json::null());
+    job.name = Some(Name::trusted("any"));
+    ledger.queue(queue).unwrap().add(AddRequest::new(vec![job; count])).await.unwrap();
+}
+
+/// A worker of the queues a, b and c that logs each start as its queue's name, and the end of a pause as a dot.
+fn logging(ledger: &Ledger, pause: Duration) -> (Worker, impl Fn() -> String) {
+    let log = Arc::new(Mutex::new(String::new()));
+    let (worker, shared) = (Worker::new(ledger, "a").queue("b").queue("c").concurrency(1), Arc::clone(&log));
+    let worker = worker.handle_raw(Definition::new(Name::trusted("any")), move |context: Context| {
+        let log = Arc::clone(&shared);
+        async move {
+            log.lock().unwrap().push_str(context.namespace().name().as_str());
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+                log.lock().unwrap().push('.');
+            }
+            Outcome::Succeeded(None)
+        }
+    });
+    (worker, move || std::mem::take(&mut *log.lock().unwrap()))
+}
+
+async fn queues_are_served_in_order_or_by_weight(bench: Bench) {
+    for (weight, expected) in [(None, "aaacccccc"), (Some(2), "accaccacc")] {
+        fill(&bench.direct, "c", 6).await;
+        fill(&bench.direct, "a", 3).await;
+        let (worker, log) = logging(&bench.direct, Duration::ZERO);
+        drain(weight.into_iter().fold(worker, |worker, weight| worker.weight("c", weight))).await;
+        assert_eq!(log(), expected);
+    }
+}
+
+#[test]
+fn every_queue_wakes_the_worker_and_an_empty_one_earns_no_credit() {
+    memory(async |bench| {
+        let (worker, log) = logging(&bench.direct, Duration::ZERO);
+        let worker = Running::start(worker.weight("a", 1).poll(Duration::from_hours(1)));
+        for (queues, expected) in [(&[][..], ""), (&["c"], "cccc"), (&["b", "c"], "bbcbcbcc")] {
+            for queue in queues {
+                fill(&bench.direct, queue, 4).await;
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            assert_eq!(log(), expected);
+        }
+        worker.end().await;
+    });
+}
+
+#[test]
+fn a_job_that_may_crash_its_worker_runs_apart_from_other_queues() {
+    memory(async |bench| {
+        for queue in ["a", "b", "c"] {
+            fill(&bench.direct, queue, 1).await;
+        }
+        for _ in 0..2 {
+            bench.direct.queue("a").unwrap().claims().claim(&ClaimRequest::new(Label::trusted("dies"))).await.unwrap();
+            bench.pass(3_600);
+        }
+        let (worker, log) = logging(&bench.direct, Duration::from_secs(100));
+        drain(worker.concurrency(3)).await;
+        assert_eq!(log(), "a.bc..");
+    });
+}
+
+#[test]
+fn a_wrong_list_of_queues_is_refused() {
+    memory(async |bench| {
+        let worker = || bench.worker().handle(|_: Order, _| async { Ok(()) });
+        for (worker, why) in [
+            (worker().queue("plain/orders"), "is listed twice"),
+            (worker().queue("other"), r#""other" has no handler"#),
+            (worker().weight("other", 2), "one of the worker's queues"),
+            (worker().weight("orders", 0), "from 1 to 1000"),
+        ] {
+            let error = worker.run(async {}).await.unwrap_err().to_string();
+            assert!(error.contains(why), "{error}");
+        }
+    });
+}
+
+async fn each_final_failure_reaches_its_handler(bench: Bench) {
+    let (ledger, (sender, reports)) = (&bench.direct, channel());
+    let worker = || {
+        let sender = sender.clone();
+        let worker =
+            Worker::new(ledger, "orders").handle(|_: Order, _| async { Err::<(), _>(JobError::system("down")) });
+        worker.on_failure(move |order: Order, context: Context| {
+            let failure = context.failure().unwrap().clone();
+            sender.send((order.number, failure.id, failure.attempts, failure.message)).unwrap();
+            async move { if context.attempt() == 1 { Err(JobError::system("also down")) } else { Ok(()) } }
+        })
+    };
+    let id = ledger.enqueue(&Order::new(1)).await.unwrap().id;
+    drain(worker()).await;
+    assert_eq!(reports.try_iter().collect::<Vec<_>>(), vec![(1, id, 3, "down".to_owned()); 2]);
+    let id = ledger.prepare(&Order::new(2)).expires_in(Duration::from_secs(1)).enqueue().await.unwrap().id;
+    bench.pass(2);
+    drain(worker()).await;
+    assert_eq!(reports.try_iter().collect::<Vec<_>>(), vec![(2, id, 0, "not claimed before it expired".to_owned()); 2]);
+}
+
+async fn a_handler_holds_its_partition_without_using_an_attempt(bench: Bench) {
+    let (ledger, quota) = (&bench.direct, Quota::default().concurrency(5));
+    for limit in [Limit::new("all", quota).unwrap(), Limit::new("each", quota).unwrap().by("/number")] {
+        ledger.queue("orders").unwrap().limits().set(limit).await.unwrap();
+    }
+    let added = ledger.enqueue_many(&[1, 1, 2].map(Order::new)).await.unwrap();
+    let handler = |order: Order, context: Context| async move {
+        let is_refused = order.number == 1 && context.now() < Bench::at(30);
+        if is_refused { Err(context.hold_limit(Duration::from_secs(30)).await) } else { Ok(()) }
+    };
+    for expected in [[(State::Scheduled, 0), (State::Ready, 0), (State::Succeeded, 1)], [(State::Succeeded, 1); 3]] {
+        drain(Worker::new(ledger, "orders").concurrency(1).handle(handler)).await;
+        for (job, expected) in added.iter().zip(expected) {
+            assert_eq!((bench.state(&job.id).await, bench.item(&job.id).await.attempts), expected);
+        }
+        bench.pass(30);
+    }
+}
