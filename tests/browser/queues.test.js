@@ -111,6 +111,36 @@ test("trigger, pause and remove a schedule; requeue and discard quarantined rows
   assert.equal(delivered[0].payload, 1);
 });
 
+test("share a limit with windows, edit it from the other queue and end a hold", async (t) => {
+  const { server, page } = await open(t);
+  const queue = new Queue(server, "plain/orders");
+  const [id] = await queue.add({ cost: 4, metadata: { tenant: "<b>north</b>" } }, {});
+  const dialog = page.getByRole("dialog");
+  await page.goto(queue.page);
+  await button(page, "Add limit").click();
+  await dialog.getByLabel("Limit name").fill("crm");
+  await dialog.getByLabel("Windows").fill("10/1h, 50/1d");
+  await dialog.getByLabel("Also share with").fill("jobs/mail");
+  await button(page, "Save").click();
+  await page.getByText("Limit saved").waitFor();
+  await queue.claim({ robot: "r" });
+  await server.api("POST", `/jobs/${id}/hold`, { robot: "r", fence: 1, duration: "1h" });
+
+  await page.getByRole("link", { name: "jobs/mail" }).click();
+  await page.waitForURL(/jobs\/mail/);
+  await button(page, "Edit").click();
+  await dialog.getByLabel("Concurrency").fill("7");
+  await button(page, "Save").click();
+  await page.getByText("1 of 7").waitFor();
+  assert.match(await page.innerText("main"), /Shared with plain\/orders.*held.*Used 4 of 10/s);
+  await button(page, "End hold").click();
+  await dialog.getByRole("button", { name: "End hold" }).click();
+  await page.getByText("Limit crm resumed").waitFor();
+  assert.equal((await queue.claim()).length, 1);
+  await page.goto(`/ui/jobs/${id}`);
+  assert.match(await page.innerText("main"), /tenant <b>north<\/b>\s+Cost\s+4/);
+});
+
 test("set a limit, see what it holds back, override a partition and remove it", async (t) => {
   const { server, page } = await open(t);
   const queue = new Queue(server, "plain/orders");

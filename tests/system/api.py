@@ -22,7 +22,7 @@ class Api:
     def __init__(self, folder, token):
         self.folder, self.token, self.servers = folder, token, itertools.cycle(SERVERS)
 
-    def call(self, path, body=None, key=None, conflict=None):
+    def call(self, path, body=None, key=None, conflict=None, tolerated=None):
         deadline = time.monotonic() + DEADLINE_S
         # Impatient at first, so that a frozen server wakes up to requests that were since repeated elsewhere.
         timeout_s = 0.7
@@ -34,7 +34,7 @@ class Api:
             except (OSError, HTTPException):
                 pass
             else:
-                if status < 300:
+                if status < 300 or (tolerated and answer.get("code") == tolerated):
                     return answer
                 if conflict and answer.get("code") == conflict:
                     raise Conflict(answer)

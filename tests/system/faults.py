@@ -12,7 +12,7 @@ from .workload import LEASE_S
 
 WORKERS = "http", "library", "server", "remote"
 FAULTS = [
-    *(("kill", role) for role in (*WORKERS, "relay", "producer", "sender", "flow")),
+    *(("kill", role) for role in (*WORKERS, "relay", "producer", "sender", "flow", "spender")),
     *(("freeze", role) for role in (*WORKERS, "relay")),
     ("crash", "library"),
     ("disconnect", "remote"),

@@ -51,6 +51,8 @@ class Evidence:
     failures: dict  # That queue's failure counts.
     controlled: list  # The items of the controlled queue, oldest first.
     flows: dict  # The jobs of workflows, in the form of `jobs`.
+    sharing: list  # The items of the queues that share a limit.
+    reports: list  # Those of their failure queues.
     files: dict  # Each job's attachments, with the digest of what was `downloaded`.
     orders: list  # The keys that the application's database has committed.
     outbox_rows: int

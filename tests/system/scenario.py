@@ -13,7 +13,7 @@ from .api import SERVERS
 from .bad import jobs as bad_jobs
 from .files.actors import stored_files
 from .history import Evidence, read, record
-from .workload import CONTROLLED, CORRECTED, DRAINED, FLOWS, LIMITED, MIXED, PRUNED, QUEUES, SCANS, flag, name
+from .workload import CONTROLLED, CORRECTED, DRAINED, FLOWS, LIMITED, MIXED, PRUNED, QUEUES, SCANS, SHARING, flag, name
 
 
 def run(cluster, seed, rounds):
@@ -39,6 +39,7 @@ def run(cluster, seed, rounds):
     after = stop_schedules(cluster)
     (cluster.folder / STOP).touch()
     cluster.join(*cluster.named("producer", "sender", "application", "repeater", "corrector", "controller", "planner"))
+    cluster.join(*cluster.named("spender"))
     add_last_items(cluster)
     complete(cluster, anchor)
     try:
@@ -53,7 +54,7 @@ def run(cluster, seed, rounds):
 
 
 def configure_queues(cluster):
-    for queue in (*QUEUES, PRUNED, CORRECTED, CONTROLLED, *FLOWS):
+    for queue in (*QUEUES, PRUNED, CORRECTED, CONTROLLED, *FLOWS, *SHARING):
         # A slow machine loses leases even without faults, which must not end a job.
         cluster.cli("queues", "set", flag(queue), "--backoff=50ms", "--max-lost-leases=100")
     cluster.cli("queues", "set", flag(PRUNED), "--success-retention=0s")
@@ -67,6 +68,11 @@ def configure_queues(cluster):
         cluster.cli("limits", "set", "tenants", flag(queue), "--by=/tenant", f"--concurrency={slots}")
     for queue, (rate, burst) in workload.RATES.items():
         cluster.cli("limits", "set", "rate", flag(queue), f"--rate={rate}/1s", f"--burst={burst}")
+    for queue in SHARING:
+        cluster.cli("queues", "set", flag(queue), "--max-backlog=3", "--on-failure=*")
+    windows = [f"--window={units}/{seconds}s" for seconds, units in workload.SHARED_WINDOWS.items()]
+    shared = f"--share-with={SHARING[1]}", f"--concurrency={workload.SHARED_SLOTS}", *windows
+    cluster.cli("limits", "set", "api", flag(SHARING[0]), *shared)
     for role, jobdef in (*workload.jobdefs(), *bad_jobs.jobdefs()):
         (cluster.folder / role).mkdir(exist_ok=True)
         (cluster.folder / role / f"{jobdef['name']}.json").write_text(json.dumps(jobdef))
@@ -100,6 +106,8 @@ def define_processes(cluster, seed):
     actor("repeater", PRUNED, "add", "consume", "read")
     actor("corrector", CORRECTED, "operate")
     actor("controller", CONTROLLED, "operate", module="controller")
+    for queue in SHARING:
+        actor("spender", queue, "add", module="quota.actors", also=[f"consume={other}" for other in SHARING])
     for queue in FLOWS:
         actor("planner", queue, module="flows.actors", also=[f"operate={other}" for other in FLOWS])
         actor("flow", queue, "consume", module="flows.actors", also=[f"add={other}" for other in FLOWS])
@@ -162,6 +170,12 @@ def export(cluster, queue):
     return list(map(json.loads, cluster.cli("jobs", "export", flag(queue), "--format=jsonl").stdout.splitlines()))
 
 
+def reports(cluster, queue):
+    # A claim delivers the failures that maintenance has not reached yet.
+    cluster.cli("buildout", "claim", flag(f"{queue}.on-failure"), "--robot=test")
+    return export(cluster, f"{queue}.on-failure")
+
+
 def with_history(cluster, queue):
     for job in export(cluster, queue):
         yield job | {"queue": queue, "history": cluster.api.call(f"/jobs/{job['id']}/history")["items"]}
@@ -193,6 +207,8 @@ def collect(cluster, **facts):
         failures=failures,
         controlled=controlled,
         flows=flows,
+        sharing=[job for queue in SHARING for job in export(cluster, queue)],
+        reports=[job for queue in SHARING for job in reports(cluster, queue)],
         files=files,
         orders=sql(cluster.shop, "SELECT name FROM orders"),
         outbox_rows=outbox_rows(cluster),

@@ -7,6 +7,7 @@ from .checks import CHECKS
 from .corruptions import CORRUPTIONS
 from .files import corruptions as of_files  # noqa: F401 (registers the checks and corruptions)
 from .flows import corruptions as of_flows  # noqa: F401
+from .quota import corruptions as of_quota  # noqa: F401
 
 
 @pytest.mark.parametrize("check", CHECKS)

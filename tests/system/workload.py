@@ -23,6 +23,10 @@ TIMEOUT_S = 1
 # Workflows span these two. Their clients and checks are in `flows`.
 FLOWS = "plain/flows", "transactions/subflows"
 
+# These two share a limit: its jobs at once, and its units within so many seconds. See `quota`.
+SHARING = "plain/quota", "transactions/subquota"
+SHARED_SLOTS, SHARED_WINDOWS = 2, {1: 5, 4: 14}
+
 # Jobs at once for each tenant; and claims a second, with the burst.
 CONCURRENCY = {LIMITED: 2}
 RATES = {LIMITED: (10, 3), DRAINED: (20, 1)}
