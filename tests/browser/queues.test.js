@@ -168,7 +168,7 @@ test("set a limit, see what it holds back, override a partition and remove it", 
   await button(page, "Save").click();
   await page.getByText("1 of 2").waitFor();
   await button(page, "Edit").click();
-  await dialog.getByLabel("Rate").fill("1/1h");
+  await dialog.getByLabel(/^Rate/).fill("1/1h");
   await button(page, "Save").click();
   await page.getByText("1 at once, rate 1/1h").waitFor();
   await queue.claim();
