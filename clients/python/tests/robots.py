@@ -29,6 +29,10 @@ def robocorp(monkeypatch, queue, **options):
         monkeypatch.setenv(f"ACTA_{name.upper()}", json.dumps(value))
     context = Context(acta.robocorp.ActaAdapter())
     with closing(context.adapter._session), suppress(EmptyQueue):
-        while True:
-            context.reserve_input().done()
+        try:
+            while True:
+                context.reserve_input().done()
+        except acta.ActaError as error:  # Only the adapter refuses a missing queue. It still has a remainder.
+            if "correct ACTA_INPUT_QUEUE" not in str(error):
+                raise
     return lambda: acta.robocorp.remainder()

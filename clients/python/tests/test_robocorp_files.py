@@ -133,6 +133,7 @@ def test_the_guides_jobdefs_run_under_a_worker(own_server, monkeypatch):
     monkeypatch.setenv("ACTA_TOKEN", own_server.token("robots", "operator"))
     Path("orders.xlsx").write_text("good damaged")
     client, orchestrator = acta.Client(), own_server.command
+    run(*orchestrator, "queues", "set", "--queue", "transactions/orders")
     run(*orchestrator, "run", "consumer.json")  # On an empty queue.
     jobs = ["--queue", "jobs/robots"]
     client.queue("jobs/robots").enqueue(name="producer", attachments="orders.xlsx", max_attempts=2, backoff="none")

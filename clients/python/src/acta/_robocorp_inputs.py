@@ -22,6 +22,8 @@ class Input(ABC):
         self.id = input_id
         self.payload = payload
         self.is_released = False
+        # An exception has ended its loop, and has yet to reach the adapter.
+        self.awaits_cause = False
         self._added = AddedFiles(spool)
         self._hidden: set[str] = set()
         # How to read each result that has left the spool.

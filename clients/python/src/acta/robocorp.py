@@ -18,7 +18,8 @@ from ._json import snapshot
 from ._outcome import traceback_details
 from ._process import Owner, PerProcess
 from ._queue import Queue
-from ._remainder import Remainder
+from ._remainder import Remainder, suggest
+from ._robocorp_failures import LEFT_OPEN, Failure, as_reported, from_exception, is_deliberate
 from ._robocorp_files import Spool
 from ._robocorp_inputs import ClaimedInput, Input, StartInput, json_setting
 from ._robocorp_outputs import Output, Outputs
@@ -74,11 +75,16 @@ class ActaAdapter(BaseAdapter):
 
     def reserve_input(self) -> str:
         self._owner.require("the work item adapter")
+        if self._input and self._input.awaits_cause:
+            self._fail_open_input(_current_error())
         if self._intake:
             if item := self._claim(self._intake):
                 return self._set_input(ClaimedInput(item, self._spool))
+            left = remainder()
+            if left and left.reason == "no-such-queue" and self._input is None:
+                raise _missing_queue(left)
             self._has_found_nothing = self._input is None
-            if (left := remainder()) and left.suspensions:
+            if left and left.suspensions:
                 raise EmptyQueue(f"the input queue holds its items back: {'; '.join(left.suspensions)}")
         elif self._input is None:
             return self._set_input(StartInput(self._spool))
@@ -87,17 +93,18 @@ class ActaAdapter(BaseAdapter):
     def release_input(self, item_id: str, state: State, exception: dict[str, Any] | None = None) -> None:
         if self._owner.forked:  # The library also calls this when a child unwinds `with item:`.
             return
-        current = self._input
-        if current is None or current.is_released:
-            self._outputs.enqueue()
-            return
-        current.is_released = True
-        failure = None if state == State.DONE else exception or {}
+        error = _current_error()
         try:
-            if isinstance(current, ClaimedInput):
-                self._release_claimed(current, failure)
-            elif isinstance(current, StartInput):
-                self._release_start(current, failure)
+            if state == State.DONE:
+                self._release(None)
+            elif error is None or exception != as_reported(error):  # The robot called `fail`.
+                self._release(exception or {}, error)
+            elif not isinstance(error, GeneratorExit):
+                self._release(from_exception(error), error)
+            elif is_deliberate(error):
+                self._release(LEFT_OPEN)
+            elif self._input:
+                self._input.awaits_cause = True
         finally:
             if not self._is_in_task:  # Nothing else would give the signals back.
                 _shutdown.get().__exit__()
@@ -161,7 +168,18 @@ class ActaAdapter(BaseAdapter):
         self._input = self._work_items[new.id] = new
         return new.id
 
-    def _release_claimed(self, current: ClaimedInput, failure: dict[str, Any] | None) -> None:
+    def _release(self, failure: Failure | None, cause: BaseException | None = None) -> None:
+        current = self._input
+        if current is None or current.is_released:
+            self._outputs.enqueue()
+            return
+        current.is_released = True
+        if isinstance(current, ClaimedInput):
+            self._release_claimed(current, failure, cause)
+        elif isinstance(current, StartInput):
+            self._release_start(current, failure)
+
+    def _release_claimed(self, current: ClaimedInput, failure: Failure | None, cause: BaseException | None) -> None:
         item = current.item
         item._session.renew([item])
         if item.lost:
@@ -178,12 +196,14 @@ class ActaAdapter(BaseAdapter):
             raise
         if failure is None:
             item.succeed()
-        elif _is_interrupted():
+        elif isinstance(cause, KeyboardInterrupt):
             item.release()
         else:
-            _fail(item, failure)
+            business = failure.get("type") == "BUSINESS"
+            details = traceback_details(cause) if cause and not business else None
+            item.fail(_message(failure), business=business, code=failure.get("code"), details=details)
 
-    def _release_start(self, start: StartInput, failure: dict[str, Any] | None) -> None:
+    def _release_start(self, start: StartInput, failure: Failure | None) -> None:
         if failure is not None:
             start.fail(_message(failure), failure.get("code"))
         try:
@@ -195,20 +215,25 @@ class ActaAdapter(BaseAdapter):
         if start.failure and not self._is_in_task:  # No task runner will set the exit status.
             raise ActaError(f"the start input failed: {start.failure}")
 
-    def _keep_unreleased_work(self) -> None:
-        if self._input and not self._input.is_released:
-            self._input.store_results()
+    def _fail_open_input(self, error: BaseException | None) -> None:
+        """Without a sign of failure, only keep its work. Closing the session then releases it."""
+        if (current := self._input) and not current.is_released:
+            has_failed = isinstance(current, ClaimedInput) and isinstance(error, Exception | SystemExit)
+            if has_failed or current.awaits_cause:
+                self._release(from_exception(error), error)
+            else:
+                current.store_results()
         self._outputs.enqueue()
 
     def _until_exit(self) -> None:
         if not self._owner.forked:
             try:
-                self._keep_unreleased_work()
+                self._fail_open_input(getattr(sys, "last_value", None))
             finally:
                 self._spool.close()
 
     def _until_task_ends(self) -> Iterator[None]:
-        """Complete an input that is still open. If the task failed, the library has failed the input by then."""
+        """Settle an input that is still open, now that the task's outcome is known."""
         yield
         if self._owner.forked:
             return
@@ -233,29 +258,27 @@ class ActaAdapter(BaseAdapter):
             # The library requires a first input, but an empty queue is no failure.
             if self._has_found_nothing and task.exc_info and isinstance(task.exc_info[1], EmptyQueue):
                 task.status, task.message, task.exc_info = Status.PASS, "", None
-        elif task.status == Status.PASS:
-            self.release_input(self._input.id, State.DONE)
-        else:  # sys.exit and a second signal leave the task without a status. Closing the session releases the input.
-            self._keep_unreleased_work()
+        elif task.status == Status.PASS and not self._input.awaits_cause:
+            self._release(None)
+        else:
+            self._fail_open_input(_current_error())
         if isinstance(self._input, StartInput) and self._input.failure and not task.failed:
             task.status, task.message = Status.FAIL, self._input.failure
 
 
-def _is_interrupted() -> bool:
-    """An interrupt that passes through `for item in inputs` reaches the library as the closing of its generator."""
-    error = sys.exc_info()[1]
-    return isinstance(error, KeyboardInterrupt) or (isinstance(error, GeneratorExit) and _shutdown.get().requested)
+def _current_error() -> BaseException | None:
+    """The runner stores a task's exception, but sys.exit and an interrupt are still propagating in its teardown."""
+    task = get_current_task()
+    return sys.exc_info()[1] or (task.exc_info[1] if task and task.exc_info else None)
 
 
-def _message(failure: dict[str, Any]) -> str:
-    has_left = isinstance(sys.exc_info()[1], GeneratorExit)
-    return str(
-        failure.get("message") or ("the robot left its loop before releasing the item" if has_left else "failed")
+def _message(failure: Failure) -> str:
+    return str(failure.get("message") or "failed")
+
+
+def _missing_queue(left: Remainder) -> ActaError:
+    hint = f" ({suggest(left.other_queues)})" if left.other_queues else ""
+    return ActaError(
+        f"the input queue {left.queue} does not exist{hint}; correct ACTA_INPUT_QUEUE, "
+        f"or create the queue with `orchestrator queues set --queue {left.queue}`"
     )
-
-
-def _fail(item: Item, failure: dict[str, Any]) -> None:
-    task, business = get_current_task(), failure.get("type") == "BUSINESS"
-    error = sys.exc_info()[1] or (task.exc_info[1] if task and task.exc_info else None)
-    details = traceback_details(error) if error and not business else None
-    item.fail(_message(failure), business=business, code=failure.get("code"), details=details)

@@ -1,0 +1,107 @@
+"""What each way of ending a Robocorp task records."""
+
+import sys
+import textwrap
+from pathlib import Path
+
+import pytest
+
+from support import run
+
+HEAD = """import itertools, signal, sys
+from robocorp.tasks import task
+from robocorp.workitems import ApplicationException, BusinessException, inputs, outputs
+@task
+def work():
+"""
+TASK = ("-m", "robocorp.tasks", "run", "tasks.py")
+SCRIPT = ("-c", "import tasks; tasks.work()")
+LOOP = "for item in inputs:\n  "
+CAUGHT = "try:\n  for item in inputs: 1 / 0\nexcept Exception: pass\n"
+
+DIVISION = ("system", "ZeroDivisionError", "division by zero")
+EXIT = ("system", "SystemExit", "sys.exit(3)")
+LEFT = ("business", "left-open", "item.done()")
+
+
+@pytest.fixture
+def robot(queue, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RC_WORKITEM_ADAPTER", "acta.robocorp.ActaAdapter")
+    monkeypatch.setenv("ACTA_INPUT_QUEUE", queue.name)
+
+    def start(body, status=0, runner=TASK, **env):
+        Path("tasks.py").write_text(HEAD + textwrap.indent(body, "  "))
+        return run(sys.executable, *runner, status=status, **env)
+
+    return start
+
+
+@pytest.mark.parametrize(
+    ("runner", "body", "status", "expected"),
+    [
+        (TASK, LOOP + "1 / 0", 1, DIVISION),
+        (TASK, LOOP + "with item: 1 / 0", 1, DIVISION),
+        (TASK, LOOP + "signal.raise_signal(signal.SIGTERM); 1 / 0", 1, DIVISION),
+        (TASK, "for item in (each for each in inputs): 1 / 0", 1, DIVISION),
+        (TASK, "kept = iter(inputs)\nfor item in kept: 1 / 0", 1, DIVISION),
+        (TASK, "inputs.current; 1 / 0", 1, DIVISION),
+        (TASK, LOOP + "raise BusinessException('too low', 'LOW')", 1, ("business", "LOW", "too low")),
+        (TASK, LOOP + "raise ApplicationException('down', 'BANK')", 1, ("system", "BANK", "down")),
+        (TASK, CAUGHT, 0, ("system", None, "with item:")),
+        (TASK, LOOP + "sys.exit(3)", 3, EXIT),
+        (TASK, LOOP + "with item: sys.exit(3)", 3, EXIT),
+        (TASK, "inputs.current; sys.exit(3)", 3, EXIT),
+        (TASK, LOOP + "sys.exit(0)", 0, LEFT),
+        (TASK, LOOP + "return item.id", 0, LEFT),
+        (TASK, LOOP + "break\n1 / 0", 1, LEFT),
+        (TASK, "for item in (each for each in inputs): break", 0, LEFT),
+        (TASK, "for item in itertools.islice(inputs, 1): pass", 0, LEFT),
+        (SCRIPT, LOOP + "1 / 0", 1, DIVISION),
+        (SCRIPT, LOOP + "break", 0, LEFT),
+    ],
+)
+def test_an_unfinished_input_records_why(robot, queue, runner, body, status, expected):
+    queue.enqueue_many([{"max_attempts": 1}] * 2)
+    robot(body, status, runner)
+    untouched, job = queue.find()
+    kind, code, message = expected
+    assert (job.state, job.failure.kind, job.failure.code, untouched.attempts) == ("failed", kind, code, 0)
+    assert message in job.failure.message
+    assert "GeneratorExit" not in str(job.failure)
+    if kind == "system" and code:
+        assert "tasks.py" in job.failure.details["traceback"]
+
+
+@pytest.mark.parametrize(
+    ("body", "status", "states"),
+    [
+        ("1 / 0\n" + LOOP + "pass", 1, ["ready", "ready"]),
+        (LOOP + "pass\n1 / 0", 1, ["succeeded", "succeeded"]),
+        (LOOP + "with item: break\n1 / 0", 1, ["ready", "succeeded"]),
+        (LOOP + "item.done(); sys.exit(3)", 3, ["ready", "succeeded"]),
+        (LOOP + "raise KeyboardInterrupt", -2, ["ready", "ready"]),
+        (CAUGHT + LOOP + "pass", 0, ["succeeded", "failed"]),
+    ],
+)
+def test_a_failure_reaches_no_other_input(robot, queue, body, status, states):
+    queue.enqueue_many([{"max_attempts": 1}] * 2)
+    robot(body, status)
+    assert [job.state for job in queue.find()] == states
+
+
+def test_a_start_input_reports_its_exception_and_keeps_its_outputs(robot, queue):
+    body = LOOP + "outputs.create(1); raise BusinessException('no rows', 'EMPTY')"
+    robot(body, 1, ACTA_INPUT_QUEUE="", ACTA_OUTPUT_QUEUE=queue.name, ACTA_RESULT_FILE="result")
+    assert Path("result").read_text() == '{"message": "no rows", "code": "EMPTY"}'
+    assert [job.payload for job in queue.find()] == [1]
+
+
+def test_a_missing_queue_fails_until_it_is_created(robot, server, client, queue):
+    output = robot(LOOP + "pass", 1)
+    assert f"{queue.name} does not exist; correct ACTA_INPUT_QUEUE" in output and "PASS" not in output
+    other = queue.name.replace("transactions/", "jobs/")
+    client.queue(other).enqueue()
+    assert f"(did you mean {other}?)" in robot(LOOP + "pass", 1)
+    run(*server.command, *output.split("`orchestrator ")[1].split("`")[0].split())
+    assert "PASS" in robot(LOOP + "pass")
