@@ -5,16 +5,10 @@ import { join } from "node:path";
 import { test } from "node:test";
 
 import { target } from "../support/tools.mjs";
-import { button, PAGES, populate, shopServer } from "./fixtures.js";
+import { button, PAGES, populate, shopServer, signIn } from "./fixtures.js";
 import { assertAccessible, assertFitsPhone, Server, useBrowser } from "./harness.js";
 
 const open = await useBrowser();
-
-async function signIn(page, token) {
-  await page.getByLabel("Token").fill(token);
-  await page.waitForLoadState();
-  await button(page, "Sign in").click();
-}
 
 test("readers see no actions, and bound tokens only their queues", async (t) => {
   const { server, page } = await open(t, shopServer());

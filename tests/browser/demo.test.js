@@ -39,6 +39,12 @@ test("the demo has a past, does live work, and cleans up", async (t) => {
   await eventually(server, "/jobs?name=ship-order&limit=1", /"outbox:/);
   await eventually(server, "/jobs?key=RCP-1", /successful/);
 
+  await eventually(server, "/imports", /"file":"expenses.csv".*"added":300.*"succeeded":[1-9]/);
+  await eventually(server, "/jobs?name=close-month&status=succeeded", /month-end/);
+  const [[closing], [statement]] = [await jobs("name=close-month"), await jobs("name=write-statement")];
+  await eventually(server, `/jobs/${closing.id}/children`, new RegExp(statement.id));
+  await eventually(server, `/jobs/${statement.id}/attachments`, /statement\.txt/);
+
   await server.stop("SIGINT");
   assert.deepEqual(leftovers(server), []);
 });

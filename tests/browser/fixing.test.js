@@ -110,6 +110,7 @@ test("300 rows with three causes of failure end with no open failure, and every 
   assert.ok(await button(page, "Add items").isDisabled());
   await page.getByLabel("Replace failed items").check();
   await page.locator("#outcome", { hasText: "0 new, 65 replaced, 0 skipped" }).waitFor();
+  assert.equal(await page.getByRole("group", { name: "Changes" }).locator("tr:has(td)").count(), 65);
   const ended = hook.next("alert.ended");
   await button(page, "Replace 65 items").click();
   await drain(/66 of 66/);

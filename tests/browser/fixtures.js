@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process";
 import { tool } from "../support/tools.mjs";
 import { Server } from "./harness.js";
 
-export const PAGES = ["", "/queues", "/jobs", "/failures", "/schedules", "/workers", "/drains", "/outbox", "/audit"];
+export const PAGES = ["", "/queues", "/jobs", "/failures", "/imports", "/schedules", "/workers", "/drains", "/outbox", "/audit"];
 
 export const shell = (name, script, more) => ({ name, command: ["sh", "-c", script], ...more });
 
@@ -14,6 +14,12 @@ export const times = (length, make) => Array.from({ length }, (_, index) => make
 export const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 
 export const csv = (text) => ({ name: "invoices.csv", mimeType: "text/csv", buffer: Buffer.from(text) });
+
+export async function signIn(page, token) {
+  await page.getByLabel("Token").fill(token);
+  await page.waitForLoadState();
+  await button(page, "Sign in").click();
+}
 
 /** A producer and a robot on one queue. */
 export class Queue {
@@ -28,6 +34,12 @@ export class Queue {
   async add(...items) {
     const added = await this.post("items", { items: items.map((item) => ({ payload: {}, ...item })) });
     return added.items.map(({ id }) => id);
+  }
+
+  /** Sends a CSV file, and returns the page of its import. */
+  async upload(fileName, text, options) {
+    const added = await this.post(`items?${new URLSearchParams({ fileName, ...options })}`, new Blob([text], { type: "text/csv" }));
+    return `/ui/imports/${added.import.id}`;
   }
 
   async list(query = "") {
@@ -112,7 +124,12 @@ export async function populate(server, suffix = "") {
 
   const [succeeded] = await queue.run(invoices(2), { outcome: "succeeded", output: { posted: text("DOC-88") } });
   await queue.run(invoices(4), timeout);
-  await queue.run(invoices(2), failure("business", "unknown-vendor", "Vendor 4471 is not in the master data"));
+  const sheet = (keys, vendor) => ["key,vendor", ...keys.map((key) => `"${key.replaceAll('"', '""')}",${vendor}`)].join("\n");
+  const keys = invoices(3).map(({ key }) => key);
+  const imported = await queue.upload(text("march.csv"), sheet(keys, 4471), { jobName: "post-invoice" });
+  await queue.settle(await queue.claim({ count: 3 }), failure("business", "unknown-vendor", "Vendor 4471 is not in the master data"));
+  const correction = await queue.upload(text("march-failures.csv"), sheet([keys[0]], 4417), { replaceFailed: true });
+  await queue.settle(await queue.claim(), { outcome: "succeeded" });
   await queue.run(invoices(1), failure("business", "over-limit", "The amount exceeds the purchase order"));
 
   const [failed] = await queue.add({ ...invoice("north"), maxAttempts: 2, backoff: "none" });
@@ -136,7 +153,7 @@ export async function populate(server, suffix = "") {
   await queue.add(...invoices(2, "west"));
   await queue.post(`lanes/${encodeURIComponent(text("west"))}/pause`, { reason: text("audit") });
 
-  await server.api("PUT", `${queue.path}/limits/erp`, { concurrency: 4, rate: "100/1m", burst: 10 });
+  await server.api("PUT", `${queue.path}/limits/erp`, { concurrency: 4, rate: "100/1m", burst: 10, windows: ["500/1h", "5000/1d"] });
   await server.api("PUT", `${queue.path}/limits/per-currency`, { by: "/currency", concurrency: 1 });
   await server.api("PUT", `${queue.path}/limits/per-currency`, { partition: text("USD"), concurrency: 3 });
 
@@ -146,5 +163,5 @@ export async function populate(server, suffix = "") {
   await receipts.post("drains", { processor: "send-receipt" });
 
   const jobs = Object.entries({ succeeded, failed, blocked, waiting, running: running.id });
-  return { queue: queue.page, ...Object.fromEntries(jobs.map(([state, id]) => [state, `/ui/jobs/${id}`])) };
+  return { queue: queue.page, imported, correction, ...Object.fromEntries(jobs.map(([state, id]) => [state, `/ui/jobs/${id}`])) };
 }

@@ -21,6 +21,7 @@ export class Server {
   token;
   #child;
   #port;
+  #robots = [];
   // Nothing else is inherited, so that the developer's settings cannot select a real ledger.
   #options = { cwd: this.folder, env: { PATH: process.env.PATH } };
 
@@ -54,7 +55,19 @@ export class Server {
     if (this.#child?.kill(signal)) await once(this.#child, "exit");
   }
 
+  /** Starts a worker that has only this server's URL and a token for one queue. Returns its folder. */
+  startRobot(name, queue, jobdef) {
+    const cwd = join(this.folder, name);
+    mkdirSync(join(cwd, "jobs"), { recursive: true });
+    writeFileSync(join(cwd, "jobs", `${jobdef.name}.json`), JSON.stringify(jobdef));
+    writeFileSync(join(cwd, "token"), this.cli("tokens", "create", name, "--grant", `consume=${queue}`), { mode: 0o600 });
+    const args = ["worker", "--server", this.url, "--token-file", "token", "--queue", queue, "--jobdefs", "jobs/", "--robots", "1"];
+    this.#robots.push(spawn(tool(BINARY), args, { ...this.#options, cwd, stdio: "ignore" }));
+    return cwd;
+  }
+
   async dispose() {
+    await Promise.all(this.#robots.map((robot) => robot.kill() && once(robot, "exit")));
     await this.stop();
     rmSync(this.folder, { recursive: true });
   }
@@ -65,10 +78,11 @@ export class Server {
   }
 
   async api(method, path, body) {
+    const isFile = body instanceof Blob;
     const response = await fetch(this.url + path, {
       method,
-      headers: { "Content-Type": "application/json", ...(this.token && { Authorization: `Bearer ${this.token}` }) },
-      body: typeof body === "string" ? body : JSON.stringify(body),
+      headers: { "Content-Type": isFile ? body.type : "application/json", ...(this.token && { Authorization: `Bearer ${this.token}` }) },
+      body: isFile || typeof body === "string" ? body : JSON.stringify(body),
     });
     const text = await response.text();
     assert.ok(response.ok, `${method} ${path}: ${text}`);

@@ -132,7 +132,9 @@ test("restarting a group of failures leaves the others", async (t) => {
 test("a payload is shown and copied exactly", async (t) => {
   const { server, page } = await open(t);
   const payload = '{ "z": 12345678901234567890,\r\n\t"1": 1.50, "z": "\\u00e9 &lt;", "to": "old" }';
-  const { items } = await new Queue(server, "plain/orders").post("items", `{"items":[{"payload":${payload}}]}`);
+  const queue = new Queue(server, "plain/orders");
+  const { items } = await queue.post("items", `{"items":[{"payload":${payload}}]}`);
+  await queue.settle(await queue.claim(), { outcome: "succeeded" });
   await page.goto(`/ui/jobs/${items[0].id}`);
   assert.equal(await page.textContent("#payload pre"), payload);
   await button(page, "Indent").click();
@@ -149,6 +151,24 @@ test("a payload is shown and copied exactly", async (t) => {
   await button(page, "Enqueue copy").click();
   await page.waitForURL((url) => !url.pathname.endsWith(items[0].id));
   assert.equal(await page.textContent("#payload pre"), payload.replace("old", "new"));
+});
+
+test("a job that awaits its retry is edited in place, and runs once", async (t) => {
+  const { server, page } = await open(t);
+  const queue = new Queue(server, "transactions/invoices");
+  const [id] = await queue.run([{ key: "A1", payload: { currency: "XEU" }, maxAttempts: 2 }], { message: "no rate", retryAfter: "1h" });
+  await page.goto(`/ui/jobs/${id}`);
+  assert.equal(await button(page, "Edit a copy").count(), 0);
+  await button(page, "Edit").click();
+  await page.getByRole("textbox", { name: "currency", exact: true }).fill("EUR");
+  await button(page, "Save").click();
+  await page.locator("#timeline", { hasText: /Edited.*XEU/s }).waitFor();
+  assert.match(await page.innerText("#state"), /scheduled/);
+  await button(page, "Run now").click();
+  await reaches(page, "ready");
+  assert.deepEqual((await queue.claim({ count: 2 })).map((job) => [job.id, job.payload]), [[id, { currency: "EUR" }]]);
+  await page.reload();
+  assert.equal(await page.getByRole("button", { name: "Edit" }).count(), 0);
 });
 
 test("a copy of a run gets the same input", async (t) => {

@@ -18,6 +18,7 @@ async function assertSound(page) {
 test("pages and dialogs with markup in every text", async (t) => {
   const { server, page } = await open(t, shopServer(MARKUP));
   const details = await populate(server, MARKUP);
+  await server.api("PATCH", "/queues/transactions/invoices", { schema: { title: MARKUP } });
   const search = `/ui/jobs?since=${encodeURIComponent(MARKUP)}`;
   for (const path of [...Object.values(details), ...PAGES.map((path) => `/ui${path}`), search]) {
     assert.equal((await page.goto(path)).status(), 200, path);
@@ -27,7 +28,7 @@ test("pages and dialogs with markup in every text", async (t) => {
   }
 
   await page.goto(details.queue);
-  for (const name of ["Add item", "Start drain", "Add limit", "Edit settings", "Skip head", "Upload file"]) {
+  for (const name of ["Add item", "Start drain", "Add limit", "Edit settings", "Edit schema", "Skip head", "Upload file"]) {
     await button(page, name).first().click();
     if (name === "Upload file") {
       await page.setInputFiles("[type=file]", csv("key,<b data-injected>\n1,<i data-injected>"));
@@ -36,6 +37,9 @@ test("pages and dialogs with markup in every text", async (t) => {
     await assertSound(page);
     await page.keyboard.press("Escape");
   }
+  await page.goto(details.blocked);
+  await button(page, "Edit").click();
+  await assertSound(page);
 });
 
 test("empty pages say what to do next", async (t) => {

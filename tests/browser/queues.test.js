@@ -83,6 +83,7 @@ test("add an item, edit the queue's settings, then delete it", async (t) => {
   assert.deepEqual(settings, { lease: "45s", maxAttempts: 7, uniqueKeys: true, backoff: { initial: "2s", max: "1m" } });
 
   await button(page, "Delete queue").click();
+  assert.match(await page.getByRole("dialog").innerText(), /with its 1 job/);
   await button(page.getByRole("dialog"), "Delete queue").click();
   await page.getByText("No queues yet").waitFor();
 });

@@ -113,22 +113,49 @@ async function shootWorkflows(server) {
   await shoot("workflow-child", `${server.url}/ui/jobs/${claimed[0].id}`);
 }
 
+async function shootImports(server) {
+  const queue = new Queue(server, "transactions/expenses");
+  await server.api("PUT", queue.path, { schema: { required: ["amount"], properties: { amount: { type: "number", minimum: 0 } } } });
+  const sheet = (...rows) => ["key,account,amount,currency", ...rows].join("\n");
+  const march = sheet(...times(40, (n) => `EXP-${n},00${42 + n},${4 + n}.10,${n < 2 ? "XEU" : "EUR"}`));
+  const url = server.url + (await queue.upload("Expenses March 2026.csv", march));
+  const failed = await queue.claim({ count: 2 });
+  await queue.settle(failed, { kind: "business", message: "The ERP does not know the currency XEU" });
+  await queue.settle(await queue.claim({ count: 20 }), { outcome: "succeeded" });
+  await shoot("import-running", url);
+  await shoot("import-cancel", url, () => button(page, "Cancel remaining items").click());
+  await shoot("import-items", url, () => Promise.all([page.waitForURL(/import=/), page.getByText("All items").click()]));
+  await shoot("import-job", `${server.url}/ui/jobs/${failed[0].id}`);
+  await shoot("import-list", `${server.url}/ui/imports`);
+  await shoot("import-schema", server.url + queue.page, () => button(page, "Edit schema").click());
+  const files = { repeated: march, refused: sheet("A,1,-5,EUR", "B,2,ten,EUR", "C,3,,EUR"), changes: sheet("EXP-0,42,4.1,EUR", "EXP-1,43,5.1,EUR") };
+  for (const [name, text] of Object.entries(files)) {
+    await shoot(`import-${name}`, server.url + queue.page, async () => {
+      await button(page, "Upload file").click();
+      await page.getByLabel("Replace failed items").setChecked(name === "changes");
+      await page.setInputFiles("[type=file]", csv(text));
+      await page.locator("#preview p").first().waitFor();
+    });
+  }
+}
+
 async function shootFull(server) {
   await addHistory(server);
   const details = await populate(server);
   for (const [name, path] of Object.entries(details)) await shoot(`full-${name}`, server.url + path);
   if (wanted.test("readme")) {
-    await page.setViewportSize({ width: 1360, height: 965 });
+    await page.setViewportSize({ width: 1360, height: 1185 });
     await page.goto(server.url + details.queue);
     await page.screenshot({ path: join(target, "screenshots", "readme.png") });
   }
   for (const path of PAGES) await shoot(`full-${path.slice(1) || "overview"}`, `${server.url}/ui${path}`);
-  for (const name of ["Add item", "Start drain", "Add limit", "Edit settings", "Export", "Skip head"]) {
+  for (const name of ["Add item", "Start drain", "Add limit", "Edit settings", "Edit schema", "Export", "Skip head"]) {
     const file = `dialog-${name.toLowerCase().replace(" ", "-")}`;
     await shoot(file, server.url + details.queue, () => button(page, name).first().click());
   }
   await shoot("full-search", `${server.url}/ui/jobs?q=po-7&status=failed`);
   await shoot("dialog-correct", server.url + details.failed, () => button(page, "Correct").first().click());
+  await shoot("dialog-edit", server.url + details.blocked, () => button(page, "Edit").click());
   await shoot("dialog-upload", server.url + details.queue, async () => {
     await button(page, "Upload file").click();
     await page.getByLabel("Key column").fill("Reference");
@@ -143,6 +170,7 @@ try {
   await shootFull(await full.start());
   await shootControls(full);
   await shootWorkflows(full);
+  await shootImports(full);
 } finally {
   await browser.close();
   await Promise.all([empty.dispose(), full.dispose()]);

@@ -10,7 +10,7 @@ function payloadText({ name, value, defaultValue }) {
   try {
     JSON.parse(value);
   } catch (error) {
-    throw new Problem({ field: name, detail: `The payload is not valid JSON: ${messageOf(error)}` });
+    throw new Problem({ field: name, detail: `The ${name} is not valid JSON: ${messageOf(error)}` });
   }
   // A text area turns every line ending into LF.
   if (value === defaultValue.replace(/\r\n?/g, "\n")) return defaultValue;
@@ -60,6 +60,11 @@ function toJson(form) {
 const senders = {
   post: (form, path) => api("POST", path, toJson(form)),
   upload,
+
+  schema(form, path) {
+    const isBlank = find("textarea", HTMLTextAreaElement, form).value.trim() === "";
+    return api("PATCH", path, isBlank ? { schema: null } : toJson(form));
+  },
 
   settings(form, path) {
     const { applyRetention = false, holdLanes, ...settings } = JSON.parse(toJson(form));

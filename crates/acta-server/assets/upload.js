@@ -11,11 +11,15 @@ import { refresh } from "./live.js";
  * @property {number} replaced
  * @property {number} skipped
  * @property {{reason: string, count: number, index: number, key?: string}[]} skipReasons
+ * @property {Change[]} [changes]
+ * @property {string} [jobName]
  * @property {Record<string, any>[]} items
  * @property {string[]} columns
  * @property {string[]} notes
  * @property {string[]} warnings
  */
+
+/** @typedef {{index: number, key?: string, member: string, before?: string, after?: string, kept: boolean}} Change */
 
 const TYPING_PAUSE_MS = 300;
 const MAX_COLUMNS = 50;
@@ -29,13 +33,13 @@ const chosenFile = (form) => find("[type=file]", HTMLInputElement, form).files?.
 
 /** @param {HTMLFormElement} form */
 function options(form) {
-  const query = new URLSearchParams();
+  const query = new URLSearchParams({ fileName: chosenFile(form)?.name ?? "" });
   const isJson = /\.(jsonl?|ndjson)$/i.test(chosenFile(form)?.name ?? "");
   for (const { name, value, defaultValue, type, checked, dataset } of form.querySelectorAll("input")) {
     if (!name || !value || (type === "checkbox" && !checked)) continue;
     // The remembered columns belong to tables.
     if (isJson && ["map", "keep"].includes(name) && value === defaultValue) continue;
-    if (name === "keep") value.split(",").forEach((column) => query.append(name, column.trim()));
+    if (["keep", "asWritten"].includes(name)) value.split(",").forEach((column) => query.append(name, column.trim()));
     else query.append(name, dataset.field ? `${dataset.field}=${value}` : value);
   }
   return query;
@@ -80,32 +84,87 @@ function table(items) {
   const rows = items.map((item, index) =>
     row("td", [...fields.map((name) => item[name]), ...columns.map((name) => payloads[index][name])]),
   );
-  const content = element("table", {}, row("th", [...fields, ...columns]), ...rows);
-  return element("div", { class: "card scroll", tabindex: "0", role: "group", "aria-label": "Preview" }, content);
+  return scrolling("Preview", [row("th", [...fields, ...columns]), ...rows]);
+}
+
+/**
+ * @param {string} label
+ * @param {HTMLElement[]} rows
+ */
+function scrolling(label, rows) {
+  const content = element("table", {});
+  rows.forEach((row) => content.append(row));
+  return element("div", { class: "card scroll", tabindex: "0", role: "group", "aria-label": label }, content);
+}
+
+/**
+ * The values that a correction changes, and then those that it keeps because they are only respelt.
+ * @param {Change[]} changes
+ */
+function differences(changes) {
+  /** @type {(tag: string, texts: string[]) => HTMLElement} */
+  const row = (tag, texts) => element("tr", {}, ...texts.map((text) => element(tag, {}, text)));
+  const parts = [
+    { kept: false, title: "Changes", headings: ["Before", "After"] },
+    { kept: true, title: "Only respelt, so not changed", headings: ["Stays", "In the file"] },
+  ];
+  return parts.flatMap(({ kept, title, headings }) => {
+    const rows = changes
+      .filter((change) => change.kept === kept)
+      .map(({ index, key, member, before, after }) => row("td", [key ?? `item ${index + 1}`, member, before ?? "none", after ?? "none"]));
+    if (rows.length === 0) return kept ? [] : [element("p", {}, "No value changes.")];
+    return [element("h3", {}, title), scrolling(title, [row("th", ["Item", "Column", ...headings]), ...rows])];
+  });
 }
 
 /**
  * @param {HTMLFormElement} form
  * @param {Preview} preview
  */
-function show(form, { count: total, new: added, replaced, skipped, skipReasons, items, columns, notes, warnings }) {
-  const extent = total > items.length ? `the first ${items.length} of ` : "";
+function show(form, preview) {
+  const { count: total, new: added, replaced, skipped, skipReasons, changes = [], jobName, items, columns, notes, warnings } = preview;
+  const showsItems = total > 0 && (added > 0 || replaced === 0);
+  const extent = showsItems && total > items.length ? `the first ${items.length} of ` : "";
   const outcome = Object.entries({ new: added, replaced, skipped }).map(([name, rows]) => `${rows.toLocaleString("en")} ${name}`);
   const reasons = skipReasons.map(({ reason, count: rows, index, key }) => {
     const first = key ?? `item ${index + 1}`;
     return `skipping ${rows === 1 ? first : `${count(rows, "row")}, such as ${first}`}: ${reason}`;
   });
+  if (jobName) notes.push(`new items get the job name ${jobName}`);
   suggest("#columns", columns);
   find("#preview", HTMLElement).replaceChildren(
     element("h3", {}, `Preview of ${extent}${count(total, "item")}`),
     element("p", { id: "outcome" }, element("strong", {}, outcome.join(", "))),
     ...[...notes, ...reasons].map((note) => element("p", { class: "muted sentence" }, withLabels(form, note))),
     ...warnings.map((warning) => element("p", { class: "notice warn sentence" }, withLabels(form, warning))),
-    total ? table(items) : "",
+    showsItems ? table(items) : "",
+    ...(replaced ? differences(changes) : []),
   );
   const button = find(".primary", HTMLButtonElement, form);
   button.textContent = replaced ? `Replace ${count(replaced, "item")}${added ? ` and add ${added}` : ""}` : `Add ${count(added, "item")}`;
   button.disabled = added + replaced === 0;
+  if (replaced) reveal(form);
+}
+
+/**
+ * Shows why the file is refused, and opens the options if the message names one of them.
+ * @param {HTMLFormElement} form
+ * @param {string} message
+ */
+function refuse(form, message) {
+  const lines = message.split("\n").map((line) => element("p", { class: "sentence" }, line));
+  find("#preview", HTMLElement).replaceChildren(element("div", { class: "notice bad" }, ...lines));
+  const details = find("details", HTMLDetailsElement, form);
+  details.open ||= [...details.querySelectorAll("label")].some((label) => message.includes(`“${label.textContent.trim()}”`));
+  reveal(form);
+}
+
+/**
+ * Scrolls to the preview, unless the user is typing.
+ * @param {HTMLFormElement} form
+ */
+function reveal(form) {
+  if (!form.querySelector("input:focus:read-write")) find("#preview", HTMLElement).scrollIntoView({ block: "nearest" });
 }
 
 /** @param {HTMLFormElement} form */
@@ -117,9 +176,7 @@ async function preview(form) {
     const text = await (await request("POST", `${form.dataset.path}/items/preview?${options(form)}`, file)).text();
     if (requested === version) show(form, parseExactly(text));
   } catch (error) {
-    if (requested !== version) return;
-    area.replaceChildren(element("p", { class: "notice bad sentence" }, withLabels(form, messageOf(error))));
-    find("details", HTMLDetailsElement, form).open = true;
+    if (requested === version) refuse(form, withLabels(form, messageOf(error)));
   }
 }
 
@@ -168,6 +225,8 @@ if (form instanceof HTMLFormElement) {
     if (target instanceof HTMLInputElement) followKey(form, target);
     invalidate(form);
   });
+  // Choosing the same file again counts as cancelling, though its content may have changed.
+  form.addEventListener("cancel", () => invalidate(form));
   form.addEventListener("reset", () => {
     invalidate(form);
     find("#preview", HTMLElement).replaceChildren();
