@@ -147,6 +147,18 @@ def test_a_task_is_scheduled_from_code(client, queue, worker, bill):
         queue.schedule("s", "@daily", {"run_at": 5})
 
 
+def test_a_schedule_takes_holidays_and_a_business_day(queue):
+    name = queue.name[-8:]
+    schedule = queue.schedule(name, "0 6 * 12 0-6", holidays=[date(2027, 3, 26), "12-31"], business_day="last")
+    assert (schedule.holidays, schedule.business_day) == (["12-31", "2027-03-26"], "last")
+    assert [(tick.month, tick.day) for tick in schedule.next] == [(12, 30)] * 3
+    schedule = queue.schedule(name, "@yearly", holidays=[], business_day=None)
+    assert (schedule.holidays, schedule.business_day) == ([], None)
+    queue.unschedule(name)
+    with pytest.raises(TypeError, match="holidays must be a list"):
+        queue.schedule(name, "@daily", holidays="12-25")
+
+
 def test_a_bad_job_name_is_refused_before_any_claim(worker):
     def _send():
         pass

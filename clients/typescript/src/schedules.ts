@@ -19,6 +19,10 @@ export interface ScheduleOptions extends RunOptions, CallOptions {
   missed?: "skip" | "once" | undefined;
   /** While the previous job is unfinished: `allow` another (the default), `skip` the tick, or `queue` behind it. */
   overlap?: "allow" | "skip" | "queue" | undefined;
+  /** The days on which it does not fire, in its time zone: `2027-03-26`, or `12-25` for every year. */
+  holidays?: readonly string[] | undefined;
+  /** Fires only on this business day of each month. */
+  businessDay?: "first" | "last" | undefined;
 }
 
 export interface Schedule {
@@ -31,6 +35,8 @@ export interface Schedule {
   timezone: string;
   missed: string;
   overlap: string;
+  holidays: string[];
+  businessDay: string | undefined;
   paused: boolean;
   /** The next firings. */
   next: Date[];
@@ -40,7 +46,8 @@ export interface Schedule {
   overdue: boolean;
 }
 
-const OPTIONS = ["schedule", "timezone", "missed", "overlap", "payload", ...RUN_OPTIONS, ...CALL_OPTIONS];
+const TIMING_OPTIONS = ["schedule", "timezone", "missed", "overlap", "holidays", "businessDay"];
+const OPTIONS = [...TIMING_OPTIONS, "payload", ...RUN_OPTIONS, ...CALL_OPTIONS];
 
 /** @internal */
 export async function putSchedule(
@@ -56,10 +63,12 @@ export async function putSchedule(
   }
   refuseUnknown(options, definition ? OPTIONS : ["job", ...OPTIONS]);
   const path = pathOf(queue, name);
-  const { schedule, timezone, missed, overlap, job = definition?.name } = options;
+  const { schedule, timezone, missed, overlap, businessDay, job = definition?.name } = options;
   const run = checkOptions(queue, "", RUN_OPTIONS, options, definition?.defaults);
   run.metadata = mergeMetadata("metadata", definition?.defaults.metadata, options.metadata);
-  const fields: Wire<"ScheduleRequest"> = { schedule, timezone, missed, overlap, job, ...run };
+  const fields: Wire<"ScheduleRequest"> = { schedule, timezone, missed, overlap, businessDay, job, ...run };
+  // A server without calendars refuses even an empty list.
+  if (options.holidays?.length !== 0) fields.holidays = options.holidays as string[] | undefined;
   const payload = encode("payload", options.payload);
   // A definition's handler must get the payload that was validated, and not the server's default.
   const body =
@@ -97,6 +106,8 @@ export function toSchedule(raw: Wire<"ScheduleView">): Schedule {
     timezone,
     missed,
     overlap,
+    holidays: raw.holidays ?? [],
+    businessDay: raw.businessDay ?? undefined,
     paused,
     next,
     lastJob: raw.lastJob ?? undefined,

@@ -221,3 +221,15 @@ test("a queue's schedule takes a time zone and a job name", async () => {
   const schedule = await queue.schedule(unique("s"), options);
   assert.deepEqual([schedule.queue, schedule.timezone, schedule.missed], [queue.name, "Europe/Berlin", "once"]);
 });
+
+test("a schedule takes holidays and a business day", async () => {
+  const { queue } = fixture(server);
+  const [name, holidays] = [unique("s"), ["12-31", "2027-03-26"]];
+  const schedule = await queue.schedule(name, { schedule: "0 6 * 12 0-6", holidays, businessDay: "last" });
+  assert.deepEqual([schedule.holidays, schedule.businessDay], [holidays, "last"]);
+  const days = schedule.next.map((tick) => tick.toISOString().slice(5, 10));
+  assert.deepEqual(days, ["12-30", "12-30", "12-30"]);
+  const plain = await queue.schedule(name, { schedule: "@yearly", holidays: [] });
+  assert.deepEqual([plain.holidays, plain.businessDay], [[], undefined]);
+  await assert.rejects(queue.schedule(name, { schedule: "@daily", holidays: ["25.12."] }), { code: "invalid" });
+});

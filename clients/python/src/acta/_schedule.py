@@ -1,7 +1,8 @@
 """Schedules that the ledger stores, and that the server fires."""
 
-from dataclasses import dataclass
-from datetime import datetime
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from datetime import date, datetime
 from typing import Any, Literal, TypedDict
 
 from ._new_items import encode_items
@@ -25,11 +26,16 @@ _ITEM_OPTIONS = (
 
 
 class ScheduleOptions(TypedDict, total=False):
-    """`timezone` is an IANA name. `missed` applies after an outage, `overlap` while the last job is unfinished."""
+    """`timezone` is an IANA name. `missed` applies after an outage, `overlap` while the last job is unfinished.
+
+    A holiday is a `date`, `"2027-03-26"`, or `"12-25"` for every year. `business_day` picks one day of each month.
+    """
 
     timezone: str
     missed: Literal["skip", "once"]
     overlap: Literal["allow", "skip", "queue"]
+    holidays: Iterable[date | str] | None
+    business_day: Literal["first", "last"] | None
 
 
 @dataclass(frozen=True)
@@ -43,12 +49,22 @@ class Schedule:
     paused: bool
     next: list[datetime]
     last_job: str | None
+    holidays: list[str] = field(default_factory=list)
+    business_day: str | None = None
 
     @classmethod
     def _parse(cls, raw: dict[str, Any]) -> "Schedule":
         ticks = [parse_time(tick) for tick in raw["next"]]
         return cls(
-            raw["name"], raw["schedule"], raw["timezone"], raw.get("job"), raw["paused"], ticks, raw.get("lastJob")
+            raw["name"],
+            raw["schedule"],
+            raw["timezone"],
+            raw.get("job"),
+            raw["paused"],
+            ticks,
+            raw.get("lastJob"),
+            raw.get("holidays", []),
+            raw.get("businessDay"),
         )
 
 
@@ -57,6 +73,11 @@ def store(path: str, name: str, expression: str, item: NewItem | None, options: 
     if others := {option for option, value in (item or {}).items() if value is not None}.difference(_ITEM_OPTIONS):
         raise TypeError(f"a scheduled item cannot have {min(others)!r}; its options are {', '.join(_ITEM_OPTIONS)}")
     body = {"schedule": expression, "job": job.pop("name", None), **job, **options}
+    # A server without calendars refuses these fields even if they are empty.
+    if holidays := _encode_holidays(body.pop("holidays", None)):
+        body["holidays"] = holidays
+    if (business_day := body.pop("business_day", None)) is not None:
+        body["businessDay"] = business_day
     return Schedule._parse((yield Request("PUT", _path(path, name), body)))
 
 
@@ -66,6 +87,12 @@ def remove(path: str, name: str) -> Operation[None]:
 
 def read_all() -> Operation[list[Schedule]]:
     return [Schedule._parse(raw) for raw in (yield Request("GET", "/schedules"))["items"]]
+
+
+def _encode_holidays(days: Iterable[date | str] | None) -> list[str]:
+    if isinstance(days, str | date):
+        raise TypeError(f"holidays must be a list, such as [{days!r}]")
+    return [] if days is None else [str(day) for day in days]
 
 
 def _path(queue_path: str, name: str) -> str:

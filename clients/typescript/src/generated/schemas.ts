@@ -11,6 +11,7 @@ export interface components {
             state?: components["schemas"]["State"];
         };
         AddedItems: {
+            import?: components["schemas"]["Import"];
             items: components["schemas"]["Added"][];
             warnings?: string[];
         };
@@ -34,6 +35,11 @@ export interface components {
             since?: components["schemas"]["Timestamp"];
             state: components["schemas"]["State"];
             until?: components["schemas"]["Timestamp"];
+        };
+        BusinessDay: "first" | "last";
+        Calendar: {
+            businessDay?: components["schemas"]["BusinessDay"];
+            holidays?: string[];
         };
         Card: {
             concurrency: number;
@@ -93,6 +99,7 @@ export interface components {
             };
             holdsLane?: boolean;
             id: components["schemas"]["JobId"];
+            import?: string;
             key?: components["schemas"]["Label"];
             lane?: components["schemas"]["Label"];
             lease?: components["schemas"]["Span"];
@@ -182,6 +189,33 @@ export interface components {
             robot: components["schemas"]["Label"];
             worker?: components["schemas"]["WorkerInfo"] | null;
         };
+        Import: {
+            actor?: components["schemas"]["Label"];
+            added: number;
+            addedAt?: components["schemas"]["Timestamp"];
+            corrects?: components["schemas"]["Name"][];
+            countedAt: components["schemas"]["Timestamp"];
+            counts: components["schemas"]["ImportCounts"];
+            expectedAt?: components["schemas"]["Timestamp"];
+            file: components["schemas"]["Label"];
+            finishedAt?: components["schemas"]["Timestamp"];
+            hasUnnamed: boolean;
+            id: components["schemas"]["Name"];
+            jobName?: components["schemas"]["Name"];
+            queue: components["schemas"]["Namespace"];
+            replaced: number;
+            rows: number;
+            sentAt: components["schemas"]["Timestamp"];
+            sha256: string;
+        };
+        ImportCounts: {
+            cancelled: number;
+            failed: number;
+            handled: number;
+            pruned: number;
+            remaining: number;
+            succeeded: number;
+        };
         Item: {
             after?: components["schemas"]["JobId"][];
             always?: boolean;
@@ -206,6 +240,7 @@ export interface components {
             };
             holdsLane?: boolean;
             id: components["schemas"]["JobId"];
+            import?: string;
             key?: components["schemas"]["Label"];
             lane?: components["schemas"]["Label"];
             lease?: components["schemas"]["Span"];
@@ -351,6 +386,7 @@ export interface components {
             onFailure?: string[] | null;
             onLaneFailure?: ("continue" | "hold") | null;
             retention?: components["schemas"]["Span"] | null;
+            schema?: unknown;
             successRetention?: components["schemas"]["Span"] | null;
             timeout?: components["schemas"]["Span"] | null;
             uniqueKeys?: boolean | null;
@@ -399,7 +435,9 @@ export interface components {
         };
         ScheduleRequest: {
             backoff?: components["schemas"]["Backoff"] | null;
+            businessDay?: components["schemas"]["BusinessDay"] | null;
             cost?: number | null;
+            holidays?: string[] | null;
             job?: components["schemas"]["Name"] | null;
             lane?: components["schemas"]["Label"] | null;
             lease?: components["schemas"]["Span"] | null;
@@ -416,7 +454,7 @@ export interface components {
             timeout?: components["schemas"]["Span"] | null;
             timezone?: string | null;
         };
-        ScheduleView: {
+        ScheduleView: components["schemas"]["Calendar"] & {
             description: string;
             job: components["schemas"]["Name"];
             lastJob?: components["schemas"]["JobId"];
