@@ -18,6 +18,7 @@ ensure_tools() {
     ensure_python_client
     ensure_typescript_client
     ensure_binutils
+    ensure_libreoffice
 }
 
 # They stop when the calling shell exits.

@@ -2,7 +2,7 @@
 # The stages of ./test.
 
 # These need the tools, the debug binary and the database servers.
-test_stages="rust robots browser python typescript scenarios packages system"
+test_stages="rust robots browser python typescript scenarios packages system office"
 # shellcheck disable=SC2034 # ./test lists them.
 all_stages="format lints build tools dependencies scripts docs $test_stages"
 
@@ -42,6 +42,7 @@ stage() {
     scenarios) test_both_clients ;;
     packages) test_packages "${target:?}/debug/orchestrator" ;;
     system) test_system "$target/debug/orchestrator" ;;
+    office) test_office "$target/debug/orchestrator" ;;
     client-packages) test_client_packages ;;
     *) return 2 ;;
     esac
@@ -56,7 +57,7 @@ run_all_stages() {
     # Alone, because these tests fill both cores, and some measure the shared PostgreSQL server.
     run_in_turn stage rust
     # `typescript` and `scenarios` both rebuild the client's dist/. The busiest stages share a list, so they never overlap.
-    run_side_by_side stage "browser packages docs" "python system" "robots typescript scenarios"
+    run_side_by_side stage "browser packages docs" "python system office" "robots typescript scenarios"
 }
 
 run_chosen_stages() {

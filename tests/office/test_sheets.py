@@ -1,0 +1,130 @@
+"""However a sample sheet is saved, it gives the same items, or a message that names the cause."""
+
+import re
+from decimal import Decimal
+
+import pytest
+
+from support import REPOSITORY
+
+from .ledger import Number, records
+
+INPUTS = REPOSITORY / "tests/inputs"
+# The lines of each sheet's totals, and the amounts of its items.
+TOTALS = {
+    "subtotals-by-customer.csv": ("lines 4, 7, 8:", [100, 50, 70, 20]),
+    "total-with-count.csv": ("line 5:", [100, 50, 70]),
+    "unlabelled-sum.xlsx": ("line 5:", [100, 50, 70]),
+}
+SHIFTED = ["shifted-thousands.csv", "shifted-company-comma.csv"]
+# Encoding, separator, decimal mark and line end.
+DIALECTS = {
+    "plain": ("utf-8", ",", ".", "\n"),
+    "windows": ("utf-8-sig", ",", ".", "\r\n"),
+    "german": ("cp1252", ";", ",", "\r\n"),
+    "unicode-text": ("utf-16", "\t", ".", "\r\n"),
+    "macintosh": ("utf-8", ";", ".", "\r"),
+}
+
+
+@pytest.fixture(params=DIALECTS)
+def rewrite(request, ledger):
+    """Saves a sample in a dialect, with an umlaut that tells the encodings apart."""
+    encoding, *marks = DIALECTS[request.param]
+    table = str.maketrans(dict(zip(",.\n", marks, strict=True)))
+    return lambda name: ledger.write(
+        name, (INPUTS / name).read_text().replace("Alder", "Älder").translate(table), encoding
+    )
+
+
+def check_totals(ledger, file, lines, amounts):
+    ledger.set_schema({"Amount": {"type": "number"}})
+    preview = ledger.add(file, "--dry-run", "--json")
+    assert re.search(f"{lines} looks? like .* --skip-totals", preview.stderr), preview.stderr
+    assert len(records(preview)) == len(amounts) + len(lines.split(","))
+    assert f"{lines} left out" in ledger.add(file, "--skip-totals").stderr
+    items = [(payload["Invoice"], Decimal(payload["Amount"].text)) for payload in ledger.payloads()]
+    assert items == [(f"A-{nth}", amount) for nth, amount in enumerate(amounts, 1)]
+
+
+@pytest.mark.parametrize("name", ["subtotals-by-customer.csv", "total-with-count.csv"])
+def test_totals_are_named_and_left_out_only_on_request(ledger, rewrite, name):
+    check_totals(ledger, rewrite(name), *TOTALS[name])
+    assert ledger.payloads()[0]["Customer"] == "Älder Works"
+
+
+def test_a_sum_without_a_label_is_a_total(ledger):
+    check_totals(ledger, INPUTS / "unlabelled-sum.xlsx", *TOTALS["unlabelled-sum.xlsx"])
+
+
+@pytest.mark.parametrize("extension", ["csv", "xlsx"])
+@pytest.mark.parametrize("name", TOTALS)
+def test_totals_are_found_after_libreoffice_has_saved_them(ledger, calc, name, extension):
+    check_totals(ledger, calc.resave(INPUTS / name, ledger.folder / f"saved.{extension}"), *TOTALS[name])
+
+
+def test_a_customer_called_total_is_never_left_out(ledger):
+    # Its amount even equals the sum of those above.
+    text = "Customer,Invoice,Amount\nAlder Works,A-1,100\nBirch Mill,A-2,50\nTotal,A-3,150\nTotal Fuels,A-4,20\n"
+    ledger.add(ledger.write("invoices.csv", text), "--skip-totals")
+    assert [payload["Invoice"] for payload in ledger.payloads()] == ["A-1", "A-2", "A-3", "A-4"]
+
+
+def test_a_customer_called_total_with_an_empty_cell_is_not_left_out(ledger):
+    text = "Customer,Order,Invoice,Amount\nAlder Works,P-1,1001,100\nBirch Mill,P-2,1002,50\nTotal Fuels,,1003,77\n"
+    ledger.add(ledger.write("invoices.csv", text), "--skip-totals")
+    assert [payload["Invoice"] for payload in ledger.payloads()] == ["1001", "1002", "1003"]
+
+
+def test_subtotals_are_found_if_their_empty_cell_is_the_last(ledger):
+    rows = ["Alder,100,A-1", "Alder Total,100,", "Birch,50,A-2", "Birch,5,A-3", "Birch Total,55,", "Grand Total,155,"]
+    file = ledger.write("invoices.csv", "\n".join(["Customer,Amount,Invoice", *rows]))
+    check_totals(ledger, file, "lines 3, 6, 7:", [100, 50, 5])
+
+
+def test_a_sum_is_found_in_the_first_column(ledger):
+    file = ledger.write("invoices.csv", "Amount,Customer,Invoice\n100,Alder,A-1\n50,Birch,A-2\n150,,\n")
+    check_totals(ledger, file, "line 4:", [100, 50])
+
+
+@pytest.mark.parametrize("heading", ["AMOUNT", "Amount "])
+def test_a_heading_that_nearly_matches_the_schema_gets_a_warning(ledger, heading):
+    ledger.set_schema({"Amount": {"type": "number"}})
+    assert '"Amount"' in ledger.add(ledger.write("invoices.csv", f"key,{heading}\nA-1,10\n"), "--dry-run").stderr
+
+
+@pytest.mark.parametrize("extension", ["csv", "xlsx"])
+@pytest.mark.parametrize("name", SHIFTED)
+def test_a_shifted_row_gets_a_warning_after_libreoffice_has_dropped_its_extra_cell(ledger, calc, name, extension):
+    saved = calc.resave(INPUTS / name, ledger.folder / f"saved.{extension}")
+    assert "warning: line 3:" in ledger.add(saved, "--dry-run").stderr
+
+
+@pytest.mark.parametrize("name", SHIFTED)
+def test_a_shifted_row_is_refused(ledger, rewrite, name):
+    error = ledger.add(rewrite(name), status=2).stderr
+    assert "line 3: has 5 cells, but the header has 4" in error
+    assert ledger.jobs() == []
+
+
+def test_a_column_of_people_called_name_gets_a_warning(ledger, rewrite):
+    file = rewrite("name-of-person.csv")
+    assert "--keep name" in ledger.add(file, "--dry-run").stderr
+    assert "warning" not in ledger.add(file, "--keep", "name").stderr
+    assert [payload["name"] for payload in ledger.payloads()] == ["Miller", "Okoro", "Tanaka"]
+
+
+@pytest.mark.parametrize(
+    ("schema", "cell", "option", "value"),
+    [
+        ({"type": "string", "format": "date"}, "03/04/2031", ["--date-format", "dmy"], "2031-04-03"),
+        ({"type": "number"}, "1.200", ["--decimal-mark", "comma"], Number("1200")),
+    ],
+)
+def test_an_ambiguous_cell_is_refused_with_the_option_that_settles_it(ledger, schema, cell, option, value):
+    ledger.set_schema({"entry": schema})
+    file = ledger.write("invoices.csv", f"key;entry\nA-1;{cell}\n")
+    error = ledger.add(file, status=2).stderr
+    assert all(part in error for part in ("line 2", "entry", cell, option[0])), error
+    ledger.add(file, *option)
+    assert ledger.payloads() == [{"entry": value}]
