@@ -22,6 +22,24 @@ impl<R: Rows> Rules<'_, R> {
         self.enqueue_all(jobs.iter().map(|job| policy.complete(job)))
     }
 
+    /// Like [`Rules::add`], and frees the jobs as it goes, so that a large batch and its results do not add up in memory.
+    #[doc(hidden)]
+    pub fn add_owned(&mut self, mut jobs: Vec<JobSpec>) -> Result<Vec<Enqueued>> {
+        const STEP: usize = 4_096;
+        if jobs.len() <= STEP {
+            return self.add(&jobs);
+        }
+        check_batch_size(jobs.len())?;
+        self.check_all(jobs.iter().enumerate(), None)?;
+        let policy = self.policy()?;
+        jobs.reverse();
+        self.enqueue_all((0..jobs.len()).rev().map(|last| {
+            let job = jobs.swap_remove(last);
+            jobs.shrink_to(last.next_multiple_of(STEP));
+            Cow::Owned(policy.complete(&job).into_owned())
+        }))
+    }
+
     pub(super) fn enqueue_all<'j>(&mut self, jobs: impl Iterator<Item = Cow<'j, JobSpec>>) -> Result<Vec<Enqueued>> {
         let mut lanes = Lanes::default();
         let added = jobs.enumerate().map(|(index, job)| {

@@ -361,7 +361,7 @@ impl Store for SqliteStore {
     }
 
     async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
-        self.create_and_change(batch.namespace, move |rules| rules.add(&batch.jobs)).await
+        self.create_and_change(batch.namespace, move |rules| rules.add_owned(batch.jobs)).await
     }
 
     async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {

@@ -21,6 +21,8 @@ struct Cached {
 
 /// The maximum number of jobs cached between operations.
 const MAX_CACHED: usize = 4_096;
+/// The maximum number of new jobs that wait for their insertion.
+const MAX_BUFFERED: usize = 1_024;
 
 /// The cached job states of one namespace, by row.
 #[derive(Debug, Default)]
@@ -119,8 +121,9 @@ impl StateCache {
     }
 
     /// Buffers a job for insertion. `name` is the number of its definition's name.
-    pub(super) fn add(&mut self, job: Job, ns: NamespaceNumber, name: i64) {
+    pub(super) fn add(&mut self, db: &Db, job: Job, ns: NamespaceNumber, name: i64) -> Result<()> {
         self.added.push(Added::new(job, ns, name));
+        if self.added.len() < MAX_BUFFERED { Ok(()) } else { self.insert(db) }
     }
 
     /// Buffers a change. Returns false if the job is not cached.

@@ -204,8 +204,7 @@ impl Rows for SqlRows<'_, '_> {
             Some(name) => self.session.ensure_name(name)?,
             None => 0,
         };
-        self.session.memory.states.add(job, self.ns, name);
-        Ok(())
+        self.session.memory.states.add(self.session.db, job, self.ns, name)
     }
 
     fn wake(&mut self) {
