@@ -209,7 +209,12 @@ impl Bench {
                 &format!("buildout add --transactions t{rows} --unique --from rows.csv"),
             )?;
         }
-        Ok(())
+        let columns =
+            json!({ "customer": { "type": "string", "minLength": 1 }, "amount": { "type": "number", "minimum": 0 } });
+        let schema = json!({ "required": ["customer", "amount"], "properties": columns });
+        std::fs::write(self.folder.path().join("schema.json"), schema.to_string())?;
+        report::run(&mut self.command("queues set --transactions typed --schema schema.json"))?;
+        self.time_command("The same with a schema", "buildout add --transactions typed --unique --from rows.csv")
     }
 
     /// Tenant 0 gets one start a day, so the limit holds back its backlog.

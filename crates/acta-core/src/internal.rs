@@ -9,7 +9,7 @@ pub use crate::loops::relay::batch::{Deliverable, batches, cut};
 pub use crate::loops::relay::row::Delivery;
 pub use crate::loops::relay::validation::Polled;
 pub use crate::model::attributes::{
-    MAX_METADATA, encode_attributes, follower, initial_attributes, set_follower, with_stored_attributes,
+    MAX_METADATA, encode_attributes, follower, initial_attributes, set_follower, set_import, with_stored_attributes,
 };
 pub use crate::model::definition::feature_of_definition;
 pub use crate::model::grouping::Signature;
@@ -24,7 +24,7 @@ pub use crate::rules::timeouts::timed_out;
 pub use crate::rules::turns::TURN_PREFIX;
 pub use crate::value::digest::{hex, sha256};
 pub use crate::value::error::{check_size, if_supported};
-pub use crate::value::format::{FOLLOWERS, Feature, PAUSED_ROBOTS, SCHEDULE_ATTRIBUTES, STORED_SCHEDULES};
+pub use crate::value::format::{CALENDARS, FOLLOWERS, Feature, PAUSED_ROBOTS, SCHEDULE_ATTRIBUTES, STORED_SCHEDULES};
 pub use crate::value::pointer::has_value_at;
 
 pub mod links {

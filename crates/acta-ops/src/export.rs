@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::import::Format;
-use crate::report::{FIXED, TRUNCATED, TYPES, needs_guard, plain_text, types_of};
+use crate::report::{FIXED, TRUNCATED, TYPES, WORKBOOK_TYPES, needs_guard, plain_text, types_of};
 
 const MAX_COLUMNS: usize = 2_000;
 /// Spreadsheets round numbers with more digits.
@@ -57,6 +57,7 @@ pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> R
                 columns.extend(row.keys().skip(FIXED.len()).cloned());
                 needs_types =
                     needs_types || *first_types.get_or_insert_with(|| all_text(&types)) != Some(types.clone());
+                let types = if format == Format::Xlsx { types.replacen('{', WORKBOOK_TYPES, 1) } else { types };
                 row.insert(TYPES.into(), Cell { text: types, is_number: false });
                 serde_json::to_string(&row)
             };
@@ -162,6 +163,8 @@ fn write_xlsx(file: &mut File, rows: impl Iterator<Item = Result<Vec<Cell>>>) ->
         .set_freeze_panes(1, 0)
         .and_then(|sheet| sheet.set_row_format(0, &rust_xlsxwriter::Format::new().set_bold()))
         .map_err(unfit)?;
+    // Without the Text format, a spreadsheet makes a number or a date of what is typed into a cell.
+    let text = rust_xlsxwriter::Format::new().set_num_format("@");
     for (row, cells) in (0..).zip(rows) {
         for (column, cell) in (0..).zip(cells?) {
             if row == 0 {
@@ -169,7 +172,8 @@ fn write_xlsx(file: &mut File, rows: impl Iterator<Item = Result<Vec<Cell>>>) ->
             }
             match cell.text.parse::<f64>() {
                 Ok(number) if cell.is_number => sheet.write_number(row, column, number),
-                _ => sheet.write_string(row, column, fit_cell(cell.text)),
+                _ if row == 0 => sheet.write_string(row, column, fit_cell(cell.text)),
+                _ => sheet.write_string_with_format(row, column, fit_cell(cell.text), &text),
             }
             .map_err(unfit)?;
         }

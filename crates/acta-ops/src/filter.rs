@@ -50,6 +50,9 @@ pub struct Filter {
     /// The id of a failure group, or of one of its variants.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
+    /// The id of the import that added the jobs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub import: Option<String>,
     /// Only failures that are marked as handled, or only other jobs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub handled: Option<bool>,
@@ -98,6 +101,7 @@ impl Filter {
         query = self.q.as_deref().into_iter().fold(query, JobQuery::search);
         query = self.code.as_deref().into_iter().fold(query, JobQuery::code);
         query = self.group.as_deref().into_iter().fold(query, JobQuery::group);
+        query = self.import.as_deref().into_iter().fold(query, JobQuery::import);
         query = self.handled.into_iter().fold(query, JobQuery::handled);
         query = self.cancelled.into_iter().fold(query, JobQuery::cancelled);
         query = finished_since.into_iter().fold(query, JobQuery::finished_since);

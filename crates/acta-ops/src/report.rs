@@ -22,6 +22,8 @@ pub(crate) const FIXED: [&str; 14] = [
 ];
 /// The last column. It is left out if every payload has the same members, all of them strings.
 pub(crate) const TYPES: &str = "payloadTypes";
+/// How the cells of that column start in a workbook. The space shows their origin, even once they are saved as CSV.
+pub(crate) const WORKBOOK_TYPES: &str = "{ ";
 /// Ends a text that was too long for a workbook's cell.
 pub(crate) const TRUNCATED: &str = " [truncated; csv and jsonl have the full text]";
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use acta::{Ledger, Missed, Overlap, Schedule, ScheduleStatus};
+use acta::{BusinessDay, Calendar, Ledger, Missed, Overlap, Schedule, ScheduleStatus};
 use acta_core::{Backoff, Definition, JobId, Json, Label, Name, Namespace, Result, Span, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -16,6 +16,8 @@ pub struct ScheduleView {
     /// The same in words.
     pub description: String,
     pub timezone: String,
+    #[serde(flatten)]
+    pub calendar: Calendar,
     pub missed: Missed,
     pub overlap: Overlap,
     pub paused: bool,
@@ -39,13 +41,14 @@ fn view(status: ScheduleStatus, now: Timestamp) -> Result<ScheduleView> {
         (status.upcoming(3)?, status.schedule.describe()?, status.overdue_ms(now).is_some());
     let ScheduleStatus { schedule, paused, last_job, skipped, stored_by, .. } = status;
     let job = schedule.job_name().clone();
-    let Schedule { name, queue, expression, timezone, missed, overlap, .. } = schedule;
+    let Schedule { name, queue, expression, timezone, calendar, missed, overlap, .. } = schedule;
     Ok(ScheduleView {
         name,
         queue,
         schedule: expression,
         description,
         timezone,
+        calendar,
         missed,
         overlap,
         paused,
@@ -70,6 +73,10 @@ pub struct ScheduleRequest {
     schedule: String,
     /// An IANA time zone; UTC by default.
     timezone: Option<String>,
+    /// Up to 1,000 days on which it does not fire: `2027-03-26`, or `12-25` for every year.
+    #[serde(default, deserialize_with = "acta_core::internal::bounded::optional_list::<1_000, _, _>")]
+    holidays: Option<Vec<String>>,
+    business_day: Option<BusinessDay>,
     missed: Option<Missed>,
     overlap: Option<Overlap>,
     /// The name of the jobs; that of the schedule by default.
@@ -102,6 +109,8 @@ pub async fn store(ledger: &Ledger, queue: Namespace, name: Name, request: Sched
         (request.max_attempts, request.retryable, request.backoff);
     let mut schedule = Schedule::raw(options, queue, &request.schedule, request.payload.unwrap_or_else(Json::null))?
         .timezone(request.timezone.as_deref().unwrap_or("UTC"))?
+        .holidays(request.holidays.unwrap_or_default())?
+        .business_day(request.business_day)?
         .missed(request.missed.unwrap_or_default())
         .overlap(request.overlap.unwrap_or_default());
     schedule.name = name;

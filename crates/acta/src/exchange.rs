@@ -104,7 +104,9 @@ impl Exchange {
             answers.extend(settles.then_some((ask.queue, settled)));
             match answer.outcome {
                 ClaimOutcome::Claimed(jobs) => {
-                    claimed = jobs;
+                    claimed = queue.ledger.fail_misfits(&queue.namespace, jobs).await?;
+                    // The queue is not known to be empty.
+                    next_in_ms = if claimed.is_empty() { Some(0) } else { next_in_ms };
                     break;
                 }
                 ClaimOutcome::Nothing(empty) => {
@@ -129,7 +131,7 @@ impl Exchange {
 
     fn claim(&self, ask: &Ask) -> Claim {
         let served = &self.queues[ask.queue];
-        let names = Some(ask.fills.clone().map_or_else(|| served.names(), |name| vec![name]));
+        let names = Some(ask.fills.clone().map_or_else(|| served.claimed_names(), |name| vec![name]));
         let one = Claim::one(served.queue.namespace.clone(), self.robot.clone());
         Claim { count: ask.count, names, why: self.reason_in.is_zero(), ..one }
     }

@@ -20,6 +20,7 @@ use crate::middleware::{Inheritance, Middleware, Stack};
 use crate::ops::remote::{Performer, Remote};
 use crate::ops::{Author, Followers, JobAction};
 use crate::prepare::{Prepared, new_jobs};
+use crate::schema::Schemas;
 
 /// A handle to a ledger. Cheap to clone; clones share one store.
 #[derive(Clone)]
@@ -38,6 +39,7 @@ struct Inner {
     remote: Option<Arc<Remote>>,
     admission: Admission,
     followers: Followers,
+    schemas: Schemas,
     /// Definitions that this process has registered, or is about to.
     defined: Mutex<HashMap<&'static str, Arc<OnceCell<()>>>>,
     /// The concrete store, for store-specific operations. `None` if the application supplied its own.
@@ -56,6 +58,7 @@ impl Inner {
             remote: None,
             admission: Admission::default(),
             followers: Followers::default(),
+            schemas: Schemas::default(),
             defined: Mutex::default(),
             #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
             opened: None,
@@ -120,6 +123,11 @@ impl Ledger {
         self.inner.remote.is_some()
     }
 
+    /// The answer to a call, or the default if the ledger is behind a server of 0.2.0, which does not know that call.
+    pub(crate) fn unless_unknown_call<T: Default>(&self, answer: Result<T>) -> Result<T> {
+        answer.or_else(|error| if error.is_invalid() && self.is_remote() { Ok(T::default()) } else { Err(error) })
+    }
+
     /// Sets a function that returns the current `traceparent` header value, as written by OpenTelemetry's propagator.
     /// Malformed values are ignored. Call this once, after opening the ledger.
     ///
@@ -144,6 +152,10 @@ impl Ledger {
 
     pub(crate) fn followers(&self) -> &Followers {
         &self.inner.followers
+    }
+
+    pub(crate) fn schemas(&self) -> &Schemas {
+        &self.inner.schemas
     }
 
     pub(crate) fn author(&self) -> &Author {
@@ -178,13 +190,13 @@ impl Ledger {
             return Ok(Vec::new());
         }
         self.define::<J>().await?;
-        self.inner.store.add(JobBatch::new(namespace_of::<J>()?, jobs)).await
+        self.add(JobBatch::new(namespace_of::<J>()?, jobs)).await
     }
 
     /// Atomically enqueues jobs of several types, with results in order. Jobs may run [after](Prepared::after) others.
     pub async fn enqueue_set(&self, jobs: JobSet) -> Result<Vec<Enqueued>> {
         match jobs.into_batch(self).await? {
-            Some(batch) => self.inner.store.add(batch).await,
+            Some(batch) => self.add(batch).await,
             None => Ok(Vec::new()),
         }
     }
@@ -235,17 +247,20 @@ impl Ledger {
         self.store().format().await?.require(name, since)
     }
 
+    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
+        self.check_schema(&batch.namespace, &batch.jobs).await?;
+        self.store().add(batch).await
+    }
+
     pub(crate) async fn send(&self, namespace: Namespace, job: JobSpec) -> Result<Enqueued> {
         // Send a job with a `ref` alone: in a shared call, other callers' jobs could refer to it.
         if job.attributes.reference.is_some() {
-            return enqueue_each(Arc::clone(self.store()), namespace, vec![job]).await.remove(0);
+            return enqueue_each(self.clone(), namespace, vec![job]).await.remove(0);
         }
-        let (store, bytes) = (Arc::clone(self.store()), job.payload.as_str().len());
+        let (ledger, bytes) = (self.clone(), job.payload.as_str().len());
         self.inner
             .enqueues
-            .submit(namespace.clone(), job, bytes, move |jobs| {
-                enqueue_each(Arc::clone(&store), namespace.clone(), jobs)
-            })
+            .submit(namespace.clone(), job, bytes, move |jobs| enqueue_each(ledger.clone(), namespace.clone(), jobs))
             .await
     }
 
@@ -311,8 +326,8 @@ pub(crate) fn unwritable(what: &'static str, error: &serde_json::Error) -> Error
 }
 
 /// Enqueues the jobs of different callers in one call. If one of them is refused or locked, each is sent alone.
-async fn enqueue_each(store: Arc<dyn Store>, namespace: Namespace, jobs: Vec<JobSpec>) -> Vec<Result<Enqueued>> {
-    let enqueue = |jobs| store.add(JobBatch::new(namespace.clone(), jobs));
+async fn enqueue_each(ledger: Ledger, namespace: Namespace, jobs: Vec<JobSpec>) -> Vec<Result<Enqueued>> {
+    let enqueue = |jobs| ledger.add(JobBatch::new(namespace.clone(), jobs));
     let alone = async |job| enqueue(vec![job]).await.map(|mut added| added.remove(0)).map_err(Error::alone);
     match enqueue(jobs.clone()).await {
         Ok(added) => added.into_iter().map(Ok).collect(),

@@ -25,6 +25,8 @@ pub(crate) struct Served {
     pub(crate) handlers: BTreeMap<Name, Handler>,
     /// If these are on-failure handlers: the queue whose failures they get.
     pub(crate) source: Option<Namespace>,
+    /// Whether its only handler also runs the jobs that have no name.
+    pub(crate) takes_unnamed: bool,
 }
 
 impl Served {
@@ -32,15 +34,22 @@ impl Served {
         self.handlers.keys().cloned().collect()
     }
 
+    pub(crate) fn claimed_names(&self) -> Vec<Name> {
+        self.handlers.keys().cloned().chain(self.takes_unnamed.then(|| Name::trusted(""))).collect()
+    }
+
     pub(crate) fn handler_of(&self, job: &Job) -> Option<&Handler> {
-        self.handlers.get(job.identity.name.as_ref()?)
+        match &job.identity.name {
+            Some(name) => self.handlers.get(name),
+            None => self.handlers.values().next().filter(|_| self.takes_unnamed),
+        }
     }
 
     /// The failure queue of this one, with these handlers.
     pub(crate) fn for_failures(&self, handlers: BTreeMap<Name, Handler>) -> Result<Self> {
         let QueueHandle { ledger, namespace, .. } = &self.queue;
         let queue = ledger.queue_handle(failure_queue::of(namespace)?);
-        Ok(Self { queue, weight: None, handlers, source: Some(namespace.clone()) })
+        Ok(Self { queue, weight: None, handlers, source: Some(namespace.clone()), takes_unnamed: false })
     }
 
     /// Has the ledger report the failures that these handlers are for.

@@ -41,6 +41,7 @@ pub struct Worker {
     listener: Option<Listener>,
     probe: Option<HealthProbe>,
     outlasts_timeouts: bool,
+    with_unnamed: Vec<Namespace>,
 }
 
 /// What a handler is for.
@@ -85,6 +86,7 @@ impl Worker {
             listener: None,
             probe: None,
             outlasts_timeouts: false,
+            with_unnamed: Vec::new(),
         }
     }
 
@@ -267,6 +269,13 @@ impl Worker {
         self
     }
 
+    /// Gives this queue's jobs without a name to its only handler.
+    #[doc(hidden)]
+    pub fn taking_unnamed(mut self, queue: &Namespace) -> Self {
+        self.with_unnamed.push(queue.clone());
+        self
+    }
+
     /// Runs until `shutdown` resolves and running jobs have ended.
     ///
     /// Ledger failures do not stop the worker: calls are retried with back-off. An invalid configuration is reported
@@ -338,7 +347,14 @@ impl Worker {
                 return Err(Error::invalid("worker", queue, "has no handler"));
             }
             let source = acta_core::internal::failure_queue::source(&namespaces[index]);
-            let served = Served { queue: ledger.queue_handle(namespaces[index].clone()), weight, handlers, source };
+            let takes_unnamed = self.with_unnamed.contains(&namespaces[index]);
+            let served = Served {
+                queue: ledger.queue_handle(namespaces[index].clone()),
+                weight,
+                handlers,
+                source,
+                takes_unnamed,
+            };
             let failures = (!on_failure.is_empty()).then(|| served.for_failures(on_failure)).transpose()?;
             queues.extend((!served.handlers.is_empty()).then_some(served));
             queues.extend(failures);

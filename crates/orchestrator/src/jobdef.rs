@@ -38,6 +38,9 @@ pub(crate) struct Jobdef {
     schedule: Option<Text>,
     timezone: Option<Text>,
     #[serde(default)]
+    holidays: Vec<String>,
+    business_day: Option<acta::BusinessDay>,
+    #[serde(default)]
     missed: acta::Missed,
     #[serde(default)]
     overlap: acta::Overlap,
@@ -63,7 +66,8 @@ impl Jobdef {
         let Some(Text(expression)) = &self.schedule else { return Ok(None) };
         let schedule = acta::Schedule::raw(self.definition(), self.home(), expression, self.input.clone())?;
         let timezone = self.timezone.as_ref().map_or("UTC", |zone| &zone.0);
-        Ok(Some(schedule.timezone(timezone)?.missed(self.missed).overlap(self.overlap)))
+        let schedule = schedule.timezone(timezone)?.holidays(&self.holidays)?.business_day(self.business_day)?;
+        Ok(Some(schedule.missed(self.missed).overlap(self.overlap)))
     }
 
     /// Reads a definition. A parse error gives the path, line and column, and its hint starts with `consequence`.

@@ -1,5 +1,7 @@
 //! Resolves settings from flags, the environment and the settings file.
 
+mod recipients;
+
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,6 +19,7 @@ use crate::args::{Args, Command, QueueArgs};
 use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
 use crate::remote::{self, ServerSettings};
+pub(crate) use recipients::{EmailSettings, MailSecurity, WebhookFormat, WebhookSettings};
 
 /// The settings file, in the working directory.
 const FILE: &str = "orchestrator.toml";
@@ -30,6 +33,7 @@ pub(crate) struct Settings {
     server: Option<ServerSettings>,
     pub(crate) outboxes: Vec<OutboxSettings>,
     pub(crate) webhooks: Vec<WebhookSettings>,
+    pub(crate) emails: Vec<EmailSettings>,
     clock: Arc<dyn Clock>,
     origins: Vec<(&'static str, String, Origin)>,
 }
@@ -69,36 +73,8 @@ struct SettingsFile {
     outbox: Vec<OutboxSettings>,
     #[serde(default)]
     webhook: Vec<WebhookSettings>,
-}
-
-/// A URL to which `serve` sends alerts.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct WebhookSettings {
-    pub(crate) name: acta::Name,
-    pub(crate) url: String,
-    pub(crate) secret: Option<String>,
-    /// The environment variable that has the secret.
-    pub(crate) secret_env: Option<String>,
     #[serde(default)]
-    pub(crate) alerts: Vec<acta::ops::AlertKind>,
-    pub(crate) delay: Option<acta_core::Span>,
-    pub(crate) format: Option<WebhookFormat>,
-    #[serde(default)]
-    pub(crate) headers: std::collections::BTreeMap<String, String>,
-    /// Headers, each with the environment variable that has its value.
-    #[serde(default)]
-    pub(crate) headers_env: std::collections::BTreeMap<String, String>,
-    pub(crate) ca_file: Option<PathBuf>,
-}
-
-/// The body of a webhook's requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum WebhookFormat {
-    Event,
-    /// Only the event's text. Mattermost and Google Chat refuse its other members.
-    Chat,
+    email: Vec<EmailSettings>,
 }
 
 /// An outbox that `serve` relays.
@@ -177,7 +153,14 @@ impl Settings {
             ("provider", provider, provider_from),
             ("ledger", address.to_string(), ledger_from),
         ];
-        Ok(Self { address, origins, outboxes: file.outbox, webhooks: file.webhook, ..Self::temporary(root) })
+        Ok(Self {
+            address,
+            origins,
+            outboxes: file.outbox,
+            webhooks: file.webhook,
+            emails: file.email,
+            ..Self::temporary(root)
+        })
     }
 
     /// Settings for a SQLite ledger in `root`, ignoring flags, the environment and the settings file.
@@ -189,6 +172,7 @@ impl Settings {
             server: None,
             outboxes: Vec::new(),
             webhooks: Vec::new(),
+            emails: Vec::new(),
             clock: Arc::new(SystemClock),
             origins: Vec::new(),
         }
@@ -364,7 +348,7 @@ fn read_file(path: &Path) -> Result<SettingsFile> {
         };
         let message = format!("{}: line {line}, column {column}: {name}{cause}", path.display());
         CliError::new(Exit::Usage, message)
-            .hint("the settings are root, provider, database_url, server, token_file, ca_file, [[outbox]] and [[webhook]]; put a Windows path in single quotes")
+            .hint("the settings are root, provider, database_url, server, token_file, ca_file, [[outbox]], [[webhook]] and [[email]]; put a Windows path in single quotes")
             .into()
     })
 }

@@ -1,4 +1,4 @@
-//! Operator actions on failures: correcting a job, resuming it, and marking it as handled. Also repeatable signals.
+//! Correcting a job, resuming it, and marking it as handled. Also repeatable signals.
 
 use crate::value::{JobId, Json, Label, Name, Namespace, State, Timestamp};
 
@@ -54,6 +54,15 @@ pub enum Amendment {
     Handle,
     /// Removes the handled mark.
     Reopen,
+    /// Gives a job that waits for a claim a new payload. It keeps its position, its delay and its attempts.
+    Edit {
+        /// The new payload. The old one goes into the job's history.
+        payload: Json,
+        /// Refuse the edit unless the job still has this fence, which shows that it has not run since it was read.
+        fence: Option<u64>,
+    },
+    /// Cancels a job, unless a robot holds it.
+    CancelUnclaimed,
 }
 
 impl Amendment {
@@ -61,8 +70,9 @@ impl Amendment {
     pub fn applies_to(&self, state: State) -> bool {
         match self {
             Self::Restart(_) => super::Action::Restart.applies_to(state),
-            Self::SignalOnce { .. } => !state.is_final(),
+            Self::SignalOnce { .. } | Self::CancelUnclaimed => !state.is_final(),
             Self::Handle | Self::Reopen => state == State::Failed,
+            Self::Edit { .. } => !state.is_final() && !state.is_held(),
         }
     }
 }

@@ -16,7 +16,7 @@ pub struct Claim {
     pub count: usize,
     /// The lease duration, overriding the defaults.
     pub lease: Option<Span>,
-    /// Only jobs of these definitions.
+    /// Only jobs of these definitions. The empty name stands for the jobs that have none.
     pub names: Option<Vec<Name>>,
     /// Claim only if this job is next in order.
     pub expect: Option<JobId>,

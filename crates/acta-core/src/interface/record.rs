@@ -44,6 +44,8 @@ pub enum RecordKind {
     Stuck,
     /// The final failures that have yet to reach their failure queue, by queue and job.
     Failure,
+    /// The files that were imported, by id.
+    Import,
 }
 
 impl RecordKind {
@@ -56,6 +58,7 @@ impl RecordKind {
             Self::DrainStart => "drain-start",
             Self::Failure => "failure",
             Self::Gate => "gate",
+            Self::Import => "import",
             Self::Mapping => "mapping",
             Self::Process => "process",
             Self::Receipt => "claim",

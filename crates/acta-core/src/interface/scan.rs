@@ -17,6 +17,7 @@ pub struct Scan {
     finished_until: Option<Timestamp>,
     code: Option<String>,
     group: Option<String>,
+    import: Option<String>,
     is_handled: Option<bool>,
     is_cancelled: Option<bool>,
 }
@@ -25,6 +26,11 @@ impl Scan {
     /// Whether there are no conditions.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// The id of the import whose jobs are wanted.
+    pub fn import(&self) -> Option<&str> {
+        self.import.as_deref()
     }
 
     /// Whether a job meets all conditions.
@@ -39,6 +45,7 @@ impl Scan {
             && self.is_handled.is_none_or(|wanted| wanted == job.handled().is_some())
             && self.is_cancelled.is_none_or(|wanted| wanted == (state == State::Cancelled))
             && self.code.as_ref().is_none_or(|wanted| code == Some(wanted))
+            && self.import().is_none_or(|id| job.identity.attributes().import().is_some_and(|own| own.as_str() == id))
             && self.group.as_deref().is_none_or(is_in)
             && self.text.as_ref().is_none_or(|search| search.matches(job))
     }
@@ -82,11 +89,22 @@ impl JobQuery {
         self
     }
 
+    /// Only the jobs that the import with this id added.
+    pub fn import(mut self, id: &str) -> Self {
+        self.scan.import = Some(id.into());
+        self
+    }
+
     /// Only the failures that are marked as handled, or only other jobs.
     pub fn handled(mut self, is_handled: bool) -> Self {
         self.scan.is_handled = Some(is_handled);
         self.needs_exception |= is_handled;
         self
+    }
+
+    /// Only the jobs that have failed for good and are not marked as handled.
+    pub fn open_failures(self) -> Self {
+        self.state(State::Failed).handled(false).cancelled(false)
     }
 
     /// Only cancelled jobs, or only others.

@@ -152,7 +152,8 @@ impl Rows for MemoryQueue {
 
     fn save_handled(&mut self, row: u64, mark: Option<&crate::model::Handled>) -> Result<()> {
         let identity = &mut self.at_mut(row)?.identity;
-        let attributes = crate::model::Attributes { handled: mark.cloned(), ..identity.attributes().clone() };
+        let attributes =
+            crate::model::Attributes { handled: mark.cloned().map(Box::new), ..identity.attributes().clone() };
         *identity = identity.clone().with_attributes(attributes);
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! The optional attributes of a job.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +15,7 @@ const MAX_METADATA_BYTES: usize = 4_096;
 
 /// Optional values that are set at enqueue. Every provider stores them as one JSON object, so a new one needs no new
 /// column.
+// The rare values are boxed, because an import holds all its jobs in memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -57,10 +59,14 @@ pub struct Attributes {
     /// In a failure queue: the failure that the job reports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<Box<FailedJob>>,
+    /// The id of the import that added the job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
+    pub(crate) import: Option<Arc<Name>>,
     /// See [`Identity::parent`](crate::Identity::parent).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
-    pub(crate) parent: Option<JobId>,
+    pub(crate) parent: Option<Box<JobId>>,
     /// The number of ancestors that await the job. A detached one has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
@@ -68,11 +74,11 @@ pub struct Attributes {
     /// The token that has added the job, if that is its only way to read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
-    pub(crate) follower: Option<Name>,
+    pub(crate) follower: Option<Box<Name>>,
     /// The only one that changes later. See [`Job::handled`].
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
-    pub(crate) handled: Option<Handled>,
+    pub(crate) handled: Option<Box<Handled>>,
 }
 
 /// What an enqueue does if the deduplication key is taken.
@@ -107,7 +113,7 @@ impl Job {
     pub fn handled(&self) -> Option<&Handled> {
         let is_current =
             |mark: &&Handled| self.standing.state == State::Failed && self.standing.finished_at <= Some(mark.at);
-        self.identity.attributes().handled.as_ref().filter(is_current)
+        self.identity.attributes().handled.as_deref().filter(is_current)
     }
 }
 
@@ -119,6 +125,11 @@ impl Attributes {
     /// Whether the job replaces the one that has its deduplication key.
     pub fn replaces(&self) -> bool {
         self.on_duplicate == Some(OnDuplicate::Replace)
+    }
+
+    /// The id of the import that added the job.
+    pub fn import(&self) -> Option<&Name> {
+        self.import.as_deref()
     }
 
     /// Adds the entries of a parent's metadata that the job does not set itself.
@@ -198,12 +209,17 @@ impl Attributes {
 
 /// The name of the token that added the job in order to follow it.
 pub fn follower(job: &Identity) -> Option<&Name> {
-    job.attributes().follower.as_ref()
+    job.attributes().follower.as_deref()
 }
 
 /// Sets the [`follower`] of a new job.
 pub fn set_follower(attributes: &mut Attributes, token: Name) {
-    attributes.follower = Some(token);
+    attributes.follower = Some(Box::new(token));
+}
+
+/// Sets [`Attributes::import`] of a new job.
+pub fn set_import(attributes: &mut Attributes, id: Option<Arc<Name>>) {
+    attributes.import = id;
 }
 
 /// The stored form of attributes, or `None` if none is set.

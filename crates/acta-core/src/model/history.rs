@@ -36,7 +36,7 @@ pub enum EventKind {
     Resumed,
     /// The job's priority was changed.
     Reprioritised,
-    /// The job's `runAt` was changed.
+    /// The job's `runAt` was changed or, if the entry has a previous payload, the job was edited.
     Postponed,
     /// The job was restarted.
     Restarted,
@@ -82,8 +82,8 @@ fn unbounded<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Option<Json>,
     Ok(Option::<Box<serde_json::value::RawValue>>::deserialize(input)?.map(|raw| Json::trusted(raw.get())))
 }
 
-/// A correction is stored as a restart whose exception has one more member. [`EventKind`] and [`Entry`] cannot be
-/// extended, because programs match on the first and construct the second.
+/// A correction is stored as a restart, and an edit as a postponement, whose exception has one more member. [`EventKind`]
+/// and [`Entry`] cannot be extended, because programs match on the first and construct the second.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Correction {
@@ -95,9 +95,10 @@ struct Correction {
 }
 
 impl Entry {
-    /// For a restart with a new payload: the payload that the job had before.
+    /// For an edit, or a restart with a new payload: the payload that the job had before.
     pub fn previous_payload(&self) -> Option<Json> {
-        let exception = self.exception.as_ref().filter(|_| self.event == EventKind::Restarted)?;
+        let exception =
+            self.exception.as_ref().filter(|_| matches!(self.event, EventKind::Restarted | EventKind::Postponed))?;
         Some(serde_json::from_str::<Correction>(exception.as_str()).ok()?.previous_payload)
     }
 

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -102,6 +103,10 @@ pub struct QueueConfig {
     #[serde(skip_serializing_if = "BTreeSet::is_empty", deserialize_with = "job_names")]
     #[cfg_attr(feature = "openapi", schema(nullable))]
     pub on_failure: BTreeSet<String>,
+    /// A JSON Schema that every payload must fit, of up to 32 KiB. It also gives the types of an imported table's columns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<Value>))]
+    pub schema: Option<Arc<Value>>,
     /// Concurrency and rate limits. They also apply to jobs that are already queued.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "bounded::list::<MAX_LIMITS, _, _>")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
@@ -137,6 +142,7 @@ impl QueueConfig {
         "alertFailurePercent",
         "maxBacklog",
         "onFailure",
+        "schema",
     ];
     /// A [`breaker`](QueueConfig::breaker) that suits most queues.
     pub const USUAL_BREAKER: u32 = 5;
@@ -226,10 +232,10 @@ impl QueueConfig {
         Ok(())
     }
 
-    /// Resets all settings. The limits stay, and so does what workers have registered.
+    /// Resets the settings. The schema and the limits stay, and so does what workers have registered.
     pub fn reset(&mut self) {
-        let Self { on_failure, limits, jobdefs, .. } = std::mem::take(self);
-        *self = Self { on_failure, limits, jobdefs, ..Self::default() };
+        let Self { on_failure, schema, limits, jobdefs, .. } = std::mem::take(self);
+        *self = Self { on_failure, schema, limits, jobdefs, ..Self::default() };
     }
 
     /// [`QueueConfig::max_lost_leases`], or its default of five.
@@ -285,6 +291,7 @@ pub fn join_config(settings: &QueueSettings, rest: QueueConfig) -> QueueConfig {
 pub fn feature_of_config(config: &QueueConfig) -> Option<Feature> {
     let mut quotas = config.limits.iter().flat_map(|limit| limit.partitions.values().chain([&limit.quota]));
     let features = [
+        (("a schema", Format::SCHEMAS), config.schema.is_some()),
         (("an on-failure handler", Format::METADATA), !config.on_failure.is_empty()),
         (("maxBacklog", Format::QUOTAS), config.max_backlog.is_some()),
         (("a shared limit", Format::QUOTAS), !config.sharers().is_empty()),

@@ -55,7 +55,7 @@ impl Detail {
 impl Identity {
     /// The job that spawned this one.
     pub fn parent(&self) -> Option<&JobId> {
-        self.attributes().parent.as_ref()
+        self.attributes().parent.as_deref()
     }
 
     /// The parent, unless the job was spawned detached.

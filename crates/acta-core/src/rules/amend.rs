@@ -1,8 +1,8 @@
-//! What an operator does about a failure: restart the job, correct it, or mark it as handled.
+//! What an operator does about a wrong or failed job: edit it, restart it, or mark it as handled.
 
 use super::operate::{check_reason, refused};
 use super::{Rows, Rules};
-use crate::interface::{Amendment, Amendments, Operated, Restart};
+use crate::interface::{Action, Amendment, Amendments, Operated, Operation, Restart};
 use crate::model::{
     Detail, Event, EventKind, Exception, Facts, FailureKind, Handled, Identity, Job, JobState, KeyRecord,
 };
@@ -23,10 +23,63 @@ impl<R: Rows> Rules<'_, R> {
             |rules, (id, amendment)| match amendment {
                 Amendment::Restart(restart) => rules.restart_as(id, restart, amendments),
                 Amendment::SignalOnce { name, payload, key } => rules.signal_once(id, (name, payload), key, amendments),
+                Amendment::Edit { payload, fence } => rules.edit(id, payload, *fence, amendments),
+                Amendment::CancelUnclaimed => rules.cancel_unclaimed(id, amendments),
                 Amendment::Handle => rules.set_handled(id, true, amendments),
                 Amendment::Reopen => rules.set_handled(id, false, amendments),
             },
         )
+    }
+
+    fn edit(&mut self, id: &JobId, payload: &Json, fence: Option<u64>, by: &Amendments) -> Result<Operated> {
+        let (row, job) = self.find(id)?;
+        let obstacles = [
+            (job.state == State::Succeeded, "its work is done"),
+            (job.state.is_final(), "restart it with the new payload instead"),
+            (job.state.is_held(), "a robot is working with its payload; wait, or cancel it"),
+            (fence.is_some_and(|fence| fence != job.fence), "it has run since it was read; look at it again"),
+            (
+                !self.rows.step_names(row)?.is_empty(),
+                "it has saved steps that used its payload; cancel it, and restart it with the new one",
+            ),
+        ];
+        if let Some((_, why)) = obstacles.into_iter().find(|(applies, _)| *applies) {
+            return Err(refused(id, &job, why));
+        }
+        let identity = self.rows.identity(row)?;
+        let changed = identity.payload != *payload;
+        if changed {
+            self.rows.save_payload(row, payload)?;
+            // Saving unparks the job, whose partition or tenant may have changed.
+            self.rows.save(row, &job)?;
+            self.rows.wake();
+            let exception = Exception { message: "edited".into(), ..unexplained() };
+            self.note(row, EventKind::Postponed, |entry| {
+                (entry.actor, entry.reason, entry.run_at) = (by.actor.clone(), by.reason.clone(), job.run_at);
+                entry.record_correction(exception, &identity.payload);
+            })?;
+            if let Some(key) = &identity.dedup_key
+                && let Some(record) = self.rows.key(key)?.filter(|record| record.id == *id)
+            {
+                self.rows.save_key(key, &KeyRecord { digest: crate::value::digest(payload), ..record })?;
+            }
+        }
+        Ok(Operated { state: job.state, changed, cancel_requested: false })
+    }
+
+    fn cancel_unclaimed(&mut self, id: &JobId, by: &Amendments) -> Result<Operated> {
+        let (_, job) = self.find(id)?;
+        if job.state.is_held() && !job.is_lapsed(self.now) {
+            return Err(refused(id, &job, "a robot is working on it"));
+        }
+        let operation = Operation {
+            namespace: by.namespace.clone(),
+            ids: Vec::new(),
+            action: Action::Cancel { force: false },
+            actor: by.actor.clone(),
+            reason: by.reason.clone(),
+        };
+        self.act(id, &operation)
     }
 
     fn restart_as(&mut self, id: &JobId, restart: &Restart, by: &Amendments) -> Result<Operated> {

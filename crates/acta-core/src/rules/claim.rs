@@ -257,7 +257,9 @@ impl<R: Rows> Rules<'_, R> {
             if trace.taken.contains(&identity.id) || trace.left_out.len() >= MAX_TRACED {
                 continue;
             }
-            let wanted = |names: &Vec<_>| identity.name.as_ref().is_some_and(|name| names.contains(name));
+            let wanted = |names: &Vec<crate::value::Name>| {
+                names.iter().any(|name| name.as_str() == super::gate::name_of(&identity))
+            };
             let why = match job_state.state {
                 State::Claimed | State::Running => LeftOut::Leased,
                 _ if job_state.paused || job_state.lane_paused || queue_paused => LeftOut::Paused,

@@ -83,7 +83,7 @@ impl<R: Rows> Rules<'_, R> {
                 None => after.push(name.clone()),
                 Some(earlier) if earlier.created => after.push(earlier.id.clone()),
                 Some(earlier) if self.links()?.peer(&earlier.id)?.is_some() => {
-                    self.check_dependency(&earlier.id, attributes.depth.and(attributes.parent.as_ref()))?;
+                    self.check_dependency(&earlier.id, attributes.depth.and(attributes.parent.as_deref()))?;
                     after.push(earlier.id.clone());
                 }
                 Some(earlier) if earlier.state == State::Succeeded || attributes.always => {}

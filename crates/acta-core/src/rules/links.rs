@@ -20,7 +20,7 @@ impl Peer {
     pub fn of_attributes(stored: Option<&str>) -> Self {
         let attributes: crate::model::Attributes =
             stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
-        Self { parent: attributes.depth.and(attributes.parent) }
+        Self { parent: attributes.depth.and(attributes.parent).map(|parent| *parent) }
     }
 }
 

@@ -65,7 +65,7 @@ impl<R: Rows> Rules<'_, R> {
     /// An awaited child's lane is private to its parent, so that it cannot be behind a job that waits for the parent.
     fn adopt(&mut self, job: Cow<'_, JobSpec>, lineage: &Lineage) -> Result<JobSpec> {
         let mut job = job.into_owned();
-        (job.attributes.parent, job.attributes.depth) = (Some(lineage.parent.clone()), lineage.depth);
+        (job.attributes.parent, job.attributes.depth) = (Some(Box::new(lineage.parent.clone())), lineage.depth);
         job.attributes.inherit(&lineage.metadata);
         job.attributes.check_metadata()?;
         if let Some(parent) = lineage.awaiting_parent() {

@@ -28,7 +28,7 @@ impl Default for Format {
 
 impl Format {
     /// The format of this release.
-    pub const CURRENT: u32 = 11;
+    pub const CURRENT: u32 = 12;
     /// This release's format, and the oldest format that can run alongside it. A migration stops admitting older ones.
     #[doc(hidden)]
     pub const RELEASE: Self = Self::of(Self::CURRENT, 8);
@@ -50,6 +50,8 @@ impl Format {
     pub(crate) const QUOTAS: u32 = 11;
     /// The first format with metadata and failure queues.
     pub(crate) const METADATA: u32 = 11;
+    /// The first format with schemas and business calendars.
+    pub(crate) const SCHEMAS: u32 = 12;
     /// The format assumed for ledgers of release 0.1, which record none.
     #[doc(hidden)]
     pub const UNRECORDED: Self = Self::of(2, 1);
@@ -131,6 +133,8 @@ pub type Feature = (&'static str, u32);
 pub const STORED_SCHEDULES: Feature = ("a stored schedule", Format::STORED_SCHEDULES);
 /// Schedules whose jobs have metadata or a cost.
 pub const SCHEDULE_ATTRIBUTES: Feature = ("a schedule with metadata or a cost", Format::METADATA);
+/// Schedules with holidays or a business day.
+pub const CALENDARS: Feature = ("a schedule with holidays or a business day", Format::SCHEMAS);
 
 /// Robots that an operator pauses.
 pub const PAUSED_ROBOTS: Feature = ("pausing a robot", Format::GATES);

@@ -97,7 +97,7 @@ wire_enums! {
     Action {
         Cancel { force }, Skip, Pause, Resume, Reprioritise(priority), Postpone(until), Restart, Signal { name, payload },
     }
-    Amendment { Restart(options), SignalOnce { name, payload, key }, Handle, Reopen }
+    Amendment { Restart(options), SignalOnce { name, payload, key }, Handle, Reopen, Edit { payload, fence }, CancelUnclaimed }
     CauseCode {
         Next, BehindOthers, BehindHead, QueuePaused, LanePaused, Paused, Deferred, WaitingForSignal, Expired, Held,
         LeaseLapsed, Ended, Limited, NoWorker, NoName, UnknownName, LaneHeld, TakingTurns, WaitingForDependencies,
@@ -188,6 +188,7 @@ impl Wire for Attributes {
             follower: None,
             handled: None,
             failure: None,
+            import: None,
             ..given.unwrap_or_default()
         })
     }

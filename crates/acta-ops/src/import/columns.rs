@@ -4,10 +4,11 @@ use std::collections::HashSet;
 
 use acta_core::store::JobSpec;
 use acta_core::{Error, Family, Json, Name, Span};
-use serde::Serializer as _;
 
 use super::Options;
 use super::syntax::{HEADER_ROW, JOB_NAME, KEEP, MAP, Syntax};
+use super::table::Row;
+use super::types::{self, ColumnType, Kind, Notation};
 use crate::items::NewItem;
 
 /// Fields that a heading sets regardless of its case and spacing.
@@ -37,6 +38,9 @@ pub(super) fn is_known(heading: &str, options: &Options) -> bool {
 struct Column {
     heading: String,
     in_payload: bool,
+    /// The heading as JSON.
+    member: String,
+    declared: Option<ColumnType>,
 }
 
 pub(super) struct Columns {
@@ -58,7 +62,12 @@ impl Columns {
             let found = headings.iter().position(|heading| heading == wanted).or_else(loosely);
             found.ok_or_else(|| format!("{} names {wanted:?}, but the columns are {headings:?}", syntax.name(option)))
         };
-        let kept = options.keep.iter().map(|column| find(KEEP, column)).collect::<Result<Vec<_>, _>>()?;
+        let mut kept = options.keep.iter().map(|column| find(KEEP, column)).collect::<Result<Vec<_>, _>>()?;
+        // The schema says that such a column is business data.
+        let is_declared = |heading: &str| ColumnType::of(heading, options).is_some();
+        kept.extend(
+            (0..headings.len()).filter(|index| EXACT.contains(&&*headings[*index]) && is_declared(&headings[*index])),
+        );
         let mut fields = Vec::new();
         for entry in &options.map {
             let mapped = |field| MAPPED.into_iter().find(|known| normalized(known) == normalized(field));
@@ -100,7 +109,11 @@ impl Columns {
             let is_consumed = fields.iter().any(|(field, at)| *at == index && (field == heading || has_payload));
             Column {
                 heading: heading.clone(),
-                in_payload: kept.contains(&index) || !(is_consumed || heading.trim().is_empty()),
+                member: types::quoted(heading),
+                declared: ColumnType::of(heading, options),
+                in_payload: kept.contains(&index)
+                    || (is_declared(heading) && !has_payload)
+                    || !(is_consumed || heading.trim().is_empty()),
             }
         };
         Ok(Self { all: headings.iter().enumerate().map(column).collect(), fields, family, syntax })
@@ -114,9 +127,23 @@ impl Columns {
         }
     }
 
+    pub(super) fn index_of(&self, field: &str) -> Option<usize> {
+        self.fields.iter().find(|(own, _)| *own == field).map(|(_, index)| *index)
+    }
+
+    /// Lets a row's numbers show the decimal marks of their columns.
+    pub(super) fn observe(&self, row: &Row, notation: &mut Notation<'_>) {
+        for (index, column) in self.all.iter().enumerate() {
+            if column.declared.is_some_and(|of| matches!(of.kind, Kind::Number | Kind::Integer)) && !row.is_typed(index)
+            {
+                notation.observe(index, row.cell(index));
+            }
+        }
+    }
+
     /// A heading that sets the expiry only by resemblance, and may be business data.
     pub(super) fn guessed_expiry(&self, options: &Options) -> Option<&str> {
-        let heading = &self.all[self.fields.iter().find(|(field, _)| *field == "expiresAt")?.1].heading;
+        let heading = &self.all[self.index_of("expiresAt")?].heading;
         let is_mapped = options.map.iter().any(|entry| normalized(entry).starts_with("expiresat="));
         (heading != "expiresAt" && !is_mapped).then_some(heading)
     }
@@ -136,7 +163,8 @@ impl Columns {
         format!("fields: {}", fields.join(", "))
     }
 
-    pub(super) fn item(&self, cells: &[String]) -> Result<NewItem, String> {
+    pub(super) fn item(&self, row: &Row, notation: &mut Notation<'_>) -> Result<NewItem, String> {
+        let cells = &row.cells;
         let has_no_heading = |index: usize| {
             self.all.get(index).is_none_or(|column| !column.in_payload && column.heading.trim().is_empty())
         };
@@ -147,12 +175,11 @@ impl Columns {
                 self.syntax.name(HEADER_ROW)
             ));
         }
-        let cell = |index: usize| cells.get(index).map_or("", String::as_str);
         let mut item = NewItem::default();
         for (field, index) in &self.fields {
             let heading = &self.all[*index].heading;
             // Under the exact heading, a key or lane stays as typed, so that it matches earlier imports.
-            let value = if heading == field { cell(*index) } else { cell(*index).trim() };
+            let value = if heading == field { row.cell(*index) } else { row.cell(*index).trim() };
             self.set(&mut item, field, value).map_err(|why| {
                 format!(
                     "column {heading:?}: {why}; if the column is business data, add {}",
@@ -160,17 +187,9 @@ impl Columns {
                 )
             })?;
         }
-        let mut members = self
-            .all
-            .iter()
-            .enumerate()
-            .filter(|(_, column)| column.in_payload)
-            .map(|(index, column)| (&column.heading, cell(index)));
         if item.payload.is_none() {
-            let mut text = Vec::new();
-            serde_json::Serializer::new(&mut text).collect_map(members).map_err(|error| error.to_string())?;
-            item.payload = Some(Json::new(String::from_utf8_lossy(&text)).map_err(|error| error.to_string())?);
-        } else if let Some((other, _)) = members.next() {
+            item.payload = Some(self.payload(row, notation)?);
+        } else if let Some(Column { heading: other, .. }) = self.all.iter().find(|column| column.in_payload) {
             return Err(format!(
                 "the payload column replaces the whole payload, so {other:?} would be lost; add {} to keep both",
                 self.syntax.with(KEEP, "payload")
@@ -179,14 +198,29 @@ impl Columns {
         Ok(item)
     }
 
+    fn payload(&self, row: &Row, notation: &mut Notation<'_>) -> Result<Json, String> {
+        let mut json = String::from("{");
+        for (index, column) in self.all.iter().enumerate().filter(|(_, column)| column.in_payload) {
+            let cell = row.cell(index);
+            let value = match column.declared.filter(|_| cell.trim().is_empty()) {
+                Some(ColumnType { is_nullable: true, .. }) => Ok("null".into()),
+                // The rule `required` then finds the empty cell.
+                Some(_) => continue,
+                None => {
+                    notation.convert(index, cell, column.declared.map_or(Kind::Text, |of| of.kind), row.is_typed(index))
+                }
+            };
+            let value = value.map_err(|why| format!("column {:?}: {why}", column.heading));
+            let value = notation.unless_respelt((&column.heading, cell), row.is_literal(index), value)?;
+            json.extend([if json.len() > 1 { "," } else { "" }, &column.member, ":", &value]);
+        }
+        Json::new(json + "}").map_err(|error| error.to_string())
+    }
+
     fn set(&self, item: &mut NewItem, field: &str, cell: &str) -> Result<(), Error> {
         let text = cell.trim();
         let wrong = |expected: &str| Error::invalid("value", cell, format!("is not {expected}"));
-        let boolean = || match text.to_lowercase().as_str() {
-            "true" | "yes" | "y" | "1" => Ok(Some(true)),
-            "false" | "no" | "n" | "0" => Ok(Some(false)),
-            _ => Err(wrong("true or false")),
-        };
+        let boolean = || types::boolean(text).map(Some).ok_or_else(|| wrong("true or false"));
         let whole = text.strip_suffix(".0").unwrap_or(text);
         match field {
             "payload" => item.payload = Some(Json::new(cell)?),
@@ -210,19 +244,26 @@ impl Columns {
         Ok(())
     }
 
-    /// A `name` column that overrides the default job name in every row probably holds names of people or things.
-    pub(super) fn check_name_clash(&self, options: &Options, jobs: &[JobSpec]) -> Result<(), String> {
-        let Some(default) = &options.defaults.name else { return Ok(()) };
-        let is_confirmed = options.map.iter().any(|entry| entry.starts_with("name="));
-        let is_unused = jobs.iter().all(|job| job.name.as_ref().is_some_and(|name| name.as_str() != default));
-        if self.fields.iter().any(|(field, _)| *field == "name") && is_unused && !is_confirmed && !jobs.is_empty() {
+    /// Refuses or warns of a `name` column that probably holds the names of people or things, and not of jobs.
+    pub(super) fn check_names(&self, options: &Options, jobs: &[JobSpec]) -> Result<Option<String>, String> {
+        let is_confirmed = options.map.iter().any(|entry| normalized(entry).starts_with("name="));
+        if self.index_of("name").is_none() || is_confirmed || jobs.is_empty() {
+            return Ok(None);
+        }
+        let mut names = jobs.iter().filter_map(|job| Some(job.name.as_ref()?.as_str()));
+        let distinct: HashSet<_> = names.clone().collect();
+        let (keep, confirm) = (self.syntax.with(KEEP, "name"), self.syntax.with(MAP, "name=name"));
+        let advice = format!("add {keep} if it is business data, or {confirm}");
+        if let Some(default) = options.defaults.name.as_deref().filter(|default| !distinct.contains(default)) {
             return Err(format!(
-                "the column \"name\" overrides {} in every row; add {} if it is business data, or {}",
-                self.syntax.with(JOB_NAME, default),
-                self.syntax.with(KEEP, "name"),
-                self.syntax.with(MAP, "name=name")
+                "the column \"name\" overrides {} in every row; {advice}",
+                self.syntax.with(JOB_NAME, default)
             ));
         }
-        Ok(())
+        let are_varied = distinct.len() > (jobs.len() / 2).clamp(2, 20);
+        let example = names.find(|name| are_varied || name.starts_with(char::is_uppercase));
+        Ok(example.map(|name| {
+            format!("the column \"name\" leaves the payload, and {name:?} becomes a job name that a robot must run; {advice}")
+        }))
     }
 }

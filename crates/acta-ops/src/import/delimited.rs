@@ -33,6 +33,7 @@ pub(super) fn read(start: &[u8], input: impl Read, collector: &mut Collector<'_>
     let mut rows = Rows::new(BufReader::new(input), delimiter);
     rows.skips_spaces = has_spaced_header(start, delimiter, usize::from(declared.is_some()), options);
     rows.decoder = CellDecoder { is_utf8: options.encoding.as_ref().map(|_| true), syntax: options.syntax };
+    collector.delimiter = Some(delimiter);
     table::read(&mut rows.by_ref().skip(usize::from(declared.is_some())), collector)?;
     if rows.decoder.is_utf8 == Some(false) {
         collector.warn(format!(
@@ -131,7 +132,7 @@ impl<R: BufRead> Rows<R> {
     }
 
     fn read_row(&mut self) -> Result<Option<Row>> {
-        let (mut row, mut budget) = (Row { line: 0, cells: Vec::new(), is_sparse: false }, MAX_ROW_BYTES);
+        let (mut row, mut budget) = (Row::default(), MAX_ROW_BYTES);
         loop {
             while self.skips_spaces && !row.cells.is_empty() && self.input.fill_buf()?.starts_with(b" ") {
                 self.input.consume(1);

@@ -1,5 +1,6 @@
 //! Reads items from CSV, workbooks and JSON. A file is accepted whole or not at all.
 
+mod body;
 mod columns;
 mod dates;
 mod delimited;
@@ -10,17 +11,21 @@ mod package;
 mod report;
 mod syntax;
 mod table;
+mod totals;
+mod types;
 mod workbook;
 
 use std::fmt::Display;
 use std::io::{Cursor, Read};
 
+use acta::internal::{Schema, SheetRow};
 use acta::ops::{AddRequest, Exported, ImportMapping, Queue};
 use acta_core::policy::MAX_ENQUEUED;
 use acta_core::store::JobSpec;
 use acta_core::workflow::MAX_EDGES;
 use acta_core::{Family, Namespace, Timestamp};
 use serde::Deserialize;
+use sha2::{Digest as _, Sha256};
 use utoipa::ToSchema;
 
 pub use syntax::Syntax;
@@ -80,6 +85,15 @@ pub struct Options {
     pub keep: Vec<String>,
     pub date_format: Option<String>,
     pub timezone: Option<String>,
+    /// `point` or `comma`.
+    pub decimal_mark: Option<String>,
+    pub skips_totals: bool,
+    /// Whether the rows correct failed jobs.
+    pub replaces_failed: bool,
+    /// The columns whose cells then replace a value even if they only respell it.
+    pub as_written: Vec<String>,
+    /// The queue's schema.
+    pub schema: Option<Schema>,
     pub defaults: NewItem,
     /// How messages name these options.
     pub syntax: Syntax,
@@ -92,6 +106,7 @@ impl Options {
         (mapping.map, mapping.keep) = (self.map.clone(), self.keep.clone());
         (mapping.date_format, mapping.timezone) = (self.date_format.clone(), self.timezone.clone());
         (mapping.job_name, mapping.unique) = (self.defaults.name.clone(), self.defaults.unique == Some(true));
+        mapping.skip_totals = self.skips_totals;
         mapping
     }
 
@@ -102,6 +117,7 @@ impl Options {
         self.map.extend(mapping.map.into_iter().filter(|entry| !given.contains(&field(entry))));
         self.keep.extend(mapping.keep.into_iter().filter(|column| !self.keep.contains(column)).collect::<Vec<_>>());
         self.date_format = self.date_format.take().or(mapping.date_format);
+        self.skips_totals |= mapping.skip_totals;
         self.timezone = self.timezone.take().or(mapping.timezone);
         self.defaults.name = self.defaults.name.take().or(mapping.job_name);
         self.defaults.unique = self.defaults.unique.or(mapping.unique.then_some(true));
@@ -113,6 +129,11 @@ pub struct Imported {
     pub jobs: Vec<JobSpec>,
     /// For a report: the job that each item was exported from. Otherwise empty.
     pub origins: Vec<Option<Exported>>,
+    /// For a table that corrects failed jobs: the row of each item.
+    pub rows: Vec<SheetRow>,
+    /// The name under which the file is recorded as an import.
+    pub file_name: Option<String>,
+    pub sha256: String,
     /// The headings of a table that is not a report.
     pub columns: Vec<String>,
     /// Which columns became fields.
@@ -123,7 +144,10 @@ pub struct Imported {
 impl Imported {
     /// Takes the jobs, as a request to add them or to replace failed ones.
     pub fn request(&mut self, replaces_failed: bool) -> AddRequest {
-        let request = AddRequest::new(std::mem::take(&mut self.jobs));
+        let mut request = AddRequest::new(std::mem::take(&mut self.jobs));
+        if let Some(name) = &self.file_name {
+            request = request.imported_from(name, &self.sha256).with_rows(std::mem::take(&mut self.rows));
+        }
         if replaces_failed { request.replacing_failed(self.origins.clone()) } else { request }
     }
 
@@ -168,12 +192,20 @@ impl Imported {
     }
 }
 
+/// The warning that a correction keeps respelt values, with the way to change them.
+pub fn with_advice(warning: String, syntax: Syntax) -> String {
+    if !warning.starts_with(acta::internal::RESPELT) {
+        return warning;
+    }
+    format!("{warning}; if the new spelling is the correction, name the column in {}", syntax.name(syntax::AS_WRITTEN))
+}
+
 /// An import error. Its message gives the location, the cause and the fix.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct ImportError(String);
 
-type Result<T> = std::result::Result<T, ImportError>;
+type Result<T, E = ImportError> = std::result::Result<T, E>;
 
 impl From<std::io::Error> for ImportError {
     fn from(error: std::io::Error) -> Self {
@@ -190,14 +222,16 @@ struct Collector<'o> {
     options: &'o Options,
     family: Family,
     now: Timestamp,
-    dates: dates::Dates,
+    notation: types::Notation<'o>,
+    /// The delimiter, if the file is CSV.
+    delimiter: Option<u8>,
     bytes: usize,
     dependencies: usize,
     imported: Imported,
 }
 
 impl Collector<'_> {
-    fn push(&mut self, mut item: NewItem) -> std::result::Result<(), String> {
+    fn push(&mut self, mut item: NewItem) -> Result<(), String> {
         if self.imported.jobs.len() == MAX_ENQUEUED {
             return Err(format!("item {} is past the limit of {MAX_ENQUEUED} items; split the file", MAX_ENQUEUED + 1));
         }
@@ -205,7 +239,7 @@ impl Collector<'_> {
             [("runAt", &mut item.run_at), ("expiresAt", &mut item.expires_at), ("scheduledAt", &mut item.scheduled_at)]
         {
             if let Some(text) = text {
-                *text = self.dates.resolve(text).map_err(|why| {
+                *text = self.notation.dates.resolve(text).map_err(|why| {
                     format!(
                         "{}; {} leaves a column as business data",
                         acta_core::Error::invalid(field, text, why),
@@ -220,6 +254,12 @@ impl Collector<'_> {
         }
         let job = item.into_job(self.now).map_err(|error| error.to_string())?;
         job.check(self.family, None).map_err(|error| error.to_string())?;
+        // A correction is checked once the values that were only respelt are restored.
+        if let Some(schema) = self.options.schema.as_ref().filter(|_| !self.options.replaces_failed)
+            && let Some(why) = schema.misfit(&job.payload)
+        {
+            return Err(format!("the payload {why}"));
+        }
         self.bytes += job.payload.as_str().len();
         if self.bytes > MAX_TOTAL_BYTES {
             return Err(format!("the payloads exceed {} MiB in total; split the file", MAX_TOTAL_BYTES >> 20));
@@ -232,7 +272,7 @@ impl Collector<'_> {
         Ok(())
     }
 
-    fn push_reported(&mut self, (item, origin): report::Reported) -> std::result::Result<(), String> {
+    fn push_reported(&mut self, (item, origin): report::Reported) -> Result<(), String> {
         if self.imported.origins.is_empty() {
             self.imported.notes.push("this is a report: each row gives its payload, key, lane and job name".into());
         }
@@ -256,17 +296,34 @@ fn sample<R: Read>(mut input: R) -> Result<(Vec<u8>, impl Read + use<R>)> {
     Ok((start.clone(), Cursor::new(start).chain(input)))
 }
 
+/// Computes the digest of what is read through it.
+struct Hashing<'r>(&'r mut dyn Read, Sha256);
+
+impl Read for Hashing<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        self.0.read(buffer).inspect(|count| self.1.update(&buffer[..*count]))
+    }
+}
+
 /// Reads the items for a queue of `family`. Relative times count from `now`.
 pub fn read(input: &mut dyn Read, options: &Options, family: Family, now: Timestamp) -> Result<Imported> {
     let mut collector = Collector {
         options,
         family,
         now,
-        dates: dates::Dates::new(options)?,
+        notation: types::Notation::new(options)?,
+        delimiter: None,
         bytes: 0,
         dependencies: 0,
         imported: Imported::default(),
     };
+    let mut input = Hashing(input, Sha256::new());
+    read_any_format(&mut input, &mut collector)?;
+    Ok(Imported { sha256: acta_core::internal::hex(&input.1.finalize()), ..collector.imported })
+}
+
+fn read_any_format(input: impl Read, collector: &mut Collector<'_>) -> Result<()> {
+    let options = collector.options;
     let (start, input) = sample(input)?;
     if start.starts_with(&[0xd0, 0xcf, 0x11, 0xe0]) {
         return Err(ImportError(
@@ -274,14 +331,13 @@ pub fn read(input: &mut dyn Read, options: &Options, family: Family, now: Timest
         ));
     }
     if start.starts_with(b"PK\x03\x04") || options.format == Some(Format::Xlsx) {
-        workbook::read(input, &mut collector)?;
-        return Ok(collector.imported);
+        return workbook::read(input, collector);
     }
     let (start, input) = sample(encoding::transcoded(&start, input, options)?)?;
     let first = start.trim_ascii_start().first();
     let is_json = options.format.map_or(matches!(first, Some(b'{' | b'[')), |format| format == Format::Jsonl);
     if !is_json {
-        delimited::read(&start, input, &mut collector)?;
+        delimited::read(&start, input, collector)?;
     } else if [&options.map, &options.keep, &options.columns].iter().any(|list| !list.is_empty())
         && !json::is_report(&start)
     {
@@ -290,10 +346,10 @@ pub fn read(input: &mut dyn Read, options: &Options, family: Family, now: Timest
             "{map}, {keep} and {columns} apply to tables; JSON items name their own fields"
         )));
     } else if first == Some(&b'[') {
-        json::read_array(input, &mut collector)?;
+        json::read_array(input, collector)?;
     } else {
-        json::read_lines(input, &mut collector)?;
+        json::read_lines(input, collector)?;
         report::link_copies(&mut collector.imported);
     }
-    Ok(collector.imported)
+    Ok(())
 }

@@ -9,9 +9,10 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::table::Row;
+use super::types::{ColumnType, Kind, Notation};
 use super::{Imported, Options};
 use crate::items::NewItem;
-use crate::report::{FIXED, TRUNCATED, TYPES, unguarded};
+use crate::report::{FIXED, TRUNCATED, TYPES, WORKBOOK_TYPES, unguarded};
 
 /// A row of a report: the item, and the job that it was exported from.
 pub(super) type Reported = (NewItem, Option<Exported>);
@@ -76,6 +77,10 @@ pub(super) struct Report {
     known_types: HashMap<String, String>,
     /// The columns that someone has added, which are not imported.
     pub(super) ignored: Vec<String>,
+    /// The type that the queue's schema gives each member.
+    declared: HashMap<String, ColumnType>,
+    /// Whether the file is still in the notation of the export, so that `1.200` has a decimal point.
+    pub(super) has_plain_numbers: bool,
 }
 
 fn is_below(heading: &str, name: &str) -> bool {
@@ -98,7 +103,16 @@ impl Report {
         let is_report = has(TYPES)
             || (has("exceptionKind") && has("createdAt") && (has("payload") || !members.is_empty()))
             || (!members.is_empty() && ignored.is_empty() && !is_mapped && (has("id") || has("key")));
-        let mut report = Self { headings: headings.to_vec(), members, known_types: HashMap::new(), ignored };
+        let declared =
+            members.iter().filter_map(|(name, _)| Some((name.clone(), ColumnType::of(name, options)?))).collect();
+        let mut report = Self {
+            headings: headings.to_vec(),
+            members,
+            known_types: HashMap::new(),
+            ignored,
+            declared,
+            has_plain_numbers: false,
+        };
         for row in first.iter().filter(|_| is_report) {
             // A bad cell is reported when its row is read.
             let _ = report.member_types(&row.cells);
@@ -126,8 +140,9 @@ impl Report {
         Ok(Some(types))
     }
 
-    pub(super) fn item(&mut self, cells: &[String]) -> Result<Reported, String> {
-        let payload = self.payload(cells)?;
+    pub(super) fn item(&mut self, row: &Row, notation: &mut Notation<'_>) -> Result<Reported, String> {
+        notation.forget_marks();
+        let (payload, cells) = (self.payload(row, notation)?, &row.cells);
         let text = |heading| self.cell(cells, heading).map(String::from);
         let origin = exported(self.cell(cells, "id"), self.cell(cells, "finishedAt"));
         let item = NewItem {
@@ -140,28 +155,29 @@ impl Report {
         Ok((item, origin.map_err(|error| error.to_string())?))
     }
 
-    fn payload(&mut self, cells: &[String]) -> Result<Json, String> {
+    fn payload(&mut self, row: &Row, notation: &mut Notation<'_>) -> Result<Json, String> {
+        let cells = &row.cells;
         let (types, whole) = (self.member_types(cells)?, self.cell(cells, "payload"));
         let whole_type = self.cell(cells, TYPES).map(|text| Json::new(text).unwrap_or_else(|_| Json::trusted(text)));
         if types.is_none() && (whole.is_some() || whole_type.is_some() || self.members.is_empty()) {
             // Reports without types show a string like any other value.
             let guess = || if whole.is_none_or(|text| Json::new(text).is_ok()) { "json" } else { "text" }.into();
             let name = whole_type.as_ref().map(type_name).filter(|name| name != "null").unwrap_or_else(guess);
-            return value(whole.unwrap_or_default(), &name, whole_type.as_ref())
-                .map_err(|why| format!("column \"payload\": {why}"));
+            let column = self.headings.iter().position(|heading| heading == "payload").unwrap_or(usize::MAX);
+            return self.value(row, ("", column), (&name, whole_type.as_ref()), notation);
         }
+        let is_number = |member: &String| self.known_types.get(member).is_some_and(|name| name == "number");
+        self.has_plain_numbers &=
+            !self.members.iter().any(|(member, column)| is_number(member) && row.cell(*column).contains(','));
         let mut values = IndexMap::new();
         for (member, column) in &self.members {
-            let (cell, own) = (
-                cells.get(*column).map_or("", |cell| unguarded(cell)),
-                types.as_ref().and_then(|types| types.get(member)),
-            );
+            let (cell, own) = (row.cell(*column), types.as_ref().and_then(|types| types.get(member)));
             let name = match own.map(type_name) {
                 None if cell.is_empty() && types.is_some() => continue,
                 Some(name) if name != "null" || cell.is_empty() => name,
                 _ => self.known_types.get(member).map_or("text", String::as_str).into(),
             };
-            let value = value(cell, &name, own).map_err(|why| format!("column {:?}: {why}", self.headings[*column]))?;
+            let value = self.value(row, (member, *column), (&name, own), notation)?;
             if values.insert(member, value).is_some() {
                 return Err(format!("the column {:?} appears twice; remove one", self.headings[*column]));
             }
@@ -174,7 +190,56 @@ impl Report {
             }
             values.sort_by_key(|member, _| types.get_index_of(*member).unwrap_or(usize::MAX));
         }
+        // As in any table, an empty cell is left out where the schema allows no null.
+        values.retain(|member, value| {
+            value.as_str() != "null"
+                || self.declared.get(*member).is_none_or(|of| of.is_nullable || of.kind == Kind::Text)
+        });
         Json::new(serde_json::to_string(&values).map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+    }
+
+    /// A cell as a value of the schema's type, or else of the type `name`. `entry` is its entry in the column of types.
+    fn value(
+        &self,
+        row: &Row,
+        (member, column): (&str, usize),
+        (name, entry): (&str, Option<&Json>),
+        notation: &mut Notation<'_>,
+    ) -> Result<Json, String> {
+        let cell = unguarded(row.cell(column));
+        let located = |why| format!("column {:?}: {why}", self.headings.get(column).map_or("payload", String::as_str));
+        if cell.ends_with(TRUNCATED) {
+            return Err(located("the workbook has only the start of this value; use a report in csv or jsonl".into()));
+        }
+        let own = match name {
+            "text" => Kind::Text,
+            "number" => Kind::Number,
+            "boolean" => Kind::Boolean,
+            "json" | "null" => Kind::Json,
+            _ => {
+                return Err(located(format!(
+                    "its type {name:?} in {TYPES:?} is not text, number, boolean, null or json"
+                )));
+            }
+        };
+        let declared =
+            self.declared.get(member).filter(|of| of.kind != Kind::Text || (of.is_only_text && own != Kind::Json));
+        let kind = declared.map_or(own, |of| of.kind);
+        if cell.trim().is_empty() && (kind, own) != (Kind::Text, Kind::Text) {
+            return Ok(Json::null());
+        }
+        let is_plain = self.has_plain_numbers || row.is_typed(column);
+        let value = notation.convert(column, cell, kind, is_plain).map_err(|why| match declared {
+            Some(_) => located(why),
+            None => located(format!("{why}; correct it, or change its type to \"text\" in {TYPES:?}")),
+        });
+        // A workbook's numbers are never parsed, so only a person makes 1200 of 1.200 there.
+        let is_typed_in = own == Kind::Number
+            && cell.parse::<i32>().is_ok()
+            && self.cell(&row.cells, TYPES).is_some_and(|types| types.starts_with(WORKBOOK_TYPES));
+        let json = notation.unless_respelt((member, cell), is_typed_in || row.is_literal(column), value)?;
+        let is_unchanged = |entry: &&Json| json.parse::<f64>().is_ok_and(|number| entry.as_str().parse() == Ok(number));
+        Json::new(entry.filter(is_unchanged).map_or(&*json, Json::as_str)).map_err(|error| located(error.to_string()))
     }
 }
 
@@ -182,38 +247,4 @@ impl Report {
 fn type_name(entry: &Json) -> String {
     let is_number = entry.as_str().parse::<f64>().is_ok();
     if is_number { "number".into() } else { entry.as_str().trim_matches('"').into() }
-}
-
-/// A cell as a value of the type `name`. `entry` is its entry in the column of types.
-fn value(cell: &str, name: &str, entry: Option<&Json>) -> Result<Json, String> {
-    let text = cell.trim();
-    let wrong = |expected: &str| {
-        let shown: String = text.chars().take(60).collect();
-        format!("{shown:?} is not {expected}; correct it, or change its type to \"text\" in {TYPES:?}")
-    };
-    if cell.ends_with(TRUNCATED) {
-        return Err("the workbook has only the start of this value; use a report in csv or jsonl".into());
-    }
-    match name {
-        "text" => Json::new(serde_json::Value::from(cell).to_string()).map_err(|error| error.to_string()),
-        _ if text.is_empty() => Ok(Json::null()),
-        "number" => {
-            // A comma before three digits could separate thousands.
-            let has_decimal_comma = text.split_once(',').is_some_and(|(_, decimals)| decimals.len() != 3);
-            let text = if has_decimal_comma { text.replacen(',', ".", 1) } else { text.into() };
-            let number = text
-                .parse::<f64>()
-                .ok()
-                .filter(|_| Json::new(&text).is_ok())
-                .ok_or_else(|| wrong("a number like 1250.5"))?;
-            let unchanged = entry.filter(|entry| entry.as_str().parse() == Ok(number));
-            Ok(unchanged.cloned().unwrap_or_else(|| Json::trusted(text)))
-        }
-        "boolean" if ["true", "false"].contains(&text.to_lowercase().as_str()) => {
-            Ok(Json::trusted(text.to_lowercase()))
-        }
-        "boolean" => Err(wrong("true or false")),
-        "json" => Json::new(text).map_err(|_| wrong("valid JSON")),
-        _ => Err(format!("its type {name:?} in {TYPES:?} is not text, number, boolean, null or json")),
-    }
 }

@@ -14,8 +14,10 @@ pub enum Syntax {
 #[derive(Clone, Copy)]
 pub(super) struct Setting(&'static str, &'static str);
 
+pub(super) const AS_WRITTEN: Setting = Setting("--as-written", "asWritten");
 pub(super) const COLUMNS: Setting = Setting("--columns", "columns");
 pub(super) const DATE_FORMAT: Setting = Setting("--date-format", "dateFormat");
+pub(super) const DECIMAL_MARK: Setting = Setting("--decimal-mark", "decimalMark");
 pub(super) const DELIMITER: Setting = Setting("--delimiter", "delimiter");
 pub(super) const ENCODING: Setting = Setting("--encoding", "encoding");
 pub(super) const HEADER_ROW: Setting = Setting("--header-row", "headerRow");
@@ -24,6 +26,7 @@ pub(super) const KEEP: Setting = Setting("--keep", "keep");
 pub(super) const MAP: Setting = Setting("--map", "map");
 pub(super) const REPLACE_FAILED: Setting = Setting("--replace-failed", "replaceFailed");
 pub(super) const SHEET: Setting = Setting("--sheet", "sheet");
+pub(super) const SKIP_TOTALS: Setting = Setting("--skip-totals", "skipTotals");
 pub(super) const TIMEZONE: Setting = Setting("--timezone", "timezone");
 
 impl Syntax {

@@ -1,23 +1,38 @@
-//! The layout of a table, from CSV or a workbook: title, header, blank rows and totals.
+//! The layout of a table, from CSV or a workbook: title, header and blank rows.
 
-use super::columns::{self, Columns};
+use super::columns;
 use super::report::Report;
-use super::syntax::{COLUMNS, DELIMITER, HEADER_ROW, KEEP};
-use super::{Collector, Options, Result, at};
+use super::syntax::{COLUMNS, HEADER_ROW};
+use super::{Collector, Options, Result, at, body, types};
 
 /// How many rows are examined to find the header.
 pub(super) const LOOKAHEAD: usize = 30;
-const TOTALS: [&str; 9] = ["total", "totals", "subtotal", "grandtotal", "sum", "summe", "gesamt", "totaal", "totale"];
 
+#[derive(Default)]
 pub(super) struct Row {
     pub(super) line: u64,
     pub(super) cells: Vec<String>,
     /// Workbooks leave out empty cells at the end of a row. In CSV, a short row is damage.
     pub(super) is_sparse: bool,
+    /// The cells that a workbook holds as numbers, dates or booleans, in order.
+    pub(super) typed: Vec<usize>,
 }
 
 impl Row {
-    fn filled(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn cell(&self, index: usize) -> &str {
+        self.cells.get(index).map_or("", String::as_str)
+    }
+
+    pub(super) fn is_typed(&self, index: usize) -> bool {
+        self.typed.binary_search(&index).is_ok()
+    }
+
+    /// Whether a workbook holds the cell as text, which a spreadsheet leaves as it is.
+    pub(super) fn is_literal(&self, index: usize) -> bool {
+        self.is_sparse && !self.is_typed(index)
+    }
+
+    pub(super) fn filled(&self) -> impl Iterator<Item = &str> {
         self.cells.iter().map(|cell| cell.trim()).filter(|cell| !cell.is_empty())
     }
 
@@ -76,7 +91,7 @@ pub(super) fn read(rows: &mut dyn Iterator<Item = Result<Row>>, collector: &mut 
     let titles = header_index(&first, options);
     let mut first = first.split_off(titles).into_iter();
     let given =
-        (!options.columns.is_empty()).then(|| Row { line: 1, cells: options.columns.clone(), is_sparse: false });
+        (!options.columns.is_empty()).then(|| Row { line: 1, cells: options.columns.clone(), ..Row::default() });
     let Some(header) = given.or_else(|| first.next()) else { return Ok(()) };
     if titles > 0 {
         collector.warn(at(
@@ -87,87 +102,13 @@ pub(super) fn read(rows: &mut dyn Iterator<Item = Result<Row>>, collector: &mut 
             ),
         ));
     }
+    types::check_as_written(&header.cells, options).map_err(|why| at(header.line, why))?;
     if let Some(report) = Report::recognise(&header.cells, first.as_slice(), options) {
-        return read_report(report, &header, &mut first.map(Ok).chain(rows), collector);
+        return body::read_report(report, &header, &mut first.map(Ok).chain(rows), collector);
     }
     check_header(&header, first.as_slice(), collector)?;
     collector.imported.columns = header.cells.iter().filter(|cell| !cell.trim().is_empty()).cloned().collect();
-    let mut columns = Columns::new(&header.cells, options, collector.family).map_err(|why| at(header.line, why))?;
-    for row in first.as_slice() {
-        columns.adopt_unnamed(&row.cells);
-    }
-    collector.imported.notes.push(columns.describe());
-    for heading in columns.padded() {
-        collector.warn(at(header.line, format!("the space at the start of {heading:?} is part of the member's name")));
-    }
-    for row in first.map(Ok).chain(rows) {
-        let row = row?;
-        if row.filled().map(|cell| cell.trim_start_matches('\u{feff}')).eq(header.filled()) {
-            collector.warn(at(row.line, "repeats the header and was skipped"));
-            continue;
-        }
-        // MS-DOS programs end a file with Ctrl-Z.
-        if row.cells == ["\u{1a}"] {
-            continue;
-        }
-        check_width(&row, &header, options)?;
-        if row.filled().next().is_some_and(|cell| TOTALS.contains(&columns::normalized(cell).as_str())) {
-            collector.warn(at(row.line, "looks like a total but is read as an item; remove the row if it is not one"));
-        }
-        let item = columns.item(&row.cells).map_err(|why| at(row.line, why))?;
-        if [&item.key, &item.lane].into_iter().flatten().any(|text| text != text.trim()) {
-            collector.warn(at(row.line, "the spaces around the key or lane are part of it"));
-        }
-        collector.push(item).map_err(|why| at(row.line, why))?;
-        if collector.imported.jobs.last().and_then(|job| job.expires_at).is_some_and(|expiry| expiry < collector.now)
-            && let Some(heading) = columns.guessed_expiry(options)
-        {
-            return Err(at(
-                row.line,
-                format!(
-                    "{heading:?} is in the past, so the item would expire at once; add {} if it is business data",
-                    collector.options.syntax.with(KEEP, heading)
-                ),
-            ));
-        }
-    }
-    columns.check_name_clash(options, &collector.imported.jobs).map_err(|why| at(header.line, why))
-}
-
-fn read_report(
-    mut report: Report,
-    header: &Row,
-    rows: &mut dyn Iterator<Item = Result<Row>>,
-    collector: &mut Collector<'_>,
-) -> Result<()> {
-    if !report.ignored.is_empty() {
-        let why = format!(
-            "the columns {:?} are not imported; a member of the payload needs the prefix \"payload.\"",
-            report.ignored
-        );
-        collector.warn(at(header.line, why));
-    }
-    for row in rows {
-        let row = row?;
-        check_width(&row, header, collector.options)?;
-        if row.cells.iter().skip(header.cells.len()).any(|cell| !cell.trim().is_empty()) {
-            return Err(at(row.line, "has more cells than the header; quote cells that contain the delimiter"));
-        }
-        report.item(&row.cells).and_then(|item| collector.push_reported(item)).map_err(|why| at(row.line, why))?;
-    }
-    Ok(())
-}
-
-fn check_width(row: &Row, header: &Row, options: &Options) -> Result<()> {
-    let width = header.cells.iter().rposition(|cell| !cell.trim().is_empty()).map_or(0, |last| last + 1);
-    if row.is_sparse || row.cells.len() >= width {
-        return Ok(());
-    }
-    let (count, option) = (row.cells.len(), options.syntax.name(DELIMITER));
-    Err(at(
-        row.line,
-        format!("has {count} of the header's {width} cells; complete or remove the row, or check {option}"),
-    ))
+    body::read_items(&header, first.collect(), &mut rows, collector)
 }
 
 /// A text with each run of digits as `9` and each run of letters as `a`.

@@ -25,7 +25,7 @@ pub(super) fn read(input: impl Read, collector: &mut Collector<'_>) -> Result<()
     let mut next = reader.next_cell_with_style_id().map_err(damaged)?;
     let mut read_row = || {
         let Some(index) = next.as_ref().map(|(cell, _)| cell.get_position().0) else { return Ok(None) };
-        let (mut row, mut bytes) = (Row { line: u64::from(index) + 1, cells: Vec::new(), is_sparse: true }, 0);
+        let (mut row, mut bytes) = (Row { line: u64::from(index) + 1, is_sparse: true, ..Row::default() }, 0);
         while let Some((cell, style)) = next.take_if(|(cell, _)| cell.get_position().0 == index) {
             let column = cell.get_position().1 as usize;
             let format = reader.styles().get(style).and_then(|style| style.number_format.as_ref());
@@ -39,6 +39,9 @@ pub(super) fn read(input: impl Read, collector: &mut Collector<'_>) -> Result<()
             if !text.is_empty() {
                 row.cells.resize(row.cells.len().max(column + 1), String::new());
                 row.cells[column] = text;
+                if !matches!(cell.get_value(), DataRef::String(_) | DataRef::SharedString(_)) {
+                    row.typed.push(column);
+                }
             }
             next = reader.next_cell_with_style_id().map_err(damaged)?;
         }

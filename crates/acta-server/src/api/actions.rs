@@ -31,6 +31,9 @@ pub(super) fn routes() -> Vec<Route> {
             .header("Idempotency-Key", KEY)
             .body::<ActionRequest>()
             .returns::<ActionResult>(),
+        route("POST /jobs/{id}/edit editJob", OPERATOR, edit, "Give a job that waits for a claim a new payload")
+            .body::<EditRequest>()
+            .returns::<Operated>(),
         route(
             &format!("POST /jobs/bulk/{ACTION} actOnJobs"),
             OPERATOR,
@@ -178,6 +181,28 @@ async fn one(
     let operated = caller.acting(&app, request.reason.as_deref())?.jobs().apply(found.id(), &action).await?;
     let hint = if named.action == "restart" { app.ledger.jobs().retry_hint(&[found.id().clone()]).await } else { None };
     Ok(Json(ActionResult { operated, ignored, hint }))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct EditRequest {
+    payload: acta_core::Json,
+    /// Refuse unless the job still has this fence, and so has not run since it was read.
+    fence: Option<u64>,
+    /// Recorded in the job's history, with the old payload.
+    reason: Option<String>,
+}
+
+async fn edit(
+    State(app): AppState,
+    caller: Caller,
+    Job(found): Job,
+    Body(request): Body<EditRequest>,
+) -> Reply<Operated> {
+    let EditRequest { payload, fence, reason } = request;
+    Ok(Json(
+        caller.acting(&app, reason.as_deref())?.jobs().apply(found.id(), Amendment::Edit { payload, fence }).await?,
+    ))
 }
 
 #[derive(Serialize, ToSchema)]

@@ -86,6 +86,15 @@ struct ImportParams {
     date_format: Option<String>,
     /// The zone of times that have none.
     timezone: Option<String>,
+    /// `point` or `comma`, for numbers such as `1.200` in a queue with a schema.
+    decimal_mark: Option<String>,
+    /// Leave out the rows that are totals of other rows.
+    skip_totals: Option<bool>,
+    /// With `replaceFailed`: a column whose cells replace a value even if they only respell it. May be repeated.
+    #[serde(default)]
+    as_written: Vec<String>,
+    /// The name under which the file is recorded as an import. JSON without one is not recorded.
+    file_name: Option<String>,
     /// Skip items whose key is taken.
     unique: Option<bool>,
     /// The job name of items that have none.
@@ -98,7 +107,7 @@ struct Intent {
     /// Correct and restart the failed items that the rows stand for, and skip the rows of other existing items. It needs the
     /// right to operate.
     replace_failed: bool,
-    /// Keep `map`, `keep`, `dateFormat`, `timezone`, `unique` and `jobName` for later files. Replacing the ones that the
+    /// Keep `map`, `keep`, `dateFormat`, `timezone`, `skipTotals`, `unique` and `jobName` for later files. Replacing the ones that the
     /// queue has needs the right to operate.
     remember: bool,
     /// Use those of them that are not given from the last file that was remembered.
@@ -156,8 +165,13 @@ async fn add(
     {
         outcome.warnings.push("the mapping was not remembered: only an operator may replace the queue's".into());
     }
-    outcome.warnings.splice(..0, imported.warnings);
+    outcome.warnings = joined(imported.warnings, outcome.warnings);
     Ok(Json(outcome))
+}
+
+fn joined(of_file: Vec<String>, of_ledger: Vec<String>) -> Vec<String> {
+    let advised = of_ledger.into_iter().map(|warning| import::with_advice(warning, Syntax::QueryParameters));
+    of_file.into_iter().chain(advised).collect()
 }
 
 /// The part of a body that a repeated request must match. Metadata may differ, since it can hold the id of each request.
@@ -203,8 +217,8 @@ async fn preview(
     let (count, items) =
         (imported.jobs.len(), imported.jobs.iter().take(PREVIEWED).cloned().map(Preview::from).collect());
     let mut outcome = caller.session(&app, None)?.preview(&namespace, &imported.request(intent.replace_failed)).await?;
-    let Imported { columns, notes, mut warnings, .. } = imported;
-    warnings.append(&mut outcome.warnings);
+    let Imported { columns, notes, warnings, .. } = imported;
+    let warnings = joined(warnings, std::mem::take(&mut outcome.warnings));
     Ok(Json(PreviewedItems { count, outcome, items, columns, notes, warnings }))
 }
 
@@ -224,20 +238,9 @@ async fn read(
     let family = queue.namespace().family();
     let for_files = params.names().filter(|name| !["unique", "jobName"].contains(name));
     let mut warnings: Vec<_> = for_files.map(|name| format!("ignored {name}: it applies only to files")).collect();
-    let ImportParams {
-        map,
-        keep,
-        sheet,
-        delimiter,
-        encoding,
-        header_row,
-        columns,
-        date_format,
-        timezone,
-        unique,
-        job_name,
-    } = ImportParams { map: params.take_all("map"), keep: params.take_all("keep"), ..params.parse()? };
-    let (defaults, now) = (NewItem { unique, name: job_name, ..defaults }, app.now());
+    let [map, keep, as_written] = ["map", "keep", "asWritten"].map(|name| params.take_all(name));
+    let given = ImportParams { map, keep, as_written, ..params.parse()? };
+    let (defaults, now) = (NewItem { unique: given.unique, name: given.job_name, ..defaults }, app.now());
     let format = match upload.media_type.as_str() {
         "application/json" if !upload.bytes.trim_ascii_start().starts_with(b"[") => {
             let items: Vec<_> = upload.json::<NewItems>()?.items.into_iter().map(|item| item.or(&defaults)).collect();
@@ -262,15 +265,20 @@ async fn read(
     };
     let mut options = Options {
         format,
-        sheet,
-        delimiter,
-        encoding,
-        header_row,
-        columns: columns.iter().flat_map(|list| list.split(',')).map(|name| name.trim().into()).collect(),
-        map,
-        keep,
-        date_format,
-        timezone,
+        sheet: given.sheet,
+        delimiter: given.delimiter,
+        encoding: given.encoding,
+        header_row: given.header_row,
+        map: given.map,
+        keep: given.keep,
+        date_format: given.date_format,
+        timezone: given.timezone,
+        decimal_mark: given.decimal_mark,
+        as_written: given.as_written,
+        columns: given.columns.iter().flat_map(|list| list.split(',')).map(|name| name.trim().into()).collect(),
+        skips_totals: given.skip_totals == Some(true),
+        replaces_failed: intent.replace_failed,
+        schema: queue.schema().await?,
         defaults,
         syntax: Syntax::QueryParameters,
     };
@@ -286,5 +294,6 @@ async fn read(
     imported
         .check_intent(queue.namespace(), intent.replace_failed, remembered.as_ref(), Syntax::QueryParameters)
         .map_err(|error| Problem::invalid("body", error.to_string()))?;
+    imported.file_name = given.file_name.or_else(|| (format != Some(Format::Jsonl)).then(|| "upload".into()));
     Ok((imported, mapping))
 }

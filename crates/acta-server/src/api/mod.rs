@@ -5,6 +5,7 @@ mod adding;
 pub(crate) mod attachments;
 mod drains;
 pub(crate) mod failures;
+mod imports;
 pub(crate) mod jobs;
 mod limits;
 mod metrics;
@@ -35,9 +36,10 @@ const OPERATOR: Access = Access::Queue(Right::Operate);
 const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 const JSONL: &str = "application/x-ndjson";
 
-fn sections() -> [(&'static str, Vec<Route>); 14] {
+fn sections() -> [(&'static str, Vec<Route>); 15] {
     [
         ("Adding items", adding::routes()),
+        ("Imports", imports::routes()),
         ("Robots", robots::routes().into_iter().chain(reports::routes()).collect()),
         ("Jobs", jobs::routes()),
         ("Job actions", actions::routes()),

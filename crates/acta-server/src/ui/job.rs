@@ -1,6 +1,6 @@
 //! The page of one job.
 
-use acta::ops::{Amendment, Attachment, Cause, CauseCode, JobAction, JobView, SummaryOptions};
+use acta::ops::{Amendment, Attachment, Cause, CauseCode, Import, JobAction, JobView, SummaryOptions};
 use acta_core::internal::if_supported;
 use acta_core::internal::waits::{self, NOTE_PREFIX};
 use acta_core::store::{Action, Found};
@@ -18,6 +18,7 @@ use super::page::{Page, Rendered, render};
 use super::timeline::Timeline;
 use super::workflow::{Drawing, JobBox, WIDTH};
 use crate::app::{App, AppState};
+use crate::auth::Caller;
 use crate::extract;
 
 const MAX_BLOCKERS: usize = 10;
@@ -41,6 +42,7 @@ struct JobPage {
     children: Option<ChildList>,
     /// The later job that has replaced this one.
     successor: Option<JobId>,
+    upload: Option<Import>,
 }
 
 impl JobPage {
@@ -48,11 +50,17 @@ impl JobPage {
         self.page.may_operate() && action.into().applies_to(&self.job)
     }
 
-    /// No copy is offered of a restartable job, whose work could then be done twice, or of a job with input files.
+    /// No copy is offered of a job that can still run, whose work could then be done twice, or of a job with input files.
     fn offers_copy(&self) -> bool {
         self.page.may_add()
             && self.job.identity.attributes().attachments.is_empty()
-            && (self.successor.is_some() || !JobAction::Operate(Action::Restart).applies_to(&self.job))
+            && (self.successor.is_some()
+                || self.job.handled().is_some()
+                || self.job.standing.state == LifecycleState::Succeeded)
+    }
+
+    fn offers_edit(&self) -> bool {
+        self.allows(Amendment::Edit { payload: Json::null(), fence: None }) && self.steps.is_empty()
     }
 
     fn offers_restart(&self) -> bool {
@@ -130,6 +138,7 @@ impl JobPage {
 pub(super) async fn show(
     State(app): AppState,
     page: Page,
+    caller: Caller,
     extract::Job(found): extract::Job<true>,
     params: extract::Params,
 ) -> Rendered {
@@ -146,6 +155,10 @@ pub(super) async fn show(
         Some(counts) => Some(ChildList::read(&app, &page, id, counts, params.parse()?).await?),
         None => None,
     };
+    let upload = match job.identity.attributes().import() {
+        Some(id) => optional(caller.session(&app, None)?.import_record(id.to_string()).await)?,
+        None => None,
+    };
     let workflow = Drawing::new(graph, id);
     render(&JobPage {
         page: page.about(&namespace),
@@ -160,6 +173,7 @@ pub(super) async fn show(
         workflow,
         children,
         successor,
+        upload,
     })
 }
 

@@ -149,8 +149,8 @@ impl JobsPage {
             || !self.columns.is_empty()
     }
 
-    fn without_group(&self) -> String {
-        self.link(&Filter { group: None, ..self.filter.clone() })
+    fn with_other_jobs(&self) -> String {
+        self.link(&Filter { group: None, import: None, ..self.filter.clone() })
     }
 
     fn tabs(&self) -> Vec<Tab<'_>> {

@@ -5,6 +5,7 @@ mod chart;
 mod children;
 mod failures;
 mod format;
+mod imports;
 mod job;
 mod jobs;
 mod lab;
@@ -43,6 +44,8 @@ pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
         .route("/ui/jobs/{id}", get(job::show))
         .route("/ui/search", get(jobs::search))
         .route("/ui/failures", get(failures::show))
+        .route("/ui/imports", get(imports::list))
+        .route("/ui/imports/{id}", get(imports::show))
         .route("/ui/schedules", get(lists::schedules))
         .route("/ui/workers", get(lists::workers))
         .route("/ui/drains", get(lists::drains))

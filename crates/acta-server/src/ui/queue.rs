@@ -2,7 +2,7 @@
 
 use acta::internal::drains::{self, Drain, DrainState};
 use acta::internal::grants::Right;
-use acta::ops::{Alert, ImportMapping, LanePage, LimitView, QueueSummary, SummaryOptions};
+use acta::ops::{Alert, Import, ImportMapping, LanePage, LimitView, QueueSummary, SummaryOptions};
 use acta_core::policy::{MAX_LOST_LEASES, RETENTION, TOMBSTONE, WORKER_LOST};
 use acta_core::{Backoff, Label, Name, Namespace, OnLaneFailure, Span, Timestamp};
 use askama::Template;
@@ -23,6 +23,7 @@ use crate::extract::{Params, Queue};
 
 const LANES_PER_PAGE: usize = 20;
 const RECENT_DRAINS: usize = 3;
+const RECENT_IMPORTS: usize = 3;
 
 #[derive(Template)]
 #[template(path = "queue/page.html")]
@@ -39,6 +40,7 @@ struct QueuePage {
     next_lane: Option<Label>,
     limits: Vec<LimitView>,
     drains: Vec<Drain>,
+    imports: Vec<Import>,
     processors: Vec<Name>,
 }
 
@@ -109,6 +111,10 @@ impl QueuePage {
         ]
     }
 
+    fn schema(&self) -> String {
+        self.queue.settings.schema.as_ref().map(|schema| format!("{schema:#}")).unwrap_or_default()
+    }
+
     fn holds_lanes(&self) -> bool {
         self.queue.settings.on_lane_failure == Some(OnLaneFailure::Hold)
     }
@@ -141,6 +147,7 @@ pub(super) async fn show(
         mapping: if page.may_add() { handle.mapping().await?.unwrap_or_default() } else { ImportMapping::default() },
         processors: caller.processors(&app, if page.may_operate() { Right::Operate } else { Right::Add }),
         limits: handle.limits().list().await?,
+        imports: app.ledger.imports().list(Some(&namespace), RECENT_IMPORTS).await?,
         now: app.now(),
         page,
         query,

@@ -81,6 +81,7 @@ impl From<Entry> for Event {
             EventKind::Resumed if entry.lane.is_some() => ("Lane released", "accent"),
             EventKind::Resumed => ("Resumed", "accent"),
             EventKind::Reprioritised => ("Priority changed", "neutral"),
+            EventKind::Postponed if previous_payload.is_some() => ("Edited", "accent"),
             EventKind::Postponed if entry.run_at.is_none() => ("Made due", "neutral"),
             EventKind::Postponed => ("Rescheduled", "neutral"),
             EventKind::Restarted if previous_payload.is_some() => ("Corrected and restarted", "accent"),

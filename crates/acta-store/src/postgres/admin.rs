@@ -30,15 +30,18 @@ impl Attempts {
 
 impl PostgresStore {
     pub(super) async fn operate_on(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
-        let restarts = operation.action == Action::Restart;
-        let jobs = Locked { namespace: operation.namespace.clone(), ids: operation.ids.clone(), restarts };
+        let writes_keys = operation.action == Action::Restart;
+        let jobs = Locked { namespace: operation.namespace.clone(), ids: operation.ids.clone(), writes_keys };
         self.on_locked(jobs, move |rules| rules.operate(&operation)).await
     }
 
     pub(super) async fn amend_jobs(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
-        let restarts = amendments.jobs.iter().any(|(_, amendment)| matches!(amendment, Amendment::Restart(_)));
+        let writes_keys = amendments
+            .jobs
+            .iter()
+            .any(|(_, amendment)| matches!(amendment, Amendment::Restart(_) | Amendment::Edit { .. }));
         let ids = amendments.jobs.iter().map(|(id, _)| id.clone()).collect();
-        let jobs = Locked { namespace: amendments.namespace.clone(), ids, restarts };
+        let jobs = Locked { namespace: amendments.namespace.clone(), ids, writes_keys };
         self.on_locked(jobs, move |rules| rules.amend(&amendments)).await
     }
 
@@ -95,8 +98,8 @@ impl PostgresStore {
 struct Locked {
     namespace: Namespace,
     ids: Vec<JobId>,
-    /// Whether the action restarts jobs, which may then take their deduplication keys again.
-    restarts: bool,
+    /// Whether the action restarts or edits jobs, and so may write their deduplication keys.
+    writes_keys: bool,
 }
 
 /// Returns `None` if the transaction only attached pending jobs to the lanes; call again.
@@ -104,7 +107,7 @@ fn operate(
     session: &Session,
     clock: Option<&dyn Clock>,
     given: Option<i64>,
-    Locked { namespace, ids, restarts }: &Locked,
+    Locked { namespace, ids, writes_keys }: &Locked,
     act: impl FnOnce(&mut Rules<'_, PgRows<'_>>) -> Result<Vec<Result<Operated>>>,
 ) -> Result<Option<Vec<Result<Operated>>>> {
     existing(namespace, session.namespace(namespace)?)?;
@@ -113,7 +116,7 @@ fn operate(
     let ids: Vec<&str> = ids.iter().map(JobId::as_str).collect();
     let locked = session.one(
         statement!("hold_jobs"),
-        params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY, *restarts => BOOL, given => INT8],
+        params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY, *writes_keys => BOOL, given => INT8],
     )?;
     let act = || existing(namespace, with_rules(session, clock, namespace, act)?);
     let done = get::<bool>(&locked, 0)?.then(act).transpose()?;

@@ -60,6 +60,50 @@ pub async fn a_correction_keeps_the_job_and_its_old_payload(fixture: Fixture) {
     }
 }
 
+fn edit(payload: &str, fence: Option<u64>) -> Amendment {
+    Amendment::Edit { payload: json(payload), fence }
+}
+
+/// The job keeps its place, its back-off and its attempts. One that a robot holds is neither edited nor cancelled.
+pub async fn an_edit_changes_only_the_payload_of_an_unclaimed_job(fixture: Fixture) {
+    let added = fixture.add("q", vec![unique("1", false), in_lane("a")]).await;
+    let (id, first) = (&added[0], fixture.claim_one("q", "r").await);
+    for amendment in [edit("2", None), Amendment::CancelUnclaimed] {
+        assert!(amend(&fixture, id, amendment).await.unwrap_err().is_refused());
+    }
+    fixture.settle("q", &first, failure(FailureKind::System, "timeout")).await.unwrap();
+    let before = fixture.found(id).await.job.standing;
+    assert!(amend(&fixture, id, edit("2", Some(0))).await.unwrap_err().is_refused());
+    assert!(amend(&fixture, id, edit("2.50", Some(1))).await.unwrap().changed);
+    assert!(!amend(&fixture, id, edit("2.50", None)).await.unwrap().changed);
+    assert_eq!(fixture.found(id).await.job.standing, before);
+    let entry = fixture.store.history(id.clone()).await.unwrap().pop().unwrap();
+    assert_eq!((entry.previous_payload(), entry.actor), (Some(json("1")), Some(label("editor"))));
+    assert!(!fixture.try_add("q", vec![unique("2.50", false)]).await.unwrap()[0].payload_differs);
+
+    fixture.pass(3_600);
+    let second = fixture.claim_one("q", "r").await;
+    assert_eq!((&second.identity.id, second.identity.payload.as_str(), second.standing.attempts), (id, "2.50", 2));
+    fixture
+        .report("q", &second, acta_core::store::JobUpdate::Step { name: "tax".into(), value: json("1") })
+        .await
+        .unwrap();
+    fixture.settle("q", &second, Outcome::Release).await.unwrap();
+    assert!(amend(&fixture, id, edit("3", None)).await.unwrap_err().to_string().contains("saved steps"));
+    assert_eq!(amend(&fixture, id, Amendment::CancelUnclaimed).await.unwrap().state, State::Cancelled);
+    assert_eq!(fixture.claim_one("q", "r").await.identity.id, added[1]);
+}
+
+/// A limit follows the new payload, also for a job that a claim has parked.
+pub async fn an_edit_moves_a_held_back_job_to_its_new_partition(fixture: Fixture) {
+    fixture.configure("q", r#"{"limits": [{"name": "each", "by": "/t", "concurrency": 1}]}"#).await;
+    let added = fixture.add("q", vec![JobSpec::new(json(r#"{"t": 1}"#)); 3]).await;
+    assert_eq!(ids(&fixture.claim("q", "r", 9).await), added[..1]);
+    assert_eq!(fixture.claim("q", "r", 9).await, []);
+    amend(&fixture, &added[2], edit(r#"{"t": 2}"#, None)).await.unwrap();
+    assert_eq!(ids(&fixture.claim("q", "r", 9).await), added[2..]);
+}
+
 /// A job that succeeded, is running, has run again or has lost its key to another keeps its payload.
 pub async fn a_refused_correction_changes_nothing(fixture: Fixture) {
     let failed = reject(&fixture, unique("1", true)).await;

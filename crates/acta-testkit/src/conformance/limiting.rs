@@ -154,3 +154,15 @@ pub async fn the_turn_is_forgotten_after_two_days(fixture: Fixture) {
     fixture.pass(2 * 86_400);
     assert_eq!(fixture.claim_one("q", "r").await.identity.id, all[1]);
 }
+
+/// That holds with a limit and with turns too.
+pub async fn the_empty_name_claims_the_jobs_that_have_none(fixture: Fixture) {
+    let limit = r#"{"limits": [{"name": "all", "concurrency": 5}]}"#;
+    for (queue, settings) in [("q", "{}"), ("limited", limit), ("fair", r#"{"fairBy": "/t"}"#)] {
+        fixture.configure(queue, settings).await;
+        let added = fixture.add(queue, vec![named("other"), new_job(), named("own")]).await;
+        let names = Some(vec![Name::trusted("own"), Name::trusted("")]);
+        let claimed = fixture.claim_with(Claim { count: 9, names, ..Claim::one(namespace(queue), label("r")) }).await;
+        assert_eq!(ids(&claimed), added[1..], "{queue}");
+    }
+}

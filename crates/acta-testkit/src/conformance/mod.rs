@@ -90,6 +90,8 @@ macro_rules! conformance {
             amending: [
                 a_correction_keeps_the_job_and_its_old_payload,
                 a_refused_correction_changes_nothing,
+                an_edit_changes_only_the_payload_of_an_unclaimed_job,
+                an_edit_moves_a_held_back_job_to_its_new_partition,
                 a_corrected_job_is_limited_by_its_new_payload,
                 a_handled_failure_is_not_open_and_cannot_be_restarted,
                 a_search_finds_any_part_in_any_case,
@@ -162,6 +164,7 @@ macro_rules! conformance {
             ],
             limiting: [
                 a_rate_allows_its_burst_and_then_spaces_the_starts,
+                the_empty_name_claims_the_jobs_that_have_none,
                 an_uneven_interval_is_rounded_up,
                 an_overall_limit_and_that_of_a_name_both_hold,
                 a_new_pointer_applies_to_the_jobs_that_are_there,

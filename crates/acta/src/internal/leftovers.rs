@@ -22,7 +22,9 @@ async fn why(ledger: &Ledger, found: &Found, names: Option<&[Name]>) -> Result<S
         return Ok(format!("{robot} has it under a lease until {until}"));
     }
     match (names, &job.identity.name) {
-        (Some(_), None) => return Ok("it has no job name, so workers skip it; use a drain".into()),
+        (Some(_), None) if job.standing.fence == 0 || job.identity.attributes().import().is_none() => {
+            return Ok("it has no job name, so workers skip it; use a drain".into());
+        }
         (Some(names), Some(name)) if !names.contains(name) => return Ok(format!("this worker has no jobdef {name}")),
         _ => {}
     }

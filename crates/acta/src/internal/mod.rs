@@ -8,12 +8,15 @@ pub mod leftovers;
 pub mod notifications;
 pub(crate) mod records;
 pub mod rights;
+pub mod spelling;
 pub mod test_clock;
 pub mod text;
 pub mod tokens;
 
 pub use crate::ops::remote::api as remote;
+pub use crate::ops::replacing::{Cell, RESPELT, SheetRow};
 pub use crate::ops::session::Session;
+pub use crate::schema::Schema;
 pub use acta_core::internal::sha256;
 use acta_core::{Error, Result};
 

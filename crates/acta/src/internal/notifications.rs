@@ -1,6 +1,6 @@
-//! Turns alerts into one event when a condition starts and one when it ends, however many servers watch.
+//! Makes one event when an alert starts, when it ends and when an import finishes, however many servers watch.
 //!
-//! The servers share one record for each webhook. A server reads it, evaluates the alerts, and writes the change
+//! The servers share one record for each recipient. A server reads it, evaluates the alerts, and writes the change
 //! together with its events by compare-and-swap, so an evaluation that another has overtaken is dropped. Any server
 //! then enqueues the recorded events under their ids, which is safe to repeat.
 
@@ -13,11 +13,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::records::Records;
+use super::text::CountExt;
 use super::{random_hex, sha256};
 use crate::Ledger;
-use crate::ops::{AddRequest, Alert, AlertKind};
+use crate::ops::{AddRequest, Alert, AlertKind, Import};
 
 const WATCHES: Records<Watch> = Records::of(RecordKind::Alerts);
+const SECRETS: Records<String> = Records::of(RecordKind::Alerts);
 /// The record of a webhook that no server has any more is removed after this time.
 const KEPT_MS: i64 = 90 * 86_400_000;
 /// How often an ongoing condition is written again.
@@ -36,13 +38,29 @@ pub fn queue() -> Namespace {
     Namespace::new(Family::Plain, Name::trusted("acta-webhooks"))
 }
 
-/// The alerts that a webhook subscribes to.
+/// A secret that all servers of the ledger share, and that no request can read. It seals the events of e-mail.
+pub async fn shared_secret(ledger: &Ledger) -> Result<String> {
+    // No recipient's name has a space.
+    const KEY: &str = "shared secret";
+    loop {
+        if let Some(stored) = SECRETS.get(ledger, KEY).await? {
+            return Ok(stored.value);
+        }
+        SECRETS.put(ledger, KEY, None, &random_hex::<32>()?, Timestamp::MAX).await?;
+    }
+}
+
+/// The events that a webhook or an e-mail address subscribes to.
 #[derive(Clone, Debug)]
 pub struct Subscription {
-    /// The webhook's name, which is the same on all servers.
+    /// The recipient's name, which is the same on all servers.
     pub name: Name,
-    /// The kinds of alert to send. An empty list means all kinds.
-    pub kinds: Vec<AlertKind>,
+    /// The kinds of alert to send. `None` means all kinds.
+    pub kinds: Option<Vec<AlertKind>>,
+    /// Whether to send an event for each finished import.
+    pub imports: bool,
+    /// Only the events of these queues, unless the list is empty.
+    pub queues: Vec<Namespace>,
     /// How long a condition must be present to count as started, and absent to count as ended.
     pub delay: Span,
 }
@@ -54,7 +72,11 @@ impl Subscription {
     }
 
     fn wants(&self, kind: AlertKind) -> bool {
-        self.kinds.is_empty() || self.kinds.contains(&kind)
+        self.kinds.as_ref().is_none_or(|kinds| kinds.contains(&kind))
+    }
+
+    fn covers(&self, queue: Option<&Namespace>) -> bool {
+        self.queues.is_empty() || queue.is_some_and(|queue| self.queues.contains(queue))
     }
 }
 
@@ -74,6 +96,9 @@ struct Watch {
     conditions: BTreeMap<String, Condition>,
     /// Events that may not have been enqueued yet, oldest first.
     pending: Vec<Event>,
+    /// When each import finished, as far as the recipient knows. Absent before the first round with imports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    imports: Option<BTreeMap<Name, Timestamp>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -137,7 +162,33 @@ impl Condition {
     }
 }
 
+fn import_event(import: &Import, now: Timestamp) -> Result<Event> {
+    let sender = import.actor.as_ref().map(|actor| format!(", sent by {actor}")).unwrap_or_default();
+    let detail = format!("{} in {}{sender}: {}.", import.added.of("item"), import.queue.path(), import.counts);
+    let title = if import.counts.failed > 0 { "Import finished with failures" } else { "Import finished" };
+    let text = as_chat_text(&format!("{title}, {}: {detail}", import.file));
+    let mut data = json!(import);
+    (data["title"], data["subject"], data["detail"]) = (title.into(), json!(import.file), detail.into());
+    let body = json!({ "type": "import.finished", "timestamp": now, "text": text, "data": data });
+    Ok(Event { id: format!("evt_{}", random_hex::<16>()?), condition: import.id.to_string(), body })
+}
+
 impl Watch {
+    /// A new recipient is not told of the imports that have already finished.
+    fn follow_imports(&mut self, subscription: &Subscription, imports: &[Import], now: Timestamp) -> Result<()> {
+        let (known, mut ends) = (self.imports.take(), BTreeMap::new());
+        for import in imports.iter().rev().filter(|import| subscription.imports && import.added > 0) {
+            let Some(end) = import.finished_at else { continue };
+            let is_news = known.as_ref().is_some_and(|known| known.get(&import.id) < Some(&end));
+            if is_news && subscription.covers(Some(&import.queue)) {
+                self.pending.push(import_event(import, now)?);
+            }
+            ends.insert(import.id.clone(), end);
+        }
+        self.imports = subscription.imports.then_some(ends);
+        Ok(())
+    }
+
     fn advance(
         &mut self,
         subscription: &Subscription,
@@ -148,6 +199,7 @@ impl Watch {
         static DROPPED: Recurring = Recurring::new("there are too many alerts at once, and some are not sent");
         // A failing delivery must not cause more deliveries.
         let wanted = alerts.iter().filter(|alert| subscription.wants(alert.kind) && alert.queue != Some(queue()));
+        let wanted = wanted.filter(|alert| subscription.covers(alert.queue.as_ref()));
         let present: BTreeMap<_, _> = wanted.rev().map(|alert| (condition_of(alert), json!(alert))).collect();
         for (key, alert) in &present {
             if self.conditions.len() < MAX_CONDITIONS || self.conditions.contains_key(key) {
@@ -200,12 +252,13 @@ impl<'s> Round<'s> {
     }
 
     /// Records which conditions have started and ended, and enqueues their events. `alerts` includes those of the
-    /// readable `outboxes`. `seal` gets an event's id and body.
+    /// readable `outboxes`, and `imports` is absent if they cannot be read. `seal` gets an event's id and body.
     pub async fn finish(
         self,
         ledger: &Ledger,
         alerts: &[Alert],
         outboxes: &[&str],
+        imports: Option<&[Import]>,
         seal: impl Fn(&str, &str) -> String,
     ) -> Result<()> {
         let Self { subscription, mut watch, version } = self;
@@ -213,6 +266,7 @@ impl<'s> Round<'s> {
         // Events that a crash left behind go first, so that the record stays bounded.
         if watch.pending.is_empty() {
             watch.advance(subscription, alerts, outboxes, now)?;
+            imports.map_or(Ok(()), |imports| watch.follow_imports(subscription, imports, now))?;
             if watch == before || !WATCHES.put(ledger, name, version, &watch, now.plus_ms(KEPT_MS)).await? {
                 return Ok(());
             }

@@ -148,6 +148,11 @@ impl Jobs {
         self.apply(id, Amendment::Restart(Restart::with_payload(payload))).await
     }
 
+    /// Gives a job that waits for a claim or a retry a new payload. Its history keeps the old one.
+    pub async fn edit(&self, id: &JobId, payload: Json) -> Result<Operated> {
+        self.apply(id, Amendment::Edit { payload, fence: None }).await
+    }
+
     /// Like [`Jobs::restart`], but the job keeps its saved steps, and so resumes at the one that failed.
     pub async fn restart_keeping_steps(&self, id: &JobId) -> Result<Operated> {
         self.apply(id, Amendment::Restart(Restart::default().keeping_steps(true))).await
@@ -199,7 +204,7 @@ impl Jobs {
         if matches!(
             action,
             JobAction::Operate(Action::Cancel { .. } | Action::Skip | Action::Restart | Action::Resume)
-                | JobAction::Amend(Amendment::Restart(_))
+                | JobAction::Amend(Amendment::Restart(_) | Amendment::CancelUnclaimed)
         ) {
             self.ledger.follow_links().await.unwrap_or_else(|error| DELAYED.warn(&error));
         }
@@ -311,6 +316,10 @@ impl Session<'_> {
         };
         if amendment == Amendment::Handle {
             self.ledger.store().format().await?.require("marking a failure as handled", HANDLED_SINCE)?;
+        }
+        if let Amendment::Edit { payload, .. } | Amendment::Restart(Restart { payload: Some(payload), .. }) = &amendment
+        {
+            self.ledger.policy(&queue).await?.1.map_or(Ok(()), |schema| schema.check(payload))?;
         }
         let jobs = self.ledger.jobs();
         let results = jobs.amend(&queue, ids.iter().map(|id| (id.clone(), amendment.clone())).collect()).await?;

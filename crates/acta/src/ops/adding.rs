@@ -4,7 +4,9 @@ use acta_core::store::{Delivered, Enqueued, JobBatch, JobSpec, RequestKey};
 use acta_core::{Error, JobId, Label, Namespace, QueueConfig, Result, State, rules};
 use serde::Serialize;
 
-use super::{Exported, Queue, Session};
+use super::imports::SourceFile;
+use super::replacing::SheetRow;
+use super::{Exported, Import, Queue, Session};
 use crate::Middleware as _;
 use crate::internal::grants::Right;
 
@@ -19,12 +21,25 @@ pub struct AddRequest {
     pub(super) key_and_digest: Option<(String, String)>,
     /// Set if failed jobs are replaced.
     pub(super) origins: Option<Vec<Option<Exported>>>,
+    pub(super) file: Option<SourceFile>,
 }
 
 impl AddRequest {
     /// A request for these jobs.
     pub fn new(jobs: Vec<JobSpec>) -> Self {
-        Self { jobs, key_and_digest: None, origins: None }
+        Self { jobs, key_and_digest: None, origins: None, file: None }
+    }
+
+    /// Records the request as the [`Import`] of a file with this name and hexadecimal SHA-256. Jobs without a name get
+    /// the one that the queue's workers run, if they run only one.
+    pub fn imported_from(self, name: &str, sha256: &str) -> Self {
+        Self { file: Some(SourceFile { name: name.into(), sha256: sha256.into(), rows: Vec::new() }), ..self }
+    }
+
+    /// For an imported table that replaces failed jobs: the row of each job.
+    #[doc(hidden)]
+    pub fn with_rows(self, rows: Vec<SheetRow>) -> Self {
+        Self { file: self.file.map(|file| SourceFile { rows, ..file }), ..self }
     }
 
     /// Makes each job that matches a failed job replace that job's payload and restart it. A job that matches any other
@@ -92,9 +107,12 @@ impl From<Enqueued> for Added {
 pub struct AddOutcome {
     /// One for each job, in order.
     pub items: Vec<Added>,
-    /// Where unique keys did not behave as a reader of the job list would expect.
+    /// What the sender may not have intended, such as a key or a file that was added again.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// For a file that added or replaced items: its import.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub import: Option<Import>,
 }
 
 impl Queue {
@@ -103,12 +121,21 @@ impl Queue {
         self.ledger.perform().add(self.namespace.clone(), request).await
     }
 
+    pub(super) async fn add_or_replace(&self, request: AddRequest) -> Result<AddOutcome> {
+        if request.origins.is_some() {
+            Box::pin(self.replace_failed(request)).await
+        } else {
+            self.add_new(request).await
+        }
+    }
+
     pub(super) async fn add_new(&self, AddRequest { mut jobs, key_and_digest, .. }: AddRequest) -> Result<AddOutcome> {
         for (index, job) in jobs.iter_mut().enumerate() {
             self.ledger.stack.enqueue(&self.namespace, job).map_err(|error| error.at(index))?;
         }
         let store = self.ledger.store();
-        let config = store.policies(vec![self.namespace.clone()]).await?.pop().unwrap_or_default();
+        let (config, schema) = self.ledger.policy(&self.namespace).await?;
+        schema.map_or(Ok(()), |schema| schema.check_all(&jobs))?;
         let keys: Vec<_> = jobs.iter().map(|job| Some(config.complete(job).dedup.as_ref()?.key.clone())).collect();
         let replacing: Vec<_> = jobs.iter().map(|job| job.attributes.replaces()).collect();
         let mut items: Vec<Added> = match key_and_digest {
@@ -122,7 +149,7 @@ impl Queue {
         // The jobs are added, so a failed check must not fail the call.
         warnings
             .extend(self.key_warnings(&config, &keys, &items).await.unwrap_or_else(|error| vec![error.to_string()]));
-        Ok(AddOutcome { items, warnings })
+        Ok(AddOutcome { items, warnings, import: None })
     }
 
     pub(super) fn request_key(&self, key: &str, digest: &str) -> Result<RequestKey> {
@@ -204,10 +231,9 @@ impl Session<'_> {
     pub async fn add(&self, namespace: &Namespace, mut request: AddRequest) -> Result<AddOutcome> {
         let queue = self.admit(namespace, &request).await?;
         self.rights.sign(namespace, &mut request.jobs);
-        if request.origins.is_some() {
-            Box::pin(queue.replace_failed(request)).await
-        } else {
-            queue.add_new(request).await
+        match &request.file {
+            Some(file) => Box::pin(self.import_file(&queue, queue.new_import(file)?, request)).await,
+            None => queue.add_or_replace(request).await,
         }
     }
 }

@@ -1,6 +1,9 @@
 //! Claiming, renewing and settling manually. A [`Worker`](crate::Worker) does all of this for its handlers.
 
+use std::time::Duration;
+
 use acta_core::explain::Suspension;
+use acta_core::internal::cut_short;
 use acta_core::job::Exception;
 use acta_core::limit::LimitUsage;
 use acta_core::rules::Refusal;
@@ -12,6 +15,7 @@ use acta_core::store::{
 use acta_core::workflow::{Spawn, Spawned};
 use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span};
 use acta_store::internal::health::Recurring;
+use tokio::time::Instant;
 
 use super::{Queue, Session};
 use crate::Ledger;
@@ -19,6 +23,8 @@ use crate::internal::grants::{Right, Scope};
 
 /// The most limits, and the most suspensions, listed in the details of an empty claim.
 const MAX_LIMITS: usize = 5;
+/// How long a claim goes on failing jobs that do not fit the schema before it tells the robot to ask again.
+const MISFIT_TIME: Duration = Duration::from_secs(5);
 
 /// The operations of a robot on one queue.
 #[derive(Clone, Debug)]
@@ -42,16 +48,30 @@ pub struct ClaimRequest {
     pub explain: bool,
     /// While the robot holds jobs from an earlier claim under this key, it gets those again instead of others.
     pub idempotency_key: Option<Label>,
+    /// With `names`: also the jobs that have no name. It is never false, so that servers of 0.2.0 see no new field.
+    pub(crate) takes_unnamed: Option<bool>,
 }
 
 impl ClaimRequest {
     /// A request for one job of any name.
     pub fn new(robot: Label) -> Self {
-        Self { robot, count: 1, lease: None, names: None, expect: None, explain: false, idempotency_key: None }
+        Self {
+            robot,
+            count: 1,
+            lease: None,
+            names: None,
+            expect: None,
+            explain: false,
+            idempotency_key: None,
+            takes_unnamed: None,
+        }
     }
 
     pub(super) fn on(&self, queue: &Namespace) -> Claim {
-        let Self { robot, count, lease, names, expect, explain, .. } = self.clone();
+        let Self { robot, count, lease, mut names, expect, explain, .. } = self.clone();
+        if let (Some(names), Some(true)) = (&mut names, self.takes_unnamed) {
+            names.push(Name::trusted(""));
+        }
         Claim { count, lease, names, expect, why: explain, ..Claim::one(queue.clone(), robot) }
     }
 }
@@ -111,6 +131,29 @@ impl Claims {
 
     /// Settles claims and takes the next jobs, in one write.
     pub async fn settle_and_claim(
+        &self,
+        settlements: Vec<Settlement>,
+        request: &ClaimRequest,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimOutcome)> {
+        let (settled, mut outcome) = self.exchange(settlements, request).await?;
+        let start = Instant::now();
+        while let ClaimOutcome::Claimed(jobs) = outcome {
+            let jobs = self.0.ledger.fail_misfits(&self.0.namespace, jobs).await?;
+            if !jobs.is_empty() {
+                return Ok((settled, ClaimOutcome::Claimed(jobs)));
+            }
+            if start.elapsed() > MISFIT_TIME {
+                return Ok((
+                    settled,
+                    ClaimOutcome::Nothing(request.explain.then(|| cut_short(self.0.ledger.clock().now()))),
+                ));
+            }
+            outcome = self.exchange(Vec::new(), request).await?.1;
+        }
+        Ok((settled, outcome))
+    }
+
+    async fn exchange(
         &self,
         settlements: Vec<Settlement>,
         request: &ClaimRequest,

@@ -26,8 +26,13 @@ impl Jobs {
         if drains::list(&self.ledger).await?.iter().any(|drain| drain.is_running() && drain.queue == job.namespace) {
             return Ok(None);
         }
+        let has_several = served.len() > 1;
         let served = served.iter().map(Name::as_str).collect::<Vec<_>>().join(", ");
         Ok(Some(match name {
+            None if job.attributes().import().is_some() && !has_several => Cause::new(
+                CauseCode::NoName,
+                "it has no job name, so it needs a drain, or a worker with one jobdef that started after its import",
+            ),
             None => Cause::new(
                 CauseCode::NoName,
                 "it has no job name, so workers skip it; start a drain, or a robot that claims any name",

@@ -122,7 +122,7 @@ pub struct HistoryEntry {
     /// The event.
     #[serde(flatten)]
     pub entry: Entry,
-    /// For a restart with a new payload: the payload that the job had before.
+    /// For an edit, or a restart with a new payload: the payload that the job had before.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous_payload: Option<Json>,
 }

@@ -117,7 +117,10 @@ impl Jobs {
     /// second. The page may then be empty, and its cursor continues the search.
     pub async fn list(&self, query: JobQuery) -> Result<JobPage> {
         query.check()?;
-        let (query, scan) = query.split();
+        let (mut query, scan) = query.split();
+        if let Some(id) = scan.import() {
+            self.ledger.perform().import_record(id.into()).await?.narrow(&mut query);
+        }
         if !scan.is_empty() {
             return self.scan(query, &scan).await;
         }

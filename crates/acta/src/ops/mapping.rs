@@ -38,6 +38,9 @@ pub struct ImportMapping {
     /// Skip items whose key is taken.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub unique: bool,
+    /// Leave out the rows that are totals.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skip_totals: bool,
 }
 
 impl ImportMapping {

@@ -6,6 +6,7 @@
 //! | Jobs | [`Ledger::jobs`] |
 //! | Workflows | [`Jobs::graph`], [`Jobs::children`], [`Jobs::retry`], [`Claims::spawn`] |
 //! | Files | [`Queue::upload`], [`Claims::attach`], [`Jobs::attachments`] |
+//! | Imported files | [`Ledger::imports`] |
 //! | What needs attention | [`Ledger::alerts`], [`Ledger::failures`], [`Ledger::trends`] |
 //! | Queues | [`Ledger::queues`], [`Ledger::queue`] |
 //! | Lanes, limits, claims | [`Queue::lanes`], [`Queue::limits`], [`Queue::claims`] |
@@ -24,6 +25,7 @@ mod failure_queues;
 mod failures;
 mod following;
 mod graph;
+mod imports;
 mod job_view;
 mod jobs;
 mod lanes;
@@ -36,7 +38,7 @@ mod queue;
 mod receipts;
 mod related;
 pub(crate) mod remote;
-mod replacing;
+pub(crate) mod replacing;
 mod retry;
 mod search;
 pub(crate) mod session;
@@ -62,6 +64,7 @@ pub use failures::{FailureExample, FailureGroup, FailureVariant, Failures};
 pub(crate) use following::Followers;
 pub use following::Following;
 pub use graph::{Graph, GraphEdge, GraphNode};
+pub use imports::{Import, ImportCounts, Imports};
 pub use job_view::{HistoryEntry, JobView};
 pub use jobs::{JobPage, Jobs};
 pub use lanes::{LanePage, LaneSummary, Lanes};
@@ -71,7 +74,7 @@ pub use patches::PatchCounts;
 pub use preview::{AddPreview, SkippedRow};
 pub use queue::Queue;
 pub use related::{JobResult, JobResults};
-pub use replacing::Exported;
+pub use replacing::{Change, Exported};
 pub use search::ScanProgress;
 pub(crate) use session::Session;
 pub use settings::ConfigChange;

@@ -3,13 +3,15 @@
 use std::collections::HashSet;
 
 use acta_core::internal::is_replaced_by;
+use acta_core::policy::MAX_ENQUEUED;
 use acta_core::store::JobSpec;
-use acta_core::{Label, Namespace, Result};
+use acta_core::{Label, Name, Namespace, Result};
 use serde::Serialize;
 
 use super::adding::keyless_warning;
 use super::replacing::{self, Fate};
-use super::{AddRequest, BATCH, JobView, Queue, Session};
+use super::{AddRequest, BATCH, Change, JobView, Queue, Session};
+use crate::schema::Schema;
 
 const LISTED_REASONS: usize = 20;
 /// How many non-unique keys are checked for repeats.
@@ -29,6 +31,12 @@ pub struct AddPreview {
     pub skipped: usize,
     /// Up to 20 reasons for those, each with the first job that it applies to.
     pub skip_reasons: Vec<SkippedRow>,
+    /// Every difference between a job that it would correct and that job's row.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<Change>,
+    /// The name that a file's items without one would get.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub job_name: Option<Name>,
     /// Where it would add a job that may already exist, or change a payload in a way that may be an accident.
     #[serde(skip)]
     pub warnings: Vec<String>,
@@ -88,9 +96,21 @@ impl Session<'_> {
         self.ledger.check_dependencies(&request.jobs).await?;
         let fates = queue.fates(request).await?;
         preview.warnings = replacing::warnings(&fates);
+        if let Some(document) = config.schema.clone().filter(|_| request.origins.is_none()) {
+            Schema::new(document)?.check_all(&request.jobs)?;
+        }
+        if let Some(file) = &request.file {
+            if request.jobs.iter().zip(&fates).any(|(job, fate)| job.name.is_none() && matches!(fate, Fate::New)) {
+                preview.job_name = queue.name_for_rows(&mut preview.warnings).await?;
+            }
+            preview.warnings.extend(self.repeated_file_warning(namespace, &file.sha256).await?);
+        }
         for (index, (job, fate)) in request.jobs.iter().zip(fates).enumerate() {
             match (fate, &config.complete(job).dedup) {
-                (Fate::Replaces(..), _) => preview.replaced += 1,
+                (Fate::Replaces(target), _) => {
+                    preview.replaced += 1;
+                    preview.changes.extend(target.correction.changes);
+                }
                 (Fate::Skipped(item), _) => preview.skip(index, job, &item.skipped.unwrap_or_default()),
                 (Fate::New, Some(dedup)) => unique.push((index, dedup.key.clone())),
                 (Fate::New, None) => others.push(job),
@@ -120,6 +140,11 @@ impl Session<'_> {
                     preview.skip(*index, &request.jobs[*index], "an earlier row has its key");
                 }
             }
+        }
+        if preview.changes.len() > MAX_ENQUEUED {
+            preview.changes.sort_by_key(|change| change.kept);
+            preview.changes.truncate(MAX_ENQUEUED);
+            preview.warnings.push(format!("only {MAX_ENQUEUED} differences are listed, the changes first"));
         }
         preview.new = request.jobs.len() - preview.replaced - preview.skipped;
         preview.warnings.extend(keyless_warning(&config, others.len()));

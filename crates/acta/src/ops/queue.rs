@@ -53,7 +53,7 @@ impl Queue {
         self.ledger.perform().delete(self.namespace.clone(), force).await
     }
 
-    pub(super) async fn exists(&self) -> Result<bool> {
+    pub(crate) async fn exists(&self) -> Result<bool> {
         let filter = QueueFilter { namespace: Some(self.namespace.clone()), activity: None };
         match self.ledger.store().queues(filter).await {
             Err(Error::CaseDiffers { .. } | Error::Forbidden { .. }) => Ok(false),
@@ -104,6 +104,10 @@ impl Session<'_> {
         let queue = self.queue(Right::Operate, &namespace)?;
         self.ledger.store().delete_queue(namespace.clone(), force).await?;
         self.ledger.audit(format!("delete queue {namespace}")).await;
+        queue
+            .forget_imports()
+            .await
+            .unwrap_or_else(|error| tracing::warn!(%error, "a deleted queue keeps its imports"));
         queue
             .forget_mapping()
             .await

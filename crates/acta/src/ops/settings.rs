@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::{BATCH, Queue, Session};
 use crate::internal::grants::{Right, Scope};
+use crate::schema::Schemas;
 
 /// How often a change is tried. Each conflict means that another change succeeded.
 const MAX_CONFLICTS: usize = 100;
@@ -80,8 +81,12 @@ impl Queue {
     /// Describes a change as audit log entries.
     fn actions(&self, ConfigChange { before, after }: &ConfigChange, is_notable: bool) -> Vec<String> {
         let (queue, mut actions) = (&self.namespace, Vec::new());
-        if is_notable || without_limits(before.clone()) != without_limits(after.clone()) {
-            actions.push(format!("set queue {queue} to {}", json!(without_limits(after.clone()))));
+        let [mut old, mut new] = [before, after].map(|config| without_limits(config.clone()));
+        if old.schema.take() != new.schema.take() {
+            actions.push(format!("set the schema of {queue} to {}", json!(after.schema)));
+        }
+        if is_notable || old != new {
+            actions.push(format!("set queue {queue} to {}", json!(new)));
         }
         for (name, jobdef) in after.jobdefs.iter().filter(|(name, new)| before.jobdefs.get(*name) != Some(new)) {
             actions.push(format!("register jobdef {name} on {queue} as {}", json!(jobdef)));
@@ -145,11 +150,14 @@ pub(super) fn without_limits(mut config: QueueConfig) -> QueueConfig {
 
 impl Session<'_> {
     pub(crate) async fn register(&self, definition: Definition, queue: Option<Namespace>) -> Result<()> {
-        if let Some(queue) = queue.filter(|_| !self.rights.may(Right::Consume, Scope::AllQueues)) {
-            return Box::pin(self.queue(Right::Consume, &queue)?.register_here(definition)).await;
+        if let Some(queue) = queue.as_ref().filter(|_| !self.rights.may(Right::Consume, Scope::AllQueues)) {
+            return Box::pin(self.queue(Right::Consume, queue)?.register_here(definition)).await;
         }
         self.rights.require(Right::Consume, Scope::AllQueues)?;
         self.ledger.require(feature_of_definition(&definition)).await?;
+        if let Some(queue) = queue {
+            self.ledger.queue_at(&queue).note_jobdef(&definition.name).await?;
+        }
         self.ledger.store().define(Define::Job(definition)).await
     }
 
@@ -186,6 +194,10 @@ impl Session<'_> {
         after.check()?;
         self.check_other_queues(&namespace, &change)?;
         self.ledger.require(feature_of_config(&after)).await?;
+        let has_new_schema = after.schema.is_some() && after.schema != before.schema;
+        if let Some(document) = after.schema.as_ref().filter(|_| has_new_schema) {
+            queue.check_new_schema(document).await?;
+        }
         // A longer retention is written to a finished job only when its pruning is due, so write it before shortening.
         for state in change.shortened() {
             let outgoing = before.retention_of(state).as_millis();
@@ -202,6 +214,9 @@ impl Session<'_> {
         if is_changed {
             for action in queue.actions(&change, is_notable) {
                 self.ledger.audit(action).await;
+            }
+            if has_new_schema {
+                Schemas::until_in_force().await;
             }
         }
         Ok(is_changed)

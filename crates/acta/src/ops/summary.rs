@@ -15,6 +15,7 @@ use super::settings::without_limits;
 use super::workers::{Troubles, WorkerNames};
 use super::{BATCH, Queue, WorkerStatus};
 use crate::Ledger;
+use crate::internal::text::CountExt;
 
 /// What a summary includes besides the counts and settings.
 #[derive(Clone, Copy, Debug)]
@@ -110,6 +111,14 @@ pub struct QueueSummary {
 }
 
 impl QueueSummary {
+    /// What deleting the queue would destroy, such as `12 jobs (0 unfinished, 3 open failures)`.
+    #[doc(hidden)]
+    pub fn contents(&self) -> String {
+        let (unfinished, failed) = (self.count(|state| !state.is_final()), self.count(|state| state == State::Failed));
+        let open = failed.saturating_sub(self.handled).of("open failure");
+        format!("{} ({} unfinished, {open})", self.count(|_| true).of("job"), unfinished.grouped())
+    }
+
     /// The number of jobs in the states that `wanted` accepts.
     pub fn count(&self, wanted: impl Fn(State) -> bool) -> u64 {
         State::ALL.into_iter().filter(|state| wanted(*state)).filter_map(|state| self.states.get(state.word())).sum()

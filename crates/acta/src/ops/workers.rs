@@ -58,11 +58,7 @@ pub(crate) struct Troubles {
 impl Troubles {
     /// Reads the gates and stuck handlers of one queue, or of all queues.
     pub(super) async fn read(ledger: &Ledger, only: Option<&Namespace>) -> Result<Self> {
-        match ledger.perform().troubles(only.cloned()).await {
-            // A server of 0.2.0 does not know the call.
-            Err(error) if error.is_invalid() && ledger.is_remote() => Ok(Self::default()),
-            troubles => troubles,
-        }
+        ledger.unless_unknown_call(ledger.perform().troubles(only.cloned()).await)
     }
 }
 
@@ -100,6 +96,12 @@ impl Queue {
             activity.remove(&self.namespace).map(|activity| activity.workers).unwrap_or_default(),
             &Troubles::read(&self.ledger, Some(&self.namespace)).await?,
         ))
+    }
+
+    /// The job names of its workers, even if the queue does not exist yet.
+    pub(super) async fn names_of_workers(&self) -> Result<Vec<Name>> {
+        let records = NAMES.first(&self.ledger, &key(&self.namespace, ""), BATCH).await?;
+        Ok(records.into_iter().flat_map(|record| record.value).collect())
     }
 
     /// Stores a worker's number of stuck handlers, for as long as a silent worker counts as live.

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::SCHEDULE_PREFIX;
+use acta_core::internal::{CALENDARS, SCHEDULE_PREFIX};
 use acta_core::store::{Dedup, JobBatch, JobSpec};
 use acta_core::{Definition, Error, Json, Label, Name, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::timetable::Timetable;
+use super::{BusinessDay, Calendar};
 use crate::job::{Job, definition_of, namespace_of};
 use crate::ledger::unwritable;
 
@@ -61,6 +62,9 @@ pub struct Schedule {
     /// The [cost](crate::Prepared::cost) of each job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cost: Option<u32>,
+    /// Its holidays and business day.
+    #[serde(default, skip_serializing_if = "Calendar::is_empty")]
+    pub calendar: Calendar,
     pub(super) definition: Definition,
     pub(super) payload: Json,
 }
@@ -75,11 +79,8 @@ impl Schedule {
 
     /// A schedule for a job without a Rust type. It takes the definition's name.
     pub fn raw(definition: Definition, queue: Namespace, expression: &str, payload: Json) -> Result<Self> {
-        if Timetable::parse(expression, "UTC")?.after(Timestamp::MIN).is_none() {
-            return Err(Error::invalid("schedule", expression, "never fires; check the day and the month"));
-        }
         let (name, missed, overlap) = (definition.name.clone(), Missed::default(), Overlap::default());
-        Ok(Self {
+        Self {
             name,
             expression: expression.into(),
             timezone: "UTC".into(),
@@ -88,15 +89,38 @@ impl Schedule {
             queue,
             metadata: BTreeMap::new(),
             cost: None,
+            calendar: Calendar::default(),
             definition,
             payload,
-        })
+        }
+        .checked()
+    }
+
+    fn checked(self) -> Result<Self> {
+        self.calendar.check()?;
+        if self.timetable()?.after(Timestamp::MIN).is_none() {
+            let causes = if self.calendar.is_empty() { "the day and the month" } else { "the holidays" };
+            return Err(Error::invalid("schedule", &self.expression, format!("never fires; check {causes}")));
+        }
+        Ok(self)
     }
 
     /// Sets the time zone, such as `Europe/Berlin`.
     pub fn timezone(self, timezone: &str) -> Result<Self> {
-        Timetable::parse(&self.expression, timezone)?;
-        Ok(Self { timezone: timezone.into(), ..self })
+        Self { timezone: timezone.into(), ..self }.checked()
+    }
+
+    /// Sets up to 1,000 days on which the schedule does not fire: `2027-03-26`, or `12-25` for every year.
+    pub fn holidays(mut self, days: impl IntoIterator<Item = impl Into<String>>) -> Result<Self> {
+        self.calendar.holidays = days.into_iter().map(Into::into).collect();
+        self.checked()
+    }
+
+    /// Fires only on the first or the last business day of each month. Business days are the weekdays that the
+    /// expression names, or else Monday to Friday, without the holidays.
+    pub fn business_day(mut self, day: impl Into<Option<BusinessDay>>) -> Result<Self> {
+        self.calendar.business_day = day.into();
+        self.checked()
     }
 
     /// Sets the policy for missed ticks.
@@ -111,14 +135,20 @@ impl Schedule {
 
     /// Describes in words when the schedule fires, such as `At 06:30, on Monday`.
     pub fn describe(&self) -> Result<String> {
-        Ok(match self.timetable()? {
-            Timetable::Every(interval) => format!("Every {}", acta_core::Span::from_millis(interval)),
-            Timetable::Cron(cron, _) => cron.describe().trim_end_matches('.').into(),
-        })
+        Ok(self.timetable()?.describe())
     }
 
-    pub(super) fn timetable(&self) -> Result<Timetable> {
-        Timetable::parse(&self.expression, &self.timezone)
+    pub(super) fn timetable(&self) -> Result<Timetable<'_>> {
+        Timetable::parse(&self.expression, &self.timezone, &self.calendar)
+    }
+
+    pub(super) fn has_ticks_of(&self, other: &Self) -> bool {
+        (&self.expression, &self.timezone, &self.calendar) == (&other.expression, &other.timezone, &other.calendar)
+    }
+
+    /// Refuses a calendar while the ledger admits schedulers that would ignore it.
+    pub(super) async fn require_calendar(&self, ledger: &crate::Ledger) -> Result<()> {
+        ledger.require((!self.calendar.is_empty()).then_some(CALENDARS)).await
     }
 
     /// The name of the jobs that it enqueues.

@@ -1,5 +1,6 @@
 //! Recurring jobs.
 
+mod calendar;
 mod clock;
 mod definition;
 mod handle;
@@ -19,6 +20,7 @@ use crate::Ledger;
 use crate::internal::admission::Role;
 use clock::LedgerClock;
 
+pub use calendar::{BusinessDay, Calendar};
 pub use definition::{Missed, Overlap, Schedule};
 pub use handle::ScheduleHandle;
 use status::REMOVED;
@@ -112,6 +114,7 @@ impl Scheduler {
         let (ledger, name) = (&self.ledger, own.name.as_str());
         let (mut started, began) = (started.lock().await, Instant::now());
         if started.is_none() {
+            own.require_calendar(ledger).await?;
             ledger.register(own.definition.clone()).await?;
             if let Some(mark) = REMOVED.get(ledger, name).await? {
                 REMOVED.remove(ledger, name, mark.version).await?;

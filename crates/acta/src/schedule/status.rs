@@ -176,7 +176,7 @@ impl ScheduleStatus {
         if !is_newer && (silent_ms <= ABANDONED_MS || !has_watched) {
             return Ok(());
         }
-        if !self.paused && (&self.schedule.expression, &self.schedule.timezone) != (&own.expression, &own.timezone) {
+        if !self.paused && !self.schedule.has_ticks_of(own) {
             self.pass(now, is_blocked)?;
             // An abandoned timetable ended when its scheduler stopped, or at its last handled tick if that is later.
             self.rewound_from = None;

@@ -30,6 +30,7 @@ impl Ledger {
         if schedule.cost.is_some() || !schedule.metadata.is_empty() {
             self.require(Some(SCHEDULE_ATTRIBUTES)).await?;
         }
+        schedule.require_calendar(self).await?;
         let name = schedule.name.as_str();
         let author = self.author().actor.clone().unwrap_or_else(|| Label::trusted("application"));
         loop {

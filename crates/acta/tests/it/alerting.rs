@@ -57,7 +57,13 @@ impl Watcher {
         let delay = Span::from_millis(delay_s * 1_000);
         Self {
             failing: Failing::new(),
-            subscription: Subscription { name: Name::trusted("ops"), kinds: Vec::new(), delay },
+            subscription: Subscription {
+                name: Name::trusted("ops"),
+                kinds: None,
+                imports: true,
+                queues: Vec::new(),
+                delay,
+            },
         }
     }
 
@@ -66,7 +72,8 @@ impl Watcher {
     }
 
     async fn finish(&self, round: Round<'_>, alerts: &[Alert], outboxes: &[&str]) {
-        round.finish(&self.failing.ledger, alerts, outboxes, |_, _| String::new()).await.unwrap();
+        let imports = self.failing.ledger.imports().list(None, 10).await.unwrap();
+        round.finish(&self.failing.ledger, alerts, outboxes, Some(&imports), |_, _| String::new()).await.unwrap();
     }
 
     /// Evaluates after some seconds, and returns the texts of all events so far.

@@ -11,6 +11,7 @@ mod enqueuing;
 mod fixing;
 mod footprint;
 mod guide;
+mod imports;
 mod interruptions;
 mod middleware;
 mod observed;
@@ -22,6 +23,7 @@ mod promises;
 mod registration;
 mod robot_alerts;
 mod scheduling;
+mod schemas;
 mod serving;
 mod shutting_down;
 #[cfg(all(

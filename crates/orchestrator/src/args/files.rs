@@ -1,6 +1,33 @@
 //! Arguments for importing and exporting files.
 
-use super::{FilterArgs, Format};
+use super::{FilterArgs, Format, QueueArgs, WhyArgs};
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ImportsCommand {
+    /// List imports, newest first
+    List {
+        #[command(flatten)]
+        queue: QueueArgs,
+        /// Maximum number of imports to list
+        #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1000))]
+        limit: u16,
+    },
+    /// Show an import's sender, progress, expected finish and failures
+    Show {
+        /// The import's id
+        id: String,
+    },
+    /// Cancel an import's remaining items; running ones are not stopped, and unique keys stay taken
+    Cancel {
+        /// The import's id
+        id: String,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        why: WhyArgs,
+    },
+}
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ImportArgs {
@@ -40,7 +67,19 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "ZONE", requires = "from", help_heading = "Reading files")]
     pub(crate) timezone: Option<String>,
 
-    /// Keep --map, --keep, --date-format, --timezone, --unique and --name for the queue, as the dashboard does
+    /// How to read a number such as 1.200, in a queue with a schema [default: as its column's other numbers]
+    #[arg(long, value_name = "MARK", value_parser = ["point", "comma"], requires = "from", help_heading = "Reading files")]
+    pub(crate) decimal_mark: Option<String>,
+
+    /// Leave out the rows that are totals or subtotals, and name their lines
+    #[arg(long, requires = "from", help_heading = "Reading files")]
+    pub(crate) skip_totals: bool,
+
+    /// With --replace-failed: take this column's cells even where they only respell a value, as 42 does 0042; may be repeated
+    #[arg(long, value_name = "COLUMN", requires_all = ["from", "replace_failed"], help_heading = "Reading files")]
+    pub(crate) as_written: Vec<String>,
+
+    /// Keep --map, --keep, --date-format, --timezone, --skip-totals, --unique and --name for the queue, as the dashboard does
     #[arg(long, requires = "from", help_heading = "Reading files")]
     pub(crate) remember: bool,
 

@@ -52,6 +52,8 @@ pub(crate) enum JobsCommand {
   orchestrator jobs restart --queue transactions/invoices --status failed --yes
   orchestrator jobs restart \"$ID\" --payload '{\"amount\": 120}' --reason 'wrong sign'")]
     Restart(RestartArgs),
+    /// Give a job that waits for a claim or a retry a new payload; its history keeps the old one
+    Edit(EditArgs),
     /// End the delay, back-off or sleep of scheduled jobs
     RunNow(ActArgs),
     /// Mark failed jobs as handled, with --reason as the note; they leave the failures and cannot be restarted
@@ -116,11 +118,24 @@ pub(crate) struct RetryArgs {
     pub(crate) why: WhyArgs,
 }
 
+#[derive(Debug, clap::Args)]
+pub(crate) struct EditArgs {
+    #[command(flatten)]
+    pub(crate) job: IdArgs,
+
+    /// The new payload
+    #[arg(long, value_name = "JSON")]
+    pub(crate) payload: String,
+
+    #[command(flatten)]
+    pub(crate) why: WhyArgs,
+}
+
 /// Selects jobs by id or by filter.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ActArgs {
     /// Item ids, or job ids assigned by `run`; omit them to select jobs with filters
-    #[arg(value_name = "ID", conflicts_with_all = ["queue", "transactions", "namespace", "status", "lane", "key", "since", "until", "job_name", "search", "finished_since", "finished_until", "code", "group", "handled", "cancelled"])]
+    #[arg(value_name = "ID", conflicts_with_all = ["queue", "transactions", "namespace", "status", "lane", "key", "since", "until", "job_name", "search", "finished_since", "finished_until", "code", "group", "import", "handled", "cancelled"])]
     pub(crate) ids: Vec<String>,
 
     #[command(flatten)]
@@ -255,6 +270,10 @@ pub(crate) struct FilterArgs {
     /// Only jobs in this group or variant from `jobs failures`
     #[arg(long, value_name = "ID")]
     pub(crate) group: Option<String>,
+
+    /// Only jobs that this import added
+    #[arg(long, value_name = "ID")]
+    pub(crate) import: Option<String>,
 
     /// Only failures that are marked as handled, or with false only other jobs
     #[arg(long, value_name = "BOOL")]

@@ -17,9 +17,10 @@ use clap::{Parser, Subcommand};
 pub(crate) use buildout::{
     AddArgs, AttachArgs, BuildoutCommand, ClaimArgs, FailArgs, Format, HeartbeatArgs, HolderArgs,
 };
-pub(crate) use files::{ExportArgs, ImportArgs};
+pub(crate) use files::{ExportArgs, ImportArgs, ImportsCommand};
 pub(crate) use jobs::{
-    ActArgs, AttachmentsArgs, ChildrenArgs, FilterArgs, JobsCommand, ListArgs, PatchArgs, RestartArgs, RetryArgs,
+    ActArgs, AttachmentsArgs, ChildrenArgs, EditArgs, FilterArgs, JobsCommand, ListArgs, PatchArgs, RestartArgs,
+    RetryArgs,
 };
 pub(crate) use limits::LimitsCommand;
 pub(crate) use operators::{
@@ -157,6 +158,9 @@ pub(crate) enum Command {
     /// Add items to a queue, claim them and report their results
     #[command(subcommand)]
     Buildout(Box<BuildoutCommand>),
+    /// Follow and cancel the files that were added
+    #[command(subcommand)]
+    Imports(ImportsCommand),
     /// Inspect and manage lanes: groups of jobs that run one at a time, in order
     #[command(subcommand)]
     Lanes(LanesCommand),
@@ -252,6 +256,7 @@ impl Command {
             | Self::Schedules(_)
             | Self::Jobs(_)
             | Self::Buildout(_)
+            | Self::Imports(_)
             | Self::Lanes(_)
             | Self::Queues(_)
             | Self::Limits(_)

@@ -100,6 +100,9 @@ pub(crate) enum QueuesCommand {
         /// Delete unfinished jobs too
         #[arg(long)]
         force: bool,
+        /// Do not ask for confirmation on a terminal
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -261,7 +264,15 @@ pub(crate) struct QueueSetArgs {
     #[arg(long, value_name = "PERCENT", value_parser = |text: &str| Setting::parse(text, str::parse::<u32>))]
     pub(crate) alert_failure_percent: Option<Setting<u32>>,
 
-    /// Restore the default of every setting that is not given
+    /// A file with the JSON Schema that every payload must fit, or none
+    #[arg(long, value_name = "FILE", value_parser = |text: &str| Setting::parse(text, json_file))]
+    pub(crate) schema: Option<Setting<serde_json::Value>>,
+
+    /// With --apply-retention: do not ask for confirmation on a terminal
+    #[arg(long)]
+    pub(crate) yes: bool,
+
+    /// Restore the default of every setting that is not given, except the schema
     #[arg(long)]
     pub(crate) reset: bool,
 }
@@ -278,6 +289,11 @@ impl<T> Setting<T> {
 
 fn span(text: &str) -> Result<Setting<Span>, <Span as std::str::FromStr>::Err> {
     Setting::parse(text, str::parse)
+}
+
+fn json_file(path: &str) -> Result<serde_json::Value, String> {
+    let text = acta_ops::text::read(path.as_ref()).map_err(|error| error.to_string())?;
+    serde_json::from_str(&text).map_err(|error| format!("this is not JSON: {error}"))
 }
 
 fn on_lane_failure() -> impl TypedValueParser<Value = OnLaneFailure> {

@@ -1,7 +1,5 @@
 //! The commands that act on jobs, by id or by filter.
 
-use std::io::{BufRead, IsTerminal, Write};
-
 use acta::Ledger;
 use acta::ops::{Amendment, JobAction, JobView, Restart, Target};
 use acta_core::store::{Action, Operated};
@@ -9,7 +7,8 @@ use acta_core::{Error, JobId, Json, State};
 use anyhow::Result;
 use serde::Serialize;
 
-use crate::args::{ActArgs, RestartArgs};
+use super::confirm;
+use crate::args::{ActArgs, EditArgs, RestartArgs};
 use crate::exit::{CliError, Exit, exit_of};
 use crate::printer::Printer;
 use crate::settings::Settings;
@@ -39,8 +38,11 @@ pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActAr
         printer.complain("no matching jobs; nothing was changed");
         return Ok(exit);
     }
-    if by_filter && !args.yes && !is_confirmed(printer, &action, targets.len())? {
-        printer.complain("nothing was changed");
+    let consequence = format!("{} will be {}", self::jobs(targets.len()), past_tense(&action));
+    if by_filter
+        && !args.yes
+        && !confirm::ask(printer, &consequence, "pass --yes to confirm, or --dry-run to list the jobs")?
+    {
         return Ok(Exit::Done);
     }
     let is_restart = matches!(action, JobAction::Operate(Action::Restart) | JobAction::Amend(Amendment::Restart(_)));
@@ -72,6 +74,13 @@ pub(super) async fn restart(settings: &Settings, printer: &mut Printer, args: &R
         }
     };
     act(settings, printer, &args.act, JobAction::restart(restart.keeping_steps(args.keep_steps))).await
+}
+
+pub(super) async fn edit(settings: &Settings, printer: &Printer, args: &EditArgs) -> Result<Exit> {
+    let action = JobAction::Amend(Amendment::Edit { payload: Json::new(&args.payload)?, fence: None });
+    let (ledger, job) = super::find_outline(settings, printer, &args.job.id).await?;
+    let operated = args.why.on(&ledger)?.jobs().apply(job.id(), &action).await?;
+    print_result(printer, &action, job.id(), operated).map(|()| Exit::Done)
 }
 
 async fn named(settings: &Settings, printer: &Printer, args: &ActArgs) -> Result<(Ledger, Vec<Target>)> {
@@ -134,22 +143,6 @@ fn jobs(count: usize) -> String {
     if count == 1 { "1 job".into() } else { format!("{count} jobs") }
 }
 
-/// Prompts for confirmation. Fails without a terminal.
-fn is_confirmed(printer: &Printer, action: &JobAction, count: usize) -> Result<bool> {
-    let question = format!("{} will be {}", jobs(count), past_tense(action));
-    if !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
-        let hint = "pass --yes to confirm, or --dry-run to list the jobs";
-        return Err(CliError::new(Exit::Usage, format!("{question}; cannot ask for confirmation without a terminal"))
-            .hint(hint)
-            .into());
-    }
-    printer.complain(&format!("{question}. Continue? [y/N]"));
-    std::io::stderr().flush()?;
-    let mut answer = String::new();
-    std::io::stdin().lock().read_line(&mut answer)?;
-    Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
-}
-
 fn print_result(printer: &Printer, action: &JobAction, id: &JobId, operated: Operated) -> Result<()> {
     if printer.is_json() {
         return printer.json(&ActionOutput { id, operated });
@@ -181,6 +174,7 @@ fn past_tense(action: &JobAction) -> &'static str {
     let action = match action {
         JobAction::Operate(action) => action,
         JobAction::Amend(Amendment::Handle) => return "marked as handled",
+        JobAction::Amend(Amendment::Edit { .. }) => return "edited",
         JobAction::Amend(Amendment::Reopen) => return "reopened",
         JobAction::Amend(Amendment::SignalOnce { .. }) => return "signalled",
         JobAction::Amend(Amendment::Restart(Restart { payload: None, .. })) => return "restarted with saved steps",

@@ -23,6 +23,7 @@ impl FilterArgs {
             timezone,
             code,
             group,
+            import,
             handled,
             cancelled,
         } = self.clone();
@@ -39,6 +40,7 @@ impl FilterArgs {
             finished_until,
             code,
             group,
+            import,
             handled,
             cancelled,
             timezone,

@@ -6,12 +6,14 @@ mod attachments;
 mod attention;
 mod buildout;
 mod config;
+mod confirm;
 mod demo;
 mod doctor;
 mod drain;
 mod explain;
 mod export;
 mod filter;
+mod imports;
 mod lanes;
 mod limits;
 mod list;
@@ -57,6 +59,7 @@ pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Pri
         Command::Schedules(command) => schedules::schedules(settings, printer, command).await,
         Command::Jobs(command) => jobs(settings, printer, *command).await,
         Command::Buildout(command) => buildout(settings, printer, *command).await,
+        Command::Imports(command) => imports::imports(settings, printer, command).await,
         Command::Lanes(command) => lanes::lanes(settings, printer, command).await,
         Command::Queues(command) => queues::queues(settings, printer, command).await,
         Command::Limits(command) => limits::limits(settings, printer, command).await,
@@ -88,6 +91,7 @@ async fn jobs(settings: &Settings, printer: &mut Printer, command: JobsCommand) 
         JobsCommand::Pause(args) => (args, JobAction::Operate(Action::Pause)),
         JobsCommand::Resume(args) => (args, JobAction::Operate(Action::Resume)),
         JobsCommand::Restart(args) => return act::restart(settings, printer, &args).await,
+        JobsCommand::Edit(args) => return act::edit(settings, printer, &args).await,
         JobsCommand::RunNow(args) => (args, JobAction::Operate(Action::Postpone(Timestamp::MIN))),
         JobsCommand::Handle(args) => (args, Amendment::Handle.into()),
         JobsCommand::Reopen(args) => (args, Amendment::Reopen.into()),

@@ -8,6 +8,7 @@ use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
 use anyhow::Result;
 use serde::Serialize;
 
+use super::confirm;
 use crate::args::{
     DdlArgs, DiscardArgs, Kind, OutboxCommand, QuarantineArgs, QuarantineCommand, QuarantineListArgs, RelayArgs,
     SourceArgs,
@@ -227,8 +228,9 @@ async fn release(
             printer.complain(&format!("{count} would be {what}; nothing was changed"));
             return Ok(Exit::Done);
         }
-        let error = CliError::new(Exit::Usage, format!("{count} would be {what}; nothing was changed"));
-        return Err(error.hint("pass --yes to confirm").into());
+        if !confirm::ask(printer, &format!("{count} would be {what}"), confirm::PASS_YES)? {
+            return Ok(Exit::Done);
+        }
     }
     let (ledger, name) = (why.on(&settings.open_or_make().await?)?, acta_store::redacted(&args.which.source));
     let quarantine = ledger.quarantine(&name, &*source);

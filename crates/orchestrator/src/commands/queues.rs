@@ -5,8 +5,8 @@ use acta::ops::{QueueList, QueueSummary, SummaryOptions, Suspension};
 use acta_core::State;
 use anyhow::Result;
 
-use super::activity;
-use crate::args::{QueueArgs, QueuePauseArgs, QueueSetArgs, QueuesCommand};
+use super::{activity, confirm};
+use crate::args::{QueueArgs, QueuePauseArgs, QueueSetArgs, QueueWhyArgs, QueuesCommand};
 use crate::exit::Exit;
 use crate::printer::Printer;
 use crate::settings::Settings;
@@ -18,15 +18,24 @@ pub(crate) async fn queues(settings: &Settings, printer: &mut Printer, command: 
         QueuesCommand::Pause(args) => set_paused(settings, printer, &args, true).await,
         QueuesCommand::Resume(args) => set_paused(settings, printer, &args, false).await,
         QueuesCommand::Set(args) => set(settings, printer, *args).await,
-        QueuesCommand::Delete { target, force } => {
-            let namespace = target.queue.the_namespace()?;
-            target.why.on(&settings.open(printer).await?)?.queue_at(&namespace).delete(force).await?;
-            printer.result(
-                &serde_json::json!({ "namespace": namespace, "deleted": true }),
-                &format!("deleted {namespace}"),
-            )
+        QueuesCommand::Delete { target, force, yes } => delete(settings, printer, &target, force, yes).await,
+    }
+}
+
+/// Scripts have no terminal, and are not asked.
+async fn delete(settings: &Settings, printer: &Printer, target: &QueueWhyArgs, force: bool, yes: bool) -> Result<Exit> {
+    let namespace = target.queue.the_namespace()?;
+    let queue = target.why.on(&settings.open(printer).await?)?.queue_at(&namespace);
+    if !yes && confirm::has_terminal() {
+        let summary = super::summary(&queue).await?;
+        let consequence = format!("{} will be deleted with its {}", summary.path, summary.contents());
+        let is_allowed = force || summary.count(|state| !state.is_final()) == 0;
+        if is_allowed && !confirm::ask(printer, &consequence, confirm::PASS_YES)? {
+            return Ok(Exit::Done);
         }
     }
+    queue.delete(force).await?;
+    printer.result(&serde_json::json!({ "namespace": namespace, "deleted": true }), &format!("deleted {namespace}"))
 }
 
 async fn list(settings: &Settings, printer: &Printer) -> Result<Exit> {
@@ -88,6 +97,13 @@ fn print(printer: &Printer, queue: &QueueSummary) -> Result<Exit> {
 async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Result<Exit> {
     let namespace = args.target.queue.the_namespace()?;
     let queue = args.target.why.on(&settings.open_or_make().await?)?.queue_at(&namespace);
+    if args.apply_retention && !args.yes && confirm::has_terminal() {
+        let contents = super::summary(&queue).await?.contents();
+        let consequence = format!("Of its {contents}, the finished ones that are past the retention will be deleted");
+        if !confirm::ask(printer, &consequence, confirm::PASS_YES)? {
+            return Ok(Exit::Done);
+        }
+    }
     let change = |config: &mut QueueConfig| {
         if args.reset {
             config.reset();
@@ -110,6 +126,9 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Resu
         config.alert_failure_percent =
             args.alert_failure_percent.as_ref().map_or(config.alert_failure_percent, |threshold| threshold.0);
         config.max_backlog = args.max_backlog.as_ref().map_or(config.max_backlog, |cap| cap.0);
+        if let Some(schema) = &args.schema {
+            config.schema = schema.0.clone().map(Into::into);
+        }
         if let Some(names) = &args.on_failure {
             config.on_failure =
                 names.0.iter().flat_map(|names| names.split(',')).map(|name| name.trim().into()).collect();

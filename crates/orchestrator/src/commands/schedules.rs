@@ -33,6 +33,7 @@ pub(crate) async fn schedules(settings: &Settings, printer: &Printer, command: S
             None => if view.paused { "paused" } else { "never" }.into(),
         };
         let last = view.last_job.as_ref().map_or("-", JobId::as_str).into();
-        vec![view.name.to_string(), view.schedule.clone(), view.timezone.clone(), next, view.skipped.to_string(), last]
+        let ticks = if view.calendar == acta::Calendar::default() { &view.schedule } else { &view.description };
+        vec![view.name.to_string(), ticks.clone(), view.timezone.clone(), next, view.skipped.to_string(), last]
     })
 }

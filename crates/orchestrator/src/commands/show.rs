@@ -2,6 +2,7 @@
 
 use acta::internal::text::CountExt;
 use acta::ops::HistoryEntry;
+use acta_core::history::EventKind;
 use acta_core::{Item, Json, Timestamp};
 use anyhow::Result;
 
@@ -131,8 +132,11 @@ fn flags(item: &Item) -> Option<String> {
 }
 
 fn describe_entry(HistoryEntry { entry, previous_payload, .. }: &HistoryEntry) -> String {
-    let is_made_due = entry.event == acta_core::history::EventKind::Postponed && entry.run_at.is_none();
-    let event = if is_made_due { "made due".into() } else { words(&format!("{:?}", entry.event)) };
+    let event = match entry.event {
+        EventKind::Postponed if previous_payload.is_some() => "edited".into(),
+        EventKind::Postponed if entry.run_at.is_none() => "made due".into(),
+        event => words(&format!("{event:?}")),
+    };
     let mut text = format!("{} {event}", entry.at);
     let mut add = |name: &str, value: Option<String>| {
         text.extend(value.map(|value| format!(", {name} {value}")));

@@ -13,6 +13,8 @@ use ureq::http::Uri;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{ConnectProxyConnector, Connector as _, TcpConnector};
 
+pub(crate) use tls::read_certificates;
+
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A worker has a call in flight for each job that reports, so its connections are worth keeping.
 const IDLE_CONNECTIONS: usize = 64;

@@ -14,7 +14,7 @@ use ureq::unversioned::transport::{
 
 use crate::exit::{CliError, Exit};
 
-fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CliError> {
+pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CliError> {
     let unusable = |why: &dyn std::fmt::Display| CliError::new(Exit::Usage, format!("{}: {why}", path.display()));
     let text = acta_ops::text::read(path).map_err(|error| unusable(&error))?;
     match CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>() {

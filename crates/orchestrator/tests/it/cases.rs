@@ -59,7 +59,10 @@ fn reloading_a_batch_adds_no_duplicates() {
         fixture.write("wave.csv", &rows(800));
         let again = run(&fixture, 0, &load);
         assert_eq!(again.out.lines().count(), 800);
-        assert_eq!(again.err, "fields: key from \"key\"\nskipped as duplicate keys: 300 of 800\n");
+        assert_eq!(
+            crate::common::steady(&again.err, &fixture),
+            "fields: key from \"key\"\nskipped as duplicate keys: 300 of 800\nto follow it: orchestrator imports show imp-[id]\n"
+        );
         assert_eq!(fixture.jobs().len(), 800);
     }
 }

@@ -12,10 +12,12 @@ use super::Performer;
 use super::declare::calls;
 use crate::ScheduleStatus;
 use crate::internal::grants::{Right, Scope};
+use crate::ops::imports::SourceFile;
+use crate::ops::replacing::{Cell, SheetRow};
 use crate::ops::workers::Troubles;
 use crate::ops::{
-    AddOutcome, AddPreview, Added, Author, BulkOutcome, ClaimRequest, EmptyDetails, Exported, ImportMapping, JobAction,
-    Session, SkippedRow,
+    AddOutcome, AddPreview, Added, Author, BulkOutcome, Change, ClaimRequest, EmptyDetails, Exported, Import,
+    ImportMapping, JobAction, Session, SkippedRow,
 };
 
 /// How long a server keeps a [`Call::Changed`] waiting.
@@ -46,6 +48,12 @@ calls! {
         Explain: explain(id: JobId) -> Diagnosis;
         Leftovers: leftovers(queue: Namespace, names: Option<Vec<Name>>) -> Vec<String>;
         WorkerNames: worker_names(only: Option<Namespace>) -> BTreeMap<String, Vec<Name>>;
+        Schema: schema(queue: Namespace) -> Option<String>;
+        Imports: imports(only: Option<Namespace>, limit: usize) -> Vec<Import>;
+        Import: import(id: String) -> Import;
+        ImportRecord: import_record(id: String) -> Import;
+        CancelImport: cancel_import(id: String) -> BulkOutcome;
+        HasUnnamedRows: has_unnamed_rows(queue: Namespace, name: Name) -> bool;
         Troubles: troubles(only: Option<Namespace>) -> Troubles;
     }
 
@@ -80,8 +88,8 @@ calls! {
         Report(report: Report) -> ();
         Spawn(spawn: Box<Spawn>) -> Spawned;
         Changed(queue: Namespace, seen: BTreeMap<String, u64>) -> (String, u64);
-        Add(queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>>, key: (String, String)) -> AddOutcome;
-        Preview(queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>>) -> AddPreview;
+        Add(queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>>, key: (String, String), file: Option<SourceFile>) -> AddOutcome;
+        Preview(queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>>, file: Option<SourceFile>) -> AddPreview;
         WriteFile(queue: Namespace, file: AttachmentId, step: UploadStep, claim: Option<(JobId, Claimant)>) -> Attachment;
         Chunk(id: JobId, file: AttachmentId, nth: u32) -> ();
         Lanes(filter: LaneFilter) -> Vec<LaneView>;
@@ -116,6 +124,7 @@ impl Call {
                 | Self::Retry { .. }
                 | Self::Configure { .. }
                 | Self::Delete { .. }
+                | Self::CancelImport { .. }
                 | Self::ChangeSchedule { change: ScheduleChange::Trigger | ScheduleChange::Remove, .. }
         )
     }
@@ -200,17 +209,21 @@ pub(super) fn unframe<T: Wire>(message: &[u8]) -> Result<(T, &[u8])> {
     Ok((T::decode(value.get())?, &message[values.byte_offset()..]))
 }
 
-wire_by_serde!(ImportMapping, ScheduleStatus);
+wire_by_serde!(Import, ImportMapping, ScheduleStatus);
 
 wire_structs! {
     Author { actor, reason }
-    ClaimRequest { robot, count, lease, names, expect, explain, idempotency_key }
+    ClaimRequest { robot, count, lease, names, expect, explain, idempotency_key, takes_unnamed }
     EmptyDetails { limits, namesakes, suspensions }
     Troubles { gates, stuck }
     Exported { id, finished_at }
-    AddOutcome { items, warnings }
+    SourceFile { name, sha256, rows }
+    SheetRow { line, cells }
+    Cell { member, text, fault }
+    Change { index, key, member, before, after, kept }
+    AddOutcome { items, warnings, import }
     Added { id, created, state, payload_differs, replaced, skipped }
-    AddPreview { new, replaced, skipped, skip_reasons, warnings }
+    AddPreview { new, replaced, skipped, skip_reasons, changes, job_name, warnings }
     SkippedRow { reason, count, index, key }
     BulkOutcome { changed, refused, refusals }
 }

@@ -70,9 +70,9 @@ impl Host {
 
 /// Keeps the settings that the clients of 0.2.0 do not know, and so leave out.
 fn keep_newer_settings(before: &mut QueueConfig, after: &mut QueueConfig, current: QueueConfig) {
-    fn keep<T: Copy>(before: &mut Option<T>, after: &mut Option<T>, current: Option<T>) {
+    fn keep<T: Clone>(before: &mut Option<T>, after: &mut Option<T>, current: Option<T>) {
         if before.is_none() && after.is_none() {
-            (*before, *after) = (current, current);
+            (*before, *after) = (current.clone(), current);
         }
     }
     keep(&mut before.breaker, &mut after.breaker, current.breaker);
@@ -81,6 +81,7 @@ fn keep_newer_settings(before: &mut QueueConfig, after: &mut QueueConfig, curren
     keep(&mut before.alert_silence, &mut after.alert_silence, current.alert_silence);
     keep(&mut before.alert_failure_percent, &mut after.alert_failure_percent, current.alert_failure_percent);
     keep(&mut before.max_backlog, &mut after.max_backlog, current.max_backlog);
+    keep(&mut before.schema, &mut after.schema, current.schema);
     if before.on_failure.is_empty() && after.on_failure.is_empty() {
         (before.on_failure, after.on_failure) = (current.on_failure.clone(), current.on_failure);
     }
@@ -158,11 +159,11 @@ impl Session<'_> {
     async fn answer_other(&self, call: Call) -> Result<Vec<u8>> {
         match call {
             Call::Spawn { spawn } => answer(self.spawn(*spawn).await),
-            Call::Add { queue, jobs, origins, key } => {
-                answer(self.add(&queue, AddRequest { jobs, key_and_digest: Some(key), origins }).await)
+            Call::Add { queue, jobs, origins, key, file } => {
+                answer(self.add(&queue, AddRequest { jobs, key_and_digest: Some(key), origins, file }).await)
             }
-            Call::Preview { queue, jobs, origins } => {
-                answer(self.preview(&queue, &AddRequest { jobs, key_and_digest: None, origins }).await)
+            Call::Preview { queue, jobs, origins, file } => {
+                answer(self.preview(&queue, &AddRequest { jobs, key_and_digest: None, origins, file }).await)
             }
             Call::Operate { queue, ids, action } => {
                 let results = self.operate(queue, ids, action.clone()).await?;

@@ -26,11 +26,15 @@ impl Performer<'_> {
     /// Adds jobs. A request to a server always gets an idempotency key, so that it can be resent after a lost response.
     pub(crate) async fn add(self, queue: Namespace, request: AddRequest) -> Result<AddOutcome> {
         let Some(remote) = self.remote else { return self.session().add(&queue, request).await };
-        let AddRequest { jobs, key_and_digest, origins } = request;
+        let AddRequest { jobs, key_and_digest, origins, file } = request;
+        // A server of 0.2.0 would store an unreadable cell as text. It refuses this call.
+        if file.iter().flat_map(|file| &file.rows).flat_map(|row| &row.cells).any(|cell| cell.fault.is_some()) {
+            self.schema(queue.clone()).await?;
+        }
         let has_keys = jobs.iter().any(|job| job.key.is_some() || job.dedup.is_some());
         let is_new = key_and_digest.is_none() && origins.is_none();
         let key = key_and_digest.map_or_else(|| random_hex::<16>().map(|key| (key, String::new())), Ok)?;
-        let mut outcome: AddOutcome = remote.act(self.ledger, Call::Add { queue, jobs, origins, key }).await?;
+        let mut outcome: AddOutcome = remote.act(self.ledger, Call::Add { queue, jobs, origins, key, file }).await?;
         // The key is new, so only an earlier attempt of this same call can have added these jobs.
         if is_new && outcome.items.iter().any(|item| item.state.is_none()) {
             for item in &mut outcome.items {
@@ -44,8 +48,8 @@ impl Performer<'_> {
 
     pub(crate) async fn preview(self, queue: Namespace, request: &AddRequest) -> Result<AddPreview> {
         let Some(remote) = self.remote else { return self.session().preview(&queue, request).await };
-        let AddRequest { jobs, origins, .. } = request.clone();
-        remote.call(Call::Preview { queue, jobs, origins }).await
+        let AddRequest { jobs, origins, file, .. } = request.clone();
+        remote.call(Call::Preview { queue, jobs, origins, file }).await
     }
 
     /// Begins the upload of a claim's result.

@@ -63,12 +63,22 @@ impl Store for Remote {
     }
 
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        let Claim { namespace: queue, robot, count, lease, names, expect, why, .. } = claim;
+        let Claim { namespace: queue, robot, count, lease, mut names, expect, why, .. } = claim;
+        let takes_unnamed =
+            names.as_mut().and_then(|names| names.pop_if(|name| name.as_str().is_empty())).map(|_| true);
         let (mut settled, settlements) = self.settle_excess(wave).await?;
         let earlier = lock(&self.unanswered).remove(&queue);
         let key = earlier.map_or_else(|| Label::new("idempotency key", &random_hex::<16>()?), Ok)?;
-        let request =
-            ClaimRequest { robot, count, lease, names, expect, explain: why, idempotency_key: Some(key.clone()) };
+        let request = ClaimRequest {
+            robot,
+            count,
+            lease,
+            names,
+            expect,
+            explain: why,
+            idempotency_key: Some(key.clone()),
+            takes_unnamed,
+        };
         let answer = self.call(Call::Claim { queue: queue.clone(), settlements, request }).await;
         let (rest, outcome): (Vec<_>, _) = answer.inspect_err(|_| drop(lock(&self.unanswered).insert(queue, key)))?;
         settled.extend(rest);

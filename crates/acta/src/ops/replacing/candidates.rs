@@ -6,11 +6,25 @@ use acta_core::rows::KeyRecord;
 use acta_core::store::{JobQuery, JobSpec};
 use acta_core::{JobId, Label, Result, State};
 
-use super::{Exported, obstacle};
+use super::{Cell, Exported, SheetRow, obstacle};
 use crate::ops::{BATCH, JobView, Queue};
+use crate::schema::Schema;
 
-/// A row, and the job that it was exported from.
-pub(super) type Row<'r> = (&'r JobSpec, Option<&'r Exported>);
+/// One job of a request.
+#[derive(Clone, Copy)]
+pub(super) struct Row<'r> {
+    pub(super) index: usize,
+    pub(super) job: &'r JobSpec,
+    /// The job that it was exported from.
+    pub(super) origin: Option<&'r Exported>,
+    pub(super) sheet: Option<&'r SheetRow>,
+}
+
+impl<'r> Row<'r> {
+    pub(super) fn cells(self) -> &'r [Cell] {
+        self.sheet.map_or(&[], |sheet| &sheet.cells)
+    }
+}
 
 /// What a queue holds for some rows.
 #[derive(Default)]
@@ -21,11 +35,20 @@ pub(super) struct Candidates {
     pub(super) owners: HashMap<Label, KeyRecord>,
     /// The jobs that a row might replace. Open failures have their payloads.
     pub(super) by_id: HashMap<JobId, JobView>,
+    pub(super) schema: Option<Schema>,
 }
 
 /// The deduplication key by which a row without an id is matched.
 pub(super) fn dedup_key(row: &JobSpec) -> Option<&Label> {
     row.dedup.as_ref().map(|dedup| &dedup.key).or(row.key.as_ref())
+}
+
+/// The keys from which a spreadsheet would have made the key of this row, by dropping leading zeros.
+pub(super) fn padded_keys(row: Row<'_>) -> impl Iterator<Item = Label> {
+    const MAX_ZEROS: usize = 10;
+    let is_number = |key: &&Label| key.as_str().parse::<u64>().is_ok() && !key.as_str().starts_with('0');
+    let key = row.job.key.as_ref().filter(|_| row.sheet.is_some() && row.origin.is_none()).filter(is_number);
+    key.into_iter().flat_map(|key| (1..=MAX_ZEROS).map(move |zeros| Label::trusted("0".repeat(zeros) + key.as_str())))
 }
 
 impl Queue {
@@ -35,8 +58,8 @@ impl Queue {
     }
 
     async fn existing_candidates(&self, rows: &[Row<'_>]) -> Result<Candidates> {
-        let by_key = self.jobs_by_key(rows.iter().filter_map(|(row, _)| row.key.as_ref())).await?;
-        let without_ids = || rows.iter().filter(|(_, origin)| origin.is_none()).map(|(row, _)| *row);
+        let mut by_key = self.jobs_by_key(rows.iter().filter_map(|row| row.job.key.as_ref())).await?;
+        let without_ids = || rows.iter().filter(|row| row.origin.is_none()).map(|row| row.job);
         let keys: Vec<Label> = without_ids().filter_map(dedup_key).cloned().collect();
         let records = self.ledger.store().key_records(self.namespace.clone(), keys.clone()).await?;
         let now = self.ledger.clock().now();
@@ -44,7 +67,7 @@ impl Queue {
         let owners: HashMap<_, _> =
             keys.into_iter().zip(records).filter_map(|(key, owner)| Some((key, owner.filter(is_taken)?))).collect();
 
-        let mut ids: Vec<&JobId> = rows.iter().filter_map(|(_, origin)| Some(&(*origin)?.id)).collect();
+        let mut ids: Vec<&JobId> = rows.iter().filter_map(|row| Some(&row.origin?.id)).collect();
         ids.extend(owners.values().filter(|owner| owner.expires_at.is_none()).map(|owner| &owner.id));
         for jobs in without_ids().filter_map(|row| by_key.get(row.key.as_ref()?)) {
             ids.extend(jobs.iter().find(|job| job.state() == State::Failed).map(JobView::id));
@@ -53,8 +76,17 @@ impl Queue {
         by_id.retain(|_, job| job.namespace == self.namespace);
         let failures: Vec<_> = by_id.values().filter(|job| obstacle(job).is_none()).map(JobView::id).collect();
         let failures = self.ledger.jobs().by_ids(&failures, true).await?;
+        // A spreadsheet may have respelt a row's key.
+        let keys = failures.values().filter_map(|job| job.job.identity.key.as_ref());
+        let mut unread: Vec<_> = keys.filter(|key| !by_key.contains_key(*key)).cloned().collect();
+        for row in rows.iter().filter(|row| row.job.key.as_ref().is_some_and(|key| !by_key.contains_key(key))) {
+            unread.extend(padded_keys(*row));
+        }
+        if !unread.is_empty() {
+            by_key.extend(self.jobs_by_key(unread.iter()).await?);
+        }
         by_id.extend(failures);
-        Ok(Candidates { by_key, owners, by_id })
+        Ok(Candidates { by_key, owners, by_id, schema: None })
     }
 
     /// Only a key that several jobs share costs a query of its own.

@@ -1,36 +1,165 @@
-//! Changes to a payload that a spreadsheet makes by accident.
+//! What a row changes in its job's payload. A spreadsheet's own changes are undone.
 
-use std::collections::BTreeMap;
+use acta_core::{Json, Label, Result};
+use indexmap::IndexMap;
+use serde::Serialize;
 
-use acta_core::Json;
+use super::candidates::Row;
+use crate::internal::spelling::{is_respelling, is_rounded};
+use crate::ops::JobView;
+use crate::schema::Schema;
 
-/// Suspicious changes in a new payload.
-pub(super) enum Doubt {
-    /// The change cannot have been intended, so the row is skipped.
-    Refusal(String),
-    Warnings(Vec<String>),
+/// The start of the warning about the values that a correction leaves as they were.
+pub const RESPELT: &str = "a cell that is only respelt keeps its value";
+
+/// The row of a table that a job was read from.
+#[derive(Clone, Debug)]
+pub struct SheetRow {
+    /// Its number in the file.
+    pub line: u64,
+    /// The cells that a spreadsheet may have respelt.
+    pub cells: Vec<Cell>,
 }
 
-pub(super) fn doubt(old: &Json, new: &Json) -> Doubt {
-    let members = |payload: &Json| serde_json::from_str::<BTreeMap<String, Json>>(payload.as_str()).unwrap_or_default();
-    let (old, new, mut warnings) = (members(old), members(new), Vec::new());
-    if !old.is_empty() && !old.keys().any(|name| new.contains_key(name)) {
-        return Doubt::Refusal("its payload has none of the job's members; check the columns".into());
+/// A member of a payload as the table has it.
+#[derive(Clone, Debug)]
+pub struct Cell {
+    /// The member's name. Empty if the cell is the whole payload.
+    pub member: String,
+    /// What the cell holds.
+    pub text: String,
+    /// Why the text is not a value of the member's type. That does not matter if the stored value is kept.
+    pub fault: Option<String>,
+}
+
+/// A value that differs between a job and the row that corrects it.
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct Change {
+    /// The row's index in the request.
+    pub index: usize,
+    /// The job's key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<Label>,
+    /// The member of the payload. Empty if the payload is not an object.
+    pub member: String,
+    /// The job's value as JSON text. Absent if the member is new.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before: Option<String>,
+    /// The row's value as JSON text. Absent if the member is removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// The cell only respells the job's value, which therefore stays.
+    pub kept: bool,
+}
+
+impl Change {
+    /// Whether it makes `1200` of `1.200`, as both a person and a German spreadsheet would.
+    fn loses_point(&self) -> bool {
+        let [was, is] = [&self.before, &self.after].map(|json| text_of(json.as_deref().unwrap_or_default()));
+        was.trim_end_matches('.').contains('.') && was.replace('.', "") == is
     }
-    for (name, before) in old.iter().filter(|(name, before)| new.get(*name) != Some(*before)) {
-        let (before, after) = (before.as_str(), new.get(name).map(Json::as_str));
-        let Some(after) = after else {
-            warnings.push(format!("the member {name:?} is removed"));
-            continue;
-        };
-        let (was, is) = (before.trim_matches('"'), after.trim_matches('"'));
-        if is.contains("E+") && is.parse::<f64>().is_ok() && was.parse::<f64>().is_ok() {
-            return Doubt::Refusal(format!("a spreadsheet has rounded {name:?}; write it in full, or use xlsx"));
+
+    /// Describes a change that may not be what the sender intends.
+    pub(super) fn warning(&self) -> Option<String> {
+        let (name, before) = (&self.member, self.before.as_ref()?);
+        let Some(after) = &self.after else { return Some(format!("the member {name:?} is removed")) };
+        let (was, is) = (text_of(before), text_of(after));
+        let what = if name.is_empty() {
+            return None;
         } else if !before.starts_with('"') && after.starts_with('"') && before != "null" {
-            warnings.push(format!("the member {name:?} becomes text"));
+            "becomes text"
         } else if !is.is_empty() && was != is && was.trim_start_matches('0') == is {
-            warnings.push(format!("the member {name:?} loses its leading zeros"));
-        }
+            "loses its leading zeros"
+        } else if separators(&was).zip(separators(&is)).is_some_and(|(was, is)| was != is) {
+            "gets another notation"
+        } else {
+            return None;
+        };
+        Some(format!("the member {name:?} {what}"))
     }
-    Doubt::Warnings(warnings)
+}
+
+/// The characters between the digits of a decimal number or a date.
+fn separators(text: &str) -> Option<String> {
+    let rest: String = text.trim_start_matches('-').chars().filter(|character| !character.is_ascii_digit()).collect();
+    (!rest.is_empty() && rest.chars().all(|character| ".,-/".contains(character))).then_some(rest)
+}
+
+/// A JSON value as a cell shows it.
+fn text_of(json: &str) -> String {
+    serde_json::from_str(json).unwrap_or_else(|_| json.into())
+}
+
+fn members(payload: &Json) -> Option<IndexMap<String, Json>> {
+    serde_json::from_str(payload.as_str()).ok()
+}
+
+/// A job's new payload, and how its row differs from the old one.
+pub(in crate::ops) struct Correction {
+    pub(super) payload: Json,
+    pub(in crate::ops) changes: Vec<Change>,
+}
+
+impl Correction {
+    /// Fails with a reason to skip the row if its changes cannot have been intended.
+    pub(super) fn new(job: &JobView, row: Row<'_>, schema: Option<&Schema>) -> Result<Self, String> {
+        let (old, new) = (members(job.payload()), members(&row.job.payload));
+        let is_shared = |name| new.as_ref().is_some_and(|new| new.contains_key::<String>(name));
+        if old.as_ref().is_some_and(|old| !old.is_empty() && !old.keys().any(is_shared)) {
+            return Err("its payload has none of the job's members; check the columns".into());
+        }
+        let is_object = new.is_some();
+        let whole = |payload: &Json| IndexMap::from([(String::new(), payload.clone())]);
+        let (old, mut new) =
+            (old.unwrap_or_else(|| whole(job.payload())), new.unwrap_or_else(|| whole(&row.job.payload)));
+        let change = |member: &String, after: Option<&Json>, kept| Change {
+            index: row.index,
+            key: job.job.identity.key.clone(),
+            member: member.clone(),
+            before: old.get(member).map(ToString::to_string),
+            after: after.map(ToString::to_string),
+            kept,
+        };
+        // A value that breaks the schema may need nothing but another spelling.
+        let wrong = schema.map(|schema| schema.wrong_members(job.payload())).unwrap_or_default();
+        let mut changes = Vec::new();
+        for (member, value) in new.iter_mut().filter(|(member, value)| old.get(*member) != Some(*value)) {
+            let cell = row.cells().iter().find(|cell| cell.member == *member && !wrong.contains(member));
+            let was = old.get(member).map(|before| text_of(before.as_str()));
+            let kept = was.as_ref().zip(cell).is_some_and(|(was, cell)| is_respelling(was, &cell.text));
+            // Only the schema or an edit of the report's types makes another type of a text.
+            let kept = kept && (value.as_str().starts_with('"') || !old[member].as_str().starts_with('"'));
+            changes.push(change(member, Some(value), kept));
+            if kept {
+                *value = old[member].clone();
+            } else if was.is_some_and(|was| was.parse::<f64>().is_ok()) && is_rounded(&text_of(value.as_str())) {
+                return Err(format!("a spreadsheet has rounded {member:?}; write it in full, or use xlsx"));
+            }
+        }
+        changes
+            .extend(old.keys().filter(|member| !new.contains_key(*member)).map(|member| change(member, None, false)));
+        if changes.iter().all(|change| change.kept)
+            && let Some(change) = changes.iter().find(|change| change.loses_point())
+        {
+            return Err(format!(
+                "{:?} has lost its decimal point, by an edit or by a spreadsheet, and nothing else has changed; take the \
+                 column as written, or restart the job as it is",
+                change.member
+            ));
+        }
+        let payload = if !changes.iter().any(|change| change.kept) {
+            row.job.payload.clone()
+        } else if is_object {
+            Json::new(serde_json::to_string(&new).unwrap_or_default()).map_err(|error| error.to_string())?
+        } else {
+            job.payload().clone()
+        };
+        Ok(Self { payload, changes })
+    }
+
+    pub(super) fn changes(&self, member: &str) -> bool {
+        self.changes.iter().any(|change| change.member == member && !change.kept)
+    }
 }

@@ -3,17 +3,20 @@
 mod candidates;
 mod changes;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use acta_core::policy::MAX_BYTES_PER_CALL;
-use acta_core::store::{Amendment, JobSpec, Restart};
+use acta_core::store::{Amendment, Restart};
 use acta_core::{Error, JobId, Label, Result, State, Timestamp};
 
 use super::adding::MAX_WARNINGS;
 use super::{AddOutcome, AddRequest, Added, BATCH, JobView, Queue};
+use crate::internal::spelling::is_respelling;
 use crate::internal::text::CountExt;
-use candidates::{Candidates, Row, dedup_key};
-use changes::{Doubt, doubt};
+use crate::schema::Schema;
+use candidates::{Candidates, Row, dedup_key, padded_keys};
+use changes::Correction;
+pub use changes::{Cell, Change, RESPELT, SheetRow};
 
 /// The most rows in one request.
 const MAX_ROWS: usize = 50_000;
@@ -48,7 +51,9 @@ pub(super) struct Target {
     id: JobId,
     fence: u64,
     failed_at: Option<Timestamp>,
-    warnings: Vec<String>,
+    /// The job's key, if the row has one.
+    key: Option<Label>,
+    pub(super) correction: Correction,
 }
 
 fn skipped(id: &JobId, state: Option<State>, why: impl Into<String>) -> Added {
@@ -72,57 +77,85 @@ fn is_rival(job: &JobView) -> bool {
 
 /// One line for each suspicious change, with the number of jobs that it affects.
 pub(super) fn warnings(fates: &[Fate]) -> Vec<String> {
-    let mut counts = BTreeMap::<_, u64>::new();
+    let (mut counts, mut respelt) = (BTreeMap::<_, u64>::new(), BTreeSet::new());
     for fate in fates {
-        if let Fate::Replaces(target) = fate {
-            target.warnings.iter().for_each(|warning| *counts.entry(warning).or_default() += 1);
+        let Fate::Replaces(target) = fate else { continue };
+        for change in &target.correction.changes {
+            if change.kept {
+                respelt.insert(format!("{:?}", change.member));
+            } else if let Some(warning) = change.warning() {
+                *counts.entry(warning).or_default() += 1;
+            }
         }
     }
-    counts.into_iter().take(MAX_WARNINGS).map(|(warning, count)| format!("{warning} in {}", count.of("item"))).collect()
+    let kept = (!respelt.is_empty()).then(|| format!("{RESPELT}, in {}", Vec::from_iter(respelt).join(", ")));
+    let others = counts.into_iter().map(|(warning, count)| format!("{warning} in {}", count.of("item")));
+    kept.into_iter().chain(others).take(MAX_WARNINGS).collect()
+}
+
+/// Refuses a row whose payload would have an unreadable cell, or would not fit the schema.
+fn check_values(row: Row<'_>, correction: Option<&Correction>, schema: Option<&Schema>) -> Result<()> {
+    let payload = correction.map_or(&row.job.payload, |correction| &correction.payload);
+    let mut used =
+        row.cells().iter().filter(|cell| correction.is_none_or(|correction| correction.changes(&cell.member)));
+    let fault = used.find_map(|cell| Some(format!("cannot be read: {}", cell.fault.as_ref()?)));
+    let Some(why) = fault.or_else(|| schema?.misfit(payload)) else { return Ok(()) };
+    let error = match (row.sheet, &row.job.key) {
+        (Some(sheet), Some(key)) => Error::invalid("row", key.as_str(), format!("in line {} {why}", sheet.line)),
+        (Some(sheet), None) => Error::invalid("payload", payload.as_str(), format!("in line {} {why}", sheet.line)),
+        (None, _) => Error::invalid("payload", payload.as_str(), why),
+    };
+    Err(error.at(row.index))
 }
 
 impl Candidates {
-    fn fate(&self, (row, origin): Row<'_>) -> Fate {
-        match origin {
+    fn fate(&self, row: Row<'_>) -> Fate {
+        match row.origin {
             Some(origin) => self.fate_by_id(row, origin),
             None => self.fate_by_key(row),
         }
     }
 
-    fn with_key_of(&self, row: &JobSpec) -> &[JobView] {
-        row.key.as_ref().and_then(|key| self.by_key.get(key)).map_or(&[], Vec::as_slice)
+    fn with_key(&self, key: Option<&Label>) -> &[JobView] {
+        key.and_then(|key| self.by_key.get(key)).map_or(&[], Vec::as_slice)
     }
 
     /// A row that names a job is never added, because that job may have succeeded and been pruned since.
-    fn fate_by_id(&self, row: &JobSpec, Exported { id, finished_at }: &Exported) -> Fate {
+    fn fate_by_id(&self, row: Row<'_>, Exported { id, finished_at }: &Exported) -> Fate {
         let skip = |state, why: &str| Fate::Skipped(skipped(id, state, why));
         let Some(job) = self.by_id.get(id) else {
             return skip(None, "the queue has no job with its id; clear the id to add it as new");
         };
         let (state, job_state) = (Some(job.state()), &job.job.standing);
-        if row.key.is_some() && row.key != job.job.identity.key {
+        let key = row.job.key.as_ref().and(job.job.identity.key.as_ref());
+        let is_own = |given: &Label| {
+            key.is_some_and(|key| key == given || (row.sheet.is_some() && is_respelling(key.as_str(), given.as_str())))
+        };
+        if !row.job.key.as_ref().is_none_or(is_own) {
             let why = "its key is not that of the job with its id; restore the key, or clear the id to match by key";
             return skip(None, why);
         } else if let Some(obstacle) = obstacle(job) {
             return skip(state, &format!("its job {obstacle}"));
         } else if finished_at.is_some() && *finished_at != job_state.finished_at {
             return skip(state, "its job has run again since the export; export it again, or clear finishedAt");
-        } else if let Some(obstacle) = self.with_key_of(row).iter().filter(|other| is_rival(other)).find_map(obstacle) {
+        } else if let Some(obstacle) = self.with_key(key).iter().filter(|other| is_rival(other)).find_map(obstacle) {
             return skip(state, &format!("another job with its key {obstacle}; clear the key to restart it anyway"));
         }
-        match doubt(job.payload(), &row.payload) {
-            Doubt::Refusal(why) => skip(state, &why),
-            Doubt::Warnings(warnings) => Fate::Replaces(Target {
+        match Correction::new(job, row, self.schema.as_ref()) {
+            Err(why) => skip(state, &why),
+            Ok(correction) => Fate::Replaces(Target {
                 id: id.clone(),
                 fence: job_state.fence,
                 failed_at: job_state.finished_at,
-                warnings,
+                key: key.cloned(),
+                correction,
             }),
         }
     }
 
-    fn fate_by_key(&self, row: &JobSpec) -> Fate {
-        let (rivals, cancelled): (Vec<_>, Vec<_>) = self.with_key_of(row).iter().partition(|job| is_rival(job));
+    fn fate_by_key(&self, row: Row<'_>) -> Fate {
+        let (rivals, cancelled): (Vec<_>, Vec<_>) =
+            self.with_key(row.job.key.as_ref()).iter().partition(|job| is_rival(job));
         let settled = rivals.iter().find(|job| obstacle(job).is_some());
         match (settled, &rivals[..], cancelled.first()) {
             (Some(job), ..) | (None, [job], _) | (None, [], Some(job)) => match obstacle(job) {
@@ -138,9 +171,12 @@ impl Candidates {
     }
 
     /// Matches a row by its deduplication key, which may have outlived its job.
-    fn fate_by_owner(&self, row: &JobSpec) -> Fate {
-        match dedup_key(row).and_then(|key| self.owners.get(key)) {
-            None => Fate::New,
+    fn fate_by_owner(&self, row: Row<'_>) -> Fate {
+        match dedup_key(row.job).and_then(|key| self.owners.get(key)) {
+            None => padded_keys(row).find_map(|key| self.with_key(Some(&key)).first()).map_or(Fate::New, |job| {
+                let why = "a job has its key with leading zeros; restore them, or correct it through a report";
+                Fate::Skipped(skipped(job.id(), Some(job.state()), why))
+            }),
             Some(owner) if owner.expires_at.is_none() => self.fate_by_id(row, &Exported::new(owner.id.clone(), None)),
             Some(owner) => Fate::Skipped(skipped(&owner.id, Some(owner.state), "its job has finished and was pruned")),
         }
@@ -149,15 +185,20 @@ impl Candidates {
 
 impl Queue {
     /// Decides whether each job of a request is added, replaces a failed job or is skipped.
-    pub(super) async fn fates(&self, AddRequest { jobs, origins, .. }: &AddRequest) -> Result<Vec<Fate>> {
+    pub(super) async fn fates(&self, AddRequest { jobs, origins, file, .. }: &AddRequest) -> Result<Vec<Fate>> {
         let Some(origins) = origins else { return Ok(jobs.iter().map(|_| Fate::New).collect()) };
         if jobs.len() > MAX_ROWS {
             let why = format!("is more than the {MAX_ROWS} that can replace failed ones at once; split the file");
             return Err(Error::invalid("number of items", &jobs.len().to_string(), why));
         }
-        let rows: Vec<_> =
-            jobs.iter().enumerate().map(|(index, job)| (job, origins.get(index).and_then(Option::as_ref))).collect();
-        for (index, (job, origin)) in rows.iter().enumerate() {
+        let row = |(index, job): (usize, _)| Row {
+            index,
+            job,
+            origin: origins.get(index).and_then(Option::as_ref),
+            sheet: file.as_ref().and_then(|file| file.rows.get(index)),
+        };
+        let rows: Vec<_> = jobs.iter().enumerate().map(row).collect();
+        for &Row { index, job, origin, .. } in &rows {
             job.check(self.namespace.family(), None).map_err(|error| error.at(index))?;
             if origin.is_none() && job.key.is_none() && job.dedup.is_none() {
                 return Err(
@@ -166,21 +207,25 @@ impl Queue {
             }
         }
         let (mut fates, mut ids, mut keys) = (Vec::with_capacity(rows.len()), HashSet::new(), HashSet::new());
+        let (_, schema) = self.ledger.policy(&self.namespace).await?;
         for some in rows.chunks(ROWS_PER_READ) {
-            let candidates = self.candidates(some).await?;
+            let candidates = Candidates { schema: schema.clone(), ..self.candidates(some).await? };
             fates.extend(some.iter().map(|row| candidates.fate(*row)));
         }
-        for (index, (fate, job)) in fates.iter_mut().zip(jobs).enumerate() {
-            let mut repeated_key = || job.key.as_ref().filter(|key| !keys.insert(key.as_str()));
+        for (fate, row) in fates.iter_mut().zip(rows) {
+            let mut repeated = |key: &Option<Label>| key.clone().filter(|key| !keys.insert(key.clone()));
             match fate {
-                Fate::Replaces(Target { id, .. }) if repeated_key().is_some() || !ids.insert(id.to_string()) => {
+                Fate::Replaces(Target { id, key, .. }) if repeated(key).is_some() || !ids.insert(id.to_string()) => {
                     *fate = Fate::Skipped(skipped(id, None, "an earlier row has its key or id"));
                 }
                 Fate::New => {
-                    let repeated = |key: &Label| Error::invalid("key", key.as_str(), "is in an earlier row too");
-                    repeated_key().map_or(Ok(()), |key| Err(repeated(key).at(index)))?;
+                    if let Some(key) = repeated(&row.job.key) {
+                        return Err(Error::invalid("key", key.as_str(), "is in an earlier row too").at(row.index));
+                    }
+                    check_values(row, None, schema.as_ref())?;
                 }
-                _ => {}
+                Fate::Replaces(target) => check_values(row, Some(&target.correction), schema.as_ref())?,
+                Fate::Skipped(_) => {}
             }
         }
         Ok(fates)
@@ -213,7 +258,9 @@ impl Queue {
                     let why = "its job has run again since this request was first sent";
                     items.push((index, skipped(&id, Some(State::Failed), why)));
                 }
-                Fate::Replaces(Target { id, fence, .. }) => corrections.push((index, id, job.payload, fence)),
+                Fate::Replaces(Target { id, fence, correction, .. }) => {
+                    corrections.push((index, id, correction.payload, fence));
+                }
                 Fate::Skipped(item) => items.push((index, item)),
             }
         }
@@ -243,7 +290,8 @@ impl Queue {
         warnings.extend(self.ledger.jobs().retry_hint(&restarted).await);
         if !new.is_empty() {
             let (indexes, jobs): (Vec<_>, _) = new.into_iter().unzip();
-            let added = self.add_new(AddRequest { jobs, origins: None, key_and_digest: request.key_and_digest }).await;
+            let added =
+                self.add_new(AddRequest { key_and_digest: request.key_and_digest, ..AddRequest::new(jobs) }).await;
             let added = added.map_err(|error| match error {
                 Error::At { index, source } => source.at(indexes[index]),
                 error => error,
@@ -252,6 +300,6 @@ impl Queue {
             warnings.extend(added.warnings);
         }
         items.sort_by_key(|(index, _)| *index);
-        Ok(AddOutcome { items: items.into_iter().map(|(_, item)| item).collect(), warnings })
+        Ok(AddOutcome { items: items.into_iter().map(|(_, item)| item).collect(), warnings, import: None })
     }
 }

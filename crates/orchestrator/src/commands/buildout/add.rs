@@ -6,7 +6,8 @@ use std::io::{IsTerminal, Read};
 use std::path::Path;
 use std::time::Duration;
 
-use acta::ops::{AddRequest, Added, ImportMapping, JobSpec};
+use acta::internal::Schema;
+use acta::ops::{AddRequest, Added, Change, ImportMapping, JobSpec};
 use acta_core::{Error, Namespace};
 use acta_ops::import::{self, Format, Imported, Options, Syntax};
 use acta_ops::items::{NewItem, Preview};
@@ -28,16 +29,16 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     if args.replace_failed && args.payload.is_none() && args.from.is_none() {
         return Err(CliError::new(Exit::Usage, "--replace-failed requires --from or --payload").into());
     }
-    let remembered = match remembered(settings, &namespace, args).await {
+    let (remembered, schema) = match reading_rules(settings, &namespace, args).await {
         Err(error) if args.import.remembered => return Err(error),
-        // Here the mapping only serves a warning. If the ledger is needed later, the error recurs then.
-        mapping => mapping.unwrap_or_default(),
+        // A dry run works without the ledger. Otherwise the error recurs, or the add checks the schema.
+        rules => rules.unwrap_or_default(),
     };
     let (mut imported, mapping) = match &args.from {
         None => {
             (Imported { jobs: vec![flags.into_job(settings.now())?], ..Imported::default() }, ImportMapping::default())
         }
-        Some(path) => read(settings, printer, path, args, flags, remembered.as_ref())?,
+        Some(path) => read(settings, printer, path, args, flags, remembered.as_ref(), schema)?,
     };
     let (count, source) = (imported.jobs.len(), args.from.as_ref().map(|path| path.display().to_string()));
     if count == 0 {
@@ -46,9 +47,16 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     }
     if args.dry_run {
         imported.jobs.iter().try_for_each(|job| job.check(namespace.family(), None))?;
-        preview(printer, &imported.jobs)?;
+        // The values of a correction are not final before they are compared with the jobs.
+        if imported.origins.is_empty() || imported.rows.is_empty() || printer.is_json() {
+            preview(printer, &imported.jobs)?;
+        } else {
+            printer.complain("dry run: nothing was changed");
+        }
         match print_outcome(settings, printer, &namespace, &imported.request(args.replace_failed)).await {
-            Err(error) if args.replace_failed => return Err(with_location(error.downcast()?, source.as_deref())),
+            Err(error) if args.replace_failed || matches!(error.downcast_ref(), Some(Error::At { .. })) => {
+                return Err(with_location(error.downcast()?, source.as_deref()));
+            }
             Err(error) => printer.complain(&format!("warning: existing keys were not checked: {error}")),
             Ok(()) => {}
         }
@@ -69,21 +77,32 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     if args.import.remember {
         added.warnings.extend(imported.remember(&queue, &mapping).await);
     }
-    for warning in added.warnings {
-        printer.complain(&format!("warning: {warning}"));
+    print_warnings(printer, added.warnings);
+    if let Some(import) = added.import {
+        if let Some(name) = import.job_name.filter(|_| import.added > 0) {
+            printer.complain(&format!("the new items have the job name {name}"));
+        }
+        printer.complain(&format!("to follow it: orchestrator imports show {}", import.id));
     }
     Ok(Exit::Done)
 }
 
-/// The mapping that the queue remembers, if a file is read.
-async fn remembered(settings: &Settings, queue: &Namespace, args: &AddArgs) -> Result<Option<ImportMapping>> {
-    let mapping =
-        if args.from.is_some() { settings.open_quietly().await?.queue_at(queue).mapping().await? } else { None };
+/// The mapping that the queue remembers and its schema, if a file is read.
+async fn reading_rules(
+    settings: &Settings,
+    queue: &Namespace,
+    args: &AddArgs,
+) -> Result<(Option<ImportMapping>, Option<Schema>)> {
+    if args.from.is_none() {
+        return Ok((None, None));
+    }
+    let handle = settings.open_quietly().await?.queue_at(queue);
+    let mapping = handle.mapping().await?;
     if args.import.remembered && mapping.is_none() {
         let missing = CliError::new(Exit::Usage, format!("{} remembers no import options", queue.path()));
         return Err(missing.hint("give the options once, with --remember").into());
     }
-    Ok(mapping)
+    Ok((mapping, handle.schema().await?))
 }
 
 async fn print_outcome(settings: &Settings, printer: &Printer, queue: &Namespace, request: &AddRequest) -> Result<()> {
@@ -92,8 +111,29 @@ async fn print_outcome(settings: &Settings, printer: &Printer, queue: &Namespace
     for skip in outcome.skip_reasons {
         print_skip(printer, skip.count, skip.index, &skip.reason);
     }
-    outcome.warnings.iter().for_each(|warning| printer.complain(&format!("warning: {warning}")));
+    if let Some(name) = outcome.job_name {
+        printer.complain(&format!("new items get the job name {name}"));
+    }
+    outcome.changes.iter().for_each(|change| printer.complain(&describe_change(change)));
+    print_warnings(printer, outcome.warnings);
     Ok(())
+}
+
+fn describe_change(Change { index, key, member, before, after, kept, .. }: &Change) -> String {
+    let item = key.as_ref().map_or_else(|| format!("item {}", index + 1), ToString::to_string);
+    let member = if member.is_empty() { "the payload" } else { member };
+    let [before, after] = [before, after].map(|value| value.as_deref().unwrap_or("none"));
+    if *kept {
+        format!("{item}: {member} stays {before}, which the file respells as {after}")
+    } else {
+        format!("{item}: {member} changes from {before} to {after}")
+    }
+}
+
+fn print_warnings(printer: &Printer, warnings: Vec<String>) {
+    for warning in warnings {
+        printer.complain(&format!("warning: {}", import::with_advice(warning, Syntax::Flags)));
+    }
 }
 
 fn print_skip(printer: &Printer, count: usize, index: usize, reason: &str) {
@@ -161,6 +201,7 @@ fn read(
     args: &AddArgs,
     defaults: NewItem,
     remembered: Option<&ImportMapping>,
+    schema: Option<Schema>,
 ) -> Result<(Imported, ImportMapping)> {
     let is_stdin = path == Path::new("-");
     let name = if is_stdin { "standard input".into() } else { path.display().to_string() };
@@ -198,6 +239,11 @@ fn read(
         keep,
         date_format,
         timezone,
+        decimal_mark: args.import.decimal_mark.clone(),
+        skips_totals: args.import.skip_totals,
+        replaces_failed: args.replace_failed,
+        as_written: args.import.as_written.clone(),
+        schema,
         defaults,
         syntax: Syntax::Flags,
     };
@@ -207,8 +253,16 @@ fn read(
     let queue = args.queue.the_namespace()?;
     let imported = import::read(&mut bar.wrap_read(input), &options, queue.family(), settings.now());
     bar.finish_and_clear();
-    let mut imported = imported.map_err(|error| refused(&error))?;
+    let mut imported = imported.map_err(|error| {
+        let text = error.to_string();
+        let (earlier, last) = text.rsplit_once('\n').unwrap_or(("", &text));
+        earlier.lines().for_each(|fault| printer.complain(&format!("error: {name}: {fault}")));
+        refused(&last)
+    })?;
     imported.check_intent(&queue, args.replace_failed, remembered, Syntax::Flags).map_err(|error| refused(&error))?;
+    // JSON on a pipe comes from a program, and is not worth a record.
+    let own_name = path.file_name().filter(|_| !is_stdin).map(|name| name.to_string_lossy().into());
+    imported.file_name = own_name.or_else(|| (format != Format::Jsonl).then(|| name.clone()));
     imported.notes.iter().for_each(|note| printer.complain(note));
     imported.warnings.iter().for_each(|warning| printer.complain(&format!("warning: {warning}")));
     Ok((imported, options.mapping()))

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 /// Bounds the ledger of a demo that is left running.
 const RETENTION: Option<Duration> = Some(Duration::from_hours(3));
-const CUSTOMERS: [&str; 6] = ["bakery", "bookshop", "brewery", "florist", "garage", "pharmacy"];
+pub(super) const CUSTOMERS: [&str; 6] = ["bakery", "bookshop", "brewery", "florist", "garage", "pharmacy"];
 /// An invoice of this amount waits for [`APPROVAL_SIGNAL`].
 pub(super) const APPROVAL_CENTS: u64 = 2_500_000;
 pub(super) const APPROVAL_SIGNAL: &str = "approved";

@@ -2,6 +2,7 @@
 
 mod history;
 mod jobs;
+mod month_end;
 mod shop;
 mod workload;
 

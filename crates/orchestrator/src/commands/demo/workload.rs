@@ -9,6 +9,7 @@ use futures_util::TryFutureExt;
 use futures_util::future::try_join_all;
 
 use super::jobs::{Invoice, Report, Shipment, scatter, work};
+use super::month_end;
 use super::shop::Shop;
 
 /// Runs until it fails or is dropped. Nothing needs a graceful end, because the ledger is deleted.
@@ -20,6 +21,7 @@ pub(super) async fn run(ledger: &Ledger, shop: Shop, first_number: u64) -> Resul
         invoice_worker(ledger).named("billing-2"),
         simple_worker::<Shipment>(ledger, "printing the shipping label").named("warehouse"),
         simple_worker::<Report>(ledger, "adding up the sales").named("reporting"),
+        month_end::worker(ledger).named("month-end"),
     ];
     let workers = workers.map(|worker| worker.concurrency(2).heartbeat(Duration::from_secs(3)).run(pending()));
     let scheduler = Scheduler::new(ledger)
@@ -28,6 +30,7 @@ pub(super) async fn run(ledger: &Ledger, shop: Shop, first_number: u64) -> Resul
     tokio::try_join!(
         try_join_all(workers).err_into(),
         scheduler.run(pending()).err_into(),
+        month_end::start(ledger),
         produce(ledger, shop, first_number)
     )?;
     Ok(())

@@ -1,4 +1,4 @@
-//! Watches the alerts for the webhooks, and delivers their events as jobs.
+//! Watches the alerts and the imports, and delivers their events as jobs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,30 +12,30 @@ use acta_ops::outbox::OutboxStatus;
 use acta_store::internal::health::Health;
 use tokio::time::{Instant, sleep};
 
-use super::webhook::Webhook;
+use super::recipient::Recipient;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// On a large ledger, the pause is this many times as long as the evaluation.
 const REST_FACTOR: u32 = 20;
-const DELIVERIES_PER_WEBHOOK: usize = 2;
+const DELIVERIES_PER_RECIPIENT: usize = 2;
 
-pub(super) async fn watch(ledger: Ledger, webhooks: Vec<Arc<Webhook>>, outboxes: BTreeMap<Name, Arc<dyn Source>>) {
+pub(super) async fn watch(ledger: Ledger, recipients: Vec<Arc<Recipient>>, outboxes: BTreeMap<Name, Arc<dyn Source>>) {
     let mut health = Health::new("watching the alerts");
     loop {
         let start = Instant::now();
-        health.observe(evaluate(&ledger, &webhooks, &outboxes).await);
+        health.observe(evaluate(&ledger, &recipients, &outboxes).await);
         sleep((start.elapsed() * REST_FACTOR).clamp(INTERVAL, INTERVAL * 6)).await;
     }
 }
 
 async fn evaluate(
     ledger: &Ledger,
-    webhooks: &[Arc<Webhook>],
+    recipients: &[Arc<Recipient>],
     outboxes: &BTreeMap<Name, Arc<dyn Source>>,
 ) -> Result<()> {
     let mut rounds = Vec::new();
-    for webhook in webhooks {
-        rounds.push(Round::begin(ledger, &webhook.subscription).await);
+    for recipient in recipients {
+        rounds.push(Round::begin(ledger, &recipient.subscription).await);
     }
     let (mut alerts, mut readable) = (ledger.alerts().await?, Vec::new());
     for (name, source) in outboxes {
@@ -43,23 +43,31 @@ async fn evaluate(
         alerts.extend(status.alerts());
         readable.extend(status.error.is_none().then_some(name.as_str()));
     }
-    // One webhook's error does not hold up the others.
+    let follows_imports = recipients.iter().any(|recipient| recipient.subscription.imports);
+    let imports = if follows_imports { ledger.imports().list(None, usize::MAX).await } else { Ok(Vec::new()) };
+    // One recipient's error does not hold up the others.
     let mut result = Ok(());
-    for (round, webhook) in rounds.into_iter().zip(webhooks) {
-        result = result
-            .and(async { round?.finish(ledger, &alerts, &readable, |id, body| webhook.seal(id, body)).await }.await);
+    for (round, recipient) in rounds.into_iter().zip(recipients) {
+        result = result.and(
+            async {
+                round?
+                    .finish(ledger, &alerts, &readable, imports.as_deref().ok(), |id, body| recipient.seal(id, body))
+                    .await
+            }
+            .await,
+        );
     }
-    result
+    result.and(imports.map(drop))
 }
 
-pub(super) fn deliverer(ledger: &Ledger, webhooks: &[Arc<Webhook>]) -> Result<Worker> {
+pub(super) fn deliverer(ledger: &Ledger, recipients: &[Arc<Recipient>]) -> Result<Worker> {
     let mut worker =
-        Worker::new(ledger, &notifications::queue().path()).concurrency(DELIVERIES_PER_WEBHOOK * webhooks.len());
-    for webhook in webhooks.iter().cloned() {
-        let mut definition = Definition::new(webhook.subscription.job_name()?);
+        Worker::new(ledger, &notifications::queue().path()).concurrency(DELIVERIES_PER_RECIPIENT * recipients.len());
+    for recipient in recipients.iter().cloned() {
+        let mut definition = Definition::new(recipient.subscription.job_name()?);
         // Short, so that another server soon takes over from one that was killed.
         definition.lease = Some(acta_core::Span::from_millis(30_000));
-        worker = worker.handle_raw(definition, move |context| Arc::clone(&webhook).deliver(context));
+        worker = worker.handle_raw(definition, move |context| Arc::clone(&recipient).deliver(context));
     }
     Ok(worker)
 }

@@ -1,4 +1,4 @@
-//! `serve`: the API, the scheduler, local robots, drains, relays, webhooks and maintenance in one process.
+//! `serve`: the API, the scheduler, local robots, drains, relays, notifications and maintenance in one process.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use acta_server::Server;
 use acta_store::internal::health::Health;
 use anyhow::Result;
 use futures_util::TryFutureExt;
+use futures_util::future::try_join_all;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -32,7 +33,9 @@ use crate::settings::Settings;
 
 mod alerting;
 mod certificates;
+mod email;
 mod listener;
+mod recipient;
 mod stalls;
 mod webhook;
 
@@ -42,7 +45,7 @@ const LATENCY_BUCKETS: [f64; 8] = [0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 5.0, 30.
 pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeArgs) -> Result<Exit> {
     let has_jobdefs = !args.jobdefs.is_empty() || settings.jobdefs().is_dir();
     let files = if has_jobdefs { jobdefs::all(settings, &args.jobdefs)? } else { Vec::new() };
-    let webhooks = webhook::Webhook::all(&settings.webhooks)?;
+    let recipients = recipient::Recipient::all(settings)?;
     let (outboxes, mut interrupts) = (outboxes(settings, &args.outbox)?, Interrupts::listen()?);
     if args.migrate {
         tokio::select! {
@@ -82,11 +85,12 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     if !args.no_scheduler {
         tasks.spawn(scheduler.run(stopped()).err_into());
     }
-    if !webhooks.is_empty() {
-        tasks.spawn(alerting::deliverer(&ledger, &webhooks)?.grace(grace).run(stopped()).err_into());
+    if !recipients.is_empty() {
+        let recipients = try_join_all(recipients.into_iter().map(|recipient| recipient.with_secret(&ledger))).await?;
+        tasks.spawn(alerting::deliverer(&ledger, &recipients)?.grace(grace).run(stopped()).err_into());
         tokio::spawn(stop.clone().run_until_cancelled_owned(alerting::watch(
             ledger.clone(),
-            webhooks,
+            recipients,
             outboxes.clone(),
         )));
     }
@@ -99,6 +103,7 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     jobdefs.sort_by_key(Jobdef::home);
     for of_queue in jobdefs.chunk_by(|one, other| one.home() == other.home()).filter(|_| args.robots > 0) {
         let worker = worker::local(&ledger, of_queue[0].home(), of_queue.to_vec())?;
+        let worker = worker::with_unnamed(worker, &ledger.queue_at(&of_queue[0].home()), printer, of_queue).await;
         tasks.spawn(worker.concurrency(args.robots.into()).grace(grace).run(stopped()).err_into());
     }
     jobdefs.retain(|jobdef| !jobdef.handles_failures());

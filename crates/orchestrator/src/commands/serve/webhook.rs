@@ -1,57 +1,35 @@
 //! One webhook: its secret, and requests signed as the Standard Webhooks specification describes.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use acta::Context;
 use acta::internal::notifications::{Delivery, Subscription};
 use acta_core::Span;
 use acta_core::job::FailureKind;
-use acta_core::store::{Failure, Outcome};
-use anyhow::Result;
+use acta_core::store::Failure;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use hmac::{Hmac, KeyInit as _, Mac as _};
+use hmac::{Hmac, KeyInit as _};
 use percent_encoding::percent_decode_str;
-use sha2::Sha256;
 use ureq::Agent;
 use ureq::http::{HeaderMap, HeaderName, Uri};
 
-use crate::exit::{CliError, Exit};
+use super::recipient::{Channel, DELAY, Key, Recipient, TIMEOUT, failure, sign, variable};
 use crate::settings::{WebhookFormat, WebhookSettings, with_home};
 
-const TIMEOUT: Duration = Duration::from_secs(15);
-const DELAY_MS: i64 = 30_000;
 const MIN_SECRET_BYTES: usize = 24;
 const MAX_RETRY_AFTER_S: i64 = 3_600;
 const CHAT_HOSTS: [&str; 2] = ["chat.googleapis.com", "hooks.slack.com"];
 
 /// A configured webhook. Its URL may be a secret too, so it never appears in a message or in the ledger.
 pub(super) struct Webhook {
-    pub(super) subscription: Subscription,
     url: Uri,
     headers: HeaderMap,
     is_chat: bool,
     /// The signing keys. There are several while the secret is being rotated.
-    keys: Vec<Hmac<Sha256>>,
+    keys: Vec<Key>,
     agent: Agent,
 }
 
 impl Webhook {
-    pub(super) fn all(settings: &[WebhookSettings]) -> Result<Vec<Arc<Self>>> {
-        let mut webhooks: Vec<Arc<Self>> = Vec::new();
-        for one in settings {
-            let is_repeated =
-                webhooks.iter().any(|other| other.subscription.name.as_str().eq_ignore_ascii_case(one.name.as_str()));
-            let webhook =
-                if is_repeated { Err("two webhooks have this name; rename one".into()) } else { Self::new(one) };
-            let refused = |why| CliError::new(Exit::Usage, format!("orchestrator.toml: webhook {}: {why}", one.name));
-            webhooks.push(Arc::new(webhook.map_err(refused)?));
-        }
-        Ok(webhooks)
-    }
-
-    fn new(settings: &WebhookSettings) -> Result<Self, String> {
+    pub(super) fn recipient(settings: &WebhookSettings) -> Result<Recipient, String> {
         let is_complete = |url: &Uri| {
             matches!(url.scheme_str(), Some("http" | "https")) && url.host().is_some_and(|host| !host.is_empty())
         };
@@ -70,50 +48,27 @@ impl Webhook {
             keys.ok_or("the secret must be whsec_ and at least 24 bytes in Base64, as from `openssl rand -base64 32`")?;
         let subscription = Subscription {
             name: settings.name.clone(),
-            kinds: settings.alerts.clone(),
-            delay: settings.delay.unwrap_or(Span::from_millis(DELAY_MS)),
+            kinds: Some(settings.alerts.clone()).filter(|kinds| !kinds.is_empty()),
+            imports: settings.imports,
+            queues: settings.queues.clone(),
+            delay: settings.delay.unwrap_or(DELAY),
         };
-        subscription.job_name().map_err(|error| error.to_string())?;
         let ca_file = settings.ca_file.as_deref().map(with_home);
         let agent = crate::http::agent(&url, ca_file.as_deref(), TIMEOUT).map_err(|error| error.to_string())?;
         let is_chat_host = url.host().is_some_and(|host| CHAT_HOSTS.iter().any(|chat| host.eq_ignore_ascii_case(chat)));
         let is_chat = settings.format.map_or(is_chat_host, |format| format == WebhookFormat::Chat);
-        Ok(Self { subscription, headers: headers(settings, &url)?, is_chat, url, keys, agent })
-    }
-
-    /// Proves that a server with one of the secrets wrote an event. Signatures start with the id, so a seal is not one.
-    pub(super) fn seal(&self, id: &str, body: &str) -> String {
-        self.keys.iter().map(|key| sign(key, &sealed(id, body))).collect::<Vec<_>>().join(" ")
-    }
-
-    fn is_sealed(&self, Delivery { id, body, seal }: &Delivery) -> bool {
-        let text = sealed(id, body.as_str());
-        let mut seals = seal.split(' ').filter_map(|seal| BASE64_STANDARD.decode(seal).ok());
-        seals.any(|seal| self.keys.iter().any(|key| key.clone().chain_update(&text).verify_slice(&seal).is_ok()))
+        let webhook = Self { headers: headers(settings, &url)?, is_chat, url, keys: keys.clone(), agent };
+        Ok(Recipient { subscription, keys, channel: Box::new(webhook) })
     }
 
     fn signature(&self, id: &str, seconds: i64, body: &str) -> String {
         let content = format!("{id}.{seconds}.{body}");
         self.keys.iter().map(|key| format!("v1,{}", sign(key, &content))).collect::<Vec<_>>().join(" ")
     }
+}
 
-    pub(super) async fn deliver(self: Arc<Self>, context: Context) -> Outcome {
-        let delivery = serde_json::from_str(context.job().identity.payload.as_str())
-            .ok()
-            .filter(|delivery| self.is_sealed(delivery));
-        let Some(delivery) = delivery else {
-            let why = "no server with this webhook's secret wrote this event; if the secret was replaced, list the old one too";
-            tracing::warn!(webhook = %self.subscription.name, error = why, "an alert was not delivered");
-            return Outcome::Failed(failure(FailureKind::Business, "unsealed", why.into()));
-        };
-        let seconds = context.now().as_millis() / 1_000;
-        match tokio::task::spawn_blocking(move || self.post(&delivery, seconds)).await {
-            Ok(outcome) => outcome,
-            Err(error) => Outcome::Failed(failure(FailureKind::System, "panic", error.to_string())),
-        }
-    }
-
-    fn post(&self, Delivery { id, body, .. }: &Delivery, seconds: i64) -> Outcome {
+impl Channel for Webhook {
+    fn send(&self, Delivery { id, body, .. }: &Delivery, seconds: i64) -> Result<(), Failure> {
         let body = match serde_json::from_str::<serde_json::Value>(body.as_str()) {
             Ok(event) if self.is_chat => serde_json::json!({ "text": event["text"] }).to_string(),
             _ => body.as_str().to_owned(),
@@ -127,7 +82,7 @@ impl Webhook {
             .header("webhook-signature", self.signature(id, seconds, body.as_str()));
         let request = self.headers.iter().fold(request, |request, (name, value)| request.header(name, value));
         let failure = match request.send(body.as_str()) {
-            Ok(response) if response.status().is_success() => return Outcome::Succeeded(None),
+            Ok(response) if response.status().is_success() => return Ok(()),
             Ok(response) => {
                 let status = response.status();
                 let hint = match status.as_u16() {
@@ -153,17 +108,8 @@ impl Webhook {
                 failure(FailureKind::System, "unreachable", error.to_string().replace(&self.url.to_string(), "the URL"))
             }
         };
-        tracing::warn!(webhook = %self.subscription.name, error = failure.message, "an alert was not delivered");
-        Outcome::Failed(failure)
+        Err(failure)
     }
-}
-
-/// The value of the environment variable that a setting names.
-fn variable(name: &str, setting: &str) -> Result<String, String> {
-    // A secret may have been pasted here by mistake.
-    let is_name = name.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_');
-    let shown = if is_name { name.into() } else { format!("that {setting} names") };
-    std::env::var(name).map_err(|_| format!("the environment variable {shown} is not set"))
 }
 
 /// The configured headers. Unless they include `Authorization`, the URL's user and password provide it.
@@ -188,16 +134,4 @@ fn headers(settings: &WebhookSettings, url: &Uri) -> Result<HeaderMap, String> {
         headers.insert(name, value);
     }
     Ok(headers)
-}
-
-fn sealed(id: &str, body: &str) -> String {
-    format!("\0seal\0{id}\0{body}")
-}
-
-fn sign(key: &Hmac<Sha256>, text: &str) -> String {
-    BASE64_STANDARD.encode(key.clone().chain_update(text).finalize().into_bytes())
-}
-
-fn failure(kind: FailureKind, code: &str, message: String) -> Failure {
-    Failure { code: Some(code.into()), ..Failure::new(kind, message) }
 }

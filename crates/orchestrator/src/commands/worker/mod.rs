@@ -10,6 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use acta::ops::Queue;
 use acta::{Context, HealthProbe, Ledger, Worker};
 use acta_core::Namespace;
 use anyhow::Result;
@@ -60,7 +61,10 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
         .poll(args.poll.to_std())
         .on_note(move |note| drop(news.send(Notice::Note(note.clone()))));
     let worker = if args.once { worker.until_idle() } else { worker };
-    let worker = probe.iter().fold(worker, Worker::health);
+    let mut worker = probe.iter().fold(worker, Worker::health);
+    for (namespace, jobdefs) in &queues {
+        worker = with_unnamed(worker, &ledger.queue_at(namespace), printer, jobdefs).await;
+    }
     let (shut_down, shutting_down) = oneshot::channel();
     let mut running = pin!(worker.run(async { drop(shutting_down.await) }));
     let mut reporter = Reporter::new(printer, Arc::clone(settings.clock()));
@@ -145,6 +149,23 @@ async fn register(
         }
     }
     Ok(())
+}
+
+/// Lets the queue's only jobdef run the rows that were imported before any worker could give them its name.
+pub(super) async fn with_unnamed(worker: Worker, queue: &Queue, printer: &Printer, jobdefs: &[Jobdef]) -> Worker {
+    let [Jobdef { name, .. }] = jobdefs else { return worker };
+    match queue.has_unnamed_rows(name).await {
+        Ok(true) => {
+            printer
+                .complain(&format!("{name} also runs the items of {} that have no job name", queue.namespace().path()));
+            return worker.taking_unnamed(queue.namespace());
+        }
+        Err(error) if !error.is_forbidden() => {
+            printer.complain(&format!("warning: cannot look for imported items without a job name: {error}"));
+        }
+        _ => {}
+    }
+    worker
 }
 
 fn differ<T: PartialEq>(one: Option<T>, other: Option<T>) -> bool {

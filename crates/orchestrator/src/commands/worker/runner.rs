@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use acta::{Context, StopReason, Ticket};
-use acta_core::Label;
-use acta_core::store::Outcome;
+use acta_core::job::Exception;
+use acta_core::store::{Failure, Outcome};
+use acta_core::{Job, Label, Span};
 use anyhow::Result;
 use tokio::sync::{mpsc, watch};
 
@@ -47,6 +48,9 @@ impl Runner {
     }
 
     async fn attempt(&self, jobdef: &Jobdef, context: &Context) -> Result<Outcome> {
+        if let Some(failure) = without_retry(jobdef, context.job()) {
+            return Ok(Outcome::Failed(failure));
+        }
         let scratch = Scratch::create()?;
         let mut orders = RunnerOrders { context, known: None, is_over: self.is_over.clone(), is_killed: false };
         tokio::select! {
@@ -69,6 +73,13 @@ impl Runner {
         // The receiver is gone once the worker has stopped.
         let _ = self.news.send(news);
     }
+}
+
+/// A job without a name has its queue's attempts. Those beyond the jobdef's repeat the last failure, and run nothing.
+fn without_retry(jobdef: &Jobdef, job: &Job) -> Option<Failure> {
+    let is_spent = job.identity.name.is_none() && job.standing.attempts > jobdef.stated_attempts().unwrap_or(1);
+    let Exception { kind, message, code, details } = job.detail.exception.as_ref().filter(|_| is_spent)?.clone();
+    Some(Failure { kind, message, code, details, retry_after: Some(Span::from_millis(0)) })
 }
 
 /// Reports the end of a handler, even if the worker drops the handler.

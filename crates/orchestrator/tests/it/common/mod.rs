@@ -14,7 +14,7 @@ use acta_testkit::postgres::{Database, Server};
 use crate::server::Served;
 
 /// The commands that work through `--server`.
-const REMOTE_COMMANDS: [&str; 7] = ["worker", "buildout", "jobs", "queues", "lanes", "limits", "schedules"];
+const REMOTE_COMMANDS: [&str; 8] = ["worker", "buildout", "jobs", "imports", "queues", "lanes", "limits", "schedules"];
 
 /// A folder with a ledger and job definitions.
 pub(crate) struct Fixture {
@@ -159,7 +159,7 @@ impl Fixture {
 
     /// Enqueues a job directly through the store.
     pub(crate) fn put(&self, queue: &str, payload: &str) -> JobId {
-        let namespace = Namespace::job_queue(queue).unwrap();
+        let namespace = Namespace::parse_as(queue, acta_core::Family::JobQueue).unwrap();
         let jobs = vec![JobSpec::new(Json::new(payload).unwrap())];
         block_on(self.store().add(JobBatch::new(namespace, jobs))).unwrap().remove(0).id
     }
@@ -227,6 +227,9 @@ fn without_timestamps(text: &str) -> String {
 fn steady_word(word: &str) -> String {
     if let Some((queue, _)) = word.split_once("-item-") {
         return format!("{queue}-item-[id]");
+    }
+    if word.starts_with("imp-") {
+        return "imp-[id]".into();
     }
     if word.starts_with("job-") && word.matches('-').count() >= 3 {
         return "job-[id]".into();

@@ -7,9 +7,13 @@ use serde_json::json;
 use super::Served;
 use crate::common::{Fixture, PROVIDERS, until};
 
-/// The method and path template of every route, and a request line for the queue `t` and the job `id`.
-pub(super) fn routes(server: &Served, id: &str) -> Vec<(String, String)> {
+/// The method and path template of every route, and a request line for the queue `t`, an import and the job `id`.
+pub(super) fn routes(fixture: &Fixture, server: &Served, id: &str) -> Vec<(String, String)> {
+    fixture.write("rows.csv", "note\nconfidential\n");
+    fixture.ok("buildout add --transactions t --from rows.csv");
+    let import = format!("/imports/{}", fixture.json("imports list")[0]["id"].as_str().unwrap());
     let values = [
+        ("/imports/{id}", &*import),
         ("{family}", "transactions"),
         ("{name}", "t"),
         ("{id}", id),
@@ -44,7 +48,7 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
     let server = Served::start(&fixture, &["--jobdefs", "job.json"]);
     until("the schedule is registered", || !fixture.json("schedules list").is_empty());
     let mut checked = 0;
-    for (template, line) in routes(&server, id.trim()) {
+    for (template, line) in routes(&fixture, &server, id.trim()) {
         let (method, path) = line.split_once(' ').unwrap();
         let allowed = match (method, path.rsplit('/').next().unwrap()) {
             ("GET", "healthz" | "readyz" | "openapi.json") => continue,

@@ -9,7 +9,7 @@ fn each_right_opens_only_its_routes_and_shows_no_payload() {
     let fixture = Fixture::new();
     let id = fixture.ok(r#"buildout add --transactions t --payload "confidential""#);
     let server = Served::start(&fixture, &[]);
-    let mut lines: Vec<_> = routes(&server, id.trim()).into_iter().map(|(_, line)| line).collect();
+    let mut lines: Vec<_> = routes(&fixture, &server, id.trim()).into_iter().map(|(_, line)| line).collect();
     lines.extend([format!("POST /jobs/{}/signal", id.trim()), format!("GET /ui/jobs/{}", id.trim())]);
     lines.extend(["POST /jobs/bulk/signal", "GET /ui", "GET /ui/jobs", "POST /session"].map(String::from));
     let grants = [

@@ -16,6 +16,7 @@ mod grants;
 mod growth;
 mod health;
 mod idempotency;
+mod imports;
 mod limits;
 mod operations;
 mod quotas;

@@ -57,6 +57,8 @@ BEGIN
         END LOOP;
         RETURN;
     END IF;
+    PERFORM _demand('queue', queue, CASE WHEN space.policy ? 'schema' THEN
+                    'has a schema, which SQL cannot check; claim through a server, or remove the schema' END);
     PERFORM _admit_at_hand(space.ns, NULL);
     RETURN QUERY
     SELECT c.id, c.fence, c.payload::json, c.name, c.lane, c.attempts, c.max_attempts, _instant(c.lease_expires_at),

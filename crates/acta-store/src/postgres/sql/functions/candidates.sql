@@ -61,7 +61,8 @@ LANGUAGE sql STABLE AS $$
     ORDER BY 3 DESC, 4 LIMIT most
 $$;
 
--- The numbers of job names. A name that is not registered can have no job.
+-- The numbers of job names. A name that is not registered can have no job. The empty name stands for the jobs that
+-- have none.
 CREATE OR REPLACE FUNCTION acta._numbers(names text[]) RETURNS integer[]
 LANGUAGE plpgsql STABLE STRICT AS $$
 DECLARE
@@ -73,6 +74,7 @@ BEGIN
         FROM (SELECT i.name AS given, n.name AS existing FROM unnest(names) WITH ORDINALITY i (name, nth)
               JOIN acta.names n ON lower(n.name) = lower(i.name COLLATE "C") AND n.name <> i.name
               ORDER BY i.nth LIMIT 1) c;
+        RETURN numbers || CASE WHEN '' = ANY (names) THEN ARRAY[0] END;
     END IF;
     RETURN numbers;
 END $$;

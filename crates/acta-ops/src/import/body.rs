@@ -1,0 +1,163 @@
+//! The rows below a table's header.
+
+use super::columns::Columns;
+use super::report::Report;
+use super::syntax::{DELIMITER, KEEP, SKIP_TOTALS};
+use super::table::Row;
+use super::totals::{Totals, Verdict};
+use super::{Collector, ImportError, Options, Result, at};
+
+/// With a schema, this many faulty rows are named at once.
+const MAX_FAULTS: usize = 10;
+
+type Rows<'r> = &'r mut dyn Iterator<Item = Result<Row>>;
+
+/// Reads a table that is not a report. `first` are the rows that were read ahead.
+pub(super) fn read_items(header: &Row, first: Vec<Row>, rest: Rows<'_>, collector: &mut Collector<'_>) -> Result<()> {
+    let options = collector.options;
+    let mut columns = Columns::new(&header.cells, options, collector.family).map_err(|why| at(header.line, why))?;
+    for row in &first {
+        columns.adopt_unnamed(&row.cells);
+        columns.observe(row, &mut collector.notation);
+    }
+    collector.imported.notes.push(columns.describe());
+    for heading in columns.padded() {
+        collector.warn(at(header.line, format!("the space at the start of {heading:?} is part of the member's name")));
+    }
+    for heading in &header.cells {
+        if let Some(member) = super::types::resembled_member(heading, options) {
+            collector
+                .warn(at(header.line, format!("{heading:?} is not checked, because the schema calls it {member:?}")));
+        }
+    }
+    // Some programs end every row but the header with a delimiter.
+    let width = first.iter().map(|row| row.cells.len()).filter(|width| *width >= header.cells.len()).min();
+    let width = width.unwrap_or(header.cells.len());
+    let (mut totals, mut faults) = (Totals::new(header.cells.len(), columns.index_of("key")), Vec::new());
+    for row in first.into_iter().map(Ok).chain(rest) {
+        let row = row?;
+        if row.filled().map(|cell| cell.trim_start_matches('\u{feff}')).eq(header.filled()) {
+            collector.warn(at(row.line, "repeats the header and was skipped"));
+            continue;
+        }
+        // MS-DOS programs end a file with Ctrl-Z.
+        if row.cells == ["\u{1a}"] {
+            continue;
+        }
+        let verdict = totals.judge(&row);
+        if verdict == Verdict::Doubtful {
+            collector.warn(at(row.line, "may be a total but is read as an item; remove the row if it is one"));
+        }
+        // Saving a shifted row in a spreadsheet removes its extra cell.
+        if totals.reaches_further(&row) && has_split_value(&row, true) {
+            collector.warn(at(row.line, "its values may be in the wrong columns, as if a delimiter had split one"));
+        }
+        if !(verdict == Verdict::Total && options.skips_totals)
+            && let Err(mut why) =
+                check_width(&row, header, width, options).and_then(|()| read_item(&row, &columns, collector))
+        {
+            if verdict == Verdict::Total {
+                why = format!("looks like a total, which {} leaves out: {why}", options.syntax.name(SKIP_TOTALS));
+            }
+            faults.push(at(row.line, why).0);
+            if options.schema.is_none() || faults.len() == MAX_FAULTS {
+                break;
+            }
+        }
+        totals.count(row, verdict);
+    }
+    if !faults.is_empty() {
+        return Err(ImportError(faults.join("\n")));
+    }
+    let doubt = columns.check_names(options, &collector.imported.jobs).map_err(|why| at(header.line, why))?;
+    collector.imported.warnings.splice(..0, totals.warning(options).into_iter().chain(doubt));
+    Ok(())
+}
+
+fn read_item(row: &Row, columns: &Columns, collector: &mut Collector<'_>) -> Result<(), String> {
+    let item = columns.item(row, &mut collector.notation)?;
+    if [&item.key, &item.lane].into_iter().flatten().any(|text| text != text.trim()) {
+        collector.warn(at(row.line, "the spaces around the key or lane are part of it"));
+    }
+    if let Some(key) = item.key.as_ref().filter(|key| acta::internal::spelling::is_rounded(key)) {
+        return Err(format!(
+            "a spreadsheet has rounded the key {key:?}; format its column as text, and write it in full"
+        ));
+    }
+    collector.push(item)?;
+    collector.imported.rows.extend(collector.notation.finish_row(row));
+    if collector.imported.jobs.last().and_then(|job| job.expires_at).is_some_and(|expiry| expiry < collector.now)
+        && let Some(heading) = columns.guessed_expiry(collector.options)
+    {
+        let option = collector.options.syntax.with(KEEP, heading);
+        return Err(format!(
+            "{heading:?} is in the past, so the item would expire at once; add {option} if it is business data"
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn read_report(
+    mut report: Report,
+    header: &Row,
+    rows: Rows<'_>,
+    collector: &mut Collector<'_>,
+) -> Result<()> {
+    if !report.ignored.is_empty() {
+        let why = format!(
+            "the columns {:?} are not imported; a member of the payload needs the prefix \"payload.\"",
+            report.ignored
+        );
+        collector.warn(at(header.line, why));
+    }
+    report.has_plain_numbers = collector.delimiter == Some(b',') && collector.options.decimal_mark.is_none();
+    for row in rows {
+        let row = row?;
+        if has_extra_values(&row, header) {
+            return Err(at(row.line, "has more cells than the header; quote cells that contain the delimiter"));
+        }
+        check_width(&row, header, header.cells.len(), collector.options)
+            .and_then(|()| report.item(&row, &mut collector.notation))
+            .and_then(|item| collector.push_reported(item))
+            .map_err(|why| at(row.line, why))?;
+        collector.imported.rows.extend(collector.notation.finish_row(&row));
+    }
+    Ok(())
+}
+
+fn has_extra_values(row: &Row, header: &Row) -> bool {
+    row.cells.iter().skip(header.cells.len()).any(|cell| !cell.trim().is_empty())
+}
+
+/// Refuses a row that has lost cells, or whose values an unquoted delimiter has shifted into its empty last columns.
+fn check_width(row: &Row, header: &Row, usual: usize, options: &Options) -> Result<(), String> {
+    let (count, headings) = (row.cells.len(), header.cells.len());
+    let needed = header.cells.iter().rposition(|cell| !cell.trim().is_empty()).map_or(0, |last| last + 1);
+    if row.is_sparse || has_extra_values(row, header) {
+        Ok(())
+    } else if count < needed {
+        let option = options.syntax.name(DELIMITER);
+        Err(format!("has {count} of the header's {needed} cells; complete or remove the row, or check {option}"))
+    } else if count > usual || (count > headings && has_split_value(row, false)) {
+        Err(format!(
+            "has {count} cells, but the header has {headings}, so its values may be in the wrong columns; quote cells \
+             that contain the delimiter, or remove the delimiter at the row's end"
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+fn has_split_value(row: &Row, may_be_whole: bool) -> bool {
+    row.cells.windows(2).any(|pair| is_split(&pair[0], &pair[1], may_be_whole))
+}
+
+/// Whether two cells look like the halves of `1,200.00` or of `Birch, Sons & Co`. A spreadsheet drops the `.00`.
+fn is_split(left: &str, right: &str, may_be_whole: bool) -> bool {
+    let is_thousands = left.parse::<i16>().is_ok_and(|number| (1..1_000).contains(&number.unsigned_abs()))
+        && right.parse::<f64>().is_ok()
+        && right.find('.').or(may_be_whole.then_some(right.len())) == Some(3);
+    is_thousands
+        || (left.ends_with(char::is_alphabetic)
+            && right.strip_prefix(' ').is_some_and(|rest| rest.starts_with(char::is_alphabetic)))
+}

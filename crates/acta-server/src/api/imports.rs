@@ -1,0 +1,69 @@
+//! Imported files.
+
+use acta::ops::Import;
+use axum::Json;
+use axum::extract::State;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::route::{Route, route};
+use super::{List, OPERATOR, WithReason, list};
+use crate::app::AppState;
+use crate::auth::{Access, Caller};
+use crate::extract::{Body, Id, Params, Path};
+use crate::problem::Reply;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        route("GET /imports listImports", Access::READ, all, "List imported files, newest first")
+            .query::<ImportQuery>()
+            .lists::<Import>(),
+        route("GET /imports/{id} getImport", Access::READ, show, "Get an import's progress and expected finish")
+            .returns::<Import>(),
+        route(
+            "POST /imports/{id}/cancel cancelImport",
+            OPERATOR,
+            cancel,
+            "Cancel an import's remaining items; running ones go on",
+        )
+        .body::<WithReason>()
+        .returns::<CancelledImport>(),
+    ]
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct ImportQuery {
+    /// `transactions/NAME`, `jobs/NAME` or `plain/NAME`.
+    queue: Option<String>,
+    /// 50 by default. The list covers the ledger's latest 1,000 imports.
+    limit: Option<usize>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct CancelledImport {
+    /// How many items were cancelled.
+    cancelled: usize,
+    /// How many are unfinished, because a robot was working on them.
+    running: usize,
+}
+
+async fn all(State(app): AppState, caller: Caller, params: Params) -> Reply<List<Import>> {
+    let ImportQuery { queue, limit } = params.parse()?;
+    let queue = queue.as_deref().map(str::parse).transpose()?;
+    Ok(list(caller.session(&app, None)?.imports(queue, limit.unwrap_or(50)).await?))
+}
+
+async fn show(State(app): AppState, caller: Caller, Path(Id { id }): Path<Id>) -> Reply<Import> {
+    Ok(Json(caller.session(&app, None)?.import(id).await?))
+}
+
+async fn cancel(
+    State(app): AppState,
+    caller: Caller,
+    Path(Id { id }): Path<Id>,
+    Body(body): Body<WithReason>,
+) -> Reply<CancelledImport> {
+    let outcome = caller.session(&app, body.reason.as_deref())?.cancel_import(id).await?;
+    Ok(Json(CancelledImport { cancelled: outcome.changed, running: outcome.refused }))
+}

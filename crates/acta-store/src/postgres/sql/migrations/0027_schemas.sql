@@ -1,0 +1,1 @@
+-- Only functions change: acta.claim refuses a queue with a schema, and a worker can claim the jobs without a name.

@@ -1,0 +1,113 @@
+//! How spreadsheets spell values. They turn every cell that looks like a number or a date into one, and write it back in
+//! the notation of their locale.
+
+mod dates;
+mod numbers;
+
+pub use numbers::{DecimalMark, is_rounded, number, readings};
+
+const TRUE: [&str; 10] =
+    ["true", "wahr", "vrai", "verdadero", "verdadeiro", "vero", "waar", "prawda", "sant", "истина"];
+const FALSE: [&str; 8] = ["false", "falsch", "faux", "falso", "onwaar", "fałsz", "falskt", "ложь"];
+
+/// A spreadsheet's word for true or false.
+pub fn boolean(text: &str) -> Option<bool> {
+    let word = text.trim().to_lowercase();
+    let is_true = TRUE.contains(&word.as_str());
+    (is_true || FALSE.contains(&word.as_str())).then_some(is_true)
+}
+
+/// Whether `cell` is what a spreadsheet can make of the text `stored` without anyone editing it.
+pub fn is_respelling(stored: &str, cell: &str) -> bool {
+    let lines = |text: &str| text.replace("\r\n", "\n").replace('\r', "\n");
+    has_lost_characters(&lines(stored), &lines(cell))
+        || boolean(stored).is_some_and(|value| boolean(cell) == Some(value))
+        || numbers::is_respelling(stored.trim(), cell.trim())
+        || dates::is_respelling(stored.trim(), cell.trim())
+}
+
+/// Whether the texts are equal, except for the characters that a legacy encoding saves as question marks.
+fn has_lost_characters(stored: &str, cell: &str) -> bool {
+    fn agree<T: Into<u32>>(stored: impl Iterator<Item = T>, cell: impl Iterator<Item = T>) -> bool {
+        let mut cell = cell.map(Into::into);
+        let is_saved = |was: u32| cell.next().is_some_and(|is: u32| is == was || (was > 127 && is == u32::from('?')));
+        stored.map(Into::into).all(is_saved) && cell.next().is_none()
+    }
+    agree(stored.chars(), cell.chars()) || agree(stored.encode_utf16(), cell.encode_utf16())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_spreadsheets_write_is_a_respelling() {
+        for (stored, cells) in [
+            ("4.10", "4.1|4,1|04. Okt|04.10.26|2026-10-04"),
+            ("0042", "42"),
+            ("1234567.891", "1234567891"),
+            ("7.125%", "7.12%"),
+            ("1 1/2", "1.5"),
+            ("9 AM", "09:00:00"),
+            ("1:23.45", "00:01:23"),
+            ("Tuesday, March 4, 2031", "03/04/31"),
+            (
+                "1234567890123456789",
+                "1,23457E+18|1.23456789012346E+018|1234567890123460000|1234567890123450000|1234567890123456800",
+            ),
+            ("1.200", "1.2|1200"),
+            ("1,200.50", "1200.5"),
+            ("0.00000012", "1.2E-07"),
+            ("0.123456789012", "0.123456789"),
+            (".5", "0.5"),
+            ("1e5", "1.00E+05|100000"),
+            ("(12.50)", "-12.5"),
+            ("7%", "7.00%|7,00 %|0.07"),
+            ("$5", "$5.00|5"),
+            ("true", "TRUE|WAHR"),
+            ("2031-03-04", "04.03.31|3/4/2031|04/03/2031|4-Mar-31"),
+            ("4.3.2031", "04.03.31|2031-03-04"),
+            ("2031-03-04T21:30:15", "2031-03-04 21:30:15|04.03.2031 21:30|03/04/31 09:30 PM"),
+            ("2031-03-04 00:00:00", "2031-03-04"),
+            ("9:30", "09:30:00 AM|09:30:00"),
+            ("1/2", "01/02/26|2-Jan"),
+            ("2031-03", "Mar-31|Mrz 31|2031-03-01"),
+            ("MARCH1", "1-Mar"),
+            ("a\r\nb", "a\nb"),
+            ("Łódź", "?ód?"),
+        ] {
+            for cell in cells.split('|') {
+                assert!(is_respelling(stored, cell), "{stored} as {cell}");
+            }
+        }
+    }
+
+    #[test]
+    fn what_people_correct_is_not() {
+        for (stored, cells) in [
+            ("4.10", "4.11|410|41|-4.1|4|10.4|"),
+            ("4.15", "4.2"),
+            ("42", "0042|420"),
+            ("0042", "00042|042|0043"),
+            ("1200", "1.2|1.200"),
+            ("4.1", "4.1.2"),
+            ("1234567.891", "1234567.89"),
+            ("1234567890123456789", "1234567890123456788|1,23458E+18"),
+            ("4111 1111", "41111111"),
+            ("$5", "€5"),
+            ("5", "5%|$5"),
+            ("true", "FALSE|1"),
+            ("2031-03-04", "2031-04-03|03.04.31|05.03.31|2131-03-04|2031-03-04 09:00"),
+            ("03/04/2031", "04/03/2031"),
+            ("2031-03", "2031-03-15"),
+            ("9:30", "9:30 PM|9:31"),
+            ("Alder ", "Alder|alder "),
+            ("Market 1", "1-Mar"),
+            ("A-01", "A-1"),
+        ] {
+            for cell in cells.split('|') {
+                assert!(!is_respelling(stored, cell), "{stored} as {cell}");
+            }
+        }
+    }
+}

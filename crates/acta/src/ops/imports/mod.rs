@@ -1,0 +1,237 @@
+//! Imported files: who sent them, and how far their items have got.
+//!
+//! Each job names its import, so progress is counted from the jobs, and adds nothing to a claim or a settlement.
+
+mod counting;
+mod naming;
+mod recording;
+
+use std::time::Duration;
+
+use acta_core::internal::if_supported;
+use acta_core::store::{Amendment, JobQuery, RecordKind};
+use acta_core::{Error, Json, Label, Name, Namespace, Result, Timestamp};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::{BATCH, BulkOutcome, Queue, Session};
+use crate::Ledger;
+use crate::internal::grants::Right;
+use crate::internal::records::{Records, Stored};
+use crate::internal::text::CountExt;
+pub(crate) use recording::SourceFile;
+
+const IMPORTS: Records<Import> = Records::of(RecordKind::Import);
+const KEPT_MS: i64 = 90 * 86_400_000;
+/// The clocks of two machines may differ by this much.
+const SKEW_MS: i64 = 3_600_000;
+
+/// A list keeps this many unfinished imports current. It counts the others once a minute, as far as its time allows.
+const FOLLOWED: usize = 10;
+const LIST_TIME: Duration = Duration::from_secs(2);
+
+/// A file that has added or corrected jobs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Import {
+    /// Its id, which is also a filter for jobs.
+    pub id: Name,
+    /// The queue of its jobs.
+    pub queue: Namespace,
+    /// The file's name.
+    pub file: Label,
+    /// The file's SHA-256, in hexadecimal.
+    pub sha256: String,
+    /// Who sent it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub actor: Option<Label>,
+    /// When it was sent.
+    pub sent_at: Timestamp,
+    /// When its jobs were added. Absent if it has none, or none yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub added_at: Option<Timestamp>,
+    /// The name that its items without one were given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job_name: Option<Name>,
+    /// Whether some items have no name.
+    pub has_unnamed: bool,
+    /// How many items the file has.
+    pub rows: u64,
+    /// How many of them became new jobs.
+    pub added: u64,
+    /// How many corrected a failed job. That job stays part of the import that added it.
+    pub replaced: u64,
+    /// The imports of the jobs that it corrected.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub corrects: Vec<Name>,
+    /// What has become of the added jobs.
+    pub counts: ImportCounts,
+    /// When they were counted. A large import is counted less often.
+    pub counted_at: Timestamp,
+    /// When the last job will finish, at the recent pace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected_at: Option<Timestamp>,
+    /// When the last job finished. A restart makes the import unfinished again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finished_at: Option<Timestamp>,
+}
+
+/// The jobs of an import by outcome.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ImportCounts {
+    /// The unfinished jobs.
+    pub remaining: u64,
+    /// The successful jobs.
+    pub succeeded: u64,
+    /// The failures that are not marked as handled.
+    pub failed: u64,
+    /// The failures that are.
+    pub handled: u64,
+    /// The cancelled jobs.
+    pub cancelled: u64,
+    /// The finished jobs that were pruned, unless they were counted as successful before.
+    pub pruned: u64,
+}
+
+impl std::fmt::Display for ImportCounts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let counts = [
+            (self.succeeded, "succeeded"),
+            (self.failed, "failed"),
+            (self.handled, "handled"),
+            (self.cancelled, "cancelled"),
+            (self.pruned, "finished and pruned"),
+            (self.remaining, "remaining"),
+        ];
+        // No failures is news, but no successes would mislead if they were pruned.
+        let shown = counts
+            .iter()
+            .filter(|(count, word)| *count > 0 || *word == "failed" || (*word == "succeeded" && self.pruned == 0));
+        f.write_str(&shown.map(|(count, word)| format!("{} {word}", count.grouped())).collect::<Vec<_>>().join(", "))
+    }
+}
+
+impl Import {
+    /// How many of the file's items were left out, as duplicates or because their jobs had not failed.
+    pub fn skipped(&self) -> u64 {
+        self.rows.saturating_sub(self.added + self.replaced)
+    }
+
+    /// Adds the indexed conditions that its jobs meet. The jobs of one add have the same creation time.
+    pub(super) fn narrow(&self, query: &mut JobQuery) {
+        let (since, until) = match self.added_at {
+            Some(at) => (at, at.plus_ms(1)),
+            None => (self.sent_at.plus_ms(-SKEW_MS), self.sent_at.plus_ms(SKEW_MS)),
+        };
+        query.filter.namespace.get_or_insert_with(|| self.queue.clone());
+        query.filter.since = query.filter.since.max(Some(since));
+        query.until = Some(query.until.map_or(until, |own| own.min(until)));
+    }
+
+    async fn save(&self, ledger: &Ledger, read: Option<Json>) -> Result<bool> {
+        let expires_at = self.finished_at.unwrap_or(self.counted_at).plus_ms(KEPT_MS);
+        IMPORTS.put(ledger, self.id.as_str(), read, self, expires_at).await
+    }
+}
+
+/// The operations on imports. See [`Ledger::imports`].
+#[derive(Clone, Debug)]
+pub struct Imports(Ledger);
+
+/// # Imports
+impl Ledger {
+    /// Follows and cancels imports, which are kept for 90 days. [`JobQuery::import`] finds their jobs.
+    pub fn imports(&self) -> Imports {
+        Imports(self.clone())
+    }
+}
+
+impl Imports {
+    /// The imports of one queue or of all, newest first, among the ledger's latest 1,000.
+    pub async fn list(&self, queue: Option<&Namespace>, limit: usize) -> Result<Vec<Import>> {
+        self.0.perform().imports(queue.cloned(), limit).await
+    }
+
+    /// An import and its progress.
+    pub async fn get(&self, id: &str) -> Result<Import> {
+        self.0.perform().import(id.into()).await
+    }
+
+    /// Cancels an import's remaining jobs. Running ones are not stopped, and count as refused.
+    pub async fn cancel(&self, id: &str) -> Result<BulkOutcome> {
+        self.0.perform().cancel_import(id.into()).await
+    }
+}
+
+impl Queue {
+    pub(super) async fn forget_imports(&self) -> Result<()> {
+        for stored in IMPORTS.all(&self.ledger, "").await? {
+            if stored.value.queue == self.namespace {
+                IMPORTS.remove(&self.ledger, &stored.key, stored.version).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Session<'_> {
+    async fn stored_import(&self, id: &str, right: Right) -> Result<Stored<Import>> {
+        let stored = IMPORTS.get(&self.ledger, Name::new("import", id)?.as_str()).await?;
+        let stored = stored.ok_or_else(|| Error::not_found("import", id))?;
+        self.queue(right, &stored.value.queue).map(|_| stored)
+    }
+
+    /// An import as it was last counted.
+    pub async fn import_record(&self, id: String) -> Result<Import> {
+        Ok(self.stored_import(&id, Right::Read).await?.value)
+    }
+
+    /// [`Imports::get`] for the caller.
+    pub async fn import(&self, id: String) -> Result<Import> {
+        let stored = self.stored_import(&id, Right::Read).await?;
+        if stored.value.is_fresh(self.ledger.clock().now()) { Ok(stored.value) } else { self.recount(stored).await }
+    }
+
+    /// [`Imports::list`] for the caller.
+    pub async fn imports(&self, only: Option<Namespace>, limit: usize) -> Result<Vec<Import>> {
+        only.iter().try_for_each(|queue| self.queue(Right::Read, queue).map(drop))?;
+        let (mut latest, mut imports) = (if_supported(IMPORTS.last(&self.ledger, None, BATCH).await)?, Vec::new());
+        latest.retain(|Stored { value, .. }| {
+            self.rights.sees(&value.queue) && only.iter().all(|queue| *queue == value.queue)
+        });
+        let (start, mut unfinished) = (Instant::now(), 0);
+        for stored in latest.into_iter().take(limit) {
+            unfinished += usize::from(stored.value.finished_at.is_none());
+            let is_due = start.elapsed() < LIST_TIME
+                && stored.value.may_have_changed(self.ledger.clock().now(), unfinished <= FOLLOWED);
+            imports.push(if is_due { self.recount(stored).await? } else { stored.value });
+        }
+        Ok(imports)
+    }
+
+    /// [`Imports::cancel`] for the caller.
+    pub async fn cancel_import(&self, id: String) -> Result<BulkOutcome> {
+        let (import, jobs) = (self.stored_import(&id, Right::Operate).await?.value, self.ledger.jobs());
+        if let Some(original) = import.corrects.first().filter(|_| import.added == 0) {
+            return Err(Error::conflict(format!(
+                "{id} has only corrected items; cancel their import, {original}, instead"
+            )));
+        }
+        let query = JobQuery::new().import(&id).without_payloads();
+        let mut targets = jobs.select(query, Amendment::CancelUnclaimed, |_| true).await?.targets;
+        // From the end, because cancelling the head of a lane would hand the next job to a robot.
+        targets.reverse();
+        let mut outcome = jobs.apply_all(targets, Amendment::CancelUnclaimed).await?;
+        let count = (outcome.changed as u64).of("job");
+        self.ledger.audit(format!("cancel {count} of import {id} ({}) in {}", import.file, import.queue)).await;
+        // Most of the jobs that refused have finished meanwhile.
+        let remaining = self.recount(self.stored_import(&id, Right::Operate).await?).await?.counts.remaining;
+        outcome.refused = usize::try_from(remaining).unwrap_or(usize::MAX);
+        outcome.refusals.retain(|(_, error)| !matches!(error, Error::Refused { state, .. } if state.is_final()));
+        Ok(outcome)
+    }
+}

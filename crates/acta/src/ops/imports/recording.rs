@@ -1,0 +1,179 @@
+//! Adding the jobs of a file. The import is recorded first, so that no job names one that a crash has lost.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use acta_core::internal::set_import;
+use acta_core::store::RecordKind;
+use acta_core::{Error, Label, Name, Namespace, Result};
+
+use super::{IMPORTS, Import, ImportCounts, KEPT_MS};
+use crate::internal::random_hex;
+use crate::internal::records::Records;
+use crate::internal::text::TimeExt;
+use crate::ops::replacing::SheetRow;
+use crate::ops::{AddOutcome, AddRequest, Added, Queue, Session};
+
+/// The latest import of each file, by queue and digest.
+const FILES: Records<Name> = Records::of(RecordKind::Request);
+const MAX_CORRECTED: usize = 20;
+
+/// The file that a request was read from.
+#[derive(Clone, Debug)]
+pub(crate) struct SourceFile {
+    pub(crate) name: String,
+    pub(crate) sha256: String,
+    /// If a table replaces failed jobs: the row of each job.
+    pub(crate) rows: Vec<SheetRow>,
+}
+
+fn file_key(queue: &Namespace, sha256: &str) -> Result<String> {
+    if sha256.len() != 64 || !sha256.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Err(Error::invalid("sha256", sha256, "must be 64 hexadecimal digits"));
+    }
+    Ok(format!("file {queue} {sha256}"))
+}
+
+impl Queue {
+    pub(in crate::ops) fn new_import(&self, file: &SourceFile) -> Result<Import> {
+        let now = self.ledger.clock().now();
+        Ok(Import {
+            // The ids sort by time.
+            id: Name::trusted(format!("imp-{:011x}{}", now.as_millis(), random_hex::<3>()?)),
+            queue: self.namespace.clone(),
+            file: Label::new("fileName", &file.name)?,
+            sha256: file.sha256.clone(),
+            actor: self.ledger.author().actor.clone(),
+            sent_at: now,
+            added_at: None,
+            job_name: None,
+            has_unnamed: false,
+            rows: 0,
+            added: 0,
+            replaced: 0,
+            corrects: Vec::new(),
+            counts: ImportCounts::default(),
+            counted_at: now,
+            expected_at: None,
+            finished_at: None,
+        })
+    }
+}
+
+impl Session<'_> {
+    async fn earlier_import(&self, queue: &Namespace, sha256: &str) -> Result<Option<Import>> {
+        let Some(id) = FILES.get(&self.ledger, &file_key(queue, sha256)?).await? else { return Ok(None) };
+        match IMPORTS.get(&self.ledger, id.value.as_str()).await? {
+            Some(stored) if stored.value.added + stored.value.replaced == 0 => self.recount(stored).await.map(Some),
+            stored => Ok(stored.map(|stored| stored.value)),
+        }
+    }
+
+    fn describe_repeat(&self, Import { id, queue, file, actor, sent_at, added, replaced, .. }: &Import) -> String {
+        if added + replaced == 0 {
+            return format!("an import of the same file began at {}, but has added nothing so far", sent_at.absolute());
+        }
+        let when = format!("the same file was already sent at {}", sent_at.absolute());
+        match actor.as_ref().filter(|_| self.rights.sees(queue)) {
+            Some(actor) => format!("{when}, by {actor} as {file} (import {id})"),
+            None => when,
+        }
+    }
+
+    pub(in crate::ops) async fn repeated_file_warning(
+        &self,
+        queue: &Namespace,
+        sha256: &str,
+    ) -> Result<Option<String>> {
+        Ok(self.earlier_import(queue, sha256).await?.map(|earlier| self.describe_repeat(&earlier)))
+    }
+
+    async fn remember_file(&self, import: &Import) -> Result<()> {
+        let key = file_key(&import.queue, &import.sha256)?;
+        let read = FILES.get(&self.ledger, &key).await?.map(|stored| stored.version);
+        FILES.put(&self.ledger, &key, read, &import.id, import.sent_at.plus_ms(KEPT_MS)).await.map(drop)
+    }
+
+    pub(in crate::ops) async fn import_file(
+        &self,
+        queue: &Queue,
+        mut import: Import,
+        mut request: AddRequest,
+    ) -> Result<AddOutcome> {
+        let (id, mut warnings) = (Arc::new(import.id.clone()), Vec::new());
+        let needs_name = request.jobs.iter().any(|job| job.name.is_none());
+        let name = if needs_name { queue.name_for_rows(&mut warnings).await? } else { None };
+        for job in &mut request.jobs {
+            job.name = job.name.take().or_else(|| name.clone());
+            set_import(&mut job.attributes, Some(Arc::clone(&id)));
+        }
+        (import.has_unnamed, import.job_name) = (needs_name && name.is_none(), name);
+        import.rows = request.jobs.len() as u64;
+        let earlier = self.earlier_import(&import.queue, &import.sha256).await?;
+        import.save(&self.ledger, None).await?;
+        if earlier.is_none() {
+            self.remember_file(&import).await?;
+        }
+        let corrects = request.origins.is_some();
+        let mut outcome = match queue.add_or_replace(request).await {
+            Err(error) if !error.is_outcome_unknown() => {
+                // If this fails too, the first error says why.
+                let _ = self.forget_import(&id).await;
+                return Err(error);
+            }
+            outcome => outcome?,
+        };
+        // The jobs are added, so a failure here must not fail the call. The next count repairs the record.
+        match self.complete(import, &outcome.items, corrects).await {
+            Ok(import) => outcome.import = import,
+            Err(error) => warnings.push(format!("the import {id} was not recorded in full: {error}")),
+        }
+        if outcome.items.iter().all(|item| item.state.is_none() && item.skipped.is_none()) {
+            // The same request was sent again, after its answer was lost.
+            outcome.import = earlier.filter(|earlier| earlier.actor == self.ledger.author().actor);
+        } else {
+            warnings.extend(earlier.map(|earlier| self.describe_repeat(&earlier)));
+        }
+        outcome.warnings.splice(..0, warnings);
+        Ok(outcome)
+    }
+
+    async fn forget_import(&self, id: &Name) -> Result<()> {
+        while let Some(stored) = IMPORTS.get(&self.ledger, id.as_str()).await? {
+            IMPORTS.remove(&self.ledger, id.as_str(), stored.version).await?;
+        }
+        Ok(())
+    }
+
+    /// Records what the file has done. An import that has done nothing is forgotten.
+    async fn complete(&self, mut import: Import, items: &[Added], corrects: bool) -> Result<Option<Import>> {
+        let replaced: Vec<_> = items.iter().filter(|item| item.replaced).map(|item| &item.id).collect();
+        let mut created = items.iter().filter(|item| item.created);
+        (import.added, import.replaced) = (created.clone().count() as u64, replaced.len() as u64);
+        if import.added + import.replaced == 0 {
+            return self.forget_import(&import.id).await.map(|()| None);
+        }
+        let (jobs, last) = (self.ledger.jobs(), Vec::from_iter(created.next_back().map(|item| &item.id)));
+        import.added_at = jobs.by_ids(&last, false).await?.into_values().next().map(|job| job.job.identity.created_at);
+        import.counts.remaining = import.added;
+        import.finished_at = (import.added == 0).then_some(import.sent_at);
+        if corrects {
+            let corrected = jobs.by_ids(&replaced, false).await?;
+            let ids: BTreeSet<_> =
+                corrected.values().filter_map(|job| job.job.identity.attributes().import()).collect();
+            import.corrects = ids.into_iter().rev().take(MAX_CORRECTED).cloned().collect();
+        }
+        while let Some(stored) = IMPORTS.get(&self.ledger, import.id.as_str()).await? {
+            if import.save(&self.ledger, Some(stored.version)).await? {
+                break;
+            }
+        }
+        self.remember_file(&import).await?;
+        for id in &import.corrects {
+            if let Some(stored) = IMPORTS.get(&self.ledger, id.as_str()).await? {
+                self.recount(stored).await?;
+            }
+        }
+        Ok(Some(import))
+    }
+}

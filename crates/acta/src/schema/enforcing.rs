@@ -1,0 +1,163 @@
+//! Where a schema applies: an add is refused, and a job that came by another way fails as it is claimed.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use acta_core::internal::if_supported;
+use acta_core::job::FailureKind;
+use acta_core::store::{Claimant, Failure, JobQuery, JobSpec, Outcome, Settlement};
+use acta_core::{Error, Job, Namespace, QueueConfig, Result, State};
+use acta_store::internal::health::Recurring;
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use super::Schema;
+use crate::Ledger;
+use crate::internal::grants::Right;
+use crate::ops::{Queue, Session, SummaryOptions};
+
+/// How long a process relies on the schema that it has read.
+const FRESH: Duration = Duration::from_secs(1);
+const MAX_QUEUES: usize = 10_000;
+/// How many queued jobs of each state are checked against a new schema.
+const SAMPLE: usize = 1_000;
+
+type Known = HashMap<Namespace, (Instant, Option<Schema>)>;
+
+/// The schemas that this process has read, so that claims and enqueues need no further query.
+#[derive(Default)]
+pub(crate) struct Schemas(Mutex<Known>);
+
+impl Schemas {
+    fn lock(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn latest(&self, queue: &Namespace) -> Option<Schema> {
+        self.lock().get(queue)?.1.clone()
+    }
+
+    /// Waits until every process uses a schema that was just saved.
+    pub(crate) async fn until_in_force() {
+        sleep(FRESH).await;
+    }
+}
+
+impl Schema {
+    pub(crate) fn check_all(&self, jobs: &[JobSpec]) -> Result<()> {
+        jobs.iter().enumerate().try_for_each(|(index, job)| self.check(&job.payload).map_err(|error| error.at(index)))
+    }
+}
+
+impl Ledger {
+    /// A queue's current settings, without the lease and the retention, and its schema.
+    pub(crate) async fn policy(&self, queue: &Namespace) -> Result<(QueueConfig, Option<Schema>)> {
+        let read_at = Instant::now();
+        let config = self.store().policies(vec![queue.clone()]).await?.pop().unwrap_or_default();
+        let schema = match (self.schemas().latest(queue), &config.schema) {
+            (Some(known), Some(document)) if known.document == *document => Some(known),
+            (_, document) => document.clone().map(Schema::new).transpose()?,
+        };
+        let mut known = self.schemas().lock();
+        if known.len() >= MAX_QUEUES {
+            known.clear();
+        }
+        known.insert(queue.clone(), (read_at, schema.clone()));
+        Ok((config, schema))
+    }
+
+    /// The queue's current schema, unless the payloads `fit` the one that was read a moment ago. A server checks for its
+    /// clients.
+    async fn schema_unless(&self, queue: &Namespace, fit: impl Fn(&Schema) -> bool) -> Result<Option<Schema>> {
+        let recent = self.schemas().lock().get(queue).filter(|(read_at, _)| read_at.elapsed() < FRESH).cloned();
+        if self.is_remote() || recent.is_some_and(|(_, schema)| schema.as_ref().is_none_or(&fit)) {
+            return Ok(None);
+        }
+        Ok(if_supported(Box::pin(self.policy(queue)).await)?.1)
+    }
+
+    /// Refuses new jobs if one does not fit the queue's schema.
+    pub(crate) async fn check_schema(&self, queue: &Namespace, jobs: &[JobSpec]) -> Result<()> {
+        let schema = self.schema_unless(queue, |schema| schema.check_all(jobs).is_ok()).await?;
+        schema.map_or(Ok(()), |schema| schema.check_all(jobs))
+    }
+
+    /// Fails the claimed jobs that do not fit the queue's schema, and returns the others. If the schema is unknown, it
+    /// releases all of them.
+    pub(crate) async fn fail_misfits(&self, queue: &Namespace, mut jobs: Vec<Job>) -> Result<Vec<Job>> {
+        static UNSETTLED: Recurring =
+            Recurring::new("a job that was kept from its robot stays claimed until its lease ends");
+        let all_fit = |schema: &Schema| jobs.iter().all(|job| schema.misfit(&job.identity.payload).is_none());
+        let schema = match self.schema_unless(queue, all_fit).await {
+            // An outage must not cost the claim.
+            Err(error) => self.schemas().lock().get(queue).map(|(_, schema)| schema.clone()).ok_or(error),
+            schema => schema,
+        };
+        let mut settlements = Vec::new();
+        jobs.retain(|job| {
+            let outcome = schema.as_ref().map_or(Some(Outcome::Release), |schema| failure(schema.as_ref()?, job));
+            let Some(outcome) = outcome else { return true };
+            settlements.push(Settlement {
+                id: job.identity.id.clone(),
+                claimant: Claimant::fence(job.standing.fence),
+                outcome,
+            });
+            false
+        });
+        if !settlements.is_empty()
+            && let Err(error) = Box::pin(self.queue_at(queue).claims().settle(settlements)).await
+        {
+            UNSETTLED.warn(&error);
+        }
+        schema.map(|_| jobs)
+    }
+}
+
+fn failure(schema: &Schema, job: &Job) -> Option<Outcome> {
+    let message = format!("the payload {}", schema.misfit(&job.identity.payload)?);
+    // A job queue retries even a business failure, and waiting would only hold up the lane.
+    let retry_after = Some(acta_core::Span::from_millis(0));
+    Some(Outcome::Failed(Failure {
+        code: Some("schema".into()),
+        retry_after,
+        ..Failure::new(FailureKind::Business, message)
+    }))
+}
+
+impl Queue {
+    /// The queue's schema, for a caller who may add to it.
+    #[doc(hidden)]
+    pub async fn schema(&self) -> Result<Option<Schema>> {
+        let text = self.ledger.unless_unknown_call(self.ledger.perform().schema(self.namespace().clone()).await)?;
+        text.and_then(|text| serde_json::from_str(&text).ok()).map(Schema::new).transpose()
+    }
+
+    /// Refuses a schema that is invalid, or that would at once fail jobs which are queued.
+    pub(crate) async fn check_new_schema(&self, document: &Arc<Value>) -> Result<()> {
+        let schema = Schema::new(Arc::clone(document))?;
+        if !self.exists().await? || self.summary(SummaryOptions::counts()).await?.paused {
+            return Ok(());
+        }
+        for state in State::ALL.into_iter().filter(|state| !state.is_final()) {
+            let query = JobQuery::new().queue(self.namespace()).state(state).oldest_first().limit(SAMPLE);
+            for job in self.ledger.jobs().list(query).await?.jobs {
+                if let Some(why) = schema.misfit(job.payload()) {
+                    return Err(Error::conflict(format!(
+                        "the unfinished job {} would fail, because its payload {why}. Let such jobs finish, or pause \
+                         the queue to set the schema anyway",
+                        job.id()
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Session<'_> {
+    pub(crate) async fn schema(&self, queue: Namespace) -> Result<Option<String>> {
+        self.queue(Right::Add, &queue)?;
+        Ok(self.ledger.policy(&queue).await?.0.schema.map(|document| document.to_string()))
+    }
+}

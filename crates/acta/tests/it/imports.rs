@@ -1,0 +1,77 @@
+//! The progress of an import.
+
+use acta::internal::notifications::{self, Round, Subscription};
+use acta::ops::{AddRequest, Import, JobQuery};
+use acta::{Failure, FailureKind, Ledger, Outcome};
+use acta_core::{Name, Span};
+use acta_testkit::fixture::{Fixture, new_job, reference};
+
+fn open() -> (Fixture, Ledger) {
+    let fixture = Fixture::open(reference);
+    let ledger = Ledger::by_clock(fixture.store.clone(), fixture.clock.clone());
+    (fixture, ledger)
+}
+
+async fn import(ledger: &Ledger, rows: usize) -> Import {
+    let request = AddRequest::new(vec![new_job(); rows]).imported_from("rows.csv", &format!("{rows:064}"));
+    ledger.queue("q").unwrap().add(request).await.unwrap().import.unwrap()
+}
+
+#[tokio::test]
+async fn the_finish_is_expected_at_the_recent_pace_and_the_counts_outlive_the_jobs() {
+    let (fixture, ledger) = open();
+    let (id, other) = (import(&ledger, 10).await.id, import(&ledger, 1).await.id);
+    fixture.pass(600);
+    assert_eq!(ledger.imports().get(id.as_str()).await.unwrap().expected_at, None);
+    for _ in 0..2 {
+        let job = fixture.claim_one("q", "r").await;
+        fixture.pass(10);
+        fixture.done("q", &job).await;
+    }
+    assert_eq!(ledger.imports().get(id.as_str()).await.unwrap().expected_at, Some(Fixture::at(700)));
+
+    let running = fixture.claim_one("q", "r").await;
+    let outcome = ledger.imports().cancel(id.as_str()).await.unwrap();
+    assert_eq!((outcome.changed, outcome.refused), (7, 1));
+    assert!(!fixture.found(&running.identity.id).await.job.standing.cancel_requested);
+    fixture.done("q", &running).await;
+    for days in [0, 40] {
+        fixture.pass(days * 86_400);
+        ledger.maintain().await.unwrap();
+        let Import { counts, finished_at, .. } = ledger.imports().get(id.as_str()).await.unwrap();
+        assert_eq!((&*counts.to_string(), finished_at), ("3 succeeded, 0 failed, 7 cancelled", Some(Fixture::at(620))));
+    }
+    assert_eq!(ledger.imports().get(other.as_str()).await.unwrap().counts.remaining, 1);
+    ledger.queue("q").unwrap().delete(true).await.unwrap();
+    assert_eq!(ledger.imports().list(None, 10).await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn a_recipient_hears_of_each_finish_once() {
+    let (fixture, ledger) = open();
+    let subscription = Subscription {
+        name: Name::trusted("ops"),
+        kinds: None,
+        imports: true,
+        queues: Vec::new(),
+        delay: Span::from_millis(0),
+    };
+    let events = async || {
+        fixture.pass(120);
+        let round = Round::begin(&ledger, &subscription).await.unwrap();
+        let imports = ledger.imports().list(None, 10).await.unwrap();
+        round.finish(&ledger, &[], &[], Some(&imports), |_, _| String::new()).await.unwrap();
+        let jobs = ledger.jobs().list(JobQuery::new()).await.unwrap().jobs;
+        jobs.iter().filter(|job| job.namespace == notifications::queue()).count()
+    };
+    import(&ledger, 1).await;
+    fixture.done("q", &fixture.claim_one("q", "r").await).await;
+    import(&ledger, 1).await;
+    assert_eq!(events().await, 0, "the first import had finished before");
+    let job = fixture.claim_one("q", "r").await;
+    fixture.settle("q", &job, Outcome::Failed(Failure::new(FailureKind::Business, "no"))).await.unwrap();
+    assert_eq!((events().await, events().await), (1, 1));
+    ledger.jobs().restart(&job.identity.id).await.unwrap();
+    fixture.done("q", &fixture.claim_one("q", "r").await).await;
+    assert_eq!((events().await, events().await), (2, 2));
+}

@@ -1,0 +1,32 @@
+//! Asking before a command destroys something.
+
+use std::io::{BufRead, IsTerminal, Write};
+
+use anyhow::Result;
+
+use crate::exit::{CliError, Exit};
+use crate::printer::Printer;
+
+pub(super) fn has_terminal() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+}
+
+/// States a consequence, and returns whether the user accepts it. Without a terminal it fails with the hint.
+pub(super) fn ask(printer: &Printer, consequence: &str, hint: &str) -> Result<bool> {
+    if !has_terminal() {
+        let message = format!("{consequence}; cannot ask for confirmation without a terminal");
+        return Err(CliError::new(Exit::Usage, message).hint(hint).into());
+    }
+    printer.complain(&format!("{consequence}. Continue? [y/N]"));
+    std::io::stderr().flush()?;
+    let mut answer = String::new();
+    std::io::stdin().lock().read_line(&mut answer)?;
+    let is_accepted = matches!(answer.trim(), "y" | "Y" | "yes");
+    if !is_accepted {
+        printer.complain("nothing was changed");
+    }
+    Ok(is_accepted)
+}
+
+/// The hint for a command that has no dry run.
+pub(super) const PASS_YES: &str = "pass --yes to confirm";

@@ -1,0 +1,91 @@
+//! `imports`.
+
+use acta::Ledger;
+use acta::internal::text::{CountExt, TextExt, TimeExt};
+use acta::ops::{Import, JobQuery};
+use acta_core::Label;
+use anyhow::Result;
+use serde_json::json;
+
+use super::confirm;
+use crate::args::ImportsCommand;
+use crate::exit::Exit;
+use crate::printer::Printer;
+use crate::settings::Settings;
+
+const MAX_FAILURES: usize = 10;
+
+pub(super) async fn imports(settings: &Settings, printer: &Printer, command: ImportsCommand) -> Result<Exit> {
+    let ledger = settings.open(printer).await?;
+    match command {
+        ImportsCommand::List { queue, limit } => {
+            let imports = ledger.imports().list(queue.namespace()?.as_ref(), limit.into()).await?;
+            printer.list(&imports, "no imports", &["ID", "QUEUE", "FILE", "BY", "SENT", "PROGRESS"], |import| {
+                let Import { id, queue, file, sent_at, .. } = import;
+                vec![
+                    id.to_string(),
+                    queue.path(),
+                    file.to_string(),
+                    sender(import),
+                    sent_at.to_string(),
+                    progress(import),
+                ]
+            })
+        }
+        ImportsCommand::Show { id } => show(&ledger, printer, &id).await.map(|()| Exit::Done),
+        ImportsCommand::Cancel { id, yes, why } => {
+            let Import { file, counts, .. } = ledger.imports().get(&id).await?;
+            let consequence = format!("{} of {file} will be cancelled", counts.remaining.of("remaining item"));
+            if !yes && !confirm::ask(printer, &consequence, confirm::PASS_YES)? {
+                return Ok(Exit::Done);
+            }
+            let outcome = why.on(&ledger)?.imports().cancel(&id).await?;
+            let (cancelled, running) = (outcome.changed, outcome.refused);
+            printer.result(
+                &json!({ "cancelled": cancelled, "running": running }),
+                &format!("{cancelled} cancelled, {running} left running"),
+            )
+        }
+    }
+}
+
+fn sender(import: &Import) -> String {
+    import.actor.as_ref().map_or("-", Label::as_str).into()
+}
+
+fn progress(import: &Import) -> String {
+    match (import.added, import.replaced) {
+        (0, 0) => "nothing added; interrupted, or still being added".into(),
+        (0, replaced) => format!("{} replaced", replaced.grouped()),
+        _ => import.counts.to_string(),
+    }
+}
+
+async fn show(ledger: &Ledger, printer: &Printer, id: &str) -> Result<()> {
+    let import = ledger.imports().get(id).await?;
+    if printer.is_json() {
+        return printer.json(&import);
+    }
+    let mut lines = vec![
+        ("id", id.to_owned()),
+        ("queue", import.queue.path()),
+        ("file", format!("{} (SHA-256 {})", import.file, import.sha256)),
+        ("sent", import.sent_at.to_string()),
+        ("sender", sender(&import)),
+        ("rows", format!("{} new, {} replaced, {} skipped", import.added, import.replaced, import.skipped())),
+        ("progress", progress(&import)),
+    ];
+    lines.extend(import.corrects.iter().map(|id| ("corrects", id.to_string())));
+    lines.extend(import.expected_at.map(|at| ("expected", format!("{at} ({})", at.relative(ledger.clock().now())))));
+    lines
+        .push(import.finished_at.map_or(("counted", import.counted_at.to_string()), |at| ("finished", at.to_string())));
+    let query = JobQuery::new().import(id).open_failures().oldest_first().without_payloads().limit(MAX_FAILURES);
+    for job in ledger.jobs().list(query).await?.jobs {
+        let item = job.job.identity.key.as_ref().map_or(job.id().as_str(), Label::as_str);
+        lines.extend(job.exception().map(|exception| ("failure", format!("{item}: {}", exception.message.excerpt()))));
+    }
+    lines.extend(
+        (import.added > 0).then(|| ("report", format!("orchestrator jobs export --import {id} --output report.xlsx"))),
+    );
+    lines.iter().try_for_each(|(name, value)| printer.line(&format!("{name:<12} {value}")))
+}

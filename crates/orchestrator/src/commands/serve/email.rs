@@ -1,0 +1,123 @@
+//! Events as plain-text e-mail.
+
+use std::collections::BTreeMap;
+
+use acta::internal::notifications::{Delivery, Subscription};
+use acta::internal::sha256;
+use acta::internal::text::TextExt;
+use acta_core::Name;
+use acta_core::job::FailureKind;
+use acta_core::store::Failure;
+use lettre::message::header::{HeaderName, HeaderValue};
+use lettre::message::{Mailbox, SinglePart};
+use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsParameters};
+use lettre::{Message, SmtpTransport, Transport as _};
+use serde_json::Value;
+
+use super::recipient::{Channel, DELAY, Recipient, TIMEOUT, failure, variable};
+use crate::settings::{EmailSettings, MailSecurity, with_home};
+
+const MAX_ADDRESSES: usize = 20;
+
+pub(super) struct Email {
+    from: Mailbox,
+    to: Mailbox,
+    transport: SmtpTransport,
+    server_url: Option<String>,
+}
+
+fn mailbox(text: &str) -> Result<Mailbox, String> {
+    text.parse().map_err(|_| format!("{text:?} is not one address like ops@example.com or Ops <ops@example.com>"))
+}
+
+fn tls(settings: &EmailSettings) -> anyhow::Result<TlsParameters> {
+    let mut tls = TlsParameters::builder(settings.host.clone());
+    if let Some(path) = &settings.ca_file {
+        tls = tls.certificate_store(CertificateStore::None);
+        for certificate in crate::http::read_certificates(&with_home(path))? {
+            tls = tls.add_root_certificate(Certificate::from_der(certificate.to_vec())?);
+        }
+    }
+    Ok(tls.build()?)
+}
+
+fn transport(settings: &EmailSettings) -> Result<SmtpTransport, String> {
+    if rustls::pki_types::ServerName::try_from(settings.host.as_str()).is_err() {
+        return Err("host must be like smtp.example.com; the port has its own setting".into());
+    }
+    let tls = || tls(settings).map_err(|error| error.to_string());
+    let (usual_port, tls) = match settings.security {
+        MailSecurity::Starttls => (587, Tls::Required(tls()?)),
+        MailSecurity::Tls => (465, Tls::Wrapper(tls()?)),
+        MailSecurity::None => (25, Tls::None),
+    };
+    let port = settings.port.unwrap_or(usual_port);
+    let builder = SmtpTransport::builder_dangerous(&settings.host).port(port).tls(tls).timeout(Some(TIMEOUT));
+    match (&settings.user, &settings.password_env) {
+        (None, None) => Ok(builder.build()),
+        _ if settings.security == MailSecurity::None => {
+            Err("a password needs security = \"starttls\" or \"tls\"".into())
+        }
+        (Some(user), Some(name)) => Ok(builder.credentials((user, variable(name, "password_env")?).into()).build()),
+        _ => Err("set both user and password_env, or neither".into()),
+    }
+}
+
+impl Email {
+    /// Each address gets its own deliveries, so that one which is refused does not hold up the others.
+    pub(super) fn recipients(settings: &EmailSettings) -> Result<Vec<Recipient>, String> {
+        if !(1..=MAX_ADDRESSES).contains(&settings.to.len()) {
+            return Err(format!("to must list 1 to {MAX_ADDRESSES} addresses"));
+        }
+        let (from, transport, mut recipients) = (mailbox(&settings.from)?, transport(settings)?, BTreeMap::new());
+        for address in &settings.to {
+            let to = mailbox(address)?;
+            let name = Name::trusted(format!("{}-{:.8}", settings.name, sha256(to.email.to_string())));
+            let subscription = Subscription {
+                name: name.clone(),
+                kinds: settings.alerts.clone(),
+                imports: settings.imports.unwrap_or(true),
+                queues: settings.queues.clone(),
+                delay: settings.delay.unwrap_or(DELAY),
+            };
+            let email =
+                Self { from: from.clone(), to, transport: transport.clone(), server_url: settings.server_url.clone() };
+            recipients.insert(name, Recipient { subscription, keys: Vec::new(), channel: Box::new(email) });
+        }
+        Ok(recipients.into_values().collect())
+    }
+
+    fn message(&self, Delivery { id, body, .. }: &Delivery) -> anyhow::Result<Message> {
+        let event: Value = serde_json::from_str(body.as_str())?;
+        let data = |name| event["data"][name].as_str().unwrap_or_default();
+        let (title, detail) = (format!("{}: {}", data("title"), data("subject")), data("detail"));
+        let (title, text, page) = match event["type"].as_str() {
+            Some("import.finished") => (title, detail.into(), format!("/imports/{}", data("id"))),
+            Some("alert.ended") => {
+                (format!("Resolved: {title}"), format!("This no longer holds: {detail}"), String::new())
+            }
+            _ => (title, detail.into(), String::new()),
+        };
+        let link = self.server_url.as_ref().map(|url| format!("\n{}/ui{page}\n", url.trim_end_matches('/')));
+        Ok(Message::builder()
+            .from(self.from.clone())
+            .to(self.to.clone())
+            .subject(title.excerpt().replace(char::is_control, " "))
+            // The same for every attempt, so that a mail program can drop a repeat.
+            .message_id(Some(format!("<{id}@{}>", self.from.email.domain())))
+            .raw_header(HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".into()))
+            .singlepart(SinglePart::plain(format!("{text}\n{}", link.unwrap_or_default())))?)
+    }
+}
+
+impl Channel for Email {
+    /// Even a permanent refusal is retried, because a corrected password or relay rule ends it.
+    fn send(&self, delivery: &Delivery, _: i64) -> Result<(), Failure> {
+        let message =
+            self.message(delivery).map_err(|error| failure(FailureKind::Business, "message", error.to_string()))?;
+        self.transport.send(&message).map(drop).map_err(|error| {
+            let code = error.status().map_or("unreachable".into(), |status| format!("smtp-{status}"));
+            failure(FailureKind::System, &code, format!("mail to {}: {error}", self.to.email))
+        })
+    }
+}

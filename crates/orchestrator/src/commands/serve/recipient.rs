@@ -1,0 +1,118 @@
+//! A webhook or an e-mail address, and the handler of its deliveries.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use acta::internal::notifications::{self, Delivery, Subscription};
+use acta::{Context, Ledger};
+use acta_core::Span;
+use acta_core::job::FailureKind;
+use acta_core::store::{Failure, Outcome};
+use anyhow::Result;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use sha2::Sha256;
+
+use super::email::Email;
+use super::webhook::Webhook;
+use crate::exit::{CliError, Exit};
+use crate::settings::Settings;
+
+pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
+/// How long an alert must last before it is sent, by default.
+pub(super) const DELAY: Span = Span::of(Duration::from_secs(30));
+
+pub(super) type Key = Hmac<Sha256>;
+
+pub(super) trait Channel: Send + Sync {
+    /// Sends an event, and blocks until it is accepted. `seconds` is the current Unix time.
+    fn send(&self, delivery: &Delivery, seconds: i64) -> Result<(), Failure>;
+}
+
+pub(super) struct Recipient {
+    pub(super) subscription: Subscription,
+    /// The keys that seal its events.
+    pub(super) keys: Vec<Key>,
+    pub(super) channel: Box<dyn Channel>,
+}
+
+impl Recipient {
+    pub(super) fn all(settings: &Settings) -> Result<Vec<Self>> {
+        let webhooks =
+            settings.webhooks.iter().map(|one| ("webhook", &one.name, Webhook::recipient(one).map(|one| vec![one])));
+        let emails = settings.emails.iter().map(|one| ("email", &one.name, Email::recipients(one)));
+        let mut all: Vec<Self> = Vec::new();
+        for (kind, name, recipients) in webhooks.chain(emails) {
+            let refused = |why| CliError::new(Exit::Usage, format!("orchestrator.toml: {kind} {name}: {why}"));
+            for one in recipients.map_err(refused)? {
+                one.subscription.job_name().map_err(|error| refused(error.to_string()))?;
+                if all
+                    .iter()
+                    .any(|other| other.subscription.name.as_str().eq_ignore_ascii_case(one.subscription.name.as_str()))
+                {
+                    return Err(refused(format!("two {kind}s have this name; rename one")).into());
+                }
+                all.push(one);
+            }
+        }
+        Ok(all)
+    }
+
+    /// Gives a recipient without a secret of its own that of the ledger.
+    pub(super) async fn with_secret(mut self, ledger: &Ledger) -> Result<Arc<Self>> {
+        if self.keys.is_empty() {
+            let secret = format!("{} {}", notifications::shared_secret(ledger).await?, self.subscription.name);
+            self.keys.push(Key::new_from_slice(secret.as_bytes())?);
+        }
+        Ok(Arc::new(self))
+    }
+
+    /// Proves that a server with one of the secrets wrote an event. Signatures start with the id, so a seal is not one.
+    pub(super) fn seal(&self, id: &str, body: &str) -> String {
+        self.keys.iter().map(|key| sign(key, &sealed(id, body))).collect::<Vec<_>>().join(" ")
+    }
+
+    fn is_sealed(&self, Delivery { id, body, seal }: &Delivery) -> bool {
+        let text = sealed(id, body.as_str());
+        let mut seals = seal.split(' ').filter_map(|seal| BASE64_STANDARD.decode(seal).ok());
+        seals.any(|seal| self.keys.iter().any(|key| key.clone().chain_update(&text).verify_slice(&seal).is_ok()))
+    }
+
+    pub(super) async fn deliver(self: Arc<Self>, context: Context) -> Outcome {
+        let (recipient, seconds) = (Arc::clone(&self), context.now().as_millis() / 1_000);
+        let sent = match serde_json::from_str(context.job().identity.payload.as_str()) {
+            Ok(delivery) if self.is_sealed(&delivery) => {
+                let sent = tokio::task::spawn_blocking(move || recipient.channel.send(&delivery, seconds)).await;
+                sent.unwrap_or_else(|error| Err(failure(FailureKind::System, "panic", error.to_string())))
+            }
+            _ => {
+                let why = "no server with this recipient's secret wrote this event; if a webhook's secret was replaced, list the old one too";
+                Err(failure(FailureKind::Business, "unsealed", why.into()))
+            }
+        };
+        let Err(failure) = sent else { return Outcome::Succeeded(None) };
+        tracing::warn!(webhook = %self.subscription.name, error = failure.message, "an alert was not delivered");
+        Outcome::Failed(failure)
+    }
+}
+
+/// The value of the environment variable that a setting names.
+pub(super) fn variable(name: &str, setting: &str) -> Result<String, String> {
+    // A secret may have been pasted here by mistake.
+    let is_name = name.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_');
+    let shown = if is_name { name.into() } else { format!("that {setting} names") };
+    std::env::var(name).map_err(|_| format!("the environment variable {shown} is not set"))
+}
+
+fn sealed(id: &str, body: &str) -> String {
+    format!("\0seal\0{id}\0{body}")
+}
+
+pub(super) fn sign(key: &Key, text: &str) -> String {
+    BASE64_STANDARD.encode(key.clone().chain_update(text).finalize().into_bytes())
+}
+
+pub(super) fn failure(kind: FailureKind, code: &str, message: String) -> Failure {
+    Failure { code: Some(code.into()), ..Failure::new(kind, message) }
+}

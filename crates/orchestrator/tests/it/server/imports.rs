@@ -1,0 +1,135 @@
+//! Uploaded files: their record, their job name and their schema.
+
+use acta_testkit::postgres::sql;
+use serde_json::json;
+
+use super::Served;
+use super::access::token;
+use crate::common::{Fixture, PROVIDERS, Running, until};
+
+const SCHEMA: &str = r#"{"properties": {"amount": {"type": "number", "minimum": 0}}}"#;
+
+fn run(fixture: &Fixture, line: &str) -> crate::common::Ended {
+    fixture.run(&line.split(' ').collect::<Vec<_>>())
+}
+
+#[test]
+fn rows_without_a_name_run_whether_the_robot_or_the_file_comes_first() {
+    for provider in PROVIDERS {
+        let fixture = Fixture::on(provider);
+        fixture.write("token", &fixture.ok("tokens create desk --grant consume=transactions/t"));
+        fixture.shell("true", r#", "queue": "transactions/t""#);
+        fixture.write("rows.csv", "key,amount\nA,1\nB,2\n");
+        let server = Served::start(&fixture, &[]);
+        let worker =
+            format!("worker --server {} --token-file token --transactions t --jobdefs job.json --robots 1", server.url);
+        fixture.ok("buildout add --transactions t --from rows.csv");
+        fixture.ok(&format!("{worker} --once"));
+        assert_eq!(fixture.json("imports list")[0]["counts"]["succeeded"], 2, "{provider}");
+
+        let _robot = Running(fixture.start(&worker.split(' ').collect::<Vec<_>>()));
+        let again = run(&fixture, "buildout add --transactions t --from rows.csv");
+        assert!(again.err.contains("the same file was already sent") && again.err.contains("by operator"), "{again:?}");
+        let id = fixture.json("imports list")[0]["id"].as_str().unwrap().to_owned();
+        until("the import has finished", || fixture.ok(&format!("imports show {id}")).contains("2 succeeded"));
+        let names: Vec<_> =
+            fixture.json(&format!("jobs export --import {id}")).iter().map(|job| job["name"].clone()).collect();
+        assert_eq!(names, ["work", "work"], "{provider}");
+    }
+}
+
+#[test]
+fn an_upload_is_recorded_once_with_its_sender() {
+    let fixture = Fixture::new();
+    let (clerk, reader) =
+        (token(&fixture, "clerk --grant add=transactions/t"), token(&fixture, "reader --role reader"));
+    let server = Served::start(&fixture, &[]);
+    let upload = |key| {
+        let headers = [("content-type", "text/csv"), ("authorization", &clerk), ("idempotency-key", key)];
+        server.send("POST Q/items?fileName=march.csv&unique=true", &headers, "key,amount\nA,1\nA,2\n").json
+    };
+    let (first, repeated, second) = (upload("one"), upload("one"), upload("two"));
+    assert_eq!((&repeated["import"]["id"], repeated.get("warnings")), (&first["import"]["id"], None));
+    assert!(second["import"].is_null() && second["warnings"][0].as_str().unwrap().contains("already sent"), "{second}");
+    let listed = server.send("GET /imports", &[("authorization", &reader)], "").json["items"].take();
+    let fields = ["file", "actor", "rows", "added"].map(|name| &listed[0][name]);
+    assert_eq!((json!(fields), listed.get(1)), (json!(["march.csv", "clerk", 2, 1]), None));
+}
+
+#[test]
+fn a_job_that_bypasses_the_schema_fails_at_its_claim_and_is_corrected_in_a_report() {
+    for provider in PROVIDERS.into_iter().chain(["server"]) {
+        let fixture = Fixture::on(provider);
+        fixture.write("schema.json", SCHEMA);
+        fixture.ok("queues set --transactions t --schema schema.json");
+        fixture.ok("queues set --transactions t --reset");
+        let bad = r#"{"amount":"4.10","account":"0042"}"#;
+        let refused = run(&fixture, &format!("buildout add --transactions t --payload {bad}"));
+        if let Some(url) = fixture.database_url() {
+            sql(&url, &format!("SELECT acta.enqueue('transactions/t', '{bad}')::text")).unwrap();
+            assert!(
+                sql(&url, "SELECT id FROM acta.claim('transactions/t', 'r')").unwrap_err().contains("has a schema")
+            );
+        } else {
+            fixture.put("transactions/t", bad);
+        }
+        let good = fixture.ok(r#"buildout add --transactions t --payload {"amount":1}"#);
+        fixture.ok(&format!(r#"jobs edit {} --payload {{"amount":2}}"#, good.trim()));
+        assert!(fixture.ok(&format!("jobs show {}", good.trim())).contains(r#"previous payload {"amount":1}"#));
+        assert_eq!(fixture.json("buildout claim --transactions t --robot r")[0]["payload"]["amount"], 2, "{provider}");
+        let message = fixture.jobs().remove(0).job.detail.exception.unwrap().message;
+        assert!(
+            refused.code == Some(2) && refused.err.contains(&message["the payload ".len()..]),
+            "{refused:?} {message}"
+        );
+
+        let report = fixture.ok("jobs export --status failed").replace("0042", "42");
+        fixture.write("report.csv", &report.replace(",4.10,", ",-1,"));
+        let correct = "buildout add --transactions t --from report.csv --replace-failed";
+        assert!(run(&fixture, correct).err.contains("in line 2 does not fit"), "{provider}");
+        fixture.write("report.csv", &report);
+        let preview = run(&fixture, &format!("{correct} --dry-run")).err;
+        assert!(
+            preview.contains(r#"amount changes from "4.10" to 4.10"#) && preview.contains(r#"stays "0042""#),
+            "{preview}"
+        );
+        fixture.ok(correct);
+        assert_eq!(fixture.jobs()[0].job.identity.payload.as_str(), r#"{"amount":4.10,"account":"0042"}"#);
+    }
+}
+
+#[test]
+fn rows_get_no_name_that_could_be_wrong_and_no_more_runs_than_the_jobdef_allows() {
+    let fixture = Fixture::new();
+    fixture.shell("echo run >> runs; exit 1", r#", "queue": "transactions/t""#);
+    fixture.write("other.json", r#"{"name": "other", "queue": "transactions/t", "command": ["true"]}"#);
+    fixture.write("rows.csv", "key,amount\nA,1\n");
+    let work = |jobdef| run(&fixture, &format!("worker --transactions t --jobdefs {jobdef} --robots 1 --once")).code;
+    fixture.ok("queues set --transactions t --backoff none");
+    fixture.ok("buildout add --transactions t --from rows.csv");
+    work("job.json");
+    assert_eq!(
+        (fixture.read("runs"), &fixture.json("jobs list")[0]["status"]),
+        ("run\n".into(), &json!("system-exception"))
+    );
+    assert_eq!(work("other.json"), Some(4));
+    assert!(run(&fixture, "buildout add --transactions t --from rows.csv").err.contains("they run other, work"));
+    assert_eq!(work("other.json"), Some(4));
+}
+
+#[test]
+fn a_doubtful_row_neither_adds_an_invoice_again_nor_restarts_it() {
+    let fixture = Fixture::new();
+    fixture.write("rows.csv", "key,amount\n0042,1.200\n");
+    let id = fixture.ok("buildout add --transactions t --from rows.csv --unique");
+    fixture.ok("buildout claim --transactions t --robot r");
+    fixture.ok(&format!("buildout fail {} --fence 1 --reason no --business", id.trim()));
+    let correct = "buildout add --transactions t --from rows.csv --unique --replace-failed";
+    for (row, expected) in [("42,7", "with leading zeros"), ("0042,1200", "lost its decimal point")] {
+        fixture.write("rows.csv", &format!("key,amount\n{row}\n"));
+        let ended = run(&fixture, correct);
+        assert!(ended.err.contains("0 new, 0 replaced, 1 skipped") && ended.err.contains(expected), "{ended:?}");
+    }
+    fixture.ok(&format!("{correct} --as-written amount"));
+    assert_eq!(fixture.jobs()[0].job.identity.payload.as_str(), r#"{"amount":"1200"}"#);
+}
