@@ -28,6 +28,11 @@ OBSOLETE_TYPESCRIPT_TESTS = [
 CHANGED_PYTHON_TESTS = [
     # It replaces the clock of a private module.
     "tests/test_transfers.py::test_only_an_explicit_timeout_cuts_a_transfer",
+    # They expect a Robocorp task to pass although its input queue does not exist. It now fails.
+    "tests/test_queue_names.py::test_a_missing_queue_alone_is_no_warning[robocorp]",
+    "tests/test_queue_names.py::test_a_run_on_the_wrong_kind_names_the_others[robocorp]",
+    "tests/test_remainder.py::test_a_finished_queue_is_no_warning[robocorp-0-no-such-queue]",
+    "tests/test_robocorp_files.py::test_the_guides_jobdefs_run_under_a_worker",
 ]
 CHANGED_TYPESCRIPT_TESTS = [
     # They count a job's steps, which now include the notes of waits.
