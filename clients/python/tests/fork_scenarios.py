@@ -3,9 +3,12 @@
 import multiprocessing
 import os
 import signal
+import socket
+import ssl
 import stat
 import sys
 import threading
+import time
 from contextlib import closing, suppress
 
 import httpx
@@ -94,6 +97,25 @@ def a_fork_during_requests_inherits_no_lock(client, queue):
     done.set()
     for reader in readers:
         reader.result(TIMEOUT)
+
+
+def a_fork_waits_for_openssl_but_not_for_a_peer(client, queue):
+    entered, left, handshake = threading.Event(), threading.Event(), ssl.SSLSocket.do_handshake
+
+    def slow_handshake(*arguments):
+        if not entered.is_set():
+            entered.set()
+            time.sleep(0.2)
+            left.set()
+        handshake(*arguments)
+
+    ssl.SSLSocket.do_handshake = slow_handshake
+    acta._openssl._MAX_FORK_DELAY = acta._attempts._CONNECT_TIMEOUT = TIMEOUT
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        waiting = background(acta.Client(f"https://127.0.0.1:{silent.getsockname()[1]}").queue("q").enqueue)
+        assert entered.wait(TIMEOUT)
+        assert status(spawn(lambda: os._exit(0 if left.is_set() and queue.enqueue() else 1))) == 0
+        assert not waiting.done()
 
 
 def a_fork_while_steps_load_inherits_no_lock(client, queue):

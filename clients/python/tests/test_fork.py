@@ -34,7 +34,7 @@ def test_fork(scenario, queue):
     run(sys.executable, scenarios.__file__, scenario.__name__, queue.name)
 
 
-@pytest.mark.parametrize("scenario", CONNECTIONS)
+@pytest.mark.parametrize("scenario", [*CONNECTIONS, scenarios.a_fork_waits_for_openssl_but_not_for_a_peer])
 def test_fork_with_tls(scenario, tls_server):
     settings = {"ACTA_URL": tls_server.url, "SSL_CERT_FILE": str(tls_server.certificate)}
     run(sys.executable, scenarios.__file__, scenario.__name__, "q", **settings)

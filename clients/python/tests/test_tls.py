@@ -1,4 +1,6 @@
+import os
 import shutil
+import signal
 from contextlib import closing
 
 import pytest
@@ -37,3 +39,15 @@ def test_a_half_written_ca_file_changes_nothing(tls_server, tmp_path, caplog):
         trusted.write_bytes(trusted.read_bytes()[:100])
         assert client.queue("q").enqueue().created
     assert "previous certificates stay in use" in caplog.text
+
+
+def test_a_large_file_passes_and_a_silent_server_times_out(tls_server):
+    client, content = acta.Client(tls_server.url, verify=tls_server.certificate), os.urandom(8 << 20)
+    job = client.queue("q").enqueue(attachments={"a": content})
+    assert client.read_attachment(job.id, "a") == content
+    tls_server.process.send_signal(signal.SIGSTOP)
+    os.waitpid(tls_server.process.pid, os.WUNTRACED)
+    client._http.timeout = 0.1
+    for _ in ("the open connection", "a new handshake"):
+        with pytest.raises(acta.CallTimedOut):
+            client.job(job.id)

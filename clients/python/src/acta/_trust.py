@@ -8,6 +8,8 @@ from typing import Any
 
 import httpx
 
+from ._openssl import Buffered, Socket, between_forks
+
 Verify = ssl.SSLContext | bool | str | os.PathLike[str]
 
 logger = logging.getLogger("acta")
@@ -37,23 +39,24 @@ class ReloadingContext(ssl.SSLContext):
     """
 
     def __new__(cls, paths: list[Path], has_defaults: bool) -> "ReloadingContext":
-        return super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
+        context: ReloadingContext = between_forks(super().__new__, cls, ssl.PROTOCOL_TLS_CLIENT)
+        return context
 
     def __init__(self, paths: list[Path], has_defaults: bool) -> None:
         self._paths = paths
         self._has_defaults = has_defaults
-        self._loaded = self._read(), self._load()
+        self._loaded = self._read(), between_forks(self._load)
 
     def wrap_socket(self, *args: Any, **options: Any) -> ssl.SSLSocket:
-        return self._current().wrap_socket(*args, **options)
+        return between_forks(self._current().wrap_socket, *args, **options)
 
     def wrap_bio(self, *args: Any, **options: Any) -> ssl.SSLObject:
-        return self._current().wrap_bio(*args, **options)
+        return between_forks(self._current().wrap_bio, *args, **options)
 
     def _current(self) -> ssl.SSLContext:
         try:
             if (contents := self._read()) != self._loaded[0]:
-                self._loaded = contents, self._load()
+                self._loaded = contents, between_forks(self._load)
         except OSError as error:  # A file may be missing or half written while it is replaced.
             logger.warning("the previous certificates stay in use: %s", error)
         return self._loaded[1]
@@ -75,6 +78,7 @@ class ReloadingContext(ssl.SSLContext):
                 raise ssl.SSLError(error.errno, f"{path} must hold PEM certificates ({error.reason})") from None
         # As in curl, any certificate may end a chain, and a CA from `openssl req -x509` needs no key usage.
         context.verify_flags = context.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
+        context.sslsocket_class, context.sslobject_class = Socket, Buffered
         return context
 
 
