@@ -1,12 +1,15 @@
+import json
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+from robocorp.log import iter_decoded_log_format_from_stream
 from robocorp.workitems import EmptyQueue
 from robocorp.workitems._context import Context
 
 import acta
+from acta.robocorp import ActaAdapter
 from support import TIMEOUT, run
 
 
@@ -128,3 +131,45 @@ def test_a_suspended_task_says_why_it_leaves_its_inputs(task, server, queue, tmp
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT)
     assert "reason: held" in done.stderr and "is suspended until a trial job succeeds" in done.stderr
     assert sum(job.state == "failed" for job in queue.find()) <= 5
+
+
+def test_a_task_logs_that_it_has_created_its_output_queue(task, queue, outputs, tmp_path):
+    queue.enqueue({"amount": 1})
+    task("consumer")
+    (log,) = (tmp_path / "output").glob("*.robolog")
+    with log.open() as lines:
+        (warning,) = (entry for entry in iter_decoded_log_format_from_stream(lines) if entry.get("level") == "W")
+    assert f"the output queue {outputs.name} did not exist" in warning["message"]
+
+
+@pytest.mark.parametrize(
+    ("target", "grants", "hint"),
+    [
+        ("transactions/reciepts", [], " (did you mean transactions/receipts?)"),
+        ("jobs/receipts", [], " (did you mean transactions/receipts?)"),
+        ("transactions/mail", [], ""),
+        ("transactions/receipts", [], None),
+        ("transactions/reciepts", ["add", "consume"], ""),
+        ("transactions/receipts", ["add=transactions/receipts", "consume=transactions/in"], None),
+    ],
+)
+def test_only_a_new_output_queue_is_a_warning(own_server, monkeypatch, caplog, target, grants, hint):
+    client = acta.Client(own_server.url, own_server.token("operator", "operator"))
+    options = [f"--grant={grant}" for grant in grants or ["operate"]]
+    monkeypatch.setenv("ACTA_TOKEN", json.loads(run(*own_server.command, "tokens", "create", "t", *options))["token"])
+    # A running server may take a second to notice its first token.
+    own_server.close()
+    own_server.start()
+    client.queue("receipts").enqueue()
+    client.queue("in").enqueue_many([{}] * 2)
+    monkeypatch.setenv("ACTA_URL", own_server.url)
+    monkeypatch.setenv("ACTA_INPUT_QUEUE", "in")
+    monkeypatch.setenv("ACTA_OUTPUT_QUEUE", target)
+    context = Context(ActaAdapter())
+    for _ in range(2):
+        with context.reserve_input() as item:
+            emit(item, "output")
+    context.adapter._session.close()
+    assert [job.payload for job in client.queue(target).find()].count("output") == 2
+    expected = [] if hint is None else [f"the output queue {target} did not exist and has been created{hint}"]
+    assert [message.partition(";")[0] for message in caplog.messages] == expected

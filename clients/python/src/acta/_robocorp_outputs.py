@@ -4,11 +4,17 @@ import hashlib
 import json
 import uuid
 from collections import Counter
+from difflib import get_close_matches
 from typing import Any
 
-from ._errors import ActaError
+from robocorp import log
+
+from ._errors import ActaError, ApiError
+from ._http import logger
 from ._options import NewItem
 from ._queue import Queue
+from ._remainder import suggest
+from ._request import PATIENCE
 from ._robocorp_files import AddedFiles, Spool
 
 
@@ -59,6 +65,7 @@ class Outputs:
         self._spool = spool
         self._pending: list[Output] = []
         self._occurrences: Counter[str] = Counter()
+        self._has_added = False
 
     def create(self, parent_id: str, payload: Any) -> Output:
         if self._queue is None:
@@ -74,8 +81,8 @@ class Outputs:
     def enqueue(self) -> None:
         pending, self._pending = self._pending, []
         try:
-            if self._queue:
-                self._queue.enqueue_many(self._new_item(output) for output in pending if not output.closed)
+            if self._queue and (items := [self._new_item(output) for output in pending if not output.closed]):
+                self._add(self._queue, items)
         finally:
             for output in pending:
                 output.close()
@@ -84,6 +91,13 @@ class Outputs:
         self.enqueue()
         # A retry of the same input must number its outputs from the start again.
         self._occurrences.clear()
+
+    def _add(self, queue: Queue, items: list[NewItem]) -> None:
+        is_new = not self._has_added and _is_missing(queue)
+        queue.enqueue_many(items)
+        self._has_added = True
+        if is_new:
+            _warn_of_new_queue(queue)
 
     def _new_item(self, output: Output) -> NewItem:
         """Identify an output by content. By position, a re-run in another order would drop the wrong outputs."""
@@ -103,3 +117,34 @@ class Outputs:
             "dedup_key": f"output:{digest}:{self._occurrences[digest]}",
             "attachments": {name: saved.path for name, saved in files.items()},
         }
+
+
+def _is_missing(queue: Queue) -> bool:
+    """False if the server does not tell, as with a token that may only add."""
+    try:
+        queue._http.request("GET", queue._path, timeout=PATIENCE)
+    except ActaError as error:
+        return isinstance(error, ApiError) and error.code == "not-found"
+    return False
+
+
+def _warn_of_new_queue(queue: Queue) -> None:
+    """Not an error, because a producer's first run may be meant to create its queue."""
+    hint = f" ({suggest(similar)})" if (similar := _similar_queues(queue)) else ""
+    message = (
+        f"the output queue {queue.name} did not exist and has been created{hint}; "
+        "if no robot is meant to read it, correct ACTA_OUTPUT_QUEUE"
+    )
+    logger.warning("%s", message)
+    log.warn(message)
+
+
+def _similar_queues(queue: Queue) -> tuple[str, ...]:
+    """Those with the closest name. Kinds are left out, since a shared prefix would make all names look alike."""
+    try:
+        listed = queue._http.request("GET", "/queues", timeout=PATIENCE)["items"]
+    except ActaError:
+        return ()
+    names = {other["path"]: other["path"].partition("/")[2] for other in listed if other["path"] != queue.name}
+    closest = get_close_matches(queue.name.partition("/")[2], names.values(), n=1, cutoff=0.75)
+    return tuple(path for path, name in names.items() if name in closest)
