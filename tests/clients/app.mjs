@@ -23,11 +23,7 @@ async function outputs(results) {
 
 worker.handle("echo", ({ payload }) => ({ payload, by: "typescript" }));
 
-worker.handle("charge", async (job) => {
-  const amount = await job.step("pay", () => {
-    record("charged");
-    return LARGE;
-  });
+async function wait(job) {
   record("waiting");
   try {
     while (!existsSync("go")) await sleep(20, undefined, { signal: job.signal });
@@ -35,6 +31,16 @@ worker.handle("charge", async (job) => {
     record("aborted");
     throw error;
   }
+}
+
+worker.handle("wait", wait);
+
+worker.handle("charge", async (job) => {
+  const amount = await job.step("pay", () => {
+    record("charged");
+    return LARGE;
+  });
+  await wait(job);
   return amount;
 });
 

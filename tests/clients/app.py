@@ -6,8 +6,6 @@ import os
 import sys
 from pathlib import Path
 
-import psycopg
-
 import acta
 
 command, options = sys.argv[1], json.loads(sys.argv[2])
@@ -33,6 +31,12 @@ async def charge(item):
         return 2**64 + 1
 
     amount = await item.aio.step("pay", pay)
+    await wait(item)
+    return amount
+
+
+@worker.handler("wait")
+async def wait(_):
     record("waiting")
     try:
         while not Path("go").exists():
@@ -40,7 +44,6 @@ async def charge(item):
     except asyncio.CancelledError:
         record("aborted")
         raise
-    return amount
 
 
 @worker.handler("unsavable")
@@ -91,6 +94,8 @@ async def enqueue():
 
 
 async def transact():
+    import psycopg  # Slow to load, and no other command needs it.
+
     async with await psycopg.AsyncConnection.connect(os.environ["DATABASE_URL"]) as connection:
         for ending in ("rollback", "commit"):
             await connection.execute("INSERT INTO orders VALUES (%s)", [ending])

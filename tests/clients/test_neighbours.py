@@ -89,7 +89,9 @@ def work_until_done(stage, supervisor):
 
 @pytest.mark.parametrize(("worker", "kinds"), CASES)
 def test_every_healthy_job_succeeds_and_each_bad_one_has_its_cause(stage, port, worker, kinds):
-    stage.operate("queues", "set", "--lease=2s", "--max-attempts=1", "--backoff=none")
+    # A short lease brings back the jobs of a worker that has died. The command worker must lose none.
+    lease = "10m" if worker == "command" else "2s"
+    stage.operate("queues", "set", f"--lease={lease}", "--max-attempts=1", "--backoff=none")
     stage.operate("limits", "set", "all", "--concurrency=5")
     enqueue(stage, kinds)
     # Only a Python worker is expected to fall silent.

@@ -98,7 +98,8 @@ def test_lost_lease(stage, stack, language, other):
 
 def test_kill(stage, language, other):
     job = stage.queue.enqueue(name="charge", lease=2, backoff="none")
-    worker = stage.start(language, "work")
+    # With a free slot, a stalled worker would take over its own job before the step is saved.
+    worker = stage.start(language, "work", concurrency=1)
     stage.wait_for("waiting")
     worker.kill()
     worker.wait()
@@ -116,7 +117,7 @@ def test_cancel(stage, language):
 
 
 def test_attempt_timeout(stage, language):
-    job = stage.queue.enqueue(name="charge", timeout=2, max_attempts=1)
+    job = stage.queue.enqueue(name="wait", timeout=2, max_attempts=1)
     stage.start(language, "work")
     stage.wait_for("aborted")
     assert stage.ended(job).failure.code == "timeout"

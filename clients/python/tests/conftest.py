@@ -1,4 +1,5 @@
 import os
+import time
 import uuid
 from contextlib import closing
 from functools import partial
@@ -53,6 +54,21 @@ def environment(server, monkeypatch):
     monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
     monkeypatch.setenv("ACTA_URL", server.url)
     monkeypatch.setenv("no_proxy", "127.0.0.1," + os.environ.get("no_proxy", os.environ.get("NO_PROXY", "")))
+
+
+@pytest.fixture
+def frequent_heartbeats(monkeypatch):
+    """Robots hear of a cancel soon. A short lease would do that too, but it expires on a machine that stalls."""
+    monkeypatch.setattr("acta._session._MAX_HEARTBEAT_INTERVAL", 0.1)
+
+
+@pytest.fixture
+def skip_time(monkeypatch):
+    """A function that moves the clock of calls' deadlines forward by some seconds."""
+    skipped = []
+    for module in ("_attempts", "_connections", "_following"):
+        monkeypatch.setattr(f"acta.{module}.monotonic", lambda: time.monotonic() + sum(skipped))
+    return skipped.append
 
 
 @pytest.fixture

@@ -131,8 +131,9 @@ def decorated(handler):
 @pytest.mark.parametrize(
     ("event", "outcome"), [("cancel", ("cancelled", 1)), ("force", ("cancelled", 1)), ("shutdown", ("ready", 0))]
 )
+@pytest.mark.usefixtures("frequent_heartbeats")
 def test_a_handler_is_cancelled_and_cleans_up(client, queue, event, outcome, wrap):
-    job, worker = queue.enqueue(lease=3), acta.Worker(queue, grace=0)
+    job, worker = queue.enqueue(), acta.Worker(queue, grace=0)
     started, cleaned = threading.Event(), threading.Event()
 
     @worker.handler

@@ -57,8 +57,9 @@ def test_a_step_in_a_task_that_has_not_begun_is_awaited(queue):
     assert (tasks[0].result(), states(queue)) == ("receipt", [("succeeded", 1)])
 
 
+@pytest.mark.usefixtures("frequent_heartbeats")
 def test_a_step_that_the_handler_left_is_cancelled_with_its_job(client, queue):
-    job, worker, left, cleaned = queue.enqueue(lease=3), acta.Worker(queue), threading.Event(), threading.Event()
+    job, worker, left, cleaned = queue.enqueue(), acta.Worker(queue), threading.Event(), threading.Event()
 
     async def hang():
         try:

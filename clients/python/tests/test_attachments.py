@@ -69,10 +69,11 @@ def test_each_failure_keeps_its_screenshot_and_a_retry_sees_the_input(client, qu
     assert [path.read_bytes() for path in client.download(job.id, tmp_path / "out")] == [b"shot 2"] * 2
 
 
+@pytest.mark.usefixtures("frequent_heartbeats")
 def test_a_cancelled_async_task_attaches_a_result(client, queue, tmp_path):
     worker, started = acta.Worker(queue), asyncio.Event()
 
-    @worker.task(lease=3)
+    @worker.task
     async def scan():
         item, stream = acta.current_item().aio, io.BytesIO()
         await item.download_to((await item.attachments())[0], stream)

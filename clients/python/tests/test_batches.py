@@ -170,8 +170,9 @@ def test_the_jobs_of_a_hanging_batch_are_released_without_waiting_for_it(plain, 
 
 
 @pytest.mark.parametrize("concurrency", [1, 3])
+@pytest.mark.usefixtures("frequent_heartbeats")
 def test_a_batch_waits_until_it_is_full_and_drops_a_cancelled_job(client, proxied, proxy, concurrency):
-    with running(worker_of(proxied, sizes, size=3, wait=3600, concurrency=concurrency, lease=3)):
+    with running(worker_of(proxied, sizes, size=3, wait=3600, concurrency=concurrency)):
         first, _ = add(proxied, [0, 0])
         eventually(lambda: results(proxied) == ["claimed"] * 2)
         client.cancel(first.id)
@@ -197,9 +198,10 @@ def outlast_a_cancel(items):
     return [acta.Cancelled(), "done"]
 
 
+@pytest.mark.usefixtures("frequent_heartbeats")
 def test_a_cancel_reaches_only_its_own_job_in_an_isolated_batch(plain):
     add(plain, [0, 0])
-    worker_of(plain, outlast_a_cancel, isolation=True, lease=3).run(wait=0)
+    worker_of(plain, outlast_a_cancel, isolation=True).run(wait=0)
     assert results(plain) == ["cancelled", "done"]
 
 

@@ -265,13 +265,14 @@ def test_a_worker_claims_nothing_while_its_loop_is_blocked(client, queue, proxy,
         eventually(lambda: len(proxy.seen("heartbeat")) >= count + 2)
 
     monkeypatch.setattr("acta._coroutines._LONG_BLOCK", 0.5)
+    monkeypatch.setattr("acta._session._MAX_HEARTBEAT_INTERVAL", 1)
     worker, done = acta.Worker(proxied, concurrency=2), threading.Event()
 
     @worker.handler
     async def hog(_):
         done.wait(TIMEOUT)
 
-    queue.enqueue(lease=3)
+    queue.enqueue()
     running = background(worker.run)
     try:
         eventually(lambda: "has been blocked" in caplog.text)

@@ -16,7 +16,7 @@ APP = """
 import os, pathlib, time
 import acta
 
-worker = acta.Worker(acta.Client().queue(os.environ["QUEUE"]), lease=2, grace=60)
+worker = acta.Worker(acta.Client().queue(os.environ["QUEUE"]), grace=60)
 other = acta.Worker(acta.Client().queue(os.environ["QUEUE"] + "-other"))
 other.handler(lambda item: "other")
 
@@ -76,10 +76,18 @@ def test_a_signal_lets_running_jobs_finish(queue, processes, send):
     assert sorted(job.output or 0 for job in queue.find()) == sorted([0, *running])
 
 
+# Only the lease that must expire is short. Its job is claimed last, when no process is left to take it over.
+SURVIVOR_AND_VICTIM = [{"name": "hold"}, {"name": "hold", "lease": 2}]
+
+
+def holder_of(client, job):
+    return next(pid for pid in pids(2) if client.job(job.id).raw["claimedBy"].endswith(f"-{pid}"))
+
+
 def test_a_dead_process_is_replaced_and_orphans_stop(client, queue):
-    jobs = queue.enqueue_many([{"name": "hold"}] * 2)
+    jobs = queue.enqueue_many(SURVIVOR_AND_VICTIM)
     with started("app:worker", "-p", "2") as process:
-        os.kill(pids(2)[0], signal.SIGKILL)
+        os.kill(holder_of(client, jobs[1]), signal.SIGKILL)
         logged("killed by signal 9; starting another")
         pids(3)
         process.kill()
@@ -90,9 +98,9 @@ def test_a_dead_process_is_replaced_and_orphans_stop(client, queue):
 
 def test_a_replacement_that_cannot_be_loaded_is_tried_again(client, queue):
     Path("app.py").write_text(APP + "if os.path.exists('down'): raise ConnectionError('the database is restarting')")
-    jobs = queue.enqueue_many([{"name": "hold"}] * 2)
+    jobs = queue.enqueue_many(SURVIVOR_AND_VICTIM)
     with started("app", "-p", "2") as process:
-        victim = pids(2)[0]
+        victim = holder_of(client, jobs[1])
         Path("down").touch()
         os.kill(victim, signal.SIGKILL)
         logged("exited with status 1; starting another")

@@ -8,7 +8,7 @@ from contextlib import suppress
 import pytest
 
 import acta
-from support import background
+from support import TIMEOUT, background
 
 # Shorter than any limit that applies when the one under test is ignored.
 GIVE_UP = 9
@@ -78,19 +78,29 @@ def test_a_result_times_out_while_the_server_is_down(own_server):
         acta.Client(own_server.url).result("j1", timeout=0.1)
 
 
-def test_a_clients_timeout_bounds_each_poll_but_not_the_wait(own_server):
-    client = acta.Client(own_server.url, timeout=2)
+def test_a_clients_timeout_bounds_each_poll_but_not_the_wait(own_server, skip_time, monkeypatch):
+    def skip_the_hold(params, **options):
+        if params:
+            skip_time(int(params["wait"].removesuffix("ms")) / 1000)
+        return send(params=None, **options)
+
+    monkeypatch.setattr("acta._following._MIN_READ", TIMEOUT)  # A late answer would give another message.
+    # Shorter than the time for which a client without a timeout has its polls held.
+    client = acta.Client(own_server.url, timeout=14)
+    send = client._http.connections.request
+    monkeypatch.setattr(client._http.connections, "request", skip_the_hold)
     job = client.queue("q").enqueue()
     with pytest.raises(TimeoutError, match="is still"):
-        client.result(job.id, timeout=2.5)
+        client.result(job.id, timeout=20)
     own_server.close()
-    assert isinstance(background(lambda: client.result(job.id)).exception(GIVE_UP), acta.CallTimedOut)
+    hasty = acta.Client(own_server.url, timeout=0.2)
+    assert isinstance(background(lambda: hasty.result(job.id)).exception(GIVE_UP), acta.CallTimedOut)
 
 
-def test_a_connection_outlives_the_deadline_of_its_first_call(queue):
-    own = acta.Client(timeout=1).queue(queue.name)
+def test_a_connection_outlives_the_deadline_of_its_first_call(queue, skip_time):
+    own = acta.Client(timeout=TIMEOUT).queue(queue.name)
     own.enqueue()
-    threading.Event().wait(1.1)
+    skip_time(TIMEOUT + 1)
     for item in own.items():
         item.succeed()
     assert [job.state for job in queue.find()] == ["succeeded"]

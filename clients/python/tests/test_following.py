@@ -75,7 +75,8 @@ def test_follow_yields_each_change_until_the_job_has_finished(queue, proxy, kind
     assert any("seen" in query for query in queries(proxy)) != is_released
 
 
-def test_follow_times_out(client, queue):
+def test_follow_times_out(client, queue, monkeypatch):
+    monkeypatch.setattr("acta._following._MIN_READ", TIMEOUT)  # A late answer would give another message.
     jobs = client.follow(queue.enqueue().id, timeout=0.2)
     assert next(jobs).state == "ready"
     with pytest.raises(TimeoutError, match="is still"):

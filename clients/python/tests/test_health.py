@@ -32,7 +32,7 @@ second = acta.Worker(acta.Client().queue(os.environ["QUEUE"]))
 def work(item):
     if item.payload:
         time.sleep(600)
-    while (response := httpx.get("http://" + os.environ["HEALTH"])).is_success:
+    while (response := httpx.get("http://" + os.environ["HEALTH"], timeout=60, verify=False)).is_success:
         time.sleep(0.02)
     return response.text
 """

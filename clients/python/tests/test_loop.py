@@ -74,9 +74,10 @@ def test_misuse_is_reported_and_loses_nothing(client, queue):
     assert client.job(job.id).state == "ready"
 
 
+@pytest.mark.usefixtures("frequent_heartbeats")
 def test_a_cancel_request_stops_the_item(client, queue):
     job = queue.enqueue()
-    for item in queue.items(lease=3):
+    for item in queue.items():
         client.cancel(job.id)
         eventually(lambda item=item: item.cancel_requested or item.lost)
         with item:

@@ -13,7 +13,7 @@ from support import TIMEOUT, background, eventually, run
 @pytest.fixture
 def operate(server):
     def operate(method, path, **body):
-        httpx.request(method, server.url + path, json=body, timeout=TIMEOUT).raise_for_status()
+        httpx.request(method, server.url + path, json=body, timeout=TIMEOUT, verify=False).raise_for_status()
 
     return operate
 

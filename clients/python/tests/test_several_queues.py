@@ -74,7 +74,7 @@ def test_a_job_that_keeps_losing_its_lease_keeps_other_queues_away(server, queue
     b.enqueue()
     url, body = f"{server.url}/queues/{a.name}/claim", {"robot": "crashing", "lease": "1ms"}
     for _ in range(2):
-        eventually(lambda: httpx.post(url, json=body).status_code == 200)
+        eventually(lambda: httpx.post(url, json=body, timeout=TIMEOUT, verify=False).status_code == 200)
     worker = acta.Worker(queues, concurrency=2)
     worker.handler(handle)
     worker.run(wait=0)

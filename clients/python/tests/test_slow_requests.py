@@ -7,8 +7,9 @@ from support import TIMEOUT, background, eventually
 
 
 @pytest.mark.parametrize("operation", ["claim", "settle"])
+@pytest.mark.usefixtures("frequent_heartbeats")
 def test_heartbeats_pass_a_request_that_hangs(client, queue, gateway, gated, operation):
-    job, worker = queue.enqueue("long", lease=1), acta.Worker(gated, concurrency=2)
+    job, worker = queue.enqueue("long"), acta.Worker(gated, concurrency=2)
     started, hanging, done = threading.Event(), threading.Event(), threading.Event()
     worker.handler(lambda item: item.payload and (started.set() or done.wait(TIMEOUT)))
 

@@ -4,7 +4,6 @@ import asyncio
 import io
 import os
 import threading
-import time
 from contextlib import closing
 
 import httpx
@@ -100,22 +99,9 @@ def test_a_changed_byte_is_noticed_in_both_directions(wire, kind, tmp_path):
     assert os.listdir(tmp_path / "in") == []
 
 
-def test_only_an_explicit_timeout_cuts_a_transfer(wire, kind, monkeypatch):
+def test_only_an_explicit_timeout_cuts_a_transfer(wire, kind, skip_time):
     """The clock jumps by an hour in the middle of each transfer, and the connection then breaks."""
-
-    class Clock:
-        ahead = 0
-
-        def monotonic(self):
-            return time.monotonic() + self.ahead
-
-        def jump(self):
-            self.ahead += 3600
-
-    clock = Clock()
-    for module in ("_attempts", "_connections"):
-        monkeypatch.setattr(f"acta.{module}.monotonic", clock.monotonic)
-    wire.on_sent, wire.on_received = (wire.once_after(HALF, clock.jump) for _ in range(2))
+    wire.on_sent, wire.on_received = (wire.once_after(HALF, lambda: skip_time(3600)) for _ in range(2))
     client = kind(wire.url)
     job = finish(client.queue("q").enqueue(attachments={"a": CONTENT}))
     assert (finish(client.read_attachment(job.id, "a")) == CONTENT, wire.interruptions) == (True, 2)

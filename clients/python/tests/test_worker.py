@@ -144,7 +144,7 @@ def test_a_worker_whose_event_loop_is_stuck_stops(queue, monkeypatch):
 
 def test_a_worker_is_listed_while_it_runs(server, client, queue):
     def listed():
-        return "listed-robot" in httpx.get(f"{server.url}/workers", timeout=TIMEOUT).text
+        return "listed-robot" in httpx.get(f"{server.url}/workers", timeout=TIMEOUT, verify=False).text
 
     job, worker = queue.enqueue(), acta.Worker(queue, robot="listed-robot")
     worker.handler(lambda _: eventually(listed))

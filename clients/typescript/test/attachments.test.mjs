@@ -208,11 +208,13 @@ for (const takenBack of [false, true]) {
 }
 
 test("a result of a lost claim is refused", async (context) => {
-  const proxy = await startProxy(context, server, ({ route }) => (route === "heartbeat" ? "drop" : undefined));
+  let cut = false;
+  const proxy = await startProxy(context, server, ({ route }) => (cut && route === "heartbeat" ? "drop" : undefined));
   const { client, queue, drain } = fixture(proxy);
   const added = await queue.enqueue();
   let seen;
   const handler = async (job) => {
+    cut = true;
     await eventually(() => api(server, "POST", `/queues/${queue.name}/claim`, { robot: "rival" }));
     seen = await job.attach(text("late")).catch(({ name }) => name);
   };

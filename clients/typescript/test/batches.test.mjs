@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { BusinessError, defineJob, SystemError } from "acta-client";
 import { z } from "zod";
+import { frequentHeartbeats } from "./heartbeats.mjs";
 import { startProxy } from "./proxy.mjs";
 import { aborted, api, eventually, fixture, gate, numbered, sharedServer, test } from "./support.mjs";
 
@@ -132,8 +133,9 @@ test("bad jobs among batches and single jobs neither exceed the slots nor repeat
 });
 
 test("a batch waits to be full, without a job that is cancelled meanwhile", async (context) => {
+  frequentHeartbeats(context);
   const via = await startProxy(context, server);
-  const made = await batches(2, { size: 3, wait: "1h" }, payloads, { via, settings: { lease: "3s", concurrency: 2 } });
+  const made = await batches(2, { size: 3, wait: "1h" }, payloads, { via, settings: { concurrency: 2 } });
   const run = made.worker.run(IDLE);
   await made.reaches(made.added[0], "claimed");
   await made.client.cancel(made.added[0]);
@@ -154,13 +156,14 @@ test("a timeout ends the wait for a batch, and a stop releases it", async () => 
   assert.deepEqual(summary(await read([next])), ["ready 0"]);
 });
 
-test("a cancel during the call stops only its job", async () => {
+test("a cancel during the call stops only its job", async (context) => {
+  frequentHeartbeats(context);
   const handler = async ([one, other], { signal }) => {
     await server.client.cancel(one);
     await aborted(one.signal);
     return [one.signal.reason, signal.aborted || other.signal.aborted];
   };
-  const { worker, jobs } = await batches(2, { size: 2 }, handler, { settings: { lease: "1s" } });
+  const { worker, jobs } = await batches(2, { size: 2 }, handler);
   await worker.run(IDLE);
   const [one, other] = await jobs();
   assert.deepEqual([one.state, other.output], ["cancelled", false]);

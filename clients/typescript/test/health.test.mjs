@@ -23,7 +23,10 @@ test("a blocked event loop fails the probe until it goes on", async (context) =>
   const probe = new Probe({ host: "127.0.0.1", port }, 1, () => 0, 1000);
   context.after(() => probe.close());
   await probe.listen({ warn: assert.fail });
-  const ask = `let reply; do reply = await fetch("${url}"); while (reply.ok); console.log(reply.status, await reply.text())`;
+  const ask = `
+    let reply;
+    while ((reply = await fetch("${url}")).ok) await new Promise((resolve) => setTimeout(resolve, 50));
+    console.log(reply.status, await reply.text());`;
   const answer = execFileSync(process.execPath, ["--input-type=module", "--eval", ask], { timeout: 60_000 });
   assert.match(String(answer), /503.* The worker's event loop has made no progress for 1 seconds\.\n/);
   await eventually(async () => (await fetch(url)).ok);

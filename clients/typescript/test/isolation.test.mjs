@@ -30,7 +30,8 @@ async function drain(context, source, { file = "worker.mjs", main = "", options,
   return { ...running, code, job: await client.job(added) };
 }
 
-describe("isolation", { concurrency: true }, () => {
+// Each test starts several processes. All at once, they starve each other and the tests of other files.
+describe("isolation", { concurrency: 3 }, () => {
   for (const [file, source] of [
     ["worker.mjs", "export default worker;"],
     ["worker.cjs", "Object.assign(exports, { worker });"],

@@ -46,7 +46,12 @@ test("files of 100 MiB are streamed in both directions", async (context) => {
     setFlagsFromString("--no-concurrent-array-buffer-sweeping");
     const collect = runInNewContext("gc");
     let most = 0;
-    const sample = () => (collect(), (most = Math.max(most, process.memoryUsage().arrayBuffers)));
+    const held = () => process.memoryUsage().arrayBuffers;
+    // On a busy machine a collection outlasts the interval, so one for each sample would starve the transfer.
+    const sample = () => {
+      if (most < 20e6 && held() >= 20e6) collect();
+      most = Math.max(most, held());
+    };
     setInterval(sample, 50).unref();
     const client = new Client();
     const files = client.attachments(await client.queue("large").enqueue(1, { attachments: [process.env.FOLDER + "/large"] }));

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
 import { ActaError, BusinessError, defineJob, SystemError } from "acta-client";
+import { frequentHeartbeats } from "./heartbeats.mjs";
 import { startProxy } from "./proxy.mjs";
 import { aborted, all, api, eventually, fixture, gate, sharedServer, test } from "./support.mjs";
 
@@ -183,12 +184,13 @@ const INTERRUPTIONS = {
 };
 
 for (const [reason, { options, interrupt, expected }] of Object.entries(INTERRUPTIONS)) {
-  test(`the signal is aborted with ${reason}, whatever the handler then throws`, async () => {
+  test(`the signal is aborted with ${reason}, whatever the handler then throws`, async (context) => {
+    frequentHeartbeats(context);
     const check = async (react) => {
       const { client, queue, worker } = fixture(server);
       const added = await queue.enqueue(null, options);
       const started = gate();
-      const working = worker((job) => (started.open(job), react(job)), { lease: 300, grace: 0 });
+      const working = worker((job) => (started.open(job), react(job)), { grace: 0 });
       const run = working.run({ untilIdle: true });
       const job = await started.opened;
       await interrupt?.({ client, added, working });
@@ -202,16 +204,15 @@ for (const [reason, { options, interrupt, expected }] of Object.entries(INTERRUP
   });
 }
 
-test("a job that succeeds despite a cancel stays successful", async () => {
+test("a job that succeeds despite a cancel stays successful", async (context) => {
+  frequentHeartbeats(context);
   const { client, queue, drain } = fixture(server);
   const added = await queue.enqueue();
-  await drain(
-    (job) =>
-      client
-        .cancel(job)
-        .then(() => aborted(job.signal))
-        .then(() => "done"),
-    { lease: 300 },
+  await drain((job) =>
+    client
+      .cancel(job)
+      .then(() => aborted(job.signal))
+      .then(() => "done"),
   );
   assert.equal(await client.result(added), "done");
 });

@@ -19,7 +19,7 @@ export interface Terms {
 }
 
 // Heartbeats also fetch cancel requests, so they are frequent even under a long lease.
-const MAX_INTERVAL_MS = 5000;
+export const MAX_INTERVAL_MS = 5000;
 const MIN_INTERVAL_MS = 20;
 // A heartbeat that hangs must leave time for another before the lease ends.
 export const MIN_TRY_MS = 2000;

@@ -2,6 +2,9 @@
 
 import { once } from "node:events";
 import { BusinessError, Client } from "acta-client";
+import { frequentHeartbeats } from "../heartbeats.mjs";
+
+frequentHeartbeats();
 
 const middleware = {
   handle: async (job, next) => ({ output: await next(), isInChild: Boolean(process.send), ...job.metadata }),
@@ -9,7 +12,7 @@ const middleware = {
 };
 const logger = { warn: console.warn, error: (_, error) => console.log(error.name) };
 const client = new Client({ middleware: [middleware], logger });
-const worker = client.worker(process.argv.slice(2), { lease: "3s", isolation: { module: import.meta.url } });
+const worker = client.worker(process.argv.slice(2), { isolation: { module: import.meta.url } });
 
 worker.handleBatch("crash", { size: 3 }, (jobs) => jobs.map(({ payload }) => payload || process.exit(3)));
 worker.handleBatch("spin", { size: 2 }, (jobs) => {
