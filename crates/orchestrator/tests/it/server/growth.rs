@@ -1,12 +1,42 @@
 //! A server with many queues, much to prune, or large jobs.
 
 use acta_testkit::block_on;
-use acta_testkit::postgres::sql;
+use acta_testkit::postgres::{Server, sql};
 use acta_testkit::work::{Meter as _, PostgresMeter};
 use serde_json::{Value, json};
 
-use super::Served;
+use super::{Served, send_to};
 use crate::common::{Fixture, until};
+
+/// The routes on PostgreSQL, without the background work of `serve`, which would be counted with a slow request.
+struct Metered {
+    url: String,
+    meter: PostgresMeter,
+    _owned: (tokio::runtime::Runtime, Server),
+}
+
+impl Metered {
+    fn start() -> Self {
+        let (postgres, runtime) = (PostgresMeter::server(), tokio::runtime::Runtime::new().unwrap());
+        let ledger = runtime.block_on(acta::Ledger::migrate_and_open(&postgres.url("postgres"))).unwrap();
+        let router: axum::Router = acta_server::Server::new(&ledger).allow_anonymous(true).router();
+        let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        runtime.spawn(async { axum::serve(listener, router).await });
+        Self { url, meter: PostgresMeter::new(&postgres.url("postgres")), _owned: (runtime, postgres) }
+    }
+
+    /// The answer and its statements. The lowest of several counts is free of those that refresh a cache.
+    fn post(&self, path: &str, headers: &[(&str, &str)], body: &Value) -> (Value, u64) {
+        let body = body.to_string();
+        // This request reads the tokens again, if that is due.
+        send_to(&self.url, "GET /schedules", &[], "").unwrap();
+        block_on(self.meter.take());
+        let answer = send_to(&self.url, &format!("POST {path}"), headers, &body).unwrap();
+        assert_eq!(answer.status, 200, "{answer:?}");
+        (answer.json, block_on(self.meter.take()).statements)
+    }
+}
 
 #[test]
 fn overviews_and_maintenance_send_no_statement_per_queue() {
@@ -31,11 +61,7 @@ fn overviews_and_maintenance_send_no_statement_per_queue() {
 
 #[test]
 fn adds_send_no_statement_per_item() {
-    let postgres = PostgresMeter::server();
-    let fixture = Fixture::on_server(&postgres.url("postgres"));
-    fixture.ok("migrate");
-    let (meter, server) = (PostgresMeter::new(&fixture.database_url().unwrap()), Served::start(&fixture, &[]));
-    // The lowest of several counts is free of the server's background work.
+    let server = Metered::start();
     let statements = |items: usize, is_unique: bool, is_idempotent: bool| {
         let count = |round| {
             let name = format!("{items}-{is_unique}-{is_idempotent}-{round}");
@@ -43,10 +69,7 @@ fn adds_send_no_statement_per_item() {
                 .map(|nth| json!({ "payload": 1, "key": format!("{name}-{nth}"), "unique": is_unique }))
                 .collect();
             let headers = Vec::from_iter(is_idempotent.then_some(("Idempotency-Key", name.as_str())));
-            block_on(meter.take());
-            let answer = server.send("POST /queues/jobs/q/items", &headers, &json!({ "items": items }).to_string());
-            assert_eq!(answer.status, 200);
-            block_on(meter.take()).statements
+            server.post("/queues/jobs/q/items", &headers, &json!({ "items": items })).1
         };
         (0..8).map(count).min().unwrap()
     };
@@ -58,17 +81,14 @@ fn adds_send_no_statement_per_item() {
 
 #[test]
 fn previews_and_selections_send_no_statement_per_job() {
-    let postgres = PostgresMeter::server();
-    let fixture = Fixture::on_server(&postgres.url("postgres"));
-    fixture.ok("migrate");
-    let (meter, server) = (PostgresMeter::new(&fixture.database_url().unwrap()), Served::start(&fixture, &[]));
+    let server = Metered::start();
     let item = |nth: usize| json!({ "payload": 1, "key": nth.to_string(), "unique": true });
     let items = |count, item: &dyn Fn(usize) -> Value| json!({ "items": (0..count).map(item).collect::<Value>() });
-    server.ok("POST /queues/jobs/q/items", &items(200, &item).to_string());
-    let claimed = server.ok("POST /queues/jobs/q/claim", r#"{"robot": "r", "count": 100}"#)["items"].take();
+    server.post("/queues/jobs/q/items", &[], &items(200, &item));
+    let claimed = server.post("/queues/jobs/q/claim", &[], &json!({ "robot": "r", "count": 100 })).0["items"].take();
     let failure = |job: &Value| json!({ "id": job["id"], "fence": job["fence"], "outcome": "failed", "kind": "business", "message": "no" });
     let settlements: Value = claimed.as_array().unwrap().iter().map(failure).collect();
-    server.ok("POST /queues/jobs/q/settle", &json!({ "robot": "r", "settlements": settlements }).to_string());
+    server.post("/queues/jobs/q/settle", &[], &json!({ "robot": "r", "settlements": settlements }));
 
     let replacing = |nth: usize| json!({ "payload": 2, "dedupKey": (100 + nth).to_string(), "onDuplicate": "replace" });
     let dependent = |nth: usize| json!({ "payload": 1, "after": [claimed[nth]["id"]] });
@@ -88,9 +108,9 @@ fn previews_and_selections_send_no_statement_per_job() {
     for (path, field, body) in calls {
         let statements = |count| {
             let counted = |_| {
-                block_on(meter.take());
-                assert_eq!(server.ok(&format!("POST {path}"), &body(count).to_string())[field], count, "{path}");
-                block_on(meter.take()).statements
+                let (answer, statements) = server.post(path, &[], &body(count));
+                assert_eq!(answer[field], count, "{path}");
+                statements
             };
             (0..8).map(counted).min().unwrap()
         };

@@ -82,27 +82,8 @@ impl Served {
         Some(Self { process, url: url.into() })
     }
 
-    /// `line` is a method and a path, where `Q` stands for the test's queue.
     pub(crate) fn try_send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Result<Answer, ureq::Error> {
-        let (method, path) = line.split_once(' ').unwrap();
-        let mut request =
-            ureq::http::Request::builder().method(method).uri(format!("{}{}", self.url, path.replacen('Q', Q, 1)));
-        for (name, value) in headers.iter().chain(&[("content-type", "application/json")]) {
-            request = request.header(*name, *value);
-        }
-        let agent = ureq::Agent::config_builder().http_status_as_error(false).proxy(None).build().new_agent();
-        let (parts, mut body) = agent.run(request.body(body)?)?.into_parts();
-        let text = if path == "/events" {
-            BufReader::new(body.as_reader()).lines().take(2).collect::<Result<_, _>>()?
-        } else {
-            body.read_to_string()?
-        };
-        Ok(Answer {
-            status: parts.status.as_u16(),
-            headers: parts.headers,
-            json: serde_json::from_str(&text).unwrap_or_default(),
-            text,
-        })
+        send_to(&self.url, line, headers, body)
     }
 
     fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
@@ -123,4 +104,26 @@ impl Served {
     pub(crate) fn signal(&self, name: &str) {
         assert!(Command::new("kill").args([name, &self.process.0.id().to_string()]).status().unwrap().success());
     }
+}
+
+/// `line` is a method and a path, where `Q` stands for the test's queue.
+fn send_to(url: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Result<Answer, ureq::Error> {
+    let (method, path) = line.split_once(' ').unwrap();
+    let mut request = ureq::http::Request::builder().method(method).uri(format!("{url}{}", path.replacen('Q', Q, 1)));
+    for (name, value) in headers.iter().chain(&[("content-type", "application/json")]) {
+        request = request.header(*name, *value);
+    }
+    let agent = ureq::Agent::config_builder().http_status_as_error(false).proxy(None).build().new_agent();
+    let (parts, mut body) = agent.run(request.body(body)?)?.into_parts();
+    let text = if path == "/events" {
+        BufReader::new(body.as_reader()).lines().take(2).collect::<Result<_, _>>()?
+    } else {
+        body.read_to_string()?
+    };
+    Ok(Answer {
+        status: parts.status.as_u16(),
+        headers: parts.headers,
+        json: serde_json::from_str(&text).unwrap_or_default(),
+        text,
+    })
 }
