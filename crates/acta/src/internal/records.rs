@@ -84,6 +84,12 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
         ledger.store().swap_record(read, Record::new(self.0.name(), key, &value)?.expiring(expires_at)).await
     }
 
+    /// Changes when a record expires, if it is still as it was `read`, and returns whether it did.
+    pub(crate) async fn keep_until(&self, ledger: &Ledger, read: &Stored<T>, expires_at: Timestamp) -> Result<bool> {
+        let record = Record::new(self.0.name(), &read.key, &read.version)?.expiring(expires_at);
+        ledger.store().swap_record(Some(read.version.clone()), record).await
+    }
+
     /// Deletes a record if it is still as it was `read`, and returns whether it did.
     pub(crate) async fn remove(&self, ledger: &Ledger, key: &str, read: Json) -> Result<bool> {
         ledger.store().swap_record(Some(read), Record::new(self.0.name(), key, &())?.expiring(Timestamp::MIN)).await

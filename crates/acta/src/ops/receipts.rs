@@ -2,13 +2,15 @@
 
 use acta_core::internal::receipt::Receipt;
 use acta_core::store::{Claim, ClaimOutcome, Claimant, RecordKind, SettleAnswer, Settlement};
-use acta_core::{Job, Label, Result, Timestamp};
+use acta_core::{Job, Label, Result};
 
 use super::{ClaimRequest, Claims, Renewal};
-use crate::internal::records::Records;
+use crate::internal::records::{Records, Stored};
 use crate::internal::sha256;
 
 const RECEIPTS: Records<Receipt> = Records::of(RecordKind::Receipt);
+/// How much longer a receipt lasts once its claim is repeated.
+const GRACE_MS: i64 = 60_000;
 
 impl Claims {
     fn receipt_key(&self, robot: &Label, key: &Label) -> String {
@@ -33,15 +35,28 @@ impl Claims {
         while matches!(answer.outcome, ClaimOutcome::Nothing(_))
             && let Some(receipt) = RECEIPTS.get(ledger, &key).await?
         {
-            let held = self.renew(claim, &receipt.value).await?;
-            let end = held.iter().filter_map(|job| job.standing.lease_expires_at).max().unwrap_or(Timestamp::MIN);
-            RECEIPTS.put(ledger, &key, Some(receipt.version), &receipt.value, end).await?;
+            let held = self.repeat(claim, receipt).await?;
             if !held.is_empty() {
                 return Ok((settled, ClaimOutcome::Claimed(held)));
             }
             answer = exchange(Vec::new()).await?.1;
         }
         Ok((settled, answer.outcome))
+    }
+
+    /// Extends a receipt before its leases. If they outlasted it, the next repeat would take further jobs.
+    async fn repeat(&self, claim: &Claim, receipt: Stored<Receipt>) -> Result<Vec<Job>> {
+        let (ledger, kept_until) = (&self.0.ledger, receipt.expires_at.plus_ms(GRACE_MS));
+        if !RECEIPTS.keep_until(ledger, &receipt, kept_until).await? {
+            return Ok(Vec::new());
+        }
+        let held = self.renew(claim, &receipt.value).await?;
+        match held.iter().filter_map(|job| job.standing.lease_expires_at).max() {
+            Some(end) if end <= kept_until => {}
+            Some(end) => _ = RECEIPTS.keep_until(ledger, &receipt, end).await?,
+            None => _ = RECEIPTS.remove(ledger, &receipt.key, receipt.version).await?,
+        }
+        Ok(held)
     }
 
     /// The jobs of a receipt that the robot still holds. Renews their leases, because the robot only starts work now.

@@ -20,6 +20,7 @@ mod partition;
 mod prefetching;
 mod processes;
 mod promises;
+mod receipts;
 mod registration;
 mod robot_alerts;
 mod scheduling;
