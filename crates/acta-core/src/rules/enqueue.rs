@@ -13,6 +13,18 @@ use crate::model::{
 };
 use crate::value::{Error, Family, JobId, Json, Label, Name, Result, State, Timestamp, digest};
 
+const FREED_AT_ONCE: usize = 4_096;
+
+/// Yields the jobs in order and, unlike `into_iter`, frees the list's memory as it goes.
+pub fn shrinking(mut jobs: Vec<JobSpec>) -> impl ExactSizeIterator<Item = JobSpec> {
+    jobs.reverse();
+    (0..jobs.len()).rev().map(move |last| {
+        let job = jobs.swap_remove(last);
+        jobs.shrink_to(last.next_multiple_of(FREED_AT_ONCE));
+        job
+    })
+}
+
 impl<R: Rows> Rules<'_, R> {
     /// Adds jobs, atomically.
     pub fn add(&mut self, jobs: &[JobSpec]) -> Result<Vec<Enqueued>> {
@@ -24,20 +36,14 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Like [`Rules::add`], and frees the jobs as it goes, so that a large batch and its results do not add up in memory.
     #[doc(hidden)]
-    pub fn add_owned(&mut self, mut jobs: Vec<JobSpec>) -> Result<Vec<Enqueued>> {
-        const STEP: usize = 4_096;
-        if jobs.len() <= STEP {
+    pub fn add_owned(&mut self, jobs: Vec<JobSpec>) -> Result<Vec<Enqueued>> {
+        if jobs.len() <= FREED_AT_ONCE {
             return self.add(&jobs);
         }
         check_batch_size(jobs.len())?;
         self.check_all(jobs.iter().enumerate(), None)?;
         let policy = self.policy()?;
-        jobs.reverse();
-        self.enqueue_all((0..jobs.len()).rev().map(|last| {
-            let job = jobs.swap_remove(last);
-            jobs.shrink_to(last.next_multiple_of(STEP));
-            Cow::Owned(policy.complete(&job).into_owned())
-        }))
+        self.enqueue_all(shrinking(jobs).map(|job| Cow::Owned(policy.complete(&job).into_owned())))
     }
 
     pub(super) fn enqueue_all<'j>(&mut self, jobs: impl Iterator<Item = Cow<'j, JobSpec>>) -> Result<Vec<Enqueued>> {

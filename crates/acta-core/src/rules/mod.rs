@@ -11,7 +11,7 @@ pub(crate) mod deliver;
 mod dependencies;
 mod diagnose;
 mod due;
-mod enqueue;
+pub(crate) mod enqueue;
 mod explain;
 mod failure_notices;
 mod fencing;

@@ -1,5 +1,8 @@
 //! Enqueueing.
 
+use std::borrow::Borrow;
+
+use acta_core::internal::shrinking;
 use acta_core::store::{Delivered, Enqueued, JobBatch, JobSpec, RequestKey};
 use acta_core::{JobId, Label, Name, Result, Span, Traceparent};
 use tokio_postgres::Row;
@@ -21,9 +24,7 @@ pub(super) struct NewJobs {
 
 impl NewJobs {
     pub(super) fn of(batch: &JobBatch, stems: Vec<String>, now: Option<i64>) -> Result<Self> {
-        let mut jobs = Composites::default();
-        batch.jobs.iter().try_for_each(|job| push(&mut jobs, job))?;
-        Ok(Self { queue: batch.namespace.to_string(), jobs, stems, now })
+        Ok(Self { queue: batch.namespace.to_string(), jobs: encode(&batch.jobs)?, stems, now })
     }
 
     /// The first four parameters, followed by `rest`.
@@ -32,6 +33,12 @@ impl NewJobs {
             params![self.queue => TEXT, self.jobs => UNKNOWN, self.stems => TEXT_ARRAY, self.now => INT8];
         [first, rest].concat()
     }
+}
+
+fn encode(specs: impl IntoIterator<Item = impl Borrow<JobSpec>>) -> Result<Composites> {
+    let mut jobs = Composites::default();
+    specs.into_iter().try_for_each(|job| push(&mut jobs, job.borrow()))?;
+    Ok(jobs)
 }
 
 /// Appends a job as an `acta.new_job`.
@@ -77,11 +84,11 @@ fn delivered(rows: &[Row]) -> Result<Vec<Delivered>> {
 }
 
 impl PostgresStore {
-    pub(super) async fn enqueue_jobs(&self, batch: &JobBatch) -> Result<Vec<Enqueued>> {
+    pub(super) async fn enqueue_jobs(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
         self.add_with(batch, (statement!("enqueue"), params![false => BOOL]), enqueued, |added| added.created).await
     }
 
-    pub(super) async fn enqueue_request(&self, batch: &JobBatch, key: &RequestKey) -> Result<Vec<Delivered>> {
+    pub(super) async fn enqueue_request(&self, batch: JobBatch, key: &RequestKey) -> Result<Vec<Delivered>> {
         let keys: Vec<_> = key.delivery_keys().take(batch.jobs.len()).map(|key| key.to_string()).collect();
         let record = key.record();
         let (content, until) = (record.value.as_str(), record.expires_at.as_millis());
@@ -93,15 +100,20 @@ impl PostgresStore {
     /// Runs a statement that adds a batch, given its further parameters.
     async fn add_with<T>(
         &self,
-        batch: &JobBatch,
+        JobBatch { namespace, jobs, .. }: JobBatch,
         (sql, rest): (&str, &[Param<'_>]),
         decode: fn(&[Row]) -> Result<Vec<T>>,
         is_created: fn(&T) -> bool,
     ) -> Result<Vec<T>> {
         let mut randoms = self.randoms().await;
-        let jobs = NewJobs::of(batch, self.stems(&mut randoms, &batch.namespace, batch.jobs.len()), self.given_now())?;
+        // A large batch is freed as it is encoded, and its encoding before the answers are read.
+        let (count, jobs) = (jobs.len(), encode(shrinking(jobs))?);
+        let stems = self.stems(&mut randoms, &namespace, count);
+        let jobs = NewJobs { queue: namespace.to_string(), jobs, stems, now: self.given_now() };
         self.notifier.called();
-        let answers = decode(&self.notifier.after(&batch.namespace, (sql, &jobs.params(rest))).await?)?;
+        let rows = self.notifier.after(&namespace, (sql, &jobs.params(rest))).await?;
+        drop(jobs);
+        let answers = decode(&rows)?;
         randoms.take(answers.iter().filter(|answer| is_created(answer)).count());
         Ok(answers)
     }

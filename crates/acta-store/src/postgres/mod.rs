@@ -353,7 +353,7 @@ impl Store for PostgresStore {
 
     async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
         batch.check()?;
-        self.enqueue_jobs(&batch).await
+        self.enqueue_jobs(batch).await
     }
 
     async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
@@ -362,7 +362,7 @@ impl Store for PostgresStore {
 
     async fn add_request(&self, batch: JobBatch, key: RequestKey) -> Result<Vec<Delivered>> {
         batch.check()?;
-        self.enqueue_request(&batch, &key).await
+        self.enqueue_request(batch, &key).await
     }
 
     async fn close_deliveries(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Delivered>> {
