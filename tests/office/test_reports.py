@@ -122,15 +122,14 @@ def test_an_amount_that_is_corrected_by_a_factor_of_1000_changes(ledger, edit, r
     assert ledger.payloads() == [INVOICE | {"weight": Number("1200")}]
 
 
-def test_a_row_of_csv_that_has_only_lost_a_decimal_point_is_skipped(ledger, calc, edit):
-    ledger.add_failed({"A-1": INVOICE})
-    before = ledger.jobs()
-    # A German spreadsheet writes by itself what an English user has to type.
-    saved = edit("csv-csv", {} if calc.is_german else {"weight": "1200"})
-    assert '"weight" has lost its decimal point' in ledger.add(saved, "--replace-failed").stderr
-    assert ledger.jobs() == before
-    ledger.add(saved, "--replace-failed", "--as-written=weight")
-    assert ledger.payloads() == [INVOICE | {"weight": Number("1200")}]
+@pytest.mark.parametrize("route", ["csv-csv", "csv-xlsx"])
+def test_a_separator_is_lost_only_if_a_person_removed_it(ledger, calc, edit, route):
+    payload = INVOICE | {"point": "1.200", "comma": "1,200"}
+    ledger.add_failed({"A-1": payload, "A-2": payload})
+    # The spreadsheet drops the other separator by itself.
+    edits = NEW_CUSTOMER | {"comma" if calc.is_german else "point": "1200"}
+    assert "2 replaced" in ledger.add(edit(route, edits), "--replace-failed").stderr
+    assert ledger.payloads() == [payload | edits, payload]
 
 
 def test_an_edit_that_breaks_the_schema_is_refused_with_its_line_column_and_rule(ledger, edit):

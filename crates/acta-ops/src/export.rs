@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Seek, Write};
 
+use acta::internal::spelling::lone_separator;
 use acta_core::store::{Found, JobQuery};
 use acta_core::{Error, Item, Json, Result};
 use indexmap::{IndexMap, IndexSet};
@@ -11,7 +12,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::import::Format;
-use crate::report::{FIXED, TRUNCATED, TYPES, WORKBOOK_TYPES, needs_guard, plain_text, types_of};
+use crate::report::{
+    FIXED, SAMPLE, SAMPLE_NUMBER, TRUNCATED, TYPES, WORKBOOK_TYPES, needs_guard, plain_text, types_of,
+};
 
 const MAX_COLUMNS: usize = 2_000;
 /// Spreadsheets round numbers with more digits.
@@ -46,7 +49,7 @@ pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> R
     // The columns are known only after the last job, so the rows are spooled first.
     let mut spool = BufWriter::new(tempfile::tempfile().map_err(io)?);
     let mut columns: IndexSet<String> = FIXED.into_iter().map(Into::into).collect();
-    let (mut first_types, mut needs_types) = (None, false);
+    let (mut first_types, mut needs_types, mut needs_sample) = (None, false, false);
     let mut unreadable = ledger
         .jobs()
         .for_each(query, |found| {
@@ -59,6 +62,10 @@ pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> R
                     needs_types || *first_types.get_or_insert_with(|| all_text(&types)) != Some(types.clone());
                 let types = if format == Format::Xlsx { types.replacen('{', WORKBOOK_TYPES, 1) } else { types };
                 row.insert(TYPES.into(), Cell { text: types, is_number: false });
+                if format != Format::Xlsx && has_ambiguous_number(&row) {
+                    needs_sample = true;
+                    row.insert(SAMPLE.into(), Cell { text: SAMPLE_NUMBER.into(), is_number: false });
+                }
                 serde_json::to_string(&row)
             };
             if columns.len() > MAX_COLUMNS {
@@ -78,6 +85,7 @@ pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> R
         return Ok(spool);
     }
     columns.sort_by_key(|column| column.starts_with("output"));
+    columns.extend(needs_sample.then(|| SAMPLE.into()));
     columns.extend(needs_types.then(|| TYPES.into()));
     let write = move || {
         let header = columns.iter().map(|column| Cell { text: column.clone(), is_number: false }).collect();
@@ -91,6 +99,10 @@ pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> R
         Ok(file)
     };
     tokio::task::spawn_blocking(write).await.map_err(io)?
+}
+
+fn has_ambiguous_number(row: &Row) -> bool {
+    row.iter().any(|(column, cell)| column.starts_with("payload") && lone_separator(&cell.text).is_some())
 }
 
 /// Returns `types` if it describes an object whose members are all strings.

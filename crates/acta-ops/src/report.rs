@@ -24,8 +24,21 @@ pub(crate) const FIXED: [&str; 14] = [
 pub(crate) const TYPES: &str = "payloadTypes";
 /// How the cells of that column start in a workbook. The space shows their origin, even once they are saved as CSV.
 pub(crate) const WORKBOOK_TYPES: &str = "{ ";
+/// A column in CSV whose cells hold [`SAMPLE_NUMBER`], if a payload has such a number. It shows how a spreadsheet read them.
+pub(crate) const SAMPLE: &str = "numberSample";
+pub(crate) const SAMPLE_NUMBER: &str = "1.200";
 /// Ends a text that was too long for a workbook's cell.
 pub(crate) const TRUNCATED: &str = " [truncated; csv and jsonl have the full text]";
+
+/// The separators of thousands that a program drops, if it has saved [`SAMPLE_NUMBER`] like this.
+pub(crate) fn dropped_separators(sample: &str) -> Option<&'static str> {
+    match sample {
+        SAMPLE_NUMBER => Some(""),
+        "1200" => Some("."),
+        "1.2" => Some(","),
+        _ => None,
+    }
+}
 
 /// The cell in the column [`TYPES`]: the type of each member, or of a payload that is not an object.
 pub(crate) fn types_of(payload: &Json) -> String {

@@ -104,7 +104,7 @@ impl Exchange {
             answers.extend(settles.then_some((ask.queue, settled)));
             match answer.outcome {
                 ClaimOutcome::Claimed(jobs) => {
-                    claimed = queue.ledger.fail_misfits(&queue.namespace, jobs).await?;
+                    claimed = served.admit(jobs).await?;
                     // The queue is not known to be empty.
                     next_in_ms = if claimed.is_empty() { Some(0) } else { next_in_ms };
                     break;

@@ -1,10 +1,12 @@
 //! The queues that a worker serves, and the order in which it claims from them.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use acta_core::internal::failure_queue;
 use acta_core::policy::APART_AFTER;
+use acta_core::store::Outcome;
 use acta_core::worker::Ticket;
 use acta_core::{Job, Name, Namespace, Result};
 use tokio::time::Instant;
@@ -25,8 +27,8 @@ pub(crate) struct Served {
     pub(crate) handlers: BTreeMap<Name, Handler>,
     /// If these are on-failure handlers: the queue whose failures they get.
     pub(crate) source: Option<Namespace>,
-    /// Whether its only handler also runs the jobs that have no name.
-    pub(crate) takes_unnamed: bool,
+    /// Whether its only handler also runs the imported rows that have no name.
+    pub(crate) takes_unnamed: AtomicBool,
 }
 
 impl Served {
@@ -35,13 +37,33 @@ impl Served {
     }
 
     pub(crate) fn claimed_names(&self) -> Vec<Name> {
-        self.handlers.keys().cloned().chain(self.takes_unnamed.then(|| Name::trusted(""))).collect()
+        let unnamed = self.takes_unnamed.load(Ordering::Relaxed).then(|| Name::trusted(""));
+        self.handlers.keys().cloned().chain(unnamed).collect()
+    }
+
+    /// The claimed jobs that this worker may run. It settles the others.
+    pub(crate) async fn admit(&self, mut jobs: Vec<Job>) -> Result<Vec<Job>> {
+        let QueueHandle { ledger, namespace, .. } = &self.queue;
+        let release_foreign = |job: &Job| {
+            let is_foreign = job.identity.name.is_none() && job.identity.attributes().import().is_none();
+            if is_foreign && self.takes_unnamed.swap(false, Ordering::Relaxed) {
+                tracing::warn!(
+                    queue = namespace.path(),
+                    job = %job.identity.id,
+                    "an item without a job name was not imported, and may be meant for another robot; this worker now \
+                     leaves all items without a name to a drain"
+                );
+            }
+            is_foreign.then_some(Outcome::Release)
+        };
+        ledger.withhold(namespace, &mut jobs, release_foreign).await;
+        ledger.fail_misfits(namespace, jobs).await
     }
 
     pub(crate) fn handler_of(&self, job: &Job) -> Option<&Handler> {
         match &job.identity.name {
             Some(name) => self.handlers.get(name),
-            None => self.handlers.values().next().filter(|_| self.takes_unnamed),
+            None => self.handlers.values().next(),
         }
     }
 
@@ -49,7 +71,7 @@ impl Served {
     pub(crate) fn for_failures(&self, handlers: BTreeMap<Name, Handler>) -> Result<Self> {
         let QueueHandle { ledger, namespace, .. } = &self.queue;
         let queue = ledger.queue_handle(failure_queue::of(namespace)?);
-        Ok(Self { queue, weight: None, handlers, source: Some(namespace.clone()), takes_unnamed: false })
+        Ok(Self { queue, weight: None, handlers, source: Some(namespace.clone()), takes_unnamed: false.into() })
     }
 
     /// Has the ledger report the failures that these handlers are for.

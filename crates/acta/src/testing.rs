@@ -100,7 +100,7 @@ impl TestLedger {
                 jobs.extend(more);
             }
             let mut claimed = Prefetched::default();
-            for job in self.ledger.fail_misfits(&served.queue.namespace, jobs).await? {
+            for job in served.admit(jobs).await? {
                 claimed.push(index, job, batching);
             }
             return Ok(Some(claimed));

@@ -269,7 +269,7 @@ impl Worker {
         self
     }
 
-    /// Gives this queue's jobs without a name to its only handler.
+    /// Gives this queue's imported rows without a name to its only handler.
     #[doc(hidden)]
     pub fn taking_unnamed(mut self, queue: &Namespace) -> Self {
         self.with_unnamed.push(queue.clone());
@@ -347,7 +347,7 @@ impl Worker {
                 return Err(Error::invalid("worker", queue, "has no handler"));
             }
             let source = acta_core::internal::failure_queue::source(&namespaces[index]);
-            let takes_unnamed = self.with_unnamed.contains(&namespaces[index]);
+            let takes_unnamed = self.with_unnamed.contains(&namespaces[index]).into();
             let served = Served {
                 queue: ledger.queue_handle(namespaces[index].clone()),
                 weight,

@@ -12,7 +12,7 @@ use super::table::Row;
 use super::types::{ColumnType, Kind, Notation};
 use super::{Imported, Options};
 use crate::items::NewItem;
-use crate::report::{FIXED, TRUNCATED, TYPES, WORKBOOK_TYPES, unguarded};
+use crate::report::{FIXED, SAMPLE, TRUNCATED, TYPES, WORKBOOK_TYPES, dropped_separators, unguarded};
 
 /// A row of a report: the item, and the job that it was exported from.
 pub(super) type Reported = (NewItem, Option<Exported>);
@@ -94,7 +94,10 @@ impl Report {
         let member = |(index, heading): (usize, &String)| Some((heading.strip_prefix("payload.")?.to_owned(), index));
         let members: Vec<_> = headings.iter().enumerate().filter_map(member).collect();
         let is_own = |heading: &str| {
-            FIXED.contains(&heading) || heading == TYPES || is_below(heading, "payload") || is_below(heading, "output")
+            FIXED.contains(&heading)
+                || [SAMPLE, TYPES].contains(&heading)
+                || is_below(heading, "payload")
+                || is_below(heading, "output")
         };
         let ignored: Vec<_> =
             headings.iter().filter(|heading| !heading.trim().is_empty() && !is_own(heading)).cloned().collect();
@@ -142,6 +145,7 @@ impl Report {
 
     pub(super) fn item(&mut self, row: &Row, notation: &mut Notation<'_>) -> Result<Reported, String> {
         notation.forget_marks();
+        notation.dropped = self.cell(&row.cells, SAMPLE).and_then(dropped_separators);
         let (payload, cells) = (self.payload(row, notation)?, &row.cells);
         let text = |heading| self.cell(cells, heading).map(String::from);
         let origin = exported(self.cell(cells, "id"), self.cell(cells, "finishedAt"));
@@ -227,6 +231,9 @@ impl Report {
         let kind = declared.map_or(own, |of| of.kind);
         if cell.trim().is_empty() && (kind, own) != (Kind::Text, Kind::Text) {
             return Ok(Json::null());
+        }
+        if cell.trim().is_empty() && declared.is_some_and(|of| of.is_required && !of.is_nullable) {
+            notation.refuse_if_changed(member, located("it was emptied, but the schema requires a value".into()));
         }
         let is_plain = self.has_plain_numbers || row.is_typed(column);
         let value = notation.convert(column, cell, kind, is_plain).map_err(|why| match declared {

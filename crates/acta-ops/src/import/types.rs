@@ -33,6 +33,7 @@ pub(super) enum Kind {
 pub(super) struct ColumnType {
     pub(super) kind: Kind,
     pub(super) is_nullable: bool,
+    pub(super) is_required: bool,
     /// A member that may also be of another type keeps the one that a report gives it.
     pub(super) is_only_text: bool,
 }
@@ -66,7 +67,12 @@ fn type_names(part: &Value) -> Vec<&str> {
 impl ColumnType {
     pub(super) fn of(member: &str, options: &Options) -> Option<Self> {
         let root = options.schema.as_ref()?.document();
-        let own = expanded(root, vec![root]).into_iter().filter_map(|part| part["properties"].get(member));
+        let objects = expanded(root, vec![root]);
+        let is_required = objects.iter().any(|part| {
+            part["properties"].get(member).is_some()
+                && part["required"].as_array().is_some_and(|names| names.iter().any(|name| name == member))
+        });
+        let own = objects.into_iter().filter_map(|part| part["properties"].get(member));
         let parts = Some(expanded(root, own.collect())).filter(|parts| !parts.is_empty())?;
         let allows = |name| parts.iter().any(|part| type_names(part).contains(&name));
         let has_format = |name| parts.iter().any(|part| part["format"] == name);
@@ -81,7 +87,7 @@ impl ColumnType {
         ];
         let kind = kinds.into_iter().find(|(_, applies)| *applies).map_or(Kind::Text, |(kind, _)| kind);
         let is_only_text = kinds.into_iter().all(|(kind, applies)| applies == (kind == Kind::Text));
-        Some(Self { kind, is_nullable: allows("null"), is_only_text })
+        Some(Self { kind, is_nullable: allows("null"), is_required, is_only_text })
     }
 }
 
@@ -121,6 +127,8 @@ pub(super) struct Notation<'o> {
     marks: BTreeMap<usize, Marks>,
     /// The cells of the current row that may be respelt, if it can replace a failed job.
     loose: Vec<Cell>,
+    /// The separators of thousands that the current row has lost in a spreadsheet, if a report shows that.
+    pub(super) dropped: Option<&'static str>,
 }
 
 impl<'o> Notation<'o> {
@@ -136,7 +144,14 @@ impl<'o> Notation<'o> {
                 )));
             }
         };
-        Ok(Self { options, dates: Dates::new(options)?, given_mark, marks: BTreeMap::new(), loose: Vec::new() })
+        Ok(Self {
+            options,
+            dates: Dates::new(options)?,
+            given_mark,
+            marks: BTreeMap::new(),
+            loose: Vec::new(),
+            dropped: None,
+        })
     }
 
     /// The number under each decimal mark. One that can be read in only one way shows its column's mark.
@@ -223,9 +238,21 @@ impl<'o> Notation<'o> {
         Ok(value.unwrap_or_else(|_| quoted(text)))
     }
 
+    /// Refuses an empty cell, unless the job that the row corrects has the same.
+    pub(super) fn refuse_if_changed(&mut self, member: &str, why: String) {
+        if self.options.replaces_failed {
+            self.loose.push(Cell { member: member.into(), text: String::new(), fault: Some(why) });
+        }
+    }
+
     /// What the ledger needs to know of the row that was just read.
     pub(super) fn finish_row(&mut self, row: &Row) -> Option<SheetRow> {
-        self.options.replaces_failed.then(|| SheetRow { line: row.line, cells: std::mem::take(&mut self.loose) })
+        let given = self.given_mark.map(|mark| if mark == DecimalMark::Point { "," } else { "." });
+        self.options.replaces_failed.then(|| SheetRow {
+            line: row.line,
+            cells: std::mem::take(&mut self.loose),
+            dropped: self.dropped.or(given).map(Into::into),
+        })
     }
 }
 

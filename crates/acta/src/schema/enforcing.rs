@@ -86,18 +86,30 @@ impl Ledger {
     /// Fails the claimed jobs that do not fit the queue's schema, and returns the others. If the schema is unknown, it
     /// releases all of them.
     pub(crate) async fn fail_misfits(&self, queue: &Namespace, mut jobs: Vec<Job>) -> Result<Vec<Job>> {
-        static UNSETTLED: Recurring =
-            Recurring::new("a job that was kept from its robot stays claimed until its lease ends");
         let all_fit = |schema: &Schema| jobs.iter().all(|job| schema.misfit(&job.identity.payload).is_none());
         let schema = match self.schema_unless(queue, all_fit).await {
             // An outage must not cost the claim.
             Err(error) => self.schemas().lock().get(queue).map(|(_, schema)| schema.clone()).ok_or(error),
             schema => schema,
         };
+        let outcome =
+            |job: &Job| schema.as_ref().map_or(Some(Outcome::Release), |schema| failure(schema.as_ref()?, job));
+        self.withhold(queue, &mut jobs, outcome).await;
+        schema.map(|_| jobs)
+    }
+
+    /// Settles and removes the claimed jobs that get an `outcome` without running.
+    pub(crate) async fn withhold(
+        &self,
+        queue: &Namespace,
+        jobs: &mut Vec<Job>,
+        outcome: impl Fn(&Job) -> Option<Outcome>,
+    ) {
+        static UNSETTLED: Recurring =
+            Recurring::new("a job that was kept from its robot stays claimed until its lease ends");
         let mut settlements = Vec::new();
         jobs.retain(|job| {
-            let outcome = schema.as_ref().map_or(Some(Outcome::Release), |schema| failure(schema.as_ref()?, job));
-            let Some(outcome) = outcome else { return true };
+            let Some(outcome) = outcome(job) else { return true };
             settlements.push(Settlement {
                 id: job.identity.id.clone(),
                 claimant: Claimant::fence(job.standing.fence),
@@ -110,7 +122,6 @@ impl Ledger {
         {
             UNSETTLED.warn(&error);
         }
-        schema.map(|_| jobs)
     }
 }
 

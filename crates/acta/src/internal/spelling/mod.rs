@@ -4,7 +4,7 @@
 mod dates;
 mod numbers;
 
-pub use numbers::{DecimalMark, is_rounded, number, readings};
+pub use numbers::{DecimalMark, is_rounded, lone_separator, number, readings};
 
 const TRUE: [&str; 10] =
     ["true", "wahr", "vrai", "verdadero", "verdadeiro", "vero", "waar", "prawda", "sant", "истина"];

@@ -72,6 +72,13 @@ fn read(text: &str, mark: DecimalMark, leading: usize) -> Option<String> {
     Some(json)
 }
 
+/// The only separator of a number such as `1.200`, which a spreadsheet drops if its locale groups thousands with it.
+pub fn lone_separator(text: &str) -> Option<char> {
+    let (whole, fraction) = text.trim().trim_start_matches('-').split_once(['.', ','])?;
+    let could_be_grouped = !whole.is_empty() && is_digits(whole) && fraction.len() == 3 && is_digits(fraction);
+    could_be_grouped.then(|| if text.contains('.') { '.' } else { ',' })
+}
+
 /// Whether the text is a large number of which a spreadsheet has left only the start, such as `1,23457E+18`.
 pub fn is_rounded(text: &str) -> bool {
     text.contains("E+") && DecimalMark::BOTH.into_iter().any(|mark| number(text, mark).is_some())

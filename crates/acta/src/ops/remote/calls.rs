@@ -218,7 +218,7 @@ wire_structs! {
     Troubles { gates, stuck }
     Exported { id, finished_at }
     SourceFile { name, sha256, rows }
-    SheetRow { line, cells }
+    SheetRow { line, cells, dropped }
     Cell { member, text, fault }
     Change { index, key, member, before, after, kept }
     AddOutcome { items, warnings, import }

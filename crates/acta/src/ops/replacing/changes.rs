@@ -5,7 +5,7 @@ use indexmap::IndexMap;
 use serde::Serialize;
 
 use super::candidates::Row;
-use crate::internal::spelling::{is_respelling, is_rounded};
+use crate::internal::spelling::{is_respelling, is_rounded, lone_separator};
 use crate::ops::JobView;
 use crate::schema::Schema;
 
@@ -19,6 +19,27 @@ pub struct SheetRow {
     pub line: u64,
     /// The cells that a spreadsheet may have respelt.
     pub cells: Vec<Cell>,
+    /// The separators of thousands that the program which saved the file drops, if that is known.
+    pub dropped: Option<String>,
+}
+
+impl SheetRow {
+    /// Whether a spreadsheet has made the member's cell of the text `was`. Fails if it could as well be an edit.
+    fn respells(&self, member: &str, was: &str) -> Result<bool, String> {
+        let Some(Cell { text, .. }) = self.cells.iter().find(|cell| cell.member == member) else { return Ok(false) };
+        if !is_respelling(was, text) {
+            return Ok(false);
+        }
+        let lost = lone_separator(was).filter(|separator| was.trim().replace(*separator, "") == text.trim());
+        match (lost, &self.dropped) {
+            (None, _) => Ok(true),
+            (Some(separator), Some(dropped)) => Ok(dropped.contains(separator)),
+            (Some(_), None) => Err(format!(
+                "{member:?} was {was} and is now {text}, by an edit or by a spreadsheet; give the spreadsheet's \
+                 decimal mark, or take the column as written"
+            )),
+        }
+    }
 }
 
 /// A member of a payload as the table has it.
@@ -55,12 +76,6 @@ pub struct Change {
 }
 
 impl Change {
-    /// Whether it makes `1200` of `1.200`, as both a person and a German spreadsheet would.
-    fn loses_point(&self) -> bool {
-        let [was, is] = [&self.before, &self.after].map(|json| text_of(json.as_deref().unwrap_or_default()));
-        was.trim_end_matches('.').contains('.') && was.replace('.', "") == is
-    }
-
     /// Describes a change that may not be what the sender intends.
     pub(super) fn warning(&self) -> Option<String> {
         let (name, before) = (&self.member, self.before.as_ref()?);
@@ -126,9 +141,11 @@ impl Correction {
         let wrong = schema.map(|schema| schema.wrong_members(job.payload())).unwrap_or_default();
         let mut changes = Vec::new();
         for (member, value) in new.iter_mut().filter(|(member, value)| old.get(*member) != Some(*value)) {
-            let cell = row.cells().iter().find(|cell| cell.member == *member && !wrong.contains(member));
             let was = old.get(member).map(|before| text_of(before.as_str()));
-            let kept = was.as_ref().zip(cell).is_some_and(|(was, cell)| is_respelling(was, &cell.text));
+            let kept = match (&was, row.sheet) {
+                (Some(was), Some(sheet)) if !wrong.contains(member) => sheet.respells(member, was)?,
+                _ => false,
+            };
             // Only the schema or an edit of the report's types makes another type of a text.
             let kept = kept && (value.as_str().starts_with('"') || !old[member].as_str().starts_with('"'));
             changes.push(change(member, Some(value), kept));
@@ -140,15 +157,6 @@ impl Correction {
         }
         changes
             .extend(old.keys().filter(|member| !new.contains_key(*member)).map(|member| change(member, None, false)));
-        if changes.iter().all(|change| change.kept)
-            && let Some(change) = changes.iter().find(|change| change.loses_point())
-        {
-            return Err(format!(
-                "{:?} has lost its decimal point, by an edit or by a spreadsheet, and nothing else has changed; take the \
-                 column as written, or restart the job as it is",
-                change.member
-            ));
-        }
         let payload = if !changes.iter().any(|change| change.kept) {
             row.job.payload.clone()
         } else if is_object {

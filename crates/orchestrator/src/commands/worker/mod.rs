@@ -156,8 +156,10 @@ pub(super) async fn with_unnamed(worker: Worker, queue: &Queue, printer: &Printe
     let [Jobdef { name, .. }] = jobdefs else { return worker };
     match queue.has_unnamed_rows(name).await {
         Ok(true) => {
-            printer
-                .complain(&format!("{name} also runs the items of {} that have no job name", queue.namespace().path()));
+            printer.complain(&format!(
+                "{name} also runs the imported items of {} that have no job name",
+                queue.namespace().path()
+            ));
             return worker.taking_unnamed(queue.namespace());
         }
         Err(error) if !error.is_forbidden() => {

@@ -125,11 +125,57 @@ fn a_doubtful_row_neither_adds_an_invoice_again_nor_restarts_it() {
     fixture.ok("buildout claim --transactions t --robot r");
     fixture.ok(&format!("buildout fail {} --fence 1 --reason no --business", id.trim()));
     let correct = "buildout add --transactions t --from rows.csv --unique --replace-failed";
-    for (row, expected) in [("42,7", "with leading zeros"), ("0042,1200", "lost its decimal point")] {
+    for (row, expected) in [("42,7", "with leading zeros"), ("0042,1200", "was 1.200 and is now 1200")] {
         fixture.write("rows.csv", &format!("key,amount\n{row}\n"));
         let ended = run(&fixture, correct);
         assert!(ended.err.contains("0 new, 0 replaced, 1 skipped") && ended.err.contains(expected), "{ended:?}");
     }
+    for (mark, expected) in [("comma", r#"stays "1.200""#), ("point", r#"changes from "1.200" to "1200""#)] {
+        let preview = run(&fixture, &format!("{correct} --decimal-mark {mark} --dry-run")).err;
+        assert!(preview.contains(expected), "{preview}");
+    }
     fixture.ok(&format!("{correct} --as-written amount"));
     assert_eq!(fixture.jobs()[0].job.identity.payload.as_str(), r#"{"amount":"1200"}"#);
+}
+
+#[test]
+fn a_report_from_a_text_editor_can_remove_a_separator_but_no_required_text() {
+    let fixture = Fixture::new();
+    let members = json!({ "customer": { "type": "string" }, "note": { "type": "string" } });
+    fixture.write("schema.json", &json!({ "properties": members, "required": ["customer", "note"] }).to_string());
+    fixture.ok("queues set --transactions t --schema schema.json");
+    let id = fixture.ok(r#"buildout add --transactions t --payload {"customer":"Alder","note":"","amount":"7.500"}"#);
+    fixture.ok("buildout claim --transactions t --robot r");
+    fixture.ok(&format!("buildout fail {} --fence 1 --reason no --business", id.trim()));
+    let report = fixture.ok("jobs export --status failed").replace(",7.500,", ",7500,");
+    let correct = "buildout add --transactions t --from report.csv --replace-failed";
+    for empty in ["", " "] {
+        fixture.write("report.csv", &report.replace("Alder", empty));
+        let refused = run(&fixture, correct);
+        assert!(
+            refused.code == Some(2) && refused.err.contains(r#""payload.customer": it was emptied"#),
+            "{refused:?}"
+        );
+    }
+    fixture.write("report.csv", &report.replace("Alder", "Birch"));
+    fixture.ok(correct);
+    assert_eq!(fixture.jobs()[0].job.identity.payload.as_str(), r#"{"customer":"Birch","note":"","amount":"7500"}"#);
+}
+
+#[test]
+fn a_worker_that_runs_imported_rows_leaves_other_items_without_a_name() {
+    for provider in PROVIDERS.into_iter().chain(["server"]) {
+        let fixture = Fixture::on(provider);
+        fixture.shell("true", r#", "queue": "transactions/t""#);
+        fixture.write("rows.csv", "key,amount\nA,1\n");
+        fixture.ok("buildout add --transactions t --from rows.csv");
+        let _robot =
+            Running(fixture.start(&["worker", "--transactions", "t", "--jobdefs", "job.json", "--robots", "1"]));
+        let states = || fixture.jobs().iter().map(|found| found.job.standing.state.word()).collect::<Vec<_>>();
+        until("the row has run", || states() == ["succeeded"]);
+        fixture.ok("buildout add --transactions t --payload 1");
+        fixture.ok("buildout add --transactions t --payload 2 --name work");
+        until("the named item has run", || states()[2] == "succeeded");
+        assert_eq!((states()[1], fixture.jobs()[1].job.standing.attempts), ("ready", 0), "{provider}");
+    }
 }
