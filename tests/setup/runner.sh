@@ -56,9 +56,15 @@ run_buffered() {
 
 has_failed() { grep -q FAILED "$logs/results"; }
 
-# Prints the times, and exits with 1 if a stage has failed.
+# Prints the times, and exits with 1 if a stage has failed. Failures are repeated first, since long logs get cut.
 end_run() {
-    local status=0
+    local status=0 name result
+    while read -r name _ result; do
+        if [ "$result" = FAILED ] && [ -f "$logs/$name.log" ]; then
+            say "the end of $name"
+            tail -n 100 "$logs/$name.log"
+        fi
+    done <"$logs/results"
     say "results after $(clock $SECONDS)"
     cat "$logs/results"
     if has_failed; then status=1; fi
