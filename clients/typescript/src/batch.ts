@@ -1,6 +1,7 @@
 // Turns what a caller passes into checked items, for an enqueue or a spawn.
 
 import type { JobDefinition } from "./definition.js";
+import type { Cipher } from "./encryption/cipher.js";
 import { refuseUnknown, ValidationError } from "./errors.js";
 import { type CheckedItem, checkItem, JOB_OPTIONS, type NamedItem } from "./items.js";
 import { decode } from "./json.js";
@@ -15,6 +16,7 @@ export interface Target {
 
 export interface Batch {
   target: Target;
+  cipher: Cipher;
   items: CheckedItem[];
   /** Set if the validator is asynchronous. The items are valid only once it has resolved. */
   validating: Promise<unknown> | undefined;
@@ -24,7 +26,13 @@ const ITEM = ["payload", ...JOB_OPTIONS];
 export const NAMED_ITEM = ["name", ...ITEM];
 
 /** With `single`, errors name no position. */
-export function prepare(target: Target, given: Iterable<NamedItem>, most: number, single = false): Batch {
+export function prepare(
+  cipher: Cipher,
+  target: Target,
+  given: Iterable<NamedItem>,
+  most: number,
+  single = false,
+): Batch {
   if (typeof (given as Partial<Iterable<unknown>> | null)?.[Symbol.iterator] !== "function") {
     throw new ValidationError("items must be an array or another iterable of objects such as { payload }");
   }
@@ -39,15 +47,22 @@ export function prepare(target: Target, given: Iterable<NamedItem>, most: number
     refuseUnknown(item, definition ? ITEM : NAMED_ITEM, position);
     const checked = checkItem(queue, prefix, item, definition?.name ?? item.name, definition?.defaults, inherited);
     items.push(checked);
-    const verdict = validateStored(definition, `${prefix}payload`, checked.payload);
+    const verdict = validateStored(cipher, definition, `${prefix}payload`, checked.payload);
     if (isThenable(verdict)) validations.push(handled(Promise.resolve(verdict)));
   }
-  return { target, items, validating: validations.length > 0 ? handled(Promise.all(validations)) : undefined };
+  return { target, cipher, items, validating: validations.length > 0 ? handled(Promise.all(validations)) : undefined };
 }
 
 /** Validates the payload as the worker will read it, so that a `Date` which has become a string is noticed now. */
-export function validateStored(definition: JobDefinition | undefined, what: string, payload: string): unknown {
-  return definition?.schema && validate(definition.schema, `${what} of ${definition.name}`, decode(payload));
+export function validateStored(
+  cipher: Cipher,
+  definition: JobDefinition | undefined,
+  what: string,
+  payload: string,
+): unknown {
+  return (
+    definition?.schema && validate(definition.schema, `${what} of ${definition.name}`, decode(payload), cipher.hasKeys)
+  );
 }
 
 /** Keeps a promise that may never be awaited from ending the process. Those who do await it still get its error. */

@@ -12,7 +12,7 @@ import { isFinished, toChildCounts, toJob, toLinkedJob } from "./job.js";
 import { encode, type Stored, withMember } from "./json.js";
 import { guard, type Logger } from "./logger.js";
 import { type Hooks, hooksOf, type Middleware } from "./middleware.js";
-import { checkFlag, jobPath, keyHeader } from "./names.js";
+import { checkFlag, idOf, jobPath, keyHeader } from "./names.js";
 import { Producer } from "./producer.js";
 import { Queue } from "./queue.js";
 import { deleteSchedule, putSchedule, type Schedule, type ScheduleOptions, toSchedule } from "./schedules.js";
@@ -40,7 +40,7 @@ export interface ClientOptions {
   wake?: boolean | undefined;
   /** Takes the warnings and the final failures of jobs, instead of `console`. */
   logger?: Logger | undefined;
-  /** Hooks around its enqueues and the handlers of its workers. The first is outermost. */
+  /** Hooks around its enqueues and the handlers of its workers, and `encryption`. The first is outermost. */
   middleware?: readonly Middleware[] | undefined;
 }
 
@@ -68,8 +68,9 @@ export class Client {
     const { ca, timeout = "30s", outbox, wake = false, logger } = options;
     const pems = ca === undefined ? ca : [ca].flat().map((pem) => Buffer.from(pem));
     const guarded = guard(logger);
-    this.#http = new Http(new Transport(url, token, pems, guarded), limitMs("timeout", timeout), guarded);
+    const transport = new Transport(url, token, pems, guarded);
     this.#hooks = hooksOf("the client's middleware", options.middleware);
+    this.#http = new Http(transport, limitMs("timeout", timeout), guarded, this.#hooks.cipher);
     this.#producer = new Producer(
       this.#http,
       outbox === undefined ? outbox : checkTable(outbox),
@@ -156,17 +157,18 @@ export class Client {
   }
 
   async job(job: string | JobRef, options: CallOptions = {}): Promise<Job> {
-    return toJob(await this.#read(jobPath(job), options));
+    return toJob(await this.#read(jobPath(job), options), this.#http.cipher);
   }
 
-  /** Waits for a job and returns its output. Rejects with `JobFailedError` or `TimeoutError`. */
+  /** Waits for a job and returns its output. Rejects with `JobFailedError`, `DecryptionError` or `TimeoutError`. */
   async result<Result = unknown>(job: string | JobRef<Result>, options: CallOptions = {}): Promise<Stored<Result>> {
     refuseUnknown(options, CALL_OPTIONS);
     const watch = new Watch(this.#http, jobPath(job));
     return bounded(options, this.#http.timeoutMs, async (scope) => {
       for (;;) {
         const found = await watch.next(scope);
-        if (found.state === "succeeded") return (found.output ?? null) as Stored<Result>;
+        if (found.state === "succeeded")
+          return this.#http.cipher.decrypt(`the output of ${found.id}`, found.output ?? null) as Stored<Result>;
         if (isFinished(found.state)) throw new JobFailedError(found);
       }
     });
@@ -235,7 +237,8 @@ export class Client {
   ): Promise<void> {
     refuseUnknown(options, ["idempotencyKey", ...CALL_OPTIONS]);
     const headers = { "idempotency-key": keyHeader(options.idempotencyKey ?? randomUUID()) };
-    const body = withMember({ name }, "payload", encode("payload", payload));
+    const json = this.#http.cipher.encrypt("payload", encode("payload", payload), idOf(job));
+    const body = withMember({ name }, "payload", json);
     await this.#http.call({ method: "POST", path: `${jobPath(job)}/signal`, headers, body }, options);
   }
 
@@ -274,7 +277,7 @@ export class Client {
     const { status } = options;
     yield* paged(
       (paging) => this.#http.call<Wire<"ResultPage">>(get(path, { status, ...paging }), options),
-      toLinkedJob,
+      (raw) => toLinkedJob(raw, (stored) => this.#http.cipher.tryDecrypt(stored)),
     );
   }
 

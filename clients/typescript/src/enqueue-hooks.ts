@@ -1,4 +1,4 @@
-// Passes checked items through the `enqueue` hooks, and checks what those have made of them.
+// Passes checked items through the `enqueue` hooks, checks what those have made of them, and encrypts them.
 
 import { type Batch, handled, NAMED_ITEM } from "./batch.js";
 import { refuseUnknown, ValidationError } from "./errors.js";
@@ -14,9 +14,9 @@ export async function writeThrough<Result>(
   write: Write<Result>,
 ): Promise<Result> {
   if (batch.validating) await batch.validating;
-  if (hooks.length === 0) return write(batch.items);
+  if (hooks.length === 0) return write(encrypt(batch.items, batch));
   const call = toCall(batch);
-  return around(hooks, call, { work: async () => write(recheck(call, batch)) });
+  return around(hooks, call, { work: async () => write(encrypt(recheck(call, batch), batch)) });
 }
 
 /** For a transaction that may be synchronous. By the time this returns, it has either called `write` or thrown. */
@@ -28,7 +28,7 @@ export function writeThroughAtOnce<Result>(
   const refuse = (what: string) =>
     new ValidationError(`a SQLite transaction may be synchronous, and cannot wait for ${what}`);
   if (batch.validating) throw refuse("an asynchronous validator");
-  if (hooks.length === 0) return write(batch.items);
+  if (hooks.length === 0) return write(encrypt(batch.items, batch));
 
   const call = toCall(batch);
   let failure: { error: unknown } | undefined;
@@ -47,13 +47,21 @@ export function writeThroughAtOnce<Result>(
     async work() {
       if (failure) throw failure.error;
       hasWritten = true;
-      return watch(() => write(recheck(call, batch)));
+      return watch(() => write(encrypt(recheck(call, batch), batch)));
     },
   });
   if (!hasWritten) failure ??= { error: refuse("an enqueue hook; call next() or throw in a hook that is not async") };
   if (!failure) return result;
   void handled(result);
   throw failure.error;
+}
+
+function encrypt(items: CheckedItem[], { cipher }: Batch): CheckedItem[] {
+  if (!cipher.hasKeys) return items;
+  return items.map((item, index) => {
+    const what = items.length === 1 ? "payload" : `items[${index}].payload`;
+    return { ...item, payload: cipher.encryptPayload(what, item.payload) };
+  });
 }
 
 function toCall({ target, items }: Batch): Enqueue {
@@ -67,7 +75,7 @@ function toCall({ target, items }: Batch): Enqueue {
   return { queue: target.queue, items: copies };
 }
 
-/** Not against the schema, because a hook may have encrypted the payload. */
+/** Not against the schema, because a hook may have compressed the payload. */
 function recheck({ queue, items }: Enqueue, batch: Batch): CheckedItem[] {
   if (queue !== batch.target.queue || !Array.isArray(items) || items.length !== batch.items.length) {
     throw new ValidationError("an enqueue hook cannot change the queue or the number of items; throw to refuse them");

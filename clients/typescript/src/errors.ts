@@ -64,6 +64,18 @@ export class AttachmentError extends ActaError {
   override name = "AttachmentError";
 }
 
+/** An encrypted value needs a key that the client lacks, or has been changed. */
+export class DecryptionError extends ActaError {
+  override name = "DecryptionError";
+
+  constructor(
+    message: string,
+    readonly reason: "missing-key" | "damaged",
+  ) {
+    super(message);
+  }
+}
+
 /** The job whose result was awaited failed or was cancelled. */
 export class JobFailedError extends ActaError {
   override name = "JobFailedError";
@@ -143,6 +155,7 @@ brand({
   AttemptTimeoutError,
   BusinessError,
   CancelledError,
+  DecryptionError,
   JobFailedError,
   LeaseLostError,
   QueueFullError,

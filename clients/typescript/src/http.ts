@@ -1,6 +1,7 @@
 // Requests with retries, and the errors of the API.
 
 import { bounded, type CallOptions, pause, type Scope } from "./bounds.js";
+import { Cipher } from "./encryption/cipher.js";
 import { ActaError, ApiError, LeaseLostError, QueueFullError, UnavailableError } from "./errors.js";
 import { decode } from "./json.js";
 import type { Logger } from "./logger.js";
@@ -38,6 +39,7 @@ export class Http {
     transport: Transport,
     readonly timeoutMs: number,
     readonly logger: Logger,
+    readonly cipher = new Cipher(),
   ) {
     this.#transport = transport;
   }

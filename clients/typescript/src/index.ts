@@ -12,6 +12,7 @@ export {
   AttemptTimeoutError,
   BusinessError,
   CancelledError,
+  DecryptionError,
   type FailureOptions,
   type Issue,
   JobFailedError,
@@ -40,7 +41,7 @@ export type {
 export type { Stored } from "./json.js";
 export type { Logger } from "./logger.js";
 export type { Metadata } from "./metadata.js";
-export type { Enqueue, Middleware } from "./middleware.js";
+export { encryption, type EncryptionOptions, type Enqueue, type Middleware } from "./middleware.js";
 export type { FindOptions, Queue } from "./queue.js";
 export type { Schedule, ScheduleOptions } from "./schedules.js";
 export type { Schema } from "./schema.js";

@@ -1,5 +1,6 @@
 // Jobs and workflows as they are read.
 
+import type { Cipher } from "./encryption/cipher.js";
 import type { Metadata } from "./metadata.js";
 import type { Wire } from "./wire.js";
 
@@ -32,7 +33,7 @@ export interface FinalFailure extends Omit<Failure, "details"> {
   attempts: number;
 }
 
-/** A job at the time it was read. */
+/** A job at the time it was read. A payload or an output that the client cannot decrypt stays in its envelope. */
 export interface Job {
   id: string;
   /** The qualified name, such as `jobs/mail`. */
@@ -103,7 +104,7 @@ export function dateOf(text: string | null | undefined): Date | undefined {
   return text ? new Date(text) : undefined;
 }
 
-export function toJob(raw: Wire<"Item">): Job {
+export function toJob(raw: Wire<"Item">, cipher: Cipher): Job {
   return {
     id: raw.id,
     queue: queueOf(raw),
@@ -114,10 +115,10 @@ export function toJob(raw: Wire<"Item">): Job {
     state: raw.state ?? STATE_OF_STATUS[raw.status] ?? (raw.status as JobState),
     attempts: raw.attempts,
     maxAttempts: raw.maxAttempts,
-    payload: raw.payload,
+    payload: cipher.tryDecrypt(raw.payload),
     metadata: raw.metadata ?? {},
     cost: raw.cost ?? 1,
-    output: raw.output,
+    output: cipher.tryDecrypt(raw.output),
     failure: toFailure(raw.exception),
     progress: raw.progress ?? undefined,
     createdAt: new Date(raw.createdAt),
@@ -143,15 +144,15 @@ function toFailure(raw: Wire<"Exception"> | null | undefined): Failure | undefin
   return raw ? { kind: raw.kind, message: raw.message, code: raw.code ?? undefined, details: raw.details } : undefined;
 }
 
-export function toLinkedJob(raw: Wire<"JobResult">): LinkedJob {
+export function toLinkedJob(raw: Wire<"JobResult">, decrypt: (stored: unknown) => unknown): LinkedJob {
   const { id, status, payload, output } = raw;
   return {
     id,
     status,
     queue: raw.queue ?? undefined,
     key: raw.key ?? undefined,
-    payload,
-    output,
+    payload: decrypt(payload),
+    output: decrypt(output),
     failure: toFailure(raw.exception),
   };
 }

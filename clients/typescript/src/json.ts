@@ -35,9 +35,13 @@ export function encode(what: string, value: unknown): string {
       ? error
       : new ValidationError(`${what} cannot be saved as JSON: ${messageOf(error)}`);
   }
+  return checkSize(what, text, "as JSON");
+}
+
+export function checkSize(what: string, text: string, form: string): string {
   if (text.length * 3 > MAX_BYTES && Buffer.byteLength(text) > MAX_BYTES) {
     throw new ValidationError(
-      `${what} has ${Buffer.byteLength(text)} bytes as JSON, more than the ${MAX_BYTES} allowed`,
+      `${what} has ${Buffer.byteLength(text)} bytes ${form}, more than the ${MAX_BYTES} allowed`,
     );
   }
   return text;
@@ -123,6 +127,10 @@ function endOfString(text: string, start: number): number {
   let index = start;
   while (index < text.length && text[index] !== '"') index += text[index] === "\\" ? 2 : 1;
   return index + 1;
+}
+
+export function isRecord(value: unknown): value is Record<string, unknown> {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 /** Serializes `fields`, with one more member that is JSON already. */

@@ -1,7 +1,10 @@
 // Hooks around enqueues and handlers.
 
 import { handled } from "./batch.js";
-import { ActaError, ValidationError } from "./errors.js";
+import { Cipher } from "./encryption/cipher.js";
+import { parseKeys } from "./encryption/keys.js";
+import { parsePointers } from "./encryption/readable.js";
+import { ActaError, refuseUnknown, ValidationError } from "./errors.js";
 import type { NamedItem } from "./items.js";
 import type { ActiveJob } from "./worker/active-job.js";
 
@@ -30,6 +33,24 @@ export interface Middleware {
   handle?(job: ActiveJob, next: () => Promise<unknown>): unknown;
   /** The same around a batch handler. `next` resolves with an output or an `Error` for each job. */
   handleBatch?(jobs: readonly ActiveJob[], next: () => Promise<unknown[]>): unknown;
+  /**
+   * Set by `encryption`. It is no hook, because it also covers steps, signals, schedules and reads.
+   * @internal
+   */
+  cipher?: Cipher;
+}
+
+export interface EncryptionOptions {
+  /** Keys from `openssl rand -base64 32`, separated by commas or white space. The first encrypts, and all decrypt. */
+  keys: string | undefined;
+  /** JSON pointers, such as `/tenant`, to the fields of a payload that the server may read. */
+  readable?: readonly string[] | undefined;
+}
+
+/** A client's middleware that encrypts payloads, outputs, steps and signals. All other middleware sees plain values. */
+export function encryption(options: EncryptionOptions): Middleware {
+  refuseUnknown(options, ["keys", "readable"], "the options of encryption({ keys })");
+  return { cipher: new Cipher(parseKeys(options.keys), parsePointers(options.readable ?? [])) };
 }
 
 /** @internal */
@@ -47,6 +68,7 @@ export interface Hooks {
   enqueue: Hook<Enqueue>[];
   handle: Hook<ActiveJob>[];
   handleBatch: Hook<readonly ActiveJob[]>[];
+  cipher?: Cipher;
 }
 
 const HOOKS = ["enqueue", "handle", "handleBatch"] as const;
@@ -58,12 +80,17 @@ const NO_HOOKS: Hooks = { enqueue: [], handle: [], handleBatch: [] };
  */
 export function hooksOf(what: string, list: readonly Middleware[] = [], outer = NO_HOOKS): Hooks {
   if (!Array.isArray(list)) throw new ValidationError(`${what} must be an array`);
-  const hooks = { enqueue: [...outer.enqueue], handle: [...outer.handle], handleBatch: [...outer.handleBatch] };
+  const hooks: Hooks = { enqueue: [...outer.enqueue], handle: [...outer.handle], handleBatch: [...outer.handleBatch] };
   for (const [index, given] of list.entries()) {
     const owner = `${what}[${index}]`;
     const middleware = Object(given) as Record<string, unknown>;
     const names = HOOKS.filter((name) => middleware[name] !== undefined);
-    if (names.length === 0) throw new ValidationError(`${owner} must be an object with any of ${HOOKS.join(", ")}`);
+    if (middleware.cipher instanceof Cipher) {
+      if (hooks.cipher) throw new ValidationError(`${owner} is a second encryption; give all keys to one`);
+      hooks.cipher = middleware.cipher;
+    } else if (names.length === 0) {
+      throw new ValidationError(`${owner} must be an object with any of ${HOOKS.join(", ")}`);
+    }
     for (const name of names) {
       const hook = middleware[name];
       if (typeof hook !== "function") throw new ValidationError(`${owner}.${name} must be a function`);

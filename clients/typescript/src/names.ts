@@ -66,8 +66,12 @@ export function qualify(queue: string): string {
   return `${kind}/${checkName("a queue's name", queue.slice(slash + 1))}`;
 }
 
+export function idOf(job: string | { readonly id: string }): string {
+  return checkId("the job", typeof job === "string" ? job : (job as { id?: unknown } | undefined)?.id);
+}
+
 export function jobPath(job: string | { readonly id: string }): string {
-  const id = checkId("the job", typeof job === "string" ? job : (job as { id?: unknown } | undefined)?.id);
+  const id = idOf(job);
   // These would select other routes.
   if (id === "bulk" || id === "export") throw new ValidationError(`${id} is not a job's id`);
   return `/jobs/${id}`;

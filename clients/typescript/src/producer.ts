@@ -38,7 +38,7 @@ export class Producer {
     const results = this.#enqueue(target, options, () => {
       refuseUnknown(options, target.definition ? SINGLE_OPTIONS : NAMED_SINGLE_OPTIONS);
       const item = Object.fromEntries(Object.entries(options).filter(([name]) => !OPTIONS.includes(name)));
-      return prepare(target, [{ ...item, payload }], 1, true);
+      return prepare(this.http.cipher, target, [{ ...item, payload }], 1, true);
     });
     return results.then(([result]) => result as Added | Staged);
   }
@@ -46,7 +46,7 @@ export class Producer {
   many(target: Target, items: Iterable<NamedItem>, options: Options): Promise<(Added | Staged)[]> {
     return this.#enqueue(target, options, () => {
       refuseUnknown(options, OPTIONS);
-      return prepare(target, items, MAX_ITEMS);
+      return prepare(this.http.cipher, target, items, MAX_ITEMS);
     });
   }
 

@@ -73,7 +73,10 @@ export class Queue {
     if (key === "" || lane === "" || name === "") return;
     const filter = { status, key, lane, name, since, until };
     const path = `/queues/${this.name}/items`;
-    yield* paged((paging) => this.#http.call<Page<Wire<"Item">>>(get(path, { ...filter, ...paging }), options), toJob);
+    yield* paged(
+      (paging) => this.#http.call<Page<Wire<"Item">>>(get(path, { ...filter, ...paging }), options),
+      (raw) => toJob(raw, this.#http.cipher),
+    );
   }
 
   /** Creates or replaces a schedule, which fires until it is removed. `job` is the jobs' name; by default the schedule's. */

@@ -72,9 +72,11 @@ export async function putSchedule(
   const payload = encode("payload", options.payload);
   // A definition's handler must get the payload that was validated, and not the server's default.
   const body =
-    definition || options.payload !== undefined ? withMember(fields, "payload", payload) : JSON.stringify(fields);
+    definition || options.payload !== undefined
+      ? withMember(fields, "payload", http.cipher.encryptPayload("payload", payload))
+      : JSON.stringify(fields);
   return bounded(options, http.timeoutMs, async (scope) => {
-    await validateStored(definition, "payload", payload);
+    await validateStored(http.cipher, definition, "payload", payload);
     const reply = await http
       .send<Wire<"ScheduleView">>({ method: "PUT", path, body }, scope)
       .catch(explainOlderServer("this schedule"));

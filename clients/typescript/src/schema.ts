@@ -24,6 +24,7 @@ export type Fixed<T> = [T][T extends unknown ? 0 : never];
 
 const MAX_ISSUES = 100;
 const MAX_QUOTED_ISSUES = 5;
+const WITHHELD = "its issues are left out because it is encrypted, so run its schema on it to see them";
 
 export function isThenable(value: unknown): value is PromiseLike<unknown> {
   return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === "function";
@@ -34,10 +35,13 @@ export function validate(
   schema: Schema,
   what: string,
   value: unknown,
+  isEncrypted: boolean,
 ): { value: unknown } | Promise<{ value: unknown }> {
   const conclude = (verdict: Verdict<unknown>) => {
     if (!verdict.issues) return verdict;
     const issues = verdict.issues.slice(0, MAX_ISSUES).map(toIssue);
+    // Validators quote values, and the message may be stored as a job's failure.
+    if (isEncrypted) throw new ValidationError(`${what} is invalid; ${WITHHELD}`, issues);
     const quoted = issues
       .slice(0, MAX_QUOTED_ISSUES)
       .map(({ path, message }) => (path ? `${path}: ${message}` : message));

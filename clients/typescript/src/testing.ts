@@ -8,6 +8,7 @@ import { Client } from "./client.js";
 import type { JobDefinition } from "./definition.js";
 import { ActaError, refuseUnknown } from "./errors.js";
 import type { Job, JobRef } from "./job.js";
+import type { Middleware } from "./middleware.js";
 import { jobPath } from "./names.js";
 import type { Queue } from "./queue.js";
 import type { Fixed } from "./schema.js";
@@ -29,6 +30,8 @@ export interface TestServerOptions extends CallOptions {
   root?: string | undefined;
   /** By default a free one. */
   port?: number | undefined;
+  /** That of the server's `client`. `assertEnqueued` needs your `encryption` here to compare payloads. */
+  middleware?: readonly Middleware[] | undefined;
 }
 
 export interface TestServer {
@@ -58,7 +61,7 @@ const START_MS = 60_000;
 
 /** Starts `orchestrator serve` on a SQLite ledger of its own, without tokens. */
 export async function startServer(options: TestServerOptions = {}): Promise<TestServer> {
-  refuseUnknown(options, ["binary", "args", "root", "port", ...CALL_OPTIONS]);
+  refuseUnknown(options, ["binary", "args", "root", "port", "middleware", ...CALL_OPTIONS]);
   const { binary = defaultBinary(), args = [], port = 0 } = options;
   const root = options.root === undefined ? mkdtempSync(join(tmpdir(), "acta-")) : resolve(options.root);
   mkdirSync(root, { recursive: true });
@@ -92,7 +95,9 @@ export async function startServer(options: TestServerOptions = {}): Promise<Test
       const started = "url" in first ? first : await launch();
       if ("why" in started) throw new ActaError(`${binary} did not start: ${started.why}`);
       const refusal = "why" in first ? first.why : undefined;
-      return { root, stop, ...connect(started.url, refusal, stopping.signal) };
+      const { url } = started;
+      const client = new Client({ url, token: "", middleware: options.middleware });
+      return { root, stop, url, ...connect(client, refusal, stopping.signal) };
     });
   } catch (error) {
     await stop();
@@ -100,12 +105,14 @@ export async function startServer(options: TestServerOptions = {}): Promise<Test
   }
 }
 
-function connect(url: string, refusal: string | undefined, stopped: AbortSignal): Omit<TestServer, "root" | "stop"> {
-  const client = new Client({ url, token: "" });
+function connect(
+  client: Client,
+  refusal: string | undefined,
+  stopped: AbortSignal,
+): Omit<TestServer, "root" | "stop" | "url"> {
   const { http } = client;
   const bench = { http, clock: new Clock(http, refusal), stopped };
   return {
-    url,
     client,
     assertEnqueued: (job, expected = {}) => assertEnqueued(http, job, expected),
     runDue: (workers, options = {}) => Driver.use(bench, workers, options, (driver) => driver.runDue()),

@@ -30,7 +30,7 @@ export class Watch {
       scope.obstacle = this.#last?.obstacle;
       const sentAtMs = performance.now();
       const { body, headers } = await this.http.send<Wire<"Item">>(this.#request(), scope);
-      const job = toJob(body);
+      const job = toJob(body, this.http.cipher);
       const summary = JSON.stringify([job.state, job.attempts, job.progress]);
       const isNew = summary !== this.#last?.summary;
       this.#version = headers["acta-version"]?.[0];

@@ -14,6 +14,8 @@ import { BINARY, fixture, node, PACKAGE, program, sharedServer, temporaryFolder,
 const server = await sharedServer();
 const ENTRY = join(PACKAGE, "test/programs/bundled.mjs");
 const TRACE_ID = "a".repeat(32);
+const KEYS = Buffer.alloc(32).toString("base64");
+const middleware = [ours.encryption({ keys: KEYS })];
 
 function copyPackage(folder) {
   for (const name of ["dist", "package.json"]) cpSync(join(PACKAGE, name), join(folder, name), { recursive: true });
@@ -56,14 +58,15 @@ const LAYOUTS = {
 };
 
 for (const [layout, make] of Object.entries(LAYOUTS)) {
-  test(`the client has its threads, tracing, isolation and test server in ${layout}`, async (context) => {
-    const { client, queue, read } = fixture(server);
+  test(`the client has its threads, tracing, isolation, encryption and test server in ${layout}`, async (context) => {
+    const { client, queue, read } = fixture(server, { middleware });
     const options = { traceparent: `00-${TRACE_ID}-${"b".repeat(16)}-01` };
     const added = [await queue.enqueue(0, options), await client.queue(`${queue.name}-blocking`).enqueue(0, options)];
     const folder = temporaryFolder(context);
     const env = {
       ACTA_URL: server.url,
       ACTA_ORCHESTRATOR: BINARY,
+      KEYS,
       QUEUE: queue.name,
       HEALTH: `127.0.0.1:${await reservePort()}`,
     };
@@ -77,7 +80,7 @@ for (const [layout, make] of Object.entries(LAYOUTS)) {
   });
 }
 
-test("two copies share their classes and a job's metadata", async (context) => {
+test("two copies share their classes, encryption and a job's metadata", async (context) => {
   const theirs = createRequire(import.meta.url)(copyPackage(temporaryFolder(context)));
   class Declined extends ours.BusinessError {}
   assert.notEqual(theirs.BusinessError, ours.BusinessError);
@@ -85,10 +88,11 @@ test("two copies share their classes and a job's metadata", async (context) => {
   assert.ok(new Declined("no") instanceof theirs.BusinessError && new Declined("no") instanceof Declined);
   assert.ok(!(new theirs.BusinessError("no") instanceof Declined || new theirs.ActaError() instanceof ours.ApiError));
 
-  const { client, queue } = fixture(server);
+  const { client, queue } = fixture(server, { middleware });
   const pay = ours.defineJob({ name: "pay", queue: queue.name });
   const added = await client.enqueue(pay, 1, { metadata: { tenant: "north" } });
-  const worker = new theirs.Client({ url: server.url, logger: { warn() {} } }).worker(queue).handle(pay, async () => {
+  const other = new theirs.Client({ url: server.url, logger: { warn() {} }, middleware });
+  const worker = other.worker(queue).handle(pay, async () => {
     await queue.enqueue();
     throw new Declined("no");
   });

@@ -120,7 +120,7 @@ export class Driver {
     await clock.move();
     let nextMs = await this.runDue();
     for (let moves = 0; ; moves++) {
-      const { id, state } = toJob(await http.call<Wire<"Item">>(get(path), {}));
+      const { id, state } = toJob(await http.call<Wire<"Item">>(get(path), {}), http.cipher);
       if (isFinished(state)) return;
       if (nextMs === Infinity || moves === MAX_MOVES) {
         const why =

@@ -4,9 +4,9 @@ import { AssertionError } from "node:assert";
 import { isDeepStrictEqual } from "node:util";
 import { isDefinition, type JobDefinition } from "../definition.js";
 import { refuseUnknown } from "../errors.js";
-import { get, type Http, type Page, paged } from "../http.js";
+import { get, type Http, type Page, paged, type Query } from "../http.js";
 import { type Job, type JobState, toJob } from "../job.js";
-import { clip, decode, encode } from "../json.js";
+import { clip, decode, encode, isRecord } from "../json.js";
 import { checkInteger, checkName } from "../names.js";
 import { Queue } from "../queue.js";
 import type { Wire } from "../wire.js";
@@ -46,8 +46,8 @@ export async function assertEnqueued(
   const wanted = decode(pattern);
 
   const jobs: Job[] = [];
-  for await (const job of paged((paging) => http.call<Page<Wire<"Item">>>(get("/jobs", paging), {}), toJob))
-    jobs.push(job);
+  const read = (paging: Query) => http.call<Page<Wire<"Item">>>(get("/jobs", paging), {});
+  for await (const job of paged(read, (raw) => toJob(raw, http.cipher))) jobs.push(job);
   jobs.reverse();
   const matches = jobs.filter((job) => contains(job, wanted));
   if (count === undefined ? matches.length > 0 : matches.length === count) return matches;
@@ -65,10 +65,6 @@ function identify(subject: JobDefinition | Queue | string): { queue?: string; na
 function contains(actual: unknown, wanted: unknown): boolean {
   if (!isRecord(actual) || !isRecord(wanted)) return isDeepStrictEqual(actual, wanted);
   return Object.entries(wanted).every(([name, value]) => contains(actual[name], value));
-}
-
-function isRecord(value: unknown): value is Record<string, unknown> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 function list(jobs: Job[]): string {

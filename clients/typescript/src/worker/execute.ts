@@ -7,7 +7,6 @@ import { messageOf } from "../thrown.js";
 import { withTracing } from "../tracing.js";
 import { executeBatch } from "./batches/execute.js";
 import type { Call } from "./call.js";
-import { succeeded } from "./outcome.js";
 import { Run } from "./run.js";
 import type { Handler } from "./worker.js";
 
@@ -32,12 +31,12 @@ async function executeOne(call: Call): Promise<void> {
   let output;
   try {
     if (run.attempt.isInDoubt) await run.check();
-    run.throwIfBarred();
+    run.admit();
     output = await call.leavable(() => around(withTracing(hooks).handle, run.job, chain));
   } catch (error) {
     if (!run.wait || error !== run.wait.error) return run.fail(error);
   }
-  return run.end(succeeded(output));
+  return run.succeed(output);
 }
 
 /** A wait leaves the handler as an error, perhaps wrapped in another. Middleware must not take that for a failure. */

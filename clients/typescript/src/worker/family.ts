@@ -27,7 +27,8 @@ export class Family {
     const journal = this.#journal;
     const spawned = journal.perform(SPAWN_PREFIX + checkStepName(step), async () => {
       let saved: Wire<"Spawned"> | undefined;
-      await writeThrough(journal.run.call.route.hooks.enqueue, prepare(target, given, MAX_SPAWNED), async (items) => {
+      const batch = prepare(journal.run.session.link.cipher, target, given, MAX_SPAWNED);
+      await writeThrough(journal.run.call.route.hooks.enqueue, batch, async (items) => {
         if (items.some(({ files }) => files)) await this.#upload(target.queue, items);
         const options = { headers: traceHeaders(), tryMs: batchTryMs(items.length) };
         const fields = { step, queue: target.queue, detached };
@@ -60,7 +61,8 @@ export class Family {
       if (page.items.some(({ queue, status }) => !queue && status !== "missing")) await this.#journal.confirmLease();
       return page;
     };
-    return paged(read, toLinkedJob);
+    const { run } = this.#journal;
+    return paged(read, (raw) => toLinkedJob(raw, (stored) => run.decrypt(`the related job ${raw.id}`, stored)));
   }
 
   #upload(queue: string, items: readonly CheckedItem[]): Promise<void> {

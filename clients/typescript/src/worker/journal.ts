@@ -1,14 +1,15 @@
 // What a running job reads from the ledger and writes to it: steps, progress and its log.
 
 import type { Scope } from "../bounds.js";
-import { ApiError, LeaseLostError, ValidationError } from "../errors.js";
+import type { Cipher } from "../encryption/cipher.js";
+import { ApiError, DecryptionError, LeaseLostError, ValidationError } from "../errors.js";
 import { get, type Page, type Query, type Reply, type Request } from "../http.js";
-import { decode, encode, withMember } from "../json.js";
+import { decode, encode, isRecord, withMember } from "../json.js";
 import { messageOf } from "../thrown.js";
 import type { Wire } from "../wire.js";
 import type { Run } from "./run.js";
 import { asStepOf, stepsOf } from "./step-context.js";
-import { AWAITED_PREFIX, INNER_PREFIX, OUTER_PREFIX, short } from "./step-names.js";
+import { AWAITED_PREFIX, ENTRY_PREFIX, INNER_PREFIX, OUTER_PREFIX, short } from "./step-names.js";
 import { Trail } from "./trail.js";
 
 type StepList = Page<Wire<"Step">> & { waitsForAny?: boolean };
@@ -27,7 +28,8 @@ export class Journal {
 
   /** Calls `work` and saves its value, unless one is saved under `name`. */
   step(name: string, work: () => unknown): Promise<unknown> {
-    return this.perform(name, async () => this.#save(name, await asStepOf(this.run, name, work)));
+    const { run } = this;
+    return this.perform(name, async () => this.#save(name, await asStepOf(run, name, work), run.session.link.cipher));
   }
 
   /** The value of the handler's step or spawn `name`. If none is saved, `save` does the work and saves it. */
@@ -158,13 +160,17 @@ export class Journal {
     return promise;
   }
 
-  async #save(name: string, value: unknown): Promise<unknown> {
+  /** The client's own steps get no `cipher`, because the ledger reads them. */
+  async #save(name: string, value: unknown, cipher?: Cipher): Promise<unknown> {
     try {
       const json = encode("its value", value);
-      await this.post("steps", { name }, ["value", json]);
-      return decode(json);
+      const stored = cipher?.encrypt("its value", json, `${this.run.attempt.id} ${name}`) ?? json;
+      await this.post("steps", { name }, ["value", stored]);
+      // A step that returns an envelope gives now what it will give in a later run.
+      return this.#decrypt(name, decode(json));
     } catch (error) {
-      if (!(error instanceof ValidationError || error instanceof ApiError)) throw error;
+      if (!(error instanceof ValidationError || error instanceof DecryptionError || error instanceof ApiError))
+        throw error;
       return this.run.abandon(`the step ${JSON.stringify(name)} cannot be saved: ${error.message}`);
     }
   }
@@ -173,9 +179,15 @@ export class Journal {
     // A job has no steps before its first claim.
     if (this.run.attempt.fence === 1) return;
     for (const { name, value } of (await this.#readList()).items) {
-      this.#saved.set(name, value);
+      this.#saved.set(name, this.#decrypt(name, value));
       this.#earlier.add(name);
     }
+  }
+
+  #decrypt(name: string, stored: unknown): unknown {
+    if (name.startsWith(ENTRY_PREFIX) && isRecord(stored))
+      return { ...stored, payload: this.run.decrypt(`the signal "${String(stored.signal)}"`, stored.payload) };
+    return this.run.decrypt(`the step "${name}"`, stored);
   }
 
   #readList(): Promise<StepList> {

@@ -1,4 +1,5 @@
 import type { Scope } from "../bounds.js";
+import type { Cipher } from "../encryption/cipher.js";
 import { ActaError, ApiError, AttachmentError, LeaseLostError, ShutdownError, UnavailableError } from "../errors.js";
 import type { Http, Reply, Request } from "../http.js";
 import type { Logger } from "../logger.js";
@@ -13,11 +14,14 @@ interface WorkerState {
   hasReachedServer: boolean;
   /** The handlers that the worker has abandoned, and that have not returned. */
   stuckHandlers: number;
+  /** When it last warned of a missing key, on the monotonic clock. */
+  keyWarningAtMs?: number;
 }
 
 /** A worker's requests. They are retried until it has stopped: an outage must not fail a job or discard its result. */
 export class Link {
   readonly logger: Logger;
+  readonly cipher: Cipher;
   readonly #http: Http;
   readonly #scope: Scope;
 
@@ -34,6 +38,7 @@ export class Link {
     this.#http = http;
     this.#scope = { signal: worker.lifetime.signal };
     this.logger = http.logger;
+    this.cipher = http.cipher;
   }
 
   forQueue(queue: string): Link {

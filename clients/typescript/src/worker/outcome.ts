@@ -1,6 +1,7 @@
 // How a claim ends, in the form that a settle takes.
 
 import { inspect } from "node:util";
+import type { Cipher } from "../encryption/cipher.js";
 import { type ActaError, AttemptTimeoutError, BusinessError, CancelledError, SystemError } from "../errors.js";
 import { clip, encode, withMember } from "../json.js";
 import { messageOf, nameOf, traceOf } from "../thrown.js";
@@ -11,6 +12,8 @@ export interface Outcome {
   /** A settlement without its id and fence. It is serialized at once, so that later changes to an output do not count. */
   readonly json: string;
   readonly failure?: Failure;
+  /** Says which key the worker lacks, if that is why it gives the job back. */
+  readonly missingKey?: string;
 }
 
 interface Failure {
@@ -44,10 +47,11 @@ export function stopped(reason: ActaError): Outcome {
   return reason instanceof CancelledError ? CANCELLED : RELEASE;
 }
 
-export function succeeded(output: unknown): Outcome {
+export function succeeded(output: unknown, cipher: Cipher, id: string): Outcome {
   if (output === undefined) return EMPTY_SUCCESS;
   try {
-    return { name: "succeeded", json: `{"outcome":"succeeded","output":${encode("the result", output)}}` };
+    const json = cipher.encrypt("the result", encode("the result", output), id);
+    return { name: "succeeded", json: `{"outcome":"succeeded","output":${json}}` };
   } catch (error) {
     return unsavable(messageOf(error));
   }

@@ -2,15 +2,17 @@
 
 import type { Readable } from "node:stream";
 import { handled } from "../batch.js";
-import { ActaError, BusinessError, Suspension, SystemError, ValidationError } from "../errors.js";
+import { isEnvelope } from "../encryption/cipher.js";
+import { ActaError, BusinessError, DecryptionError, Suspension, SystemError, ValidationError } from "../errors.js";
 import { type Schema, validate } from "../schema.js";
 import { messageOf } from "../thrown.js";
+import { formatMoment } from "../time.js";
 import { setImmediate } from "../timers.js";
 import { ActiveJob } from "./active-job.js";
 import type { Attempt } from "./attempt.js";
 import { Branches } from "./branches.js";
 import type { Call } from "./call.js";
-import { fromError, type Outcome, RELEASE, stopped } from "./outcome.js";
+import { fromError, type Outcome, plain, RELEASE, stopped, succeeded } from "./outcome.js";
 import { isTermination, sharesSignal } from "./signals.js";
 import { isInStepOf } from "./step-context.js";
 
@@ -27,6 +29,7 @@ export interface Wait extends Verdict {
 
 // The second is the Python client's.
 const UNSAVABLE_CODES = ["invalid-outcome", "ActaError"];
+const MAX_KEY_SNOOZE_MS = 60_000;
 
 export class Run {
   readonly session: Call["session"];
@@ -141,8 +144,21 @@ export class Run {
     throw this.#failure.error;
   }
 
-  /** Throws if the handler must not be called. */
-  throwIfBarred(): void {
+  /** A damaged value fails the job, and a missing key leaves it for another worker, even if the handler catches that. */
+  decrypt(what: string, stored: unknown): unknown {
+    try {
+      return this.session.link.cipher.decrypt(what, stored);
+    } catch (error) {
+      if (!(error instanceof DecryptionError)) throw error;
+      if (error.reason === "damaged") return this.#fail(new BusinessError(error.message, { code: "undecryptable" }));
+      const longestMs = Math.min(1000 * 2 ** (this.attempt.fence - 1), MAX_KEY_SNOOZE_MS);
+      const until = formatMoment(longestMs * (0.5 + Math.random() / 2), this.attempt.nowMs());
+      return this.suspendNow({ ...plain({ outcome: "snooze", until }), missingKey: error.message });
+    }
+  }
+
+  /** Gives the job its plain payload. Throws if neither middleware nor the handler must be called. */
+  admit(): void {
     const { attempt } = this;
     attempt.throwIfStopped();
     const { attempts, exception } = attempt.raw;
@@ -150,18 +166,25 @@ export class Run {
     if (attempts > 1 && exception?.kind === "business" && exception.code && UNSAVABLE_CODES.includes(exception.code)) {
       throw new BusinessError(exception.message, { code: exception.code, details: exception.details });
     }
+    this.job.payload = this.decrypt("the payload", attempt.raw.payload);
   }
 
   /** Replaces the job's payload with the validator's output. */
   async validate(schema: Schema): Promise<void> {
+    const isEncrypted = isEnvelope(this.attempt.raw.payload);
     try {
-      this.job.payload = (await validate(schema, "the payload", this.job.payload)).value;
+      this.job.payload = (await validate(schema, "the payload", this.job.payload, isEncrypted)).value;
     } catch (error) {
       if (!(error instanceof ValidationError)) throw error;
       // An invalid payload may be the very failure that an on-failure handler must hear of.
       if (this.job.failure) return;
-      throw new BusinessError(error.message, { code: "invalid-payload", details: { issues: error.issues } });
+      const details = isEncrypted ? undefined : { issues: error.issues };
+      throw new BusinessError(error.message, { code: "invalid-payload", details });
     }
+  }
+
+  succeed(output: unknown): Promise<void> {
+    return this.end(succeeded(output, this.session.link.cipher, this.attempt.id));
   }
 
   async fail(error: unknown): Promise<void> {

@@ -18,6 +18,7 @@ interface Wanted {
 const MAX_BATCHED_PER_CLAIM = 1000;
 // A busy worker has no empty claim that shows the end of a suspension. One that was not seen for this long counts as new.
 const SUSPENSION_MEMORY_MS = 60_000;
+const KEY_WARNING_INTERVAL_MS = 60_000;
 
 /** One worker's claims and settles on one queue. */
 export class Session {
@@ -149,6 +150,7 @@ export class Session {
     wave.forEach((attempt, index) => {
       const { fault, detail, state } = reply.body.results[index] ?? {};
       this.#logFailure(attempt, !fault && state === "failed");
+      this.#logMissingKey(attempt);
       if (!fault) {
         this.leases.drop(attempt);
       } else if (fault === "invalid" && mayReplace) {
@@ -181,6 +183,14 @@ export class Session {
       const hasTrace = kind === "system" && code !== "timeout" && error !== undefined;
       this.link.logger.warn(`${id} failed: ${hasTrace ? traceOf(error) : message}`);
     }
+  }
+
+  #logMissingKey({ id, outcome }: Attempt): void {
+    if (!outcome?.missingKey) return;
+    const { worker, logger } = this.link;
+    if (performance.now() - (worker.keyWarningAtMs ?? -Infinity) < KEY_WARNING_INTERVAL_MS) return;
+    worker.keyWarningAtMs = performance.now();
+    logger.warn(`${id} is left for another worker: ${outcome.missingKey}`);
   }
 
   #claimFields({ fields: { count, names } }: Claim<Wanted>): Omit<Wire<"ClaimRequest">, "robot" | "wait"> {

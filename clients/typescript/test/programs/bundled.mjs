@@ -3,10 +3,10 @@
 import { execFileSync } from "node:child_process";
 import { trace } from "@opentelemetry/api";
 import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
-import { BusinessError, Client } from "acta-client";
+import { BusinessError, Client, encryption } from "acta-client";
 import { startServer } from "acta-client/testing";
 
-const { ACTA_URL, QUEUE, HEALTH } = process.env;
+const { ACTA_URL, QUEUE, HEALTH, KEYS } = process.env;
 const traceId = () => trace.getActiveSpan().spanContext().traceId;
 
 /** Blocks the event loop until the lease has been renewed twice and the probe has answered. */
@@ -23,7 +23,7 @@ function block({ id }) {
 
 async function main() {
   new NodeTracerProvider().register();
-  const client = new Client({ logger: { warn: console.warn, error() {} } });
+  const client = new Client({ logger: { warn: console.warn, error() {} }, middleware: [encryption({ keys: KEYS })] });
   const blocking = client.worker([QUEUE, `${QUEUE}-blocking`], { health: HEALTH, lease: 600 }).handle(block);
   const isolated = client.worker(QUEUE, { isolation: { module: process.argv[1] } }).handle(() => {
     throw new BusinessError("no", { details: [process.ppid, traceId()] });

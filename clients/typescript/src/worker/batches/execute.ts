@@ -4,7 +4,7 @@ import { ActaError } from "../../errors.js";
 import { around } from "../../middleware.js";
 import { withTracing } from "../../tracing.js";
 import type { Call } from "../call.js";
-import { fromError, RELEASE, stopped, succeeded } from "../outcome.js";
+import { fromError, RELEASE, stopped } from "../outcome.js";
 import { Run, type Wait } from "../run.js";
 import type { BatchHandler } from "../worker.js";
 import { isError, readResults, toError } from "./results.js";
@@ -40,7 +40,7 @@ export async function executeBatch(call: Call): Promise<void> {
   );
   const ends = runs.map(async (run, index) => {
     if (cutShort.has(run)) return;
-    if (!isError(results[index])) await run.end(succeeded(results[index]));
+    if (!isError(results[index])) await run.succeed(results[index]);
     else if (!interrupted.has(run)) await run.fail(results[index]);
   });
   if (interrupted.size > 0) ends.push(failTogether(call, [...interrupted], call.stopReason));
@@ -58,10 +58,10 @@ async function admit(call: Call): Promise<Run[]> {
     const run = new Run(attempt, call);
     try {
       if (attempt.isInDoubt) await call.session.leases.renew(call.attempts);
-      run.throwIfBarred();
+      run.admit();
       runs.push(run);
     } catch (error) {
-      await run.fail(error);
+      await (run.wait ? run.end(run.wait.outcome) : run.fail(error));
     }
   }
   return runs;
@@ -100,7 +100,7 @@ async function callHandler(call: Call, runs: Run[], cutShort: Map<Run, Wait>): P
   return runs.map((run) => results.get(run));
 }
 
-/** A hook that maps every entry, as to encrypt it, must not turn a failure into an output. */
+/** A hook that maps every entry, as to compress it, must not turn a failure into an output. */
 async function replace(returned: unknown, results: unknown[]): Promise<unknown[]> {
   const entries = await readResults("a handleBatch hook", returned, results.length);
   return entries.map((entry, index) => (isError(results[index]) && !isError(entry) ? results[index] : entry));
