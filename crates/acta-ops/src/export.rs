@@ -12,9 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::import::Format;
-use crate::report::{
-    FIXED, SAMPLE, SAMPLE_NUMBER, TRUNCATED, TYPES, WORKBOOK_TYPES, needs_guard, plain_text, types_of,
-};
+use crate::report::{FIXED, SAMPLES, TRUNCATED, TYPES, WORKBOOK_TYPES, needs_guard, plain_text, sample, types_of};
 
 const MAX_COLUMNS: usize = 2_000;
 /// Spreadsheets round numbers with more digits.
@@ -64,7 +62,9 @@ pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> R
                 row.insert(TYPES.into(), Cell { text: types, is_number: false });
                 if format != Format::Xlsx && has_ambiguous_number(&row) {
                     needs_sample = true;
-                    row.insert(SAMPLE.into(), Cell { text: SAMPLE_NUMBER.into(), is_number: false });
+                    for (column, separator) in SAMPLES {
+                        row.insert(column.into(), Cell { text: sample(separator), is_number: false });
+                    }
                 }
                 serde_json::to_string(&row)
             };
@@ -85,7 +85,9 @@ pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> R
         return Ok(spool);
     }
     columns.sort_by_key(|column| column.starts_with("output"));
-    columns.extend(needs_sample.then(|| SAMPLE.into()));
+    if needs_sample {
+        columns.extend(SAMPLES.map(|(column, _)| column.into()));
+    }
     columns.extend(needs_types.then(|| TYPES.into()));
     let write = move || {
         let header = columns.iter().map(|column| Cell { text: column.clone(), is_number: false }).collect();

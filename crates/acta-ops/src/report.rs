@@ -24,20 +24,28 @@ pub(crate) const FIXED: [&str; 14] = [
 pub(crate) const TYPES: &str = "payloadTypes";
 /// How the cells of that column start in a workbook. The space shows their origin, even once they are saved as CSV.
 pub(crate) const WORKBOOK_TYPES: &str = "{ ";
-/// A column in CSV whose cells hold [`SAMPLE_NUMBER`], if a payload has such a number. It shows how a spreadsheet read them.
-pub(crate) const SAMPLE: &str = "numberSample";
-pub(crate) const SAMPLE_NUMBER: &str = "1.200";
+/// The columns that CSV gets if a payload has a number such as `1.200`, each with its separator. Their cells hold such
+/// a number too, and so show what spreadsheets have made of it.
+pub(crate) const SAMPLES: [(&str, char); 2] = [("pointSample", '.'), ("commaSample", ',')];
 /// Ends a text that was too long for a workbook's cell.
 pub(crate) const TRUNCATED: &str = " [truncated; csv and jsonl have the full text]";
 
-/// The separators of thousands that a program drops, if it has saved [`SAMPLE_NUMBER`] like this.
-pub(crate) fn dropped_separators(sample: &str) -> Option<&'static str> {
-    match sample {
-        SAMPLE_NUMBER => Some(""),
-        "1200" => Some("."),
-        "1.2" => Some(","),
-        _ => None,
+/// The cell of a sample. It does not end in a zero, whose loss would hide it from the next spreadsheet.
+pub(crate) fn sample(separator: char) -> String {
+    format!("1{separator}234")
+}
+
+/// The separators that a row's samples have lost, unless a sample is missing or was edited.
+pub(crate) fn dropped_separators<'c>(cell: impl Fn(&str) -> Option<&'c str>) -> Option<String> {
+    let mut dropped = String::new();
+    for (column, separator) in SAMPLES {
+        match cell(column)? {
+            "1234" => dropped.push(separator),
+            "1.234" | "1,234" => {}
+            _ => return None,
+        }
     }
+    Some(dropped)
 }
 
 /// The cell in the column [`TYPES`]: the type of each member, or of a payload that is not an object.

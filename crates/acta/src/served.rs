@@ -1,7 +1,7 @@
 //! The queues that a worker serves, and the order in which it claims from them.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use acta_core::internal::failure_queue;
@@ -16,6 +16,8 @@ use crate::handler::Handler;
 
 /// How often a busy worker looks into a failure queue that was empty.
 const FAILURES_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a worker leaves all jobs without a name alone, after it has met one that was not imported.
+const FOREIGN_PAUSE: Duration = Duration::from_mins(1);
 /// What one start adds to the pass of a queue of weight 1.
 const STRIDE: u64 = 1_000_000;
 
@@ -27,8 +29,8 @@ pub(crate) struct Served {
     pub(crate) handlers: BTreeMap<Name, Handler>,
     /// If these are on-failure handlers: the queue whose failures they get.
     pub(crate) source: Option<Namespace>,
-    /// Whether its only handler also runs the imported rows that have no name.
-    pub(crate) takes_unnamed: AtomicBool,
+    /// The time from which its only handler also runs the imported rows that have no name, if it ever does.
+    pub(crate) unnamed_from: Mutex<Option<Instant>>,
 }
 
 impl Served {
@@ -36,8 +38,12 @@ impl Served {
         self.handlers.keys().cloned().collect()
     }
 
+    fn unnamed_from(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.unnamed_from.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn claimed_names(&self) -> Vec<Name> {
-        let unnamed = self.takes_unnamed.load(Ordering::Relaxed).then(|| Name::trusted(""));
+        let unnamed = self.unnamed_from().filter(|from| *from <= Instant::now()).map(|_| Name::trusted(""));
         self.handlers.keys().cloned().chain(unnamed).collect()
     }
 
@@ -46,12 +52,12 @@ impl Served {
         let QueueHandle { ledger, namespace, .. } = &self.queue;
         let release_foreign = |job: &Job| {
             let is_foreign = job.identity.name.is_none() && job.identity.attributes().import().is_none();
-            if is_foreign && self.takes_unnamed.swap(false, Ordering::Relaxed) {
+            if is_foreign && self.unnamed_from().replace(Instant::now() + FOREIGN_PAUSE) <= Some(Instant::now()) {
                 tracing::warn!(
                     queue = namespace.path(),
                     job = %job.identity.id,
-                    "an item without a job name was not imported, and may be meant for another robot; this worker now \
-                     leaves all items without a name to a drain"
+                    "an item without a job name was not imported, and may be meant for another robot; the imported ones \
+                     behind it wait until it is taken or cancelled"
                 );
             }
             is_foreign.then_some(Outcome::Release)
@@ -71,7 +77,7 @@ impl Served {
     pub(crate) fn for_failures(&self, handlers: BTreeMap<Name, Handler>) -> Result<Self> {
         let QueueHandle { ledger, namespace, .. } = &self.queue;
         let queue = ledger.queue_handle(failure_queue::of(namespace)?);
-        Ok(Self { queue, weight: None, handlers, source: Some(namespace.clone()), takes_unnamed: false.into() })
+        Ok(Self { queue, weight: None, handlers, source: Some(namespace.clone()), unnamed_from: Mutex::default() })
     }
 
     /// Has the ledger report the failures that these handlers are for.

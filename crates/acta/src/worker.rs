@@ -347,13 +347,13 @@ impl Worker {
                 return Err(Error::invalid("worker", queue, "has no handler"));
             }
             let source = acta_core::internal::failure_queue::source(&namespaces[index]);
-            let takes_unnamed = self.with_unnamed.contains(&namespaces[index]).into();
+            let unnamed_from = self.with_unnamed.contains(&namespaces[index]).then(tokio::time::Instant::now).into();
             let served = Served {
                 queue: ledger.queue_handle(namespaces[index].clone()),
                 weight,
                 handlers,
                 source,
-                takes_unnamed,
+                unnamed_from,
             };
             let failures = (!on_failure.is_empty()).then(|| served.for_failures(on_failure)).transpose()?;
             queues.extend((!served.handlers.is_empty()).then_some(served));

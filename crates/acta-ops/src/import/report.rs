@@ -12,7 +12,7 @@ use super::table::Row;
 use super::types::{ColumnType, Kind, Notation};
 use super::{Imported, Options};
 use crate::items::NewItem;
-use crate::report::{FIXED, SAMPLE, TRUNCATED, TYPES, WORKBOOK_TYPES, dropped_separators, unguarded};
+use crate::report::{FIXED, SAMPLES, TRUNCATED, TYPES, WORKBOOK_TYPES, dropped_separators, unguarded};
 
 /// A row of a report: the item, and the job that it was exported from.
 pub(super) type Reported = (NewItem, Option<Exported>);
@@ -95,7 +95,8 @@ impl Report {
         let members: Vec<_> = headings.iter().enumerate().filter_map(member).collect();
         let is_own = |heading: &str| {
             FIXED.contains(&heading)
-                || [SAMPLE, TYPES].contains(&heading)
+                || heading == TYPES
+                || SAMPLES.iter().any(|(column, _)| *column == heading)
                 || is_below(heading, "payload")
                 || is_below(heading, "output")
         };
@@ -145,7 +146,7 @@ impl Report {
 
     pub(super) fn item(&mut self, row: &Row, notation: &mut Notation<'_>) -> Result<Reported, String> {
         notation.forget_marks();
-        notation.dropped = self.cell(&row.cells, SAMPLE).and_then(dropped_separators);
+        notation.dropped = dropped_separators(|column| self.cell(&row.cells, column));
         let (payload, cells) = (self.payload(row, notation)?, &row.cells);
         let text = |heading| self.cell(cells, heading).map(String::from);
         let origin = exported(self.cell(cells, "id"), self.cell(cells, "finishedAt"));
@@ -233,7 +234,8 @@ impl Report {
             return Ok(Json::null());
         }
         if cell.trim().is_empty() && declared.is_some_and(|of| of.is_required && !of.is_nullable) {
-            notation.refuse_if_changed(member, located("it was emptied, but the schema requires a value".into()));
+            let why = "it is empty, but the schema requires it; fill it in, or take the column as written";
+            notation.refuse_if_changed(member, located(why.into()));
         }
         let is_plain = self.has_plain_numbers || row.is_typed(column);
         let value = notation.convert(column, cell, kind, is_plain).map_err(|why| match declared {

@@ -128,7 +128,7 @@ pub(super) struct Notation<'o> {
     /// The cells of the current row that may be respelt, if it can replace a failed job.
     loose: Vec<Cell>,
     /// The separators of thousands that the current row has lost in a spreadsheet, if a report shows that.
-    pub(super) dropped: Option<&'static str>,
+    pub(super) dropped: Option<String>,
 }
 
 impl<'o> Notation<'o> {
@@ -230,7 +230,7 @@ impl<'o> Notation<'o> {
             && (text.contains(|character: char| character.is_ascii_digit() || "?\r\n".contains(character))
                 || spelling::boolean(text).is_some())
             && (!is_literal || text.contains(['\r', '\n']))
-            && !self.options.as_written.iter().any(|column| names_member(column, member));
+            && !self.is_as_written(member);
         if !may_be_respelt {
             return value;
         }
@@ -238,9 +238,13 @@ impl<'o> Notation<'o> {
         Ok(value.unwrap_or_else(|_| quoted(text)))
     }
 
+    fn is_as_written(&self, member: &str) -> bool {
+        self.options.as_written.iter().any(|column| names_member(column, member))
+    }
+
     /// Refuses an empty cell, unless the job that the row corrects has the same.
     pub(super) fn refuse_if_changed(&mut self, member: &str, why: String) {
-        if self.options.replaces_failed {
+        if self.options.replaces_failed && !self.is_as_written(member) {
             self.loose.push(Cell { member: member.into(), text: String::new(), fault: Some(why) });
         }
     }
@@ -251,7 +255,7 @@ impl<'o> Notation<'o> {
         self.options.replaces_failed.then(|| SheetRow {
             line: row.line,
             cells: std::mem::take(&mut self.loose),
-            dropped: self.dropped.or(given).map(Into::into),
+            dropped: self.dropped.take().or(given.map(Into::into)),
         })
     }
 }

@@ -4,7 +4,7 @@
 mod dates;
 mod numbers;
 
-pub use numbers::{DecimalMark, is_rounded, lone_separator, number, readings};
+pub use numbers::{DecimalMark, is_rounded, lone_separator, lost_separator, number, readings};
 
 const TRUE: [&str; 10] =
     ["true", "wahr", "vrai", "verdadero", "verdadeiro", "vero", "waar", "prawda", "sant", "истина"];
@@ -79,6 +79,18 @@ mod tests {
             for cell in cells.split('|') {
                 assert!(is_respelling(stored, cell), "{stored} as {cell}");
             }
+        }
+    }
+
+    #[test]
+    fn a_separator_is_lost_whatever_the_sign_the_unit_and_the_decimals() {
+        for (stored, cell) in
+            [("1.200", "1200.00"), ("1.200 €", "1.200,00 €"), ("$1.200", "$1200"), ("(1.200)", "-1200")]
+        {
+            assert_eq!(lost_separator(stored, cell), Some('.'), "{stored} as {cell}");
+        }
+        for (stored, cell) in [("1.200", "1.2"), ("1.234", "1,234"), ("0.000", "0"), ("1.200.000", "1200000")] {
+            assert_eq!(lost_separator(stored, cell), None, "{stored} as {cell}");
         }
     }
 

@@ -74,9 +74,26 @@ fn read(text: &str, mark: DecimalMark, leading: usize) -> Option<String> {
 
 /// The only separator of a number such as `1.200`, which a spreadsheet drops if its locale groups thousands with it.
 pub fn lone_separator(text: &str) -> Option<char> {
-    let (whole, fraction) = text.trim().trim_start_matches('-').split_once(['.', ','])?;
+    let (whole, fraction) = magnitude(text).split_once(['.', ','])?;
     let could_be_grouped = !whole.is_empty() && is_digits(whole) && fraction.len() == 3 && is_digits(fraction);
     could_be_grouped.then(|| if text.contains('.') { '.' } else { ',' })
+}
+
+/// The [`lone_separator`] of `stored`, if `cell` is the same number only with that as a separator of thousands.
+pub fn lost_separator(stored: &str, cell: &str) -> Option<char> {
+    let separator = lone_separator(stored)?;
+    let is_cell = |replacement: &str| {
+        let value = magnitude(stored).replace(separator, replacement).parse::<f64>();
+        readings(magnitude(cell)).into_iter().flatten().any(|reading| reading.parse() == value)
+    };
+    (is_cell("") && !is_cell(".")).then_some(separator)
+}
+
+/// A number without its sign and its unit.
+fn magnitude(text: &str) -> &str {
+    text.trim_matches(|character: char| {
+        character.is_whitespace() || UNITS.contains(&character) || "+-−()".contains(character)
+    })
 }
 
 /// Whether the text is a large number of which a spreadsheet has left only the start, such as `1,23457E+18`.

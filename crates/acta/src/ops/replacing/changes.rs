@@ -5,7 +5,7 @@ use indexmap::IndexMap;
 use serde::Serialize;
 
 use super::candidates::Row;
-use crate::internal::spelling::{is_respelling, is_rounded, lone_separator};
+use crate::internal::spelling::{is_respelling, is_rounded, lost_separator};
 use crate::ops::JobView;
 use crate::schema::Schema;
 
@@ -25,15 +25,20 @@ pub struct SheetRow {
 
 impl SheetRow {
     /// Whether a spreadsheet has made the member's cell of the text `was`. Fails if it could as well be an edit.
-    fn respells(&self, member: &str, was: &str) -> Result<bool, String> {
+    ///
+    /// A value that `breaks_schema` may need nothing but another spelling, so it is never kept.
+    fn respells(&self, member: &str, was: &str, breaks_schema: bool) -> Result<bool, String> {
         let Some(Cell { text, .. }) = self.cells.iter().find(|cell| cell.member == member) else { return Ok(false) };
         if !is_respelling(was, text) {
             return Ok(false);
         }
-        let lost = lone_separator(was).filter(|separator| was.trim().replace(*separator, "") == text.trim());
-        match (lost, &self.dropped) {
-            (None, _) => Ok(true),
-            (Some(separator), Some(dropped)) => Ok(dropped.contains(separator)),
+        match (lost_separator(was, text), &self.dropped) {
+            (None, _) => Ok(!breaks_schema),
+            (Some(separator), Some(dropped)) if !dropped.contains(separator) => Ok(false),
+            (Some(_), Some(_)) if !breaks_schema => Ok(true),
+            (Some(_), Some(_)) => Err(format!(
+                "a spreadsheet has made {text} of {member:?}, which was {was}; correct it, or take the column as written"
+            )),
             (Some(_), None) => Err(format!(
                 "{member:?} was {was} and is now {text}, by an edit or by a spreadsheet; give the spreadsheet's \
                  decimal mark, or take the column as written"
@@ -137,13 +142,12 @@ impl Correction {
             after: after.map(ToString::to_string),
             kept,
         };
-        // A value that breaks the schema may need nothing but another spelling.
         let wrong = schema.map(|schema| schema.wrong_members(job.payload())).unwrap_or_default();
         let mut changes = Vec::new();
         for (member, value) in new.iter_mut().filter(|(member, value)| old.get(*member) != Some(*value)) {
             let was = old.get(member).map(|before| text_of(before.as_str()));
             let kept = match (&was, row.sheet) {
-                (Some(was), Some(sheet)) if !wrong.contains(member) => sheet.respells(member, was)?,
+                (Some(was), Some(sheet)) => sheet.respells(member, was, wrong.contains(member))?,
                 _ => false,
             };
             // Only the schema or an edit of the report's types makes another type of a text.

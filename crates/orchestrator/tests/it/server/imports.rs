@@ -152,10 +152,7 @@ fn a_report_from_a_text_editor_can_remove_a_separator_but_no_required_text() {
     for empty in ["", " "] {
         fixture.write("report.csv", &report.replace("Alder", empty));
         let refused = run(&fixture, correct);
-        assert!(
-            refused.code == Some(2) && refused.err.contains(r#""payload.customer": it was emptied"#),
-            "{refused:?}"
-        );
+        assert!(refused.code == Some(2) && refused.err.contains(r#""payload.customer": it is empty"#), "{refused:?}");
     }
     fixture.write("report.csv", &report.replace("Alder", "Birch"));
     fixture.ok(correct);
