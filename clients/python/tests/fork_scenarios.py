@@ -1,5 +1,6 @@
 """Programs that fork. Each runs in its own interpreter, so that its children can unwind and exit normally."""
 
+import logging
 import multiprocessing
 import os
 import signal
@@ -99,7 +100,7 @@ def a_fork_during_requests_inherits_no_lock(client, queue):
         reader.result(TIMEOUT)
 
 
-def a_fork_waits_for_openssl_but_not_for_a_peer(client, queue):
+def a_fork_waits_for_openssl_but_not_for_a_peer(client, queue, verify=True):
     entered, left, handshake = threading.Event(), threading.Event(), ssl.SSLSocket.do_handshake
 
     def slow_handshake(*arguments):
@@ -112,10 +113,34 @@ def a_fork_waits_for_openssl_but_not_for_a_peer(client, queue):
     ssl.SSLSocket.do_handshake = slow_handshake
     acta._openssl._MAX_FORK_DELAY = acta._attempts._CONNECT_TIMEOUT = TIMEOUT
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        waiting = background(acta.Client(f"https://127.0.0.1:{silent.getsockname()[1]}").queue("q").enqueue)
+        waiting = background(
+            acta.Client(f"https://127.0.0.1:{silent.getsockname()[1]}", verify=verify).queue("q").enqueue
+        )
         assert entered.wait(TIMEOUT)
         assert status(spawn(lambda: os._exit(0 if left.is_set() and queue.enqueue() else 1))) == 0
         assert not waiting.done()
+
+
+def a_fork_waits_for_openssl_without_verification(client, queue):
+    unverified = acta.Client(verify=False).queue(queue.name)
+    a_fork_waits_for_openssl_but_not_for_a_peer(client, unverified, verify=False)
+
+
+def another_fork_hook_may_wait_for_a_request(client, queue):
+    holding = threading.Event()
+
+    def enqueue_during_the_fork():
+        with logging._lock:  # The hook of `logging` takes it, after that of the client has run.
+            holding.set()
+            eventually(lambda: acta._openssl._forking)
+            return queue.enqueue()
+
+    signal.alarm(TIMEOUT)
+    acta._openssl._MAX_FORK_DELAY = 0.1
+    request = background(enqueue_during_the_fork)
+    assert holding.wait(TIMEOUT)
+    assert status(spawn(lambda: os._exit(0))) == 0
+    assert request.result(TIMEOUT).created
 
 
 def a_fork_while_steps_load_inherits_no_lock(client, queue):

@@ -13,6 +13,11 @@ CONNECTIONS = [
     scenarios.a_child_neither_keeps_nor_breaks_a_connection,
     scenarios.a_fork_during_requests_inherits_no_lock,
 ]
+OPENSSL = [
+    scenarios.a_fork_waits_for_openssl_but_not_for_a_peer,
+    scenarios.a_fork_waits_for_openssl_without_verification,
+    scenarios.another_fork_hook_may_wait_for_a_request,
+]
 ROBOTS = [
     scenarios.a_fork_while_steps_load_inherits_no_lock,
     scenarios.a_child_that_exits_leaves_the_wave_and_the_worker,
@@ -34,7 +39,7 @@ def test_fork(scenario, queue):
     run(sys.executable, scenarios.__file__, scenario.__name__, queue.name)
 
 
-@pytest.mark.parametrize("scenario", [*CONNECTIONS, scenarios.a_fork_waits_for_openssl_but_not_for_a_peer])
+@pytest.mark.parametrize("scenario", CONNECTIONS + OPENSSL)
 def test_fork_with_tls(scenario, tls_server):
     settings = {"ACTA_URL": tls_server.url, "SSL_CERT_FILE": str(tls_server.certificate)}
     run(sys.executable, scenarios.__file__, scenario.__name__, "q", **settings)

@@ -23,7 +23,8 @@ _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 # Threads. Each enters its own set before it looks at the other, so no lock is needed, and calls run in parallel.
 _calling: set[int] = set()
-_forking: set[int] = set()
+# With the deadline of each fork. It also ends the wait of calls, whose threads may hold a lock that another hook needs.
+_forking: dict[int, float] = {}
 
 
 def between_forks(call: Callable[..., T], *args: Any, **options: Any) -> T:
@@ -79,7 +80,7 @@ class Buffered(ssl.SSLObject):
 
 def _enter(thread: int) -> None:
     _calling.add(thread)
-    while _forking and thread not in _forking:
+    while _forking and thread not in _forking and monotonic() < max(_forking.copy().values(), default=0):
         _calling.discard(thread)
         time.sleep(_TICK)
         _calling.add(thread)
@@ -95,10 +96,13 @@ def _wait(descriptor: int, event: int, timeout: float | None) -> None:
 
 
 def _begin_fork() -> None:
-    _forking.add(get_ident())
-    deadline = monotonic() + _MAX_FORK_DELAY
-    while _calling - _forking and monotonic() < deadline:
+    deadline = _forking[get_ident()] = monotonic() + _MAX_FORK_DELAY
+    while _calling.difference(_forking) and monotonic() < deadline:
         time.sleep(_TICK)
+
+
+def _end_fork() -> None:
+    _forking.pop(get_ident(), None)
 
 
 def _reset_child() -> None:
@@ -106,4 +110,4 @@ def _reset_child() -> None:
     _forking.clear()
 
 
-at_fork(before=_begin_fork, after_in_parent=lambda: _forking.discard(get_ident()), after_in_child=_reset_child)
+at_fork(before=_begin_fork, after_in_parent=_end_fork, after_in_child=_reset_child)

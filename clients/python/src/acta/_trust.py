@@ -19,6 +19,8 @@ def create_context(verify: Verify) -> ssl.SSLContext:
     """Apply the environment and the working directory, which may change before the next connection."""
     if isinstance(verify, str | os.PathLike):
         return ReloadingContext([Path(verify).absolute()], has_defaults=False)
+    if verify is False:
+        return ReloadingContext([], has_defaults=False, verifies=False)
     if verify is not True:
         return httpx.create_ssl_context(verify)
     file, folders, bundle = (os.environ.get(name, "") for name in ("SSL_CERT_FILE", "SSL_CERT_DIR", "CURL_CA_BUNDLE"))
@@ -38,13 +40,14 @@ class ReloadingContext(ssl.SSLContext):
     A context cannot forget a certificate, so this one hands its connections to another, which it replaces.
     """
 
-    def __new__(cls, paths: list[Path], has_defaults: bool) -> "ReloadingContext":
+    def __new__(cls, paths: list[Path], has_defaults: bool, verifies: bool = True) -> "ReloadingContext":
         context: ReloadingContext = between_forks(super().__new__, cls, ssl.PROTOCOL_TLS_CLIENT)
         return context
 
-    def __init__(self, paths: list[Path], has_defaults: bool) -> None:
+    def __init__(self, paths: list[Path], has_defaults: bool, verifies: bool = True) -> None:
         self._paths = paths
         self._has_defaults = has_defaults
+        self._verifies = verifies
         self._loaded = self._read(), between_forks(self._load)
 
     def wrap_socket(self, *args: Any, **options: Any) -> ssl.SSLSocket:
@@ -66,7 +69,9 @@ class ReloadingContext(ssl.SSLContext):
         return [_stamps(path) if path.is_dir() else path.read_bytes() for path in self._paths]
 
     def _load(self) -> ssl.SSLContext:
-        if self._has_defaults:
+        if not self._verifies:
+            context = httpx.create_ssl_context(verify=False)
+        elif self._has_defaults:
             context = httpx.create_ssl_context(trust_env=False)
             context.load_default_certs()
         else:
