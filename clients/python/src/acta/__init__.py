@@ -16,14 +16,16 @@ from ._errors import (
     Cancelled,
     JobFailed,
     LeaseLost,
+    MissingKey,
     QueueFull,
     Unavailable,
+    Undecryptable,
     UnsavableResult,
 )
 from ._isolation import Isolation
 from ._item import Item
 from ._job import Added, Failure, Job, Staged
-from ._middleware import Middleware
+from ._middleware import Encryption, Middleware
 from ._options import ItemOptions, NewItem
 from ._queue import Queue
 from ._remainder import Remainder
@@ -52,6 +54,7 @@ __all__ = [
     "ChildCounts",
     "Children",
     "Client",
+    "Encryption",
     "Failure",
     "Graph",
     "GraphEdge",
@@ -65,6 +68,7 @@ __all__ = [
     "LeaseLost",
     "LinkStatus",
     "Middleware",
+    "MissingKey",
     "NewItem",
     "Queue",
     "QueueFull",
@@ -76,6 +80,7 @@ __all__ = [
     "Staged",
     "Task",
     "Unavailable",
+    "Undecryptable",
     "UnsavableResult",
     "Worker",
     "__version__",

@@ -51,14 +51,16 @@ class AsyncQueue(BaseQueue):
     ) -> AsyncIterator[Job]:
         """List matching jobs, newest first, without claiming them. Durations count back from now."""
         return self._http.iterate_async(
-            _operations.find(self._path, status=status, key=key, lane=lane, name=name, since=since, until=until)
+            _operations.find(
+                self._cipher, self._path, status=status, key=key, lane=lane, name=name, since=since, until=until
+            )
         )
 
     async def schedule(
         self, name: str, expression: str, item: NewItem | None = None, **options: Unpack[ScheduleOptions]
     ) -> Schedule:
         """Have the server enqueue `item` on a timetable, until `unschedule`. The job is named `name` by default."""
-        return await self._http.run_async(_schedule.store(self._path, name, expression, item, options))
+        return await self._http.run_async(_schedule.store(self._cipher, self._path, name, expression, item, options))
 
     async def unschedule(self, name: str) -> None:
         """Remove that schedule, if it exists."""
@@ -87,15 +89,15 @@ class AsyncClient(BaseClient):
 
     async def job(self, job_id: str) -> Job:
         """Read a job."""
-        return await self._http.run_async(_operations.job(job_id))
+        return await self._http.run_async(_operations.job(self._cipher, job_id))
 
     async def result(self, job_id: str, timeout: Duration = FOREVER) -> Any:
         """Wait for a job and return its output. Raises JobFailed, or TimeoutError even if the server is silent."""
-        return await self._http.run_async(Follower(job_id, timeout, self._http.timeout).result())
+        return await self._http.run_async(Follower(self._cipher, job_id, timeout, self._http.timeout).result())
 
     async def follow(self, job_id: str, timeout: Duration = FOREVER) -> AsyncIterator[Job]:
         """Yield a job now and whenever its state, attempts or progress change, until it has finished in any way."""
-        follower = Follower(job_id, timeout, self._http.timeout)
+        follower = Follower(self._cipher, job_id, timeout, self._http.timeout)
         while not follower.has_ended:
             yield await self._http.run_async(follower.next_change())
 
@@ -129,11 +131,11 @@ class AsyncClient(BaseClient):
 
     async def signal(self, job_id: str, name: str, payload: Any = None, *, idempotency_key: str | None = None) -> None:
         """Send a signal for `Item.wait_signal`. A job gets one for each `idempotency_key`, so those are retried."""
-        await self._http.run_async(_operations.signal(job_id, name, payload, idempotency_key))
+        await self._http.run_async(_operations.signal(self._cipher, job_id, name, payload, idempotency_key))
 
     def children(self, job_id: str, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
         """List the children that a job awaits, in the order in which it spawned them."""
-        return self._http.iterate_async(_operations.related(job_id, "children", status))
+        return self._http.iterate_async(_operations.related(self._cipher, job_id, "children", status))
 
     async def child_counts(self, job_id: str) -> ChildCounts:
         """Count those children by status."""
@@ -141,7 +143,7 @@ class AsyncClient(BaseClient):
 
     def dependencies(self, job_id: str, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
         """List the jobs that a job runs after, in the order of its `after`."""
-        return self._http.iterate_async(_operations.related(job_id, "dependencies", status))
+        return self._http.iterate_async(_operations.related(self._cipher, job_id, "dependencies", status))
 
     async def graph(self, job_id: str) -> Graph:
         """Read the workflow around a job."""

@@ -59,7 +59,7 @@ class Call:
             self._results = tuple(self.output)
 
     def accept_from_hooks(self) -> None:
-        """A hook that maps every result of a batch, as to encrypt it, must not turn a failure into an output."""
+        """A hook that maps every result of a batch, as to compress it, must not turn a failure into an output."""
         self.output = output = self._checked_results(self.output, "a handle_batch hook")
         for index, result in enumerate(self._results):
             if isinstance(result, BaseException) and not isinstance(output[index], BaseException):

@@ -7,6 +7,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from . import _steps
+from ._decrypting import decrypt
 from ._errors import LeaseLost
 from ._history import SPAWN_PREFIX
 from ._new_items import copy_items, encode_items
@@ -55,8 +56,11 @@ def spawn(item: Item, step: str, items: Iterable[NewItem], queue: str | BaseQueu
     if len(children) > _MAX_SPAWNED:
         raise ValueError(f"a spawn takes at most {_MAX_SPAWNED} items; spawn them in several steps")
     body: dict[str, Any] = {"fence": item.fence, "step": step, "detached": detached}
-    if queue is not None:
-        body["queue"] = "/".join(split_queue(queue)) if isinstance(queue, str) else queue.name
+    if isinstance(queue, str):
+        body["queue"] = "/".join(split_queue(queue))
+    elif queue is not None:
+        item._cipher.require_key_of(queue._cipher, "the children's queue")
+        body["queue"] = queue.name
 
     def send(children: list[NewItem]) -> Spawned:
         saved[name] = _send(item, name, body, encode_items(children))
@@ -101,6 +105,8 @@ def related_pages(item: Item, route: str, **selection: Any) -> Iterator[list[Job
         # A token that has lost the claim may get only ids and statuses, which must not pass for empty outputs.
         if any("queue" not in job and job["status"] != "missing" for job in page["items"]):
             item._confirm_lease()
+        for raw in page["items"]:
+            raw.update(payload=decrypt(item, raw.get("payload")), output=decrypt(item, raw.get("output")))
         yield [listing.parse(raw) for raw in page["items"]]
         request = listing.after(request, page)
 

@@ -27,6 +27,8 @@ class Claim:
         self.count = count
         self.headers = {"Idempotency-Key": uuid.uuid4().hex}
         self.retry_while = retry_while
+        # Whether it took items that could not be decrypted. Others may be ready behind those.
+        self.had_unreadable = False
         self._first_sent = monotonic()
         self._repeated = False
 
@@ -55,12 +57,13 @@ def poll(
         return not stopped() and monotonic() < deadline + retry_for
 
     while not stopped():
+        claim = Claim(count, should_retry)
         try:
-            if items := send(Claim(count, should_retry), min(max(deadline - monotonic(), 0), LONG_POLL)):
+            if items := send(claim, min(max(deadline - monotonic(), 0), LONG_POLL)):
                 return items
         except Unavailable:
             if not stopped():
                 raise
-        if monotonic() >= deadline:
+        if monotonic() >= deadline and not claim.had_unreadable:
             break
     return []

@@ -48,6 +48,7 @@ class BaseClient:
         if limit == 0:
             raise ValueError("timeout must be greater than zero; leave it out to bound calls by retry_for")
         self._middleware = Chain(middleware)
+        self._cipher = self._middleware.cipher
         self._staging = Staging(outbox, wake)
         self._http = Http(endpoint, seconds("retry_for", retry_for), limit, verify)
 
@@ -73,7 +74,7 @@ class Client(BaseClient):
 
     def job(self, job_id: str) -> Job:
         """Read a job."""
-        return self._http.run(_operations.job(job_id))
+        return self._http.run(_operations.job(self._cipher, job_id))
 
     def result(self, job_id: str, timeout: Duration = FOREVER) -> Any:
         """Wait for a job and return its output. Raises JobFailed, or TimeoutError even if the server is silent.
@@ -88,11 +89,11 @@ class Client(BaseClient):
         `threading.Lock` of the caller stops the loop for good. Cancelling the handler raises CancelledError here.
         On either loop, a call without `timeout` that would wait for ever raises ActaError.
         """
-        return self._http.run(Follower(job_id, timeout, self._http.timeout).result())
+        return self._http.run(Follower(self._cipher, job_id, timeout, self._http.timeout).result())
 
     def follow(self, job_id: str, timeout: Duration = FOREVER) -> Iterator[Job]:
         """Yield a job now and whenever its state, attempts or progress change, until it has finished in any way."""
-        follower = Follower(job_id, timeout, self._http.timeout)
+        follower = Follower(self._cipher, job_id, timeout, self._http.timeout)
         while not follower.has_ended:
             yield self._http.run(follower.next_change())
 
@@ -126,11 +127,11 @@ class Client(BaseClient):
 
     def signal(self, job_id: str, name: str, payload: Any = None, *, idempotency_key: str | None = None) -> None:
         """Send a signal for `Item.wait_signal`. A job gets one for each `idempotency_key`, so those are retried."""
-        self._http.run(_operations.signal(job_id, name, payload, idempotency_key))
+        self._http.run(_operations.signal(self._cipher, job_id, name, payload, idempotency_key))
 
     def children(self, job_id: str, status: LinkStatus | None = None) -> Iterator[JobResult]:
         """List the children that a job awaits, in the order in which it spawned them."""
-        return self._http.iterate(_operations.related(job_id, "children", status))
+        return self._http.iterate(_operations.related(self._cipher, job_id, "children", status))
 
     def child_counts(self, job_id: str) -> ChildCounts:
         """Count those children by status."""
@@ -138,7 +139,7 @@ class Client(BaseClient):
 
     def dependencies(self, job_id: str, status: LinkStatus | None = None) -> Iterator[JobResult]:
         """List the jobs that a job runs after, in the order of its `after`."""
-        return self._http.iterate(_operations.related(job_id, "dependencies", status))
+        return self._http.iterate(_operations.related(self._cipher, job_id, "dependencies", status))
 
     def graph(self, job_id: str) -> Graph:
         """Read the workflow around a job."""

@@ -53,6 +53,14 @@ def describe(name: str, error: Any) -> str:
     return "; ".join(f"{'.'.join(map(str, [name, *fault['loc'][1:]]))}: {fault['msg']}" for fault in error.errors())
 
 
+def describe_encrypted(name: str, error: Any) -> str:
+    """Name only the kind of each fault: a validator's message may quote a value, and a place may be a dict's key."""
+    kinds = [type(error).__name__]
+    if hasattr(error, "error_count"):
+        kinds = [f"missing {each['loc'][-1]}" if each["type"] == "missing" else each["type"] for each in error.errors()]
+    return f"{name}: {', '.join(dict.fromkeys(kinds))} (the value is encrypted, so details are left out)"
+
+
 def require_same(value: Any, copy: Any) -> None:
     for place, was, now in _differences(value, copy, ()):
         what = f"the {type(was).__name__} at {'.'.join(map(str, place))}" if place else f"this {type(was).__name__}"
@@ -62,7 +70,7 @@ def require_same(value: Any, copy: Any) -> None:
 
 def _differences(value: Any, copy: Any, place: tuple[Any, ...]) -> Iterator[tuple[tuple[Any, ...], Any, Any]]:
     """Not `==` alone, which compares a model's private attributes, and which a dataclass may lack."""
-    parts, copied = _parts(value), _parts(copy)
+    parts, copied = parts_of(value), parts_of(copy)
     if parts is None or copied is None:
         if not _is_equal(value, copy):
             yield place, value, copy
@@ -73,7 +81,7 @@ def _differences(value: Any, copy: Any, place: tuple[Any, ...]) -> Iterator[tupl
             yield from _differences(part, copied[key], (*place, key))
 
 
-def _parts(value: Any) -> Mapping[Any, Any] | None:
+def parts_of(value: Any) -> Mapping[Any, Any] | None:
     if isinstance(value, Mapping):
         return value
     if isinstance(value, _SEQUENCES):
@@ -114,15 +122,15 @@ def _as_input(value: Any, bytes_mode: Any) -> Any:
         return [_as_input(inner, bytes_mode) for inner in value]
     if getattr(value, "__pydantic_root_model__", False):
         return _as_input(value.root, bytes_mode)
-    if (parts := _parts(value)) is None:
+    if (parts := parts_of(value)) is None:
         return to_jsonable_python(value, bytes_mode=bytes_mode)
-    declared = type(value).model_fields if is_model(value) else getattr(value, "__pydantic_fields__", {})
+    declared = declared_fields(value)
     result: dict[Any, Any] = {}
     for name, part in parts.items():
         field = declared.get(name)
         if field and part is field.default:  # A default need not be valid, as in `count: int = None`.
             continue
-        *path, last = _input_path(field.validation_alias or field.alias or name) if field else [name]
+        *path, last = input_path(field.validation_alias or field.alias or name) if field else [name]
         inner = result
         for key in path:
             inner = inner.setdefault(key, {})
@@ -130,6 +138,10 @@ def _as_input(value: Any, bytes_mode: Any) -> Any:
     return result
 
 
-def _input_path(alias: Any) -> list[Any]:
+def declared_fields(value: Any) -> Any:
+    return type(value).model_fields if is_model(value) else getattr(value, "__pydantic_fields__", {})
+
+
+def input_path(alias: Any) -> list[Any]:
     alias = getattr(alias, "choices", [alias])[0]
     return list(getattr(alias, "path", [alias]))

@@ -7,6 +7,7 @@ from ._client import Client
 from ._job import Job
 from ._json import UNENCODABLE, snapshot
 from ._request import Listing
+from ._secrets import reveal
 
 _MAX_LISTED = 50
 
@@ -18,8 +19,8 @@ def check(client: Client, name: str | None, payload: Any, queue: str | None, cou
         raise TypeError(f"expected a task or a job name, not {name!r}")
     queue = queue and client.queue(queue).name
     with suppress(*UNENCODABLE):  # One that holds a matcher, such as `mock.ANY`, is compared as it is.
-        payload = snapshot(payload)
-    jobs = list(client._http.iterate(Listing("/jobs", Job)))[::-1]
+        payload = snapshot(reveal(payload))
+    jobs = list(client._http.iterate(Listing("/jobs", lambda raw: Job(client._cipher.decrypt_job(raw)))))[::-1]
     matches = [
         job
         for job in jobs

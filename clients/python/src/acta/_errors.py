@@ -63,6 +63,18 @@ class UnsavableResult(ActaError):
     _code = "ActaError"
 
 
+class Undecryptable(ActaError, ValueError):
+    """An encrypted value is damaged, or its key is missing."""
+
+
+class MissingKey(Undecryptable):
+    """A value was encrypted with a key that this client does not have."""
+
+
+class TooLarge(ValueError):
+    """The server would refuse an encrypted value for its size."""
+
+
 class WaitChanged(ActaError):
     """An unnamed wait cannot be the one that an earlier run of the job has saved."""
 

@@ -3,6 +3,7 @@
 import sys
 from typing import Any
 
+from ._cipher import Cipher
 from ._clock import monotonic
 from ._errors import JobFailed
 from ._job import Job
@@ -28,7 +29,8 @@ def has_finished(job: Job) -> bool:
 class Follower:
     """`request_timeout` is the client's bound on each request."""
 
-    def __init__(self, job_id: str, timeout: Duration, request_timeout: float | None) -> None:
+    def __init__(self, cipher: Cipher, job_id: str, timeout: Duration, request_timeout: float | None) -> None:
+        self._cipher = cipher
         self._id = job_id
         self._path = job_path(job_id)
         self._limit = seconds("timeout", timeout)
@@ -48,7 +50,7 @@ class Follower:
             job = yield from self._wait(job, for_any_change=False)
         if job.state != "succeeded":
             raise JobFailed(job)
-        return job.output
+        return self._cipher.decrypt(job.output)  # If it is still encrypted, this says why.
 
     def next_change(self) -> Operation[Job]:
         """The first call returns the job as it is."""
@@ -79,7 +81,7 @@ class Follower:
         if self._limit == 0:
             request.deadline, request.is_repeatable = None, False
         response = yield request
-        self._job, self._version = Job(response.json()), response.headers.get("acta-version")
+        self._job, self._version = Job(self._cipher.decrypt_job(response.json())), response.headers.get("acta-version")
         return self._job
 
     def _left(self) -> float:

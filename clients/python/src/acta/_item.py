@@ -82,6 +82,9 @@ class Item(Job):
         self.lost = False
         self.cancel_requested = False
         self._session = session
+        self._cipher = session.middleware.cipher
+        # The failure for a damaged value, which stands whatever the handler makes of it.
+        self._damage: BusinessException | None = None
         claimed_at = _wire.parse_time(raw["claimedAt"])
         held_for = (_wire.parse_time(raw["leaseExpiresAt"]) - claimed_at).total_seconds()
         # A repeated claim has renewed the lease, up to `age` seconds after `claimedAt`.
@@ -251,9 +254,9 @@ class Item(Job):
     def succeed(self, output: Any = None) -> None:
         """Settle as a success now. Raises LeaseLost if the item is no longer this robot's."""
         self._pending.stop_if_halted(self)
-        if forgotten := self._calls.find_forgotten():
-            raise forgotten
-        self._settle(success(self.output if output is None else output))
+        if error := self._damage or self._calls.find_forgotten():
+            raise error
+        self._settle(success(self._cipher, self.id, self.output if output is None else output))
 
     def fail(
         self,
@@ -305,12 +308,13 @@ class Item(Job):
 
     def _conclude(self, error: BaseException | None) -> None:
         """Choose the outcome of a block or handler that has ended."""
+        error = self._damage or error
         if error is None and self._pending.has_halted:
             error = self._pending.leave(self)
         error = self._calls.find_forgotten() if error is None else ungroup(error)
         if error is None:
             try:
-                self._outcome = success(self.output)
+                self._outcome = success(self._cipher, self.id, self.output)
             except UNENCODABLE as invalid:
                 self._conclude(UnsavableResult(f"the output is not JSON: {invalid}"))
         elif isinstance(error, Suspend):

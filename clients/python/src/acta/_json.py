@@ -12,7 +12,8 @@ from uuid import UUID
 UNENCODABLE = (TypeError, ValueError, RecursionError)
 """What `encode` raises for a value that has no JSON form."""
 
-_MASK = "*" * 10
+MASK = "*" * 10
+MAX_VALUE_BYTES = 1 << 20
 
 
 def is_model(value: object) -> bool:
@@ -33,8 +34,8 @@ def model_fields(model: Any) -> dict[str, Any]:
 def _dump_model(model: Any) -> Any:
     """The reader's type is unknown, so the model's own form applies. A masked secret would pass for the real one."""
     dumped = model.model_dump(mode="json", by_alias=True)
-    if _MASK in repr(dumped) and _has_secret(model.model_dump()):
-        raise ValueError(f"a {type(model).__name__} holds a secret, which would be stored as {_MASK}; convert it first")
+    if MASK in repr(dumped) and _has_secret(model.model_dump()):
+        raise ValueError(f"a {type(model).__name__} holds a secret, which would be stored as {MASK}; convert it first")
     return dumped
 
 
@@ -44,7 +45,7 @@ def _has_secret(value: Any) -> bool:
     return any(map(_has_secret, value)) if isinstance(value, list | tuple | set | frozenset) else is_secret(value)
 
 
-def _simplify(value: Any) -> Any:
+def simplify(value: Any) -> Any:
     if isinstance(value, date | time):
         return value.isoformat()
     if isinstance(value, timedelta):
@@ -72,13 +73,13 @@ def _with_plain_keys(value: Any) -> Any:
     if is_plain(value):
         return value
     if isinstance(value, dict):
-        return {key if is_plain(key) else _simplify(key): _with_plain_keys(inner) for key, inner in value.items()}
+        return {key if is_plain(key) else simplify(key): _with_plain_keys(inner) for key, inner in value.items()}
     if isinstance(value, list | tuple):
         return [_with_plain_keys(inner) for inner in value]
-    return _with_plain_keys(_simplify(value))
+    return _with_plain_keys(simplify(value))
 
 
-_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_simplify)
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=simplify)
 
 
 def encode(value: Any) -> bytes:

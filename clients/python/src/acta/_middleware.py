@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from typing import Any, TypeVar
 
 from ._around import Around, Hook, name_of
+from ._cipher import Cipher
 from ._current import current
 from ._new_items import copy_items
 from ._options import NewItem
@@ -36,6 +37,26 @@ class Middleware:
     """
 
 
+class Encryption(Middleware):
+    """A client's middleware that encrypts payloads, outputs, steps and signals. Other middleware sees plain values.
+
+    `keys` has one or more results of `openssl rand -base64 32`, separated by commas or white space. The first
+    encrypts, and all decrypt. `readable` lists JSON pointers, such as "/tenant", to the fields of a payload that the
+    server may read. It needs the extra `acta-client[encryption]`.
+    """
+
+    def __init__(self, keys: str, *, readable: Sequence[str] = ()) -> None:
+        try:
+            from ._key import parse_keys
+
+            parsed = parse_keys(keys)
+        finally:
+            del keys  # Error reporters print a frame's variables.
+        if isinstance(parsed, str):
+            raise ValueError(f"{parsed}; create a key with `openssl rand -base64 32`")
+        self._cipher = Cipher(parsed, readable)
+
+
 class Chain:
     """Middleware, the outermost first."""
 
@@ -44,6 +65,10 @@ class Chain:
             raise TypeError(f"middleware must be a list, not {middleware!r}")
         for index, member in enumerate(middleware):
             _check(f"middleware[{index}]", member)
+        ciphers = [member._cipher for member in middleware if isinstance(member, Encryption)]
+        if len(ciphers) > 1:
+            raise ValueError("the middleware has more than one Encryption; give the client one that has all the keys")
+        self.cipher = ciphers[0] if ciphers else Cipher()
         self.members = tuple(middleware)
         self._enqueue, self.handle, self.handle_batch = map(self._hooks, _PARAMETERS)
 
@@ -52,7 +77,9 @@ class Chain:
 
     def around(self, inner: Sequence[Middleware]) -> Chain:
         """An object that both the client and the worker were given runs once."""
-        return Chain([*self.members, *(member for member in Chain(inner).members if member not in self.members)])
+        chain = Chain([*self.members, *(member for member in Chain(inner).members if member not in self.members)])
+        self.cipher.require_key_of(chain.cipher, "the worker's middleware")
+        return chain
 
     def require_batch_hooks(self) -> None:
         for member in self.members:
@@ -63,8 +90,8 @@ class Chain:
                 )
 
     def enqueue(self, queue: str, items: Iterable[NewItem], send: Callable[[list[NewItem]], T]) -> T:
-        adding = _Adding(items)
-        Around(self._enqueue, adding.seen, queue, adding.items).run(lambda: adding.record(send(adding.checked())))
+        adding = _Adding(items, self.cipher)
+        Around(self._enqueue, adding.seen, queue, adding.items).run(lambda: adding.record(send(adding.to_send())))
         result: T = adding.result()
         return result
 
@@ -72,9 +99,9 @@ class Chain:
         self, queue: str, items: Iterable[NewItem], send: Callable[[list[NewItem]], Awaitable[T]]
     ) -> T:
         async def work() -> None:
-            adding.record(await send(adding.checked()))
+            adding.record(await send(adding.to_send()))
 
-        adding = _Adding(items)
+        adding = _Adding(items, self.cipher)
         await Around(self._enqueue, adding.seen, queue, adding.items).run_async(work)
         result: T = adding.result()
         return result
@@ -86,18 +113,19 @@ class Chain:
 class _Adding:
     """One enqueue. Its caller relies on one real result for each item, whatever the hooks do."""
 
-    def __init__(self, items: Iterable[NewItem]) -> None:
+    def __init__(self, items: Iterable[NewItem], cipher: Cipher) -> None:
         parent = current.get()
         # A background task keeps the context of the handler that started it, and may go on to serve other jobs.
         self.items = copy_items(items, parent.metadata if parent and parent._is_running else {})
         self.seen = SimpleNamespace(output=None)
+        self._cipher = cipher
         self._count = len(self.items)
         self._results: list[Any] = []
 
-    def checked(self) -> list[NewItem]:
+    def to_send(self) -> list[NewItem]:
         if len(self.items) != self._count:
             raise ValueError("an enqueue hook has added or removed items; it may change them, or raise to refuse all")
-        return self.items
+        return self._cipher.encrypt_items(self.items)
 
     def record(self, result: Any) -> None:
         self.seen.output = result
@@ -113,7 +141,7 @@ def _check(place: str, member: object) -> None:
     if isinstance(member, type):
         raise TypeError(f"{place} is a class; pass {member.__name__}()")
     hooks = {name: hook for name in _PARAMETERS if (hook := getattr(member, name, None))}
-    if not hooks:
+    if not hooks and not isinstance(member, Encryption):
         raise TypeError(f"{place} needs one of the methods {', '.join(_PARAMETERS)}, but is {member!r}")
     for name, hook in hooks.items():
         form = f"`def {name}(self, {', '.join(_PARAMETERS[name])})`"

@@ -4,6 +4,7 @@ import uuid
 from collections.abc import Iterable
 from typing import Any
 
+from ._cipher import Cipher
 from ._job import Added, Job
 from ._new_items import encode_items
 from ._options import NewItem
@@ -30,14 +31,14 @@ def enqueue_many(path: str, items: Iterable[NewItem], idempotency_key: str | Non
     ]
 
 
-def find(path: str, **selection: Any) -> Listing[Job]:
+def find(cipher: Cipher, path: str, **selection: Any) -> Listing[Job]:
     # No job has an empty key, lane, name or status, but the server takes an empty parameter for an absent one.
     is_empty = any(isinstance(value, str) and not value for value in selection.values())
-    return Listing(None if is_empty else f"{path}/items", Job, selection)
+    return Listing(None if is_empty else f"{path}/items", lambda raw: Job(cipher.decrypt_job(raw)), selection)
 
 
-def job(job_id: str) -> Operation[Job]:
-    return Job((yield Request("GET", job_path(job_id))))
+def job(cipher: Cipher, job_id: str) -> Operation[Job]:
+    return Job(cipher.decrypt_job((yield Request("GET", job_path(job_id)))))
 
 
 def logs(job_id: str) -> Operation[str]:
@@ -56,15 +57,16 @@ def restart(job_id: str, keep_steps: bool, reason: str | None) -> Operation[None
     yield _action(job_id, "restart", reason=reason, **({"keepSteps": True} if keep_steps else {}))
 
 
-def signal(job_id: str, name: str, payload: Any, idempotency_key: str | None) -> Operation[None]:
-    request = _action(job_id, "signal", name=name, payload=payload)
+def signal(cipher: Cipher, job_id: str, name: str, payload: Any, idempotency_key: str | None) -> Operation[None]:
+    request = _action(job_id, "signal", name=name, payload=cipher.encrypt(payload, job_id))
     if idempotency_key is not None:
         request.headers, request.is_repeatable = {"Idempotency-Key": segment("key", idempotency_key)}, True
     yield request
 
 
-def related(job_id: str, route: str, status: LinkStatus | None) -> Listing[JobResult]:
-    return Listing(f"{job_path(job_id)}/{route}", JobResult._parse, {"status": status})
+def related(cipher: Cipher, job_id: str, route: str, status: LinkStatus | None) -> Listing[JobResult]:
+    path = f"{job_path(job_id)}/{route}"
+    return Listing(path, lambda raw: JobResult._parse(cipher.decrypt_job(raw)), {"status": status})
 
 
 def child_counts(job_id: str) -> Operation[ChildCounts]:

@@ -3,14 +3,13 @@
 import re
 from typing import Any
 
-from ._json import encode
+from ._json import MAX_VALUE_BYTES, encode
 from ._options import check_options
 from ._wire import NAME_RULE, is_name
 
 USUAL_TABLE = "acta_outbox"
 
 _COLUMNS = ("namespace", "name", "payload", "lane", "dedup_key", "options")
-_MAX_PAYLOAD_BYTES = 1 << 20
 
 
 def insert(dialect: str, table: str, queue: str, jobs: list[dict[str, Any]]) -> tuple[str, list[str | None]]:
@@ -35,8 +34,8 @@ def checked_payload(place: str, queue: str, job: dict[str, Any]) -> bytes:
     """Check a job that is delivered later, and take its payload out."""
     check_options(place, queue, job)
     payload = encode(job.pop("payload"))
-    if len(payload) > _MAX_PAYLOAD_BYTES:
-        raise ValueError(f"{place}.payload has {len(payload)} bytes; up to {_MAX_PAYLOAD_BYTES} are allowed")
+    if len(payload) > MAX_VALUE_BYTES:
+        raise ValueError(f"{place}.payload has {len(payload)} bytes; up to {MAX_VALUE_BYTES} are allowed")
     return payload
 
 

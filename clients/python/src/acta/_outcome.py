@@ -5,7 +5,17 @@ import traceback
 from collections.abc import Callable
 from typing import Any
 
-from ._errors import BusinessException, Cancelled, LeaseLost, ProcessDied, UnsavableResult, WaitChanged
+from ._cipher import Cipher
+from ._errors import (
+    BusinessException,
+    Cancelled,
+    LeaseLost,
+    ProcessDied,
+    TooLarge,
+    Undecryptable,
+    UnsavableResult,
+    WaitChanged,
+)
 from ._json import UNENCODABLE, snapshot
 from ._wire import Duration, fields, text
 
@@ -28,8 +38,11 @@ class Suspend(BaseException):
         self.choose_outcome = choose_outcome
 
 
-def success(output: Any) -> Outcome:
-    return {"outcome": "succeeded", "output": snapshot(output)}
+def success(cipher: Cipher, job_id: str, output: Any) -> Outcome:
+    try:
+        return {"outcome": "succeeded", "output": None if output is None else cipher.encrypt(output, job_id)}
+    except (TooLarge, Undecryptable) as error:
+        return failure(f"the output cannot be saved: {error}", True, REFUSED_CODE)
 
 
 def failure(

@@ -52,6 +52,12 @@ class PendingWaits:
         self.is_leaving = True
         return Suspend(partial(self._outcome, item))
 
+    def halt_until(self, item: Item, until_ms: int) -> Suspend:
+        """Like `leave`, for a run that cannot go on in any branch."""
+        self.add(item, object(), Pending(None, until_ms))
+        self.has_halted = True
+        return self.leave(item)
+
     def stop_if_halted(self, item: Item) -> None:
         """`gather(return_exceptions=True)` and `asyncio.wait` go on as if a pending wait were over."""
         if self.has_halted:

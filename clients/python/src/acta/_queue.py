@@ -9,6 +9,7 @@ from typing import Any
 from typing_extensions import Unpack
 
 from . import _databases, _operations, _schedule
+from ._cipher import Cipher
 from ._errors import ActaError
 from ._http import Http
 from ._intake import Intake
@@ -39,6 +40,10 @@ class BaseQueue:
     def remainder(self) -> Remainder | None:
         """What the latest loop or worker on this object left, and why. None until it has run out of items."""
         return self._remainder.get()
+
+    @property
+    def _cipher(self) -> Cipher:
+        return self._middleware.cipher
 
     def _add(self, items: Iterable[NewItem], idempotency_key: str | None = None) -> list[Added]:
         def send(items: list[NewItem]) -> list[Added]:
@@ -95,14 +100,16 @@ class Queue(BaseQueue):
     ) -> Iterator[Job]:
         """List matching jobs, newest first, without claiming them. Durations count back from now."""
         return self._http.iterate(
-            _operations.find(self._path, status=status, key=key, lane=lane, name=name, since=since, until=until)
+            _operations.find(
+                self._cipher, self._path, status=status, key=key, lane=lane, name=name, since=since, until=until
+            )
         )
 
     def schedule(
         self, name: str, expression: str, item: NewItem | None = None, **options: Unpack[ScheduleOptions]
     ) -> Schedule:
         """Have the server enqueue `item` on a timetable, until `unschedule`. The job is named `name` by default."""
-        return self._http.run(_schedule.store(self._path, name, expression, item, options))
+        return self._http.run(_schedule.store(self._cipher, self._path, name, expression, item, options))
 
     def unschedule(self, name: str) -> None:
         """Remove that schedule, if it exists."""

@@ -110,6 +110,8 @@ class Outputs:
         if files and not key:
             identity.append({name: saved.sha256 for name, saved in files.items()})
         digest = hashlib.sha256(json.dumps(identity, sort_keys=True).encode()).hexdigest()[:32]
+        if self._queue and not key:
+            digest = self._queue._cipher.disguise(digest)
         self._occurrences[digest] += 1
         return {
             "payload": payload,

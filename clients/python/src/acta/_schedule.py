@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from datetime import date, datetime
 from typing import Any, Literal, TypedDict
 
+from ._cipher import Cipher
 from ._new_items import encode_items
 from ._options import NewItem
 from ._request import Operation, Request
@@ -68,8 +69,10 @@ class Schedule:
         )
 
 
-def store(path: str, name: str, expression: str, item: NewItem | None, options: ScheduleOptions) -> Operation[Schedule]:
-    (job,) = encode_items([item or {}])
+def store(
+    cipher: Cipher, path: str, name: str, expression: str, item: NewItem | None, options: ScheduleOptions
+) -> Operation[Schedule]:
+    (job,) = encode_items(cipher.encrypt_items([item or {}]))
     if others := {option for option, value in (item or {}).items() if value is not None}.difference(_ITEM_OPTIONS):
         raise TypeError(f"a scheduled item cannot have {min(others)!r}; its options are {', '.join(_ITEM_OPTIONS)}")
     body = {"schedule": expression, "job": job.pop("name", None), **job, **options}

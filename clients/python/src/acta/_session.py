@@ -14,6 +14,7 @@ import httpx
 from ._attempts import REFUSED_BODY
 from ._claim import Claim, poll
 from ._clock import monotonic
+from ._decrypting import decrypt_claimed
 from ._errors import ActaError, ApiError
 from ._http import Http, logger
 from ._item import Item
@@ -139,9 +140,15 @@ class Session:
             return self.post(path, body, headers=claim.headers, retry_while=claim.should_retry, **options)
 
     def accept(self, claim: Claim, reply: dict[str, Any], response: httpx.Response) -> list[Item]:
-        """Take charge of the items in a claim's reply."""
+        """Take charge of the items in a claim's reply, and return those that this robot can decrypt."""
         items = [Item(self, raw, claim.age(parse_time(raw["claimedAt"]), response)) for raw in reply.get("items", [])]
-        return self._track(claim, items)
+        items = self._track(claim, items)
+        for item in items:
+            decrypt_claimed(item)
+        if unreadable := [item for item in items if item._outcome]:
+            claim.had_unreadable = True
+            self.settle(unreadable)
+        return [item for item in items if not item._outcome]
 
     def release(self, items: list[Item]) -> None:
         for item in items:

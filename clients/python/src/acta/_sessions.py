@@ -140,8 +140,10 @@ class Sessions:
     def _claim_each(self, like: Claim) -> list[Item]:
         self._explain_at, order = monotonic() + _EXPLAIN_INTERVAL, self._allowed()
         for index, session in enumerate(order):
-            if items := session.claim_once(Claim(like.count, like.retry_while), 0):
+            claim = Claim(like.count, like.retry_while)
+            if items := session.claim_once(claim, 0):
                 return self._count(items, order[:index])
+            like.had_unreadable |= claim.had_unreadable
         return []
 
     def _claim_first(self, order: list[Session], claim: Claim, wait: float, **options: Any) -> list[Item]:

@@ -6,16 +6,20 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any, get_type_hints
 
-from ._codec import Codec, describe
+from ._cipher import Cipher
+from ._codec import Codec, describe, describe_encrypted
 from ._errors import BusinessException
 from ._http import logger
 from ._json import snapshot
+from ._secrets import holds_secret
 
 _RETURN = "return"
 
 
 class Signature:
-    def __init__(self, function: Callable[..., Any], name: str) -> None:
+    def __init__(self, function: Callable[..., Any], name: str, cipher: Cipher) -> None:
+        self.cipher = cipher
+        self._describe = describe_encrypted if cipher.encrypts else describe
         self._function = function
         self._name = name
         self._signature = _read_signature(function)
@@ -26,13 +30,18 @@ class Signature:
 
     def to_payload(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         """Defaults are left out, so that those of the worker's release apply."""
-        payload = {}
-        for name, value in self._bind(args, kwargs).items():
+        arguments, payload = self._bind(args, kwargs), {}
+        for name, value in arguments.items():
             try:
-                codec = self._codec(name)
-                payload[name] = codec.dump(codec.validate(value)) if codec else snapshot(value)
+                if codec := self._codec(name):
+                    arguments[name] = codec.validate(value)
+                    payload[name] = codec.dump(arguments[name])
+                else:
+                    payload[name] = value if self.cipher.encrypts and holds_secret(value) else snapshot(value)
             except ValueError as error:
-                raise ValueError(f"{self._name}: {describe(name, error)}") from None
+                raise ValueError(f"{self._name}: {self._describe(name, error)}") from None
+        # In the payload, a declared secret looks like any other text.
+        self.cipher.refuse_readable_secrets(arguments)
         return payload
 
     def to_arguments(self, payload: Any) -> dict[str, Any]:
@@ -47,7 +56,7 @@ class Signature:
             try:
                 arguments[name] = self._load(name, value)
             except ValueError as error:
-                raise BusinessException(f"{self._name}: {describe(name, error)}", "invalid-payload") from None
+                raise BusinessException(f"{self._name}: {self._describe(name, error)}", "invalid-payload") from None
         return arguments
 
     def to_output(self, result: Any) -> Any:
@@ -61,11 +70,16 @@ class Signature:
         try:
             return codec.dump(codec.validate(result)) if codec else result
         except Exception as error:  # A model's own validators run here.
-            logger.warning("the result of %s does not fit its type: %s", self._name, describe(_RETURN, error))
+            logger.warning("the result of %s does not fit its type: %s", self._name, self._describe(_RETURN, error))
             return result
 
     def to_result(self, output: Any) -> Any:
-        return self._load(_RETURN, output)
+        try:
+            return self._load(_RETURN, output)
+        except ValueError as error:
+            if self.cipher.encrypts:
+                raise ValueError(f"{self._name}: {self._describe(_RETURN, error)}") from None
+            raise
 
     def _bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         try:

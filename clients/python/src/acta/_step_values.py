@@ -17,7 +17,8 @@ from uuid import UUID
 
 from ._codec import Codec, require_same
 from ._errors import ActaError
-from ._json import encode, is_model, is_plain, model_fields, snapshot
+from ._json import encode, is_model, is_plain, is_secret, model_fields, snapshot
+from ._secrets import reveal
 
 _TAG = "acta.type"
 _MICROSECOND = timedelta(microseconds=1)
@@ -61,6 +62,9 @@ def freeze(value: Any) -> Any:
     for kind, (of, save, _) in _KINDS.items():
         if isinstance(value, of):
             return {_TAG: kind, "value": save(value)}
+    if is_secret(value) and isinstance(content := value.get_secret_value(), str | bytes):
+        # Still wrapped, so that only encryption can store it.
+        return {_TAG: "secret" if isinstance(content, str) else "secret-bytes", "value": value}
     if not isinstance(value, type):
         if is_model(value):
             return _freeze_model(value)
@@ -80,6 +84,10 @@ def thaw(saved: Any) -> Any:
         return _thaw_instance(saved["class"], saved["value"])
     if kind == "model":
         return _thaw_model(saved)
+    if kind in ("secret", "secret-bytes"):
+        from pydantic import SecretBytes, SecretStr
+
+        return SecretStr(saved["value"]) if kind == "secret" else SecretBytes(base64.urlsafe_b64decode(saved["value"]))
     if isinstance(kind, str) and kind in _KINDS:
         return _KINDS[kind][2](saved["value"])
     return {key: thaw(inner) for key, inner in saved.items()}
@@ -116,7 +124,7 @@ def _freeze_model(model: Any) -> dict[str, Any]:
         except Exception:  # It is an extra field, or its type does not describe the value.
             others[name] = freeze(value)
     saved = {**_freeze_instance(model, others), _TAG: "model", "typed": typed}
-    require_same(model, thaw(snapshot(saved)))
+    require_same(model, thaw(snapshot(reveal(saved))))
     return saved
 
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from ._errors import ApiError, UnsavableResult
+from ._codec import describe_encrypted
+from ._decrypting import decrypt
+from ._errors import ApiError, TooLarge, Undecryptable, UnsavableResult
 from ._history import (
     AWAITED_PREFIX,
     CHILDREN_PREFIX,
@@ -20,6 +22,7 @@ from ._history import (
 from ._http import logger
 from ._json import snapshot
 from ._outcome import REFUSED_CODE
+from ._secrets import reveal
 from ._step_values import freeze, thaw
 from ._wire import job_path
 
@@ -58,21 +61,31 @@ def fetch(item: Item) -> dict[str, Any]:
     with item._explaining_refusals():
         reply = item._session.get(f"{job_path(item.id)}/steps")
     item._history.waits_for_any = reply.get("waitsForAny", False)
-    return {step["name"]: step["value"] for step in reply["items"]}
+    steps = {step["name"]: decrypt(item, step["value"]) for step in reply["items"]}
+    for name, entry in steps.items():
+        if name.startswith(ENTRY_PREFIX) and "payload" in entry:
+            entry["payload"] = decrypt(item, entry["payload"])
+    return steps
 
 
-def save(item: Item, name: str, result: Any) -> None:
+def save(item: Item, name: str, result: Any, *, is_own: bool = False) -> None:
+    """The client's own steps are never encrypted, because the ledger reads them."""
     problem = f"the result of the step {name.removeprefix(AWAITED_PREFIX)!r} cannot be saved"
+    encrypts = item._cipher.encrypts and not is_own
     try:
-        value = snapshot(freeze(result))
+        value = snapshot(reveal(freeze(result)) if encrypts else freeze(result))
         thaw(value)
     except Exception as error:  # A model's own validators run here.
-        raise UnsavableResult(f"{problem}: {error}") from error
+        if encrypts and not isinstance(error, TypeError):
+            raise UnsavableResult(describe_encrypted(problem, error)) from None
+        raise UnsavableResult(f"{problem}: {error}") from (None if encrypts else error)
     note_if_inner(item, name)
     try:
-        item._report("steps", name=name, value=value)
-    except ApiError as error:
-        if error.status not in (400, 413):
+        if encrypts:
+            value = item._cipher.decrypt(value)  # As later runs will get it, if it is an envelope already.
+        item._report("steps", name=name, value=item._cipher.encrypt(value, f"{item.id} {name}") if encrypts else value)
+    except (ApiError, TooLarge, Undecryptable) as error:
+        if isinstance(error, ApiError) and error.status not in (400, 413):
             raise
         refused = UnsavableResult(f"{problem}: {error}")
         refused._code = REFUSED_CODE
@@ -84,7 +97,7 @@ def keep(item: Item, name: str, value: Any) -> Any:
     """Save one of the client's own steps unless it exists, and return the value that stands."""
     with item._history.lock:
         if name not in read(item):
-            save(item, name, value)
+            save(item, name, value, is_own=True)
     item._history.reached.add(name)
     return read(item)[name]
 
@@ -113,4 +126,9 @@ def replay(item: Item, name: str, saved_as: str) -> Any:
         history.children = max(history.children, value["children"])
     if not history.branch.within:
         history.move(anchor=name)
-    return thaw(value)
+    try:
+        return thaw(value)
+    except ValueError as error:
+        if item._cipher.encrypts:
+            raise ValueError(describe_encrypted(f"the step {name!r} no longer fits its type", error)) from None
+        raise

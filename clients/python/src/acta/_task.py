@@ -12,6 +12,7 @@ from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from typing_extensions import Self, Unpack
 
+from ._cipher import Cipher
 from ._following import Follower
 from ._handlers import Handler
 from ._item import Item
@@ -19,6 +20,7 @@ from ._job import Added, Staged
 from ._new_items import encode_items
 from ._options import ItemOptions, NewItem
 from ._queue import BaseQueue
+from ._request import Operation
 from ._signature import Signature
 from ._source import list_files
 from ._wire import FOREVER, NAME_RULE, Duration, is_name
@@ -39,7 +41,7 @@ class Task(Generic[P, R]):
         self._queue = queue
         self._function = function
         self._options: ItemOptions = {**options, "name": self.name}
-        self._signature = Signature(function, self.name)
+        self._signature = Signature(function, self.name, queue._cipher)
         if not is_name(self.name):
             raise ValueError(f"invalid job name {self.name!r}: use {NAME_RULE}, as in @worker.task(name=...)")
 
@@ -81,16 +83,17 @@ class Task(Generic[P, R]):
     def result(self, job_id: str, timeout: Duration = FOREVER) -> R: ...
     def result(self, job_id: str, timeout: Duration = FOREVER) -> Any:
         """Like `Client.result`, with the output converted to the function's return type."""
-        http = self._queue._http
-        return self._signature.to_result(http.run(Follower(job_id, timeout, http.timeout).result()))
+        return self._signature.to_result(self._queue._http.run(self._output_of(job_id, timeout)))
 
     @overload
     async def result_async(self: Task[P, Coroutine[Any, Any, T]], job_id: str, timeout: Duration = FOREVER) -> T: ...
     @overload
     async def result_async(self, job_id: str, timeout: Duration = FOREVER) -> R: ...
     async def result_async(self, job_id: str, timeout: Duration = FOREVER) -> Any:
-        http = self._queue._http
-        return self._signature.to_result(await http.run_async(Follower(job_id, timeout, http.timeout).result()))
+        return self._signature.to_result(await self._queue._http.run_async(self._output_of(job_id, timeout)))
+
+    def _output_of(self, job_id: str, timeout: Duration) -> Operation[Any]:
+        return Follower(self._queue._cipher, job_id, timeout, self._queue._http.timeout).result()
 
     def _handler(self) -> Handler:
         caller = _Caller(self._function, self._signature, self.name)
@@ -110,7 +113,7 @@ class _Caller:
         path = f"{self._function.__module__}:{self._function.__qualname__}"
         if _import_function(path) != self._function:
             raise pickle.PicklingError(f"{path} is not the task's function")
-        return _import_caller, (path, self._name)
+        return _import_caller, (path, self._name, self._signature.cipher)
 
     def call(self, item: Item) -> Any:
         result = self._function(**self._signature.to_arguments(item.payload))
@@ -128,9 +131,9 @@ def _import_function(path: str) -> Any:
     return found._function if isinstance(found, Task) else found
 
 
-def _import_caller(path: str, name: str) -> _Caller:
+def _import_caller(path: str, name: str, cipher: Cipher) -> _Caller:
     function = _import_function(path)
-    return _Caller(function, Signature(function, name), name)
+    return _Caller(function, Signature(function, name, cipher), name)
 
 
 def _reusable(options: ItemOptions) -> ItemOptions:

@@ -155,6 +155,7 @@ class Worker:
 
         def register(function: Callable[P, R]) -> Task[P, R]:
             target = copy.copy(self._served.choose(queue))
+            self._handlers.middleware.cipher.require_key_of(target._cipher, "the task's queue")
             target._middleware = self._handlers.middleware
             task = Task(target, function, options)
             self._handlers.add(task.name, Registration(task._handler()))

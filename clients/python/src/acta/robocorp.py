@@ -15,6 +15,7 @@ from ._errors import ActaError
 from ._intake import Intake
 from ._item import Item
 from ._json import snapshot
+from ._middleware import Encryption
 from ._outcome import traceback_details
 from ._process import Owner, PerProcess
 from ._queue import Queue
@@ -44,23 +45,21 @@ class ActaAdapter(BaseAdapter):
     """Reads inputs from ACTA_INPUT_QUEUE and adds outputs to ACTA_OUTPUT_QUEUE."""
 
     def __init__(self) -> None:
-        # The task runner logs arguments and variables.
-        if os.environ.get("ACTA_TOKEN"):
-            log.hide_from_output(os.environ["ACTA_TOKEN"].strip())
+        _hide_secrets()
         source, target = os.environ.get("ACTA_INPUT_QUEUE"), os.environ.get("ACTA_OUTPUT_QUEUE")
         if not source and not target:
             raise ActaError("set ACTA_INPUT_QUEUE, ACTA_OUTPUT_QUEUE or both to a queue, such as transactions/invoices")
         wait = seconds("ACTA_WAIT", json_setting("ACTA_WAIT", 0))
         wait_for_limits = bool(json_setting("ACTA_WAIT_FOR_LIMITS", True))
         self._owner = Owner()
-        self._client = Client()
+        self._client = Client(middleware=_encryption())
         self._spool = Spool()
         self._outputs = Outputs(
             self._client.queue(target) if target else None, os.environ.get("ACTA_OUTPUT_KEY"), self._spool
         )
         queue = self._client.queue(source) if source else None
         _input_queue.set(queue)
-        self._session = Session(queue._http, queue._path) if queue else None
+        self._session = Session(queue._http, queue._path, middleware=queue._middleware) if queue else None
         self._intake = None
         if queue and self._session:
             self._intake = Intake({self._session: queue}, self._session.claim, wait, wait_for_limits)
@@ -264,6 +263,24 @@ class ActaAdapter(BaseAdapter):
             self._fail_open_input(_current_error())
         if isinstance(self._input, StartInput) and self._input.failure and not task.failed:
             task.status, task.message = Status.FAIL, self._input.failure
+
+
+def _hide_secrets() -> None:
+    """The task runner logs arguments and variables."""
+    for name in ("ACTA_TOKEN", "ACTA_ENCRYPTION_KEYS"):
+        for secret in os.environ.get(name, "").replace(",", " ").split():
+            log.hide_from_output(secret)
+
+
+def _encryption() -> list[Encryption]:
+    """Empty keys are an error, since a secret that has failed to load must not turn encryption off."""
+    if "ACTA_ENCRYPTION_KEYS" not in os.environ:
+        return []
+    pointers = map(str.strip, os.environ.get("ACTA_ENCRYPTION_READABLE", "").split(","))
+    try:
+        return [Encryption(os.environ["ACTA_ENCRYPTION_KEYS"], readable=list(filter(None, pointers)))]
+    except ValueError as error:
+        raise ActaError(f"ACTA_ENCRYPTION_KEYS or ACTA_ENCRYPTION_READABLE: {error}") from None
 
 
 def _current_error() -> BaseException | None:

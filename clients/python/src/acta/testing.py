@@ -15,6 +15,7 @@ from typing import Any, Literal
 from typing_extensions import Self
 
 from . import _enqueued, _http
+from ._cipher import AnyKeyReader
 from ._client import BaseClient, Client
 from ._connections import Connections
 from ._driver import Driver
@@ -55,7 +56,7 @@ class Server:
             if not (url := url or self._start(stack, *arguments)):
                 raise ActaError(f"{binary} did not start: {self.log()}")
             self.url: str = url
-            self._client = stack.enter_context(Client(url))
+            self._client = stack.enter_context(self._connect())
             self._cleanup = stack.pop_all()
 
     def __enter__(self) -> Self:
@@ -109,6 +110,11 @@ class Server:
     def log(self) -> str:
         """What the server has logged so far."""
         return (self._folder / "log").read_text(encoding="utf-8", errors="replace")
+
+    def _connect(self) -> Client:
+        client = Client(self.url)
+        client._cipher = client._middleware.cipher = AnyKeyReader()
+        return client
 
     def _start(self, stack: ExitStack, *arguments: str) -> str | None:
         """Return the server's URL. If it does not start, the log says why."""

@@ -128,6 +128,23 @@ def test_a_task_in_the_outbox_has_a_result(acta_server):
         assert (work(), fresh(result).status) == (["kept"], "SUCCESSFUL")
 
 
+@pytest.mark.parametrize("alias", [None, "other"])
+def test_an_encrypted_task(acta_server, acta_client, alias):
+    if alias:
+        connections[alias].cursor().executescript(acta_server.outbox_ddl("sqlite"))
+    with configured(DATABASE=alias, MIDDLEWARE=["chores.tasks.encryption"]):
+        result = tasks.echo.enqueue("confidential")
+        assert tasks.echo.get_result(result.id).args == ["confidential"]
+        if alias:
+            acta_server.relay("other.db")
+        work()
+        (job,) = acta_server.assert_enqueued()
+        assert fresh(result).return_value == acta_client.result(job.id) == [["confidential"], {}]
+    assert "confidential" not in str(acta.Client().job(job.id).raw)
+    with pytest.raises(acta.MissingKey):
+        result.refresh()
+
+
 @pytest.fixture
 def postgres():
     with database("postgres", None) as url, closing(connections["postgres"]) as own:

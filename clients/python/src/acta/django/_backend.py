@@ -103,7 +103,11 @@ class Backend(BaseTaskBackend):
                 raise
             return None
         name = self._settings.name_of(job.queue) if job else None
-        return _results.of_job(job, name, self.alias) if job and name and self._has_queue(name) else None
+        if not (job and name and self._has_queue(name)):
+            return None
+        # If either is still encrypted, this says why.
+        job.payload, job.output = map(self._settings.client._cipher.decrypt, (job.payload, job.output))
+        return _results.of_job(job, name, self.alias)
 
     def _find_job(self, result_id: str) -> Job | None:
         if name := _results.queue_name_in(result_id):
@@ -121,9 +125,10 @@ class Backend(BaseTaskBackend):
         with connection.cursor() as cursor:
             cursor.execute(f"SELECT payload FROM {table} WHERE options LIKE %s", [f'%"key":"{result_id}"%'])
             row = cursor.fetchone()
-        return (
-            _results.of_call(_jobs.read_payload(None, json.loads(row[0])), result_id, name, self.alias) if row else None
-        )
+        if not row:
+            return None
+        payload = self._settings.client._cipher.decrypt(json.loads(row[0]))
+        return _results.of_call(_jobs.read_payload(None, payload), result_id, name, self.alias)
 
     def _has_queue(self, name: str) -> bool:
         return name in self.queues if self.queues else is_name(name)

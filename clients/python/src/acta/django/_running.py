@@ -8,6 +8,7 @@ from typing import Any
 from asgiref.sync import sync_to_async
 from django.utils import timezone
 
+from .._codec import describe_encrypted
 from .._errors import AttemptTimedOut, Cancelled, LeaseLost, UnsavableResult
 from .._handlers import Registration
 from .._item import Item
@@ -73,6 +74,8 @@ class _Attempt:
         try:
             output = normalize_json(value)
         except (TypeError, ValueError) as error:
+            if self._item._cipher.encrypts:
+                raise UnsavableResult(describe_encrypted("the task's return value is not JSON", error)) from None
             raise UnsavableResult(f"the task's return value is not JSON: {error}") from error
         self._finish(status=_results.Status.SUCCESSFUL, _return_value=output)
         return output

@@ -23,6 +23,10 @@ class French:
             yield
 
 
+def encryption():
+    return acta.Encryption("A" * 43 + "=")
+
+
 @task
 def echo(*args, **kwargs):
     calls.extend(args)
