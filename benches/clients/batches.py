@@ -1,11 +1,16 @@
-"""Drain rates of the Python and TypeScript workers for empty jobs, with single and with batch handlers."""
+"""Drain rates of the Python and TypeScript workers with single and with batch handlers, or with encryption.
+
+Each handler returns its payload, which is empty, or 1 KB with --encryption.
+"""
 
 import argparse
+import base64
 import os
 import statistics
 import subprocess
 import time
 from pathlib import Path
+from typing import NamedTuple
 
 import acta
 from acta.testing import Server
@@ -13,31 +18,44 @@ from acta.testing import Server
 QUEUE = "plain/bench"
 
 
-def drain_python(url: str, concurrency: int, size: int) -> float:
-    with acta.Client(url) as client:
+class Variant(NamedTuple):
+    title: str
+    # Of a batch. 0 stands for a single handler.
+    size: int = 0
+    key: str = ""
+
+
+def connect(url: str, key: str) -> acta.Client:
+    return acta.Client(url, middleware=[acta.Encryption(key)] if key else [])
+
+
+def drain_python(url: str, concurrency: int, size: int, key: str) -> float:
+    with connect(url, key) as client:
         worker = acta.Worker(client.queue(QUEUE), concurrency=concurrency)
-        register = worker.batch_handler("noop", size=size) if size else worker.handler("noop")
-        register(lambda _: None)
+        if size:
+            worker.batch_handler("noop", size=size)(lambda _: None)
+        else:
+            worker.handler("noop")(lambda item: item.payload)
         start = time.perf_counter()
         worker.run(wait=0)
         return time.perf_counter() - start
 
 
-def drain_typescript(url: str, concurrency: int, size: int) -> float:
+def drain_typescript(url: str, concurrency: int, size: int, key: str) -> float:
     script = Path(__file__).with_suffix(".mjs")
-    return float(subprocess.check_output(["node", script, url, QUEUE, str(concurrency), str(size)]))
+    return float(subprocess.check_output(["node", script, url, QUEUE, str(concurrency), str(size), key]))
 
 
 DRAINS = {"Python": drain_python, "TypeScript": drain_typescript}
 
 
-def rate(args: argparse.Namespace, language: str, size: int) -> float:
-    """A `size` of 0 stands for a single handler."""
-    with Server() as server, acta.Client(server.url) as client:
+def rate(args: argparse.Namespace, language: str, variant: Variant) -> float:
+    payloads = [{"n": n, "text": "x" * 1000} if args.encryption else None for n in range(args.jobs)]
+    with Server() as server, connect(server.url, variant.key) as client:
         queue = client.queue(QUEUE)
-        queue.enqueue_many({"name": "noop"} for _ in range(args.jobs))
-        seconds = DRAINS[language](server.url, args.concurrency, size)
-        if sum(job.attempts == 1 for job in queue.find(status="succeeded")) != args.jobs:
+        queue.enqueue_many({"name": "noop", "payload": payload} for payload in payloads)
+        seconds = DRAINS[language](server.url, args.concurrency, variant.size, variant.key)
+        if sum(job.attempts == 1 and job.output == job.payload for job in queue.find(status="succeeded")) != args.jobs:
             raise SystemExit("a job did not succeed at its first attempt")
         return float(args.jobs / seconds)
 
@@ -49,14 +67,19 @@ def main() -> None:
     parser.add_argument("--concurrency", type=int, default=4)
     parser.add_argument("--size", type=int, default=100)
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--encryption", action="store_true", help="compare plain and encrypted jobs instead")
+    parser.add_argument("--only", choices=DRAINS)
     args = parser.parse_args()
     os.environ["ACTA_ORCHESTRATOR"] = args.orchestrator
-    print(f"| Worker | Single, jobs/s | Batches of {args.size}, jobs/s | Ratio |\n| --- | ---: | ---: | ---: |")
-    for language in DRAINS:
-        pairs = [(rate(args, language, 0), rate(args, language, args.size)) for _ in range(args.rounds)]
-        single, batched = map(statistics.median, zip(*pairs, strict=True))
+    base, other = Variant("Single"), Variant(f"Batches of {args.size}", size=args.size)
+    if args.encryption:
+        base, other = Variant("Plain"), Variant("Encrypted", key=base64.b64encode(os.urandom(32)).decode())
+    print(f"| Worker | {base.title}, jobs/s | {other.title}, jobs/s | Ratio |\n| --- | ---: | ---: | ---: |")
+    for language in [args.only] if args.only else DRAINS:
+        pairs = [(rate(args, language, base), rate(args, language, other)) for _ in range(args.rounds)]
+        base_rate, other_rate = map(statistics.median, zip(*pairs, strict=True))
         ratio = statistics.median(second / first for first, second in pairs)
-        print(f"| {language} | {single:,.0f} | {batched:,.0f} | {ratio:.2f} |")
+        print(f"| {language} | {base_rate:,.0f} | {other_rate:,.0f} | {ratio:.2f} |")
 
 
 if __name__ == "__main__":
