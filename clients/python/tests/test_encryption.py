@@ -384,6 +384,19 @@ def test_a_robocorp_robot_reads_its_keys_from_the_environment(keyed, encrypted, 
         assert KEY not in str(list(iter_decoded_log_format_from_stream(log)))
 
 
+def test_a_robocorp_robot_with_readable_fields_needs_keys(plain, tmp_path):
+    (tmp_path / "tasks.py").write_text(ROBOT)
+    printed = run(
+        *(sys.executable, "-m", "robocorp.tasks", "run", "tasks.py"),
+        cwd=tmp_path,
+        status=1,
+        RC_WORKITEM_ADAPTER="acta.robocorp.ActaAdapter",
+        ACTA_OUTPUT_QUEUE=plain.name,
+        ACTA_ENCRYPTION_READABLE="/tenant",
+    )
+    assert "one or more keys" in printed
+
+
 WITHOUT_THE_PACKAGE = """
 import sys
 sys.modules["cryptography"] = None

@@ -71,8 +71,9 @@ export async function putSchedule(
   if (options.holidays?.length !== 0) fields.holidays = options.holidays as string[] | undefined;
   const payload = encode("payload", options.payload);
   // A definition's handler must get the payload that was validated, and not the server's default.
+  // An absent one is encrypted too, or a worker without the key would run the jobs and store plain results.
   const body =
-    definition || options.payload !== undefined
+    definition || http.cipher.hasKeys || options.payload !== undefined
       ? withMember(fields, "payload", http.cipher.encryptPayload("payload", payload))
       : JSON.stringify(fields);
   return bounded(options, http.timeoutMs, async (scope) => {

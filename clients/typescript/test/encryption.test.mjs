@@ -137,6 +137,16 @@ test("a schedule's payload is encrypted, and reaches an on-failure handler", asy
   assertSecretIsNotStored("hourly");
 });
 
+test("a schedule without a payload is not run by a worker without the key", async () => {
+  const { queue } = keyed();
+  await queue.schedule("empty", { schedule: "@every 1h" });
+  const worker = keyless.worker(queue.name).handle(() => "plain");
+  await server.skip("61m", worker);
+  await queue.unschedule("empty");
+  const [{ payload, attempts }] = await all(queue.find());
+  assert.deepEqual([payload, attempts], [null, 0]);
+});
+
 test("an outbox row is encrypted within a synchronous transaction", async () => {
   const { queue } = keyed();
   const file = join(server.root, "application.db");

@@ -273,12 +273,12 @@ def _hide_secrets() -> None:
 
 
 def _encryption() -> list[Encryption]:
-    """Empty keys are an error, since a secret that has failed to load must not turn encryption off."""
-    if "ACTA_ENCRYPTION_KEYS" not in os.environ:
+    """Either setting requires keys, since a secret that has failed to load must not turn encryption off."""
+    if "ACTA_ENCRYPTION_KEYS" not in os.environ and "ACTA_ENCRYPTION_READABLE" not in os.environ:
         return []
     pointers = map(str.strip, os.environ.get("ACTA_ENCRYPTION_READABLE", "").split(","))
     try:
-        return [Encryption(os.environ["ACTA_ENCRYPTION_KEYS"], readable=list(filter(None, pointers)))]
+        return [Encryption(os.environ.get("ACTA_ENCRYPTION_KEYS", ""), readable=list(filter(None, pointers)))]
     except ValueError as error:
         raise ActaError(f"ACTA_ENCRYPTION_KEYS or ACTA_ENCRYPTION_READABLE: {error}") from None
 
