@@ -25,8 +25,10 @@ export class Server {
   // Nothing else is inherited, so that the developer's settings cannot select a real ledger.
   #options = { cwd: this.folder, env: { PATH: process.env.PATH } };
 
-  /** `command` and `args` start a program that prints its URL. It is given `--listen`. */
-  constructor({ command = BINARY, args = ["serve"], jobdefs = [] } = {}) {
+  /** `command` and `args` start a program that prints its URL. It is given `--listen`. `env` also applies to `cli`. */
+  constructor({ command = BINARY, args = ["serve"], jobdefs = [], env, port } = {}) {
+    Object.assign(this.#options.env, env);
+    this.#port = port;
     this.command = command;
     this.args = jobdefs.length ? [...args, "--jobdefs", "jobdefs"] : args;
     mkdirSync(join(this.folder, "jobdefs"));
@@ -98,6 +100,7 @@ export function launch() {
 
 /**
  * Call once per test file. Returns `open(t, server)`, which starts the server and gives `{ server, page }`.
+ * A server that has been started before is shared, and outlives the test.
  * The test fails on an uncaught script error or a Content-Security-Policy violation.
  */
 export async function useBrowser() {
@@ -105,13 +108,14 @@ export async function useBrowser() {
   after(() => browser.close());
   return async (t, server = new Server()) => {
     const errors = [];
+    const isShared = server.url !== undefined;
     let page = null;
     t.after(async () => {
       await page?.close();
-      await server.dispose();
+      if (!isShared) await server.dispose();
       assert.deepEqual(errors, []);
     });
-    await server.start();
+    if (!isShared) await server.start();
     page = await browser.newPage({ baseURL: server.url, viewport: { width: 1280, height: 800 } });
     // This only ends a test that hangs. A busy machine can take tens of seconds to load a page.
     page.setDefaultTimeout(60_000);
