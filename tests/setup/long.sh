@@ -3,7 +3,7 @@
 
 model_shares=10
 long_parts="build build-tests features soaks $(seq -s ' ' -f 'model-%g' $model_shares) store library orchestrator other-crates"
-long_parts+=" ignored silence system bad-jobs client-packages upgrade previous-clients newest-postgres"
+long_parts+=" ignored silence system failover bad-jobs client-packages upgrade previous-clients newest-postgres"
 
 # Filters for nextest. Every Rust test is in `soaks`, the model's shares, `silence`, `ignored` or its package's part.
 soak_tests='test(memory_stays_flat)'
@@ -37,6 +37,12 @@ long_part() {
         ensure_python_client
         build_workspace --release
         ACTA_LONG=1 test_system "$binary"
+        ;;
+    failover)
+        ensure_postgres
+        ensure_python_client
+        build_workspace --release
+        test_failover "$binary"
         ;;
     bad-jobs)
         prepare_clients

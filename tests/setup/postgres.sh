@@ -7,7 +7,7 @@ oldest=14
 postgres_binaries() {
     local folder version
     for folder in $(printf '%s\n' /usr/lib/postgresql/*/bin | sort -t/ -k5 -n -r) $(tr ':' ' ' <<<"$PATH"); do
-        [ -x "$folder/initdb" ] && [ -x "$folder/postgres" ] || continue
+        [[ -x $folder/initdb && -x $folder/postgres ]] || continue
         version=$("$folder/postgres" --version 2>/dev/null | grep -o '[0-9]*' | head -n 1)
         [ "${version:-0}" -lt "$oldest" ] || { echo "$folder" && return; }
     done

@@ -37,19 +37,24 @@ def sql(url, script):
     return done.stdout.splitlines()
 
 
+def data_folder():
+    """A new folder, and under root the user who owns it, because PostgreSQL refuses to run as root."""
+    # In memory if there is room, because recovery syncs every file.
+    has_room = os.path.isdir("/dev/shm") and shutil.disk_usage("/dev/shm").free > 2e9
+    folder, owner = tempfile.mkdtemp(prefix="acta-postgres-", dir="/dev/shm" if has_room else None), None
+    if os.getuid() == 0:
+        users = {user.pw_name: user.pw_uid for user in pwd.getpwall()}
+        owner = users.get("postgres") or users["nobody"]
+        shutil.chown(folder, owner)
+    return folder, owner
+
+
 class Postgres:
     """Listens only on a socket in its own folder, so nothing can take its address while it is down."""
 
     def __init__(self, log):
         self.log, self.process = log, None
-        # In memory if there is room, because recovery syncs every file.
-        has_room = os.path.isdir("/dev/shm") and shutil.disk_usage("/dev/shm").free > 2e9
-        self.folder = tempfile.mkdtemp(prefix="acta-postgres-", dir="/dev/shm" if has_room else None)
-        self.user = None
-        if os.getuid() == 0:
-            users = {user.pw_name: user.pw_uid for user in pwd.getpwall()}
-            self.user = users.get("postgres") or users["nobody"]
-            shutil.chown(self.folder, self.user)
+        self.folder, self.user = data_folder()
 
     def url(self, database):
         return f"postgres:///{database}?host={self.folder}&user=postgres"

@@ -30,11 +30,14 @@ def run(*command, cwd=None, status=0, **env):
     return done.stdout
 
 
+def as_user(user):
+    """The options of setpriv."""
+    return [] if user is None else [f"--reuid={user}", "--clear-groups"]
+
+
 def spawn(command, death_signal="KILL", user=None, **options):
     """Starts a process that gets `death_signal` if the test dies. `options` are those of `Popen`."""
-    wrapper = [tool("setpriv", "install util-linux"), f"--pdeathsig={death_signal}"]
-    if user is not None:
-        wrapper += [f"--reuid={user}", "--clear-groups"]
+    wrapper = [tool("setpriv", "install util-linux"), f"--pdeathsig={death_signal}", *as_user(user)]
     return _parent.submit(subprocess.Popen, [*wrapper, *command], stdin=subprocess.DEVNULL, **options).result()
 
 

@@ -9,6 +9,18 @@ from .processes import BINARY, run, spawn, tool
 from .waiting import DEADLINE_S, background
 
 
+def reserve_port(owner):
+    """Keeps a port as long as `owner` exists, so that no other test can answer in place of a server that is down.
+
+    Linux gives a bound port to nobody who asks for a free one. With SO_REUSEADDR the server may still listen on it.
+    """
+    holder = socket.socket()
+    weakref.finalize(owner, holder.close)
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind(("127.0.0.1", 0))
+    return holder.getsockname()[1]
+
+
 class Server:
     """`orchestrator serve` with `arguments`, on the ledger in `root` or at `database_url`.
 
@@ -24,19 +36,8 @@ class Server:
         # Without maintenance only a claim takes over an expired lease, so a stalled test keeps its items.
         self.arguments = [*arguments] if maintenance else [*arguments, "--no-maintenance"]
         self.options = options
-        self.port = self._reserve_port()
+        self.port = reserve_port(self)
         self.start()
-
-    def _reserve_port(self):
-        """Keeps the port while the server is down, so that no other test's server can answer in its place.
-
-        Linux gives a bound port to nobody who asks for a free one. With SO_REUSEADDR the server may still listen on it.
-        """
-        holder = socket.socket()
-        weakref.finalize(self, holder.close)
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        holder.bind(("127.0.0.1", 0))
-        return holder.getsockname()[1]
 
     def start(self):
         """Returns once the server listens."""

@@ -20,6 +20,8 @@ HERE = Path()
 STOP = Path("stop-producing")
 # Producers wait at this backlog, so that a slow machine gets less work.
 BACKLOG = 20
+# Stretches the clients' pauses, for a run whose database needs more of the machine.
+SLOWDOWN = int(os.environ.get("SYSTEM_SLOWDOWN", "1"))
 
 
 class Actor:
@@ -50,14 +52,14 @@ class Actor:
             yield number, workload.batch(self.seed, self.name, number, self.queue)
             if STOP.exists():
                 return
-            time.sleep(0.2)
+            time.sleep(0.2 * SLOWDOWN)
 
 
 class Producer(Actor):
     def run(self):
         for number, items in self.batches("added"):
             while self.api.unfinished(self.queue) > BACKLOG and not STOP.exists():
-                time.sleep(0.2)
+                time.sleep(0.2 * SLOWDOWN)
             answers = self.add(number, items)
             # A producer that is killed here has to send the batch again.
             self.pass_trap(answers[0]["id"])
@@ -79,7 +81,7 @@ class Application(Actor):
                 sql(self.access, f"BEGIN; {''.join(map(self.inserts, items))} {end};")
             except SqlError as error:
                 print(error, file=sys.stderr)
-            time.sleep(0.2)
+            time.sleep(0.2 * SLOWDOWN)
 
     def inserts(self, item):
         options = json.dumps({"key": item["key"], "priority": item["priority"]})

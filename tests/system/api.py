@@ -19,16 +19,16 @@ class Conflict(Exception):
 
 
 class Api:
-    def __init__(self, folder, token):
-        self.folder, self.token, self.servers = folder, token, itertools.cycle(SERVERS)
+    def __init__(self, folder, token, servers=SERVERS):
+        self.folder, self.token, self.servers = folder, token, itertools.cycle(servers)
 
-    def call(self, path, body=None, key=None, conflict=None, tolerated=None):
+    def call(self, path, body=None, key=None, conflict=None, tolerated=None, fixed_timeout_s=None):
         deadline = time.monotonic() + DEADLINE_S
         # Impatient at first, so that a frozen server wakes up to requests that were since repeated elsewhere.
         timeout_s = 0.7
         while time.monotonic() < deadline:
             try:
-                status, answer = self.send(path, body, key, timeout_s)
+                status, answer = self.send(path, body, key, fixed_timeout_s or timeout_s)
             except TimeoutError:
                 timeout_s *= 1.5
             except (OSError, HTTPException):

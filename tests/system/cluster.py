@@ -14,7 +14,7 @@ from .history import record
 
 
 class Cluster:
-    def __init__(self, binary, provider, folder):
+    def __init__(self, binary, provider, folder, postgres=None):
         self.binary, self.folder = binary, folder
         self.servers, self.commands, self.processes = {}, {}, {}
         self.logs, self.starts, self.server_logs = {}, itertools.count(), ExitStack()
@@ -24,7 +24,7 @@ class Cluster:
         for name in "logs", "caught", "scratch":
             (folder / name).mkdir()
         (folder / "history.jsonl").touch()
-        self.postgres = Postgres(folder / "logs/postgres.log") if provider == "postgres" else None
+        self.postgres = postgres or (Postgres(folder / "logs/postgres.log") if provider == "postgres" else None)
         self.shop = self.postgres.url("shop") if self.postgres else f"sqlite:{folder}/shop.db"
 
     def create_databases(self):
@@ -57,11 +57,15 @@ class Cluster:
     def name_of(self, pid):
         return next((name for name, process in self.processes.items() if process.pid == int(pid)), None)
 
+    def server_environment(self, _name):
+        return self.environment
+
     def add_server(self, name, *arguments):
         """Starts a server, which keeps its address through restarts."""
         self.logs[name] = self.folder / f"logs/{name}.err"
         log = self.server_logs.enter_context(self.logs[name].open("ab"))
-        options = {"provider": self.environment["TS_QUEUE_PROVIDER"], "cwd": self.folder, "env": self.environment}
+        environment = self.server_environment(name)
+        options = {"provider": environment["TS_QUEUE_PROVIDER"], "cwd": self.folder, "env": environment}
         server = Server(".orchestrator", *arguments, binary=self.binary, maintenance=True, stderr=log, **options)
         self.servers[name], self.processes[name] = server, server.process
         (self.folder / f"{name}.port").write_text(str(server.port))

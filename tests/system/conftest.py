@@ -14,18 +14,28 @@ from support import BINARY
 
 from . import scenario
 from .cluster import Cluster
+from .failover import faults as failovers
+from .failover.cluster import ReplicatedCluster
 
 SEED = os.environ.get("ACTA_SEED") or str(random.randrange(2**32))
 ROUNDS = 4 if os.environ.get("ACTA_LONG") else 1
-folders = []
+PATRONI = os.environ.get("ACTA_TEST_PATRONI")
+folders, pauses = [], []
+
+if PATRONI:
+    from .failover import corruptions  # noqa: F401 (registers the checks and corruptions)
 
 
-@pytest.fixture(scope="session", params=["sqlite", "postgres"])
+@pytest.fixture(scope="session", params=["patroni"] if PATRONI else ["sqlite", "postgres"])
 def run(request):
     folder = Path(tempfile.mkdtemp(prefix=f"acta-system-{request.param}-"))
     folders.append(folder)
-    with closing(Cluster(BINARY, request.param, folder)) as cluster:
-        evidence = scenario.run(cluster, SEED, ROUNDS)
+    cluster = ReplicatedCluster(BINARY, PATRONI, folder) if PATRONI else Cluster(BINARY, request.param, folder)
+    with closing(cluster):
+        try:
+            evidence = scenario.run(cluster, SEED, ROUNDS, failovers.inject_all if PATRONI else None)
+        finally:
+            pauses.extend(failovers.report(folder))
     (folder / "evidence.json").write_text(json.dumps(vars(evidence)))
     return evidence
 
@@ -36,6 +46,8 @@ def pytest_sessionfinish(exitstatus):
 
 
 def pytest_terminal_summary(terminalreporter):
+    for line in pauses:
+        terminalreporter.write_line(line)
     terminalreporter.write_line(f"ACTA_SEED={SEED}")
     for folder in folders:
         terminalreporter.write_line(f"history and logs: {folder}")

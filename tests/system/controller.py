@@ -7,7 +7,7 @@ from contextlib import suppress
 from http.client import HTTPException
 
 from . import workload
-from .actors import Actor
+from .actors import SLOWDOWN, Actor
 
 
 class Controller(Actor):
@@ -27,7 +27,7 @@ class Controller(Actor):
     def operate(self):
         self.post("lanes/ordered/resume", {"reason": "done"})
         self.work()
-        time.sleep(0.05)
+        time.sleep(0.05 * SLOWDOWN)
         failed = {"queue": self.queue, "status": "failed"}
         return self.api.call("/jobs/bulk/restart", {"filter": failed, "keepSteps": True})["matched"]
 

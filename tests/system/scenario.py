@@ -16,7 +16,7 @@ from .history import Evidence, read, record
 from .workload import CONTROLLED, CORRECTED, DRAINED, FLOWS, LIMITED, MIXED, PRUNED, QUEUES, SCANS, SHARING, flag, name
 
 
-def run(cluster, seed, rounds):
+def run(cluster, seed, rounds, last_faults=None):
     cluster.create_databases()
     configure_queues(cluster)
     for server in SERVERS:
@@ -35,6 +35,8 @@ def run(cluster, seed, rounds):
     for number, fault in enumerate(faults.plan(seed, rounds)):
         bad_jobs.add_before_fault(cluster, number)
         faults.inject(cluster, *fault)
+    if last_faults:
+        last_faults(cluster)
 
     after = stop_schedules(cluster)
     (cluster.folder / STOP).touch()

@@ -10,7 +10,7 @@ from typing import Any
 
 from support import wait_for
 
-from ..actors import STOP, Actor
+from ..actors import SLOWDOWN, STOP, Actor
 from ..api import Conflict
 from ..workload import FLOWS, LEASE_S
 from . import plans
@@ -85,7 +85,7 @@ class Planner(Actor):
                 return [first]
             return [None] if may_give_up and STOP.exists() else []
 
-        return wait_for(f"the workflow {plan.name} to end", outcome, 0.15)[0]
+        return wait_for(f"the workflow {plan.name} to end", outcome, 0.15 * SLOWDOWN)[0]
 
 
 class FlowWorker(Actor):
@@ -97,7 +97,8 @@ class FlowWorker(Actor):
             self.record("error", what=f"a robot of {self.name} ended with {robot.exception()!r}")
 
     def serve(self) -> None:
-        request = {"robot": self.name, "wait": "300ms", "lease": f"{LEASE_S}s"}
+        # There are no heartbeats, so the lease has to cover all of a job's requests.
+        request = {"robot": self.name, "wait": "300ms", "lease": f"{LEASE_S * SLOWDOWN}s"}
         while True:
             for item in self.post("claim", request, uuid.uuid4().hex).get("items", []):
                 claim = {"id": item["id"], "fence": item["fence"]}
