@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 use acta_core::{Error, Family, Random as _, Result};
 use deadpool::managed::{Manager, Metrics, RecycleError, RecycleResult};
 use deadpool_postgres::ClientWrapper;
+use futures_util::future::select_all;
 use tokio::task::AbortHandle;
-use tokio_postgres::config::{LoadBalanceHosts, SslMode};
+use tokio_postgres::config::{LoadBalanceHosts, SslMode, TargetSessionAttrs};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres::{AsyncMessage, Client, Config, Socket};
@@ -112,23 +113,46 @@ impl Connector {
             if !options.is_empty() {
                 host.options(format!("{} {options}", host.get_options().unwrap_or_default()));
             }
-            let limit = host.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
-            // Leaves time for a second address of the same name.
-            host.connect_timeout(limit / 2);
-            match tokio::time::timeout(limit, Box::pin(connect_to(host, &tls))).await {
-                Ok(Ok(connected)) => {
-                    self.preferred.store(index, Relaxed);
-                    return Ok(connected);
-                }
-                Ok(Err(error)) => errors.push(errors::translate(&self.place, None, &error)),
-                Err(_) => {
-                    errors.push(errors::unavailable(&self.place, format!("no response within {} s", limit.as_secs())));
-                }
+            match self.try_host(index, host, &tls).await {
+                Ok(connected) => return Ok(connected),
+                Err(error) => errors.push(error),
             }
         }
         // A wrong password on the live host is more informative than a timeout on a dead one.
         let error = errors.into_iter().min_by_key(|error| matches!(error, Error::Unavailable { .. }));
         Err(error.unwrap_or_else(|| Error::misconfigured(&self.place, "no host is given")))
+    }
+
+    /// Like [`Connector::connect`], during what may be a failover. If only the primary is suitable, it keeps asking all
+    /// hosts at once, so that a frozen one does not hide the promotion of another.
+    pub(super) async fn find_server(&self) -> Result<(Client, Transport)> {
+        let (hosts, _) = self.credentials();
+        if hosts.len() < 2 || hosts[0].get_target_session_attrs() != TargetSessionAttrs::ReadWrite {
+            return self.connect(None).await;
+        }
+        Ok(select_all((0..hosts.len()).map(|index| Box::pin(self.await_host(index)))).await.0)
+    }
+
+    async fn await_host(&self, index: usize) -> (Client, Transport) {
+        loop {
+            let (mut hosts, tls) = self.credentials();
+            if let Ok(connected) = self.try_host(index, hosts.swap_remove(index), &tls).await {
+                return connected;
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    async fn try_host(&self, index: usize, mut host: Config, tls: &MakeRustlsConnect) -> Result<(Client, Transport)> {
+        let limit = host.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
+        // Leaves time for a second address of the same name.
+        host.connect_timeout(limit / 2);
+        let connected = tokio::time::timeout(limit, Box::pin(connect_to(host, tls)))
+            .await
+            .map_err(|_| errors::unavailable(&self.place, format!("no response within {} s", limit.as_secs())))?
+            .map_err(|error| errors::translate(&self.place, None, &error))?;
+        self.preferred.store(index, Relaxed);
+        Ok(connected)
     }
 }
 

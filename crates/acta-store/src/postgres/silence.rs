@@ -54,7 +54,7 @@ impl Traffic {
 
 /// Whether the server is running a statement that could be the one that was `sent`. `None` if it does not respond.
 async fn is_executing(connector: &Connector, sent: Instant) -> Option<bool> {
-    let (client, transport) = connector.connect(None).await.ok()?;
+    let (client, transport) = connector.find_server().await.ok()?;
     let (shortest, longest) = (TRANSIT.as_secs_f64(), (sent.elapsed() + TRANSIT).as_secs_f64());
     let ages = params![shortest => FLOAT8, longest => FLOAT8];
     let answer = async {
