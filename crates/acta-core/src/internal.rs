@@ -19,11 +19,13 @@ pub use crate::model::retention::{SCHEDULE_PREFIX, STALE_STATS_MS, is_request_ke
 pub use crate::model::{bounded, failure_queue, gate, log, successor_lanes, unknown, waits};
 pub use crate::rules::debounce::is_replaced_by;
 pub use crate::rules::deliver::delivery_record;
+pub use crate::rules::demand::MAX_DEMAND;
 pub use crate::rules::enqueue::shrinking;
 pub use crate::rules::load::LimitState;
 pub use crate::rules::timeouts::timed_out;
 pub use crate::rules::turns::TURN_PREFIX;
 pub use crate::value::digest::{hex, sha256};
+pub use crate::value::envelope;
 pub use crate::value::error::{check_size, if_supported};
 pub use crate::value::format::{CALENDARS, FOLLOWERS, Feature, PAUSED_ROBOTS, SCHEDULE_ATTRIBUTES, STORED_SCHEDULES};
 pub use crate::value::pointer::has_value_at;

@@ -39,10 +39,11 @@ async function confirm(button, action = button.innerText) {
 
 /** @param {HTMLElement} button */
 async function post(button) {
-  const { post: path = "", method = "POST", body = "{}", done = "Done" } = button.dataset;
+  const { post: path = "", method = "POST", body = "{}", then, done = "Done" } = button.dataset;
   const confirmed = await confirm(button);
   if (!confirmed) return;
   const result = await api(method, path, { ...parseExactly(body), ...confirmed });
+  if (then) return location.assign(root + then);
   if (result?.cancelRequested && path.endsWith("/cancel")) toast(`${done.replace(/ cancelled$/, "")}: the robot was asked to stop`);
   else if (path.endsWith("/retry")) toast(retried(done, result));
   else toastDone(done, result);

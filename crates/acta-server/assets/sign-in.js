@@ -1,9 +1,10 @@
-// The sign-in form, which is shown at the URL of the requested page.
+// The sign-in form, which is shown at the URL of the requested page, or after a failed sign-in.
 
 import { api, Problem, root } from "./api.js";
 import { find, messageOf } from "./dom.js";
 
-const openPage = () => location.replace(location.href.split("#")[0]);
+const hasFailed = document.getElementById("problem") !== null;
+const openPage = () => location.replace(hasFailed ? `${root}/ui` : location.href.split("#")[0]);
 
 document.addEventListener("submit", async (event) => {
   event.preventDefault();
@@ -18,4 +19,4 @@ document.addEventListener("submit", async (event) => {
 });
 
 // A link from another site arrives without the SameSite cookie, even if the user is signed in.
-if (!document.referrer.startsWith(root) && (await fetch(location.href, { method: "HEAD" })).ok) openPage();
+if (!hasFailed && !document.referrer.startsWith(root) && (await fetch(location.href, { method: "HEAD" })).ok) openPage();

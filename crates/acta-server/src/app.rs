@@ -10,7 +10,8 @@ use acta::internal::remote::Host;
 use acta::internal::test_clock::TestClock;
 use acta::ops::{Alert, QueueList, QueueSummary, RecentAttempts, SummaryOptions, Trend};
 use acta::outbox::Source;
-use acta_core::{Family, Name, Result, Timestamp};
+use acta_core::internal::if_supported;
+use acta_core::{Family, Name, Namespace, Result, Timestamp};
 use acta_ops::outbox::OutboxStatus;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -38,6 +39,7 @@ pub(crate) type AppState = State<Arc<App>>;
 pub(crate) struct Config {
     pub(crate) allows_anonymous: bool,
     pub(crate) ignores_revocations: bool,
+    pub(crate) sign_in: Option<crate::sign_in::SignIn>,
     pub(crate) hosts: Vec<String>,
     pub(crate) outboxes: BTreeMap<Name, Arc<dyn Source>>,
     /// Maps each jobdef to the name and kind of the queue that it is declared for, where known.
@@ -62,6 +64,7 @@ pub(crate) struct App {
     pub(crate) file_tasks: Arc<Semaphore>,
     queues: Cached<QueueList>,
     trends: Cached<Vec<Trend>>,
+    demand: Cached<Vec<(Namespace, u64)>>,
     outboxes: Cached<Vec<OutboxStatus>>,
     waiting: Arc<Semaphore>,
     following: Arc<Semaphore>,
@@ -81,6 +84,7 @@ impl App {
             polls: Polls::default(),
             queues: Cached::default(),
             trends: Cached::default(),
+            demand: Cached::default(),
             outboxes: Cached::default(),
             file_tasks: Arc::new(Semaphore::new(MAX_FILE_TASKS)),
             waiting: Arc::new(Semaphore::new(MAX_WAITING)),
@@ -108,6 +112,17 @@ impl App {
     /// The trends of all queues over the last hour.
     pub(crate) async fn trends(&self, max_age: Duration) -> Result<Arc<Vec<Trend>>> {
         self.trends.get(max_age, self.ledger.trends(RecentAttempts::MINUTES)).await
+    }
+
+    /// The demand of every queue, at most a second old.
+    pub(crate) async fn demand(&self) -> Result<Arc<Vec<(Namespace, u64)>>> {
+        let load = async {
+            let queues: Vec<_> =
+                self.queues(SECOND).await?.queues.iter().map(|queue| queue.namespace.clone()).collect();
+            let demand = if_supported(self.ledger.demand(queues.clone()).await)?;
+            Ok(queues.into_iter().zip(demand).collect())
+        };
+        self.demand.get(SECOND, load).await
     }
 
     /// The alerts that a caller may see, urgent ones first. `queues` are those that the caller sees.

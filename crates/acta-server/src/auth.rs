@@ -7,6 +7,7 @@ use acta::Ledger;
 use acta::internal::Session;
 use acta::internal::grants::{Right, Scope};
 use acta::internal::rights::Rights;
+use acta::internal::sessions;
 use acta::internal::tokens::{self, StoredToken, Token};
 use acta_core::store::{Claimant, Found, JobQuery};
 use acta_core::{Family, Label, Name, Namespace};
@@ -36,6 +37,8 @@ pub(crate) enum Access {
     ReadOwn,
     /// Like `ReadOwn`, or the right to follow a job that the caller has added.
     Follow,
+    /// Like `ReadOwn`, or the right to metrics.
+    Counts,
     /// The right on the whole ledger.
     Global(Right),
 }
@@ -45,7 +48,7 @@ impl Access {
 
     pub(crate) fn right(self) -> Right {
         match self {
-            Self::Public | Self::AnyToken | Self::ReadOwn | Self::Follow => Right::Read,
+            Self::Public | Self::AnyToken | Self::ReadOwn | Self::Follow | Self::Counts => Right::Read,
             Self::Queue(right) | Self::Global(right) => right,
         }
     }
@@ -76,16 +79,19 @@ impl Tokens {
 
     fn are_optional(&self, app: &App) -> bool {
         app.has_seen_tokens.get().is_none()
+            && app.config.sign_in.is_none()
             && app.config.allows_anonymous
             && (!self.were_revoked || app.config.ignores_revocations)
     }
 }
 
 /// Who makes a request, on a route that requires `access`.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Caller {
     /// `None` on a server that allows anonymous requests.
     pub(crate) token: Option<Token>,
+    /// The secret of a person who has signed in. `token` then has their name and grants.
+    session: Option<String>,
     access: Access,
 }
 
@@ -95,7 +101,12 @@ impl Caller {
         let bearer = header(&request.headers, "authorization").and_then(|value| value.split_once(' '));
         let bearer =
             bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, secret)| secret.trim());
-        let caller = Self::of_secret(app, bearer.or_else(|| cookie(request)), access).await?;
+        let caller = match session_cookie(request).filter(|_| bearer.is_none() && app.config.sign_in.is_some()) {
+            Some(secret) => {
+                Self { token: Some(signed_in(app, secret).await?), session: Some(secret.into()), access }.admitted()?
+            }
+            None => Self::of_secret(app, bearer.or_else(|| cookie(request, COOKIE)), access).await?,
+        };
         // Even an open server tells a program that its token is revoked. A browser's old cookie does no harm.
         if caller.token.is_none() {
             if bearer.is_some_and(|secret| secret.starts_with(tokens::SECRET_PREFIX))
@@ -121,14 +132,21 @@ impl Caller {
         if token.is_none() && digest.is_some() {
             token = find(&*Tokens::load(app, Duration::ZERO).await?);
         }
-        let caller = Self { token, access };
+        let caller = Self { token, session: None, access };
         caller.check_current(app).await?;
-        caller.require_for_route(if matches!(access, Access::Global(_)) { Scope::Ledger } else { Scope::SomeQueue })?;
-        Ok(caller)
+        caller.admitted()
     }
 
-    /// Refuses a revoked or expired token, or a missing one if it is required. Requests that wait repeat this check.
+    fn admitted(self) -> Result<Self, Problem> {
+        let scope = if matches!(self.access, Access::Global(_)) { Scope::Ledger } else { Scope::SomeQueue };
+        self.require_for_route(scope).map(|()| self)
+    }
+
+    /// Refuses a token or a session that has ended, or a missing one if it is required. Requests that wait repeat this.
     pub(crate) async fn check_current(&self, app: &App) -> Result<(), Problem> {
+        if let Some(secret) = &self.session {
+            return signed_in(app, secret).await.map(drop);
+        }
         let tokens = Tokens::load(app, SECOND).await?;
         match &self.token {
             Some(token) if token.is_expired(app.now()) => {
@@ -158,7 +176,8 @@ impl Caller {
         match self.access {
             Access::AnyToken => Ok(()),
             Access::Follow if self.may(Right::Follow, scope) => Ok(()),
-            Access::ReadOwn | Access::Follow => Ok(self.rights().require_read_own(scope)?),
+            Access::Counts if self.may(Right::Metrics, scope) => Ok(()),
+            Access::ReadOwn | Access::Follow | Access::Counts => Ok(self.rights().require_read_own(scope)?),
             access => self.require(access.right(), scope),
         }
     }
@@ -222,6 +241,12 @@ impl Caller {
     }
 }
 
+async fn signed_in(app: &App, secret: &str) -> Result<Token, Problem> {
+    let policy = &app.config.sign_in.as_ref().ok_or_else(unauthorized)?.policy;
+    let token = policy.token(&app.ledger, secret).await.map_err(hidden)?;
+    token.ok_or_else(|| Problem::new(StatusCode::UNAUTHORIZED, "the session has ended; sign in again"))
+}
+
 fn unauthorized() -> Problem {
     let detail = "send a valid token as `Authorization: Bearer TOKEN`; `orchestrator tokens create` makes one";
     Problem::new(StatusCode::UNAUTHORIZED, detail)
@@ -245,7 +270,11 @@ impl<S: Sync> FromRequestParts<S> for Caller {
     }
 }
 
-fn cookie(request: &Parts) -> Option<&str> {
+pub(crate) fn session_cookie(request: &Parts) -> Option<&str> {
+    cookie(request, COOKIE).filter(|secret| secret.starts_with(sessions::SECRET_PREFIX))
+}
+
+pub(crate) fn cookie<'r>(request: &'r Parts, name: &str) -> Option<&'r str> {
     let lines = request.headers.get_all("cookie").iter().filter_map(|line| line.to_str().ok());
-    lines.flat_map(|line| line.split(';')).find_map(|pair| pair.trim().strip_prefix(COOKIE)?.strip_prefix('='))
+    lines.flat_map(|line| line.split(';')).find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
 }

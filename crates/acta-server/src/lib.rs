@@ -15,6 +15,8 @@ mod extract;
 mod polls;
 mod problem;
 mod remote;
+#[doc(hidden)]
+pub mod sign_in;
 mod ui;
 mod unread;
 
@@ -51,9 +53,9 @@ impl std::fmt::Debug for Server {
 }
 
 impl Server {
-    /// A server for this ledger.
+    /// A server for this ledger. It never uses the encryption keys of that handle.
     pub fn new(ledger: &Ledger) -> Self {
-        Self { ledger: ledger.clone(), config: Config::default() }
+        Self { ledger: ledger.relaying(), config: Config::default() }
     }
 
     /// If the ledger has never had a token, treats requests addressed to `localhost` as an operator's.
@@ -117,6 +119,13 @@ impl Server {
     #[doc(hidden)]
     pub fn test_clock(mut self, clock: Option<Arc<acta::internal::test_clock::TestClock>>) -> Self {
         self.config.test_clock = clock;
+        self
+    }
+
+    /// Lets people sign in through an identity provider. Such a server allows no anonymous requests.
+    #[doc(hidden)]
+    pub fn sign_in(mut self, sign_in: Option<sign_in::SignIn>) -> Self {
+        self.config.sign_in = sign_in;
         self
     }
 

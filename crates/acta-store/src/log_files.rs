@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use acta_core::internal::log;
-use acta_core::store::JobQuery;
+use acta_core::store::{Amendment, Amendments, JobQuery, Operated};
 use acta_core::{Error, JobId, Namespace, Result, Store};
 
 use crate::internal::health::Recurring;
 
 static UNREADABLE: Recurring = Recurring::new("cannot read a log file of release 0.1.0");
 
-/// The folder of these log files, if one is set. The files are never written.
+/// The folder of these log files, if one is set. No new ones are written.
 #[derive(Debug, Default)]
 pub(crate) struct LogFiles(OnceLock<PathBuf>);
 
@@ -27,8 +27,8 @@ impl LogFiles {
     where
         F: Future<Output = Result<String>>,
     {
-        let path = self.0.get().map(|folder| folder.join(format!("{id}.log")));
-        let file = off_thread(path, |path| std::fs::read(path)).await.inspect_err(|error| UNREADABLE.warn(error));
+        let file =
+            off_thread(self.path_of(id), |path| std::fs::read(path)).await.inspect_err(|error| UNREADABLE.warn(error));
         let Ok(Some(bytes)) = file else { return stored(offset).await };
         let (earlier, stored) = (log::fit(0, &String::from_utf8_lossy(&bytes)), stored(0).await?);
         // A copy within one data folder leaves the text in both places.
@@ -38,6 +38,22 @@ impl LogFiles {
             () => earlier + &stored,
         };
         Ok(log::tail(whole, offset))
+    }
+
+    /// Deletes the files of the jobs that were erased.
+    pub(crate) async fn erase(&self, amendments: &Amendments, results: &[Result<Operated>]) {
+        for ((id, amendment), result) in amendments.jobs.iter().zip(results) {
+            if *amendment == Amendment::Erase
+                && result.is_ok()
+                && let Err(error) = off_thread(self.path_of(id), |path| std::fs::remove_file(path)).await
+            {
+                tracing::warn!(%error, "cannot delete the log file of an erased job");
+            }
+        }
+    }
+
+    fn path_of(&self, id: &JobId) -> Option<PathBuf> {
+        self.0.get().map(|folder| folder.join(format!("{id}.log")))
     }
 
     /// Adds the queue's jobs that have a log file to `ids`, the jobs that have a log in the ledger. A copy calls this

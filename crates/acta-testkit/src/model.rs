@@ -470,6 +470,7 @@ async fn ledger(store: &dyn Store) -> String {
     }
     let _ = writeln!(text, "{:?}", store.queues(QueueFilter { namespace: None, activity: Some(1_440) }).await);
     let _ = writeln!(text, "{:?}", store.cancelled_dependents().await);
+    let _ = writeln!(text, "demand {:?}", store.demand(PATHS.map(namespace).into()).await);
     for record in store.records(RecordKind::Gate.name().into(), None).await.unwrap_or_default() {
         let _ = writeln!(text, "{} {:?}", record.key, record.decode::<Gate>());
     }

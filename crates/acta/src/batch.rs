@@ -64,7 +64,7 @@ where
             // A job whose payload cannot be decoded fails by itself, and the handler does not see it.
             let (mut jobs, mut failures) = (Vec::new(), Vec::new());
             for context in contexts {
-                let decoded = decode::<J>(&context.job().identity.payload);
+                let decoded = decode::<J>(&context);
                 failures.push(decoded.map(|job| jobs.push((job, context))).err());
             }
             let count = jobs.len();

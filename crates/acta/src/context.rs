@@ -10,7 +10,7 @@ pub use waits::Wait;
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use acta_core::store::{Claimant, JobUpdate, Outcome, Report};
@@ -19,6 +19,7 @@ use acta_core::{Clock, FailedJob, JobId, Json, Name, Namespace, Result, Span, St
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, sleep};
 
+use crate::encryption::{Encryption, undecrypted};
 use crate::error::JobError;
 use crate::stop_signal::StopSignal;
 
@@ -41,6 +42,8 @@ struct Inner {
     trail: Mutex<steps::Trail>,
     /// The number of steps and waits in progress, excluding any that are only waiting for the others.
     busy: watch::Sender<isize>,
+    /// The outcome, whatever the handler returns, once it has met a value that cannot be decrypted.
+    undecrypted: OnceLock<Box<Outcome>>,
     /// The task of the handler.
     task: Option<tokio::task::Id>,
 }
@@ -65,8 +68,19 @@ const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration:
 
 impl Context {
     pub(crate) fn new(queue: QueueHandle, job: acta_core::Job, stop_signal: Arc<StopSignal>) -> Self {
-        let (kept, trail, busy) = Default::default();
-        Self { inner: Arc::new(Inner { queue, job, stop_signal, kept, trail, busy, task: tokio::task::try_id() }) }
+        let (kept, trail, busy, undecrypted) = Default::default();
+        Self {
+            inner: Arc::new(Inner {
+                queue,
+                job,
+                stop_signal,
+                kept,
+                trail,
+                busy,
+                undecrypted,
+                task: tokio::task::try_id(),
+            }),
+        }
     }
 
     /// The job's id.
@@ -106,6 +120,20 @@ impl Context {
 
     pub(crate) fn queue(&self) -> &QueueHandle {
         &self.inner.queue
+    }
+
+    pub(crate) fn encryption(&self) -> &Encryption {
+        self.inner.queue.ledger.encryption()
+    }
+
+    pub(crate) fn note_if_undecrypted(&self, error: &acta_core::Error) {
+        if let Some(outcome) = undecrypted(error, self.job(), self.now()) {
+            self.inner.undecrypted.get_or_init(|| Box::new(outcome));
+        }
+    }
+
+    pub(crate) fn undecrypted(&self) -> Option<Outcome> {
+        self.inner.undecrypted.get().map(|outcome| Outcome::clone(outcome))
     }
 
     /// The job as it was claimed.
@@ -203,7 +231,8 @@ impl Context {
         self.now().plus_ms(Span::of(duration).as_millis())
     }
 
-    async fn report(&self, news: JobUpdate) -> Result<()> {
+    async fn report(&self, mut news: JobUpdate) -> Result<()> {
+        self.encryption().encrypt_update(self.id(), &mut news)?;
         let QueueHandle { store, namespace, .. } = &self.inner.queue;
         let Ticket { id, fence } = Ticket::of(&self.inner.job);
         self.with_retries(|| {

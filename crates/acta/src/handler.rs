@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use crate::batch::{self, Batching, RunBatch};
 use crate::context::{Context, QueueHandle};
+use crate::encryption::misfit;
 use crate::error::JobError;
 use crate::job::{Job, definition_of};
 use crate::middleware::{Middleware as _, Next};
@@ -40,7 +41,7 @@ impl Handler {
         F: Future<Output = Result<T, JobError>> + Send + 'static,
     {
         Ok(Self::raw(definition_of::<J>()?, move |context: Context| {
-            let running = decode::<J>(&context.job().identity.payload).map(|job| handler(job, context));
+            let running = decode::<J>(&context).map(|job| handler(job, context));
             async move {
                 match running {
                     Ok(running) => outcome_of(running.await),
@@ -92,9 +93,12 @@ impl Handler {
             for (context, outcome) in contexts.iter().zip(&mut outcomes) {
                 if let Some(success) = context.stop_signal().completion() {
                     *outcome = Box::pin(after_completion(context, success, outcome.clone())).await;
+                } else if let Some(undecrypted) = context.undecrypted() {
+                    *outcome = undecrypted;
                 } else if context.is_waiting() {
                     *outcome = Box::pin(context.with_all_waits(outcome.clone())).await;
                 }
+                stack.encryption.encrypt_outcome(context.id(), outcome);
             }
             outcomes
         })
@@ -137,10 +141,10 @@ async fn after_completion(context: &Context, success: Outcome, returned: Outcome
 }
 
 /// Decodes the payload. A retry cannot fix invalid input, so an error is a business failure.
-pub(crate) fn decode<J: Job>(payload: &Json) -> Result<J, Failure> {
-    let mut text = serde_json::Deserializer::from_str(payload.as_str());
+pub(crate) fn decode<J: Job>(context: &Context) -> Result<J, Failure> {
+    let mut text = serde_json::Deserializer::from_str(context.job().identity.payload.as_str());
     serde_path_to_error::deserialize(&mut text).map_err(|error| {
-        let (path, why) = (error.path(), error.inner());
+        let (path, why) = (error.path(), misfit(error.inner(), context.encryption().has_keys()));
         let message = format!("the payload is not a valid {}: at {path}: {why}", std::any::type_name::<J>());
         Failure { code: Some("undecodable".into()), ..Failure::new(FailureKind::Business, message) }
     })
@@ -154,18 +158,15 @@ pub(crate) fn outcome_of<T: Serialize>(result: Result<T, JobError>) -> Outcome {
     };
     match written {
         Ok(text) if text == "null" => Outcome::Succeeded(None),
-        Ok(text) => match Json::new(text) {
-            Ok(output) => Outcome::Succeeded(Some(output)),
-            Err(fault) => Outcome::Failed(Failure {
-                code: Some("output".into()),
-                ..Failure::new(
-                    FailureKind::System,
-                    format!("the handler succeeded, but its output cannot be stored: {fault}"),
-                )
-            }),
-        },
+        Ok(text) => Json::new(text).map_or_else(|error| unstorable(&error), |output| Outcome::Succeeded(Some(output))),
         Err(error) => error.into_outcome(),
     }
+}
+
+/// The outcome of a handler whose output is refused.
+pub(crate) fn unstorable(error: &Error) -> Outcome {
+    let message = format!("the handler succeeded, but its output cannot be stored: {error}");
+    Outcome::Failed(Failure { code: Some("output".into()), ..Failure::new(FailureKind::System, message) })
 }
 
 /// The outcome of a handler that panicked or was aborted.

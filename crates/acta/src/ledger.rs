@@ -13,6 +13,7 @@ use serde::Serialize;
 use tokio::sync::OnceCell;
 
 use crate::context::QueueHandle;
+use crate::encryption::Encryption;
 use crate::internal::admission::Admission;
 use crate::job::{Job, definition_of, namespace_of};
 use crate::job_set::JobSet;
@@ -146,6 +147,24 @@ impl Ledger {
         Self { stack: self.stack.with(middleware), ..self }
     }
 
+    /// A handle for a server, which neither encrypts nor decrypts what passes through it.
+    #[doc(hidden)]
+    pub fn relaying(&self) -> Self {
+        self.clone().middleware(Encryption::relay())
+    }
+
+    /// Whether this handle has [`Encryption`].
+    #[doc(hidden)]
+    pub fn encrypts(&self) -> bool {
+        self.encryption().has_keys()
+    }
+
+    /// The keys of this handle, which may be none.
+    #[doc(hidden)]
+    pub fn encryption(&self) -> &Encryption {
+        &self.stack.encryption
+    }
+
     pub(crate) fn admission(&self) -> &Admission {
         &self.inner.admission
     }
@@ -273,9 +292,11 @@ impl Ledger {
         }
     }
 
-    /// Loads a job and its current state.
+    /// Loads a job and its current state. A payload or an output that this handle cannot decrypt stays encrypted.
     pub async fn job(&self, id: &JobId) -> Result<Found> {
-        self.inner.store.job(id.clone()).await
+        let mut found = self.inner.store.job(id.clone()).await?;
+        let _ = self.encryption().decrypt_job(&mut found.job);
+        Ok(found)
     }
 
     /// Waits until a job has succeeded, failed for good or been cancelled, and returns it with its output or exception.
@@ -286,7 +307,8 @@ impl Ledger {
         let mut following = self.jobs().follow(id);
         while let Some(job) = following.next().await? {
             if job.state().is_final() {
-                return Ok(acta_core::Item { state: Some(job.state()), ..job.item() });
+                let output = job.output().map(|output| self.encryption().decrypt(output)).transpose()?;
+                return Ok(acta_core::Item { state: Some(job.state()), output, ..job.item() });
             }
         }
         Err(Error::not_found("job", id.as_str()))

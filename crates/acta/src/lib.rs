@@ -12,6 +12,7 @@ mod blocking;
 mod caller;
 mod compat;
 mod context;
+mod encryption;
 mod error;
 mod exchange;
 mod handler;
@@ -60,6 +61,7 @@ pub use acta_store::Caller;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 pub use caller::Wake;
 pub use context::{Children, Context, Wait};
+pub use encryption::Encryption;
 pub use error::JobError;
 pub use job::Job;
 pub use job_set::JobSet;

@@ -1,5 +1,6 @@
 //! Code that runs for every enqueue and around every handler.
 
+use std::any::Any;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -8,7 +9,7 @@ use acta_core::store::{JobSpec, Outcome};
 use acta_core::{Namespace, Result, Traceparent};
 use tracing::Instrument as _;
 
-use crate::Context;
+use crate::{Context, Encryption};
 
 /// The rest of a handler's call: any further middleware, and then the handler. Nothing runs before it is awaited.
 pub type Next<T = Outcome> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -34,9 +35,14 @@ pub trait Middleware: Send + Sync + 'static {
     fn handle_batch(&self, contexts: &[Context], next: NextBatch) -> NextBatch;
 }
 
-/// A list of middleware, outermost first. It always starts with [`Inheritance`].
+/// The middleware of a handle.
 #[derive(Clone)]
-pub(crate) struct Stack(Arc<[Arc<dyn Middleware>]>);
+pub(crate) struct Stack {
+    /// Outermost first. It always starts with [`Inheritance`].
+    list: Arc<[Arc<dyn Middleware>]>,
+    /// Kept apart, because it runs last and covers more than the hooks do.
+    pub(crate) encryption: Encryption,
+}
 
 impl std::fmt::Debug for Stack {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -56,25 +62,29 @@ impl Default for Stack {
 
 impl Stack {
     pub(crate) fn new(first: Arc<Inheritance>) -> Self {
-        Self(Arc::new([first]))
+        Self { list: Arc::new([first]), encryption: Encryption::without_keys() }
     }
 
     pub(crate) fn with(&self, middleware: impl Middleware) -> Self {
-        Self(self.0.iter().cloned().chain([Arc::new(middleware) as _]).collect())
+        if let Some(encryption) = (&middleware as &dyn Any).downcast_ref::<Encryption>() {
+            return Self { encryption: encryption.clone(), ..self.clone() };
+        }
+        Self { list: self.list.iter().cloned().chain([Arc::new(middleware) as _]).collect(), ..self.clone() }
     }
 }
 
 impl Middleware for Stack {
     fn enqueue(&self, queue: &Namespace, job: &mut JobSpec) -> Result<()> {
-        self.0.iter().try_for_each(|middleware| middleware.enqueue(queue, job))
+        self.list.iter().try_for_each(|middleware| middleware.enqueue(queue, job))?;
+        self.encryption.encrypt_payload(&mut job.payload)
     }
 
     fn handle(&self, context: &Context, next: Next) -> Next {
-        self.0.iter().rfold(next, |next, middleware| middleware.handle(context, next))
+        self.list.iter().rfold(next, |next, middleware| middleware.handle(context, next))
     }
 
     fn handle_batch(&self, contexts: &[Context], next: NextBatch) -> NextBatch {
-        self.0.iter().rfold(next, |next, middleware| middleware.handle_batch(contexts, next))
+        self.list.iter().rfold(next, |next, middleware| middleware.handle_batch(contexts, next))
     }
 }
 

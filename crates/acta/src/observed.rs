@@ -1,5 +1,7 @@
 //! A wrapper that adds spans and metrics to any store.
 
+mod durations;
+
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -13,6 +15,8 @@ use acta_core::{
     explain::*, history::Entry, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*, workflow::*, *,
 };
 use tracing::Instrument as _;
+
+use durations::Durations;
 
 /// A store whose calls are counted, timed and traced.
 ///
@@ -28,11 +32,14 @@ use tracing::Instrument as _;
 /// | `acta_jobs_enqueued_total` | counter | `namespace`, `queue` |
 /// | `acta_jobs_claimed_total` | counter | `namespace`, `queue` |
 /// | `acta_jobs_settled_total` | counter | `namespace`, `queue`, `outcome` |
+/// | `acta_job_wait_seconds` | histogram | `namespace`, `queue` |
+/// | `acta_job_run_seconds` | histogram | `namespace`, `queue` |
 ///
 /// Errors include refused requests, such as one for an unknown job. Failures are only those of the ledger itself.
 /// Waiting for changes ([`Store::changed`]) is not counted.
 pub struct Observed {
     store: Arc<dyn Store>,
+    durations: Durations,
 }
 
 impl std::fmt::Debug for Observed {
@@ -45,7 +52,7 @@ impl Observed {
     /// Observes the calls of a store. Install the recorder first, so that it gets the metrics' descriptions.
     pub fn over(store: Arc<dyn Store>) -> Self {
         describe_metrics();
-        Self { store }
+        Self { store, durations: Durations::default() }
     }
 }
 
@@ -64,6 +71,8 @@ fn describe_metrics() {
         metrics::describe_counter!(name, description);
     }
     metrics::describe_histogram!("acta_call_seconds", "Duration of calls to the ledger.");
+    metrics::describe_histogram!("acta_job_wait_seconds", "Time from when a job was due to its first claim.");
+    metrics::describe_histogram!("acta_job_run_seconds", "Time from a claim to its settle.");
 }
 
 /// Runs a call inside a span and records its metrics.
@@ -130,8 +139,9 @@ fn outcome_label(outcome: &Outcome) -> &'static str {
     }
 }
 
-/// A wave's queue, and the label of each settlement.
-fn outcomes(wave: &Wave) -> (Namespace, Vec<&'static str>) {
+/// Ends the runs of a wave. Returns its queue, and the label of each settlement.
+fn outcomes(durations: &Durations, wave: &Wave) -> (Namespace, Vec<&'static str>) {
+    durations.end(wave);
     (wave.namespace.clone(), wave.settlements.iter().map(|settlement| outcome_label(&settlement.outcome)).collect())
 }
 
@@ -146,15 +156,20 @@ fn count_settled(namespace: &Namespace, labels: &[&'static str], answers: &[Resu
     }
 }
 
-fn count_claimed(namespace: &Namespace, answer: &ClaimAnswer) {
+fn count_claimed(durations: &Durations, namespace: &Namespace, answer: &ClaimAnswer) {
     if let ClaimOutcome::Claimed(jobs) = &answer.outcome {
         let counter = metrics::counter!("acta_jobs_claimed_total", &labels(namespace));
         counter.increment(jobs.len() as u64);
+        durations.begin(namespace, jobs);
     }
 }
 
-async fn claimed(queue: Namespace, claim: impl Future<Output = Result<ClaimAnswer>> + Send) -> Result<ClaimAnswer> {
-    call("claim", Some(&queue), claim).await.inspect(|answer| count_claimed(&queue, answer))
+async fn claimed(
+    durations: &Durations,
+    queue: Namespace,
+    claim: impl Future<Output = Result<ClaimAnswer>> + Send,
+) -> Result<ClaimAnswer> {
+    call("claim", Some(&queue), claim).await.inspect(|answer| count_claimed(durations, &queue, answer))
 }
 
 async fn settled(
@@ -165,12 +180,13 @@ async fn settled(
 }
 
 async fn exchanged(
+    durations: &Durations,
     (queue, labels): (Namespace, Vec<&'static str>),
     exchange: impl Future<Output = Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)>> + Send,
 ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
     let (answers, answer) = call(if labels.is_empty() { "claim" } else { "exchange" }, Some(&queue), exchange).await?;
     count_settled(&queue, &labels, &answers);
-    count_claimed(&queue, &answer);
+    count_claimed(durations, &queue, &answer);
     Ok((answers, answer))
 }
 
@@ -206,11 +222,11 @@ macro_rules! observe {
     ($this:ident.add_once($queue:ident, $jobs:ident)) => { delivered(&$queue.clone(), $this.store.add_once($queue, $jobs)).await };
     ($this:ident.add_request($batch:ident, $key:ident)) => { delivered(&$batch.namespace.clone(), $this.store.add_request($batch, $key)).await };
     ($this:ident.deliver($call:ident)) => { delivered(&$call.namespace.clone(), $this.store.deliver($call)).await };
-    ($this:ident.claim($claim:ident)) => { claimed($claim.namespace.clone(), $this.store.claim($claim)).await };
-    ($this:ident.settle($wave:ident)) => { settled(outcomes(&$wave), $this.store.settle($wave)).await };
-    ($this:ident.exchange($wave:ident, $claim:ident)) => { exchanged(outcomes(&$wave), $this.store.exchange($wave, $claim)).await };
+    ($this:ident.claim($claim:ident)) => { claimed(&$this.durations, $claim.namespace.clone(), $this.store.claim($claim)).await };
+    ($this:ident.settle($wave:ident)) => { settled(outcomes(&$this.durations, &$wave), $this.store.settle($wave)).await };
+    ($this:ident.exchange($wave:ident, $claim:ident)) => { exchanged(&$this.durations, outcomes(&$this.durations, &$wave), $this.store.exchange($wave, $claim)).await };
     ($this:ident.exchange_once($wave:ident, $claim:ident, $key:ident)) => {
-        exchanged(outcomes(&$wave), $this.store.exchange_once($wave, $claim, $key)).await
+        exchanged(&$this.durations, outcomes(&$this.durations, &$wave), $this.store.exchange_once($wave, $claim, $key)).await
     };
     ($this:ident.changed($queue:ident, $seen:ident)) => { $this.store.changed($queue, $seen).await };
     ($this:ident.$method:ident($($argument:ident),*)) => {{

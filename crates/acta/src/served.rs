@@ -50,7 +50,7 @@ impl Served {
     /// The claimed jobs that this worker may run. It settles the others.
     pub(crate) async fn admit(&self, mut jobs: Vec<Job>) -> Result<Vec<Job>> {
         let QueueHandle { ledger, namespace, .. } = &self.queue;
-        let release_foreign = |job: &Job| {
+        let release_foreign = |job: &mut Job| {
             let is_foreign = job.identity.name.is_none() && job.identity.attributes().import().is_none();
             if is_foreign && self.unnamed_from().replace(Instant::now() + FOREIGN_PAUSE) <= Some(Instant::now()) {
                 tracing::warn!(
@@ -63,7 +63,7 @@ impl Served {
             is_foreign.then_some(Outcome::Release)
         };
         ledger.withhold(namespace, &mut jobs, release_foreign).await;
-        ledger.fail_misfits(namespace, jobs).await
+        ledger.runnable(namespace, jobs).await
     }
 
     pub(crate) fn handler_of(&self, job: &Job) -> Option<&Handler> {

@@ -48,6 +48,11 @@ impl TestLedger {
         Self { ledger, clock }
     }
 
+    /// Adds middleware to the ledger. With [`Encryption`](crate::Encryption), the methods here return plain values.
+    pub fn middleware(self, middleware: impl crate::Middleware) -> Self {
+        Self { ledger: self.ledger.middleware(middleware), ..self }
+    }
+
     /// The ledger to pass to the application.
     pub fn ledger(&self) -> &Ledger {
         &self.ledger
@@ -199,6 +204,7 @@ impl TestLedger {
                 break;
             }
         }
+        found.iter_mut().try_for_each(|job| self.ledger.encryption().decrypt_job(job))?;
         let is_wanted =
             |job: &acta_core::Job| !job.standing.state.is_final() && job.identity.name.as_ref() == Some(&name);
         let read = |job: &acta_core::Job| {
@@ -239,7 +245,12 @@ async fn run_call(served: &Served, call: Call) -> Result<Vec<(JobId, Outcome)>> 
         };
         let Ticket { id, fence } = Ticket::of(job);
         claims.settle_one(&id, Claimant::fence(fence), outcome.clone()).await?;
-        ran.push((id, outcome));
+        ran.push(match outcome {
+            Outcome::Succeeded(Some(output)) => {
+                (id, Outcome::Succeeded(Some(served.queue.ledger.encryption().decrypt(&output)?)))
+            }
+            outcome => (id, outcome),
+        });
     }
     Ok(ran)
 }

@@ -8,6 +8,7 @@ use anyhow::Result;
 use serde::{Deserialize, Deserializer, de};
 
 use crate::exit::{CliError, Exit};
+use crate::robot::{SecretSource, Secrets};
 
 /// A parsed job definition file.
 #[derive(Clone, Debug, Deserialize)]
@@ -23,6 +24,8 @@ pub(crate) struct Jobdef {
     env: BTreeMap<Variable, Text>,
     #[serde(default)]
     pass_env: Vec<Variable>,
+    #[serde(default)]
+    secrets: BTreeMap<Variable, SecretSource>,
     #[serde(default = "Json::null")]
     pub(crate) input: Json,
     #[serde(default)]
@@ -119,6 +122,11 @@ impl Jobdef {
     pub(crate) fn variables(&self) -> impl Iterator<Item = (String, std::ffi::OsString)> {
         let passed = self.pass_env.iter().filter_map(|name| Some((name.0.clone(), std::env::var_os(&name.0)?)));
         self.env.iter().map(|(name, value)| (name.0.clone(), value.0.clone().into())).chain(passed)
+    }
+
+    /// Reads the secrets. Each attempt does so, and therefore gets a file's latest value.
+    pub(crate) fn secrets(&self) -> Result<Secrets> {
+        Secrets::read(&self.secrets, &self.folder)
     }
 
     /// The command's working directory.

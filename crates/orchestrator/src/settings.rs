@@ -1,12 +1,13 @@
 //! Resolves settings from flags, the environment and the settings file.
 
 mod recipients;
+mod security;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use acta::{Ledger, Observed};
+use acta::{Encryption, Ledger, Observed};
 use acta_core::snapshot::MemoryStore;
 use acta_core::{Clock, Family, Label, Namespace, Seeded, Store, SystemClock, Timestamp};
 use acta_store::Address;
@@ -20,6 +21,7 @@ use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
 use crate::remote::{self, ServerSettings};
 pub(crate) use recipients::{EmailSettings, MailSecurity, WebhookFormat, WebhookSettings};
+pub(crate) use security::SignInSettings;
 
 /// The settings file, in the working directory.
 const FILE: &str = "orchestrator.toml";
@@ -34,6 +36,8 @@ pub(crate) struct Settings {
     pub(crate) outboxes: Vec<OutboxSettings>,
     pub(crate) webhooks: Vec<WebhookSettings>,
     pub(crate) emails: Vec<EmailSettings>,
+    pub(crate) sign_in: Option<SignInSettings>,
+    pub(crate) encryption: Option<Encryption>,
     clock: Arc<dyn Clock>,
     origins: Vec<(&'static str, String, Origin)>,
 }
@@ -75,6 +79,8 @@ struct SettingsFile {
     webhook: Vec<WebhookSettings>,
     #[serde(default)]
     email: Vec<EmailSettings>,
+    sign_in: Option<SignInSettings>,
+    encryption: Option<security::EncryptionSettings>,
 }
 
 /// An outbox that `serve` relays.
@@ -97,7 +103,17 @@ pub(crate) fn with_home(path: &Path) -> PathBuf {
 impl Settings {
     /// Resolves the global options.
     pub(crate) fn of(args: &Args, matches: &ArgMatches, printer: &Printer) -> Result<Self> {
-        let file = read_file(Path::new(FILE))?;
+        let mut file = read_file(Path::new(FILE))?;
+        let encryption = security::encryption(file.encryption.take())?;
+        let mut settings = Self::without_keys(file, args, matches, printer)?;
+        if let Some((encryption, origin)) = encryption {
+            settings.origins.push(("key ids", encryption.key_ids().join(", "), origin));
+            settings.encryption = Some(encryption);
+        }
+        Ok(settings)
+    }
+
+    fn without_keys(file: SettingsFile, args: &Args, matches: &ArgMatches, printer: &Printer) -> Result<Self> {
         let given = |name| match matches.value_source(name) {
             Some(ValueSource::EnvVariable) => Origin::Environment,
             _ => Origin::Flag,
@@ -159,6 +175,7 @@ impl Settings {
             outboxes: file.outbox,
             webhooks: file.webhook,
             emails: file.email,
+            sign_in: file.sign_in,
             ..Self::temporary(root)
         })
     }
@@ -173,13 +190,19 @@ impl Settings {
             outboxes: Vec::new(),
             webhooks: Vec::new(),
             emails: Vec::new(),
+            sign_in: None,
+            encryption: None,
             clock: Arc::new(SystemClock),
             origins: Vec::new(),
         }
     }
 
     fn ledger(&self, store: Arc<dyn Store>) -> Ledger {
-        Ledger::by_clock(store, Arc::clone(&self.clock))
+        self.with_keys(Ledger::by_clock(store, Arc::clone(&self.clock)))
+    }
+
+    fn with_keys(&self, ledger: Ledger) -> Ledger {
+        self.encryption.iter().cloned().fold(ledger, Ledger::middleware)
     }
 
     /// Each setting's name, value and source.
@@ -211,7 +234,7 @@ impl Settings {
     /// Like [`Settings::open_or_make`]. `worker` is this process's worker name, if it is a worker.
     pub(crate) async fn open_as(&self, worker: Option<Label>) -> Result<Ledger> {
         match &self.server {
-            Some(server) => server.connect(Arc::clone(&self.clock), worker),
+            Some(server) => Ok(self.with_keys(server.connect(Arc::clone(&self.clock), worker)?)),
             None => Ok(self.open_with_logs(&self.address).await?),
         }
     }
@@ -272,7 +295,8 @@ impl Settings {
                 format!("--test-clock needs a new SQLite ledger, not {}; pass an empty folder as --root", self.address);
             return Err(CliError::new(Exit::Usage, why).into());
         }
-        Ok(Ledger::by_clock(Arc::new(Observed::over(self.address.open(Arc::clone(&clock)).await?)), clock))
+        let store = Observed::over(self.address.open(Arc::clone(&clock)).await?);
+        Ok(self.with_keys(Ledger::by_clock(Arc::new(store), clock)))
     }
 
     /// The default folder for job definitions.
@@ -348,7 +372,7 @@ fn read_file(path: &Path) -> Result<SettingsFile> {
         };
         let message = format!("{}: line {line}, column {column}: {name}{cause}", path.display());
         CliError::new(Exit::Usage, message)
-            .hint("the settings are root, provider, database_url, server, token_file, ca_file, [[outbox]], [[webhook]] and [[email]]; put a Windows path in single quotes")
+            .hint("the settings are root, provider, database_url, server, token_file, ca_file, [encryption], [sign_in], [[outbox]], [[webhook]] and [[email]]; put a Windows path in single quotes")
             .into()
     })
 }

@@ -63,6 +63,8 @@ pub enum Amendment {
     },
     /// Cancels a job, unless a robot holds it.
     CancelUnclaimed,
+    /// Deletes a finished job now, with its history, steps, signals, log and files. Its deduplication key stays taken.
+    Erase,
 }
 
 impl Amendment {
@@ -71,6 +73,7 @@ impl Amendment {
         match self {
             Self::Restart(_) => super::Action::Restart.applies_to(state),
             Self::SignalOnce { .. } | Self::CancelUnclaimed => !state.is_final(),
+            Self::Erase => state.is_final(),
             Self::Handle | Self::Reopen => state == State::Failed,
             Self::Edit { .. } => !state.is_final() && !state.is_held(),
         }

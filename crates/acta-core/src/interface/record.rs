@@ -46,6 +46,8 @@ pub enum RecordKind {
     Failure,
     /// The files that were imported, by id.
     Import,
+    /// The people who have signed in, by the digest of their cookie.
+    Session,
 }
 
 impl RecordKind {
@@ -65,6 +67,7 @@ impl RecordKind {
             Self::Request => "request",
             Self::Schedule => "schedule",
             Self::ScheduleRemoved => "schedule-removed",
+            Self::Session => "session",
             Self::Stuck => "stuck",
             Self::Token => "token",
             Self::TokensRequired => "tokens-required",

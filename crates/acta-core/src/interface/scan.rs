@@ -28,6 +28,11 @@ impl Scan {
         *self == Self::default()
     }
 
+    /// Whether a text is searched for.
+    pub fn has_text(&self) -> bool {
+        self.text.is_some()
+    }
+
     /// The id of the import whose jobs are wanted.
     pub fn import(&self) -> Option<&str> {
         self.import.as_deref()

@@ -276,6 +276,12 @@ forwardable!(
             Err(Error::unsupported("limit_usage"))
         }
 
+        /// For each of these queues, in order: its running jobs, and up to 10,000 more that could start now, given
+        /// pauses, lanes, limits and the breaker. Due jobs and expired leases count. A missing queue has none.
+        async fn demand(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
+            Err(Error::unsupported("demand"))
+        }
+
         /// The number of failures that are marked as handled in each of these queues, in order.
         async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
             failures::count_handled(self, &queues).await

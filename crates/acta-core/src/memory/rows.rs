@@ -271,6 +271,10 @@ impl Rows for MemoryQueue {
         Ok(self.live().any(|job| holds(&job.standing)))
     }
 
+    fn count_leases(&mut self, now: Timestamp) -> Result<u64> {
+        Ok(self.live().filter(|job| job.standing.lease_expires_at > Some(now)).count() as u64)
+    }
+
     fn names(&mut self) -> Result<Vec<Name>> {
         Ok(self.common.names().cloned().collect())
     }

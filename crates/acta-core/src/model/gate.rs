@@ -249,6 +249,13 @@ impl Gate {
         self.circuits = recent.into_iter().take(MAX_CIRCUITS).collect();
     }
 
+    /// Removes the error messages of jobs that were erased.
+    pub fn forget_errors(&mut self, is_erased: impl Fn(&JobId) -> bool) {
+        for circuit in self.circuits.values_mut().filter(|circuit| circuit.job.as_ref().is_some_and(&is_erased)) {
+            circuit.error = "its job was erased".into();
+        }
+    }
+
     /// Ends the suspensions of one robot, or all of them.
     pub fn close_circuits(&mut self, robot: Option<&Label>) {
         self.cleared.retain(|_, _| robot.is_some());

@@ -6,11 +6,24 @@ use crate::interface::{Action, Amendment, Amendments, Operated, Operation, Resta
 use crate::model::{
     Detail, Event, EventKind, Exception, Facts, FailureKind, Handled, Identity, Job, JobState, KeyRecord,
 };
+use crate::value::envelope::Envelope;
 use crate::value::{JobId, Json, Label, Result, State};
 
 /// A placeholder exception for a job that was marked as failed by a manual edit.
 fn unexplained() -> Exception {
     Exception { kind: FailureKind::System, message: "failed".into(), code: None, details: None }
+}
+
+/// Refuses a payload that would replace an encrypted one with plain text, or change only its readable copies.
+fn check_stays_encrypted(identity: &Identity, job: &JobState, payload: &Json) -> Result<()> {
+    let why = match (Envelope::of(&identity.payload), Envelope::of(payload)) {
+        (Some(_), None) => "its payload is encrypted; change it with a command or a client that has the key",
+        (Some(old), Some(new)) if new.sealed == old.sealed => {
+            "its readable members are copies, which change only together with the encrypted value"
+        }
+        _ => return Ok(()),
+    };
+    Err(refused(&identity.id, job, why))
 }
 
 impl<R: Rows> Rules<'_, R> {
@@ -25,6 +38,7 @@ impl<R: Rows> Rules<'_, R> {
                 Amendment::SignalOnce { name, payload, key } => rules.signal_once(id, (name, payload), key, amendments),
                 Amendment::Edit { payload, fence } => rules.edit(id, payload, *fence, amendments),
                 Amendment::CancelUnclaimed => rules.cancel_unclaimed(id, amendments),
+                Amendment::Erase => rules.erase(id),
                 Amendment::Handle => rules.set_handled(id, true, amendments),
                 Amendment::Reopen => rules.set_handled(id, false, amendments),
             },
@@ -49,6 +63,7 @@ impl<R: Rows> Rules<'_, R> {
         let identity = self.rows.identity(row)?;
         let changed = identity.payload != *payload;
         if changed {
+            check_stays_encrypted(&identity, &job, payload)?;
             self.rows.save_payload(row, payload)?;
             // Saving unparks the job, whose partition or tenant may have changed.
             self.rows.save(row, &job)?;
@@ -172,6 +187,7 @@ impl<R: Rows> Rules<'_, R> {
         let mut identity = job.identity;
         self.check_restart(row, job_state, &identity, *keep_steps)?;
         let payload = payload.as_ref().filter(|payload| **payload != identity.payload);
+        payload.map_or(Ok(()), |payload| check_stays_encrypted(&identity, job_state, payload))?;
         let previous = payload.map(|payload| std::mem::replace(&mut identity.payload, payload.clone()));
         if let Some(key) = &identity.dedup_key {
             self.take_key_again(&identity, key, job_state)?;

@@ -77,6 +77,10 @@ pub trait Links {
     /// waiters in turn. `None` stands for a waiter without a prune time, or for an unfinished job that the finished job
     /// waited for.
     fn needs(&mut self, rows: &[u64]) -> Result<Vec<(u64, Option<EndedWaiter>)>>;
+    /// Whether [`Links::needs`] has anything for the job.
+    fn is_needed(&mut self, row: u64) -> Result<bool> {
+        Ok(!self.needs(&[row])?.is_empty())
+    }
 
     /// The number of the job's steps, not counting the notes of waits, and the value of the step `name`.
     fn step(&mut self, row: u64, name: &str) -> Result<(usize, Option<Json>)>;

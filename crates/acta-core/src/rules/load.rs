@@ -93,6 +93,13 @@ impl Load {
         }
     }
 
+    /// Counts one job with this limit key as no longer running.
+    pub(super) fn free_slot(&mut self, key: Option<String>) {
+        for key in key.into_iter().chain(self.policy.overall_key()) {
+            self.holders.entry(key).or_default().pop();
+        }
+    }
+
     fn free_slots(&self, key: &str) -> usize {
         self.policy
             .quota(key)

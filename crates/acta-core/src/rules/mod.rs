@@ -8,6 +8,7 @@ mod breaker;
 mod claim;
 pub(crate) mod debounce;
 pub(crate) mod deliver;
+pub(crate) mod demand;
 mod dependencies;
 mod diagnose;
 mod due;

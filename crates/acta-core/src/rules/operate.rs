@@ -5,7 +5,8 @@ use crate::interface::{Action, Operated, Operation, Restart};
 use crate::model::{
     Entry, Event, EventKind, Exception, Facts, FailureKind, JobState, MAX_PER_CALL, check_priority, transition, waits,
 };
-use crate::value::{Error, JobId, Result, State};
+use crate::value::envelope::is_encrypted;
+use crate::value::{Error, JobId, Json, Result, State};
 
 impl Action {
     /// Whether the action applies to a job in this state. It may still be rejected for other reasons.
@@ -103,6 +104,11 @@ impl<R: Rows> Rules<'_, R> {
                 return Err(Error::invalid("signal", name.as_str(), "is reserved for the ledger"));
             }
             Action::Signal { name, payload } => {
+                if *payload != Json::null() && !is_encrypted(payload) && is_encrypted(&self.rows.identity(row)?.payload)
+                {
+                    let why = "it is encrypted; send the signal without a payload, or from a process that has the key";
+                    return Err(refused(id, &job_state, why));
+                }
                 let waits_for = if job_state.state == State::Waiting { self.rows.detail(row)?.wait } else { None };
                 if waits_for.is_some_and(|awaited| awaited == *name || waits::takes_any(awaited.as_str())) {
                     self.end_wait(row, &mut job_state, Some((name, payload)))?;

@@ -1,8 +1,10 @@
-//! Deleting data whose retention has passed.
+//! Deleting data whose retention has passed, and jobs that an operator erases.
 
 use std::collections::BTreeMap;
 
+use super::operate::refused;
 use super::{Rows, Rules};
+use crate::interface::Operated;
 use crate::model::{Identity, JobState, KeyRecord, MINUTES_KEPT, RETENTION, Span, WORKER_KEPT, first_minute};
 use crate::rules::links::EndedWaiter;
 use crate::value::{JobId, Result, State, Timestamp};
@@ -111,15 +113,44 @@ impl<R: Rows> Rules<'_, R> {
 
     /// The second half of [`Rules::prune`].
     pub(crate) fn delete(&mut self, ended: &[Finished], limit: usize) -> Result<(usize, usize)> {
+        let keys = self.delete_jobs(ended)? + self.rows.remove_expired_keys(self.now, limit)?;
+        self.rows.remove_minutes(first_minute(self.now, MINUTES_KEPT), limit)?;
+        self.rows.remove_workers(self.now.plus_ms(-WORKER_KEPT.as_millis()), limit)?;
+        Ok((ended.len(), keys))
+    }
+
+    /// The job, unless something keeps it from being erased.
+    pub(crate) fn erasable(&mut self, id: &JobId) -> Result<Finished> {
+        let (row, job) = self.find(id)?;
+        let identity = self.rows.outline(row)?;
+        let obstacle = if !job.state.is_final() {
+            "only a finished job can be erased; cancel it first"
+        } else if job.holds_lane() {
+            "it holds its lane; mark it as handled first"
+        } else if self.rows.links().map_or(Ok(false), |links| links.is_needed(row))? {
+            "its workflow needs it; let its unfinished jobs end, and erase those that have failed too"
+        } else if self.guides_next_successor(&job, &identity)? {
+            "an earlier job with its key is unfinished; wait for that, or cancel it"
+        } else {
+            return Ok((row, job, identity));
+        };
+        Err(refused(id, &job, obstacle))
+    }
+
+    pub(super) fn erase(&mut self, id: &JobId) -> Result<Operated> {
+        let job = self.erasable(id)?;
+        let done = Operated { state: job.1.state, changed: true, cancel_requested: false };
+        self.delete_jobs(&[job]).map(|_| done)
+    }
+
+    /// Returns the number of freed keys.
+    fn delete_jobs(&mut self, ended: &[Finished]) -> Result<usize> {
         let freed = self.leave_tombstones(ended)?;
         self.rows.delete_many(&ended.iter().map(|(row, ..)| *row).collect::<Vec<_>>())?;
         for (_, job_state, _) in ended {
             self.count(Some(job_state.tally()), None);
         }
-        let keys = freed + self.rows.remove_expired_keys(self.now, limit)?;
-        self.rows.remove_minutes(first_minute(self.now, MINUTES_KEPT), limit)?;
-        self.rows.remove_workers(self.now.plus_ms(-WORKER_KEPT.as_millis()), limit)?;
-        Ok((ended.len(), keys))
+        Ok(freed)
     }
 
     /// Turns the keys of these jobs into tombstones. Frees the keys whose retention has passed, and returns how many.

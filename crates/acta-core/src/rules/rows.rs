@@ -129,6 +129,10 @@ pub trait Rows {
     fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
         Ok(false)
     }
+    /// How many jobs have a lease that lasts beyond `now`.
+    fn count_leases(&mut self, now: Timestamp) -> Result<u64> {
+        Err(crate::value::Error::unsupported("demand"))
+    }
     /// All job names that the ledger knows. Only the breaker needs this. To include jobs without a name, the breaker
     /// passes the empty name in `names` arguments.
     fn names(&mut self) -> Result<Vec<Name>> {
@@ -227,6 +231,10 @@ pub trait Rows {
     /// The limit key of the job in `row`. `None` if no limit, or only the overall limit, applies to the job.
     fn limit_key(&mut self, row: u64, config: &QueueConfig) -> Result<Option<String>> {
         Ok(config.limit_key(&self.identity(row)?))
+    }
+    /// [`Rows::limit_key`] for several jobs.
+    fn limit_keys(&mut self, rows: &[u64], config: &QueueConfig) -> Result<Vec<Option<String>>> {
+        rows.iter().map(|row| self.limit_key(*row, config)).collect()
     }
     /// The throttles that last beyond `now_us`, by limit key.
     fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {

@@ -1,9 +1,10 @@
 //! Queue settings, deletion, the format, logs and records for stores that load whole queues.
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::interface::{Record, RecordKind};
+use crate::interface::{Amendment, Amendments, Operated, Record, RecordKind};
 use crate::memory::MemoryQueue;
 use crate::model::{QueueConfig, join_config, log, split_config};
+use crate::rules::Rules;
 use crate::value::{JobId, Json, Namespace, Result};
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
@@ -43,12 +44,31 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         self.save(loaded, &before, is_new).map(|()| true)
     }
 
-    pub(super) fn limit_usage(&mut self, namespace: &Namespace) -> Result<Vec<crate::model::LimitUsage>> {
-        let Some(mut loaded) = self.find(namespace)? else { return Ok(Vec::new()) };
+    /// Reads a queue with those that share its limits. A missing queue gives the default.
+    pub(super) fn under_limits<T: Default>(
+        &mut self,
+        namespace: &Namespace,
+        read: impl FnOnce(&mut Rules<'_, MemoryQueue>) -> Result<T>,
+    ) -> Result<T> {
+        let Some(mut loaded) = self.find(namespace)? else { return Ok(T::default()) };
         self.introduce(&mut loaded, false)?;
-        let usage = crate::rules::Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()).limit_usage();
+        let answer = read(&mut Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()));
         self.keeper.put_back(loaded.into_contents());
-        usage
+        answer
+    }
+
+    pub(super) fn amend(&mut self, amendments: &Amendments) -> Result<Vec<Result<Operated>>> {
+        let mut loaded = self.load(&amendments.namespace)?;
+        loaded.common().openness.check(self.keeper.place())?;
+        self.introduce(&mut loaded, true)?;
+        // Delete logs first, so that a crash leaves no log without a job.
+        for (id, _) in amendments.jobs.iter().filter(|(_, amendment)| *amendment == Amendment::Erase) {
+            if Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()).erasable(id).is_ok() {
+                self.keeper.remove_log(id)?;
+                self.doubt_files(id)?;
+            }
+        }
+        self.run(loaded, false, |rules| rules.amend(amendments))
     }
 
     pub(super) fn delete_queue(&mut self, namespace: &Namespace, force: bool) -> Result<()> {

@@ -59,6 +59,7 @@ async fn read<S: Shared, T: Send + 'static>(
     shared.run(Access::Look, query).await
 }
 
+#[expect(clippy::redundant_closure_for_method_calls, reason = "a bare method is not general enough in its lifetimes")]
 #[async_trait]
 impl<S: Shared> Store for S {
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
@@ -185,7 +186,12 @@ impl<S: Shared> Store for S {
     }
 
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
-        read(self, move |store| store.limit_usage(&namespace)).await
+        read(self, move |store| store.under_limits(&namespace, |rules| rules.limit_usage())).await
+    }
+
+    async fn demand(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
+        read(self, move |store| queues.iter().map(|queue| store.under_limits(queue, |rules| rules.demand())).collect())
+            .await
     }
 
     async fn hold_limit(&self, namespace: Namespace, key: String, until: Option<Timestamp>) -> Result<()> {
@@ -254,10 +260,7 @@ impl<S: Shared> Store for S {
     }
 
     async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
-        change(self, move |store| {
-            store.on_linked(&amendments.namespace, (false, true), |rules| rules.amend(&amendments))
-        })
-        .await
+        change(self, move |store| store.amend(&amendments)).await
     }
 
     async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {

@@ -46,10 +46,11 @@ impl Json {
         &self.0
     }
 
+    /// The errors do not quote the value, which may have been meant to be encrypted.
     fn check_bounds(text: &str) -> Result<(), Error> {
         if text.len() > Self::MAX_BYTES {
             let why = format!("has {} bytes, more than the {} allowed", text.len(), Self::MAX_BYTES);
-            return Err(Error::invalid("JSON", text, why));
+            return Err(Error::invalid("JSON", "…", why));
         }
         let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
         for byte in text.bytes() {
@@ -61,7 +62,7 @@ impl Json {
                     depth += 1;
                     if depth > Self::MAX_DEPTH {
                         let why = format!("is nested deeper than {}", Self::MAX_DEPTH);
-                        return Err(Error::invalid("JSON", text, why));
+                        return Err(Error::invalid("JSON", "…", why));
                     }
                 }
                 b']' | b'}' if !in_string => depth = depth.saturating_sub(1),

@@ -3,6 +3,7 @@
 pub(crate) mod attachment;
 pub mod clock;
 pub(crate) mod digest;
+pub mod envelope;
 pub(crate) mod error;
 pub(crate) mod format;
 pub mod id;

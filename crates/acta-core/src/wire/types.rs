@@ -97,7 +97,10 @@ wire_enums! {
     Action {
         Cancel { force }, Skip, Pause, Resume, Reprioritise(priority), Postpone(until), Restart, Signal { name, payload },
     }
-    Amendment { Restart(options), SignalOnce { name, payload, key }, Handle, Reopen, Edit { payload, fence }, CancelUnclaimed }
+    Amendment {
+        Restart(options), SignalOnce { name, payload, key }, Handle, Reopen, Edit { payload, fence }, CancelUnclaimed,
+        Erase,
+    }
     CauseCode {
         Next, BehindOthers, BehindHead, QueuePaused, LanePaused, Paused, Deferred, WaitingForSignal, Expired, Held,
         LeaseLapsed, Ended, Limited, NoWorker, NoName, UnknownName, LaneHeld, TakingTurns, WaitingForDependencies,

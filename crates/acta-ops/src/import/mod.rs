@@ -94,6 +94,8 @@ pub struct Options {
     pub as_written: Vec<String>,
     /// The queue's schema.
     pub schema: Option<Schema>,
+    /// The rows will be encrypted, and the schema checked only then.
+    pub encrypts: bool,
     pub defaults: NewItem,
     /// How messages name these options.
     pub syntax: Syntax,
@@ -255,7 +257,8 @@ impl Collector<'_> {
         let job = item.into_job(self.now).map_err(|error| error.to_string())?;
         job.check(self.family, None).map_err(|error| error.to_string())?;
         // A correction is checked once the values that were only respelt are restored.
-        if let Some(schema) = self.options.schema.as_ref().filter(|_| !self.options.replaces_failed)
+        if let Some(schema) =
+            self.options.schema.as_ref().filter(|_| !self.options.replaces_failed && !self.options.encrypts)
             && let Some(why) = schema.misfit(&job.payload)
         {
             return Err(format!("the payload {why}"));

@@ -25,7 +25,7 @@ const MAX_IDS: usize = 1_000;
 const KEY: &str = "For `signal`: a job gets one signal for each key, however often it is sent.";
 
 pub(super) fn routes() -> Vec<Route> {
-    const ACTION: &str = "{action:cancel|pause|resume|restart|postpone|reprioritise|signal|handle|reopen|skip}";
+    const ACTION: &str = "{action:cancel|pause|resume|restart|postpone|reprioritise|signal|handle|reopen|skip|erase}";
     vec![
         route(&format!("POST /jobs/{{id}}/{ACTION} actOnJob"), Access::Queue(Right::Signal), one, "Act on a job")
             .header("Idempotency-Key", KEY)
@@ -118,6 +118,7 @@ impl ActionRequest {
         Ok(JobAction::Operate(match name {
             "handle" => return Ok(Amendment::Handle.into()),
             "reopen" => return Ok(Amendment::Reopen.into()),
+            "erase" => return Ok(Amendment::Erase.into()),
             "cancel" => Action::Cancel { force: self.force },
             "pause" => Action::Pause,
             "resume" => Action::Resume,

@@ -279,6 +279,7 @@ async fn read(
         skips_totals: given.skip_totals == Some(true),
         replaces_failed: intent.replace_failed,
         schema: queue.schema().await?,
+        encrypts: false,
         defaults,
         syntax: Syntax::QueryParameters,
     };

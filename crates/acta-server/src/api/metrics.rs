@@ -46,6 +46,8 @@ pub(super) async fn render(State(app): AppState) -> Result<Response, Problem> {
     gauge("ledger_writable", "1 if the ledger takes writes.", vec![(String::new(), is_writable.into())]);
     gauge("jobs", "Jobs by state.", by_state.collect());
     gauge("oldest_eligible_age_seconds", "For how long the oldest ready job has been claimable.", by_queue(age));
+    let demand = app.demand().await?.iter().map(|(queue, demand)| (labels(queue), *demand)).collect();
+    gauge("demand", "Jobs that are running, or could start now.", demand);
     gauge("queue_paused", "1 if the queue is paused.", by_queue(|queue| queue.paused.into()));
     gauge("workers", "Live workers.", by_queue(|queue| queue.workers().filter(|worker| !worker.lost).count() as u64));
     gauge(

@@ -30,6 +30,8 @@ pub(super) fn routes() -> Vec<Route> {
         route("GET /queues listQueues", Access::READ, all, "List queues with their counts, rates and workers")
             .lists::<QueueSummary>(),
         route("GET Q getQueue", Access::ReadOwn, show, "Get a queue").returns::<QueueSummary>(),
+        route("GET Q/demand getDemand", Access::Counts, demand, "Count the jobs that could be running now")
+            .returns::<Demand>(),
         setting(route("PUT Q putQueue", OPERATOR, configure::<true>, "Create a queue or replace its settings")),
         setting(route(
             "PATCH Q patchQueue",
@@ -81,6 +83,16 @@ async fn all(State(app): AppState, caller: Caller) -> Reply<List<QueueSummary>> 
 
 async fn show(State(app): AppState, Queue(queue): Queue) -> Reply<QueueSummary> {
     Ok(Json(app.ledger.queue_at(&queue).summary(SummaryOptions::default()).await?))
+}
+
+#[derive(Serialize, ToSchema)]
+struct Demand {
+    /// The running jobs, and up to 10,000 more that no pause, lane, limit or breaker holds back.
+    demand: u64,
+}
+
+async fn demand(State(app): AppState, Queue(queue): Queue) -> Reply<Demand> {
+    Ok(Json(Demand { demand: app.ledger.queue_at(&queue).demand().await? }))
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -77,7 +77,7 @@ impl Route {
             .join("/");
         let role = match access {
             Access::Public => "none",
-            Access::READ | Access::AnyToken | Access::ReadOwn | Access::Follow => "any",
+            Access::READ | Access::AnyToken | Access::ReadOwn | Access::Follow | Access::Counts => "any",
             Access::Queue(right) | Access::Global(right) => right.role().name(),
         };
         let security = if access == Access::Public { json!([]) } else { json!([{ "token": [] }]) };

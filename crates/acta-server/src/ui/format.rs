@@ -1,6 +1,7 @@
 //! Formats jobs, queues and URLs. Methods are used because templates hold values at varying reference depths.
 
 pub(super) use acta::internal::text::{CountExt, MillisExt, TextExt, TimeExt};
+use acta_core::internal::envelope::Envelope;
 use acta_core::internal::waits::takes_any;
 use acta_core::{Family, Job, JobId, Json, Label, Namespace, State, Timestamp};
 use askama::filters::{Html, Safe, escape};
@@ -8,9 +9,22 @@ use askama::filters::{Html, Safe, escape};
 pub(super) trait JsonExt {
     /// Escapes the JSON for HTML, including carriage returns, which an HTML parser would otherwise drop.
     fn verbatim(&self) -> Safe<String>;
+    /// The id of the key, if the value is encrypted.
+    fn key_id(&self) -> Option<String>;
+    /// The value without its ciphertext, unless nothing of it is readable.
+    fn readable(&self) -> Option<Json>;
 }
 
 impl JsonExt for Json {
+    fn key_id(&self) -> Option<String> {
+        Some(Envelope::of(self)?.parts().map_or("unknown", |(_, key, _)| key).into())
+    }
+
+    fn readable(&self) -> Option<Json> {
+        let Some(Envelope { readable, .. }) = Envelope::of(self) else { return Some(self.clone()) };
+        serde_json::to_string(&readable).ok().filter(|_| !readable.is_empty()).map(Json::trusted)
+    }
+
     fn verbatim(&self) -> Safe<String> {
         let Ok(Safe(escaped)) = escape(self.as_str(), Html);
         Safe(escaped.to_string().replace('\r', "&#13;"))

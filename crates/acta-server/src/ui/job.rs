@@ -53,6 +53,7 @@ impl JobPage {
     /// No copy is offered of a job that can still run, whose work could then be done twice, or of a job with input files.
     fn offers_copy(&self) -> bool {
         self.page.may_add()
+            && !self.is_encrypted()
             && self.job.identity.attributes().attachments.is_empty()
             && (self.successor.is_some()
                 || self.job.handled().is_some()
@@ -60,7 +61,13 @@ impl JobPage {
     }
 
     fn offers_edit(&self) -> bool {
-        self.allows(Amendment::Edit { payload: Json::null(), fence: None }) && self.steps.is_empty()
+        self.allows(Amendment::Edit { payload: Json::null(), fence: None })
+            && self.steps.is_empty()
+            && !self.is_encrypted()
+    }
+
+    fn is_encrypted(&self) -> bool {
+        self.job.identity.payload.key_id().is_some()
     }
 
     fn offers_restart(&self) -> bool {

@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::response::Redirect;
 use serde_json::{Value, json};
 
-use super::format::{CountExt, JobExt, TextExt, TimeExt, encode};
+use super::format::{CountExt, JobExt, JsonExt, TextExt, TimeExt, encode};
 use super::page::{Page, Rendered, render};
 use super::summary::visible;
 use crate::api::jobs::{ItemPage, Paging};

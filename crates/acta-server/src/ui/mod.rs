@@ -26,7 +26,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::OriginalUri;
 use axum::http::StatusCode;
-use axum::middleware::{from_fn, from_fn_with_state};
+use axum::middleware::from_fn_with_state;
 use axum::response::Redirect;
 use axum::routing::{get, post};
 
@@ -34,6 +34,7 @@ use crate::api::route::guard;
 use crate::app::App;
 use crate::auth::Access;
 use crate::problem::Problem;
+use crate::sign_in;
 
 pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
     Router::new()
@@ -55,7 +56,9 @@ pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
         .route("/ui/{*unknown}", get(async || Problem::new(StatusCode::NOT_FOUND, "there is no such page")))
         .merge(lab::router())
         .route_layer(from_fn_with_state((Arc::clone(app), Access::READ), guard))
-        .route_layer(from_fn(page::show_problems))
+        .route("/sign-in", get(sign_in::begin))
+        .route(sign_in::RETURN_PATH, get(sign_in::finish))
+        .route_layer(from_fn_with_state(Arc::clone(app), page::show_problems))
         .merge(assets::router(assets::SHARED))
         .route("/", get(home))
         .route("/ui/", get(async || Redirect::to("../ui")))

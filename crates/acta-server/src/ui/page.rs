@@ -5,14 +5,15 @@ use std::sync::Arc;
 use acta::internal::grants::{Right, Scope};
 use acta_core::Namespace;
 use askama::Template;
-use axum::extract::{FromRequestParts, Request};
+use axum::extract::{FromRequestParts, Request, State};
 use axum::http::request::Parts;
+use axum::http::uri::PathAndQuery;
 use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
 use serde_json::Value;
 
-use crate::app::{App, MAX_BODY_BYTES};
+use crate::app::{App, AppState, MAX_BODY_BYTES};
 use crate::auth::Caller;
 use crate::extract::header;
 use crate::problem::Problem;
@@ -104,24 +105,35 @@ struct ErrorPage<'a> {
 
 #[derive(Template)]
 #[template(path = "sign_in.html")]
-struct SignInPage {
+struct SignInPage<'a> {
     page: Page,
+    /// The server's address for people, if it has an identity provider.
+    url: Option<&'a str>,
+    /// The page to show afterwards, unless this one reports a failed sign-in.
+    wanted: Option<&'a str>,
+    detail: &'a str,
 }
 
 /// Turns a problem into a page for clients that ask for HTML. The sign-in form keeps the requested URL.
-pub(super) async fn show_problems(request: Request, next: Next) -> Result<Response, Problem> {
+pub(super) async fn show_problems(State(app): AppState, request: Request, next: Next) -> Result<Response, Problem> {
     let wants_html = header(request.headers(), "accept").is_some_and(|types| types.contains("text/html"));
-    let page = Page::new(request.uri(), None);
+    let (page, uri) = (Page::new(request.uri(), None), request.uri().clone());
     let response = next.run(request).await;
     if !wants_html || header(response.headers(), "content-type") != Some("application/problem+json") {
         return Ok(response);
     }
-    let status = response.status();
-    if status == StatusCode::UNAUTHORIZED {
-        return Ok((status, [("www-authenticate", "Bearer")], render(&SignInPage { page })?).into_response());
-    }
-    let body = axum::body::to_bytes(response.into_body(), MAX_BODY_BYTES).await.map_err(Problem::internal)?;
+    let (mut head, body) = response.into_parts();
+    let body = axum::body::to_bytes(body, MAX_BODY_BYTES).await.map_err(Problem::internal)?;
     let problem: Value = serde_json::from_slice(&body).map_err(Problem::internal)?;
-    let detail = problem["detail"].as_str().unwrap_or_default();
-    Ok((status, render(&ErrorPage { page, status, detail })?).into_response())
+    let (status, detail) = (head.status, problem["detail"].as_str().unwrap_or_default());
+    let wanted = uri.path_and_query().map(PathAndQuery::as_str).filter(|path| path.starts_with("/ui"));
+    let html = if status == StatusCode::UNAUTHORIZED || wanted.is_none() {
+        let url = app.config.sign_in.as_ref().map(|sign_in| sign_in.url.as_str());
+        render(&SignInPage { page, url, wanted, detail })
+    } else {
+        render(&ErrorPage { page, status, detail })
+    };
+    head.headers.remove("content-type");
+    head.headers.remove("content-length");
+    Ok((head, html?).into_response())
 }

@@ -1,5 +1,6 @@
-//! Signing in and out. The cookie holds the token, so revoking a token ends its sessions.
+//! Signing in with a token, and signing out. The cookie holds the token, so revoking it signs its users out.
 
+use acta::internal::sessions;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -7,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 
 use crate::anonymous::check_origin;
 use crate::app::AppState;
-use crate::auth::{Access, COOKIE, Caller};
+use crate::auth::{Access, COOKIE, Caller, hidden, session_cookie};
 use crate::extract::header;
 use crate::problem::Problem;
 
@@ -18,8 +19,12 @@ pub(super) async fn sign_in(State(app): AppState, request: Parts) -> Result<Resp
     set_cookie(&request, token.and(secret))
 }
 
-pub(super) async fn sign_out(request: Parts) -> Result<Response, Problem> {
-    set_cookie(&request, None)
+pub(super) async fn sign_out(State(app): AppState, request: Parts) -> Result<Response, Problem> {
+    let response = set_cookie(&request, None)?;
+    if let Some(secret) = session_cookie(&request) {
+        sessions::sign_out(&app.ledger, secret).await.map_err(hidden)?;
+    }
+    Ok(response)
 }
 
 /// Without `Path`, a browser scopes the cookie to the directory of `/session`, which is the router's prefix.

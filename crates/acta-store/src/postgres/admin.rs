@@ -36,10 +36,9 @@ impl PostgresStore {
     }
 
     pub(super) async fn amend_jobs(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
-        let writes_keys = amendments
-            .jobs
-            .iter()
-            .any(|(_, amendment)| matches!(amendment, Amendment::Restart(_) | Amendment::Edit { .. }));
+        let writes_keys = amendments.jobs.iter().any(|(_, amendment)| {
+            matches!(amendment, Amendment::Restart(_) | Amendment::Edit { .. } | Amendment::Erase)
+        });
         let ids = amendments.jobs.iter().map(|(id, _)| id.clone()).collect();
         let jobs = Locked { namespace: amendments.namespace.clone(), ids, writes_keys };
         self.on_locked(jobs, move |rules| rules.amend(&amendments)).await

@@ -1,7 +1,8 @@
-//! The limit state that explanations and holds need. Claims use the SQL functions.
+//! The limit state that explanations, holds and the demand need. Claims use the SQL functions.
 
 use std::collections::BTreeMap;
 
+use acta_core::internal::MAX_DEMAND;
 use acta_core::limit::Throttle;
 use acta_core::{Clock, JobId, JobState, Name, Namespace, QueueConfig, Result, Timestamp};
 use tokio_postgres::Row;
@@ -9,16 +10,33 @@ use tokio_postgres::Row;
 use super::codec::{self, get};
 use super::rows::{PgRows, most};
 use super::session::{Session, params, statement};
-use super::transaction::{existing, with_rules};
+use super::transaction::{existing, now, with_rules};
 
 pub(super) fn slots(rows: &PgRows<'_>) -> Result<Vec<(JobId, Option<String>)>> {
     let slots = rows.session.all(statement!("slots"), params![rows.ns => INT4])?;
     slots.iter().map(|slot| Ok((JobId::trusted(get::<&str>(slot, 0)?), get(slot, 1)?))).collect()
 }
 
-pub(super) fn key(rows: &PgRows<'_>, row: u64, config: &QueueConfig) -> Result<Option<String>> {
+pub(super) fn keys(rows: &PgRows<'_>, jobs: &[u64], config: &QueueConfig) -> Result<Vec<Option<String>>> {
+    let jobs: Vec<_> = jobs.iter().map(|row| row.cast_signed()).collect();
     let limits = serde_json::json!(config.limits).to_string();
-    get(&rows.session.one(statement!("limit_key"), params![row.cast_signed() => INT8, limits => TEXT])?, 0)
+    rows.session
+        .all(statement!("limit_keys"), params![jobs => INT8_ARRAY, limits => TEXT])?
+        .iter()
+        .map(|row| get(row, 0))
+        .collect()
+}
+
+/// One statement counts for all the queues that nothing restricts, and the rules count for each of the others.
+#[expect(clippy::redundant_closure_for_method_calls, reason = "a bare method is not general enough in its lifetimes")]
+pub(super) fn demand(session: &Session, clock: Option<&dyn Clock>, queues: &[Namespace]) -> Result<Vec<u64>> {
+    let (paths, now) = (queues.iter().map(ToString::to_string).collect::<Vec<_>>(), now(session, clock)?);
+    let params = params![paths => TEXT_ARRAY, now.as_millis() => INT8, most(MAX_DEMAND) => INT8];
+    let of_queue = |(free, queue): (&Row, _)| match get::<Option<i64>>(free, 0)? {
+        Some(demand) => Ok(demand.cast_unsigned()),
+        None => Ok(with_rules(session, clock, queue, |rules| rules.demand())?.unwrap_or(0)),
+    };
+    session.all(statement!("free_demand"), params)?.iter().zip(queues).map(of_queue).collect()
 }
 
 pub(super) fn parked(

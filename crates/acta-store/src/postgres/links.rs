@@ -200,6 +200,11 @@ impl Links for PgRows<'_> {
         in_sql()
     }
 
+    fn is_needed(&mut self, row: u64) -> Result<bool> {
+        self.of_job(statement!("lock_out_links"), row)?;
+        self.of_job(statement!("is_needed"), row)?.first().map_or(Ok(false), |row| get(row, 0))
+    }
+
     fn step(&mut self, _row: u64, _name: &str) -> Result<(usize, Option<Json>)> {
         in_sql()
     }

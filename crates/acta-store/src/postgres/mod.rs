@@ -387,6 +387,11 @@ impl Store for PostgresStore {
         Ok(self.query(&namespace, |rules| rules.limit_usage()).await?.unwrap_or_default())
     }
 
+    async fn demand(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
+        let clock = self.clock.clone();
+        self.read_rows(move |session| limits::demand(session, clock.as_deref(), &queues)).await
+    }
+
     async fn hold_limit(&self, namespace: Namespace, key: String, until: Option<Timestamp>) -> Result<()> {
         let clock = self.clock.clone();
         self.write(move |session| limits::hold(session, clock.as_deref(), &namespace, &key, until)).await
@@ -513,9 +518,9 @@ impl Store for PostgresStore {
     }
 
     async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
-        let namespace = amendments.namespace.clone();
-        let answers = self.amend_jobs(amendments).await?;
-        self.notifier.notify(&namespace);
+        let answers = self.amend_jobs(amendments.clone()).await?;
+        self.notifier.notify(&amendments.namespace);
+        self.log_files.erase(&amendments, &answers).await;
         Ok(answers)
     }
 

@@ -160,7 +160,11 @@ impl Rows for PgRows<'_> {
     }
 
     fn limit_key(&mut self, row: u64, config: &QueueConfig) -> Result<Option<String>> {
-        limits::key(self, row, config)
+        limits::keys(self, &[row], config)?.pop().ok_or_else(|| self.missing(row))
+    }
+
+    fn limit_keys(&mut self, rows: &[u64], config: &QueueConfig) -> Result<Vec<Option<String>>> {
+        limits::keys(self, rows, config)
     }
 
     fn parked_keys(
@@ -366,6 +370,19 @@ impl Rows for PgRows<'_> {
     fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
         let params = params![self.ns => INT4, robot.as_str() => TEXT, now.as_millis() => INT8];
         get(&self.session.one(statement!("is_busy"), params)?, 0)
+    }
+
+    fn count_leases(&mut self, now: Timestamp) -> Result<u64> {
+        let params = params![self.ns => INT4, now.as_millis() => INT8];
+        codec::number(&self.session.one(statement!("count_leases"), params)?, 0)
+    }
+
+    fn names(&mut self) -> Result<Vec<Name>> {
+        self.session
+            .all(statement!("job_names"), &[])?
+            .iter()
+            .map(|row| get::<&str>(row, 0).map(Name::trusted))
+            .collect()
     }
 
     fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {

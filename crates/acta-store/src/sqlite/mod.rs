@@ -233,6 +233,7 @@ fn existing<T>(
     session.rules(namespace, operation)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))
 }
 
+#[expect(clippy::redundant_closure_for_method_calls, reason = "a bare method is not general enough in its lifetimes")]
 #[async_trait]
 impl Store for SqliteStore {
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
@@ -401,14 +402,21 @@ impl Store for SqliteStore {
         self.write(move |session| admin::swap_config(session, &namespace, &expected, config)).await
     }
 
-    #[expect(
-        clippy::redundant_closure_for_method_calls,
-        reason = "a bare method is not general enough in its lifetimes"
-    )]
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
         self.reader
             .run(move |session| Ok(session.rules(&namespace, |rules| rules.limit_usage())?.unwrap_or_default()))
             .await
+    }
+
+    async fn demand(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
+        let mut demand = Vec::with_capacity(queues.len());
+        // One call for each queue, so that other reads get a turn.
+        for queue in queues {
+            demand.push(
+                self.reader.run(move |session| session.rules(&queue, |rules| rules.demand())).await?.unwrap_or(0),
+            );
+        }
+        Ok(demand)
     }
 
     async fn hold_limit(&self, namespace: Namespace, key: String, until: Option<Timestamp>) -> Result<()> {
@@ -539,7 +547,10 @@ impl Store for SqliteStore {
     }
 
     async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
-        self.change(amendments.namespace.clone(), move |rules| rules.amend(&amendments)).await
+        let sent = amendments.clone();
+        let answers = self.change(sent.namespace.clone(), move |rules| rules.amend(&sent)).await?;
+        self.log_files.erase(&amendments, &answers).await;
+        Ok(answers)
     }
 
     async fn failures(&self, queues: Vec<Namespace>, after: Option<u64>) -> Result<FailurePage> {

@@ -11,6 +11,7 @@ pub mod controls;
 pub mod delivering;
 pub mod depending;
 pub mod edges;
+pub mod erasing;
 pub mod extending;
 pub mod input;
 pub mod keys;
@@ -22,6 +23,7 @@ pub mod passing_on;
 pub mod quotas;
 pub mod reasons;
 pub mod retaining;
+pub mod scaling;
 pub mod settling;
 pub mod spawning;
 pub mod suspending;
@@ -96,6 +98,15 @@ macro_rules! conformance {
                 a_handled_failure_is_not_open_and_cannot_be_restarted,
                 a_search_finds_any_part_in_any_case,
                 a_trend_has_retries_times_and_the_exact_backlog,
+            ],
+            erasing: [
+                an_erased_job_leaves_only_its_key,
+                a_job_that_others_wait_for_is_not_erased,
+            ],
+            scaling: [
+                due_jobs_and_expired_leases_are_demand_unless_they_are_paused,
+                demand_is_what_a_claim_would_take_under_limits,
+                a_suspended_name_is_no_demand,
             ],
             controls: [
                 a_timeout_bounds_the_lease_and_fails_the_attempt,
@@ -365,6 +376,8 @@ mod tests {
             include_str!("combining.rs"),
             include_str!("amending.rs"),
             include_str!("controls.rs"),
+            include_str!("erasing.rs"),
+            include_str!("scaling.rs"),
             include_str!("depending.rs"),
             include_str!("spawning.rs"),
             include_str!("extending.rs"),

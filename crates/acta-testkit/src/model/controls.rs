@@ -34,13 +34,14 @@ pub(super) async fn add(fixture: &Fixture, path: usize, shapes: &[(JobShape, u8)
 
 pub(super) async fn amend(store: &dyn Store, path: usize, pick: Pick, number: u8) -> String {
     let payload = json(&format!(r#"{{"tenant": {}}}"#, number >> 6));
-    let amendment = match number % 9 {
+    let amendment = match number % 10 {
         0 => Amendment::Restart(Restart::with_payload(payload)),
         1 | 2 => Amendment::Restart(Restart::default().keeping_steps(true)),
         3 => Amendment::Handle,
         4 => Amendment::Reopen,
         5 | 6 => Amendment::Edit { payload, fence: None },
         7 => Amendment::CancelUnclaimed,
+        8 => Amendment::Erase,
         _ => Amendment::SignalOnce { name: name(0), payload, key: label("signal") },
     };
     let jobs = vec![(picked(&jobs_of(store).await, pick), amendment)];

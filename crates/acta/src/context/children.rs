@@ -24,7 +24,7 @@ impl Children {
     /// The children's outputs and exceptions, in spawn order.
     pub fn results(&self) -> JobResults {
         let query = LinkQuery::new(self.context.id().clone(), Relation::Children).first(Some(self.counts.total()));
-        self.context.queue().ledger.jobs().related(query)
+        self.context.queue().ledger.jobs().related(query).read_by(&self.context)
     }
 }
 
@@ -32,7 +32,7 @@ impl Children {
 impl Context {
     /// The jobs that this one ran after, with their outputs.
     pub fn dependencies(&self) -> JobResults {
-        self.queue().ledger.jobs().dependencies(self.id())
+        self.queue().ledger.jobs().dependencies(self.id()).read_by(self)
     }
 
     /// Returns a builder for setting the options of a child, for a [`JobSet`].

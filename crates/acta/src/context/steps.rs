@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use super::Context;
 use super::waits::Pending;
 use crate::JobError;
+use crate::encryption::misfit;
 
 /// The prefix of a note whose value names something that was saved inside a step.
 const INNER_PREFIX: &str = "acta.wait:inner:";
@@ -108,7 +109,7 @@ impl Context {
         }
         let _busy = self.operation();
         let result = if let Some(saved) = self.kept(name).await? {
-            decode(&format!("the step {name:?}"), &saved)?
+            decode_as(&format!("the step {name:?}"), &saved, self.encryption().has_keys())?
         } else {
             self.begin(name).await?;
             let mut steps = WITHIN.try_with(Clone::clone).unwrap_or_default();
@@ -215,9 +216,11 @@ impl Context {
     /// All saved steps. Lock them before the trail.
     pub(super) async fn saved(&self) -> Result<MutexGuard<'_, BTreeMap<String, Json>>, JobError> {
         let load = || async {
-            let read = || self.inner.queue.store.steps(self.id().clone());
+            let jobs = self.queue().ledger.jobs();
             // The first claim has no earlier run.
-            let steps = if self.fence() == 1 { Vec::new() } else { self.with_retries(read).await? };
+            let steps =
+                if self.fence() == 1 { Ok(Vec::new()) } else { self.with_retries(|| jobs.steps(self.id())).await };
+            let steps = steps.inspect_err(|error| self.note_if_undecrypted(error))?;
             Ok::<_, Error>(Mutex::new(steps.into_iter().collect()))
         };
         Ok(self.inner.kept.get_or_try_init(load).await?.lock().unwrap_or_else(PoisonError::into_inner))
@@ -270,9 +273,14 @@ pub(super) fn check_name(what: &'static str, name: &str) -> Result<(), Error> {
 
 /// Decodes a saved value. An error names the field and the type.
 pub(super) fn decode<T: DeserializeOwned>(what: &str, json: &Json) -> Result<T, JobError> {
+    decode_as(what, json, false)
+}
+
+/// Like [`decode`], for a value of the application, which an error must not quote if it `is_secret`.
+pub(super) fn decode_as<T: DeserializeOwned>(what: &str, json: &Json, is_secret: bool) -> Result<T, JobError> {
     let mut text = serde_json::Deserializer::from_str(json.as_str());
     serde_path_to_error::deserialize(&mut text).map_err(|error| {
-        let message = format!("{what} does not decode: at {}: {}", error.path(), error.inner());
+        let message = format!("{what} does not decode: at {}: {}", error.path(), misfit(error.inner(), is_secret));
         JobError::failed(Failure { code: Some("undecodable".into()), ..Failure::new(FailureKind::System, message) })
     })
 }

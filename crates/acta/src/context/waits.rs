@@ -15,7 +15,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 
 use super::Context;
-use super::steps::{check_name, decode, within};
+use super::steps::{check_name, decode, decode_as, within};
 use crate::JobError;
 
 /// A durable wait with a name. See [`Context::named`].
@@ -228,7 +228,8 @@ impl Wait<'_> {
         until: Option<Timestamp>,
     ) -> Result<Option<T>, JobError> {
         let entry = Box::pin(self.await_entry(signal, until)).await?;
-        Ok(decode::<Entry<T>>(&format!("the signal {signal:?}"), &entry)?.payload)
+        Ok(decode_as::<Entry<T>>(&format!("the signal {signal:?}"), &entry, self.context.encryption().has_keys())?
+            .payload)
     }
 
     async fn await_entry(self, signal: &str, until: Option<Timestamp>) -> Result<acta_core::Json, JobError> {

@@ -8,11 +8,13 @@ pub mod leftovers;
 pub mod notifications;
 pub(crate) mod records;
 pub mod rights;
+pub mod sessions;
 pub mod spelling;
 pub mod test_clock;
 pub mod text;
 pub mod tokens;
 
+pub use crate::encryption::{misfit, undecrypted};
 pub use crate::ops::remote::api as remote;
 pub use crate::ops::replacing::{Cell, RESPELT, SheetRow};
 pub use crate::ops::session::Session;

@@ -51,6 +51,9 @@ impl<'t> Rights<'t> {
             Scope::AllQueues | Scope::Ledger => (" on the whole ledger", ", not bound to queues"),
         };
         let (name, role, right) = (self.name(), right.role().name(), right.name());
+        if name.contains('@') {
+            return Err(Error::forbidden(format!("no group of {name} has the {right} right{place}")));
+        }
         Err(Error::forbidden(format!(
             "the token {name} lacks the {right} right{place}; use one with that grant or the {role} role{condition}"
         )))

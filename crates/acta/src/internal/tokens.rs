@@ -150,7 +150,8 @@ pub(crate) async fn has_lapsed(ledger: &Ledger, name: &str, queue: &Namespace) -
     }
 }
 
-async fn close(ledger: &Ledger) -> Result<()> {
+/// Records that servers of this ledger must not be open.
+pub async fn close(ledger: &Ledger) -> Result<()> {
     CLOSED.put(ledger, "", None, &true, Timestamp::MAX).await.map(drop)
 }
 

@@ -37,12 +37,17 @@ impl JobAction {
         }
     }
 
+    fn is_signal(&self) -> bool {
+        matches!(self, Self::Operate(Action::Signal { .. }) | Self::Amend(Amendment::SignalOnce { .. }))
+    }
+
     /// Whether the job currently allows this action. The action may still be refused for other reasons.
     pub fn applies_to(&self, job: &Job) -> bool {
         let (state, is_handled) = (job.standing.state, job.handled().is_some());
         match self {
             Self::Operate(Action::Skip) if job.standing.holds_lane() => true,
             Self::Operate(action) => action.applies_to(state) && !is_handled,
+            Self::Amend(Amendment::Erase) => state.is_final(),
             Self::Amend(amendment) => amendment.applies_to(state) && is_handled == (*amendment == Amendment::Reopen),
         }
     }
@@ -176,12 +181,9 @@ impl Jobs {
     /// Applies any action to a job, and records who did it.
     pub async fn apply(&self, id: &JobId, action: impl Into<JobAction>) -> Result<Operated> {
         let (found, action) = (self.outline(id).await?, action.into());
-        let result = self
-            .ledger
-            .perform()
-            .operate(found.namespace.clone(), vec![found.id().clone()], action.clone())
-            .await?
-            .pop();
+        let sent = self.ledger.encryption().encrypt_action(id, action.clone())?;
+        let result =
+            self.ledger.perform().operate(found.namespace.clone(), vec![found.id().clone()], sent).await?.pop();
         self.pass_on(&action).await;
         result.unwrap_or_else(|| Err(Error::not_found("job", id.as_str())))
     }
@@ -258,11 +260,18 @@ impl Jobs {
     ) -> Result<(), E> {
         let action = action.into();
         targets.sort_by(|one, other| one.namespace.cmp(&other.namespace));
+        if action == Amendment::Erase.into() {
+            let results = Box::pin(self.erase_all(&targets)).await?;
+            return targets.iter().zip(results).try_for_each(|(target, result)| report(&target.id, result));
+        }
         let queues = targets.chunk_by(|one, other| one.namespace == other.namespace);
-        let batches: Vec<_> = queues.flat_map(|queue| queue.chunks(BATCH)).collect();
+        // A signal is encrypted for each job.
+        let size = if action.is_signal() && self.ledger.encrypts() { 1 } else { BATCH };
+        let batches: Vec<_> = queues.flat_map(|queue| queue.chunks(size)).collect();
         for batch in batches {
             let ids = batch.iter().map(|target| target.id.clone()).collect();
-            let results = self.ledger.perform().operate(batch[0].namespace.clone(), ids, action.clone()).await?;
+            let sent = self.ledger.encryption().encrypt_action(&batch[0].id, action.clone())?;
+            let results = self.ledger.perform().operate(batch[0].namespace.clone(), ids, sent).await?;
             for (target, result) in batch.iter().zip(results) {
                 report(&target.id, result)?;
             }
@@ -281,8 +290,14 @@ impl Jobs {
         self.ledger.store().amend(amendments).await
     }
 
-    /// Lists the changed jobs in the audit log, because a job stores only its current handled mark.
-    async fn audit_changed(&self, verb: &str, queue: &Namespace, ids: &[JobId], results: &[Result<Operated>]) {
+    /// Lists the changed jobs in the audit log, for an action that their histories do not keep.
+    pub(super) async fn audit_changed(
+        &self,
+        verb: &str,
+        queue: &Namespace,
+        ids: &[JobId],
+        results: &[Result<Operated>],
+    ) {
         let changed = ids.iter().zip(results).filter(|(_, result)| result.as_ref().is_ok_and(|done| done.changed));
         let ids: Vec<_> = changed.map(|(id, _)| id.as_str()).collect();
         if !ids.is_empty() {
@@ -301,12 +316,11 @@ impl Session<'_> {
         ids: Vec<JobId>,
         action: JobAction,
     ) -> Result<Vec<Result<Operated>>> {
-        let is_signal = matches!(
-            action,
-            JobAction::Operate(Action::Signal { .. }) | JobAction::Amend(Amendment::SignalOnce { .. })
-        );
-        self.rights.require(if is_signal { Right::Signal } else { Right::Operate }, Scope::Queue(&queue))?;
+        self.rights.require(if action.is_signal() { Right::Signal } else { Right::Operate }, Scope::Queue(&queue))?;
         let amendment = match action {
+            JobAction::Amend(Amendment::Erase) => {
+                return Box::pin(self.ledger.jobs().erase_with_copies(&queue, &ids)).await;
+            }
             JobAction::Amend(amendment) => amendment,
             JobAction::Operate(action) => {
                 let Author { actor, reason } = self.ledger.author().clone();

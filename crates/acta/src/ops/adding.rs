@@ -1,6 +1,8 @@
 //! Adding jobs that have no Rust type.
 
-use acta_core::store::{Delivered, Enqueued, JobBatch, JobSpec, RequestKey};
+use acta_core::internal::envelope::is_encrypted;
+use acta_core::internal::has_value_at;
+use acta_core::store::{Delivered, Enqueued, JobBatch, JobQuery, JobSpec, RequestKey};
 use acta_core::{Error, JobId, Label, Namespace, QueueConfig, Result, State, rules};
 use serde::Serialize;
 
@@ -13,6 +15,12 @@ use crate::internal::grants::Right;
 /// The most keys to check for warnings.
 const MAX_CHECKED: usize = 1_000;
 pub(super) const MAX_WARNINGS: usize = 10;
+/// How many of a queue's latest jobs show whether it is encrypted.
+const LATEST: usize = 10;
+const IMPORT_ENCRYPTED: &str = "the queue's jobs are encrypted, and this file would be stored as plain text; import it \
+    with `orchestrator buildout add --from` where the encryption keys are set";
+pub(super) const CORRECT_ENCRYPTED: &str = "rows cannot correct encrypted jobs; use `orchestrator jobs restart ID \
+    --payload` where the encryption keys are set";
 
 /// Jobs to add, all or none.
 #[derive(Clone, Debug)]
@@ -118,7 +126,40 @@ pub struct AddOutcome {
 impl Queue {
     /// Adds jobs, and creates the queue if needed.
     pub async fn add(&self, request: AddRequest) -> Result<AddOutcome> {
+        // A local add encrypts later, after the other middleware.
+        let request = if self.ledger.is_remote() { self.encrypted(request)? } else { request };
         self.ledger.perform().add(self.namespace.clone(), request).await
+    }
+
+    pub(super) fn encrypted(&self, mut request: AddRequest) -> Result<AddRequest> {
+        self.check_comparable(&request)?;
+        self.ledger.encryption().encrypt_jobs(&mut request.jobs).map(|()| request)
+    }
+
+    /// A correction compares its rows with the stored jobs, possibly on a server.
+    fn check_comparable(&self, request: &AddRequest) -> Result<()> {
+        if request.origins.is_some() && self.ledger.encrypts() {
+            return Err(Error::conflict(CORRECT_ENCRYPTED));
+        }
+        Ok(())
+    }
+
+    /// Refuses a file that would bring plain text into a queue whose latest jobs are encrypted.
+    async fn check_stays_encrypted(&self, request: &AddRequest) -> Result<()> {
+        self.check_comparable(request)?;
+        let is_plain = |job: &JobSpec| !self.ledger.encrypts() && !is_encrypted(&job.payload);
+        let why = match request {
+            AddRequest { origins: Some(_), .. } => CORRECT_ENCRYPTED,
+            AddRequest { file: Some(_), jobs, .. } if jobs.iter().any(is_plain) => IMPORT_ENCRYPTED,
+            _ => return Ok(()),
+        };
+        match self.ledger.store().search(JobQuery::new().queue(&self.namespace).limit(LATEST)).await {
+            Ok(latest) if latest.jobs.iter().any(|found| is_encrypted(&found.job.identity.payload)) => {
+                Err(Error::conflict(why))
+            }
+            Err(error) if !error.is_not_found() => Err(error),
+            _ => Ok(()),
+        }
     }
 
     pub(super) async fn add_or_replace(&self, request: AddRequest) -> Result<AddOutcome> {
@@ -137,6 +178,7 @@ impl Queue {
         let (config, schema) = self.ledger.policy(&self.namespace).await?;
         schema.map_or(Ok(()), |schema| schema.check_all(&jobs))?;
         let keys: Vec<_> = jobs.iter().map(|job| Some(config.complete(job).dedup.as_ref()?.key.clone())).collect();
+        let unreadable = jobs.first().and_then(|job| unreadable_warning(&config, job));
         let replacing: Vec<_> = jobs.iter().map(|job| job.attributes.replaces()).collect();
         let mut items: Vec<Added> = match key_and_digest {
             Some((key, digest)) => self.add_once(jobs, &keys, self.request_key(&key, &digest)?).await?,
@@ -146,6 +188,7 @@ impl Queue {
             (item.replaced, item.payload_differs) = (!item.created && item.state.is_some(), false);
         }
         let mut warnings = Vec::from_iter(keyless_warning(&config, keys.iter().filter(|key| key.is_none()).count()));
+        warnings.extend(unreadable);
         // The jobs are added, so a failed check must not fail the call.
         warnings
             .extend(self.key_warnings(&config, &keys, &items).await.unwrap_or_else(|error| vec![error.to_string()]));
@@ -212,6 +255,15 @@ pub(super) fn keyless_warning(config: &QueueConfig, keyless: usize) -> Option<St
         .then(|| format!("the queue has unique keys, but items without a key are never deduplicated: {keyless}"))
 }
 
+fn unreadable_warning(config: &QueueConfig, job: &JobSpec) -> Option<String> {
+    let limits = config.limits.iter().filter(|limit| limit.job.is_none() || limit.job == job.name);
+    let mut pointers = limits.flat_map(|limit| &limit.by).chain(&config.fair_by);
+    let hidden = pointers.find(|pointer| is_encrypted(&job.payload) && !has_value_at(&job.payload, pointer))?;
+    Some(format!(
+        "{hidden} is not readable in the encrypted payload, so the queue's limits and turns see only one tenant"
+    ))
+}
+
 fn added(delivered: Delivered) -> Result<Added> {
     match delivered {
         Delivered::Now { id, created, state } => Ok(Added { created, ..Added::existing(id, Some(state)) }),
@@ -224,6 +276,7 @@ impl Session<'_> {
     /// The queue, if the caller may add these jobs to it.
     pub(super) async fn admit(&self, namespace: &Namespace, request: &AddRequest) -> Result<Queue> {
         let queue = self.queue(if request.origins.is_some() { Right::Operate } else { Right::Add }, namespace)?;
+        queue.check_stays_encrypted(request).await?;
         self.rights.check_dependencies(&self.ledger, namespace, &request.jobs).await.map(|()| queue)
     }
 

@@ -138,7 +138,7 @@ impl Claims {
         let (settled, mut outcome) = self.exchange(settlements, request).await?;
         let start = Instant::now();
         while let ClaimOutcome::Claimed(jobs) = outcome {
-            let jobs = self.0.ledger.fail_misfits(&self.0.namespace, jobs).await?;
+            let jobs = self.0.ledger.runnable(&self.0.namespace, jobs).await?;
             if !jobs.is_empty() {
                 return Ok((settled, ClaimOutcome::Claimed(jobs)));
             }
@@ -220,7 +220,8 @@ impl Claims {
     }
 
     /// Records the start, the progress or a step of a claimed job.
-    pub async fn report(&self, id: &JobId, claimant: Claimant, update: JobUpdate) -> Result<()> {
+    pub async fn report(&self, id: &JobId, claimant: Claimant, mut update: JobUpdate) -> Result<()> {
+        self.0.ledger.encryption().encrypt_update(id, &mut update)?;
         let report = Report { namespace: self.0.namespace.clone(), id: id.clone(), claimant, news: update };
         self.0.ledger.store().report(report).await
     }
@@ -228,6 +229,7 @@ impl Claims {
     /// Adds children of a job in this queue, once per step. A child without a trace joins the parent's trace.
     pub async fn spawn(&self, mut spawn: Spawn) -> Result<Spawned> {
         spawn.namespace.clone_from(&self.0.namespace);
+        self.0.ledger.encryption().encrypt_jobs(&mut spawn.children.jobs)?;
         if spawn.children.jobs.iter().any(|job| job.traceparent.is_none()) {
             let trace = self.0.ledger.jobs().outline(&spawn.id).await?.into_stored().job.identity.traceparent;
             let untraced = spawn.children.jobs.iter_mut().filter(|job| job.traceparent.is_none());
@@ -242,7 +244,10 @@ impl Claims {
         self.0.ledger.perform().append_log(id.clone(), text, fence, robot, queue).await
     }
 
-    pub(super) fn wave(&self, settlements: Vec<Settlement>) -> Wave {
+    pub(super) fn wave(&self, mut settlements: Vec<Settlement>) -> Wave {
+        for Settlement { id, outcome, .. } in &mut settlements {
+            self.0.ledger.encryption().encrypt_outcome(id, outcome);
+        }
         Wave { namespace: self.0.namespace.clone(), settlements }
     }
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use acta_core::explain::{Cause, CauseCode, Diagnosis};
+use acta_core::history::EventKind;
+use acta_core::internal::envelope::Envelope;
 use acta_core::{JobId, Name, Result};
 
 use super::{JobView, Jobs, Session};
@@ -12,6 +14,18 @@ impl Jobs {
     /// Explains a job's state, with everything that keeps it from starting.
     pub async fn explain(&self, id: &JobId) -> Result<Diagnosis> {
         self.ledger.perform().explain(id.clone()).await
+    }
+
+    /// The key of an encrypted job that workers have postponed without doing anything else.
+    async fn suspected_key(&self, id: &JobId) -> Result<Option<String>> {
+        let store = self.ledger.store();
+        if self.history(id).await?.last().is_none_or(|entry| entry.event != EventKind::Snoozed)
+            || !store.steps(id.clone()).await?.is_empty()
+        {
+            return Ok(None);
+        }
+        let payload = store.job(id.clone()).await?.job.identity.payload;
+        Ok(Envelope::of(&payload).and_then(|envelope| Some(envelope.parts()?.1.into())))
     }
 
     /// Why no live worker would claim the job.
@@ -51,6 +65,12 @@ impl Session<'_> {
         self.require_job(&id).await?;
         let jobs = self.ledger.jobs();
         let mut diagnosis = self.ledger.store().diagnose(id.clone()).await?;
+        if let Some(cause) = diagnosis.causes.iter_mut().find(|cause| cause.code == CauseCode::Deferred)
+            && let Some(key) = jobs.suspected_key(&id).await?
+        {
+            cause.message = format!("a worker has postponed it, and may lack its encryption key {key}");
+            diagnosis.advice.clone_from(&cause.message);
+        }
         let is_waiting = !diagnosis.state.is_final() && !diagnosis.state.is_held();
         if is_waiting && let Some(cause) = jobs.unserved(&jobs.outline(&id).await?).await? {
             if matches!(diagnosis.reason, CauseCode::Next | CauseCode::BehindOthers) {

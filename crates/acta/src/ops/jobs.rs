@@ -54,12 +54,12 @@ impl Jobs {
 
     /// The existing jobs with these ids, which it reads in batches. The payloads may be null unless `with_payloads`.
     pub(crate) async fn by_ids(&self, ids: &[&JobId], with_payloads: bool) -> Result<HashMap<JobId, JobView>> {
-        let mut found = self.by_rows(ids, with_payloads).await?;
+        let (store, mut found) = (self.ledger.store(), self.by_rows(ids, with_payloads).await?);
         for id in ids.iter().copied().collect::<HashSet<_>>() {
             if !found.contains_key(id) {
-                match if with_payloads { self.get(id).await } else { self.outline(id).await } {
+                match if with_payloads { store.job(id.clone()).await } else { store.outline(id.clone()).await } {
                     Err(error) if error.is_not_found() => {}
-                    job => drop(found.insert(id.clone(), job?)),
+                    job => drop(found.insert(id.clone(), job?.into())),
                 }
             }
         }
@@ -153,7 +153,11 @@ impl Jobs {
 
     /// The saved results of a job's steps and waits, by name.
     pub async fn steps(&self, id: &JobId) -> Result<Vec<(String, Json)>> {
-        self.ledger.store().steps(id.clone()).await
+        let mut steps = self.ledger.store().steps(id.clone()).await?;
+        for (name, value) in &mut steps {
+            *value = self.ledger.encryption().decrypt_step(name, value)?;
+        }
+        Ok(steps)
     }
 
     /// Whether a job can wait for any signal, and not only for one of a given name.

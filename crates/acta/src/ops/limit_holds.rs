@@ -31,7 +31,7 @@ impl Session<'_> {
         until: Timestamp,
     ) -> Result<()> {
         let queue = self.queue(Right::Consume, &namespace)?;
-        let (found, claimant) = (self.ledger.job(&id).await?, self.claimant(&id, claimant).await?);
+        let (found, claimant) = (self.ledger.store().job(id.clone()).await?, self.claimant(&id, claimant).await?);
         if found.namespace != namespace {
             return Err(Error::not_found("job", id.as_str()));
         }

@@ -21,6 +21,7 @@ mod attachments;
 mod audit;
 mod claims;
 mod diagnosis;
+mod erasing;
 mod failure_queues;
 mod failures;
 mod following;

@@ -49,8 +49,9 @@ impl Jobs {
         }
         let ids: Vec<_> = has_run.iter().filter(|(_, has_run)| **has_run).map(|(id, _)| id.clone()).collect();
         counts.new = (has_run.len() - ids.len()) as u64;
-        let mut jobs =
-            futures_util::stream::iter(ids).map(async |id| self.steps(&id).await).buffer_unordered(CONCURRENCY);
+        let mut jobs = futures_util::stream::iter(ids)
+            .map(async |id| self.ledger.store().steps(id).await)
+            .buffer_unordered(CONCURRENCY);
         while let Some(steps) = jobs.next().await {
             if steps.as_ref().is_err_and(Error::is_not_found) {
                 continue;

@@ -72,7 +72,8 @@ impl AddPreview {
 impl Queue {
     /// Counts the new, replaced and skipped jobs of a request. It changes nothing.
     pub async fn preview(&self, request: &AddRequest) -> Result<AddPreview> {
-        self.ledger.perform().preview(self.namespace.clone(), request).await
+        let encrypted = self.ledger.encrypts().then(|| self.encrypted(request.clone())).transpose()?;
+        self.ledger.perform().preview(self.namespace.clone(), encrypted.as_ref().unwrap_or(request)).await
     }
 
     async fn repeated_keys_warning(&self, jobs: &[&JobSpec]) -> Result<Option<String>> {

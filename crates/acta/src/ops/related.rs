@@ -14,7 +14,8 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::Jobs;
-use crate::Ledger;
+use crate::encryption::misfit;
+use crate::{Context, Ledger};
 
 /// The time limit of one `follow_links` call. Claims and maintenance do the rest.
 const FOLLOW_FOR: Duration = Duration::from_secs(2);
@@ -44,6 +45,9 @@ pub struct JobResult {
     /// Its most recent failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exception: Option<Exception>,
+    /// Whether its values may have been encrypted.
+    #[serde(skip)]
+    is_secret: bool,
 }
 
 #[expect(clippy::ref_option, reason = "serde passes the field by reference")]
@@ -54,20 +58,35 @@ pub(super) fn qualified<S: serde::Serializer>(queue: &Option<Namespace>, seriali
 impl JobResult {
     /// Decodes the job's output. A missing output is decoded as `null`.
     pub fn output<T: DeserializeOwned>(&self) -> Result<T> {
-        serde_json::from_str(self.output.as_ref().map_or("null", Json::as_str))
-            .map_err(|error| Error::invalid("output of", self.id.as_str(), format!("does not decode: {error}")))
+        serde_json::from_str(self.output.as_ref().map_or("null", Json::as_str)).map_err(|error| {
+            Error::invalid(
+                "output of",
+                self.id.as_str(),
+                format!("does not decode: {}", misfit(&error, self.is_secret)),
+            )
+        })
     }
 
     /// Only the id and the status, for a reader who may not see its queue.
     #[must_use]
     pub fn concealed(self) -> Self {
-        Self { id: self.id, status: self.status, queue: None, key: None, payload: None, output: None, exception: None }
+        Self {
+            id: self.id,
+            status: self.status,
+            queue: None,
+            key: None,
+            payload: None,
+            output: None,
+            exception: None,
+            is_secret: false,
+        }
     }
 }
 
 impl From<Link> for JobResult {
     fn from(Link { id, status, found, .. }: Link) -> Self {
-        let mut result = Self { id, status, queue: None, key: None, payload: None, output: None, exception: None };
+        let mut result =
+            Self { id, status, queue: None, key: None, payload: None, output: None, exception: None, is_secret: false };
         if let Some(acta_core::store::Found { namespace, job }) = found {
             (result.queue, result.key, result.payload) =
                 (Some(namespace), job.identity.key, Some(job.identity.payload));
@@ -84,6 +103,8 @@ pub struct JobResults {
     /// The next page, unless the last has been read.
     query: Option<LinkQuery>,
     page: VecDeque<Link>,
+    /// The handler that reads them.
+    reader: Option<Context>,
 }
 
 impl JobResults {
@@ -97,7 +118,12 @@ impl JobResults {
 
     /// The next job, or `None` after the last.
     pub async fn next(&mut self) -> Result<Option<JobResult>> {
-        Ok(self.next_link().await?.map(Into::into))
+        let result = self.next_link().await?.map(|link| self.ledger.result_of(link)).transpose();
+        result.inspect_err(|error| self.reader.iter().for_each(|reader| reader.note_if_undecrypted(error)))
+    }
+
+    pub(crate) fn read_by(self, handler: &Context) -> Self {
+        Self { reader: Some(handler.clone()), ..self }
     }
 
     /// All remaining jobs.
@@ -132,13 +158,13 @@ impl Jobs {
 
     /// The jobs of this page and of all later ones.
     pub fn related(&self, query: LinkQuery) -> JobResults {
-        JobResults { ledger: self.ledger.clone(), query: Some(query), page: VecDeque::new() }
+        JobResults { ledger: self.ledger.clone(), query: Some(query), page: VecDeque::new(), reader: None }
     }
 
     /// One page of related jobs, and where the next starts.
     pub async fn related_page(&self, query: LinkQuery) -> Result<(Vec<JobResult>, Option<u64>)> {
         let page = self.ledger.store().links(query).await?;
-        Ok((page.links.into_iter().map(Into::into).collect(), page.next))
+        Ok((page.links.into_iter().map(|link| self.ledger.result_of(link)).collect::<Result<_>>()?, page.next))
     }
 
     /// Counts a job's children, or only the `first` ones.
@@ -148,6 +174,11 @@ impl Jobs {
 }
 
 impl Ledger {
+    fn result_of(&self, mut link: Link) -> Result<JobResult> {
+        link.found.iter_mut().try_for_each(|found| self.encryption().decrypt_job(&mut found.job))?;
+        Ok(JobResult { is_secret: self.encryption().has_keys(), ..link.into() })
+    }
+
     /// Refuses unknown dependencies up front, for an operation that makes several writes or is a dry run.
     #[doc(hidden)]
     pub async fn check_dependencies(&self, jobs: &[JobSpec]) -> Result<()> {

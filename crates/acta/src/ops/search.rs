@@ -42,7 +42,7 @@ impl Jobs {
                 let (job, bytes) = (&candidate.job, page_bytes(&candidate.job));
                 (progress.jobs, progress.reached) = (progress.jobs + 1, Some(job.identity.created_at));
                 read_bytes += bytes;
-                if scan.matches(job) {
+                if scan.matches(&self.ledger.encryption().searchable(job)) {
                     let row = job.row;
                     found.jobs.push(candidate.into());
                     kept_bytes += bytes;

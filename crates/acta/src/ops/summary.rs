@@ -182,6 +182,11 @@ impl Ledger {
         self.store().trends(None, minutes.max(1)).await
     }
 
+    /// [`Queue::demand`] for each of these queues, in order.
+    pub async fn demand(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
+        self.store().demand(queues).await
+    }
+
     async fn summaries(&self, only: Option<&Namespace>, options: SummaryOptions) -> Result<QueueList> {
         let mut overview =
             self.store().queues(QueueFilter { namespace: only.cloned(), activity: options.minutes }).await?;
@@ -274,6 +279,12 @@ impl Queue {
         let QueueList { mut queues, mut unreadable } = self.ledger.summaries(Some(&self.namespace), options).await?;
         let missing = || Error::not_found("queue", &self.namespace.to_string());
         queues.pop().ok_or_else(|| unreadable.pop().unwrap_or_else(missing))
+    }
+
+    /// How many jobs could be running now: those that are, and up to 10,000 more that no pause, lane, limit or breaker
+    /// holds back. Due jobs and expired leases count, also while no worker runs. A missing queue has no demand.
+    pub async fn demand(&self) -> Result<u64> {
+        Ok(self.ledger.demand(vec![self.namespace.clone()]).await?.pop().unwrap_or(0))
     }
 
     /// The queue's trend over the last `minutes`, up to one day. Fails if the queue does not exist.

@@ -111,6 +111,8 @@ impl Scheduler {
 
     /// Returns the milliseconds until the next tick.
     async fn fire_due(&self, (own, started): &Entry, has_watched: bool) -> Result<Option<i64>> {
+        let own = &mut own.clone();
+        self.ledger.encryption().encrypt_payload(&mut own.payload)?;
         let (ledger, name) = (&self.ledger, own.name.as_str());
         let (mut started, began) = (started.lock().await, Instant::now());
         if started.is_none() {

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Schema;
 use crate::Ledger;
+use crate::encryption::undecrypted;
 use crate::internal::grants::Right;
 use crate::ops::{Queue, Session, SummaryOptions};
 
@@ -83,17 +84,20 @@ impl Ledger {
         schema.map_or(Ok(()), |schema| schema.check_all(jobs))
     }
 
-    /// Fails the claimed jobs that do not fit the queue's schema, and returns the others. If the schema is unknown, it
-    /// releases all of them.
-    pub(crate) async fn fail_misfits(&self, queue: &Namespace, mut jobs: Vec<Job>) -> Result<Vec<Job>> {
+    /// Decrypts claimed jobs for their robot. It settles and leaves out those that do not fit the queue's schema or
+    /// cannot be decrypted. If the schema is unknown, it releases all of them.
+    pub(crate) async fn runnable(&self, queue: &Namespace, mut jobs: Vec<Job>) -> Result<Vec<Job>> {
         let all_fit = |schema: &Schema| jobs.iter().all(|job| schema.misfit(&job.identity.payload).is_none());
         let schema = match self.schema_unless(queue, all_fit).await {
             // An outage must not cost the claim.
             Err(error) => self.schemas().lock().get(queue).map(|(_, schema)| schema.clone()).ok_or(error),
             schema => schema,
         };
-        let outcome =
-            |job: &Job| schema.as_ref().map_or(Some(Outcome::Release), |schema| failure(schema.as_ref()?, job));
+        let outcome = |job: &mut Job| {
+            let Ok(schema) = &schema else { return Some(Outcome::Release) };
+            let misfit = schema.as_ref().and_then(|schema| failure(schema, job));
+            misfit.or_else(|| undecrypted(&self.encryption().decrypt_job(job).err()?, job, self.clock().now()))
+        };
         self.withhold(queue, &mut jobs, outcome).await;
         schema.map(|_| jobs)
     }
@@ -103,12 +107,12 @@ impl Ledger {
         &self,
         queue: &Namespace,
         jobs: &mut Vec<Job>,
-        outcome: impl Fn(&Job) -> Option<Outcome>,
+        outcome: impl Fn(&mut Job) -> Option<Outcome>,
     ) {
         static UNSETTLED: Recurring =
             Recurring::new("a job that was kept from its robot stays claimed until its lease ends");
         let mut settlements = Vec::new();
-        jobs.retain(|job| {
+        jobs.retain_mut(|job| {
             let Some(outcome) = outcome(job) else { return true };
             settlements.push(Settlement {
                 id: job.identity.id.clone(),

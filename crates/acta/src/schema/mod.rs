@@ -4,6 +4,7 @@ mod enforcing;
 
 use std::sync::Arc;
 
+use acta_core::internal::envelope::{MEMBER, is_encrypted};
 use acta_core::{Error, Json, Result};
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::json::JsonText;
@@ -49,6 +50,13 @@ impl Schema {
 
     /// Why a payload does not fit, with the members and the rules. It continues a sentence about the payload.
     pub fn misfit(&self, payload: &Json) -> Option<String> {
+        let requires_envelope =
+            || self.document["required"].as_array().is_some_and(|names| names.contains(&MEMBER.into()));
+        if is_encrypted(payload) && !requires_envelope() {
+            return Some(format!(
+                "is encrypted, so the queue's schema cannot check it; use a schema that requires {MEMBER:?} and describes the readable members"
+            ));
+        }
         let faults = match JsonText::parse(payload.as_str().as_bytes()) {
             Ok(parsed) if self.validator.is_valid(parsed.root()) => return None,
             Ok(parsed) => {

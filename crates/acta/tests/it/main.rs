@@ -7,6 +7,7 @@ mod bad_jobs;
 mod batching;
 mod controlling;
 mod deploying;
+mod encryption;
 mod enqueuing;
 mod fixing;
 mod footprint;

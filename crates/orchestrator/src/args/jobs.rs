@@ -62,6 +62,10 @@ pub(crate) enum JobsCommand {
     Handle(ActArgs),
     /// Make handled failures open ones again
     Reopen(ActArgs),
+    /// Delete finished jobs now, with their steps, logs and files, but not their children
+    #[command(after_help = "Example:
+  orchestrator jobs erase --search customer-4711 --reason 'request for erasure' --yes")]
+    Erase(ActArgs),
     /// Send a signal to jobs; a job that is not waiting for it yet receives it later
     #[command(after_help = "Example:
   orchestrator jobs signal \"$ID\" --name approved --payload '{\"limit\": 500}'")]
@@ -145,7 +149,7 @@ pub(crate) struct ActArgs {
     #[arg(long)]
     pub(crate) dry_run: bool,
 
-    /// Do not ask for confirmation when filters select the jobs
+    /// Do not ask for confirmation
     #[arg(long)]
     pub(crate) yes: bool,
 

@@ -31,7 +31,9 @@ pub(crate) use outbox::{
     DdlArgs, DiscardArgs, Kind, OutboxCommand, QuarantineArgs, QuarantineCommand, QuarantineListArgs, RelayArgs,
     SourceArgs,
 };
-pub(crate) use server::{DemoArgs, DrainArgs, ScheduleArgs, SchedulesCommand, ServeArgs, TokensCommand};
+pub(crate) use server::{
+    DemoArgs, DrainArgs, ScheduleArgs, SchedulesCommand, ServeArgs, SessionsCommand, TokensCommand,
+};
 pub(crate) use worker::WorkerArgs;
 
 /// Run and manage durable job queues.
@@ -152,6 +154,9 @@ pub(crate) enum Command {
     /// Manage the server's access tokens
     #[command(subcommand)]
     Tokens(TokensCommand),
+    /// List and end the sessions of people who have signed in
+    #[command(subcommand)]
+    Sessions(SessionsCommand),
     /// Inspect and manage jobs
     #[command(subcommand)]
     Jobs(Box<JobsCommand>),
@@ -250,6 +255,7 @@ impl Command {
             Self::Alerts => "alerts",
             Self::Audit { .. } => "audit",
             Self::Tokens(_) => "tokens",
+            Self::Sessions(_) => "sessions",
             Self::Outbox(OutboxCommand::Ddl(_) | OutboxCommand::Status(_))
             | Self::Worker(_)
             | Self::Demo(_)

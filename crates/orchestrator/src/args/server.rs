@@ -162,6 +162,25 @@ pub(crate) enum TokensCommand {
 }
 
 #[derive(Debug, Subcommand)]
+pub(crate) enum SessionsCommand {
+    /// List the people who are signed in
+    List,
+    /// Sign a person out, on all servers
+    End {
+        /// The person, as `sessions list` names them
+        #[arg(required_unless_present = "all")]
+        person: Option<String>,
+
+        /// Sign everyone out
+        #[arg(long, conflicts_with = "person")]
+        all: bool,
+
+        #[command(flatten)]
+        why: WhyArgs,
+    },
+}
+
+#[derive(Debug, Subcommand)]
 pub(crate) enum SchedulesCommand {
     /// List schedules with their next run time
     List,

@@ -39,7 +39,7 @@ pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActAr
         return Ok(exit);
     }
     let consequence = format!("{} will be {}", self::jobs(targets.len()), past_tense(&action));
-    if by_filter
+    if (by_filter || action == Amendment::Erase.into())
         && !args.yes
         && !confirm::ask(printer, &consequence, "pass --yes to confirm, or --dry-run to list the jobs")?
     {
@@ -111,6 +111,11 @@ async fn filtered(
     let ledger = settings.open(printer).await?;
     let is_affected =
         |job: &JobView| !matches!(action, JobAction::Operate(Action::Postpone(_))) || job.state() == State::Scheduled;
+    if *action == Amendment::Erase.into() {
+        for warning in ledger.jobs().erasure_gaps(query.clone()).await? {
+            printer.complain(&format!("warning: {warning}"));
+        }
+    }
     let selection = ledger.jobs().select(query.without_payloads(), action, is_affected).await?;
     if selection.cancelled() > 0 && args.which.status.as_deref() != Some("cancelled") && args.which.cancelled.is_none()
     {
@@ -175,6 +180,7 @@ fn past_tense(action: &JobAction) -> &'static str {
         JobAction::Operate(action) => action,
         JobAction::Amend(Amendment::Handle) => return "marked as handled",
         JobAction::Amend(Amendment::Edit { .. }) => return "edited",
+        JobAction::Amend(Amendment::Erase) => return "erased",
         JobAction::Amend(Amendment::Reopen) => return "reopened",
         JobAction::Amend(Amendment::SignalOnce { .. }) => return "signalled",
         JobAction::Amend(Amendment::Restart(Restart { payload: None, .. })) => return "restarted with saved steps",

@@ -24,6 +24,7 @@ mod queues;
 mod run;
 mod schedules;
 mod serve;
+mod sessions;
 mod show;
 mod tokens;
 mod transfer;
@@ -56,6 +57,7 @@ pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Pri
         Command::Alerts => attention::alerts(settings, printer).await,
         Command::Audit { limit } => attention::audit(settings, printer, limit.into()).await,
         Command::Tokens(command) => tokens::tokens(settings, printer, command).await,
+        Command::Sessions(command) => sessions::sessions(settings, printer, command).await,
         Command::Schedules(command) => schedules::schedules(settings, printer, command).await,
         Command::Jobs(command) => jobs(settings, printer, *command).await,
         Command::Buildout(command) => buildout(settings, printer, *command).await,
@@ -95,6 +97,7 @@ async fn jobs(settings: &Settings, printer: &mut Printer, command: JobsCommand) 
         JobsCommand::RunNow(args) => (args, JobAction::Operate(Action::Postpone(Timestamp::MIN))),
         JobsCommand::Handle(args) => (args, Amendment::Handle.into()),
         JobsCommand::Reopen(args) => (args, Amendment::Reopen.into()),
+        JobsCommand::Erase(args) => (args, Amendment::Erase.into()),
         JobsCommand::Signal(args) => {
             let name = Name::new("signal", &args.name)?;
             let key = acta_ops::items::label("idempotency key", args.idempotency_key.as_deref())?;

@@ -44,7 +44,8 @@ pub(super) async fn children(settings: &Settings, printer: &mut Printer, args: &
     let (ledger, found) = super::find(settings, printer, &args.job.id).await?;
     let status: Option<LinkStatus> = serde_json::from_value(json!(args.status))?;
     let query = LinkQuery::new(found.id().clone(), Relation::Children).status(status);
-    let mut results = ledger.jobs().related(if printer.is_json() { query } else { query.without_payloads() });
+    let mut results =
+        ledger.relaying().jobs().related(if printer.is_json() { query } else { query.without_payloads() });
     while let Some(child) = results.next().await? {
         if printer.is_json() {
             printer.json(&child)?;

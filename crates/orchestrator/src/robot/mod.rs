@@ -6,6 +6,7 @@ mod input;
 mod log;
 mod outcome;
 mod process;
+mod secrets;
 mod spawn_file;
 mod watch;
 mod wave;
@@ -19,6 +20,7 @@ use anyhow::Result;
 pub(crate) use crate::platform::Interrupts;
 pub(crate) use heartbeat::{Heartbeat, HeartbeatEvent};
 pub(crate) use input::JobInput;
+pub(crate) use secrets::{SecretSource, Secrets};
 pub(crate) use watch::{Order, Orders, STOPPING, Stop};
 pub(crate) use wave::run_wave;
 pub(crate) use work::{Scratch, Work, Worked};
@@ -54,6 +56,15 @@ async fn patiently<T, F: Future<Output = Result<T>>>(call: impl Fn() -> F) -> Re
         }
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     }
+}
+
+/// Why a program's line was refused. If the ledger encrypts, the line's values are not quoted.
+fn refusal(ledger: &acta::Ledger, error: &anyhow::Error) -> String {
+    let causes = error.chain().map(|cause| match cause.downcast_ref::<serde_json::Error>() {
+        Some(error) => acta::internal::misfit(error, ledger.encrypts()),
+        None => cause.to_string(),
+    });
+    causes.collect::<Vec<_>>().join(": ")
 }
 
 /// The robot name, which defaults to the host name and process id.

@@ -15,6 +15,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use serde_json::value::RawValue;
 
+use super::secrets::Secrets;
+
 /// The size limit of the file, which is read completely before anything is added.
 const MAX_BYTES: u64 = 256 << 20;
 /// The most spawns in one file. Each uses one of the job's steps.
@@ -29,7 +31,7 @@ pub(super) struct Group {
     pub(super) digest: String,
 }
 
-pub(super) async fn read(path: &Path, ledger: &Ledger, own: &Namespace) -> Result<Vec<Group>> {
+pub(super) async fn read(path: &Path, ledger: &Ledger, own: &Namespace, secrets: &Secrets) -> Result<Vec<Group>> {
     let mut groups: Vec<Group> = Vec::new();
     match std::fs::metadata(path).map_or(0, |file| file.len()) {
         0 => return Ok(groups),
@@ -50,6 +52,11 @@ pub(super) async fn read(path: &Path, ledger: &Ledger, own: &Namespace) -> Resul
         if line.is_empty() {
             continue;
         }
+        // A mask would give the child a wrong value.
+        ensure!(
+            secrets.mask_json(line) == line,
+            "line {number} contains a secret; name it in the child's jobdef instead"
+        );
         let (queue, detached, job) = read_line(line, own, ledger.clock().now()).with_context(place)?;
         let mut outside = JobSpec::new(acta_core::Json::null());
         outside.attributes.after =

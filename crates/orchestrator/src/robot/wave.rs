@@ -51,15 +51,20 @@ async fn run_process(
         input += &serde_json::to_string(&JobView::new(work.namespace, job.clone()))?.replace(['\n', '\r'], " ");
         input.push('\n');
     }
-    let mut process = work.start([], input)?;
+    let secrets = work.jobdef.secrets()?;
+    let answer = |(id, outcome)| anyhow::Ok(answers.send((id, secrets.mask_outcome(outcome)))?);
+    let mut process = work.start(&secrets, [], input)?;
     let mut open: HashSet<&JobId> = jobs.iter().map(|job| &job.identity.id).collect();
     let mut first_error = None;
     let mut log = JobLog::open(work.ledger, work.namespace, &jobs[0]);
     let mut output = |line: &Line| {
         if line.is_error || !line.text.trim_start().starts_with('{') {
-            log.line(&line.text);
-        } else if let Err(error) = accept(&line.text, &mut open).and_then(|answer| Ok(answers.send(answer)?)) {
-            log.line(&format!("[not a settlement: {error}] {}", line.text));
+            log.line(&secrets.mask(&line.text));
+        } else if let Err(error) = accept(&line.text, &mut open).and_then(answer) {
+            let error = super::refusal(work.ledger, &error);
+            // The line may hold an output that was to be encrypted.
+            let text = if work.ledger.encrypts() { "" } else { &line.text };
+            log.line(&secrets.mask(&format!("[not a settlement: {error}] {text}")));
             first_error.get_or_insert_with(|| format!("; a line was not a settlement: {error}"));
         }
     };
@@ -88,7 +93,7 @@ async fn run_process(
         Worked::Ended(_) => unanswered(""),
     };
     for id in open {
-        answers.send((id.clone(), default.clone()))?;
+        answer((id.clone(), default.clone()))?;
     }
     Ok(ControlFlow::Continue(()))
 }

@@ -5,6 +5,7 @@ use std::io::Read as _;
 use std::path::Path;
 use std::time::Duration;
 
+use acta::internal::undecrypted;
 use acta_core::store::Outcome;
 use acta_core::{Job, Label, Namespace, Span};
 use acta_store::internal::health::Health;
@@ -16,6 +17,7 @@ use super::input::JobInput;
 use super::log::JobLog;
 use super::outcome::{AttemptResult, MAX_RESULT_BYTES, outcome_of};
 use super::process::{Line, Process, Start};
+use super::secrets::Secrets;
 use super::watch::{self, Order, Orders, Stop, Watch};
 use super::workflow::Phase;
 use crate::jobdef::Jobdef;
@@ -73,6 +75,25 @@ impl Work<'_> {
         orders: &mut impl Orders,
         show: Option<&Printer>,
     ) -> Result<Worked> {
+        let secrets = self.jobdef.secrets()?;
+        match self.run_with(&secrets, job, scratch, orders, show).await {
+            Ok(Worked::Ended(outcome)) => Ok(Worked::Ended(secrets.mask_outcome(outcome))),
+            Err(error) => {
+                let outcome = error.downcast_ref().and_then(|error| undecrypted(error, job, self.ledger.clock().now()));
+                outcome.map(Worked::Ended).ok_or(error)
+            }
+            stopped => stopped,
+        }
+    }
+
+    async fn run_with(
+        &self,
+        secrets: &Secrets,
+        job: &Job,
+        scratch: Scratch,
+        orders: &mut impl Orders,
+        show: Option<&Printer>,
+    ) -> Result<Worked> {
         let Some(phase) = Phase::begin(self.ledger, job).await? else {
             return Ok(Worked::Ended(acta_core::workflow::wait_for_children()));
         };
@@ -108,7 +129,7 @@ impl Work<'_> {
             .chain(failure)
             .chain(phase.variables())
             .chain(folders.variables());
-        let mut process = match self.start(variables, input.to_string()) {
+        let mut process = match self.start(secrets, variables, input.to_string()) {
             Ok(process) => process,
             Err(error) if super::is_shortage(&error) => return Err(error),
             Err(error) => {
@@ -121,9 +142,10 @@ impl Work<'_> {
         };
         let mut log = JobLog::open(self.ledger, self.namespace, job);
         let mut output = |line: &Line| {
-            log.line(&line.text);
+            let text = secrets.mask(&line.text);
+            log.line(&text);
             if let Some(printer) = show {
-                printer.live(&line.text);
+                printer.live(&text);
             }
         };
         let worked = self.watch(&mut process, &scratch, job.standing.timeout(), orders, &mut output).await?;
@@ -141,8 +163,11 @@ impl Work<'_> {
             }
         };
         let save = async {
-            match folders.collect((self.ledger, self.namespace, job), outcome, |text| log.line(text)).await {
-                success @ Outcome::Succeeded(_) => phase.end(self.ledger, self.namespace, job, success).await,
+            match folders
+                .collect((self.ledger, self.namespace, job), outcome, |text| log.line(&secrets.mask(text)))
+                .await
+            {
+                success @ Outcome::Succeeded(_) => phase.end(self.ledger, self.namespace, job, secrets, success).await,
                 other => other,
             }
         };
@@ -187,6 +212,7 @@ impl Work<'_> {
 
     pub(super) fn start(
         &self,
+        secrets: &Secrets,
         variables: impl IntoIterator<Item = (&'static str, String)>,
         stdin: String,
     ) -> Result<Process> {
@@ -202,7 +228,8 @@ impl Work<'_> {
             );
             (name.to_owned(), value.into())
         });
-        let env = self.jobdef.variables().chain(ours).collect();
+        let secrets = secrets.variables.iter().map(|(name, value)| (name.clone(), value.into()));
+        let env = self.jobdef.variables().chain(secrets).chain(ours).collect();
         let command = self.jobdef.command.clone();
         Process::start(Start {
             program: command.program,

@@ -15,6 +15,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use tempfile::{NamedTempFile, TempPath};
 
 use super::patiently;
+use super::secrets::Secrets;
 use super::spawn_file::{self, Group};
 
 /// One run of a program within its workflow.
@@ -67,8 +68,15 @@ impl Phase {
     }
 
     /// The job's outcome after its program has succeeded.
-    pub(super) async fn end(&self, ledger: &Ledger, queue: &Namespace, job: &Job, success: Outcome) -> Outcome {
-        let spawned = match patiently(|| spawn_file::read(&self.spawn_file, ledger, queue)).await {
+    pub(super) async fn end(
+        &self,
+        ledger: &Ledger,
+        queue: &Namespace,
+        job: &Job,
+        secrets: &Secrets,
+        success: Outcome,
+    ) -> Outcome {
+        let spawned = match patiently(|| spawn_file::read(&self.spawn_file, ledger, queue, secrets)).await {
             Ok(groups) => self.spawn(ledger, queue, job, groups).await,
             Err(error) => Err(error),
         };
@@ -76,7 +84,7 @@ impl Phase {
             Ok(true) => wait_for_children(),
             Ok(false) => success,
             Err(error) => {
-                let message = format!("cannot spawn the jobs in ACTA_SPAWN_FILE: {error:#}");
+                let message = format!("cannot spawn the jobs in ACTA_SPAWN_FILE: {}", super::refusal(ledger, &error));
                 Outcome::Failed(Failure {
                     code: Some("bad-spawn".into()),
                     ..Failure::new(FailureKind::System, message)

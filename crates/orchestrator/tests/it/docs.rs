@@ -56,9 +56,18 @@ fn the_readme_rust_example_is_a_doctest() {
 
 #[test]
 fn the_guides_run_in_an_empty_folder() {
-    for page in
-        ["GETTING_STARTED", "ROBOTS", "TRANSACTIONS", "FAILURES", "LIMITS", "OPERATING", "FILES", "OUTBOX", "UPGRADING"]
-    {
+    for page in [
+        "GETTING_STARTED",
+        "ROBOTS",
+        "TRANSACTIONS",
+        "FAILURES",
+        "LIMITS",
+        "OPERATING",
+        "FILES",
+        "OUTBOX",
+        "UPGRADING",
+        "ENCRYPTION",
+    ] {
         let folder = tempfile::tempdir().unwrap();
         check_page(&format!("docs/{page}.md"), folder.path(), &[]);
     }

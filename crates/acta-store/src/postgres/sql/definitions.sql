@@ -135,6 +135,7 @@
 \set IS_PARKED            (s.state = {READY} AND {SCAN_FLAGS} = 0 AND s.limit_key IS NOT NULL)
 \set IS_SUSPENDED         (s.state IN ({READY}, {SCHEDULED}, {WAITING})
                            AND ({IS_PAUSED} OR (s.state = {WAITING} AND s.wait_until IS NULL)))
+\set HAS_LEASE            (s.attempts >= 0 AND s.state + (s.flags & {BUSINESS}) IN ({CLAIMED}, {RUNNING}))
 \set HOLDS_SLOT           ({IS_HELD} AND s.limit_key IS NOT NULL)
 
 -- The columns of `s` that the codec reads.

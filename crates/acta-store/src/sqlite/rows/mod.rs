@@ -148,6 +148,12 @@ impl Rows for SqlRows<'_, '_> {
         Ok(self.session.db.first(statement!("is_busy"), params, |_| Ok(()))?.is_some())
     }
 
+    fn count_leases(&mut self, now: Timestamp) -> Result<u64> {
+        self.flush()?;
+        let params = (self.ns, now.as_millis());
+        Ok(self.session.db.first(statement!("count_leases"), params, |row| codec::number(row, 0))?.unwrap_or(0))
+    }
+
     fn names(&mut self) -> Result<Vec<Name>> {
         self.session.db.all(statement!("names"), [], |row| row.get::<_, String>(0).map(Name::trusted))
     }

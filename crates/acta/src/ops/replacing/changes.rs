@@ -1,5 +1,6 @@
 //! What a row changes in its job's payload. A spreadsheet's own changes are undone.
 
+use acta_core::internal::envelope::is_encrypted;
 use acta_core::{Json, Label, Result};
 use indexmap::IndexMap;
 use serde::Serialize;
@@ -7,6 +8,7 @@ use serde::Serialize;
 use super::candidates::Row;
 use crate::internal::spelling::{is_respelling, is_rounded, lost_separator};
 use crate::ops::JobView;
+use crate::ops::adding::CORRECT_ENCRYPTED;
 use crate::schema::Schema;
 
 /// The start of the warning about the values that a correction leaves as they were.
@@ -125,6 +127,9 @@ pub(in crate::ops) struct Correction {
 impl Correction {
     /// Fails with a reason to skip the row if its changes cannot have been intended.
     pub(super) fn new(job: &JobView, row: Row<'_>, schema: Option<&Schema>) -> Result<Self, String> {
+        if is_encrypted(job.payload()) {
+            return Err(CORRECT_ENCRYPTED.into());
+        }
         let (old, new) = (members(job.payload()), members(&row.job.payload));
         let is_shared = |name| new.as_ref().is_some_and(|new| new.contains_key::<String>(name));
         if old.as_ref().is_some_and(|old| !old.is_empty() && !old.keys().any(is_shared)) {

@@ -244,6 +244,7 @@ fn read(
         replaces_failed: args.replace_failed,
         as_written: args.import.as_written.clone(),
         schema,
+        encrypts: settings.encryption.is_some(),
         defaults,
         syntax: Syntax::Flags,
     };

@@ -53,6 +53,13 @@ pub(crate) async fn settle(
 ) -> Result<Exit> {
     let (claimant, files) = (claimant(args)?, LocalFile::all(files)?);
     let (ledger, found) = crate::commands::find_outline(settings, printer, &args.id).await?;
+    if matches!(outcome, Outcome::Succeeded(Some(_)))
+        && !ledger.encrypts()
+        && let Ok(job) = ledger.jobs().get(found.id()).await
+    {
+        // The output of an encrypted job must not be stored as plain text.
+        ledger.encryption().decrypt(job.payload())?;
+    }
     for file in &files {
         attach_one(&ledger, &found, &claimant, file).await?;
     }

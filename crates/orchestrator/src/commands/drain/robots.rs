@@ -139,7 +139,17 @@ impl Robots<'_> {
         })
     }
 
+    /// Fails if the drain would wait for ever, for a job that it has postponed because it lacks the key.
+    async fn check_keys(&self) -> acta::Result<()> {
+        let query = JobQuery::new().queue(&self.drain.queue).state(State::Scheduled).oldest_first().limit(1);
+        let postponed = self.ledger.jobs().list(query).await?.jobs.pop().filter(|job| job.job.standing.fence > 0);
+        postponed.map_or(Ok(()), |job| self.ledger.encryption().decrypt(job.payload()).map(drop))
+    }
+
     async fn expects_more(&self, empty: EmptyClaim) -> acta::Result<bool> {
+        if empty.why == EmptyReason::Deferred {
+            self.check_keys().await?;
+        }
         match empty.why {
             EmptyReason::NoSuchQueue => return Err(acta::Error::not_found("queue", &self.drain.queue.to_string())),
             EmptyReason::Empty => return Ok(false),

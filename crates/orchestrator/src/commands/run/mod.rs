@@ -77,6 +77,7 @@ enum Attempt {
 impl Run<'_> {
     async fn execute(&mut self) -> Result<Exit> {
         Scratch::create()?;
+        self.jobdef.secrets()?;
         let id = self.enqueue().await?;
         loop {
             let stays = || format!("{id} stays queued");

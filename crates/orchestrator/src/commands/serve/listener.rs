@@ -30,13 +30,21 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    pub(super) async fn bind(ledger: &Ledger, args: &ServeArgs) -> Result<Self> {
+    pub(super) async fn bind(ledger: &Ledger, args: &ServeArgs, has_sign_in: bool) -> Result<Self> {
+        if has_sign_in && args.allow_anonymous {
+            return Err(
+                CliError::new(Exit::Usage, "a server with [sign_in] is never open; remove --allow-anonymous").into()
+            );
+        } else if has_sign_in && !tokens::were_revoked(ledger).await? {
+            // Nor must a server that is started without the settings file by mistake.
+            tokens::close(ledger).await?;
+        }
         let (address, has_tokens) = (args.listen, !tokens::list(ledger).await?.is_empty());
         if has_tokens && args.allow_anonymous {
             let error = CliError::new(Exit::Usage, "--allow-anonymous needs a ledger without tokens");
             return Err(error.hint("remove the flag, or revoke those that `orchestrator tokens list` shows").into());
         }
-        if !address.ip().is_loopback() && !has_tokens {
+        if !address.ip().is_loopback() && !has_tokens && !has_sign_in {
             let hint = format!("create one with {CREATE_TOKEN}");
             return Err(CliError::new(Exit::Usage, format!("refusing to listen on {address} without tokens"))
                 .hint(hint)
@@ -62,9 +70,9 @@ impl Listener {
         let allows_anonymous = args.allow_anonymous || !has_had_tokens;
         if allows_anonymous {
             tracing::warn!("this server is open: every local caller is an operator; {CREATE_TOKEN} closes it");
-        } else if !has_tokens {
+        } else if !has_tokens && !has_sign_in {
             tracing::warn!(
-                "all tokens are revoked, so requests are refused; run {CREATE_TOKEN}, or serve with --allow-anonymous"
+                "there is no [sign_in] and all tokens are revoked, so requests are refused; run {CREATE_TOKEN}, or serve with --allow-anonymous"
             );
         }
         Ok(Self { socket: socket.into_std()?, tls, allows_anonymous, has_had_tokens })

@@ -15,7 +15,7 @@ use acta_store::internal::health::Health;
 use anyhow::Result;
 use futures_util::TryFutureExt;
 use futures_util::future::try_join_all;
-use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -35,17 +35,20 @@ mod alerting;
 mod certificates;
 mod email;
 mod listener;
+mod openid;
 mod recipient;
 mod stalls;
 mod webhook;
 
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 const LATENCY_BUCKETS: [f64; 8] = [0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 5.0, 30.0];
+const JOB_BUCKETS: [f64; 12] = [0.01, 0.05, 0.25, 1.0, 5.0, 15.0, 60.0, 300.0, 900.0, 3_600.0, 14_400.0, 86_400.0];
 
 pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeArgs) -> Result<Exit> {
     let has_jobdefs = !args.jobdefs.is_empty() || settings.jobdefs().is_dir();
     let files = if has_jobdefs { jobdefs::all(settings, &args.jobdefs)? } else { Vec::new() };
     let recipients = recipient::Recipient::all(settings)?;
+    let sign_in = settings.sign_in.as_ref().filter(|_| !args.no_api).map(openid::sign_in).transpose()?;
     let (outboxes, mut interrupts) = (outboxes(settings, &args.outbox)?, Interrupts::listen()?);
     if args.migrate {
         tokio::select! {
@@ -76,9 +79,9 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     let refused = role.refused_or(stopped());
     tasks.spawn(role.run(refused).err_into());
     if let Some(recorder) = recorder {
-        let listener = listener::Listener::bind(&ledger, args).await?;
+        let listener = listener::Listener::bind(&ledger, args, sign_in.is_some()).await?;
         let url = listener.url()?;
-        let server = api(&ledger, &jobdefs, &outboxes, recorder).test_clock(test_clock);
+        let server = api(&ledger, &jobdefs, &outboxes, recorder).test_clock(test_clock).sign_in(sign_in);
         tasks.spawn(listener.run(server, stop.clone(), grace));
         printer.result(&serde_json::json!({ "url": url }), &format!("listening on {url}"))?;
     }
@@ -86,6 +89,8 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
         tasks.spawn(scheduler.run(stopped()).err_into());
     }
     if !recipients.is_empty() {
+        // A peer without the keys must be able to deliver the notifications.
+        let ledger = ledger.relaying();
         let recipients = try_join_all(recipients.into_iter().map(|recipient| recipient.with_secret(&ledger))).await?;
         tasks.spawn(alerting::deliverer(&ledger, &recipients)?.grace(grace).run(stopped()).err_into());
         tokio::spawn(stop.clone().run_until_cancelled_owned(alerting::watch(
@@ -142,7 +147,10 @@ async fn supervise(
 }
 
 fn install_recorder() -> Result<PrometheusHandle> {
-    let recorder = PrometheusBuilder::new().set_buckets(&LATENCY_BUCKETS)?.install_recorder()?;
+    let recorder = PrometheusBuilder::new()
+        .set_buckets(&LATENCY_BUCKETS)?
+        .set_buckets_for_metric(Matcher::Prefix("acta_job_".into()), &JOB_BUCKETS)?
+        .install_recorder()?;
     // Samples pile up until they are rendered or aggregated.
     let upkeep = recorder.clone();
     tokio::spawn(async move {

@@ -32,6 +32,7 @@ pub(super) fn load(
             let message = format!("no job definition uses queue {}", queue.name());
             return Err(CliError::new(Exit::Usage, message).hint(HINT).into());
         }
+        ours.iter().try_for_each(|jobdef| jobdef.secrets().map(drop))?;
         Ok((queue.clone(), ours))
     };
     queues.iter().copied().map(with_jobdefs).collect()

@@ -16,10 +16,10 @@ fn each_right_opens_only_its_routes_and_shows_no_payload() {
         ("add=transactions/t", "DELETE s, GET mapping, POST items, POST preview, POST uploads, PUT s"),
         ("add", "DELETE s, GET mapping, POST items, POST preview, POST uploads, PUT s"),
         ("signal=transactions/t", "POST signal"),
-        ("metrics", "GET metrics"),
+        ("metrics", "GET demand, GET metrics"),
         (
             "consume=transactions/t",
-            "GET t, POST attachments, POST children, POST claim, POST claim, POST heartbeat, POST hold, POST logs, POST on-failure, POST progress, POST settle, POST start, POST steps",
+            "GET demand, GET t, POST attachments, POST children, POST claim, POST claim, POST heartbeat, POST hold, POST logs, POST on-failure, POST progress, POST settle, POST start, POST steps",
         ),
         // The queues of `/claim` are in its body, which is empty here.
         ("add=jobs/t --grant consume=plain/t --grant signal=transactions/other", "POST claim"),

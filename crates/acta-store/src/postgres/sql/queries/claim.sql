@@ -28,6 +28,27 @@ SELECT acta._arrivals(q.ns) IS NOT NULL
     OR (SELECT true FROM acta.notices n WHERE n.ns = q.ns ORDER BY n.job LIMIT 1) IS TRUE
 FROM (SELECT (SELECT ns FROM acta.namespaces WHERE path = $1 AND NOT paused)) q
 
+-- name: count_leases
+SELECT count(*) FROM acta.standing s WHERE s.ns = $1 AND {HAS_LEASE} AND s.lease_expires_at > $2
+
+-- name: free_demand
+-- The demand of each queue (acta-core: Rules::demand), or null if limits, turns or its gate may restrict it.
+SELECT CASE WHEN n.ns IS NULL THEN 0
+            WHEN n.policy ? 'limits' OR EXISTS (SELECT FROM acta.standing s WHERE s.ns = n.ns AND {IS_PARKED} OFFSET 0)
+              OR EXISTS (SELECT FROM acta.records r WHERE r.kind = 'gate' AND r.key = n.path OFFSET 0) THEN NULL
+            ELSE (SELECT count(*) FROM acta.standing s WHERE s.ns = n.ns AND {HAS_LEASE} AND s.lease_expires_at > $2)
+                 + CASE WHEN n.paused THEN 0 ELSE least($3, (
+                       SELECT count(*) FROM acta._candidates(n.ns, NULL, $3, $2)) + (
+                       SELECT count(*) FILTER (WHERE NOT {IS_PAUSED} AND NOT {IS_EXPIRED})
+                       FROM (SELECT o.*, $2 AS now_ms FROM acta.standing o WHERE o.ns = n.ns AND o.due_at <= $2
+                             ORDER BY o.due_at LIMIT $3) s)) END END
+FROM unnest($1) WITH ORDINALITY q (path, nth)
+LEFT JOIN LATERAL (SELECT * FROM acta.namespaces o WHERE o.path = q.path COLLATE "C" LIMIT 1) n ON true
+ORDER BY q.nth
+
+-- name: job_names
+SELECT name FROM acta.names
+
 -- name: is_busy
 SELECT acta._is_busy($1, $2, $3)
 

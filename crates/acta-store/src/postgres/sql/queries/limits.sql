@@ -4,10 +4,11 @@
 SELECT (SELECT j.id FROM acta.jobs j WHERE j.job = s.job), nullif(s.limit_key, '')
 FROM acta.standing s WHERE s.ns = $1 AND {HOLDS_SLOT}
 
--- name: limit_key
+-- name: limit_keys
 SELECT nullif(CASE WHEN {HOLDS_SLOT} OR ({IS_PARKED} AND s.limit_key NOT LIKE '~%') THEN s.limit_key ELSE (
     SELECT acta._limit_key($2::jsonb, j.name, j.payload) FROM acta.jobs j WHERE j.job = s.job) END, '')
-FROM acta.standing s WHERE s.job = $1
+FROM unnest($1) WITH ORDINALITY r (job, nth), LATERAL (SELECT * FROM acta.standing o WHERE o.job = r.job LIMIT 1) s
+ORDER BY r.nth
 
 -- name: parked_groups
 SELECT name, limit_key FROM acta._parked_groups($1, $2)
@@ -42,7 +43,7 @@ UPDATE acta.standing s
 SET limit_key = CASE WHEN n.policy ? 'limits' THEN (
         SELECT acta._limit_key(n.policy -> 'limits', j.name, j.payload) FROM acta.jobs j WHERE j.job = s.job) END
 FROM acta.namespaces n
-WHERE n.ns = $1 AND s.ns = $1 AND s.attempts >= 0 AND s.state + (s.flags & {BUSINESS}) IN ({CLAIMED}, {RUNNING})
+WHERE n.ns = $1 AND s.ns = $1 AND {HAS_LEASE}
 
 -- name: unpark
 SELECT FROM acta._unpark($1, {MAX_PARKED})

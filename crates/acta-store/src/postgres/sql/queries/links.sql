@@ -36,6 +36,13 @@ WHERE l.source = $1 AND l.is_child AND (SELECT s.state FROM acta.standing s WHER
 -- name: is_linked
 SELECT EXISTS (SELECT FROM acta.links WHERE source = $1) OR EXISTS (SELECT FROM acta.links WHERE job = $1)
 
+-- name: lock_out_links
+-- Waits for the transactions that have added dependents; see acta._hold_dependencies.
+SELECT FROM acta.jobs WHERE job = $1 FOR UPDATE
+
+-- name: is_needed
+SELECT acta._needed_until($1, 0, 0) IS NOT NULL
+
 -- name: keyed_child
 SELECT l.source_id FROM acta.links l
 WHERE l.job = $1 AND l.is_child AND (

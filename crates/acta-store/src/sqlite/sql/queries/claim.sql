@@ -111,6 +111,10 @@ WHERE s.job IN (
 ORDER BY s.place
 LIMIT ?2
 
+-- name: count_leases
+SELECT count(*) FROM acta_standing s INDEXED BY acta_leases
+WHERE s.ns = ?1 AND s.lease_expires_at IS NOT NULL AND s.lease_expires_at > ?2
+
 -- name: is_busy
 SELECT 1 FROM acta_standing s INDEXED BY acta_leases
 WHERE s.ns = ?1 AND s.lease_expires_at IS NOT NULL AND s.lease_expires_at > ?2 AND s.claimed_by = ?3

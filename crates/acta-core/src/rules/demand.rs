@@ -1,0 +1,108 @@
+//! How many jobs could be running now, if there were enough workers.
+
+use std::collections::HashMap;
+
+use super::gate::name_of;
+use super::load::Load;
+use super::turns::TURN_PREFIX;
+use super::{Rows, Rules};
+use crate::value::{Name, Result};
+
+/// The most jobs that count beside the running ones, so that a backlog of any size is cheap to measure.
+pub const MAX_DEMAND: usize = 10_000;
+
+impl<R: Rows> Rules<'_, R> {
+    /// See [`Store::demand`](crate::Store::demand). PostgreSQL repeats this for the queues that nothing restricts.
+    pub fn demand(&mut self) -> Result<u64> {
+        let running = self.rows.count_leases(self.now)?;
+        if self.rows.queue().paused {
+            return Ok(running);
+        }
+        let mut due = self.rows.due(self.now, true, MAX_DEMAND)?;
+        due.retain(|(_, job)| !(job.is_expired(self.now) || job.paused || job.lane_paused));
+        let mut load = self.limit_load()?;
+        if let Some(load) = &mut load {
+            let lapsed: Vec<_> = due.iter().filter(|(_, job)| job.state.is_held()).map(|(row, _)| *row).collect();
+            self.limit_keys(&lapsed)?.into_iter().for_each(|key| load.free_slot(key));
+        }
+        let due: Vec<_> = due.into_iter().map(|(row, _)| row).collect();
+        let (mut taken, mut starts) = (HashMap::new(), 0);
+        for (names, most) in self.open_names()? {
+            let keys = self.claimable_keys(&due, names.as_deref(), load.as_ref())?;
+            let is_admitted = |key: &&Option<_>| load.as_ref().is_none_or(|load| load.admits(&mut taken, key.as_ref()));
+            starts += keys.iter().filter(is_admitted).take(most).count();
+        }
+        let room = load.map_or(usize::MAX, |load| load.overall_room());
+        Ok(running + starts.min(room).min(MAX_DEMAND) as u64)
+    }
+
+    /// The groups of job names that the breaker lets start, each with its most starts. `None` stands for all names.
+    fn open_names(&mut self) -> Result<Vec<(Option<Vec<Name>>, usize)>> {
+        let (has_breaker, now) = (self.policy()?.breaker.is_some(), self.now);
+        let mut suspensions = self.gate()?.suspensions(has_breaker, now);
+        // Another robot could take the jobs of a suspended one.
+        suspensions.retain(|suspension| suspension.robot.is_none());
+        if suspensions.is_empty() {
+            return Ok(vec![(None, MAX_DEMAND)]);
+        }
+        let (mut others, mut groups) = (self.rows.names()?, Vec::new());
+        others.push(Name::trusted(""));
+        for suspension in suspensions {
+            let name = suspension.name.unwrap_or_else(|| Name::trusted(""));
+            others.retain(|other| *other != name);
+            if suspension.trial_at <= Some(now) {
+                groups.push((Some(vec![name]), 1));
+            }
+        }
+        groups.push((Some(others), MAX_DEMAND));
+        Ok(groups)
+    }
+
+    /// The limit keys of the jobs with these names that are ready, or among the `due` ones.
+    fn claimable_keys(
+        &mut self,
+        due: &[u64],
+        names: Option<&[Name]>,
+        load: Option<&Load>,
+    ) -> Result<Vec<Option<String>>> {
+        let mut rows: Vec<_> =
+            self.rows.upcoming(self.now, names, MAX_DEMAND)?.into_iter().map(|(row, _)| row).collect();
+        for &row in due {
+            match names {
+                Some(names) if !names.contains(&Name::trusted(name_of(&self.rows.outline(row)?))) => {}
+                _ => rows.push(row),
+            }
+        }
+        let mut keys = Vec::new();
+        for (row, key) in self.first_parked(names, load)? {
+            match key {
+                Some(key) if key.starts_with(TURN_PREFIX) => rows.push(row),
+                key => keys.push(key),
+            }
+        }
+        keys.extend(self.limit_keys(&rows)?);
+        Ok(keys)
+    }
+
+    /// The parked jobs that their partitions have room for. There may be one partition or thousands, so it reads more
+    /// of each until it has all, or enough.
+    fn first_parked(&mut self, names: Option<&[Name]>, load: Option<&Load>) -> Result<Vec<(u64, Option<String>)>> {
+        let (policy, mut each, mut before) = (self.policy()?, 1, 0);
+        loop {
+            let room = |key: &str| load.map_or(each, |load| load.room(key).min(each));
+            let parked = self.rows.parked_keys(self.now, names, &policy, &room)?;
+            if parked.len() == before || parked.len() >= MAX_DEMAND {
+                return Ok(parked.into_iter().map(|(row, _, key)| (row, key)).collect());
+            }
+            (each, before) = (each * (MAX_DEMAND / parked.len() + 1), parked.len());
+        }
+    }
+
+    fn limit_keys(&mut self, rows: &[u64]) -> Result<Vec<Option<String>>> {
+        let policy = self.policy()?;
+        if rows.is_empty() || policy.limits.iter().all(crate::model::Limit::is_overall) {
+            return Ok(vec![None; rows.len()]);
+        }
+        self.rows.limit_keys(rows, &policy)
+    }
+}

@@ -1,0 +1,141 @@
+//! Signing in through an identity provider. The browser keeps the attempt in a cookie, so any server can finish it, and
+//! a stranger's request writes nothing to the ledger.
+
+use std::sync::Arc;
+
+use acta::internal::random_hex;
+use acta::internal::sessions::{Person, SessionPolicy};
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+
+use crate::app::{App, AppState};
+use crate::auth::{COOKIE, cookie, hidden};
+use crate::problem::Problem;
+
+/// The route to which the provider sends people back.
+pub const RETURN_PATH: &str = "/signed-in";
+/// Followed by the state, so that each tab has its own attempt.
+const ATTEMPT_COOKIE: &str = "acta_sign_in_";
+const MAX_PAGE_BYTES: usize = 1_000;
+/// A provider that hangs must not use up the threads on which the ledger works.
+const MAX_CALLS: usize = 16;
+
+/// The provider's side of the authorization code flow. Its calls may block.
+pub trait IdentityProvider: Send + Sync {
+    /// The address at which a person signs in. With `asks_again`, they can choose another account than their last.
+    fn address(&self, attempt: &Attempt, asks_again: bool) -> Result<String, String>;
+    /// Redeems the code, and verifies whom it stands for.
+    fn identify(&self, attempt: &Attempt, code: &str) -> Result<Person, String>;
+}
+
+/// The random values that tie a provider's answer to one browser.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Attempt {
+    pub state: String,
+    pub nonce: String,
+    /// For PKCE.
+    pub verifier: String,
+    /// The page to show afterwards.
+    page: String,
+}
+
+/// How people sign in.
+pub struct SignIn {
+    provider: Arc<dyn IdentityProvider>,
+    pub(crate) policy: SessionPolicy,
+    /// The router's address for people, without a slash at its end.
+    pub(crate) url: String,
+    calls: Arc<Semaphore>,
+}
+
+impl SignIn {
+    pub fn new(provider: Arc<dyn IdentityProvider>, policy: SessionPolicy, url: String) -> Self {
+        Self { provider, policy, url, calls: Arc::new(Semaphore::new(MAX_CALLS)) }
+    }
+
+    fn of(app: &App) -> Result<&Self, Problem> {
+        let missing = || Problem::new(StatusCode::NOT_FOUND, "this server has no identity provider; use a token");
+        app.config.sign_in.as_ref().ok_or_else(missing)
+    }
+
+    /// The cause of a failure goes only to the log, because the caller is a stranger.
+    async fn call<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&dyn IdentityProvider) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, Problem> {
+        let permit = Arc::clone(&self.calls).acquire_owned().await.map_err(Problem::internal)?;
+        let provider = Arc::clone(&self.provider);
+        let (answer, _) =
+            tokio::task::spawn_blocking(move || (call(&*provider), permit)).await.map_err(Problem::internal)?;
+        answer.map_err(|error| {
+            tracing::warn!(error, "a sign-in has failed");
+            let detail =
+                "the identity provider gave no valid answer, and the server's log says why; try again, or use a token";
+            Problem::new(StatusCode::BAD_GATEWAY, detail)
+        })
+    }
+
+    /// The cookies are `Lax`, because the browser comes back from another site.
+    fn set_cookie(&self, text: &str) -> (&'static str, String) {
+        let secure = if self.url.starts_with("https://") { "; Secure" } else { "" };
+        ("set-cookie", format!("{text}; HttpOnly; SameSite=Lax{secure}"))
+    }
+}
+
+/// A page of the dashboard, or else its first one.
+fn own_page(page: &str) -> &str {
+    let path = page.split('?').next().unwrap_or_default().to_ascii_lowercase().replace("%2e", ".");
+    let is_own = path.starts_with("/ui/") && !path.contains("..");
+    if is_own && page.len() <= MAX_PAGE_BYTES && page.bytes().all(|byte| byte.is_ascii_graphic()) {
+        page
+    } else {
+        "/ui"
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Parameters {
+    page: String,
+    again: bool,
+    state: String,
+    code: String,
+}
+
+pub(crate) async fn begin(State(app): AppState, Query(given): Query<Parameters>) -> Result<Response, Problem> {
+    let (sign_in, page) = (SignIn::of(&app)?, own_page(&given.page).into());
+    let attempt =
+        Attempt { state: random_hex::<16>()?, nonce: random_hex::<16>()?, verifier: random_hex::<32>()?, page };
+    let saved = serde_urlencoded::to_string(&attempt).map_err(Problem::internal)?;
+    let cookie = sign_in.set_cookie(&format!("{ATTEMPT_COOKIE}{}={saved}; Max-Age=900", attempt.state));
+    let address = sign_in.call(move |provider| provider.address(&attempt, given.again)).await?;
+    Ok(([cookie], Redirect::to(&address)).into_response())
+}
+
+pub(crate) async fn finish(
+    State(app): AppState,
+    Query(given): Query<Parameters>,
+    request: Parts,
+) -> Result<Response, Problem> {
+    let (sign_in, name) = (SignIn::of(&app)?, format!("{ATTEMPT_COOKIE}{}", given.state));
+    let attempt: Attempt = cookie(&request, &name)
+        .and_then(|saved| serde_urlencoded::from_str(saved).ok())
+        .ok_or_else(|| Problem::forbidden("this sign-in has expired, or began in another browser; try again"))?;
+    let page = format!("{}{}", sign_in.url, own_page(&attempt.page));
+    let signed_in = async {
+        if given.code.is_empty() {
+            tracing::info!(answer = request.uri.query(), "the identity provider has refused a sign-in");
+            return Err(Problem::forbidden("the identity provider has refused the sign-in, or you have cancelled it"));
+        }
+        let person = sign_in.call(move |provider| provider.identify(&attempt, &given.code)).await?;
+        let secret = sign_in.policy.begin(&app.ledger, person).await;
+        let secret = secret
+            .map_err(|error| if error.is_forbidden() || error.is_invalid() { error.into() } else { hidden(error) })?;
+        Ok(([sign_in.set_cookie(&format!("{COOKIE}={secret}"))], Redirect::to(&page)))
+    };
+    Ok((AppendHeaders([sign_in.set_cookie(&format!("{name}=; Max-Age=0"))]), signed_in.await).into_response())
+}

@@ -1,0 +1,120 @@
+//! Which values of a job are encrypted, and what becomes of a job whose values cannot be decrypted.
+
+use std::borrow::Cow;
+use std::hash::{BuildHasher as _, RandomState};
+
+use acta_core::internal::envelope::{Envelope, MEMBER, is_encrypted};
+use acta_core::internal::waits::{LOG_PREFIX, NOTE_PREFIX, PATCH_PREFIX, SLEEP_PREFIX};
+use acta_core::job::FailureKind;
+use acta_core::store::{Action, Amendment, Failure, JobSpec, JobUpdate, Outcome, Restart};
+use acta_core::workflow::{SPAWN_PREFIX, WAIT_PREFIX};
+use acta_core::{Error, Job, JobId, Json, Result, Span, Timestamp};
+use acta_store::internal::health::Recurring;
+use indexmap::IndexMap;
+use serde_json::value::RawValue;
+
+use super::{Encryption, SUBJECT};
+use crate::ops::JobAction;
+
+const MAX_DELAY_MS: u64 = 60_000;
+/// The prefixes of the engine's steps, which hold only times, names and counts.
+const OWN_STEPS: [&str; 5] = [NOTE_PREFIX, PATCH_PREFIX, SLEEP_PREFIX, SPAWN_PREFIX, WAIT_PREFIX];
+
+impl Encryption {
+    pub(crate) fn encrypt_jobs(&self, jobs: &mut [JobSpec]) -> Result<()> {
+        let encrypt =
+            |(index, job): (_, &mut JobSpec)| self.encrypt_payload(&mut job.payload).map_err(|error| error.at(index));
+        jobs.iter_mut().enumerate().try_for_each(encrypt)
+    }
+
+    pub(crate) fn encrypt_output(&self, id: &JobId, outcome: &mut Outcome) -> Result<()> {
+        if let Outcome::Succeeded(Some(output)) = outcome { self.encrypt(id.as_str(), output) } else { Ok(()) }
+    }
+
+    /// Like [`Encryption::encrypt_output`], and turns an error into the job's failure.
+    pub(crate) fn encrypt_outcome(&self, id: &JobId, outcome: &mut Outcome) {
+        if let Err(error) = self.encrypt_output(id, outcome) {
+            *outcome = crate::handler::unstorable(&error);
+        }
+    }
+
+    pub(crate) fn encrypt_update(&self, id: &JobId, update: &mut JobUpdate) -> Result<()> {
+        match update {
+            JobUpdate::Step { name, value } if !OWN_STEPS.iter().any(|own| name.starts_with(own)) => {
+                self.encrypt(&format!("{id} {name}"), value)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn encrypt_action(&self, id: &JobId, mut action: JobAction) -> Result<JobAction> {
+        match &mut action {
+            JobAction::Operate(Action::Signal { payload, .. })
+            | JobAction::Amend(Amendment::SignalOnce { payload, .. }) => {
+                self.encrypt(id.as_str(), payload)?;
+            }
+            JobAction::Amend(
+                Amendment::Edit { payload, .. } | Amendment::Restart(Restart { payload: Some(payload), .. }),
+            ) => {
+                self.encrypt_payload(payload)?;
+            }
+            _ => {}
+        }
+        Ok(action)
+    }
+
+    /// Decrypts the payload and the output. One that fails stays as it is.
+    pub(crate) fn decrypt_job(&self, job: &mut Job) -> Result<()> {
+        let decrypt = |value: &mut Json| self.decrypt(value).map(|plain| *value = plain);
+        decrypt(&mut job.identity.payload).and(job.detail.output.as_mut().map_or(Ok(()), decrypt))
+    }
+
+    /// The job as a search sees it. What cannot be decrypted loses its ciphertext, which would match by chance.
+    pub(crate) fn searchable<'j>(&self, job: &'j Job) -> Cow<'j, Job> {
+        if !job.detail.output.iter().chain([&job.identity.payload]).any(is_encrypted) {
+            return Cow::Borrowed(job);
+        }
+        let mut job = job.clone();
+        let _ = self.decrypt_job(&mut job);
+        for value in job.detail.output.iter_mut().chain([&mut job.identity.payload]) {
+            if let Some(Envelope { mut readable, .. }) = Envelope::of(value) {
+                readable.insert(MEMBER.into(), RawValue::NULL);
+                *value = Json::trusted(serde_json::to_string(&readable).unwrap_or_default());
+            }
+        }
+        Cow::Owned(job)
+    }
+
+    /// Decrypts a step, or the signal that it has logged.
+    pub(crate) fn decrypt_step(&self, name: &str, value: &Json) -> Result<Json> {
+        if name.starts_with(LOG_PREFIX)
+            && let Ok(mut entry) = serde_json::from_str::<IndexMap<String, Json>>(value.as_str())
+            && let Some(payload) = entry.get_mut("payload").filter(|payload| is_encrypted(payload))
+        {
+            *payload = self.decrypt(payload)?;
+            return Ok(Json::trusted(serde_json::to_string(&entry).unwrap_or_default()));
+        }
+        self.decrypt(value)
+    }
+}
+
+/// The outcome of a claimed job, if `error` says that one of its values cannot be decrypted.
+pub fn undecrypted(error: &Error, job: &Job, now: Timestamp) -> Option<Outcome> {
+    static LEFT: Recurring = Recurring::new("leaving an encrypted job for a worker that has its key");
+    match error {
+        Error::Misconfigured { place, why, .. } if place == SUBJECT => {
+            LEFT.warn(&format_args!("{}: {why}", job.identity.id));
+            // A release would hand the job straight back. Random delays keep this worker from taking a whole backlog
+            // again at one moment, while the others are busy.
+            let half = MAX_DELAY_MS.min(500 << job.standing.fence.min(8)) / 2;
+            let delay = half + RandomState::new().hash_one(job.row) % half;
+            Some(Outcome::Snooze(now.max(job.standing.claimed_at.unwrap_or(now)).plus_ms(delay.cast_signed())))
+        }
+        Error::Invalid { what: SUBJECT, why, .. } => Some(Outcome::Failed(Failure {
+            code: Some("undecryptable".into()),
+            retry_after: Some(Span::from_millis(0)),
+            ..Failure::new(FailureKind::Business, format!("a value of the job {why}"))
+        })),
+        _ => None,
+    }
+}

@@ -1,0 +1,186 @@
+//! Client-side encryption, in the envelope that all clients share.
+
+mod jobs;
+mod key;
+mod readable;
+
+use std::sync::Arc;
+
+use acta_core::internal::envelope::{Envelope, MEMBER};
+use acta_core::store::JobSpec;
+use acta_core::{Error, Json, Namespace, Result};
+
+use crate::{Context, Middleware, NextBatch};
+pub use jobs::undecrypted;
+use key::Key;
+use readable::Readable;
+
+/// What the errors for a missing key and for a damaged value are about.
+const SUBJECT: &str = "the encrypted value";
+
+/// Middleware that encrypts payloads, outputs, steps and signals before they leave this process.
+///
+/// Add it to the [`Ledger`](crate::Ledger::middleware) and to any outbox. Wherever it is in the list, the other
+/// middleware sees plain values. Keys, lanes, metadata, progress, logs, error messages and files stay readable. A
+/// second one replaces the first.
+#[derive(Clone)]
+pub struct Encryption {
+    keys: Arc<[Key]>,
+    readable: Arc<Readable>,
+    /// Set for a server, which passes envelopes on as they are.
+    is_relay: bool,
+}
+
+impl std::fmt::Debug for Encryption {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Encryption").field(&self.key_ids()).finish()
+    }
+}
+
+impl Encryption {
+    /// Takes keys of 32 bytes in Base64, separated by commas or white space. The first encrypts, and all decrypt.
+    pub fn new(keys: &str) -> Result<Self> {
+        let malformed = |number: usize| {
+            let why = "is not 32 bytes in Base64; make one with `openssl rand -base64 32`";
+            Error::invalid("encryption key number", &number.to_string(), why)
+        };
+        let texts = keys.split(',').flat_map(str::split_whitespace).zip(1..);
+        let keys: Arc<[_]> =
+            texts.map(|(text, number)| Key::parse(text).ok_or_else(|| malformed(number))).collect::<Result<_>>()?;
+        if keys.is_empty() { Err(malformed(1)) } else { Ok(Self { keys, ..Self::without_keys() }) }
+    }
+
+    /// Leaves the member of each payload at a JSON pointer such as `/tenant` readable, for limits and searches.
+    pub fn readable(mut self, pointer: &str) -> Result<Self> {
+        Arc::make_mut(&mut self.readable).add(pointer).map(|()| self)
+    }
+
+    /// The ids of the keys, as envelopes and warnings name them.
+    pub fn key_ids(&self) -> Vec<&str> {
+        self.keys.iter().filter_map(|key| key.header.rsplit('.').next()).collect()
+    }
+
+    /// Decrypts a value as it is stored, such as the payload of a listed job. A plain value is returned unchanged.
+    pub fn decrypt(&self, value: &Json) -> Result<Json> {
+        if self.is_relay {
+            return Ok(value.clone());
+        }
+        let Some(envelope) = Envelope::of(value) else { return Ok(value.clone()) };
+        let damaged = || Error::invalid(SUBJECT, "…", "was changed after it was encrypted; add the job again");
+        let (version, id, data) = envelope.parts().ok_or_else(damaged)?;
+        let key = self.keys.iter().find(|key| key.header.split_once('.') == Some((version, id)));
+        let key = key.ok_or_else(|| {
+            let fix = if version == "1" { "add that to its encryption keys" } else { "it needs a later release" };
+            Error::misconfigured(SUBJECT, format!("this process lacks its key {id}; {fix}"))
+        })?;
+        let plain = key
+            .open(data)
+            .filter(|plain| envelope.readable.is_empty() || readable::contains(plain, &envelope.readable));
+        plain.and_then(|plain| Json::new(plain).ok()).ok_or_else(damaged)
+    }
+
+    /// What a ledger has until it gets keys: it encrypts nothing, and keeps envelopes from its handlers.
+    pub(crate) fn without_keys() -> Self {
+        Self { keys: Arc::default(), readable: Arc::default(), is_relay: false }
+    }
+
+    pub(crate) fn relay() -> Self {
+        Self { is_relay: true, ..Self::without_keys() }
+    }
+
+    pub(crate) fn has_keys(&self) -> bool {
+        !self.keys.is_empty()
+    }
+
+    pub(crate) fn encrypt_payload(&self, payload: &mut Json) -> Result<()> {
+        self.seal("", &self.readable, payload)
+    }
+
+    /// Encrypts any other value. Equal values look alike only within one `scope`.
+    fn encrypt(&self, scope: &str, value: &mut Json) -> Result<()> {
+        self.seal(scope, &Readable::default(), value)
+    }
+
+    fn seal(&self, scope: &str, readable: &Readable, value: &mut Json) -> Result<()> {
+        let Some(key) = self.keys.first() else { return Ok(()) };
+        // Nothing is encrypted twice.
+        let plain = self.decrypt(value)?;
+        let too_large = || {
+            let why =
+                format!("has more than the {} bytes allowed once it is encrypted, which adds a third", Json::MAX_BYTES);
+            Error::invalid("JSON", "…", why)
+        };
+        let mut members = vec![format!(r#""{MEMBER}":"{}""#, key.seal(scope, plain.as_str()).ok_or_else(too_large)?)];
+        members.extend(readable.copies(plain.as_str()));
+        let envelope = format!("{{{}}}", members.join(","));
+        if envelope.len() > Json::MAX_BYTES {
+            return Err(too_large());
+        }
+        *value = Json::trusted(envelope);
+        Ok(())
+    }
+}
+
+impl Middleware for Encryption {
+    fn enqueue(&self, _: &Namespace, _: &mut JobSpec) -> Result<()> {
+        Err(Error::conflict("inside other middleware, encryption would miss outputs and steps; add it by itself"))
+    }
+
+    fn handle_batch(&self, _: &[Context], next: NextBatch) -> NextBatch {
+        next
+    }
+}
+
+/// Why a value does not decode. Error messages stay readable, so that of a secret value does not quote it.
+pub fn misfit(error: &serde_json::Error, is_secret: bool) -> String {
+    let message = error.to_string();
+    if !is_secret || !error.is_data() || ["missing field", "JSON \"…\""].iter().any(|safe| message.starts_with(safe))
+    {
+        return message;
+    }
+    message
+        .rsplit_once(", expected ")
+        .map_or("the value does not fit".into(), |(_, wanted)| format!("expected {wanted}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    #[test]
+    fn envelopes_agree_with_the_shared_vectors() {
+        let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/inputs/envelopes.json"));
+        let vectors: Value = serde_json::from_str(&text.unwrap()).unwrap();
+        let encryption = Encryption::new(vectors["key"].as_str().unwrap()).unwrap();
+        let decrypt = |envelope: &Value| encryption.decrypt(&Json::new(format!("{envelope:#}")).unwrap());
+        assert_eq!(encryption.key_ids(), [vectors["keyId"].as_str().unwrap()]);
+        for vector in vectors["valid"].as_array().unwrap() {
+            let (mut value, mut readable) = (decrypt(&vector["envelope"]).unwrap(), Readable::default());
+            assert_eq!(value.as_str(), vector["plain"]);
+            for pointer in vector["readable"].as_array().unwrap() {
+                readable.add(pointer.as_str().unwrap()).unwrap();
+            }
+            for _ in 0..2 {
+                encryption.seal(vector["scope"].as_str().unwrap(), &readable, &mut value).unwrap();
+                assert_eq!(serde_json::from_str::<Value>(value.as_str()).unwrap(), vector["envelope"]);
+            }
+        }
+        for (kind, message) in [("damaged", "was changed"), ("missingKey", "lacks its key")] {
+            for envelope in vectors[kind].as_array().unwrap() {
+                assert!(decrypt(envelope).unwrap_err().to_string().contains(message), "{envelope}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_bad_key_is_refused_by_its_number() {
+        let good = format!("{}=", "A".repeat(43));
+        for (keys, number) in [(" ", "\"1\""), ("hunter22", "\"1\""), (&format!("{good},\nhunter22"), "\"2\"")] {
+            let error = Encryption::new(keys).unwrap_err().to_string();
+            assert!(error.contains(number) && !error.contains("hunter"), "{error}");
+        }
+        assert!(Encryption::new(&good).unwrap().readable("tenant").is_err());
+    }
+}

@@ -1,0 +1,122 @@
+//! Deleting finished jobs before their retention ends.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::time::Duration;
+
+use acta_core::internal::gate::Gate;
+use acta_core::internal::{envelope, failure_queue};
+use acta_core::store::{Amendment, JobQuery, Operated};
+use acta_core::{Error, JobId, Namespace, Result};
+
+use super::{BATCH, JobView, Jobs, Target};
+use crate::maintenance::purge_step;
+
+/// How many jobs one write erases. It makes several statements for each, while it holds their locks.
+const PER_WRITE: usize = 100;
+const DELIVERY_TIME: Duration = Duration::from_mins(1);
+
+impl Jobs {
+    /// Deletes a finished job now, with its history, steps, signals, log and files, and with the jobs of its on-failure
+    /// handler. Its children stay, and its deduplication key stays taken. The audit log records only its id.
+    pub async fn erase(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, Amendment::Erase).await
+    }
+
+    /// What erasing the matches of a query would miss.
+    #[doc(hidden)]
+    pub async fn erasure_gaps(&self, query: JobQuery) -> Result<Vec<String>> {
+        let (query, mut gaps) = (query.without_payloads(), Vec::new());
+        let unfinished = self.select(query.clone(), Amendment::CancelUnclaimed, |_| true).await?.targets.len();
+        gaps.extend(
+            (unfinished > 0).then(|| {
+                format!("unfinished jobs among the matches: {unfinished}; cancel them first to erase them too")
+            }),
+        );
+        if query.clone().split().1.has_text() {
+            let hidden = self.select(query.search(envelope::MEMBER), Amendment::Erase, |_| true).await?.targets.len();
+            gaps.extend(
+                (hidden > 0).then(|| format!("encrypted jobs that could not be searched without their keys: {hidden}")),
+            );
+        }
+        Ok(gaps)
+    }
+
+    /// Erases jobs, and returns their results in order. A job can go only after those that need it, so the refused ones
+    /// are tried again, in reverse, for as long as that helps.
+    pub(super) async fn erase_all(&self, targets: &[Target]) -> Result<Vec<Result<Operated>>> {
+        let (mut open, mut results) = (targets.iter().enumerate().collect::<Vec<_>>(), BTreeMap::new());
+        // The job of a failure queue would be gone once its original is erased.
+        open.sort_by_key(|(_, target)| failure_queue::source(&target.namespace).is_none());
+        loop {
+            let queues = open.chunk_by(|(_, one), (_, other)| one.namespace == other.namespace);
+            let batches: Vec<_> = queues.flat_map(|queue| queue.chunks(BATCH)).collect();
+            for batch in batches {
+                let (queue, ids) =
+                    (batch[0].1.namespace.clone(), batch.iter().map(|(_, target)| target.id.clone()).collect());
+                let erased = self.ledger.perform().operate(queue, ids, Amendment::Erase.into()).await?;
+                results.extend(batch.iter().map(|(index, _)| *index).zip(erased));
+            }
+            let before = open.len();
+            open.retain(|(index, _)| results.get(index).is_some_and(Result::is_err));
+            open.reverse();
+            if open.len() == before {
+                return Ok(results.into_values().collect());
+            }
+        }
+    }
+
+    pub(super) async fn erase_with_copies(&self, queue: &Namespace, ids: &[JobId]) -> Result<Vec<Result<Operated>>> {
+        // The copies go first, because nothing would lead to them afterwards.
+        let refusals = self.erase_copies(queue, ids).await?;
+        let free: Vec<_> = ids.iter().filter(|id| !refusals.contains_key(*id)).cloned().collect();
+        let mut erased = self.erase_and_audit(queue, &free).await?.into_iter();
+        while purge_step(&**self.ledger.store()).await? {}
+        Ok(ids.iter().filter_map(|id| refusals.get(id).cloned().map(Err).or_else(|| erased.next())).collect())
+    }
+
+    /// Erases the on-failure jobs of the finished ones among `ids`, which have copies of their payloads. Returns why
+    /// any of those remain, by the id of the original.
+    async fn erase_copies(&self, queue: &Namespace, ids: &[JobId]) -> Result<HashMap<JobId, Error>> {
+        self.ledger.deliver_failures(Some(queue), DELIVERY_TIME).await?;
+        let failures = match failure_queue::of(queue) {
+            Ok(failures) if self.ledger.queue_at(&failures).exists().await? => failures,
+            _ => return Ok(HashMap::new()),
+        };
+        let jobs = self.by_ids(&Vec::from_iter(ids), false).await?;
+        let finished: HashSet<_> = jobs
+            .values()
+            .filter(|job| job.state().is_final() && !job.job.standing.holds_lane())
+            .map(JobView::id)
+            .collect();
+        let (mut originals, mut copies) = (Vec::new(), Vec::new());
+        let note = |copy: JobView| {
+            if let Some(failure) = copy.attributes().failure.filter(|failure| finished.contains(&failure.id)) {
+                originals.push(failure.id);
+                copies.push(copy.id().clone());
+            }
+            Ok(())
+        };
+        self.for_each(JobQuery::new().queue(&failures).without_payloads(), note).await?;
+        let refusal = |(id, result): (JobId, Result<Operated>)| {
+            let error = result.err().filter(|error| !error.is_not_found())?;
+            Some((id.clone(), Error::conflict(format!("the on-failure job of {id} has its payload too, but {error}"))))
+        };
+        Ok(originals.into_iter().zip(self.erase_and_audit(&failures, &copies).await?).filter_map(refusal).collect())
+    }
+
+    async fn erase_and_audit(&self, queue: &Namespace, ids: &[JobId]) -> Result<Vec<Result<Operated>>> {
+        let mut all = Vec::with_capacity(ids.len());
+        for ids in ids.chunks(PER_WRITE) {
+            let results = self.amend(queue, ids.iter().map(|id| (id.clone(), Amendment::Erase)).collect()).await?;
+            self.audit_changed("erase", queue, ids, &results).await;
+            all.extend(results);
+        }
+        let is_erased = |job: &JobId| ids.iter().zip(&all).any(|(id, result)| id == job && result.is_ok());
+        let forget = |gate: &mut Gate| {
+            gate.forget_errors(is_erased);
+            Ok(())
+        };
+        self.ledger.queue_at(queue).change_gate(forget).await?;
+        Ok(all)
+    }
+}

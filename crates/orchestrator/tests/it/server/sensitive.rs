@@ -1,0 +1,180 @@
+//! Keeping values out of the ledger: encryption, a jobdef's secrets, and erasing.
+
+use std::process::Command;
+
+use serde_json::json;
+
+use super::Served;
+use crate::common::{Ended, Fixture, PROVIDERS, ended, until};
+
+const MARKER: &str = "marker-4711";
+
+fn run(fixture: &Fixture, line: &str) -> Ended {
+    fixture.run(&line.split(' ').collect::<Vec<_>>())
+}
+
+/// Whether a file below this folder has the marker.
+fn has_marker(fixture: &Fixture, folder: &str) -> bool {
+    let code = Command::new("grep").args(["-rq", MARKER]).arg(fixture.path().join(folder)).status().unwrap().code();
+    assert!(matches!(code, Some(0 | 1)));
+    code == Some(0)
+}
+
+fn set_keys(fixture: &Fixture) {
+    fixture.write("keys", &format!("{}=\n", "A".repeat(43)));
+    fixture.write("orchestrator.toml", "[encryption]\nkey_file = 'keys'\nreadable = ['/tenant']");
+}
+
+#[test]
+fn commands_with_the_key_store_no_plain_text() {
+    for provider in ["sqlite", "server"] {
+        let fixture = Fixture::on(provider);
+        set_keys(&fixture);
+        fixture.shell("cat > $ACTA_RESULT_FILE", r#", "queue": "transactions/t""#);
+        fixture
+            .write("schema.json", r#"{"required": ["acta.encrypted"], "properties": {"amount": {"type": "number"}}}"#);
+        fixture.ok("queues set --transactions t --schema schema.json");
+        fixture.write("rows.csv", &format!("key,tenant,account,amount\nA,north,{MARKER},4.10\nB,south,{MARKER},1\n"));
+        let import = "buildout add --transactions t --from rows.csv --name work --unique";
+        fixture.write("plain.json", r#"{"type": "object"}"#);
+        fixture.ok("queues set --transactions checked --schema plain.json");
+        assert!(run(&fixture, "buildout add --transactions checked").err.contains("schema cannot check it"));
+        fixture.ok("queues set --transactions fair --fair-by /region");
+        assert!(run(&fixture, "buildout add --transactions fair").err.contains("/region is not readable"));
+        fixture.ok(&format!("{import} --dry-run"));
+        let ids = fixture.ok(import);
+        assert!(run(&fixture, &format!("{import} --replace-failed")).err.contains("cannot correct encrypted"));
+        let ids: Vec<_> = ids.lines().collect();
+        assert!(
+            fixture.ok("buildout claim --transactions t --robot r").contains(&format!(r#""{MARKER}","amount":4.10"#))
+        );
+        fixture.ok(&format!("buildout complete {} --fence 1 --output {MARKER:?}", ids[0]));
+        fixture.ok(&format!("jobs edit {} --payload {MARKER:?}", ids[1]));
+        fixture.ok(&format!("jobs signal {} --name go --payload {MARKER:?}", ids[1]));
+        fixture.ok("worker --transactions t --jobdefs job.json --once");
+        for id in ids {
+            assert_eq!(fixture.json(&format!("jobs show {id}"))[0]["output"], MARKER);
+        }
+        let found = |text: &str| fixture.json(&format!("jobs list --search {text}")).len();
+        assert_eq!(found(MARKER), 2);
+        fixture.shell("jq tojson > $ACTA_SPAWN_FILE", "");
+        fixture.ok(&format!("buildout add --queue work --name work --payload {MARKER:?}"));
+        fixture.ok("worker --queue work --jobdefs job.json --once");
+        fixture.write("orchestrator.toml", "");
+        assert_eq!([found("north"), found("ACTA_SPAWN_FILE"), found(MARKER)], [1, 1, 0]);
+        let sealed = fixture.json("jobs list")[0]["payload"]["acta.encrypted"].take();
+        assert_eq!(found(&sealed.as_str().unwrap()[20..32]), 0, "ciphertext must not select a job for erasing");
+        assert!(run(&fixture, &format!("jobs erase --search {MARKER}")).err.contains("without their keys: 3"));
+        assert!(!has_marker(&fixture, "root"), "{provider}");
+    }
+}
+
+#[test]
+fn a_process_without_the_key_neither_runs_an_encrypted_job_nor_imports_beside_it() {
+    let fixture = Fixture::new();
+    set_keys(&fixture);
+    fixture.shell("cat > $ACTA_RESULT_FILE", r#", "queue": "transactions/t""#);
+    let id = fixture.ok(&format!("buildout add --transactions t --name work --payload {MARKER:?}"));
+    fixture.write("orchestrator.toml", "[encryption]");
+    assert!(run(&fixture, "buildout add --transactions t").err.contains("has no keys"));
+    fixture.write("orchestrator.toml", "");
+    assert!(run(&fixture, "worker --transactions t --jobdefs job.json --once").err.contains("lacks its key"));
+    for (line, message) in [
+        ("drain --transactions t --processor job.json", "lacks its key"),
+        ("buildout complete ID --fence 1 --output 1", "lacks its key"),
+        ("jobs signal ID --name go --payload 1", "it is encrypted"),
+    ] {
+        let ended = run(&fixture, &line.replace("ID", id.trim()));
+        assert!(ended.code != Some(0) && ended.err.contains(message), "{ended:?}");
+    }
+    assert_eq!(fixture.jobs()[0].job.standing.attempts, 0);
+
+    // Only the server's robots use its keys.
+    set_keys(&fixture);
+    let server = Served::start(&fixture, &["--jobdefs", "job.json"]);
+    until("the job has run", || fixture.json(&format!("jobs show {}", id.trim()))[0]["output"] == MARKER);
+    for (path, sign) in [("/jobs", "acta.encrypted"), ("/ui/jobs", "Encrypted")] {
+        let text = server.send(&format!("GET {path}/{}", id.trim()), &[], "").text;
+        assert!(text.contains(sign) && !text.contains(MARKER), "{text}");
+    }
+    let upload = server.send("POST Q/items", &[("content-type", "text/csv")], &format!("key,account\nA,{MARKER}\n"));
+    assert!(upload.status == 409 && upload.text.contains("plain text"), "{upload:?}");
+    assert!(!has_marker(&fixture, "root"));
+}
+
+#[test]
+fn a_secret_reaches_its_program_but_not_the_ledger() {
+    let fixture = Fixture::new();
+    let secrets = r#", "secrets": {"ONE": {"env": "PASSWORD"}, "TWO": {"file": "password"}}"#;
+    let start = |script: &str, line: &str| {
+        fixture.shell(script, secrets);
+        let mut command = fixture.command(&line.split(' ').collect::<Vec<_>>());
+        let Ended { out, err, .. } = ended(command.env("PASSWORD", format!("{MARKER}-1")).output().unwrap());
+        out + &err
+    };
+    for line in ["run job.json", "worker --queue work --jobdefs job.json"] {
+        assert!(start("true", line).contains("cannot read the secret TWO"));
+    }
+    fixture.write("password", &format!("{MARKER}-2\r\n"));
+    for (script, expected) in [
+        (r#"echo "$ONE $TWO" | tee seen"#, "*** ***"),
+        (r#"echo "[\"a $ONE\", 4.10]" > $ACTA_RESULT_FILE"#, r#"output ["a ***", 4.10]"#),
+        (r#"echo "no $TWO" >&2; false"#, "exception: no ***"),
+        (r#"echo "{\"code\": \"$ONE\", \"details\": [\"$TWO\"]}" > $ACTA_RESULT_FILE; false"#, "exit code 1"),
+        ("printf '[%080s' $ONE > $ACTA_RESULT_FILE", "invalid result file"),
+        (r#"echo "{\"payload\": \"$ONE\"}" > $ACTA_SPAWN_FILE"#, "line 1 contains a secret"),
+    ] {
+        let printed = start(script, "run job.json");
+        assert!(printed.contains(expected) && !printed.contains(MARKER), "{printed}");
+    }
+    assert_eq!(fixture.read("seen"), format!("{MARKER}-1 {MARKER}-2\n"));
+    let id = fixture.ok("buildout add --transactions t --payload 1");
+    let wave = r#"echo $ONE; echo "{$ONE"; jq -c '{id, outcome: "succeeded", output: env.TWO}'"#;
+    start(wave, "drain --transactions t --processor job.json --wave-size 2");
+    assert_eq!(fixture.json(&format!("jobs show {}", id.trim()))[0]["output"], "***");
+    assert!(!has_marker(&fixture, "root"));
+}
+
+#[test]
+fn erasing_a_job_takes_its_log_its_files_and_its_on_failure_job() {
+    for provider in PROVIDERS.into_iter().chain(["server"]) {
+        let fixture = Fixture::on(provider);
+        fixture.shell("tee $ACTA_OUTPUT_DIR/copy >&2; exit 65", r#", "queue": "transactions/t""#);
+        fixture.ok("queues set --transactions t --on-failure work");
+        for (key, payload) in [("A", MARKER), ("B", "kept"), ("C", MARKER)] {
+            fixture.ok(&format!("buildout add --transactions t --name work --key {key} --payload {payload:?}"));
+        }
+        fixture.ok("worker --transactions t --jobdefs job.json --once");
+        assert_eq!(run(&fixture, "jobs erase --key A").code, Some(2));
+        assert!(run(&fixture, "jobs erase --key A --yes").err.contains("the on-failure job of"));
+        fixture.ok("jobs cancel --transactions t.on-failure --yes");
+        fixture.ok("jobs erase --key A --yes");
+        fixture.ok(&format!("jobs erase --transactions t --search {MARKER} --yes"));
+        let left: Vec<_> = fixture.json("jobs list").iter().map(|job| job["key"].clone()).collect();
+        assert_eq!(json!(left), json!(["B", "B"]), "{provider}");
+        assert!(fixture.ok("audit --json").contains("erase 1 job of transactions/t: "));
+        let copy = if let Some(url) = fixture.database_url() {
+            assert_eq!(acta_testkit::postgres::sql(&url, "SELECT 1 FROM acta.attachment_chunks").unwrap().len(), 1);
+            format!("copy --from {url} --to file:copy")
+        } else {
+            "backup copy".into()
+        };
+        fixture.ok(&copy);
+        assert!(!has_marker(&fixture, "copy"), "{provider}");
+    }
+}
+
+#[test]
+fn a_failed_workflow_is_erased_in_one_command_with_the_breakers_message() {
+    let fixture = Fixture::on("file");
+    fixture.ok("queues set --transactions t --breaker 5 --max-attempts 1");
+    let first = fixture.ok("buildout add --transactions t");
+    (0..3).fold(first.clone(), |last, _| fixture.ok(&format!("buildout add --transactions t --after {}", last.trim())));
+    fixture.ok("buildout claim --transactions t --robot r");
+    fixture.ok(&format!("buildout fail {} --fence 1 --reason {MARKER}", first.trim()));
+    fixture.ok("jobs cancel --transactions t --yes");
+    assert!(fixture.read("root/.ledger.json").contains(MARKER));
+    assert!(run(&fixture, &format!("jobs erase {} --yes", first.trim())).err.contains("its workflow needs it"));
+    fixture.ok("jobs erase --transactions t --yes");
+    assert!(fixture.jobs().is_empty() && !has_marker(&fixture, "root"));
+}
