@@ -13,7 +13,7 @@ use acta_store::internal::health::Recurring;
 use indexmap::IndexMap;
 use serde_json::value::RawValue;
 
-use super::{Encryption, SUBJECT};
+use super::{Encryption, MISSING_KEY, SUBJECT};
 use crate::ops::JobAction;
 
 const MAX_DELAY_MS: u64 = 60_000;
@@ -102,7 +102,7 @@ impl Encryption {
 pub fn undecrypted(error: &Error, job: &Job, now: Timestamp) -> Option<Outcome> {
     static LEFT: Recurring = Recurring::new("leaving an encrypted job for a worker that has its key");
     match error {
-        Error::Misconfigured { place, why, .. } if place == SUBJECT => {
+        Error::Conflict { why, .. } if why.starts_with(MISSING_KEY) => {
             LEFT.warn(&format_args!("{}: {why}", job.identity.id));
             // A release would hand the job straight back. Random delays keep this worker from taking a whole backlog
             // again at one moment, while the others are busy.

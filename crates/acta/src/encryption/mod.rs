@@ -15,7 +15,9 @@ pub use jobs::undecrypted;
 use key::Key;
 use readable::Readable;
 
-/// What the errors for a missing key and for a damaged value are about.
+/// Begins the error for a missing key.
+const MISSING_KEY: &str = "a value is encrypted, and this process lacks its key";
+/// What the error for a damaged value is about.
 const SUBJECT: &str = "the encrypted value";
 
 /// Middleware that encrypts payloads, outputs, steps and signals before they leave this process.
@@ -71,7 +73,7 @@ impl Encryption {
         let key = self.keys.iter().find(|key| key.header.split_once('.') == Some((version, id)));
         let key = key.ok_or_else(|| {
             let fix = if version == "1" { "add that to its encryption keys" } else { "it needs a later release" };
-            Error::misconfigured(SUBJECT, format!("this process lacks its key {id}; {fix}"))
+            Error::conflict(format!("{MISSING_KEY} {id}; {fix}"))
         })?;
         let plain = key
             .open(data)
@@ -169,7 +171,9 @@ mod tests {
         }
         for (kind, message) in [("damaged", "was changed"), ("missingKey", "lacks its key")] {
             for envelope in vectors[kind].as_array().unwrap() {
-                assert!(decrypt(envelope).unwrap_err().to_string().contains(message), "{envelope}");
+                let error = decrypt(envelope).unwrap_err();
+                // Any other error would be retried as an outage.
+                assert!(error.is_job_specific() && error.to_string().contains(message), "{envelope}");
             }
         }
     }

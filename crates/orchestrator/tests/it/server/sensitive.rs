@@ -51,7 +51,7 @@ fn commands_with_the_key_store_no_plain_text() {
         fixture.ok(&format!("buildout complete {} --fence 1 --output {MARKER:?}", ids[0]));
         fixture.ok(&format!("jobs edit {} --payload {MARKER:?}", ids[1]));
         fixture.ok(&format!("jobs signal {} --name go --payload {MARKER:?}", ids[1]));
-        fixture.ok("worker --transactions t --jobdefs job.json --once");
+        fixture.ok("worker --robots 1 --transactions t --jobdefs job.json --once");
         for id in ids {
             assert_eq!(fixture.json(&format!("jobs show {id}"))[0]["output"], MARKER);
         }
@@ -59,7 +59,7 @@ fn commands_with_the_key_store_no_plain_text() {
         assert_eq!(found(MARKER), 2);
         fixture.shell("jq tojson > $ACTA_SPAWN_FILE", "");
         fixture.ok(&format!("buildout add --queue work --name work --payload {MARKER:?}"));
-        fixture.ok("worker --queue work --jobdefs job.json --once");
+        fixture.ok("worker --robots 1 --queue work --jobdefs job.json --once");
         fixture.write("orchestrator.toml", "");
         assert_eq!([found("north"), found("ACTA_SPAWN_FILE"), found(MARKER)], [1, 1, 0]);
         let sealed = fixture.json("jobs list")[0]["payload"]["acta.encrypted"].take();
@@ -78,7 +78,9 @@ fn a_process_without_the_key_neither_runs_an_encrypted_job_nor_imports_beside_it
     fixture.write("orchestrator.toml", "[encryption]");
     assert!(run(&fixture, "buildout add --transactions t").err.contains("has no keys"));
     fixture.write("orchestrator.toml", "");
-    assert!(run(&fixture, "worker --transactions t --jobdefs job.json --once").err.contains("lacks its key"));
+    assert!(
+        run(&fixture, "worker --robots 1 --transactions t --jobdefs job.json --once").err.contains("lacks its key")
+    );
     for (line, message) in [
         ("drain --transactions t --processor job.json", "lacks its key"),
         ("buildout complete ID --fence 1 --output 1", "lacks its key"),
@@ -112,7 +114,7 @@ fn a_secret_reaches_its_program_but_not_the_ledger() {
         let Ended { out, err, .. } = ended(command.env("PASSWORD", format!("{MARKER}-1")).output().unwrap());
         out + &err
     };
-    for line in ["run job.json", "worker --queue work --jobdefs job.json"] {
+    for line in ["run job.json", "worker --robots 1 --queue work --jobdefs job.json"] {
         assert!(start("true", line).contains("cannot read the secret TWO"));
     }
     fixture.write("password", &format!("{MARKER}-2\r\n"));
@@ -144,7 +146,7 @@ fn erasing_a_job_takes_its_log_its_files_and_its_on_failure_job() {
         for (key, payload) in [("A", MARKER), ("B", "kept"), ("C", MARKER)] {
             fixture.ok(&format!("buildout add --transactions t --name work --key {key} --payload {payload:?}"));
         }
-        fixture.ok("worker --transactions t --jobdefs job.json --once");
+        fixture.ok("worker --robots 1 --transactions t --jobdefs job.json --once");
         assert_eq!(run(&fixture, "jobs erase --key A").code, Some(2));
         assert!(run(&fixture, "jobs erase --key A --yes").err.contains("the on-failure job of"));
         fixture.ok("jobs cancel --transactions t.on-failure --yes");
