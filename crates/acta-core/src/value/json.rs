@@ -52,6 +52,11 @@ impl Json {
             let why = format!("has {} bytes, more than the {} allowed", text.len(), Self::MAX_BYTES);
             return Err(Error::invalid("JSON", "…", why));
         }
+        // Counting is much faster than the walk below, which few values need.
+        let opened = |part: &[u8]| part.iter().fold(0_u8, |count, byte| count + u8::from(matches!(byte, b'[' | b'{')));
+        if text.as_bytes().chunks(128).map(|part| usize::from(opened(part))).sum::<usize>() <= Self::MAX_DEPTH {
+            return Ok(());
+        }
         let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
         for byte in text.bytes() {
             match byte {
