@@ -2,6 +2,7 @@
 //!
 //! Equal values in one scope get equal envelopes, so the ledger still recognises duplicates and repeats by their digests.
 
+use acta_core::Json;
 use acta_core::internal::hex;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -44,8 +45,11 @@ impl Key {
 
     /// Returns `VERSION.ID.DATA`.
     pub(super) fn seal(&self, scope: &str, plain: &str) -> Option<String> {
-        let digest = hmac::sign(&self.nonces, format!("{scope}\0{plain}").as_bytes());
-        let mut data = [&digest.as_ref()[..NONCE_LEN], plain.as_bytes()].concat();
+        let mut digest = hmac::Context::with_key(&self.nonces);
+        for part in [scope, "\0", plain] {
+            digest.update(part.as_bytes());
+        }
+        let mut data = [&digest.sign().as_ref()[..NONCE_LEN], plain.as_bytes()].concat();
         let (nonce, text) = data.split_first_chunk_mut()?;
         let nonce = Nonce::assume_unique_for_key(*nonce);
         let tag = self.cipher.seal_in_place_separate_tag(nonce, Aad::from(&self.header), text).ok()?;
@@ -54,11 +58,11 @@ impl Key {
     }
 
     /// Returns `None` if the data is damaged.
-    pub(super) fn open(&self, data: &str) -> Option<String> {
+    pub(super) fn open(&self, data: &str) -> Option<Json> {
         let mut data = BASE64_STANDARD.decode(data).ok()?;
         let (nonce, text) = data.split_first_chunk_mut()?;
         let plain =
             self.cipher.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(&self.header), text).ok()?;
-        String::from_utf8(plain.to_vec()).ok()
+        Json::new(str::from_utf8(plain).ok()?).ok()
     }
 }

@@ -75,10 +75,9 @@ impl Encryption {
             let fix = if version == "1" { "add that to its encryption keys" } else { "it needs a later release" };
             Error::conflict(format!("{MISSING_KEY} {id}; {fix}"))
         })?;
-        let plain = key
-            .open(data)
-            .filter(|plain| envelope.readable.is_empty() || readable::contains(plain, &envelope.readable));
-        plain.and_then(|plain| Json::new(plain).ok()).ok_or_else(damaged)
+        let has_copies =
+            |plain: &Json| envelope.readable.is_empty() || readable::contains(plain.as_str(), &envelope.readable);
+        key.open(data).filter(has_copies).ok_or_else(damaged)
     }
 
     /// What a ledger has until it gets keys: it encrypts nothing, and keeps envelopes from its handlers.
