@@ -1,4 +1,4 @@
-# Holds the Linux archive that ./package has built into dist/. See docs/INSTALL.md.
+# Holds the Linux archive that ./package has built into dist/. See docs/start/install.md.
 
 FROM debian:bookworm-slim AS archive
 COPY dist/acta-orchestrator-*-linux-gnu.tar.gz /tmp/

@@ -1,7 +1,7 @@
 //! `cargo bench -p benches --bench peers`: Acta's figures divided by those of other job queues.
 //!
 //! The products take turns, so that a change in the machine's speed affects all alike. A full run rewrites its table in
-//! `docs/PERFORMANCE.md`. Arguments after `--` select rows by their text.
+//! `docs/operations/performance.md`. Arguments after `--` select rows by their text.
 
 use std::path::Path;
 use std::process::Command;

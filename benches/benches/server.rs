@@ -1,6 +1,6 @@
 //! `cargo bench -p benches --bench server`: the `orchestrator` binary on small and large ledgers.
 //!
-//! Run `cargo build --release` first. A full run rewrites its table in `docs/PERFORMANCE.md`. Arguments after `--` select
+//! Run `cargo build --release` first. A full run rewrites its table in `docs/operations/performance.md`. Arguments after `--` select
 //! parts: `small`, `growth`, `failures`, `queues` or `payloads`.
 
 use std::io::{BufRead, BufReader, Write};

@@ -1,6 +1,6 @@
 //! `cargo bench -p benches --bench sustained`: the highest rate that a queue holds while it enqueues, works and prunes.
 //!
-//! A full run rewrites two tables of `docs/PERFORMANCE.md`. Arguments after `--` select their rows by their text.
+//! A full run rewrites two tables of `docs/operations/performance.md`. Arguments after `--` select their rows by their text.
 
 use std::collections::BTreeMap;
 use std::process::Command;

@@ -1,6 +1,6 @@
 //! `cargo bench -p benches --bench upgrade`: how long enqueues wait while a PostgreSQL ledger is migrated.
 //!
-//! The migration is that of `tests/upgrade/next`. A full run rewrites its table in `docs/PERFORMANCE.md`.
+//! The migration is that of `tests/upgrade/next`. A full run rewrites its table in `docs/operations/performance.md`.
 
 use std::process::Command;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! `cargo bench -p benches --bench workflows`: fan-out, fan-in and chains, beside ordinary jobs and another product's flows.
 //!
-//! A full run rewrites its table in `docs/PERFORMANCE.md`. Arguments after `--` select cells by their row and provider.
+//! A full run rewrites its table in `docs/operations/performance.md`. Arguments after `--` select cells by their row and provider.
 
 use std::path::Path;
 use std::process::Command;

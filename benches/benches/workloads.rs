@@ -1,6 +1,6 @@
 //! `cargo bench -p benches --bench workloads`: drain and enqueue rates, start latency and memory.
 //!
-//! A full run rewrites its table in `docs/PERFORMANCE.md`. Arguments after `--` select rows by their text.
+//! A full run rewrites its table in `docs/operations/performance.md`. Arguments after `--` select rows by their text.
 
 use std::process::Command;
 

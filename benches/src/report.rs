@@ -49,9 +49,9 @@ pub fn median(mut values: Vec<f64>) -> f64 {
     values[values.len() / 2]
 }
 
-/// Replaces the table that follows the comment `<!-- NAME -->` in `PERFORMANCE.md`.
+/// Replaces the table that follows the comment `<!-- NAME -->` in `operations/performance.md`.
 pub fn write_table(name: &str, lines: &[String]) -> Result<()> {
-    let (path, marker) = (Path::new(DOCS).join("PERFORMANCE.md"), format!("<!-- {name} -->\n"));
+    let (path, marker) = (Path::new(DOCS).join("operations/performance.md"), format!("<!-- {name} -->\n"));
     let page = std::fs::read_to_string(&path)?;
     let (before, after) = page
         .split_once(&marker)

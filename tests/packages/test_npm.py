@@ -1,4 +1,4 @@
-"""The npm packages, installed as docs/INSTALL.md says."""
+"""The npm packages, installed as docs/start/install.md says."""
 
 import json
 import tarfile

@@ -1,4 +1,4 @@
-"""The wheels, installed as docs/INSTALL.md says."""
+"""The wheels, installed as docs/start/install.md says."""
 
 import subprocess
 import sys

@@ -15,7 +15,7 @@ from .processes import tool
 from .server import reserve_port
 from .waiting import DEADLINE_S, wait_for
 
-# docs/POSTGRES.md quotes these.
+# docs/operations/postgres.md quotes these.
 SETTINGS = {
     "synchronous_mode": True,
     "synchronous_mode_strict": True,

@@ -13,7 +13,7 @@ from support.postgres import Postgres, program, sql
 from .fleet import QUEUE
 from .releases import UPGRADES, binaries
 
-PAGE = (REPOSITORY / "docs/UPGRADING.md").read_text(encoding="utf-8")
+PAGE = (REPOSITORY / "docs/operations/upgrading.md").read_text(encoding="utf-8")
 ADVICE = PAGE.partition("\n## Logical replication\n")[2].partition("\n## ")[0]
 DISCARD, SUBSCRIBE, COUNT_UNCOPIED = re.findall(r"```\w+\n(.*?)```", ADVICE, re.DOTALL)
 TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = 'acta' ORDER BY 1"

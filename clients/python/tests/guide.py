@@ -6,7 +6,7 @@ from support import REPOSITORY, run
 
 
 def check_guide(python, url):
-    guide = (REPOSITORY / "docs/PYTHON.md").read_text(encoding="utf-8")
+    guide = (REPOSITORY / "docs/reference/python.md").read_text(encoding="utf-8")
     examples = re.findall(r"```python\n(.*?)```\n\n```text\n(.*?)```", guide, re.DOTALL)
     assert len(examples) == guide.count("```python") > 0
     for code, output in examples:
@@ -14,5 +14,5 @@ def check_guide(python, url):
 
 
 def sentry_recipe():
-    guide = (REPOSITORY / "docs/PYTHON.md").read_text(encoding="utf-8")
+    guide = (REPOSITORY / "docs/reference/python.md").read_text(encoding="utf-8")
     return re.search(r"```py\n(import logging\nimport acta\nimport sentry_sdk\n.*?)```", guide, re.DOTALL)[1]

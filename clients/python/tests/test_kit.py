@@ -48,7 +48,7 @@ def test_the_trial_example_passes_and_is_in_the_guide():
     folder = REPOSITORY / "examples/trial"
     command = (sys.executable, "-B", "-m", "pytest", "-q", "-p", "no:cacheprovider")
     assert "1 passed" in run(*command, cwd=folder, ACTA_ORCHESTRATOR=str(BINARY))
-    guide = (REPOSITORY / "docs/PYTHON.md").read_text(encoding="utf-8")
+    guide = (REPOSITORY / "docs/reference/python.md").read_text(encoding="utf-8")
     assert (folder / "test_trial.py").read_text().replace("\n\n\n", "\n\n") in guide
 
 

@@ -125,7 +125,7 @@ def test_the_standard_pattern_runs_by_hand(client, queue):
 
 
 def test_the_guides_jobdefs_run_under_a_worker(own_server, monkeypatch):
-    guide = (REPOSITORY / "docs/ROBOCORP.md").read_text(encoding="utf-8")
+    guide = (REPOSITORY / "docs/guides/robocorp.md").read_text(encoding="utf-8")
     for jobdef in map(json.loads, re.findall(r"```json\n(.*?)```", guide, re.DOTALL)):
         Path(f"{jobdef['name']}.json").write_text(json.dumps(jobdef))
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}")

@@ -23,7 +23,7 @@ async function run(context, name, more) {
 
 async function writeRecipe(context) {
   const [, source] = /\/\/ sentry\.ts\n([^]*?)```/.exec(
-    readFileSync(join(PACKAGE, "../../docs/TYPESCRIPT.md"), "utf8"),
+    readFileSync(join(PACKAGE, "../../docs/reference/typescript.md"), "utf8"),
   );
   const folder = temporaryFolder(context);
   symlinkSync(join(PACKAGE, "node_modules"), join(folder, "node_modules"), "junction");

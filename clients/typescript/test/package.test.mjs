@@ -48,7 +48,7 @@ test("a database test fails without its server, and names the variable", async (
 });
 
 test("the manual's examples compile, and print what it says", async (context) => {
-  const manual = read("../../docs/TYPESCRIPT.md");
+  const manual = read("../../docs/reference/typescript.md");
   const examples = [...manual.matchAll(/```ts\n(?:\/\/ ([\w.]+)\.ts\n)?([^]*?)```\n(?:\n```text\n([^]*?)```)?/g)];
   const folder = join(PACKAGE, "build/manual");
   rmSync(folder, { recursive: true, force: true });

@@ -27,7 +27,7 @@ fn diagram() -> String {
 
 #[test]
 fn the_documented_diagram_is_the_one_that_the_code_follows() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/STATES.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/states.md");
     let text = std::fs::read_to_string(&path).unwrap();
     let start = text.find("```mermaid").unwrap();
     let end = start + 10 + text[start + 10..].find("```\n").unwrap() + 4;

@@ -1,4 +1,4 @@
-//! Runs the examples in `docs/POSTGRES.md` and `examples/sql`.
+//! Runs the examples in `docs/operations/postgres.md` and `examples/sql`.
 
 use std::ffi::OsString;
 use std::fs;
@@ -13,7 +13,7 @@ fn read(path: &str) -> String {
 }
 
 fn page() -> String {
-    read("docs/POSTGRES.md")
+    read("docs/operations/postgres.md")
 }
 
 /// The page's code blocks with this info string.

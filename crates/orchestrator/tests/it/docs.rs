@@ -51,22 +51,22 @@ fn the_readme_command_runs_a_job() {
 #[test]
 fn the_readme_rust_example_is_a_doctest() {
     let example = blocks("README.md", "rust,no_run");
-    assert!(example.contains("fn main") && read("docs/LIBRARY.md").contains(&example));
+    assert!(example.contains("fn main") && read("docs/reference/rust.md").contains(&example));
 }
 
 #[test]
 fn the_guides_run_in_an_empty_folder() {
     for page in [
-        "GETTING_STARTED",
-        "ROBOTS",
-        "TRANSACTIONS",
-        "FAILURES",
-        "LIMITS",
-        "OPERATING",
-        "FILES",
-        "OUTBOX",
-        "UPGRADING",
-        "ENCRYPTION",
+        "start/getting-started",
+        "guides/robots",
+        "guides/spreadsheets",
+        "guides/failures",
+        "guides/limits",
+        "operations/backups",
+        "reference/file-ledger",
+        "guides/outbox",
+        "operations/upgrading",
+        "guides/encryption",
     ] {
         let folder = tempfile::tempdir().unwrap();
         check_page(&format!("docs/{page}.md"), folder.path(), &[]);
@@ -75,28 +75,28 @@ fn the_guides_run_in_an_empty_folder() {
 
 #[test]
 fn the_recipes_for_job_controls_run_on_every_provider() {
-    check_on_every_provider("docs/CONTROLS.md");
+    check_on_every_provider("docs/guides/jobs.md");
 }
 
 #[test]
 fn the_recipes_for_workers_run_on_every_provider() {
-    check_on_every_provider("docs/WORKERS.md");
+    check_on_every_provider("docs/guides/workers.md");
 }
 
 #[test]
 fn the_recipe_for_attachments_runs_on_every_provider() {
-    check_on_every_provider("docs/ATTACHMENTS.md");
+    check_on_every_provider("docs/guides/attachments.md");
 }
 
 #[test]
 fn the_recipes_for_workflows_run_on_every_provider() {
-    check_on_every_provider("docs/WORKFLOWS.md");
-    check_on_every_provider("docs/WAITS.md");
+    check_on_every_provider("docs/guides/workflows.md");
+    check_on_every_provider("docs/guides/waits.md");
 }
 
 #[test]
 fn the_general_recipes_run_on_every_provider() {
-    check_on_every_provider("docs/RECIPES.md");
+    check_on_every_provider("docs/guides/recipes.md");
 }
 
 fn check_on_every_provider(page: &str) {
@@ -127,22 +127,22 @@ fn the_server_guide_runs_and_every_route_is_documented() {
     let fixture = Fixture::on("sqlite");
     let server = Served::start(&fixture, &["--json"]);
     let url = server.url.as_str();
-    check_page("docs/SERVER.md", fixture.path(), &[("ACTA_URL", url), ("ORCHESTRATOR_ROOT", "root")]);
+    check_page("docs/operations/server.md", fixture.path(), &[("ACTA_URL", url), ("ORCHESTRATOR_ROOT", "root")]);
 
     let response = Command::new("curl").arg(format!("{url}/openapi.json")).output().unwrap();
     let api: Value = serde_json::from_slice(&response.stdout).unwrap();
-    let page = read("docs/API.md");
+    let page = read("docs/reference/http.md");
     for (path, methods) in api["paths"].as_object().unwrap() {
         for method in methods.as_object().unwrap().keys() {
             let route = format!("`{} {}`", method.to_uppercase(), path.replace("/queues/{family}/{name}", "Q"));
-            assert!(page.contains(&route), "docs/API.md lacks {route}");
+            assert!(page.contains(&route), "docs/reference/http.md lacks {route}");
         }
     }
 }
 
 #[test]
 fn the_documented_jobdef_fields_are_accepted() {
-    let page = read("docs/ROBOTS.md");
+    let page = read("docs/guides/robots.md");
     let fixture = Fixture::new();
     let definition = r#"{"name": "work", "command": ["true"], "queue": "q", "cwd": ".", "env": {"A": "b"}, "input": 1,
         "maxAttempts": 2, "retryable": false, "backoff": "none", "lease": "1m", "timeout": "1m", "schedule": "0 0 * * *",

@@ -1,4 +1,4 @@
-//! Runs the examples in `docs/LIBRARY.md` that its doctests only compile. The other files here are copies of them.
+//! Runs the examples in `docs/reference/rust.md` that its doctests only compile. The other files here are copies of them.
 
 use acta::Job;
 
@@ -21,7 +21,7 @@ job!(Row, "row", "plain/rows");
 
 #[test]
 fn the_copies_match_the_guide() {
-    let guide = include_str!("../../../../../docs/LIBRARY.md");
+    let guide = include_str!("../../../../../docs/reference/rust.md");
     for copy in [
         include_str!("enqueue.rs"),
         include_str!("complete.rs"),
