@@ -1,0 +1,20 @@
+"""The jobs and their worker. Run it with `acta-worker jobs`."""
+
+import acta
+
+TAX_PERCENT = {"DE": 19, "NL": 21}
+
+# The client uses the server in ACTA_URL, or else the one that `orchestrator serve` starts on this machine.
+queue = acta.Client().queue("plain/invoices")
+
+# Isolation runs each job in a child process, so that one that hangs or crashes cannot harm the others.
+worker = acta.Worker(queue, concurrency=2, isolation=True)
+
+
+@worker.task(name="add-tax", max_attempts=5, timeout=60)
+def add_tax(country: str, cents: int) -> int:
+    """Return an invoice's total in cents."""
+    if country not in TAX_PERCENT:
+        # A business exception fails the job at once. Any other exception is retried.
+        raise acta.BusinessException(f"no tax rate for {country}", code="unknown-country")
+    return cents + cents * TAX_PERCENT[country] // 100

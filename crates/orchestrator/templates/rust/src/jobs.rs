@@ -1,0 +1,65 @@
+//! The jobs and their worker.
+
+use std::time::Duration;
+
+use acta::{Context, Job, JobError, Ledger, Worker};
+use serde::{Deserialize, Serialize};
+
+const TAX_PERCENT: &[(&str, u64)] = &[("DE", 19), ("NL", 21)];
+
+#[derive(Serialize, Deserialize)]
+pub struct AddTax {
+    pub country: String,
+    pub cents: u64,
+}
+
+impl Job for AddTax {
+    const NAME: &'static str = "add-tax";
+    const QUEUE: &'static str = "plain/invoices";
+    const MAX_ATTEMPTS: Option<u32> = Some(5);
+    const TIMEOUT: Option<Duration> = Some(Duration::from_mins(1));
+}
+
+/// Returns an invoice's total in cents.
+async fn add_tax(job: AddTax, _: Context) -> Result<u64, JobError> {
+    let Some((_, percent)) = TAX_PERCENT.iter().find(|(country, _)| *country == job.country) else {
+        // A business error fails the job at once. Any other error is retried.
+        let message = format!("no tax rate for {}", job.country);
+        return Err(JobError::business("unknown-country", message));
+    };
+    Ok(job.cents + job.cents * percent / 100)
+}
+
+pub fn worker(ledger: &Ledger) -> Worker {
+    Worker::new(ledger, AddTax::QUEUE).handle(add_tax)
+}
+
+#[cfg(test)]
+mod tests {
+    use acta::Item;
+    use acta::testing::TestLedger;
+
+    use super::{AddTax, worker};
+
+    /// Runs one job on a ledger in memory.
+    async fn run(country: &str, cents: u64) -> acta::Result<Item> {
+        let test = TestLedger::new();
+        let job = AddTax { country: country.into(), cents };
+        let added = test.ledger().enqueue(&job).await?;
+        test.finish(&[&worker(test.ledger())], &added.id).await
+    }
+
+    #[tokio::test]
+    async fn tax_is_added() -> acta::Result<()> {
+        let job = run("DE", 10_000).await?;
+        assert_eq!(job.output.unwrap().as_str(), "11900");
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn an_unknown_country_fails() -> acta::Result<()> {
+        let job = run("XX", 10_000).await?;
+        assert_eq!(job.exception.unwrap().message, "no tax rate for XX");
+        Ok(())
+    }
+}

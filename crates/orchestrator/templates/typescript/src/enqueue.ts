@@ -1,0 +1,16 @@
+// Adds two jobs, as your application would.
+import { Client } from "acta-client";
+import { addTax } from "./jobs.js";
+
+// The client uses the server in ACTA_URL, or else the one that `orchestrator serve` starts on this machine.
+const client = new Client();
+
+const invoices = [
+  { key: "INV-1", country: "DE" },
+  { key: "INV-2", country: "FR" },
+];
+for (const { key, country } of invoices) {
+  // With a unique key, running this again adds nothing.
+  const added = await client.enqueue(addTax, { country, cents: 10_000 }, { key, unique: true });
+  console.log(key, added.created ? "added" : "already exists");
+}
