@@ -206,6 +206,8 @@ impl Context {
     }
 
     /// Resolves to the stop reason once the handler should stop.
+    ///
+    /// That is on a cancel request, on a lost lease, or at the end of the [grace period](crate::Worker::grace).
     pub async fn cancelled(&self) -> StopReason {
         self.stop_reason_changed(None).await
     }

@@ -28,6 +28,7 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// The delay between attempts.
     const BACKOFF: Option<Backoff> = None;
     /// How long a claim lasts without a heartbeat. The worker renews the lease while the handler runs.
+    /// Set it to the time that the job can wait after a crash.
     const LEASE: Option<Duration> = None;
     /// How long an attempt may take. The worker then drops the handler's future, and the attempt fails.
     const TIMEOUT: Option<Duration> = None;

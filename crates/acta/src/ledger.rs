@@ -75,6 +75,7 @@ impl std::fmt::Debug for Ledger {
 
 impl Ledger {
     /// Opens a ledger, creating it if needed. The address is `sqlite:<file>`, `file:<folder>` or `postgres://…`.
+    /// A ledger of an earlier release is refused; see [`Ledger::migrate_and_open`].
     ///
     /// Its calls are counted, timed and traced ([`crate::Observed`]).
     #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
@@ -196,6 +197,7 @@ impl Ledger {
     }
 
     /// Enqueues a job, which is durable when this returns. Concurrent calls in one process share round trips.
+    /// An invalid job fails only its own call.
     ///
     /// If the deduplication key is taken, no job is added and the result describes the existing one.
     pub async fn enqueue<J: Job>(&self, job: &J) -> Result<Enqueued> {

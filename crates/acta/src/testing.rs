@@ -1,6 +1,7 @@
 //! An in-memory ledger with a manual clock, for testing applications.
 //!
 //! Nothing runs in the background. The test decides when to enqueue jobs, run handlers and advance the clock.
+//! There is no database, so `enqueue_in` and `complete_in` are not supported.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -73,6 +73,8 @@ impl std::fmt::Debug for Worker {
 
 impl Worker {
     /// A worker of the queue `jobs/NAME`, `transactions/NAME` or `plain/NAME`.
+    ///
+    /// If the queue does not exist, the worker waits for it, and warns if a queue of another kind has that name.
     pub fn new(ledger: &Ledger, queue: &str) -> Self {
         Self {
             ledger: ledger.clone(),
@@ -196,6 +198,7 @@ impl Worker {
     ///
     /// A prefetched job is leased: it is heartbeated, counts against limits, and is not available to other workers. A
     /// cancel ends it before it starts, and a shutdown releases it at no cost in attempts.
+    /// In a crash it loses a lease even if it never started, so do not prefetch where `maxLostLeases` is 0.
     ///
     /// A timeout counts from the claim, so a worker stops prefetching once it claims a job that has one.
     pub fn prefetch(mut self, jobs: usize) -> Self {
@@ -204,7 +207,7 @@ impl Worker {
     }
 
     /// How long running jobs may continue after the shutdown begins; 25 s by default. Their handlers are then told to
-    /// stop.
+    /// stop. One that then returns an error releases its job without using an attempt.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.settings.grace_ms = millis(grace);
         self
@@ -280,7 +283,9 @@ impl Worker {
     ///
     /// Ledger failures do not stop the worker: calls are retried with back-off. An invalid configuration is reported
     /// before any job is claimed. If the ledger [stops admitting](Error::is_not_admitted) this release, the worker
-    /// shuts down by itself and returns that error.
+    /// shuts down by itself and returns that error. Let the process exit then, so that it is replaced.
+    ///
+    /// A settle is retried until the lease would expire. The result is then logged and dropped, and the job runs again.
     ///
     /// It also shuts down if more than its concurrency plus 20 handlers block their threads past their timeouts. Then
     /// call [`std::process::exit`], because dropping the runtime would wait for them.

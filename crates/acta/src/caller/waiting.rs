@@ -19,6 +19,11 @@ impl Ledger {
     /// tokio-postgres; see [`Caller`]. If the deduplication key is taken, no job is added and the existing job's id is
     /// returned.
     ///
+    /// On PostgreSQL the transaction must be READ COMMITTED. While it is open, it blocks only enqueues of the same
+    /// deduplication key, or to a queue that it created. Jobs join their lane after the commit, and show as `blocked`
+    /// until the next claim. The definition is registered on a separate connection, which times out after 5 s if the
+    /// transaction has already introduced that name by SQL. Call [`Ledger::define`] at start-up to avoid that.
+    ///
     /// # Errors
     /// Fails if the job is invalid, the connection is to another database, or the ledger uses files or a custom store.
     /// On SQLite an error leaves the transaction unchanged. On PostgreSQL an error raised by the database aborts the
@@ -39,7 +44,9 @@ impl Ledger {
     /// Completes a handler's job in the caller's open transaction, so the job succeeds if and only if that commits.
     ///
     /// Call it last, commit, and return `Ok` from the handler; the job keeps `output` whatever the handler returns.
-    /// Without the commit, the attempt fails. `caller` is as for [`Ledger::enqueue_in`].
+    /// Without the commit, the attempt fails, with the code `uncommitted` if the handler returned `Ok`.
+    ///
+    /// The job and its lane are locked until the commit. `caller` is as for [`Ledger::enqueue_in`].
     ///
     /// # Errors
     /// If [the lease was lost](Error::is_lease_lost), another attempt has the job: roll back.

@@ -1,4 +1,4 @@
-//! Runs the examples in `docs/reference/rust.md` that its doctests only compile. The other files here are copies of them.
+//! Small applications, written as a user would. `complete.rs` is a copy of an example that its doctest only compiles.
 
 use acta::Job;
 
@@ -20,23 +20,13 @@ job!(Trial, "trial", "jobs/trials");
 job!(Row, "row", "plain/rows");
 
 #[test]
-fn the_copies_match_the_guide() {
+fn the_copy_matches_the_guide() {
     let guide = include_str!("../../../../../docs/reference/rust.md");
-    for copy in [
-        include_str!("enqueue.rs"),
-        include_str!("complete.rs"),
-        include_str!("workflow.rs"),
-        include_str!("trial.rs"),
-        include_str!("trial_test.rs"),
-    ] {
-        assert!(
-            ["rust", "rust,ignore"].iter().any(|kind| guide.contains(&format!("```{kind}\n{copy}```"))),
-            "the guide no longer has:\n{copy}"
-        );
-    }
+    let copy = include_str!("complete.rs");
+    assert!(guide.contains(&format!("```rust\n{copy}```")), "the guide no longer has:\n{copy}");
 }
 
-#[expect(clippy::unused_async, clippy::unit_arg, reason = "the guide's mail stands for a real call")]
+#[expect(clippy::unused_async, clippy::unit_arg, reason = "`mail` stands for a real call")]
 mod trial {
     use super::Trial;
 
