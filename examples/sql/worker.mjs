@@ -1,5 +1,5 @@
 // Enqueues, claims and settles jobs through the SQL functions, with pg.
-// DATABASE_URL must name a ledger with the `orders` table from docs/operations/postgres.md.
+// DATABASE_URL must name a ledger with the `orders` table from docs/reference/sql.md.
 
 import pg from "pg";
 

@@ -1,4 +1,4 @@
-//! Runs the examples in `docs/operations/postgres.md` and `examples/sql`.
+//! Runs the examples in `docs/reference/sql.md`, `docs/operations/postgres.md` and `examples/sql`.
 
 use std::ffi::OsString;
 use std::fs;
@@ -8,17 +8,16 @@ use std::process::{Command, Stdio};
 use crate::common::session::ledger;
 use acta_testkit::postgres::{self, Database};
 
+const REFERENCE: &str = "docs/reference/sql.md";
+const SET_UP: &str = "docs/operations/postgres.md";
+
 fn read(path: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)).unwrap()
 }
 
-fn page() -> String {
-    read("docs/operations/postgres.md")
-}
-
-/// The page's code blocks with this info string.
-fn blocks(fence: &str) -> Vec<String> {
-    let page = page();
+/// A page's code blocks with this info string.
+fn blocks(path: &str, fence: &str) -> Vec<String> {
+    let page = read(path);
     let mut blocks = Vec::new();
     let mut lines = page.lines();
     while let Some(line) = lines.next() {
@@ -27,14 +26,14 @@ fn blocks(fence: &str) -> Vec<String> {
             blocks.push(block.join("\n"));
         }
     }
-    assert!(!blocks.is_empty(), "the page has no {fence}");
+    assert!(!blocks.is_empty(), "{path} has no {fence}");
     blocks
 }
 
 /// A ledger beside the application's table.
 fn shop() -> Database {
     let database = ledger();
-    postgres::sql(&database.url(), &blocks("sql table")[0]).unwrap();
+    postgres::sql(&database.url(), &blocks(REFERENCE, "sql table")[0]).unwrap();
     database
 }
 
@@ -62,7 +61,7 @@ fn shipped(database: &Database) -> Vec<String> {
 fn the_examples_in_sql_do_what_the_page_says() {
     let database = shop();
     let mut printed = Vec::new();
-    for block in blocks("sql psql") {
+    for block in blocks(REFERENCE, "sql psql") {
         let mut psql = Command::new(postgres::program("psql"));
         psql.args([
             &database.url(),
@@ -92,7 +91,7 @@ fn the_examples_in_sql_do_what_the_page_says() {
 #[test]
 fn the_documented_grant_allows_enqueueing() {
     let database = shop();
-    let script = &blocks("sql roles")[0];
+    let script = &blocks(SET_UP, "sql roles")[0];
     assert!(script.contains("CREATE ROLE shop "));
     // Roles belong to the whole server: use a unique name.
     let role = format!("shop_{}", std::process::id());
@@ -134,7 +133,7 @@ fn every_function_and_every_argument_is_on_the_page() {
     let database = shop();
     let all = "SELECT '`acta.' || proname || '`' || E'\\n' || coalesce(array_to_string(proargnames, E'\\n'), '') FROM pg_proc \
                WHERE pronamespace = 'acta'::regnamespace AND proname !~ '^_'";
-    let page = page();
+    let page = read(REFERENCE);
     for function in postgres::sql(&database.url(), all).unwrap() {
         let (name, arguments) = function.split_once('\n').unwrap();
         let row = page.lines().find(|line| line.starts_with(&format!("| {name} "))).unwrap_or_else(|| panic!("{name}"));
