@@ -1,7 +1,7 @@
 //! `cargo bench -p benches --bench server`: the `orchestrator` binary on small and large ledgers.
 //!
-//! Run `cargo build --release` first. A full run rewrites its table in `docs/operations/performance.md`. Arguments after `--` select
-//! parts: `small`, `growth`, `failures`, `queues` or `payloads`.
+//! Run `cargo build --release` first.
+//! Arguments after `--` select parts: `small`, `growth`, `failures`, `queues` or `payloads`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -368,10 +368,11 @@ async fn main() -> Result<()> {
     let parts: Vec<String> = std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
     let server =
         Server::start(&["shared_buffers=1GB", "max_wal_size=8GB", "shared_preload_libraries=pg_stat_statements"]);
-    let mut lines = vec!["| Measurement | SQLite | PostgreSQL |\n| --- | ---: | ---: |".to_owned()];
     let on_sqlite = measure(None, &parts).await?;
-    for ((what, sqlite), (_, postgres)) in on_sqlite.into_iter().zip(measure(Some(&server), &parts).await?) {
-        lines.push(format!("| {what} | {sqlite} | {postgres} |"));
+    let on_postgres = measure(Some(&server), &parts).await?;
+    println!("| Measurement | SQLite | PostgreSQL |\n| --- | ---: | ---: |");
+    for ((what, sqlite), (_, postgres)) in on_sqlite.into_iter().zip(on_postgres) {
+        println!("| {what} | {sqlite} | {postgres} |");
     }
-    if parts.is_empty() { report::write_table("server", &lines) } else { Ok(()) }
+    Ok(())
 }

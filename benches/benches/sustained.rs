@@ -1,6 +1,6 @@
 //! `cargo bench -p benches --bench sustained`: the highest rate that a queue holds while it enqueues, works and prunes.
 //!
-//! A full run rewrites two tables of `docs/operations/performance.md`. Arguments after `--` select their rows by their text.
+//! A full run rewrites its table in `docs/operations/performance.md`. Arguments after `--` select rows by their text.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -20,6 +20,9 @@ const ROWS: [(&str, &str, &str, u32); 4] = [
     ("SQLite", "empty", "Empty", 10_000),
 ];
 
+const HEADING: &str = "| Database | Workload | Jobs/s | Wait p50 / p99, ms | Bytes per kept job |
+| --- | --- | ---: | ---: | ---: |";
+
 /// Storage with a history. It is copied for each trial, so that all begin alike.
 struct Prepared {
     storage: Storage,
@@ -35,11 +38,10 @@ impl Prepared {
     }
 }
 
-/// The lines of the two tables, and the rows that were asked for.
+/// The lines of the table, and the rows that were asked for.
 struct Results {
     filters: Vec<String>,
     sustained: Vec<String>,
-    stress: Vec<String>,
 }
 
 impl Results {
@@ -55,11 +57,9 @@ impl Results {
         self.sustained.push(line);
     }
 
-    fn stress(&mut self, name: &str, what: &str, measure: impl FnOnce() -> Result<String>) -> Result<()> {
+    fn stress(&self, name: &str, what: &str, measure: impl FnOnce() -> Result<String>) -> Result<()> {
         if self.wants(&format!("{name}: {what}")) {
-            let line = format!("| {name} | {what} | {} |", measure()?);
-            println!("{line}");
-            self.stress.push(line);
+            println!("{name}: {what}: {}", measure()?);
         }
         Ok(())
     }
@@ -71,18 +71,10 @@ fn main() -> Result<()> {
     if let ["--acta", rest @ ..] = &arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         return runtime.block_on(ours::main(rest));
     }
-    let heading = |text: &str| vec![text.to_owned()];
-    let mut results = Results {
-        filters: arguments,
-        sustained: heading(
-            "| Database | Workload | Jobs/s | Wait p50 / p99, ms | Bytes per kept job |\n| --- | --- | ---: | ---: | ---: |",
-        ),
-        stress: heading("| Database | Mixed jobs | Result |\n| --- | --- | ---: |"),
-    };
+    let mut results = Results { filters: arguments, sustained: vec![HEADING.to_owned()] };
     measure(&runtime, &mut results)?;
     if results.filters.is_empty() {
         report::write_table("sustained", &results.sustained)?;
-        report::write_table("stress", &results.stress)?;
     }
     Ok(())
 }
@@ -115,7 +107,7 @@ fn measure(runtime: &tokio::runtime::Runtime, results: &mut Results) -> Result<(
 /// Overload, many workers and a held snapshot, for a queue that sustains `rate`.
 fn stress(
     runtime: &tokio::runtime::Runtime,
-    results: &mut Results,
+    results: &Results,
     name: &str,
     (program, prepared): (Program<'_>, &Storage),
     rate: u32,

@@ -1,6 +1,6 @@
 //! `cargo bench -p benches --bench upgrade`: how long enqueues wait while a PostgreSQL ledger is migrated.
 //!
-//! The migration is that of `tests/upgrade/next`. A full run rewrites its table in `docs/operations/performance.md`.
+//! The migration is that of `tests/upgrade/next`. Times are p50 / p99 / longest, from when each enqueue was due.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use acta::{Context, Job, JobError, Ledger, Worker};
 use acta_testkit::postgres::{Database, Server, sql};
 use anyhow::{Result, anyhow, ensure};
+use benches::raw;
 use benches::workload::{self, CONCURRENCY, Kind};
-use benches::{raw, report};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -80,9 +80,7 @@ async fn measure(name: &str, url: &str, event: impl Future<Output = Result<()>>)
     };
     let (seconds, library, in_sql, outcome) = tokio::join!(Box::pin(timed), library, in_sql, worker);
     outcome?;
-    let row = format!("| {name} | {:.0} | {} | {} |", seconds?, summary(library?), summary(in_sql?));
-    println!("{row}");
-    Ok(row)
+    Ok(format!("| {name} | {:.0} | {} | {} |", seconds?, summary(library?), summary(in_sql?)))
 }
 
 async fn migrate(binary: &str, url: &str) -> Result<()> {
@@ -109,16 +107,15 @@ async fn main() -> Result<()> {
         let database = Database::new(&server.url("postgres"), Some(&history));
         sql(&database.url(), "CHECKPOINT").map(|_| database).map_err(|why| anyhow!(why))
     };
-    let mut lines =
-        vec!["| During | Seconds | Library enqueue, ms | SQL enqueue, ms |\n| --- | ---: | ---: | ---: |".to_owned()];
+    println!("| During | Seconds | Library enqueue, ms | SQL enqueue, ms |\n| --- | ---: | ---: | ---: |");
     let database = copy()?;
     let url = database.url();
     let nothing = async {
         sleep(BASELINE).await;
         Ok(())
     };
-    lines.push(measure("No migration", &url, nothing).await?);
-    lines.push(measure("The migration", &url, migrate(&next, &url)).await?);
+    println!("{}", measure("No migration", &url, nothing).await?);
+    println!("{}", measure("The migration", &url, migrate(&next, &url)).await?);
     let database = copy()?;
     let url = database.url();
     let behind_transaction = async {
@@ -130,6 +127,6 @@ async fn main() -> Result<()> {
         };
         tokio::try_join!(migrate(&next, &url), commit).map(drop)
     };
-    lines.push(measure("The migration, behind a transaction of 20 s", &url, Box::pin(behind_transaction)).await?);
-    report::write_table("upgrade", &lines)
+    println!("{}", measure("The migration, behind a transaction of 20 s", &url, Box::pin(behind_transaction)).await?);
+    Ok(())
 }

@@ -1,6 +1,6 @@
 //! `cargo bench -p benches --bench workflows`: fan-out, fan-in and chains, beside ordinary jobs and another product's flows.
 //!
-//! A full run rewrites its table in `docs/operations/performance.md`. Arguments after `--` select cells by their row and provider.
+//! Arguments after `--` select cells by their row and provider.
 
 use std::path::Path;
 use std::process::Command;
@@ -60,18 +60,14 @@ async fn main() -> Result<()> {
             }
         }
     }
-    let mut lines = vec!["| Workload | PostgreSQL | SQLite |\n| --- | ---: | ---: |".to_owned()];
+    println!("| Workload | PostgreSQL | SQLite |\n| --- | ---: | ---: |");
     for ((label, _), values) in ROWS.into_iter().zip(values) {
         let cells = values.map(|values| match (!values.is_empty()).then(|| report::median(values)) {
             None => String::new(),
             Some(value) if label.ends_with("ms") => format!("{value:.1}"),
             Some(value) => ((value / 10.0).round() * 10.0).to_string(),
         });
-        lines.push(format!("| {label} | {} |", cells.join(" | ")));
-    }
-    println!("{}", lines.join("\n"));
-    if filters.is_empty() {
-        report::write_table("workflows", &lines)?;
+        println!("| {label} | {} |", cells.join(" | "));
     }
     Ok(())
 }

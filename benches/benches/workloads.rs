@@ -1,6 +1,6 @@
 //! `cargo bench -p benches --bench workloads`: drain and enqueue rates, start latency and memory.
 //!
-//! A full run rewrites its table in `docs/operations/performance.md`. Arguments after `--` select rows by their text.
+//! Arguments after `--` select rows by their text.
 
 use std::process::Command;
 
@@ -69,10 +69,9 @@ async fn measure(filters: &[String]) -> Result<()> {
     let server = storage::postgres();
     let ours = |database| OURS.map(|(workload, setup)| (database, workload, setup));
     let rows = [&ours("PostgreSQL")[..], &[("PostgreSQL", "empty, in raw SQL", Setup::Raw)], &ours("SQLite")].concat();
-    let mut lines = vec![
+    println!(
         "| Database | Workload | Jobs/s | Start p50 / p99, ms | Worker, MiB |\n| --- | --- | ---: | ---: | ---: |"
-            .to_owned(),
-    ];
+    );
     for (database, workload, setup) in rows {
         let label = format!("{database}: {workload}");
         if !filters.is_empty() && !filters.iter().any(|filter| label.contains(filter)) {
@@ -92,12 +91,7 @@ async fn measure(filters: &[String]) -> Result<()> {
             (rate, memory) = (rounded.to_string(), peak.to_string());
         }
         let start = start_latency(setup, &storage()?.url()).await?;
-        let line = format!("| {database} | {workload} | {rate} | {start} | {memory} |");
-        println!("{line}");
-        lines.push(line);
-    }
-    if filters.is_empty() {
-        report::write_table("workloads", &lines)?;
+        println!("| {database} | {workload} | {rate} | {start} | {memory} |");
     }
     Ok(())
 }
