@@ -1,4 +1,4 @@
-//! Runs the Python and Node.js examples from `docs/guides/outbox.md` verbatim.
+//! Runs the Python and Node.js examples from `docs/reference/outbox.md` verbatim.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use crate::common::Fixture;
 
 /// The page's first code block in the language `fence`.
 fn block(fence: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guides/outbox.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/outbox.md");
     let page = std::fs::read_to_string(path).unwrap();
     let lines = page.lines().skip_while(|line| *line != format!("```{fence}")).skip(1);
     let block: Vec<&str> = lines.take_while(|line| *line != "```").collect();
