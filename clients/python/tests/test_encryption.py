@@ -192,6 +192,20 @@ def test_a_robot_without_the_key_passes_jobs_over(queue, encrypted, drain, caplo
     assert first.id in warning
 
 
+@pytest.mark.parametrize("robot", ["loop", "worker", "several queues"])
+def test_a_run_ends_although_unreadable_jobs_keep_returning(queue, plain, encrypted, monkeypatch, robot):
+    # As in a large backlog, the first job is due again before the last has been passed over.
+    monkeypatch.setattr("acta._decrypting._MAX_SNOOZE", 0)
+    monkeypatch.setattr("acta._claim._UNREADABLE_OVERTIME", 0.2)
+    encrypted.enqueue_many([{}] * 10)
+    if robot == "loop":
+        assert list(queue.items()) == []
+    else:
+        worker_of(queue if robot == "worker" else [plain, queue], print).run(wait=0)
+    assert (queue.remainder.reason, queue.remainder.unfinished) == ("undecryptable", 10)
+    assert {job.attempts for job in queue.find()} == {0}
+
+
 def test_a_batch_of_several_queues_goes_on_without_the_unreadable(client, queue, plain, encrypted):
     for number, target in enumerate([encrypted, encrypted, queue, encrypted, queue]):
         target.enqueue(number, name="n")

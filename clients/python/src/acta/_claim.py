@@ -16,6 +16,9 @@ T = TypeVar("T")
 
 # Windows cannot interrupt a blocked read, so the length of a long poll bounds the time that a shutdown takes.
 LONG_POLL = 2.0
+# How long a poll looks behind jobs that it cannot decrypt. They return to their place in the queue within a minute, so
+# it would never get past a larger backlog.
+_UNREADABLE_OVERTIME = 60.0
 
 
 class Claim:
@@ -64,6 +67,7 @@ def poll(
         except Unavailable:
             if not stopped():
                 raise
-        if monotonic() >= deadline and not claim.had_unreadable:
+        overtime = _UNREADABLE_OVERTIME if claim.had_unreadable else 0
+        if monotonic() >= deadline + overtime:
             break
     return []

@@ -74,6 +74,8 @@ class Intake:
         except ActaError as error:
             logger.debug("could not read the counts of %s: %s", queue.name, error)
             states = {} if isinstance(error, ApiError) and error.code == "not-found" else None
+        if session.had_unreadable:  # The claim was not empty, so the headers are an earlier one's.
+            return Remainder(queue.name, states, "undecryptable", None, ())
         next_at = parse_time(headers["acta-next-at"]) if "acta-next-at" in headers else None
         reason = headers.get("acta-reason", "unknown")
         limits = tuple(headers.get_list("acta-limit"))
@@ -85,4 +87,5 @@ def _may_be_held_back(remainder: Remainder) -> bool:
         return False
     if remainder.states is None:
         return bool(remainder.limits)
-    return remainder.reason not in ("queue-paused", "other-names") and remainder.states.get("ready", 0) > 0
+    has_other_cause = remainder.reason in ("queue-paused", "other-names", "undecryptable")
+    return not has_other_cause and remainder.states.get("ready", 0) > 0

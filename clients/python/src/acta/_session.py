@@ -68,6 +68,8 @@ class Session:
         # The headers of the latest empty claim.
         self.empty_claim = httpx.Headers()
         self._empty_claim_at = 0.0
+        # Whether the latest claim took items that could not be decrypted.
+        self.had_unreadable = False
         self._warned_of_other_queues = False
         self.http = http
         self.path = path
@@ -145,7 +147,9 @@ class Session:
         items = self._track(claim, items)
         for item in items:
             decrypt_claimed(item)
-        if unreadable := [item for item in items if item._outcome]:
+        unreadable = [item for item in items if item._outcome]
+        self.had_unreadable = bool(unreadable)
+        if unreadable:
             claim.had_unreadable = True
             self.settle(unreadable)
         return [item for item in items if not item._outcome]
