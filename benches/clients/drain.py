@@ -4,7 +4,6 @@ Each run gets a new database on one PostgreSQL server, which is filled and analy
 the worker from start to exit. All systems keep their finished jobs, and every run checks that they succeeded.
 """
 
-import argparse
 import asyncio
 import logging
 import os
@@ -18,6 +17,7 @@ from urllib.parse import urlsplit
 
 import procrastinate
 import psycopg
+from comparison import command_line
 
 import acta
 from acta.testing import Server
@@ -105,13 +105,9 @@ async def drain_procrastinate(args, url):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = command_line(__doc__, concurrency=24)
     parser.add_argument("--peers", required=True, help="the folder with the Node.js packages")
-    parser.add_argument("orchestrator", help="the binary")
     parser.add_argument("url", help="a PostgreSQL URL whose user may create databases")
-    parser.add_argument("--jobs", type=int, default=10_000)
-    parser.add_argument("--concurrency", type=int, default=24)
-    parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--only", default="", help="run only the workers whose names contain this")
     args = parser.parse_args()
     os.environ["ACTA_ORCHESTRATOR"] = args.orchestrator

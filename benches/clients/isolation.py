@@ -2,10 +2,12 @@
 
 import argparse
 import os
-import statistics
 import subprocess
 import time
+from functools import partial
 from pathlib import Path
+
+from comparison import checked_rate, command_line, compare
 
 import acta
 from acta.testing import Server
@@ -41,25 +43,13 @@ def rate(args: argparse.Namespace, language: str, is_isolated: bool) -> float:
         start = time.perf_counter()
         DRAINS[language](server.url, args.concurrency, is_isolated)
         seconds = time.perf_counter() - start
-        if sum(job.attempts == 1 for job in queue.find(status="succeeded")) != args.jobs:
-            raise SystemExit("a job did not succeed at its first attempt")
-        return float(args.jobs / seconds)
+        return checked_rate(queue, args.jobs, seconds)
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("orchestrator", help="the binary")
-    parser.add_argument("--jobs", type=int, default=10_000)
-    parser.add_argument("--concurrency", type=int, default=4)
-    parser.add_argument("--rounds", type=int, default=3)
-    args = parser.parse_args()
+    args = command_line(__doc__).parse_args()
     os.environ["ACTA_ORCHESTRATOR"] = args.orchestrator
-    print("| Worker | In process, jobs/s | Isolated, jobs/s | Ratio |\n| --- | ---: | ---: | ---: |")
-    for language in DRAINS:
-        pairs = [(rate(args, language, False), rate(args, language, True)) for _ in range(args.rounds)]
-        plain, isolated = map(statistics.median, zip(*pairs, strict=True))
-        ratio = statistics.median(second / first for first, second in pairs)
-        print(f"| {language} | {plain:,.0f} | {isolated:,.0f} | {ratio:.2f} |")
+    compare(partial(rate, args), DRAINS, {"In process": False, "Isolated": True}, args.rounds)
 
 
 if __name__ == "__main__":

@@ -46,15 +46,15 @@ class Bench:
 
     def drain(self, jobs: int, robots: int, address: str | None) -> float:
         (self.folder / "items.jsonl").write_text("{}\n" * jobs)
-        self.run("buildout", "add", "--queue", "work", "--name", "work", "--from", "items.jsonl")
+        self.run("jobs", "import", "items.jsonl", "--queue", "jobs/work", "--job-name", "work")
         start = time.perf_counter()
-        worker = ["worker", "--queue", "work", "--jobdefs", "job.json", "--robots", str(robots), "--once"]
+        worker = ["worker", "--queue", "jobs/work", "--jobdefs", "job.json", "--robots", str(robots), "--once"]
         self.run(*worker, address=address)
         seconds = time.perf_counter() - start
-        states = json.loads(self.run("queues", "show", "--queue", "work", "--json"))["states"]
+        states = json.loads(self.run("queues", "show", "jobs/work", "--json"))["states"]
         if states != {"succeeded": jobs}:
             raise SystemExit(f"not all jobs succeeded: {states}")
-        self.run("queues", "delete", "--queue", "work")
+        self.run("queues", "delete", "jobs/work")
         return jobs / seconds
 
     def post(self, connection: http.client.HTTPConnection, path: str, body: bytes) -> float:
@@ -74,7 +74,7 @@ class Bench:
             writer = http.client.HTTPConnection(address)
             self.post(writer, "items", item)
             before, start, slowest = peak_memory(pid), time.perf_counter(), 0.0
-            add = ["buildout", "add", "--queue", "files", "--attach", "large"]
+            add = ["jobs", "add", "--queue", "jobs/files", "--attach", "large"]
             sending = (
                 pool.submit(self.run, *add, address=address)
                 if is_remote_command

@@ -4,8 +4,8 @@ import inspect
 import itertools
 import re
 import sys
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import closing
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing, contextmanager
 from typing import Any, cast
 
 from ._job import Staged
@@ -36,12 +36,8 @@ def stage(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem
             statement = statements.send(reply)
         except StopIteration as end:
             return cast(list[Staged], end.value)
-        try:
+        with _explaining_missing_table(staging, driver):
             reply = driver.execute(statement)
-        except Exception as error:
-            if staging.is_missing_table(error):
-                raise staging.missing_table(driver.dialect) from error
-            raise
 
 
 async def stage_async(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem]) -> list[Staged]:
@@ -54,12 +50,18 @@ async def stage_async(connection: Any, staging: Staging, queue: str, items: Iter
             statement = statements.send(reply)
         except StopIteration as end:
             return cast(list[Staged], end.value)
-        try:
+        with _explaining_missing_table(staging, driver):
             reply = await driver.execute_async(statement)
-        except Exception as error:
-            if staging.is_missing_table(error):
-                raise staging.missing_table(driver.dialect) from error
-            raise
+
+
+@contextmanager
+def _explaining_missing_table(staging: Staging, driver: "_Driver") -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        if staging.is_missing_table(error):
+            raise staging.missing_table(driver.dialect) from error
+        raise
 
 
 class _Driver:

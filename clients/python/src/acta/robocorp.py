@@ -297,5 +297,5 @@ def _missing_queue(left: Remainder) -> ActaError:
     hint = f" ({suggest(left.other_queues)})" if left.other_queues else ""
     return ActaError(
         f"the input queue {left.queue} does not exist{hint}; correct ACTA_INPUT_QUEUE, "
-        f"or create the queue with `orchestrator queues set --queue {left.queue}`"
+        f"or create the queue with `orchestrator queues create {left.queue}`"
     )
