@@ -6,6 +6,7 @@ from pathlib import Path
 from .containers import Member, write_tar
 from .project import LICENCES, NAME, ROOT, SUMMARY
 from .release import Release
+from .targets import TARGETS
 
 _SOURCES = ROOT / "packaging" / "npm"
 
@@ -21,22 +22,29 @@ def write_platform_package(release: Release, out: Path) -> None:
 
 
 def write_launcher(release: Release, out: Path) -> None:
-    platform = release.target.npm_package
-    fields: dict[str, object] = {
-        "engines": {"node": ">=20"},
-        "main": "index.cjs",
-        "bin": {"orchestrator": "orchestrator.cjs"},
-        # npm looks for this file beside the launcher's own. A version would send it to the registry, where anyone
-        # can take a name that we have not published. Other platforms are left out: a missing file breaks `npm ci`.
-        "optionalDependencies": {platform: f"file:{_file_name(platform, release.version)}"},
-    }
-    members = [
-        _manifest(NAME, release.version, fields),
+    """Write the launcher twice: to install from files, and to publish. Only their manifests differ."""
+    version, platform = release.version, release.target.npm_package
+
+    # npm looks for this file beside the launcher's own. A version would send it to the registry, where anyone
+    # can take a name that we have not published. Other platforms are left out: a missing file breaks `npm ci`.
+    by_file = {platform: f"file:{_file_name(platform, version)}"}
+    to_install = _launcher(version, {"private": True, "optionalDependencies": by_file})
+    write_tar(out / _file_name(NAME, version), to_install)
+
+    by_version = {target.npm_package: version for target in TARGETS.values()}
+    to_publish = _launcher(version, {"optionalDependencies": by_version})
+    # The file's name must match neither `npm install ./dist/*.tgz` nor the archive's `acta-orchestrator-*.tar.gz`.
+    write_tar(out / f"acta-npm-publish-{version}.tar.gz", to_publish)
+
+
+def _launcher(version: str, fields: dict[str, object]) -> list[Member]:
+    shared = {"engines": {"node": ">=20"}, "main": "index.cjs", "bin": {"orchestrator": "orchestrator.cjs"}}
+    return [
+        _manifest(NAME, version, {**shared, **fields}),
         _copy(_SOURCES / "index.cjs"),
         _copy(_SOURCES / "orchestrator.cjs", executable=True),
         *map(_copy, LICENCES),
     ]
-    write_tar(out / _file_name(NAME, release.version), members)
 
 
 def _file_name(package: str, version: str) -> str:

@@ -1,12 +1,15 @@
 "use strict";
 
 const { dirname, join } = require("node:path");
-const { name, version } = require("./package.json");
+const { name, version, optionalDependencies } = require("./package.json");
 
 /** The path of this platform's `orchestrator` binary. Throws, with advice, if it is not installed. */
 function binaryPath() {
   const wanted = `${name}-${process.platform}-${process.arch}`;
-  const hint = `hint: install the file ${wanted}-${version}.tgz, or build orchestrator from source`;
+  // Advice never names a package of the registry that we have not published, because anyone could own it.
+  const isPublished = optionalDependencies[wanted] === version;
+  const source = isPublished ? `${name}@${version} with --include=optional` : `the file ${wanted}-${version}.tgz`;
+  const hint = `hint: install ${source}, or build orchestrator from source`;
   let manifest;
   try {
     manifest = require.resolve(`${wanted}/package.json`);

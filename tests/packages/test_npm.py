@@ -1,10 +1,14 @@
-"""The npm packages, installed as docs/start/install.md says."""
+"""The npm packages, installed and published as the manual says."""
 
 import json
 import tarfile
 
-from .machine import DIST, package
+import pytest
 
+from .machine import DIST, package
+from .npm_registry import Registry
+
+PLATFORMS = ["linux-x64", "linux-arm64", "darwin-x64", "darwin-arm64", "win32-x64"]
 LAUNCHER = "node_modules/.bin/orchestrator"
 START_SERVER = """
 import { startServer } from "acta-client/testing";
@@ -12,6 +16,26 @@ const server = await startServer({ binary: process.argv[2] });
 console.log(server.url);
 await server.stop();
 """
+
+
+@pytest.fixture
+def own_registry(machine):
+    with Registry.running() as registry:
+        # npm publishes nothing without a token.
+        settings = f"registry={registry.url}\n{registry.url.removeprefix('http:')}/:_authToken=unused\n"
+        (machine.folder / ".npmrc").write_text(settings)
+        yield registry
+
+
+def manifest_of(path):
+    with tarfile.open(path) as tar:
+        return json.load(tar.extractfile("package/package.json"))
+
+
+def add_empty_platform_packages(registry, version):
+    for platform in PLATFORMS:
+        os, cpu = platform.split("-")
+        registry.add_empty({"name": f"acta-orchestrator-{platform}", "version": version, "os": [os], "cpu": [cpu]})
 
 
 def test_the_packages_run_the_example_the_demo_and_the_test_server(machine, registry):
@@ -42,11 +66,37 @@ def test_a_missing_platform_package_is_named(machine, registry):
 
 
 def test_the_binary_is_for_one_platform_and_nothing_runs_at_install():
-    manifests = {}
-    for path in DIST.glob("*.tgz"):
-        with tarfile.open(path) as tar:
-            manifests[path] = json.load(tar.extractfile("package/package.json"))
-        assert not manifests[path].get("scripts", {}).keys() & {"preinstall", "install", "postinstall", "prepare"}
-    platform = manifests[package("acta-orchestrator-linux-*.tgz")]
+    for path in [*DIST.glob("*.tgz"), package("acta-npm-publish-*")]:
+        assert not manifest_of(path).get("scripts", {}).keys() & {"preinstall", "install", "postinstall", "prepare"}
+    platform = manifest_of(package("acta-orchestrator-linux-*.tgz"))
     assert (platform["os"], platform["libc"]) == (["linux"], ["glibc"])
     assert platform["name"] == f"acta-orchestrator-linux-{platform['cpu'][0]}"
+
+
+def test_the_published_launcher_installs_the_binary_of_each_platform(machine, own_registry):
+    binary, launcher = package("acta-orchestrator-linux-*.tgz"), package("acta-npm-publish-*")
+    version = manifest_of(launcher)["version"]
+    assert manifest_of(launcher)["optionalDependencies"] == {f"acta-orchestrator-{name}": version for name in PLATFORMS}
+    add_empty_platform_packages(own_registry, version)
+    del own_registry.packages[manifest_of(binary)["name"]]
+    for path in [binary, package("acta-client-*.tgz"), launcher]:
+        machine.npm("publish", path, registry=own_registry.url)
+
+    def binaries_after(*command):
+        machine.npm(*command, registry=own_registry.url)
+        return [path.name for path in machine.folder.glob("node_modules/acta-orchestrator-*")]
+
+    assert binaries_after("install", "acta-client", "acta-orchestrator") == [manifest_of(binary)["name"]]
+    machine.check_example(LAUNCHER)
+    assert machine.run("node", machine.script("start.mjs", START_SERVER)).stdout.startswith("http://127.0.0.1:")
+
+    # The same lock file serves another platform.
+    assert binaries_after("ci", "--os=darwin", "--cpu=arm64") == ["acta-orchestrator-darwin-arm64"]
+    advice = f"hint: install acta-orchestrator@{version} with --include=optional"
+    assert advice in machine.run(LAUNCHER, status=127).stderr
+
+
+def test_the_launcher_that_names_a_file_cannot_be_published(machine, own_registry):
+    launcher = package("acta-orchestrator-[0-9]*.tgz")
+    assert "EPRIVATE" in machine.run("npm", "publish", launcher, "--registry", own_registry.url, status=1).stderr
+    assert own_registry.packages == {}
