@@ -14,8 +14,10 @@ import pytest
 import time_machine
 
 import acta
+from acta.testing import Driver
 from databases import database
 from deploys import DAY, HOUR
+from guide import example_of
 from support import BINARY, REPOSITORY, TIMEOUT, background, run
 
 CLOCKS = {
@@ -44,12 +46,11 @@ def kind(request):
     return request.param
 
 
-def test_the_trial_example_passes_and_is_in_the_guide():
+def test_the_trial_example_passes_and_is_in_the_reference():
     folder = REPOSITORY / "examples/trial"
     command = (sys.executable, "-B", "-m", "pytest", "-q", "-p", "no:cacheprovider")
     assert "1 passed" in run(*command, cwd=folder, ACTA_ORCHESTRATOR=str(BINARY))
-    guide = (REPOSITORY / "docs/reference/python.md").read_text(encoding="utf-8")
-    assert (folder / "test_trial.py").read_text().replace("\n\n\n", "\n\n") in guide
+    assert (folder / "test_trial.py").read_text().replace("\n\n\n", "\n\n") == example_of(Driver)
 
 
 def test_an_assertion_lists_what_was_enqueued(app):

@@ -68,7 +68,10 @@ class AsyncQueue(BaseQueue):
 
 
 class AsyncClient(BaseClient):
-    """`Client` with coroutines. It may be created before an event loop runs, and be used from several."""
+    """`Client` with coroutines. It may be created before an event loop runs, and be used from several.
+
+    It takes the arguments of `Client`. Close it with `aclose`, or use it in `async with`.
+    """
 
     async def __aenter__(self) -> Self:
         return self
@@ -81,10 +84,7 @@ class AsyncClient(BaseClient):
         await self._http.connections.close_async()
 
     def queue(self, name: str) -> AsyncQueue:
-        """Refer to `jobs/NAME` (or `queues/NAME`), `transactions/NAME` or `plain/NAME`.
-
-        A bare name is a transaction queue.
-        """
+        """Refer to `jobs/NAME`, `transactions/NAME` or `plain/NAME`. A bare name is a transaction queue."""
         return AsyncQueue(self._http, name, self._staging, self._middleware)
 
     async def job(self, job_id: str) -> Job:

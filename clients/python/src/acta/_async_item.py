@@ -38,7 +38,19 @@ def _must_be_awaited(
 
 
 class AsyncItem:
-    """`item.aio`: each method does what the one of that name in `Item` does, and waits without blocking the loop."""
+    """`item.aio`: each method does what the one of that name in `Item` does, and waits without blocking the loop.
+
+    The plain methods work in an async handler too, but each of their requests blocks the loop. The attempt fails if a
+    step, wait, spawn, transfer or settle is never awaited, as in a plain `def` handler.
+
+    For parallel branches, use these methods under `asyncio.gather`, a `TaskGroup` or `asyncio.wait`. A wait ends the
+    run once no branch has a call of `item.aio` in progress, so put a branch's other slow work into steps. From then on
+    no step starts and the job cannot succeed, even under `return_exceptions=True`. A named wait raises `ValueError`
+    while the same wait is open in another branch, so cancel the loser of a race before you use its name again.
+
+    If a handler raises while steps are running, as under `gather`, they finish and are saved before the job is settled.
+    A `TaskGroup` or `wait_for` cancels its steps, which later run again.
+    """
 
     def __init__(self, item: Item) -> None:
         self._item = item

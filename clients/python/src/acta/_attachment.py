@@ -25,7 +25,16 @@ Files = FilePath | Iterable[FilePath | tuple[str, Content]] | Mapping[str, Conte
 
 @dataclass(frozen=True)
 class Attachment:
-    """A job's file. `fence` is that of the claim that added it as a result, or None for an input."""
+    """A job's file. `fence` is that of the claim that added it as a result, or None for an input.
+
+    Transfers compare the SHA-256 digest in both directions. A damaged download, or one with a name that could be a
+    path, raises `BadAttachment`. Leave a file unchanged until its upload returns; appending to it is harmless. Only
+    `read_attachment` holds a whole file in memory.
+
+    A transfer may take any time, unless the client has a `timeout`, which bounds each file. One that breaks or is
+    silent for 30 seconds starts again, for `retry_for` from its first failure. A stream still gets each byte once. An
+    item's transfers have no bound and wait out an outage, and cancelling an async handler does not stop them.
+    """
 
     job_id: str
     id: str

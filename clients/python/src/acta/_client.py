@@ -35,12 +35,33 @@ class BaseClient:
         wake: bool = False,
         middleware: Sequence[Middleware] = (),
     ) -> None:
-        """`url` and `token` default to ACTA_URL and ACTA_TOKEN.
+        """Create a client. It connects at its first request.
 
-        Network errors are retried for `retry_for`, and `timeout` bounds a request with its retries. `verify` may name
-        a CA file, which each new connection reads again. For `enqueue_in`, `outbox` names the table to use, and `wake`
-        has PostgreSQL notify idle workers at the commit. `middleware`, the outermost first, surrounds this client's
-        enqueues and its workers' handlers.
+        - `url` is the server: by default `ACTA_URL`, or else `http://127.0.0.1:7878`. It may have a path. A
+          percent-encoded user and password in it are sent in place of the token, for a reverse proxy.
+        - `token` is `ACTA_TOKEN` by default.
+        - `retry_for` is how long network errors and 503 responses are retried before `Unavailable` is raised.
+        - `timeout` is the longest that a request takes with its retries, after which it raises `CallTimedOut`. The
+          default is `retry_for`, but at least 10 seconds, and up to 130 for a large batch. It bounds neither a name
+          lookup nor a worker's requests.
+        - `verify` is the path of a CA file or folder, which each new connection reads again, or an `ssl.SSLContext`,
+          which is used as it is. By default the client trusts `SSL_CERT_FILE` and `SSL_CERT_DIR`, or else the system's
+          and the public CAs. It also trusts `CURL_CA_BUNDLE`.
+        - `outbox` names the table for `enqueue_in`, which is then used even if the database has a ledger.
+        - `wake` has PostgreSQL notify idle workers when an `enqueue_in` commits, so that they find the job at once
+          instead of within a second. Such transactions commit one at a time.
+        - `middleware`, the outermost first, surrounds this client's enqueues and its workers' handlers.
+
+        The token needs these rights:
+
+        - `add` allows enqueues with their files, `schedule`, `unschedule`, Robocorp outputs, and a `spawn` into that
+          queue.
+        - `consume` allows loops, workers and Robocorp inputs, with steps, waits and files. It also allows reading the
+          jobs that this token claimed last, with their logs, files, children and dependencies.
+        - `follow` allows `job`, `result` and `follow` for the jobs that this token added.
+        - `read` allows all reading, including `find`, `graph` and `schedules`.
+        - `signal` allows `signal`.
+        - `operate` allows `cancel`, `restart` and `retry`.
         """
         endpoint = Endpoint(url, token)
         del url, token  # Error reporters print a frame's variables.
@@ -54,7 +75,10 @@ class BaseClient:
 
 
 class Client(BaseClient):
-    """A connection to `orchestrator serve`, which threads and forked children may share."""
+    """A connection to `orchestrator serve`, which threads and forked children may share.
+
+    `AsyncClient` has the same arguments and methods, as coroutines and async iterators.
+    """
 
     def __enter__(self) -> Self:
         return self
@@ -63,13 +87,11 @@ class Client(BaseClient):
         self.close()
 
     def close(self) -> None:
+        """Close the connections, as the end of a `with` block does."""
         self._http.connections.close()
 
     def queue(self, name: str) -> Queue:
-        """Refer to `jobs/NAME` (or `queues/NAME`), `transactions/NAME` or `plain/NAME`.
-
-        A bare name is a transaction queue.
-        """
+        """Refer to `jobs/NAME`, `transactions/NAME` or `plain/NAME`. A bare name is a transaction queue."""
         return Queue(self._http, name, self._staging, self._middleware)
 
     def job(self, job_id: str) -> Job:
@@ -92,7 +114,10 @@ class Client(BaseClient):
         return self._http.run(Follower(self._cipher, job_id, timeout, self._http.timeout).result())
 
     def follow(self, job_id: str, timeout: Duration = FOREVER) -> Iterator[Job]:
-        """Yield a job now and whenever its state, attempts or progress change, until it has finished in any way."""
+        """Yield a job now and whenever its state, attempts or progress change, until it has finished in any way.
+
+        Quick changes may arrive as one.
+        """
         follower = Follower(self._cipher, job_id, timeout, self._http.timeout)
         while not follower.has_ended:
             yield self._http.run(follower.next_change())
@@ -106,7 +131,11 @@ class Client(BaseClient):
         return self._http.run(Downloads(job_id).list_all())
 
     def download(self, job_id: str, folder: FilePath, *files: str | Attachment) -> list[Path]:
-        """Save these files in `folder`, or else the newest of each name. Returns their paths."""
+        """Save these files in `folder`, or else the newest of each name. Returns their paths.
+
+        Each is written under a temporary name, and then replaces any file of its own name. An unknown name raises
+        `FileNotFoundError`. `Attachment` describes how transfers are checked and retried.
+        """
         return self._http.run(Downloads(job_id).save(folder, files))
 
     def download_to(self, job_id: str, file: str | Attachment, stream: Writable) -> None:
@@ -146,7 +175,10 @@ class Client(BaseClient):
         return self._http.run(_operations.graph(job_id))
 
     def retry(self, job_id: str, *, reason: str | None = None) -> Retried:
-        """Restart the failed jobs of a job's workflow, and those that they cancelled. They keep their steps."""
+        """Restart the failed jobs of a job's workflow, and those that they cancelled. They keep their steps.
+
+        After `Unavailable`, call it again.
+        """
         return self._http.run(_operations.retry(job_id, reason))
 
     def schedules(self) -> list[Schedule]:

@@ -67,9 +67,16 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-c", "--concurrency", type=_positive, metavar="N", help="jobs at once for each worker in each process"
     )
-    parser.add_argument("--health", type=_address, metavar="HOST:PORT", help="answer HTTP health probes there")
+    parser.add_argument(
+        "--health", type=_address, metavar="HOST:PORT", help="answer HTTP health probes there, for all the workers"
+    )
     parser.add_argument("--until-idle", action="store_true", help="exit when there is nothing to claim")
-    parser.add_argument("--log-level", default="info", choices=["debug", "info", "warning", "error"])
+    parser.add_argument(
+        "--log-level",
+        default="info",
+        choices=["debug", "info", "warning", "error"],
+        help="default: info; the application's own logging set-up wins",
+    )
 
 
 def _positive(text: str) -> int:

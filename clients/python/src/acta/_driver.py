@@ -35,7 +35,34 @@ _Plan = Callable[[_Robots], _Runs]
 
 
 class Driver:
-    """From `Server.driver`. It runs one call at a time. In an async test, use the methods that end in `_async`."""
+    """From `Server.driver`. It runs one call at a time. In an async test, use the methods that end in `_async`.
+
+    Handlers run without isolation, and in an async test on the test's loop.
+
+    The ledger has its own clock. freezegun and time-machine change only what your code sees, so pass them `now` to
+    align the two. Under freezegun, an async test needs `real_asyncio=True`.
+
+    This tests the task in `examples/trial`, which sleeps for 14 days and then waits 3 more for a payment:
+
+    ```python
+    from datetime import timedelta
+    from unittest.mock import patch
+
+    import trial
+
+    @patch("trial.send_mail", return_value=None)
+    def test_an_unpaid_trial_ends_with_a_reminder(send_mail, acta_server):
+        trial.sign_up("ada@example.com")
+        [job] = acta_server.assert_enqueued(trial.run_trial, {"address": "ada@example.com"})
+        driver = acta_server.driver(trial.worker)
+
+        driver.skip(timedelta(days=16))
+        send_mail.assert_called_once_with("ada@example.com", "Welcome")
+
+        assert driver.finish(job.id).output == "reminded"
+        send_mail.assert_called_with("ada@example.com", "Your trial has ended")
+    ```
+    """
 
     def __init__(self, client: Client, workers: Sequence[Worker], has_clock: bool, raise_errors: bool) -> None:
         for worker in workers:
@@ -56,21 +83,30 @@ class Driver:
         self._drive(self._run_due)
 
     def skip(self, duration: Duration) -> None:
-        """Let `duration` pass, and run each job at the time when it is due."""
+        """Let `duration` pass, and run each job at the time when it is due.
+
+        That covers sleeps, back-offs, the timeouts of waits, debouncing, rate limits and the ticks of schedules.
+        """
         self._drive(partial(self._skip, duration))
 
     def finish(self, job_id: str) -> Job:
-        """Skip time until this job has succeeded, failed or been cancelled, and return it."""
+        """Skip time until this job has succeeded, failed or been cancelled, and return it.
+
+        If it cannot finish, the error says what it waits for.
+        """
         self._drive(partial(self._finish, job_id))
         return self._client.job(job_id)
 
     async def run_due_async(self) -> None:
+        """Like `run_due`, for an async test."""
         await self._drive_async(self._run_due)
 
     async def skip_async(self, duration: Duration) -> None:
+        """Like `skip`, for an async test."""
         await self._drive_async(partial(self._skip, duration))
 
     async def finish_async(self, job_id: str) -> Job:
+        """Like `finish`, for an async test."""
         await self._drive_async(partial(self._finish, job_id))
         return self._client.job(job_id)
 

@@ -27,11 +27,14 @@ class BusinessException(_Picklable):
 
 
 class ActaError(_Picklable):
-    """The base of the errors that this package raises."""
+    """The base of the errors that this package raises. They can be pickled, and no traceback holds the token."""
 
 
 class ApiError(ActaError):
-    """The server refused a request. `code` is for programs, such as `invalid` or `not-found`."""
+    """The server refused a request. `code` is for programs, such as `invalid` or `not-found`.
+
+    `status` is the HTTP status, and `field` names the part of the request that is at fault, if there is one.
+    """
 
     def __init__(self, detail: str, status: int, code: str, field: str | None = None) -> None:
         super().__init__(f"{field}: {detail}" if field else detail)
@@ -58,7 +61,12 @@ class CallTimedOut(Unavailable, TimeoutError):
 
 
 class UnsavableResult(ActaError):
-    """A step's result cannot be saved. The job fails for good, because another attempt would only repeat the work."""
+    """A step's result cannot be saved. The job fails for good, because another attempt would only repeat the work.
+
+    The same goes for a handler's output. It is a business failure, with the code `ActaError` if the value has no JSON
+    form and `invalid-outcome` if the server refuses it. Where a job queue retries such a job, the attempt fails at
+    once.
+    """
 
     _code = "ActaError"
 

@@ -70,9 +70,23 @@ def make_current(item: Item) -> Iterator[None]:
 
 
 class Item(Job):
-    """A job that this robot has claimed. A background thread renews its lease.
+    """A job that this robot has claimed. It has the fields of `Job`, as they were at the claim.
 
-    `with item:` settles it: as a success with `item.output`, or as a failure if the block raises.
+    `with item:` settles it according to how the block ends, and a worker does the same for a handler:
+
+    - If it ends normally, including by `continue`, `break` or `return`, the item succeeds with `item.output`.
+    - `BusinessException` is a business failure, which is final in transaction and plain queues.
+    - `AttemptTimedOut` is a system failure with the code `timeout`, and any other `Cancelled` cancels the item.
+    - Any other exception is a system failure with its traceback, and is retried while attempts remain.
+    - If the lease was lost, the item is unchanged. `item.lost` is set and a warning is logged.
+
+    A loop continues after these exceptions. `sys.exit` is a system failure too, but exits.
+
+    `fence` is a number that grows with each claim, which other systems can use to reject a stale robot. `timeout_at` is
+    the attempt's deadline, or `None`.
+
+    A background thread renews the lease every third of its length, and at least every 5 seconds. Native code that holds
+    the GIL for that long needs a worker with `isolation`.
     """
 
     def __init__(self, session: Session, raw: dict[str, Any], age: float = 0.0) -> None:
@@ -143,6 +157,9 @@ class Item(Job):
         """Raise LeaseLost or Cancelled if work should stop. AttemptTimedOut is a kind of Cancelled.
 
         Makes no request, unless heartbeats have failed for a whole lease. Then it waits for the server's answer.
+
+        An operator's cancel arrives with the next heartbeat. A job that succeeds regardless stays successful.
+        `progress` and `step` call this method.
         """
         self._session.owner.require(self.id)
         if self._is_in_doubt():
@@ -151,7 +168,7 @@ class Item(Job):
             raise reason
 
     def start(self) -> None:
-        """Show the job as running. `Queue.items` does this itself; a worker saves the request."""
+        """Show the job as running. `Queue.items` does this itself, but a worker's jobs otherwise show as `claimed`."""
         self._report("start")
 
     def progress(self, text: str) -> None:
@@ -167,6 +184,15 @@ class Item(Job):
         """Call `work` and save its result, or return the result that was saved under `name` before.
 
         If `work` is async, await the step. Raises UnsavableResult, which fails the job for good.
+
+        Use each name once. A wait inside `work` belongs to this step.
+
+        The result keeps its type, in the first run and in later ones, if it is `bytes` or a type that a payload may
+        hold and the worker has imported its class. Such a value is saved as `{"acta.type": ..., "value": ...}`. Tuples
+        come back as lists, and number keys as text.
+
+        A pydantic model keeps its class, its aliased and excluded fields and its secrets, but loses private attributes
+        and `model_fields_set`. It is read back before it is saved, and raises `UnsavableResult` if it would change.
         """
         _steps.check_name(name)
         if inspect.iscoroutinefunction(work):
@@ -189,6 +215,8 @@ class Item(Job):
         """Give the item back for `duration`. Its code then runs again from the top and passes this call.
 
         `step` names the wait, which then keeps its deadline however the code around it changes.
+
+        Every wait leaves the handler with a `BaseException`, so `finally` blocks run.
         """
         _waits.Sleep(self, duration, step).run()
 
@@ -214,6 +242,8 @@ class Item(Job):
         """Add up to 5,000 children, all or none. A later run gets the ids saved under `step`, without reading `items`.
 
         `queue` is this job's by default. `detached` children are not awaited, and not cancelled with this job.
+
+        The items are those of `Queue.enqueue_many`. A bare queue name is a transaction queue.
         """
         _children.spawn(self, step, items, queue, detached)
         return _children.pass_spawn(self, step)
@@ -231,7 +261,10 @@ class Item(Job):
         return self._run(self._inputs.list_all())
 
     def download(self, folder: FilePath, *files: str | Attachment) -> list[Path]:
-        """Save these input files in `folder`, or else all of them. Returns their paths."""
+        """Save these input files in `folder`, or else all of them. Returns their paths.
+
+        They are written as by `Client.download`. An unknown name raises `FileNotFoundError`.
+        """
         return self._run(self._inputs.save(folder, files))
 
     def download_to(self, file: str | Attachment, stream: Writable) -> None:
@@ -246,6 +279,8 @@ class Item(Job):
         """Add a result: a path, or bytes or a binary file with a `name`. It replaces this attempt's one of that name.
 
         It does not call `check`, so it also works while a failure, a cancel or a timeout is being handled.
+
+        After a settle it works until the job is claimed again, and after a timeout even then.
         """
         named = file if name is None else (name, Path(file) if isinstance(file, str) else file)
         holder = {"robot": self._session.robot, "fence": self.fence}
@@ -267,11 +302,11 @@ class Item(Job):
         details: Any = None,
         retry_after: Duration | None = None,
     ) -> None:
-        """Settle as a failure now. `retry_after` replaces the back-off."""
+        """Settle as a failure now, or raise `LeaseLost`. `retry_after` replaces the back-off."""
         self._settle(failure(message, business, code, details, retry_after))
 
     def release(self) -> None:
-        """Give the item back without using an attempt."""
+        """Give the item back without using an attempt, or raise `LeaseLost`."""
         self._settle(RELEASE)
 
     def _begin(self) -> bool:

@@ -60,7 +60,12 @@ def parse_failure(job: dict[str, Any]) -> Failure | None:
 
 
 class Job:
-    """A job at the time it was read. `raw` has every field that the server sent."""
+    """A job at the time it was read. `raw` has every field that the server sent.
+
+    `id`, `status`, `state`, `attempts` and `output` come from the ledger, and `progress_text` is the last text that
+    `Item.progress` set, or `None`. A spawned job has a `parent`, and may be `detached` from it. `payload`, `name`,
+    `key`, `lane`, `metadata`, `cost`, `after`, `always` and `ref` are what it was added with; see `ItemOptions`.
+    """
 
     def __init__(self, raw: dict[str, Any]) -> None:
         self.raw = raw

@@ -34,6 +34,35 @@ class Middleware:
     exception for each item. Only another exception can replace such an exception.
 
     A `def` hook serves blocking and async code. Where all handlers are async, the last two may be `async def`.
+
+    For example, Sentry's logging integration reports final failures, which are logged as errors. This middleware adds
+    every failed attempt, with the job's tags:
+
+    ```python
+    import logging
+    import acta
+    import sentry_sdk
+    from sentry_sdk.integrations.logging import LoggingIntegration
+
+    sentry_sdk.init(integrations=[LoggingIntegration(event_level=logging.ERROR)])
+
+    class Sentry(acta.Middleware):
+        def handle(self, item):
+            yield from self.report({"queue": item.queue, "job": item.id, **item.metadata})
+
+        def handle_batch(self, items):
+            yield from self.report({"queue": items[0].queue})
+
+        def report(self, tags):
+            try:
+                yield
+            except Exception as error:
+                if type(error) not in (acta.Cancelled, acta.LeaseLost):
+                    sentry_sdk.capture_exception(error, tags=tags)
+                raise
+
+    client = acta.Client(middleware=[Sentry()])
+    ```
     """
 
 
@@ -43,6 +72,16 @@ class Encryption(Middleware):
     `keys` has one or more results of `openssl rand -base64 32`, separated by commas or white space. The first
     encrypts, and all decrypt. `readable` lists JSON pointers, such as "/tenant", to the fields of a payload that the
     server may read. It needs the extra `acta-client[encryption]`.
+
+    A task's payload can leave defaults out, so give a `readable` argument or field no default.
+
+    `Client.result` raises `Undecryptable` for an output that it cannot decrypt. `job`, `find` and the client's other
+    reads leave such a value in its envelope.
+
+    Pydantic's `SecretStr` and `SecretBytes` may be anywhere in an encrypted value, except under a `readable` pointer.
+    Steps and annotated tasks get them back as secrets, and other readers as text. **Without encryption, a secret is
+    stored in plain text** where a task's annotation declares it, or in a model that a step returns. Elsewhere it is
+    then refused, unless its model excludes the field or has a serializer for it.
     """
 
     def __init__(self, keys: str, *, readable: Sequence[str] = ()) -> None:

@@ -11,7 +11,34 @@ from ._wire import NAME_RULE, Duration, fields, is_name
 
 
 class ItemOptions(TypedDict, total=False):
-    """Settings of a new item. What is left out comes from its job definition, then from its queue."""
+    """Settings of a new item. What is left out comes from its job definition, then from its queue.
+
+    - `name` is the job name, which selects a worker's handler.
+    - `key` is a business key. With `unique`, the item is skipped if that key is taken.
+    - `dedup_key` is a separate deduplication key. With `while_live`, it is freed when the item finishes.
+    - `on_duplicate="replace"` debounces the item, and `max_delay` bounds how long that can put it off.
+    - `lane` names a group whose items run one at a time, in order.
+    - `priority` is from 0 to 100, and higher ones run first. Only plain queues have priorities.
+    - `run_at` and `expires_at` are the earliest and the latest start, as a `datetime` or a duration from now.
+    - `scheduled_at` is the time that the item stands for, as when backfilling a schedule. It does not delay the item.
+    - `max_attempts`, `retryable` and `backoff` control retries. `backoff` is `"none"`, one duration for a constant
+      delay, or `{"initial": 1, "max": 300}` for one that doubles. These two may also be text, such as `"5m"`.
+    - `timeout` is how long an attempt may take, and `lease` is the length of a claim's lease.
+    - `after` makes the item wait for other jobs. With `always`, it runs even if one of them has not succeeded.
+    - `attachments` are the input files.
+    - `metadata` holds strings by name. Jobs that the item's handler adds inherit them.
+    - `cost` is the units of a rate limit that each start uses.
+    - `traceparent` is a W3C trace context.
+
+    `after` takes one or more ids, jobs, results of `enqueue`, or the `ref` of earlier items in the same `enqueue_many`
+    or `spawn`. It also takes a result of `enqueue_in`, and raises `ValueError` if that went to an outbox. Pass that
+    result itself, because its `id` may be `None`, which means no dependency.
+
+    `attachments` takes paths, or names with their content as a dict or as pairs. Content is `bytes`, a `Path` or a
+    binary file object, which is read from its current position. One that cannot seek is first copied to a temporary
+    file. A file that is too large, badly named or one too many raises `ValueError` before anything is sent.
+    `enqueue_in`, schedules and `on_duplicate="replace"` refuse attachments.
+    """
 
     name: str | None
     key: str | None

@@ -38,7 +38,10 @@ class BaseQueue:
 
     @property
     def remainder(self) -> Remainder | None:
-        """What the latest loop or worker on this object left, and why. None until it has run out of items."""
+        """What the latest loop or worker on this object left, and why. None until it has run out of items.
+
+        It stays `None` if the run was cut short, such as by `break` or a signal.
+        """
         return self._remainder.get()
 
     @property
@@ -70,17 +73,36 @@ class Queue(BaseQueue):
     """A queue, from `Client.queue`. Its first item creates it. `name` is qualified, such as `jobs/mail`."""
 
     def enqueue(self, payload: Any = None, **options: Unpack[ItemOptions]) -> Added:
-        """Add one item."""
+        """Add one item. `ItemOptions` describes the options. A full queue raises `QueueFull` at once.
+
+        Every enqueue carries an idempotency key, so a network retry adds nothing twice. To make another run of your
+        program safe too, pass a `key` and `unique=True`.
+        """
         return self.enqueue_many([{"payload": payload, **options}])[0]
 
     def enqueue_many(self, items: Iterable[NewItem], *, idempotency_key: str | None = None) -> list[Added]:
-        """Add all items or none. Pass an `idempotency_key` to make repeating the whole call safe too."""
+        """Add all items or none. Pass an `idempotency_key` to make repeating the whole call safe too.
+
+        Each item is a dict of a `payload` and options. The key holds for 24 hours. A repeat may have the same
+        attachments, which are sent again.
+        """
         return self._add(items, idempotency_key)
 
     def enqueue_in(self, connection: Any, payload: Any = None, **options: Unpack[ItemOptions]) -> Staged:
-        """Add one item in the transaction of a psycopg, SQLAlchemy, Django, sqlite3 or MySQL connection.
+        """Add an item that exists only if your transaction commits. This makes no HTTP request and needs no token.
 
-        It goes straight to the ledger if that is in the same PostgreSQL database, and otherwise to the outbox.
+        What to pass as `connection` depends on the library:
+
+        - With psycopg 3 or 2, sqlite3 or PyMySQL, pass the connection or a cursor.
+        - With SQLAlchemy, pass the `Session` or `Connection`. For a session with several `binds`, pass
+          `session.connection(bind_arguments={"mapper": Order})`.
+        - With Django, pass `django.db.connection` or `connections[alias]`.
+
+        If the ledger is in the same PostgreSQL database, the item goes straight to it. The role then needs the rights
+        from `acta.grant_to`, and the transaction must be READ COMMITTED. Otherwise the item goes to the outbox table,
+        from which a relay delivers it, and `ref` is not available.
+
+        Database errors are your driver's own, and on PostgreSQL they abort the transaction.
         """
         return self.enqueue_many_in(connection, [{"payload": payload, **options}])[0]
 
@@ -98,7 +120,10 @@ class Queue(BaseQueue):
         since: datetime | Duration | None = None,
         until: datetime | Duration | None = None,
     ) -> Iterator[Job]:
-        """List matching jobs, newest first, without claiming them. Durations count back from now."""
+        """List matching jobs, newest first, without claiming them. Durations count back from now.
+
+        The queue must exist. An empty text matches nothing.
+        """
         return self._http.iterate(
             _operations.find(
                 self._cipher, self._path, status=status, key=key, lane=lane, name=name, since=since, until=until
@@ -108,7 +133,11 @@ class Queue(BaseQueue):
     def schedule(
         self, name: str, expression: str, item: NewItem | None = None, **options: Unpack[ScheduleOptions]
     ) -> Schedule:
-        """Have the server enqueue `item` on a timetable, until `unschedule`. The job is named `name` by default."""
+        """Have the server enqueue `item` on a timetable, until `unschedule`. The job is named `name` by default.
+
+        Call it at each start of your application. The schedule stays even after the call is gone from your code. `item`
+        comes from `Task.item`, or is a dict such as `{"name": "report", "payload": 1}`.
+        """
         return self._http.run(_schedule.store(self._cipher, self._path, name, expression, item, options))
 
     def unschedule(self, name: str) -> None:
@@ -127,8 +156,19 @@ class Queue(BaseQueue):
     ) -> Generator[Item, None, None]:
         """Claim items, `wave` at a time, until none has been available for `wait`. Process each in `with item:`.
 
-        With `wait_for_limits`, the loop goes on while a limit holds ready items back. `remainder` says what it left.
-        After Ctrl+C or SIGTERM the current item finishes, the others are released, and the loop raises SystemExit(0).
+        With `wait=acta.FOREVER` the loop keeps waiting. Each item of a wave is settled as soon as its block ends.
+        `names` selects the job names to claim, `lease` sets the length of the lease, and `robot` the robot's name.
+        Afterwards, `remainder` says what the loop left.
+
+        While a limit holds ready items back, the loop goes on regardless of `wait`, and warns once if that takes over 2
+        seconds. To end instead, pass `wait_for_limits=False`.
+
+        A robot that is paused, or that the queue's breaker has suspended, logs a warning whenever the cause changes. It
+        waits for `wait`, and then ends with the reason `held`. The breaker's trials are up to 60 seconds apart, so a
+        longer `wait` outlasts an outage.
+
+        After Ctrl+C, Ctrl+Break or SIGTERM the current item finishes, the others are released, and the loop raises
+        `SystemExit(0)`. A second signal releases the current item too, and raises `KeyboardInterrupt`.
         """
         wait = seconds("wait", wait)
         open_session = partial(Session, self._http, self._path, robot, lease, names, middleware=self._middleware)

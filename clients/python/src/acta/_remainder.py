@@ -14,6 +14,10 @@ class Remainder:
     claim was empty, `next_at` when that may change, and `limits` which limits were reached. If the queue does not
     exist, `other_queues` has the queues of other kinds with the same name. `suspensions` describes each pause or
     suspension that kept jobs from the robot.
+
+    A run leaves the jobs that are not yet due, paused, waiting for a signal or other jobs, or held by other robots. It
+    logs these facts in one line, as a warning unless every job has finished. The reasons are those of the HTTP API, or
+    `undecryptable` if the run gave up after a minute of claiming only jobs that it could not decrypt.
     """
 
     queue: str

@@ -31,7 +31,18 @@ T = TypeVar("T")
 
 
 class Task(Generic[P, R]):
-    """A function under `@worker.task`. Calling it runs the function here, without a job."""
+    """A function under `@worker.task`. Calling it runs the function here, without a job.
+
+    Pydantic checks the arguments against their annotations when they are enqueued, and again before the function runs.
+    A stored payload that does not fit is a business failure with the code `invalid-payload`. So give a new argument a
+    default, and deploy workers before producers.
+
+    A pydantic model keeps the same fields as in `Item.step`, and one that would change raises `ValueError` at the
+    enqueue. To pass an instance of a subclass, the argument must declare that class. `bytes` are stored as base64.
+
+    The result is stored through the return type. One that does not fit is stored as a handler's would be, with a
+    warning.
+    """
 
     def __init__(self, queue: BaseQueue, function: Callable[P, R], options: ItemOptions) -> None:
         update_wrapper(self, function, updated=())
@@ -68,6 +79,7 @@ class Task(Generic[P, R]):
         return self._queue._add([self.item(*args, **kwargs)])[0]
 
     async def enqueue_async(self, /, *args: P.args, **kwargs: P.kwargs) -> Added:
+        """Like `enqueue`, as a coroutine."""
         return (await self._queue._add_async([self.item(*args, **kwargs)]))[0]
 
     def enqueue_in(self, connection: Any, /, *args: P.args, **kwargs: P.kwargs) -> Staged:
@@ -75,6 +87,7 @@ class Task(Generic[P, R]):
         return self._queue._stage(connection, [self.item(*args, **kwargs)])[0]
 
     async def enqueue_in_async(self, connection: Any, /, *args: P.args, **kwargs: P.kwargs) -> Staged:
+        """Like `enqueue_in`, for an async connection or session."""
         return (await self._queue._stage_async(connection, [self.item(*args, **kwargs)]))[0]
 
     @overload
@@ -90,6 +103,7 @@ class Task(Generic[P, R]):
     @overload
     async def result_async(self, job_id: str, timeout: Duration = FOREVER) -> R: ...
     async def result_async(self, job_id: str, timeout: Duration = FOREVER) -> Any:
+        """Like `result`, as a coroutine. Use this one in an async handler."""
         return self._signature.to_result(await self._queue._http.run_async(self._output_of(job_id, timeout)))
 
     def _output_of(self, job_id: str, timeout: Duration) -> Operation[Any]:

@@ -52,6 +52,10 @@ class Worker:
 
     With `isolation`, each handler runs in a child process, so that one that hangs or crashes harms no other job.
     With `health="HOST:PORT"`, it answers HTTP health probes there while it runs.
+
+    One request settles all finished jobs and claims their replacements, so `prefetch` is for very short jobs. `grace`
+    is the time that running jobs get after `stop`. `lease` and `robot` are as in `Queue.items`. An IPv6 address for
+    `health` is written like `"[::]:8080"`.
     """
 
     def __init__(
@@ -88,7 +92,21 @@ class Worker:
     @overload
     def handler(self, name: H, /) -> H: ...
     def handler(self, name: Any = None, /) -> Any:
-        """Register a function for the jobs of a name, or without a name for all others. It returns the output."""
+        """Register a function for the jobs of a name, or without a name for all others. It returns the output.
+
+        The function takes an `Item`, which describes how exceptions count. The worker claims only the names that have a
+        handler. Each job starts with empty context variables, and Django's connections are handled as in a request. A
+        final failure is logged as an error.
+
+        Plain functions run on threads, so use `isolation` for work that is CPU-bound or may hang or crash. Async
+        functions run on an event loop. A loop that is blocked for 2 seconds is reported, at most once a minute. Its
+        worker then claims no jobs until the loop goes on, unless `Client.result` is waiting for one.
+
+        If its job is cancelled, times out or loses its lease, an async handler is cancelled with its steps, and may
+        clean up in `finally`. Work in `asyncio.to_thread` goes on, and delays the process's exit. It can overlap the
+        job's next attempt: after a timeout, after its lease has expired, or at once if it runs outside a step or the
+        application's loop ends first. Give such work calls of `item.check()`, or a longer `grace`.
+        """
         if callable(name):
             return self.handler()(name)
 
@@ -151,6 +169,10 @@ class Worker:
         """Register a function whose arguments are the payload. The job has its name, unless `name` is given.
 
         If the worker has several queues, `queue` says to which of them the task adds its jobs.
+
+        The options are those of `ItemOptions`. Set `name` so that renaming the function strands no jobs. A job name
+        starts with a letter or digit, so a function such as `_send` needs one. Inside the function,
+        `acta.current_item()` gives the item, for steps, progress and waits.
         """
 
         def register(function: Callable[P, R]) -> Task[P, R]:
@@ -169,13 +191,20 @@ class Worker:
         """Work until Ctrl+C, SIGTERM or `stop`, or until there has been nothing to do for `wait`.
 
         With `wait_for_limits`, go on while a limit holds ready items back. The queue's `remainder` says what is left.
+
+        Async handlers run on one background loop, which the process's workers share. They can therefore share an
+        `httpx.AsyncClient` or a connection pool.
         """
         limit = self._check_run(wait)
         with self._shutdown.get() as shutdown:
             self._work(shutdown, None, limit, wait_for_limits)
 
     async def run_async(self, *, wait: Duration = FOREVER, wait_for_limits: bool = True) -> None:
-        """Like `run`, with async handlers on the running loop. Cancelling it begins a graceful shutdown."""
+        """Like `run`, with async handlers on the running loop. Cancelling it begins a graceful shutdown.
+
+        It handles signals, so await it as the program's main work. As a background task it would take SIGTERM and end,
+        while the application went on. Use `running` for that.
+        """
         limit = self._check_run(wait)
         with self._shutdown.get() as shutdown:
             done = self._start(shutdown, limit, wait_for_limits)
@@ -189,11 +218,24 @@ class Worker:
         """Work in the background of an `async with` block, such as a web application's lifespan.
 
         Signals are left to the application. An error that ends the worker is logged, and raised when the block ends.
+
+        Async handlers run on the caller's loop.
         """
         return _Running(self)
 
     def stop(self) -> None:
-        """Begin a graceful shutdown. Safe to call from any thread and from a signal handler."""
+        """Begin a graceful shutdown. Safe to call from any thread and from a signal handler.
+
+        Running jobs get the worker's `grace`. Then `Item.check` raises, or an async handler is cancelled, which
+        releases its job. An async handler's running steps first get 5 more seconds. After those, `run` returns and
+        leaves the remaining leases to expire. An idle worker stops when its 2-second long poll returns.
+
+        If a claim is unanswered, the worker repeats it once and releases its items, as a loop does. If that fails too,
+        they return when their leases expire.
+
+        Ctrl+C, Ctrl+Break and SIGTERM have the same effect. If the signal also ends a program that a job runs, as under
+        systemd, a `CalledProcessError` for it releases the job.
+        """
         self._shutdown.get().requested = True
 
     def _serving(self, served: Served) -> Self:

@@ -49,7 +49,10 @@ class ChildCounts:
 
 @dataclass(frozen=True)
 class JobResult:
-    """A child or a dependency. One that is missing, or that the token may not read, has only `id` and `status`."""
+    """A child or a dependency. One that is missing, or that the token may not read, has only `id` and `status`.
+
+    In every kind of queue, `status` is `unfinished`, `succeeded`, `failed`, `cancelled` or `missing`.
+    """
 
     id: str
     status: LinkStatus

@@ -38,6 +38,16 @@ class Server:
     With `database_url` it serves the ledger in that PostgreSQL database instead, and creates it if there is none.
     The binary is ACTA_ORCHESTRATOR, that of the `server` extra, or `orchestrator` in this Python environment or on
     the PATH.
+
+    Without pytest, use it in a `with` block. With pytest, there are three fixtures:
+
+    - `acta_server` is a server with an empty ledger. During the test, every client without a `url` of its own uses it,
+      even one that was created on import. `attach` redirects any other.
+    - `acta_client` is a client of that server. Both read with the encryption keys of all clients in the process.
+    - Override `acta_database_url` if the ledger is in the application's own PostgreSQL database, with a new database
+      for each test. Such a server runs due jobs, but cannot skip time.
+
+    A test that enqueues in a transaction must really commit, as under pytest-django's `django_db(transaction=True)`.
     """
 
     def __init__(self, *arguments: str, database_url: str | None = None) -> None:
@@ -86,6 +96,8 @@ class Server:
         """Assert that exactly `count` jobs in any state match, and return them, oldest first.
 
         `job` is a task or a job name. A task's payload is a dict of the arguments that were passed.
+
+        A failure lists what was enqueued.
         """
         __tracebackhide__ = True
         if isinstance(job, Task):
@@ -101,7 +113,11 @@ class Server:
         return self._run([self._command[0]], "outbox", "ddl", "--for", database, "--table", table)
 
     def relay(self, database: str | os.PathLike[str], table: str = USUAL_TABLE) -> None:
-        """Deliver the committed rows of an outbox to this ledger. `database` is a URL, or a SQLite file's path."""
+        """Deliver the committed rows of an outbox to this ledger. `database` is a URL, or a SQLite file's path.
+
+        Nothing else relays during a test. Create the table with the SQL of `outbox_ddl`, and call this after the
+        commit.
+        """
         source = _without_driver(os.fspath(database))
         if not source.startswith(("postgres://", "postgresql://", "mysql://")):
             source = f"sqlite:{os.path.abspath(re.sub('^sqlite:(///)?', '', source))}"
