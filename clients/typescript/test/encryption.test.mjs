@@ -199,6 +199,19 @@ test("after a rotation, old and plain jobs run, and nothing is encrypted twice",
   await assert.rejects(old.client.result(added[2]), { reason: "missing-key" });
 });
 
+/** Stands for a large backlog: each settle seems to take five seconds, and its snoozes have ended by then. */
+function slowDownSettles(context, { http }) {
+  const [now, send] = [performance.now.bind(performance), http.send.bind(http)];
+  let skippedMs = 0;
+  context.mock.method(performance, "now", () => now() + skippedMs);
+  context.mock.method(http, "send", (request, scope) => {
+    if (!request.path.endsWith("/settle")) return send(request, scope);
+    skippedMs += 5000;
+    const body = request.body.replaceAll(/"until":"[^"]+"/g, '"until":"2020-01-01T00:00:00Z"');
+    return send({ ...request, body }, scope);
+  });
+}
+
 const ECHOES = {
   "a handler": (worker) => worker.handle("echo", (job) => job.payload),
   "a batch handler": (worker) => worker.handleBatch("echo", { size: 9 }, (jobs) => jobs.map((job) => job.payload)),
@@ -220,6 +233,17 @@ for (const [handler, echo] of Object.entries(ECHOES)) {
       assert.equal(await server.client.result(left), SECRET);
     });
   }
+
+  test(`a run until idle with ${handler} ends although jobs without their key keep coming back`, async (context) => {
+    const { client, queue } = fixture(server);
+    const own = { name: "echo", payload: "own" };
+    await queue.enqueueMany([own, ...Array(40).fill({ name: "echo", payload: FOREIGN })]);
+    slowDownSettles(context, client);
+    const worker = echo(client.worker(queue, { concurrency: 2 }));
+    const remainder = await worker.run({ untilIdle: true, signal: AbortSignal.timeout(30_000) });
+    assert.deepEqual([remainder?.reason, remainder?.unfinished, remainder?.states.succeeded], ["undecryptable", 40, 1]);
+    for await (const job of queue.find()) assert.equal(job.attempts, job.payload === "own" ? 1 : 0);
+  });
 
   test(`a tampered payload fails its job alone, and does not reach ${handler}`, async () => {
     const { client, queue, read } = keyed();

@@ -1,4 +1,4 @@
-// Puts values into the envelope that all clients share, and takes them out. docs/guides/encryption.md describes it.
+// Puts values into the envelope that all clients share, and takes them out. docs/reference/encryption.md describes it.
 
 import { brand } from "../copies.js";
 import { DecryptionError } from "../errors.js";

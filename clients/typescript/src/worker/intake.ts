@@ -3,10 +3,12 @@
 import { pause, type Scope } from "../bounds.js";
 import type { ActaError } from "../errors.js";
 import { clearTimeout, performance, setTimeout } from "../timers.js";
+import type { Attempt } from "./attempt.js";
 import type { Group } from "./batches/group.js";
 import type { Manner } from "./claims.js";
 import { addUp, describe, mayBeHeldBack, readRemainder, type Remainder } from "./remainder.js";
 import type { Delivery, Sessions } from "./sessions.js";
+import { Undecryptable } from "./undecryptable.js";
 
 // A stopping worker lets its poll return, because the server may be claiming for it just then. So polls are short.
 const LONG_POLL_MS = 2000;
@@ -20,12 +22,18 @@ const RECHECK_POLL_MS = 100;
 // How often an idle worker of several queues asks each why it gives nothing, to warn of suspensions.
 const SURVEY_MS = 30_000;
 
+interface QueueRemainder {
+  queue: string;
+  remainder: Remainder;
+}
+
 /** @internal */
 export class Intake {
   remainder: Remainder | undefined;
   readonly #sessions: Sessions;
   readonly #controller = new AbortController();
   readonly #scope: Scope = { signal: this.#controller.signal };
+  readonly #undecryptable = new Undecryptable();
   #stopped = false;
   #overdue: NodeJS.Timeout | undefined;
   #surveyAtMs = 0;
@@ -39,6 +47,16 @@ export class Intake {
     private readonly waitForLimits: boolean,
   ) {
     this.#sessions = sessions;
+  }
+
+  /** Whether a run until idle should claim no more, because it only gets back jobs that it cannot decrypt. */
+  get isFutile(): boolean {
+    return this.#undecryptable.hasRepeatedFor(this.idleMs);
+  }
+
+  noteOutcomes(wave: readonly Attempt[]): void {
+    if (this.idleMs === Infinity) return;
+    for (const attempt of wave) this.#undecryptable.note(attempt);
   }
 
   stop(): void {
@@ -70,6 +88,7 @@ export class Intake {
 
   /** Claims for a worker that holds nothing. No jobs means that its run is over. */
   async claimOrFinish(slots: number): Promise<Delivery | undefined> {
+    if (this.isFutile) return this.#finish(await this.#readRemainders("undecryptable"));
     const { logger } = this.#sessions.link;
     for (let waitMs = this.idleMs, rechecks = 0, wasLimited = false; ;) {
       const delivery = (await this.#pollFor(slots, waitMs)) ?? (await this.#survey(slots, this.outageMs));
@@ -78,6 +97,7 @@ export class Intake {
       const heldBack = queues.filter(({ remainder }) => this.waitForLimits && mayBeHeldBack(remainder));
       const limited = heldBack.find(({ remainder }) => remainder.limits.length > 0);
       if (limited) {
+        this.#undecryptable.reset();
         if (wasLimited && !this.#warnedOfLimit) {
           logger.warn(`waiting for a limit on ${limited.queue}: ${describe(limited.remainder)}`);
           this.#warnedOfLimit = true;
@@ -86,12 +106,16 @@ export class Intake {
       } else if (heldBack.length > 0 && rechecks < RECHECKS) {
         [waitMs, rechecks] = [RECHECK_POLL_MS, rechecks + 1];
       } else {
-        for (const { queue, remainder } of queues)
-          if (remainder.unfinished !== 0) logger.warn(`nothing more to claim in ${queue}: ${describe(remainder)}`);
-        this.remainder = queues.map(({ remainder }) => remainder).reduce(addUp);
-        return undefined;
+        return this.#finish(queues);
       }
     }
+  }
+
+  #finish(queues: QueueRemainder[]): undefined {
+    const { logger } = this.#sessions.link;
+    for (const { queue, remainder } of queues)
+      if (remainder.unfinished !== 0) logger.warn(`nothing more to claim in ${queue}: ${describe(remainder)}`);
+    this.remainder = queues.map(({ remainder }) => remainder).reduce(addUp);
   }
 
   async #pollFor(slots: number, waitMs: number): Promise<Delivery | undefined> {
@@ -117,7 +141,8 @@ export class Intake {
   ): Promise<Delivery | undefined> {
     const earliestEndMs = performance.now() + Math.min(waitMs, MIN_POLL_MS);
     try {
-      const delivery = await claim(Math.min(waitMs, LONG_POLL_MS), this.#retryFor(waitMs + outageMs));
+      const pollMs = Math.min(waitMs, LONG_POLL_MS);
+      const delivery = this.isFutile ? undefined : await claim(pollMs, this.#retryFor(waitMs + outageMs));
       if (delivery) return delivery;
       const earlyMs = earliestEndMs - performance.now();
       if (earlyMs > 0) await pause(earlyMs, this.#scope.signal);
@@ -128,12 +153,12 @@ export class Intake {
     return undefined;
   }
 
-  #readRemainders(): Promise<{ queue: string; remainder: Remainder }[]> {
+  #readRemainders(reason?: string): Promise<QueueRemainder[]> {
     const manner = this.#retryFor(this.outageMs);
     return Promise.all(
       this.#sessions.all.map(async (session) => ({
         queue: session.link.queue,
-        remainder: await readRemainder(session, manner),
+        remainder: await readRemainder(session, manner, reason),
       })),
     );
   }

@@ -267,8 +267,10 @@ export class Pool {
   }
 
   #settle(session: Session, wave: Attempt[], freed: number): Promise<Delivery | undefined> {
+    this.#intake.noteOutcomes(wave);
+    const mayClaim = !this.#stopping && !this.#intake.isFutile;
     // The other free slots are the poller's.
-    const room = this.#stopping ? 0 : freed - Math.max(this.#occupied - this.#slots, 0) - this.#collector.waiting;
+    const room = mayClaim ? freed - Math.max(this.#occupied - this.#slots, 0) - this.#collector.waiting : 0;
     return this.#sessions.settle(session, wave, room).catch((error: unknown) => void this.fail(error));
   }
 }

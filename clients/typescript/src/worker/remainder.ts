@@ -13,7 +13,10 @@ export interface Remainder {
   states: Partial<Record<JobState, number>> | undefined;
   /** How many have not succeeded, failed or been cancelled, including those that other workers hold. */
   unfinished: number | undefined;
-  /** Why the last claim was empty, such as `empty`, `deferred` or `queue-paused`. */
+  /**
+   * Why the last claim was empty, such as `empty`, `deferred` or `queue-paused`. It is `undecryptable` if the worker gave
+   * up because it only got back jobs whose key it lacks.
+   */
   reason: string;
   /** When that may change. */
   nextAt: Date | undefined;
@@ -26,7 +29,7 @@ export interface Remainder {
 }
 
 /** @internal */
-export async function readRemainder(session: Session, { retry, scope }: Manner): Promise<Remainder> {
+export async function readRemainder(session: Session, { retry, scope }: Manner, reason?: string): Promise<Remainder> {
   const { link, emptyClaim, suspensions, otherQueues } = session;
   let states: Record<string, number> | undefined;
   try {
@@ -40,7 +43,7 @@ export async function readRemainder(session: Session, { retry, scope }: Manner):
     states,
     unfinished:
       states && Object.entries(states).reduce((sum, [state, count]) => sum + (isFinished(state) ? 0 : count), 0),
-    reason: emptyClaim["acta-reason"]?.[0] ?? "unknown",
+    reason: reason ?? emptyClaim["acta-reason"]?.[0] ?? "unknown",
     nextAt: dateOf(emptyClaim["acta-next-at"]?.[0]),
     limits: emptyClaim["acta-limit"] ?? [],
     otherQueues,

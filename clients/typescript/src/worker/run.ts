@@ -15,6 +15,7 @@ import type { Call } from "./call.js";
 import { fromError, type Outcome, plain, RELEASE, stopped, succeeded } from "./outcome.js";
 import { isTermination, sharesSignal } from "./signals.js";
 import { isInStepOf } from "./step-context.js";
+import { MAX_KEY_SNOOZE_MS } from "./undecryptable.js";
 
 /** An outcome that stands whatever the handler does next, and the error that tells it so. */
 interface Verdict {
@@ -29,7 +30,6 @@ export interface Wait extends Verdict {
 
 // The second is the Python client's.
 const UNSAVABLE_CODES = ["invalid-outcome", "ActaError"];
-const MAX_KEY_SNOOZE_MS = 60_000;
 
 export class Run {
   readonly session: Call["session"];
