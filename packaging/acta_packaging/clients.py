@@ -15,8 +15,7 @@ def write_python(out: Path) -> None:
         shutil.copytree(source / "src", copy / "src", ignore=shutil.ignore_patterns("__pycache__"))
         for file in [source / "pyproject.toml", *LICENCES]:
             shutil.copy(file, copy)
-        script = "import sys, hatchling.build; hatchling.build.build_wheel(sys.argv[1])"
-        run(tools.program("python"), "-c", script, out, folder=copy)
+        tools.build_wheel(copy, out)
 
 
 def write_typescript(out: Path) -> None:

@@ -39,6 +39,5 @@ def write_zip(path: Path, members: Iterable[Member]) -> None:
         for member in members:
             entry = zipfile.ZipInfo(member.path, _MODIFIED)
             entry.create_system = _ZIP_UNIX
-            # pip keeps the executable bit only of an entry that is marked as a regular file.
             entry.external_attr = (stat.S_IFREG | member.mode) << 16
             file.writestr(entry, member.content, zipfile.ZIP_DEFLATED, _COMPRESSION_LEVEL)

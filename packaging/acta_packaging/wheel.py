@@ -4,42 +4,54 @@ The binary is a script of the wheel, so pip puts it on the environment's PATH an
 and its signals.
 """
 
-import base64
-import hashlib
+import json
+import tempfile
 from pathlib import Path
 
-from .containers import Member, write_zip
+from . import tools
 from .project import NAME, SUMMARY
 from .release import Release
 
+_PROJECT = """
+[project]
+name = "{name}"
+version = "{version}"
+description = "{summary}"
+license = "MIT OR Apache-2.0"
+license-files = {legal}
+
+[tool.hatch.build.targets.wheel]
+bypass-selection = true
+core-metadata-version = "2.4"
+shared-scripts = {{ "{program}" = "{program}" }}
+hooks.custom.path = "hatch_build.py"
+"""
+
+# Hatchling takes a platform tag only from a build hook.
+_HOOK = """
+from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+
+class PlatformTag(BuildHookInterface):
+    def initialize(self, version, build_data):
+        build_data.update(tag="py3-none-{platform}", pure_python=False)
+"""
+
 
 def write(release: Release, out: Path) -> None:
-    name = f"{NAME.replace('-', '_')}-{release.version}"
     glibc = "_".join(map(str, release.binary.glibc or ()))
-    tag = f"py3-none-{release.target.tag.format(glibc=glibc)}"
-    metadata = [
-        "Metadata-Version: 2.4",
-        f"Name: {NAME}",
-        f"Version: {release.version}",
-        f"Summary: {SUMMARY}",
-        "License-Expression: MIT OR Apache-2.0",
-        *(f"License-File: {file}" for file in release.legal),
-    ]
-    wheel = ["Wheel-Version: 1.0", "Generator: acta-packaging", "Root-Is-Purelib: false", f"Tag: {tag}"]
-    members = [
-        release.binary_in(f"{name}.data/scripts"),
-        *release.legal_in(f"{name}.dist-info/licenses"),
-        _text(f"{name}.dist-info/METADATA", metadata),
-        _text(f"{name}.dist-info/WHEEL", wheel),
-    ]
-    record = f"{name}.dist-info/RECORD"
-    write_zip(out / f"{name}-{tag}.whl", [*members, _text(record, [*map(_record_line, members), f"{record},,"])])
-
-
-def _text(path: str, lines: list[str]) -> Member:
-    return Member(path, "".join(f"{line}\n" for line in lines).encode())
-
-
-def _record_line(member: Member) -> str:
-    digest = base64.urlsafe_b64encode(hashlib.sha256(member.content).digest()).rstrip(b"=").decode()
-    return f"{member.path},sha256={digest},{len(member.content)}"
+    hook = _HOOK.format(platform=release.target.tag.format(glibc=glibc))
+    project = _PROJECT.format(
+        name=NAME,
+        version=release.version,
+        summary=SUMMARY,
+        legal=json.dumps(list(release.legal)),
+        program=release.target.program,
+    )
+    with tempfile.TemporaryDirectory(prefix="acta-wheel-") as temporary:
+        folder = Path(temporary)
+        (folder / "pyproject.toml").write_text(project, encoding="utf-8")
+        (folder / "hatch_build.py").write_text(hook, encoding="utf-8")
+        for member in [release.binary_in("."), *release.legal_in(".")]:
+            (folder / member.path).write_bytes(member.content)
+            (folder / member.path).chmod(member.mode)
+        tools.build_wheel(folder, out)
