@@ -6,7 +6,7 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from . import archive, binary, build, clients, notices, npm, output, targets, versions, wheel
+from . import archive, binary, build, clients, notices, npm, output, rust, targets, versions, wheel
 from .project import LICENCES, ROOT, PackagingError
 from .release import Release
 
@@ -37,7 +37,7 @@ def _package(built: Path | None, target: targets.Target, out: Path) -> list[Path
         binary.require_portable(program)
 
     release = Release(version, target, program, legal)
-    writers = [archive.write, wheel.write, npm.write_platform_package, npm.write_launcher]
+    writers = [archive.write, wheel.write, rust.write, npm.write_platform_package, npm.write_launcher]
     with tempfile.TemporaryDirectory(prefix="acta-package-") as temporary, ThreadPoolExecutor() as pool:
         folder = Path(temporary)
         steps = [pool.submit(writer, release, folder) for writer in writers]

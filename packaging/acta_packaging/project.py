@@ -24,7 +24,7 @@ def run(program: str | Path, *arguments: str | Path, folder: Path = ROOT, env: M
     # On Windows, only `which` finds `npm.cmd`.
     path = shutil.which(str(program))
     if path is None:
-        raise PackagingError(f"{program} was not found; docs/start/install.md lists what ./package needs")
+        raise PackagingError(f"{program} was not found; docs/reference/packages.md lists what ./package needs")
     environment = {**os.environ, **(env or {})}
     done = subprocess.run([path, *arguments], cwd=folder, env=environment, stdout=subprocess.PIPE, encoding="utf-8")
     if done.returncode:

@@ -26,7 +26,7 @@ def output(*command):
 @pytest.fixture(scope="module")
 def unpacked(tmp_path_factory):
     folder = tmp_path_factory.mktemp("archive")
-    output("tar", "-xf", package("*.tar.gz"), "-C", folder)
+    output("tar", "-xf", package("acta-orchestrator-*.tar.gz"), "-C", folder)
     (top,) = folder.iterdir()
     return top
 
@@ -39,7 +39,7 @@ def newest_glibc_symbol(binary):
 def test_the_checksums_cover_every_package():
     listed = {name: digest for digest, name in map(str.split, (DIST / "SHA256SUMS").read_text().splitlines())}
     assert listed == {path.name: hashlib.sha256(path.read_bytes()).hexdigest() for path in DIST.glob("acta*")}
-    assert len(listed) == 6
+    assert len(listed) == 8
 
 
 def test_the_archive_runs_the_example(machine, unpacked):
