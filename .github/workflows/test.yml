@@ -36,7 +36,7 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
-      # ./test fetches actionlint, shellcheck and cargo-deny with it.
+      # ./test fetches actionlint, shellcheck, cargo-deny, mdBook and lychee with it.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

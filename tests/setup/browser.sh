@@ -7,9 +7,13 @@ has_node_20() { npm --version && node -e 'process.exit(parseInt(process.versions
 
 ensure_browser() {
     require "Chromium" "chromium fonts-inter" has_chromium
-    require "Node.js, version 20 or later, with npm" "nodejs npm" has_node_20
     require "Python" python3 python3 -c 'import sqlite3'
     require "LibreOffice Calc" libreoffice-calc-nogui soffice --version
+    ensure_npm_packages
+}
+
+ensure_npm_packages() {
+    require "Node.js, version 20 or later, with npm" "nodejs npm" has_node_20
     if [ package-lock.json -nt node_modules/.package-lock.json ]; then
         say "installing npm packages"
         npm ci --loglevel=error --no-audit --no-fund

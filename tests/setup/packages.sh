@@ -28,7 +28,7 @@ check_scripts() {
     fi
     # A planted fault that no longer applies tests nothing.
     git apply --check tests/planted/*.patch || return
-    PATH=$path actionlint .github/workflows/*.yml && PATH=$path shellcheck test .ci/run tests/setup/*.sh tests/upgrade/build
+    PATH=$path actionlint .github/workflows/*.yml && PATH=$path shellcheck test .ci/run site/build tests/setup/*.sh tests/upgrade/build
 }
 
 # Licences, bans and sources. Advisories are left out, because their result changes without any commit.

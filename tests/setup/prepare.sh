@@ -19,6 +19,7 @@ ensure_tools() {
     ensure_typescript_client
     ensure_binutils
     ensure_libreoffice
+    ensure_manual_tools
 }
 
 # They stop when the calling shell exits.

@@ -2,7 +2,7 @@
 # The stages of ./test.
 
 # These need the tools, the debug binary and the database servers.
-test_stages="rust robots browser python typescript scenarios packages system office"
+test_stages="rust robots browser python typescript scenarios manual packages system office"
 # shellcheck disable=SC2034 # ./test lists them.
 all_stages="format lints build tools dependencies scripts docs $test_stages"
 
@@ -40,6 +40,7 @@ stage() {
     python) test_python_client ;;
     typescript) test_typescript_client ;;
     scenarios) test_both_clients ;;
+    manual) test_manual ;;
     packages) test_packages "${target:?}/debug/orchestrator" ;;
     system) test_system "$target/debug/orchestrator" ;;
     office) test_office "$target/debug/orchestrator" ;;
@@ -56,8 +57,9 @@ run_all_stages() {
     start_databases
     # Alone, because these tests fill both cores, and some measure the shared PostgreSQL server.
     run_in_turn stage rust
-    # `typescript` and `scenarios` both rebuild the client's dist/. The busiest stages share a list, so they never overlap.
-    run_side_by_side stage "browser packages docs" "python system office" "robots typescript scenarios"
+    # `typescript`, `scenarios` and `manual` all rebuild the client's dist/.
+    # The busiest stages share a list, so they never overlap.
+    run_side_by_side stage "browser packages docs" "python system office" "robots typescript scenarios manual"
 }
 
 run_chosen_stages() {
