@@ -3,8 +3,12 @@
 import { TimeoutError, ValidationError } from "./errors.js";
 import { Countdown, type Duration, limitMs, startTimer } from "./time.js";
 
+/** The options that every call of a client takes. */
 export interface CallOptions {
-  /** Bounds the whole call, retries included. By default it is the client's, which spares a file that keeps moving. `Infinity` removes the bound. */
+  /**
+   * Bounds the whole call, retries included, or each page of a list. `Infinity` removes the bound. By default it is the
+   * client's `timeout`, which does not end the transfer of a file that keeps moving.
+   */
   timeout?: Duration | undefined;
   /** Ends the call, which rejects with the signal's reason. */
   signal?: AbortSignal | undefined;

@@ -25,18 +25,35 @@ import type { Wire } from "./wire.js";
 import type { WorkerQueues } from "./worker/order.js";
 import { Worker, type WorkerOptions } from "./worker/worker.js";
 
+/** The options of `new Client`. */
 export interface ClientOptions {
-  /** By default `ACTA_URL`, or `http://127.0.0.1:7878`. It may have a path. */
+  /** The server; by default `ACTA_URL`, or `http://127.0.0.1:7878`. The URL may have a path, but no credentials. */
   url?: string | URL | undefined;
-  /** By default `ACTA_TOKEN`. */
+  /**
+   * By default `ACTA_TOKEN`.
+   *
+   * Enqueueing and declaring schedules need the right `add`, a worker needs `consume`, and `find` needs `read`.
+   * `result` and `follow` need `read`, or `follow` for the jobs that the token has added.
+   */
   token?: string | undefined;
-  /** The PEM certificates to trust instead of Node's authorities and those of the environment. */
+  /**
+   * The PEM certificates to trust. They replace the default, which is Node's authorities and those in `CURL_CA_BUNDLE`,
+   * `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+   */
   ca?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined;
   /** Bounds each call that has no `timeout` of its own; 30 seconds by default. */
   timeout?: Duration | undefined;
-  /** The outbox table for enqueues with a `connection`. With it, they use the outbox even if the database has a ledger. */
+  /**
+   * The outbox table for enqueues with a `connection`. If it is set, they use the outbox even if the database has a
+   * ledger. Otherwise, a database without a ledger needs the table `acta_outbox`.
+   */
   outbox?: string | undefined;
-  /** Whether an enqueue with a `connection` notifies a PostgreSQL ledger's workers at the commit. */
+  /**
+   * Whether an enqueue with a `connection` notifies a PostgreSQL ledger's workers at the commit.
+   *
+   * Without it, they find the job at their next poll. It is off by default, because transactions that notify commit one
+   * at a time.
+   */
   wake?: boolean | undefined;
   /** Takes the warnings and the final failures of jobs, instead of `console`. */
   logger?: Logger | undefined;
@@ -97,7 +114,7 @@ export class Client {
     return new Worker(this.#http, this.#hooks, queues, options);
   }
 
-  /** Adds one job. */
+  /** Adds one job. The result can stand for its id in any other call. */
   enqueue<Input, Result>(
     job: Of<Input, Result>,
     payload: Fixed<Input>,
@@ -117,7 +134,7 @@ export class Client {
     return this.#producer.one(targetOf(job), payload, options);
   }
 
-  /** Adds all items or none. */
+  /** Adds all items or none, up to 32 MiB in total. */
   enqueueMany<Input, Result>(
     job: Of<Input, Result>,
     items: Iterable<Item<Fixed<Input>>>,
@@ -137,7 +154,13 @@ export class Client {
     return this.#producer.many(targetOf(job), items, options);
   }
 
-  /** Creates or replaces a schedule, which fires until it is removed. */
+  /**
+   * Creates or replaces a schedule, which fires until it is removed.
+   *
+   * The ledger stores the schedule, and any `orchestrator serve` fires it. Declaring it again is harmless, so do that
+   * at start-up. Deleting the code does not remove it; call `unschedule`. Its jobs take their {@link RunOptions} from
+   * this call, or else from the definition's defaults.
+   */
   async schedule<Input>(
     job: Of<Input>,
     name: string,
@@ -156,11 +179,18 @@ export class Client {
     return (await this.#read<Page<Wire<"ScheduleView">>>("/schedules", options)).items.map(toSchedule);
   }
 
+  /** Reads a job as it is now. */
   async job(job: string | JobRef, options: CallOptions = {}): Promise<Job> {
     return toJob(await this.#read(jobPath(job), options), this.#http.cipher);
   }
 
-  /** Waits for a job and returns its output. Rejects with `JobFailedError`, `DecryptionError` or `TimeoutError`. */
+  /**
+   * Waits on the server for a job, and returns its output. {@link JobDefinition.ref} gives a stored id the result's
+   * type.
+   *
+   * It rejects with `JobFailedError` if the job failed or was cancelled, with `DecryptionError` if it cannot decrypt
+   * the output, and with `TimeoutError` after the call's or the client's `timeout`.
+   */
   async result<Result = unknown>(job: string | JobRef<Result>, options: CallOptions = {}): Promise<Stored<Result>> {
     refuseUnknown(options, CALL_OPTIONS);
     const watch = new Watch(this.#http, jobPath(job));
@@ -247,6 +277,7 @@ export class Client {
     return this.#linked(job, "children", options);
   }
 
+  /** Counts the children that a job awaits, by status. */
   async childCounts(job: string | JobRef, options: CallOptions = {}): Promise<ChildCounts> {
     return toChildCounts(await this.#read(`${jobPath(job)}/children/counts`, options));
   }

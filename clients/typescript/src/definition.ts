@@ -5,12 +5,20 @@ import type { JobRef } from "./job.js";
 import { checkId, checkName, qualify } from "./names.js";
 import type { Schema } from "./schema.js";
 
+/** The argument of {@link defineJob}. */
 export interface JobSpecification<Input, Payload> {
+  /** The job name, which selects a worker's handler. */
   name: string;
   /** `jobs/NAME`, `transactions/NAME` or `plain/NAME`. A bare name is a transaction queue. */
   queue: string;
-  /** Validates the payload at enqueue, and again before the handler, which gets its output. */
+  /**
+   * Validates the payload at enqueue, and again before the handler, which gets its output.
+   *
+   * It can be any [Standard Schema](https://standardschema.dev) validator, such as one of zod or valibot. A stored
+   * payload that it refuses is a business failure with the code `invalid-payload`.
+   */
   schema?: Schema<Input, Payload> | undefined;
+  /** Options for every job of this definition. Those of a call take precedence. */
   defaults?: JobDefaults | undefined;
 }
 

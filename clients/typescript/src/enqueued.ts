@@ -11,7 +11,26 @@ export interface EnqueueOptions extends CallOptions {
   connection?: undefined;
 }
 
-/** For an enqueue in your own transaction, which makes no HTTP request. */
+/**
+ * For an enqueue in your own transaction, which makes no HTTP request.
+ *
+ * Your connection writes the job, so it commits or rolls back with your rows. If the database is PostgreSQL and holds
+ * the ledger, the job goes to `acta.enqueue_many` and the result has its id. The transaction must then be READ
+ * COMMITTED. In any other database, or if the client has the option `outbox`, the job goes into the outbox table. The
+ * result is then {@link Staged}, and a relay must be running.
+ *
+ * - Errors of the driver pass through. Roll back after any error, because a `timeout` does not cancel a statement that
+ *   has been sent.
+ * - What a relay would quarantine as malformed is refused at once. An outbox takes no `ref`, and cannot check that the
+ *   ids in `after` exist.
+ * - Durations in `runAt` and `expiresAt` count from the database's clock on PostgreSQL, and otherwise from this
+ *   machine's.
+ * - On MySQL, a prepared statement holds at most 10,922 items.
+ *
+ * The transactions of better-sqlite3 are synchronous, so write `void client.enqueue(…)` in them. On SQLite, an enqueue
+ * runs its statement before it returns, and throws its errors instead of rejecting, which rolls such a transaction
+ * back. An asynchronous validator is refused there, unless the connection is an asynchronous Drizzle driver.
+ */
 export interface TransactionOptions extends CallOptions {
   /** Where it is `undefined`, the job goes over HTTP, outside any transaction. */
   connection: Connection | undefined;

@@ -14,7 +14,7 @@ export interface Issue {
   readonly path: string;
 }
 
-/** An argument or a payload is invalid. Nothing was sent or written. */
+/** An argument or a payload is invalid. Nothing was sent or written. `issues` has a validator's findings. */
 export class ValidationError extends ActaError {
   override name = "ValidationError";
 
@@ -49,7 +49,10 @@ export class QueueFullError extends ApiError {
   }
 }
 
-/** The server did not answer a request that is not safe to repeat. It may have been applied. */
+/**
+ * The server did not answer a request that is not safe to repeat: `cancel`, `restart` or `retry`. It may have been
+ * applied.
+ */
 export class UnavailableError extends ActaError {
   override name = "UnavailableError";
 }
@@ -76,7 +79,7 @@ export class DecryptionError extends ActaError {
   }
 }
 
-/** The job whose result was awaited failed or was cancelled. */
+/** The job whose result was awaited failed or was cancelled. `job.failure` says why. */
 export class JobFailedError extends ActaError {
   override name = "JobFailedError";
 
@@ -105,7 +108,11 @@ export class ShutdownError extends ActaError {
   override name = "ShutdownError";
 }
 
-/** Leaves a handler for a durable wait. The job waits even if the handler catches this. */
+/**
+ * Leaves a handler for a durable wait. The job waits even if the handler catches this.
+ *
+ * Other code in a `catch` or `finally` does run, so rethrow a `Suspension` first.
+ */
 export class Suspension extends ActaError {
   override name = "Suspension";
 }
@@ -118,7 +125,11 @@ export interface FailureOptions {
   cause?: unknown;
 }
 
-/** Throw this when the job itself is at fault, so that another attempt would not help. */
+/**
+ * Throw this when the job itself is at fault, so that another attempt would not help.
+ *
+ * The failure is final, except in a job queue (`jobs/NAME`) while attempts are left.
+ */
 export class BusinessError extends Error {
   override name = "BusinessError";
   readonly code: string | undefined;

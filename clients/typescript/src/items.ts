@@ -15,10 +15,12 @@ export interface RunOptions {
   lane?: string | undefined;
   /** 0 to 100, higher first. Plain queues only. */
   priority?: number | undefined;
+  /** How many attempts the job may use, including the first. */
   maxAttempts?: number | undefined;
   retryable?: boolean | undefined;
   /** The delay before a retry, which doubles from `initial` up to `max`. */
   backoff?: "none" | { initial: Duration; max: Duration } | undefined;
+  /** How long a claim lasts without a heartbeat. */
   lease?: Duration | undefined;
   /** How long an attempt may take. Other interfaces call it `timeout`, which here bounds a call. */
   attemptTimeout?: Duration | undefined;
@@ -31,6 +33,7 @@ export interface RunOptions {
   cost?: number | undefined;
 }
 
+/** The options of one new job, in an enqueue or a spawn. */
 export interface JobOptions extends RunOptions {
   /** A business key to find the job by. */
   key?: string | undefined;
@@ -54,12 +57,16 @@ export interface JobOptions extends RunOptions {
   after?: string | JobRef | readonly (string | JobRef)[] | undefined;
   /** With `after`: run even if one of them has not succeeded. */
   always?: boolean | undefined;
+  /** A name for this item, which later items of the same call can use in `after`. */
   ref?: string | undefined;
   /** A W3C trace context, instead of the active one. */
   traceparent?: string | undefined;
   /**
-   * Up to 100 input files of 100 MiB each. Not with a `connection`. Leave a file unchanged until the call has ended, except
-   * for appending. A repeat under one `idempotencyKey` sends the files again.
+   * Up to 100 input files of 100 MiB each. They cannot be used with a `connection`, with `onDuplicate: "replace"` or on
+   * a schedule.
+   *
+   * Leave a file unchanged until the call has ended, except for appending. A repeat under one `idempotencyKey` sends
+   * the files again.
    */
   attachments?: readonly NewAttachment[] | undefined;
 }

@@ -58,7 +58,7 @@ export interface Job {
   finishedAt: Date | undefined;
   after: string[];
   parent: string | undefined;
-  /** Every field that the server sent. */
+  /** Every field that the server sent. It is never decrypted. */
   raw: Readonly<Record<string, unknown>>;
 }
 

@@ -19,6 +19,30 @@ export interface Enqueue {
 /**
  * Each hook must call `next` once, or throw. An error from `next` stands even if the hook catches it, but the hook may
  * throw another one instead.
+ *
+ * With `new Client({ middleware: [sentry] })`, the example reports failed attempts to Sentry.
+ *
+ * @example
+ * ```ts
+ * // sentry.ts
+ * import * as Sentry from "@sentry/node";
+ * import type { ActiveJob, Middleware } from "acta-client";
+ *
+ * async function report(error: unknown, { id, name, metadata }: ActiveJob) {
+ *   Sentry.captureException(error, { tags: { ...metadata, job: name }, extra: { id } });
+ *   await Sentry.flush(2000); // with isolation, the process may end after this job
+ * }
+ *
+ * // The job fails even though the hook catches its error.
+ * export const sentry: Middleware = {
+ *   handle: (job, next) => Sentry.withIsolationScope(() => next().catch((error) => report(error, job))),
+ *   handleBatch: (jobs, next) =>
+ *     Sentry.withIsolationScope(async () => {
+ *       const results = await next().catch((error) => [error]);
+ *       await Promise.all(results.map((result, index) => result instanceof Error && report(result, jobs[index])));
+ *     }),
+ * };
+ * ```
  */
 export interface Middleware {
   /**
@@ -47,7 +71,18 @@ export interface EncryptionOptions {
   readable?: readonly string[] | undefined;
 }
 
-/** A client's middleware that encrypts payloads, outputs, steps and signals. All other middleware sees plain values. */
+/**
+ * A client's middleware that encrypts payloads, outputs, steps and signals. All other middleware sees plain values.
+ *
+ * Pass it to `new Client({ middleware })`, or in tests to `startServer({ middleware })`. A worker's own `middleware`
+ * refuses it. The server never has a key.
+ *
+ * `Client.result` rejects with a `DecryptionError` if it cannot decrypt the output. The client's other reads leave such
+ * a value in its envelope.
+ *
+ * A schema's issues can quote values, so they are left out of messages and stored failures. A refused enqueue still has
+ * them in its error's `issues`.
+ */
 export function encryption(options: EncryptionOptions): Middleware {
   refuseUnknown(options, ["keys", "readable"], "the options of encryption({ keys })");
   return { cipher: new Cipher(parseKeys(options.keys), parsePointers(options.readable ?? [])) };

@@ -39,7 +39,7 @@ export class Queue {
     this.#producer = producer;
   }
 
-  /** Adds one job. */
+  /** Adds one job. The option `name` selects its handler. */
   enqueue(payload?: unknown, options?: Named & EnqueueOptions): Promise<Added>;
   /** Adds one job in your transaction. */
   enqueue(payload: unknown, options: Named & TransactionOptions): Promise<Added | Staged>;
@@ -47,7 +47,7 @@ export class Queue {
     return this.#producer.one({ queue: this.name }, payload, options);
   }
 
-  /** Adds all items or none. */
+  /** Adds all items or none, up to 32 MiB in total. */
   enqueueMany(items: Iterable<NamedItem>, options?: EnqueueOptions): Promise<Added[]>;
   /** Adds all items in your transaction. */
   enqueueMany(items: Iterable<NamedItem>, options: TransactionOptions): Promise<(Added | Staged)[]>;
@@ -58,7 +58,11 @@ export class Queue {
     return this.#producer.many({ queue: this.name }, items, options);
   }
 
-  /** Lists matching jobs, newest first, without claiming them. An empty `key`, `lane` or `name` matches nothing. */
+  /**
+   * Lists matching jobs, newest first, without claiming them. An empty `key`, `lane` or `name` matches nothing.
+   *
+   * The queue must exist.
+   */
   async *find(options: FindOptions = {}): AsyncGenerator<Job, void> {
     refuseUnknown(options, ["status", "key", "lane", "name", "since", "until", ...CALL_OPTIONS]);
     const { status, key, lane, name } = options;

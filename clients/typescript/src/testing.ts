@@ -34,6 +34,16 @@ export interface TestServerOptions extends CallOptions {
   middleware?: readonly Middleware[] | undefined;
 }
 
+/**
+ * A server from {@link startServer}, with a clock that the test can move.
+ *
+ * `runDue` and the skips run handlers one at a time in the test's own thread, even with `isolation`, so mocks and
+ * breakpoints work. Do not call the workers' `run`. They reject with the error of a handler that fails, unless you pass
+ * `recordFailures`. The runs that they return show a job's retry schedule.
+ *
+ * The client ignores the fake timers of vitest and `node:test`, and a skip does not move them. To have `Date` agree
+ * with the server, set it to `now()`.
+ */
 export interface TestServer {
   readonly url: string;
   /** The ledger's folder, for `orchestrator --root`. */
@@ -59,7 +69,12 @@ export interface TestServer {
 
 const START_MS = 60_000;
 
-/** Starts `orchestrator serve` on a SQLite ledger of its own, without tokens. */
+/**
+ * Starts `orchestrator serve` on a SQLite ledger of its own, without tokens.
+ *
+ * Only a new SQLite ledger has a clock that can move. With a `root` that holds a ledger, or with PostgreSQL in `args`,
+ * the skips and `now` are refused.
+ */
 export async function startServer(options: TestServerOptions = {}): Promise<TestServer> {
   refuseUnknown(options, ["binary", "args", "root", "port", "middleware", ...CALL_OPTIONS]);
   const { binary = defaultBinary(), args = [], port = 0 } = options;

@@ -1,12 +1,12 @@
 // The client under the real SDKs, which patch the libraries that it uses. Each gets a process of its own.
 
 import assert from "node:assert/strict";
-import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { transform } from "esbuild";
 import { ddl, migrate, mysqlDatabase, postgresDatabase } from "./databases.mjs";
-import { fixture, node, PACKAGE, sharedServer, temporaryFolder, test, unique } from "./support.mjs";
+import { docComments, fixture, node, PACKAGE, sharedServer, temporaryFolder, test, unique } from "./support.mjs";
 
 const POSTGRES = await postgresDatabase();
 const server = await sharedServer({ args: await migrate(POSTGRES) });
@@ -22,9 +22,7 @@ async function run(context, name, more) {
 }
 
 async function writeRecipe(context) {
-  const [, source] = /\/\/ sentry\.ts\n([^]*?)```/.exec(
-    readFileSync(join(PACKAGE, "../../docs/reference/typescript.md"), "utf8"),
-  );
+  const [, source] = /\/\/ sentry\.ts\n([^]*?)```/.exec(docComments("middleware.ts"));
   const folder = temporaryFolder(context);
   symlinkSync(join(PACKAGE, "node_modules"), join(folder, "node_modules"), "junction");
   writeFileSync(join(folder, "recipe.mjs"), (await transform(source, { loader: "ts" })).code);

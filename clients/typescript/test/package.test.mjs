@@ -7,7 +7,7 @@ import { startServer } from "acta-client/testing";
 import { VERSION } from "../dist/version.js";
 import { generate, TARGET } from "../scripts/wire-types.mjs";
 import { connect, migrate, postgresDatabase } from "./databases.mjs";
-import { BINARY, node, PACKAGE, program, sharedServer, start, test } from "./support.mjs";
+import { BINARY, docComments, node, PACKAGE, program, sharedServer, start, test } from "./support.mjs";
 
 const require = createRequire(import.meta.url);
 const read = (path) => readFileSync(join(PACKAGE, path), "utf8");
@@ -47,8 +47,12 @@ test("a database test fails without its server, and names the variable", async (
   }
 });
 
-test("the manual's examples compile, and print what it says", async (context) => {
-  const manual = read("../../docs/reference/typescript.md");
+test("the examples compile, and print what they say", async (context) => {
+  const manual = [
+    read("../../docs/reference/typescript.md"),
+    docComments("middleware.ts"),
+    read("test/examples.md"),
+  ].join("\n");
   const examples = [...manual.matchAll(/```ts\n(?:\/\/ ([\w.]+)\.ts\n)?([^]*?)```\n(?:\n```text\n([^]*?)```)?/g)];
   const folder = join(PACKAGE, "build/manual");
   rmSync(folder, { recursive: true, force: true });
@@ -62,6 +66,8 @@ test("the manual's examples compile, and print what it says", async (context) =>
   writeFileSync(join(folder, "package.json"), '{"type": "module"}');
   for (const [index, [, name, source]] of examples.entries())
     writeFileSync(join(folder, `${name ?? index}.ts`), source);
+  for (const name of ["trial.ts", "trial.test.ts"])
+    writeFileSync(join(folder, name), read(`../../examples/typescript/src/${name}`));
   const compiler = node(context, [require.resolve("typescript/bin/tsc")], {}, folder);
   assert.deepEqual(await compiler.ended, [0, null], compiler.stdout);
 
@@ -70,12 +76,9 @@ test("the manual's examples compile, and print what it says", async (context) =>
   context.after(own.stop);
   await (await connect(context, url)).query("CREATE TABLE orders (id integer PRIMARY KEY)");
   assert.ok(examples.length > 0);
-  for (const [index, [, name, source, expected]] of examples.entries()) {
-    if (name?.startsWith("trial")) assert.equal(source, read(`../../examples/typescript/src/${name}.ts`));
-    if (name?.endsWith(".test")) {
-      const tests = node(context, [`${name}.js`], { ACTA_ORCHESTRATOR: BINARY }, folder);
-      assert.deepEqual(await tests.ended, [0, null], tests.stdout);
-    }
+  const tests = node(context, ["trial.test.js"], { ACTA_ORCHESTRATOR: BINARY }, folder);
+  assert.deepEqual(await tests.ended, [0, null], tests.stdout);
+  for (const [index, [, name, , expected = ""]] of examples.entries()) {
     if (name) continue;
     const example = node(
       context,

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -53,6 +53,12 @@ export async function sharedServer(options) {
   const server = await start(options);
   after(() => server.stop());
   return server;
+}
+
+/** The Markdown of the multi-line doc comments in a source file. */
+export function docComments(name) {
+  const source = readFileSync(join(PACKAGE, "src", name), "utf8");
+  return Array.from(source.matchAll(/^ +\*(?: (.*))?$/gm), ([, line = ""]) => `${line}\n`).join("");
 }
 
 export function unique(prefix = "q") {

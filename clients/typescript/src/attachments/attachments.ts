@@ -30,7 +30,11 @@ export interface Access {
 
 const ID = /^[\da-f]{32}$/;
 
-/** The files of one job. Each download is checked against its SHA-256 digest. */
+/**
+ * The files of one job. Each download is checked against its SHA-256 digest.
+ *
+ * A broken transfer starts again. Only `bytes` holds a whole file in memory.
+ */
 export class Attachments {
   readonly #access: Access;
 

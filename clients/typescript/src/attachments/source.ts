@@ -9,7 +9,11 @@ import { messageOf } from "../thrown.js";
 import { setImmediate } from "../timers.js";
 import { faultOfName, MAX_FILE_BYTES, MAX_FILES, refuseCollisions } from "./attachment.js";
 
-/** A file to store. A path or `file:` URL gives it its last part as a name, and a `File` its own. */
+/**
+ * A file to store. A path or `file:` URL gives it its last part as a name, and a `File` its own.
+ *
+ * A file that is unreadable, too large, badly named or one too many causes a `ValidationError`, and nothing is sent.
+ */
 export type NewAttachment =
   | string
   | URL

@@ -25,6 +25,14 @@ export interface DrizzleDatabase {
   select: unknown;
 }
 
+/**
+ * The connection of your open transaction. It is one of these:
+ *
+ * - A client of pg, as from `await pool.connect()`. A `Pool` is refused, because it has no transaction.
+ * - A transaction or database of Drizzle: `db.transaction((tx) => client.enqueue(job, payload, { connection: tx }))`.
+ * - A {@link QueryFunction} for any other driver:
+ *   `{ dialect: "mysql", query: (sql, values) => tx.query(sql, values) }`.
+ */
 export type Connection = PgClient | DrizzleDatabase | QueryFunction;
 
 /** @internal */

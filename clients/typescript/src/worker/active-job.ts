@@ -104,17 +104,30 @@ export class ActiveJob<Payload = unknown> {
     this.timeoutAt = dateOf(raw.timeoutAt);
   }
 
-  /** Aborted with a `CancelledError`, `LeaseLostError`, `AttemptTimeoutError` or `ShutdownError` when work should stop. */
+  /**
+   * Aborted when work should stop. Pass it to whatever the handler waits for. `check`, `progress`, `step` and `spawn`
+   * reject with its reason.
+   *
+   * A handler that ignores it may still succeed. If the handler throws any error instead, the reason decides:
+   *
+   * - After a `CancelledError`, the job is cancelled. The worker notices a cancellation at its next heartbeat.
+   * - After an `AttemptTimeoutError`, the job has a system failure with the code `timeout`.
+   * - After a `ShutdownError`, the job is released without using an attempt.
+   * - After a `LeaseLostError`, the job is unchanged, because it no longer belongs to this worker.
+   */
   get signal(): AbortSignal {
     return this.#run.attempt.signal;
   }
 
-  /** Every field that the server sent. */
+  /** Every field that the server sent. It is never decrypted. */
   get raw(): Readonly<Record<string, unknown>> {
     return this.#run.attempt.raw;
   }
 
-  /** The job's files. A name stands for the input that has it, or else the newest result. The job's signal ends these calls, which have no default timeout. */
+  /**
+   * The job's files. A name stands for the input that has it, or else the newest result. The job's signal ends these
+   * calls, which have no default timeout.
+   */
   get attachments(): Attachments {
     return attachmentsOf(this.#journal);
   }
@@ -148,17 +161,39 @@ export class ActiveJob<Payload = unknown> {
   /**
    * Adds a file as a result of this claim, replacing one of the same name. It works after the job's signal was aborted,
    * until the worker has stopped or, except after a timeout, the job is claimed again.
+   *
+   * Each claim can add 100 files of 100 MiB each.
    */
   attach(file: NewAttachment, options: CallOptions = {}): Promise<Attachment> {
     return this.#run.track(() => (this.#madeResults ??= new Results(this.#journal)).attach(file, options));
   }
 
-  /** Calls `work` and saves its value as JSON, or returns the value that an earlier run saved under `name`. */
+  /**
+   * Calls `work` and saves its value as JSON, or returns the value that an earlier run saved under `name`.
+   *
+   * The name may not start with `sleep:`, `wait:`, `acta.wait:`, `acta.patch:`, `acta.spawn:`, `acta.children:` or
+   * `acta.await:`.
+   *
+   * Steps and waits are stored as by Rust and Python, so a worker in any of the three can resume the job. Python saves
+   * a value that JSON lacks, such as a `Decimal`, as `{"acta.type": …, "value": …}`, and a step here returns that
+   * object.
+   */
   step<Value>(name: string, work: () => Value | PromiseLike<Value>): Promise<Stored<Value>> {
     return this.#step(name, async () => (await this.#journal.step(checkStepName(name), work)) as Stored<Value>);
   }
 
-  /** Gives the job back for a duration, or until a time. The handler then runs again from the top, and passes this call. */
+  /**
+   * Gives the job back for a duration, or until a time. The handler then runs again from the top, and passes this call.
+   *
+   * Like every wait, it uses no attempt, and leaves the handler by throwing `Suspension`. Put every side effect in a
+   * step, and name the wait with the option `step`, so that it survives a change of the handler.
+   *
+   * In a `Promise.all`, each wait keeps its own deadline. The job is given back as soon as no branch has a call on it
+   * in progress, so put a branch's other asynchronous work in steps. A named wait throws `ValidationError` while the
+   * same wait is open in another branch.
+   *
+   * A wait cannot lose a `Promise.race`; give `waitForSignal` a `timeout` instead. A wait inside a step is refused.
+   */
   sleep(until: Time, options: WaitOptions = {}): Promise<void> {
     return this.#wait(async (place) => {
       refuseUnknown(options, ["step"]);
@@ -192,7 +227,11 @@ export class ActiveJob<Payload = unknown> {
     });
   }
 
-  /** False if an earlier run went past this place before the call was added, and otherwise true. The answer is saved. */
+  /**
+   * False if an earlier run went past this place before the call was added, and otherwise true. The answer is saved.
+   *
+   * Remember to await it, because a promise is always truthy.
+   */
   patched(name: string): Promise<boolean> {
     const ask = () => this.#run.track(() => this.#waits.patched(name));
     return isInStepOf(this.#run) ? ask() : this.#journal.trail.overWait(ask);

@@ -28,7 +28,13 @@ import { Sessions } from "./sessions.js";
 import { stopOnSignal } from "./signals.js";
 import { Standby } from "./standby.js";
 
-/** Returns the job's output. A `BusinessError` is a business failure, and any other error a system failure. */
+/**
+ * Returns the job's output. A `BusinessError` is a business failure, and any other error a system failure.
+ *
+ * A system failure records the stack, and is retried while attempts remain. If the output or a step's value cannot be
+ * saved, the job has a business failure with the code `invalid-outcome`. Its work is not repeated: if a job queue
+ * retries it, that attempt fails at once.
+ */
 export type Handler<Payload = unknown, Result = unknown> = (job: ActiveJob<Payload>) => Result | PromiseLike<Result>;
 
 /** Its job has the name, key, payload and metadata of the one that has failed, and an id and attempts of its own. */
@@ -61,18 +67,30 @@ export interface BatchOptions {
   wait?: Duration | undefined;
 }
 
+/** The options of `Client.worker`. */
 export interface WorkerOptions {
   /** How many handlers run at once; 1 by default. */
   concurrency?: number | undefined;
   /** How many more jobs to claim ahead of them, which suits very short jobs without a timeout; none by default. */
   prefetch?: number | undefined;
-  /** By default the job's or the queue's. */
+  /**
+   * How long a claim lasts without a heartbeat; by default the job's or the queue's lease. Heartbeats are sent every
+   * third of it, and at least every 5 seconds.
+   */
   lease?: Duration | undefined;
   /** How long running jobs get to finish after a stop; 25 seconds by default. */
   grace?: Duration | undefined;
   /** The worker's name in the ledger; `HOST-PID` by default. */
   robot?: string | undefined;
-  /** Whether SIGINT and SIGTERM stop the worker; true by default. */
+  /**
+   * Whether SIGINT and SIGTERM stop the worker; true by default.
+   *
+   * If your program has no listener of its own for the signal, a second one ends the process at once. So does the
+   * first, if the process is still alive 5 seconds after its workers have stopped.
+   *
+   * The signal may also end a program that a job runs, as under systemd. The error of `exec` or `execFile` for that
+   * program then releases the job.
+   */
   handleSignals?: boolean | undefined;
   /** Runs each handler in a child process. */
   isolation?: Isolation | undefined;
@@ -84,8 +102,11 @@ export interface WorkerOptions {
 
 export interface WorkerRunOptions {
   /**
-   * End when there is nothing to do, or has been nothing for this long. A pause or a suspension counts as nothing to do.
-   * The breaker's trials are up to 60 seconds apart, so a longer time outlasts an outage.
+   * End when there is nothing to do, or has been nothing for this long. A pause or a suspension counts as nothing to
+   * do. The breaker's trials are up to 60 seconds apart, so a longer time outlasts an outage.
+   *
+   * The run also ends after a minute, or this time if it is longer, of only getting back jobs that it cannot decrypt.
+   * It rejects if its claims fail for the client's `timeout`.
    */
   untilIdle?: boolean | Duration | undefined;
   /** With `untilIdle`: whether to go on while a limit holds ready jobs back; true by default. */
@@ -208,8 +229,10 @@ export class Worker {
   }
 
   /**
-   * Works until it is stopped, through any outage. With `untilIdle`, it returns what it has left in the queue. It rejects
-   * if the server refuses the worker, as for a revoked token.
+   * Works until it is stopped, through any outage. With `untilIdle`, it returns what it has left in the queue. It
+   * rejects if the server refuses the worker, as for a revoked token.
+   *
+   * Each job starts with the `AsyncLocalStorage` values of this call.
    */
   async run(options: WorkerRunOptions = {}): Promise<Remainder | undefined> {
     refuseUnknown(options, ["untilIdle", "waitForLimits", "signal"]);
@@ -248,7 +271,16 @@ export class Worker {
     return intake.remainder;
   }
 
-  /** Begins a graceful shutdown, and resolves when it is over. It never rejects; `run` does. A handler must not await it. */
+  /**
+   * Begins a graceful shutdown, and resolves when it is over. It never rejects; `run` does. A handler must not await
+   * it.
+   *
+   * Prefetched jobs are released, and running ones get the worker's `grace`. Then their signals are aborted, and `run`
+   * resolves at most 10 seconds later. The leases of jobs that are still running are left to expire.
+   *
+   * An idle worker waits for its long poll of 2 seconds. If that has no answer, it repeats the claim once and releases
+   * the jobs.
+   */
   async stop(): Promise<void> {
     const current = this.#current;
     current?.pool.stop();
