@@ -75,7 +75,7 @@ def describe_body(body: Node) -> str:
 
 
 def describe_route(method: str, path: str, route: Node) -> str:
-    facts = [f"- Operation: `{route['operationId']}`", f"- [Role](../http.md#rights): {route['x-role']}"]
+    facts = [f"- Operation: `{route['operationId']}`", f"- [Right](../http.md#rights): {route['x-right']}"]
     if "requestBody" in route:
         facts.append(f"- Request: {describe_body(route['requestBody'])}")
     for status, response in route["responses"].items():
