@@ -5,4 +5,4 @@ python manage.py migrate --run-syncdb
 orchestrator outbox ddl --for sqlite |
     python -c 'import sqlite3, sys; sqlite3.connect("shop.db").executescript("PRAGMA journal_mode = wal;" + sys.stdin.read())'
 orchestrator limits set bank --queue plain/payments --window 10/1s --window 10000/1d
-orchestrator queues set --queue plain/views --max-backlog 10000
+orchestrator queues set plain/views --max-backlog 10000
