@@ -46,7 +46,7 @@ class Calc:
         # LibreOffice puts a lock file beside what it opens, which would keep out the other locale's.
         source = Path(shutil.copy(source, self.folder))
         # Separator, quote, encoding, first line, column formats, language, and whether quotes mean text.
-        opening = f"44,34,76,1,,0,false,{str(detects_special_numbers).lower()}"
+        opening = f"{ord(_separator(source))},34,76,1,,0,false,{str(detects_special_numbers).lower()}"
         saving = f"{ord(self.separator)},34,{ENCODINGS[encoding]},1,,0,false,true,true"
         fields = [*_file(source, opening), *_file(target, saving)]
         for heading, text in (edits or {}).items():
@@ -68,11 +68,16 @@ def _file(path, csv_options):
     return path.as_uri(), "Text - txt - csv (StarCalc)", csv_options
 
 
+def _separator(path: Path) -> str:
+    header = path.read_bytes().split(b"\n")[0]
+    return ";" if b";" in header else ","
+
+
 def read_rows(path):
     """The rows of a workbook or of CSV in UTF-8, each as its cells' text by heading."""
     if path.suffix == ".xlsx":
         header, *rows = openpyxl.load_workbook(path).active.values
     else:
         text = path.read_bytes().decode("utf-8-sig")
-        header, *rows = csv.reader(io.StringIO(text, newline=""), delimiter=";" if ";" in text.split("\n")[0] else ",")
+        header, *rows = csv.reader(io.StringIO(text, newline=""), delimiter=_separator(path))
     return [{name: "" if cell is None else str(cell) for name, cell in zip(header, row, strict=True)} for row in rows]

@@ -1,3 +1,4 @@
+from collections.abc import Iterator
 from contextlib import closing
 
 import pytest
@@ -15,3 +16,10 @@ def ledger(tmp_path):
 def calc(request, tmp_path_factory):
     with closing(Calc(tmp_path_factory.mktemp("calc"), request.param)) as calc:
         yield calc
+
+
+@pytest.fixture(scope="session")
+def other_calc(calc: Calc, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Calc]:
+    """A second LibreOffice, whose locale has the other decimal mark."""
+    with closing(Calc(tmp_path_factory.mktemp("calc"), "en-US" if calc.is_german else "de-DE")) as other:
+        yield other

@@ -3,8 +3,8 @@
 import openpyxl
 import pytest
 
-from .calc import read_rows
-from .ledger import Number
+from .calc import Calc, read_rows
+from .ledger import Ledger, Number
 
 TEXTS = [
     *["4.10", "4,10", "0042", "000", "-0042"],
@@ -130,6 +130,43 @@ def test_a_separator_is_lost_only_if_a_person_removed_it(ledger, calc, edit, rou
     edits = NEW_CUSTOMER | {"comma" if calc.is_german else "point": "1200"}
     assert "2 replaced" in ledger.add(edit(route, edits), "--replace-failed").stderr
     assert ledger.payloads() == [payload | edits, payload]
+
+
+@pytest.mark.parametrize(
+    "route",
+    [
+        "csv-csv-csv",
+        "csv-xlsx-csv",
+        "xlsx-xlsx-csv",
+        pytest.param("csv-csv-xlsx", marks=pytest.mark.xfail(strict=True, reason='the text "4.10" becomes "4.1"')),
+        pytest.param("xlsx-csv-csv", marks=pytest.mark.xfail(strict=True, reason="the number 1.234 becomes 1234")),
+    ],
+)
+def test_two_locales_in_a_row_change_no_untouched_value(
+    ledger: Ledger, calc: Calc, other_calc: Calc, route: str
+) -> None:
+    exported, passed_on, returned = route.split("-")
+    # Unlike 1.200, the first two keep three decimals in one locale, so the next takes them for thousands.
+    values = {"point": "5.678", "comma": "5,678"} | VALUES
+    if route == "csv-csv-xlsx":
+        # A rounded number in a text cell gets the whole file refused, which would hide changes to the others.
+        rounded = [Number("9007199254740993"), Number("1234567890123456789")]
+        values = {key: value for key, value in values.items() if value not in rounded}
+    # Each value has its own job, so that a row that is skipped as unclear hides nothing either.
+    ledger.add_failed({key: {"value": value} for key, value in ({"edited": "Alder Works"} | values).items()})
+    first = calc.resave(ledger.export(exported), ledger.folder / f"first.{passed_on}")
+    second = other_calc.resave(first, ledger.folder / f"second.{returned}", {"payload.value": "Birch Mill"})
+
+    if route.startswith("csv-csv"):
+        for row in read_rows(second)[1:3]:
+            assert (row["pointSample"], row["commaSample"], row["payload.value"]) == ("1234", "1234", "5678")
+
+    summary = ledger.add(second, "--replace-failed").stderr
+    after = {job["key"]: job["payload"]["value"] for job in ledger.jobs()}
+    assert after.pop("edited") == "Birch Mill"
+    assert changes(values, after) == []
+    if route not in ("csv-csv-xlsx", "xlsx-csv-csv"):
+        assert f"0 new, {len(values) + 1} replaced, 0 skipped" in summary
 
 
 def test_an_edit_that_breaks_the_schema_is_refused_with_its_line_column_and_rule(ledger, edit):
