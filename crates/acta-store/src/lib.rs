@@ -21,6 +21,8 @@ pub mod failpoint;
 #[cfg(feature = "file")]
 pub mod file;
 pub mod filesystem;
+#[cfg(any(feature = "sqlite", feature = "postgres"))]
+mod importing;
 #[doc(hidden)]
 pub mod internal;
 #[cfg(any(feature = "sqlite", feature = "postgres"))]

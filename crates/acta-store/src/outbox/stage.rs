@@ -1,29 +1,13 @@
 //! Inserts outbox rows inside an application's transaction.
 
+#![allow(dead_code, unused_imports, unused_macros, reason = "each driver is a feature, and none need be on")]
+
 use std::future::Future;
 
-#[cfg(any(
-    feature = "mysql-async",
-    feature = "rusqlite",
-    feature = "sqlx-mysql",
-    feature = "sqlx-sqlite",
-    feature = "sqlx-postgres",
-    feature = "tokio-postgres"
-))]
-use acta_core::Error;
-use acta_core::Result;
 use acta_core::relay::Staged;
+use acta_core::{Error, Result};
 
-#[cfg(any(
-    feature = "mysql-async",
-    feature = "rusqlite",
-    feature = "sqlx-mysql",
-    feature = "sqlx-sqlite",
-    feature = "sqlx-postgres",
-    feature = "tokio-postgres"
-))]
-use super::Dialect;
-use super::TableName;
+use super::{Dialect, TableName};
 
 /// Restricts [`Stager`] to the drivers that this crate supports.
 pub trait Sealed {}
@@ -40,14 +24,6 @@ pub trait Stager: Sealed + Send {
     fn stage(&mut self, table: &TableName, rows: &[Staged]) -> impl Future<Output = Result<()>> + Send;
 }
 
-#[cfg(any(
-    feature = "mysql-async",
-    feature = "rusqlite",
-    feature = "sqlx-mysql",
-    feature = "sqlx-sqlite",
-    feature = "sqlx-postgres",
-    feature = "tokio-postgres"
-))]
 fn stage_error(table: &TableName, why: impl std::fmt::Display) -> Error {
     Error::Unavailable { place: format!("the outbox {}", table.as_str()), why: why.to_string() }
 }
@@ -64,49 +40,33 @@ pub fn stage_blocking(connection: &rusqlite::Connection, table: &TableName, rows
     Ok(())
 }
 
+macro_rules! stage_by_sqlx {
+    ($connection:ty, $dialect:expr) => {
+        impl Sealed for $connection {}
+
+        impl Stager for $connection {
+            async fn stage(&mut self, table: &TableName, rows: &[Staged]) -> Result<()> {
+                let insert = $dialect.stage(table);
+                // A pooler in front of PostgreSQL may not keep prepared statements.
+                let is_kept = !matches!($dialect, Dialect::Postgres);
+                for row in rows.iter().cloned() {
+                    let query = sqlx::query(sqlx::AssertSqlSafe(insert.clone())).persistent(is_kept);
+                    let query = query.bind(row.namespace).bind(row.name).bind(row.payload);
+                    let query = query.bind(row.lane).bind(row.dedup_key).bind(row.options);
+                    query.execute(&mut *self).await.map_err(|error| stage_error(table, error))?;
+                }
+                Ok(())
+            }
+        }
+    };
+}
+
 #[cfg(feature = "sqlx-sqlite")]
-mod by_sqlx_on_sqlite {
-    use sqlx::SqliteConnection;
-
-    use super::{Dialect, Result, Sealed, Staged, Stager, TableName, stage_error};
-
-    impl Sealed for SqliteConnection {}
-
-    impl Stager for SqliteConnection {
-        async fn stage(&mut self, table: &TableName, rows: &[Staged]) -> Result<()> {
-            let insert = Dialect::Sqlite.stage(table);
-            for row in rows.iter().cloned() {
-                let query = sqlx::query(sqlx::AssertSqlSafe(insert.clone()));
-                let query = query.bind(row.namespace).bind(row.name).bind(row.payload);
-                let query = query.bind(row.lane).bind(row.dedup_key).bind(row.options);
-                query.execute(&mut *self).await.map_err(|error| stage_error(table, error))?;
-            }
-            Ok(())
-        }
-    }
-}
-
+stage_by_sqlx!(sqlx::SqliteConnection, Dialect::Sqlite);
 #[cfg(feature = "sqlx-postgres")]
-mod by_sqlx_on_postgres {
-    use sqlx::PgConnection;
-
-    use super::{Dialect, Result, Sealed, Staged, Stager, TableName, stage_error};
-
-    impl Sealed for PgConnection {}
-
-    impl Stager for PgConnection {
-        async fn stage(&mut self, table: &TableName, rows: &[Staged]) -> Result<()> {
-            let insert = Dialect::Postgres.stage(table);
-            for row in rows.iter().cloned() {
-                let query = sqlx::query(sqlx::AssertSqlSafe(insert.clone())).persistent(false);
-                let query = query.bind(row.namespace).bind(row.name).bind(row.payload);
-                let query = query.bind(row.lane).bind(row.dedup_key).bind(row.options);
-                query.execute(&mut *self).await.map_err(|error| stage_error(table, error))?;
-            }
-            Ok(())
-        }
-    }
-}
+stage_by_sqlx!(sqlx::PgConnection, Dialect::Postgres);
+#[cfg(feature = "sqlx-mysql")]
+stage_by_sqlx!(sqlx::MySqlConnection, Dialect::Mysql);
 
 #[cfg(feature = "tokio-postgres")]
 mod by_tokio_postgres {
@@ -148,28 +108,6 @@ mod by_tokio_postgres {
             })?;
         }
         Ok(())
-    }
-}
-
-#[cfg(feature = "sqlx-mysql")]
-mod by_sqlx_on_mysql {
-    use sqlx::MySqlConnection;
-
-    use super::{Dialect, Result, Sealed, Staged, Stager, TableName, stage_error};
-
-    impl Sealed for MySqlConnection {}
-
-    impl Stager for MySqlConnection {
-        async fn stage(&mut self, table: &TableName, rows: &[Staged]) -> Result<()> {
-            let insert = Dialect::Mysql.stage(table);
-            for row in rows.iter().cloned() {
-                let query = sqlx::query(sqlx::AssertSqlSafe(insert.clone()));
-                let query = query.bind(row.namespace).bind(row.name).bind(row.payload);
-                let query = query.bind(row.lane).bind(row.dedup_key).bind(row.options);
-                query.execute(&mut *self).await.map_err(|error| stage_error(table, error))?;
-            }
-            Ok(())
-        }
     }
 }
 

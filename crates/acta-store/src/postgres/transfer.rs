@@ -1,19 +1,17 @@
 //! Export and import, for copies between ledgers.
 
-use std::collections::BTreeMap;
-
 use acta_core::internal::join_config;
-use acta_core::job::LaneNumber;
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::Rows;
 use acta_core::store::{CopyPreconditions, ExportChunk, Mark, Openness, PartSender, PartWriter};
-use acta_core::{Clock, Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueueConfig, Result, Timestamp};
+use acta_core::{Clock, Error, JobId, Json, Label, Name, Namespace, QueueConfig, Result, Timestamp};
 
 use super::codec::{self, get};
 use super::rows::PgRows;
 use super::session::{NamespaceNumber, Session, params, statement};
 use super::transaction::now;
 use super::{admin, records};
+use crate::importing::{self, LaneNumbers};
 
 /// Exports one namespace, or only the ledger-wide data.
 pub(super) fn export(
@@ -159,55 +157,19 @@ pub(super) fn import(
     let (ns, queue) = admin::write_config(session, namespace, config)?;
     // No timestamp: imported jobs must not count as throughput.
     let mut rows = PgRows::new(session, ns, queue, Timestamp::MIN);
-    if contents.queue.paused {
-        rows.set_queue_paused(true)?;
-    }
-    let mut lanes = BTreeMap::new();
-    for lane in contents.lanes.values() {
-        let made = rows.add_lane(&lane.name)?;
-        lanes.insert(lane.number, made.number);
-        rows.save_lane(&acta_core::rows::Lane { number: made.number, ..lane.clone() })?;
-    }
+    let lanes = importing::write_queue(&mut rows, &contents)?;
     rows.finish()?;
     std::iter::once(Ok(contents)).chain(parts).try_for_each(|part| import_part(session, ns, &part?, &lanes))
 }
 
-fn import_part(
-    session: &Session,
-    ns: NamespaceNumber,
-    contents: &Contents,
-    lanes: &BTreeMap<LaneNumber, LaneNumber>,
-) -> Result<()> {
+fn import_part(session: &Session, ns: NamespaceNumber, contents: &Contents, lanes: &LaneNumbers) -> Result<()> {
     let mut rows = PgRows::new(session, ns, contents.queue.clone(), Timestamp::MIN);
-    for job in contents.jobs.values() {
-        let mut job: Job = job.clone();
-        job.standing.lane = job.standing.lane.and_then(|number| lanes.get(&number).copied());
-        if job.detail != Detail::default() {
-            rows.save_detail(job.row, &job.detail)?;
-        }
-        if let Some(lane) = job.identity.lane.as_ref().filter(|_| job.standing.holds_lane()) {
-            rows.save_lane_holder(lane, Some(job.row))?;
-        }
+    importing::write_jobs(&mut rows, contents, lanes, |rows, job| {
         if job.handled().is_some() {
             rows.index_handled(job.row, true)?;
         }
-        rows.count(None, Some(job.standing.tally()));
-        rows.insert(job)?;
-    }
-    for (key, record) in &contents.keys {
-        rows.save_key(key, record)?;
-    }
-    for entry in &contents.history {
-        rows.record(entry)?;
-    }
-    for (row, signals) in &contents.signals {
-        signals.iter().try_for_each(|(name, payload)| rows.push_signal(*row, name, payload))?;
-    }
-    for (row, steps) in &contents.steps {
-        for (name, value) in steps {
-            rows.save_step(*row, name, value)?;
-        }
-    }
+        rows.insert(job)
+    })?;
     rows.finish()?;
     import_foreign(session, ns, contents)
 }

@@ -1,11 +1,9 @@
 //! Copying, backing up and checking a whole ledger.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
 use acta_core::internal::join_config;
-use acta_core::job::LaneNumber;
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::{KeyRecord, Rows};
 use acta_core::store::{CopyPreconditions, ExportChunk, Finding, Mark, PartSender, PartWriter};
@@ -19,6 +17,7 @@ use super::session::{Session, queue_columns};
 use super::state_cache::insert_whole;
 use super::{admin, records};
 use crate::filesystem;
+use crate::importing::{self, LaneNumbers};
 
 /// Exports a namespace, or only the ledger-wide data.
 pub(super) fn export(
@@ -154,58 +153,21 @@ pub(super) fn import(
         return Err(Error::not_found("queue", &namespace.to_string()));
     };
     let mut rows = SqlRows::new(session, ns, queue);
-    if contents.queue.paused {
-        rows.set_queue_paused(true)?;
-    }
-    let mut lanes = BTreeMap::new();
-    for lane in contents.lanes.values() {
-        let made = rows.add_lane(&lane.name)?;
-        lanes.insert(lane.number, made.number);
-        rows.save_lane(&acta_core::rows::Lane { number: made.number, ..lane.clone() })?;
-    }
+    let lanes = importing::write_queue(&mut rows, &contents)?;
     rows.wake();
     std::iter::once(Ok(contents)).chain(parts).try_for_each(|part| import_part(&mut rows, &part?, &lanes))
 }
 
-fn import_part(
-    rows: &mut SqlRows<'_, '_>,
-    contents: &Contents,
-    lanes: &BTreeMap<LaneNumber, LaneNumber>,
-) -> Result<()> {
-    for job in contents.jobs.values() {
-        import_job(rows, job, lanes)?;
-    }
-    for (key, record) in &contents.keys {
-        rows.save_key(key, record)?;
-    }
-    for entry in &contents.history {
-        rows.record(entry)?;
-    }
-    for (row, signals) in &contents.signals {
-        signals.iter().try_for_each(|(name, payload)| rows.push_signal(*row, name, payload))?;
-    }
-    for (row, steps) in &contents.steps {
-        for (name, value) in steps {
-            rows.save_step(*row, name, value)?;
-        }
-    }
+fn import_part(rows: &mut SqlRows<'_, '_>, contents: &Contents, lanes: &LaneNumbers) -> Result<()> {
+    importing::write_jobs(rows, contents, lanes, insert_job)?;
     rows.flush()?;
     import_foreign(rows.session.db, rows.ns, contents)
 }
 
-fn import_job(rows: &mut SqlRows<'_, '_>, job: &Job, lanes: &BTreeMap<LaneNumber, LaneNumber>) -> Result<()> {
-    let mut job = job.clone();
-    job.standing.lane = job.standing.lane.and_then(|number| lanes.get(&number).copied());
-    if job.detail != Detail::default() {
-        rows.save_detail(job.row, &job.detail)?;
-    }
-    if let Some(lane) = job.identity.lane.as_ref().filter(|_| job.standing.holds_lane()) {
-        rows.save_lane_holder(lane, Some(job.row))?;
-    }
+fn insert_job(rows: &mut SqlRows<'_, '_>, job: Job) -> Result<()> {
     if job.handled().is_some() {
         rows.index_handled(job.row, true)?;
     }
-    rows.count(None, Some(job.standing.tally()));
     let name = match &job.identity.name {
         Some(name) => rows.session.ensure_name(name)?,
         None => 0,

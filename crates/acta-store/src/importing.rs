@@ -1,0 +1,61 @@
+//! Writes a copied queue into a SQL provider's rows.
+
+use std::collections::BTreeMap;
+
+use acta_core::job::LaneNumber;
+use acta_core::memory::Contents;
+use acta_core::rows::{Lane, Rows};
+use acta_core::{Detail, Job, Result};
+
+/// The numbers that the source's lanes have in this ledger.
+pub(crate) type LaneNumbers = BTreeMap<LaneNumber, LaneNumber>;
+
+/// Writes the queue's pause and its lanes, which the first part holds.
+pub(crate) fn write_queue(rows: &mut impl Rows, contents: &Contents) -> Result<LaneNumbers> {
+    if contents.queue.paused {
+        rows.set_queue_paused(true)?;
+    }
+    let mut lanes = BTreeMap::new();
+    for lane in contents.lanes.values() {
+        let made = rows.add_lane(&lane.name)?;
+        lanes.insert(lane.number, made.number);
+        rows.save_lane(&Lane { number: made.number, ..lane.clone() })?;
+    }
+    Ok(lanes)
+}
+
+/// Writes the jobs of one part, with their keys, history, signals and steps.
+pub(crate) fn write_jobs<R: Rows>(
+    rows: &mut R,
+    contents: &Contents,
+    lanes: &LaneNumbers,
+    insert: impl Fn(&mut R, Job) -> Result<()>,
+) -> Result<()> {
+    for job in contents.jobs.values() {
+        let mut job = job.clone();
+        job.standing.lane = job.standing.lane.and_then(|number| lanes.get(&number).copied());
+        if job.detail != Detail::default() {
+            rows.save_detail(job.row, &job.detail)?;
+        }
+        if let Some(lane) = job.identity.lane.as_ref().filter(|_| job.standing.holds_lane()) {
+            rows.save_lane_holder(lane, Some(job.row))?;
+        }
+        rows.count(None, Some(job.standing.tally()));
+        insert(rows, job)?;
+    }
+    for (key, record) in &contents.keys {
+        rows.save_key(key, record)?;
+    }
+    for entry in &contents.history {
+        rows.record(entry)?;
+    }
+    for (row, signals) in &contents.signals {
+        signals.iter().try_for_each(|(name, payload)| rows.push_signal(*row, name, payload))?;
+    }
+    for (row, steps) in &contents.steps {
+        for (name, value) in steps {
+            rows.save_step(*row, name, value)?;
+        }
+    }
+    Ok(())
+}
