@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use super::gate::name_of;
+use super::limits::Slot;
 use super::load::Load;
 use super::turns::TURN_PREFIX;
 use super::{Rows, Rules};
@@ -26,14 +27,17 @@ impl<R: Rows> Rules<'_, R> {
             self.limit_keys(&lapsed)?.into_iter().for_each(|key| load.free_slot(key));
         }
         let due: Vec<_> = due.into_iter().map(|(row, _)| row).collect();
-        let (mut taken, mut starts) = (HashMap::new(), 0);
+        let (mut taken, mut starts) = (HashMap::new(), Vec::new());
         for (names, most) in self.open_names()? {
-            let keys = self.claimable_keys(&due, names.as_deref(), load.as_ref())?;
-            let is_admitted = |key: &&Option<_>| load.as_ref().is_none_or(|load| load.admits(&mut taken, key.as_ref()));
-            starts += keys.iter().filter(is_admitted).take(most).count();
+            let jobs = self.claimable_keys(&due, names.as_deref(), load.as_ref())?;
+            let is_admitted = |(_, key): &Slot| load.as_ref().is_none_or(|load| load.admits(&mut taken, key.as_ref()));
+            starts.extend(jobs.into_iter().filter(is_admitted).take(most));
         }
-        let room = load.map_or(usize::MAX, |load| load.overall_room());
-        Ok(running + starts.min(room).min(MAX_DEMAND) as u64)
+        let starts = match load {
+            Some(load) => self.count_affordable(&load, starts)?.min(load.overall_room()),
+            None => starts.len(),
+        };
+        Ok(running + starts.min(MAX_DEMAND) as u64)
     }
 
     /// The groups of job names that the breaker lets start, each with its most starts. `None` stands for all names.
@@ -58,13 +62,8 @@ impl<R: Rows> Rules<'_, R> {
         Ok(groups)
     }
 
-    /// The limit keys of the jobs with these names that are ready, or among the `due` ones.
-    fn claimable_keys(
-        &mut self,
-        due: &[u64],
-        names: Option<&[Name]>,
-        load: Option<&Load>,
-    ) -> Result<Vec<Option<String>>> {
+    /// The rows and limit keys of the jobs with these names that are ready, or among the `due` ones.
+    fn claimable_keys(&mut self, due: &[u64], names: Option<&[Name]>, load: Option<&Load>) -> Result<Vec<Slot>> {
         let mut rows: Vec<_> =
             self.rows.upcoming(self.now, names, MAX_DEMAND)?.into_iter().map(|(row, _)| row).collect();
         for &row in due {
@@ -77,10 +76,10 @@ impl<R: Rows> Rules<'_, R> {
         for (row, key) in self.first_parked(names, load)? {
             match key {
                 Some(key) if key.starts_with(TURN_PREFIX) => rows.push(row),
-                key => keys.push(key),
+                key => keys.push((row, key)),
             }
         }
-        keys.extend(self.limit_keys(&rows)?);
+        keys.extend(rows.iter().copied().zip(self.limit_keys(&rows)?));
         Ok(keys)
     }
 

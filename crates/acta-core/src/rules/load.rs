@@ -131,7 +131,7 @@ impl Load {
     }
 }
 
-fn cost_of(job: &Identity) -> i64 {
+pub(super) fn cost_of(job: &Identity) -> i64 {
     job.attributes().cost.unwrap_or(1).into()
 }
 
@@ -199,6 +199,30 @@ impl<R: Rows> Rules<'_, R> {
             }
         }
         Ok(chosen.len())
+    }
+
+    /// How many of these jobs their rates and windows have the units for. A job that must wait holds up its partition.
+    pub(super) fn count_affordable(&mut self, load: &Load, mut jobs: Vec<Slot>) -> Result<usize> {
+        if jobs.iter().all(|(_, key)| key.is_none()) {
+            jobs.truncate(load.overall_room());
+        }
+        let total = jobs.len();
+        jobs.retain(|job| load.keys_of(job).any(|key| load.policy.quota(&key).capacity().is_some()));
+        let costs = self.rows.costs(&jobs.iter().map(|(row, _)| *row).collect::<Vec<_>>())?;
+        let (mut spent, mut waiting) = (HashMap::<String, i64>::new(), 0);
+        for (job, cost) in jobs.iter().zip(costs) {
+            let is_short = |key: &String| {
+                let meter = load.meter(key);
+                meter.units() - spent.get(key).unwrap_or(&0) < meter.required(cost)
+            };
+            if let Some(key) = load.keys_of(job).find(is_short) {
+                spent.insert(key, i64::MAX);
+                waiting += 1;
+            } else {
+                load.keys_of(job).for_each(|key| *spent.entry(key).or_default() += cost);
+            }
+        }
+        Ok(total - waiting)
     }
 
     /// Charges the starts of jobs to their rates and windows.

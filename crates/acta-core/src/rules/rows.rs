@@ -236,6 +236,10 @@ pub trait Rows {
     fn limit_keys(&mut self, rows: &[u64], config: &QueueConfig) -> Result<Vec<Option<String>>> {
         rows.iter().map(|row| self.limit_key(*row, config)).collect()
     }
+    /// The units of their limits that these jobs use at each start.
+    fn costs(&mut self, rows: &[u64]) -> Result<Vec<i64>> {
+        rows.iter().map(|row| Ok(super::load::cost_of(&self.outline(*row)?))).collect()
+    }
     /// The throttles that last beyond `now_us`, by limit key.
     fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
         Err(crate::value::Error::unsupported("limits"))

@@ -167,6 +167,11 @@ impl Rows for PgRows<'_> {
         limits::keys(self, rows, config)
     }
 
+    fn costs(&mut self, rows: &[u64]) -> Result<Vec<i64>> {
+        let jobs: Vec<_> = rows.iter().map(|row| row.cast_signed()).collect();
+        self.session.all(statement!("costs"), params![jobs => INT8_ARRAY])?.iter().map(|row| get(row, 0)).collect()
+    }
+
     fn parked_keys(
         &mut self,
         now: Timestamp,

@@ -10,6 +10,10 @@ SELECT nullif(CASE WHEN {HOLDS_SLOT} OR ({IS_PARKED} AND s.limit_key NOT LIKE '~
 FROM unnest($1) WITH ORDINALITY r (job, nth), LATERAL (SELECT * FROM acta.standing o WHERE o.job = r.job LIMIT 1) s
 ORDER BY r.nth
 
+-- name: costs
+SELECT coalesce((SELECT acta._cost(j.attributes) FROM acta.jobs j WHERE j.job = r.job), 1)
+FROM unnest($1) WITH ORDINALITY r (job, nth) ORDER BY r.nth
+
 -- name: parked_groups
 SELECT name, limit_key FROM acta._parked_groups($1, $2)
 
