@@ -65,6 +65,9 @@ pub enum Amendment {
     CancelUnclaimed,
     /// Deletes a finished job now, with its history, steps, signals, log and files. Its deduplication key stays taken.
     Erase,
+    /// Changes nothing, and is refused if `Erase` would be.
+    #[doc(hidden)]
+    CheckErase,
 }
 
 impl Amendment {
@@ -73,7 +76,7 @@ impl Amendment {
         match self {
             Self::Restart(_) => super::Action::Restart.applies_to(state),
             Self::SignalOnce { .. } | Self::CancelUnclaimed => !state.is_final(),
-            Self::Erase => state.is_final(),
+            Self::Erase | Self::CheckErase => state.is_final(),
             Self::Handle | Self::Reopen => state == State::Failed,
             Self::Edit { .. } => !state.is_final() && !state.is_held(),
         }

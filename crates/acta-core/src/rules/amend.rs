@@ -39,6 +39,11 @@ impl<R: Rows> Rules<'_, R> {
                 Amendment::Edit { payload, fence } => rules.edit(id, payload, *fence, amendments),
                 Amendment::CancelUnclaimed => rules.cancel_unclaimed(id, amendments),
                 Amendment::Erase => rules.erase(id),
+                Amendment::CheckErase => rules.erasable(id).map(|(_, job, _)| Operated {
+                    state: job.state,
+                    changed: false,
+                    cancel_requested: false,
+                }),
                 Amendment::Handle => rules.set_handled(id, true, amendments),
                 Amendment::Reopen => rules.set_handled(id, false, amendments),
             },

@@ -74,7 +74,7 @@ impl Jobs {
         Ok(ids.iter().filter_map(|id| refusals.get(id).cloned().map(Err).or_else(|| erased.next())).collect())
     }
 
-    /// Erases the on-failure jobs of the finished ones among `ids`, which have copies of their payloads. Returns why
+    /// Erases the on-failure jobs of the erasable ones among `ids`, which have copies of their payloads. Returns why
     /// any of those remain, by the id of the original.
     async fn erase_copies(&self, queue: &Namespace, ids: &[JobId]) -> Result<HashMap<JobId, Error>> {
         self.ledger.deliver_failures(Some(queue), DELIVERY_TIME).await?;
@@ -82,17 +82,22 @@ impl Jobs {
             Ok(failures) if self.ledger.queue_at(&failures).exists().await? => failures,
             _ => return Ok(HashMap::new()),
         };
-        let jobs = self.by_ids(&Vec::from_iter(ids), false).await?;
-        let finished: HashSet<_> = jobs
-            .values()
-            .filter(|job| job.state().is_final() && !job.job.standing.holds_lane())
-            .map(JobView::id)
-            .collect();
+        let mut refusals = HashMap::new();
+        for ids in ids.chunks(PER_WRITE) {
+            let checks = self.amend(queue, ids.iter().map(|id| (id.clone(), Amendment::CheckErase)).collect()).await?;
+            refusals.extend(ids.iter().zip(checks).filter_map(|(id, check)| Some((id.clone(), check.err()?))));
+        }
+        let wanted: HashSet<_> = ids.iter().collect();
+        let mut kept = HashMap::new();
         let (mut originals, mut copies) = (Vec::new(), Vec::new());
         let note = |copy: JobView| {
-            if let Some(failure) = copy.attributes().failure.filter(|failure| finished.contains(&failure.id)) {
-                originals.push(failure.id);
-                copies.push(copy.id().clone());
+            match copy.attributes().failure.map(|failure| failure.id).filter(|id| wanted.contains(id)) {
+                Some(id) if refusals.contains_key(&id) => drop(kept.insert(id.clone(), refusals[&id].clone())),
+                Some(id) => {
+                    originals.push(id);
+                    copies.push(copy.id().clone());
+                }
+                None => {}
             }
             Ok(())
         };
@@ -101,7 +106,8 @@ impl Jobs {
             let error = result.err().filter(|error| !error.is_not_found())?;
             Some((id.clone(), Error::conflict(format!("the on-failure job of {id} has its payload too, but {error}"))))
         };
-        Ok(originals.into_iter().zip(self.erase_and_audit(&failures, &copies).await?).filter_map(refusal).collect())
+        kept.extend(originals.into_iter().zip(self.erase_and_audit(&failures, &copies).await?).filter_map(refusal));
+        Ok(kept)
     }
 
     async fn erase_and_audit(&self, queue: &Namespace, ids: &[JobId]) -> Result<Vec<Result<Operated>>> {
