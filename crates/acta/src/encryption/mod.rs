@@ -11,6 +11,7 @@ use acta_core::store::JobSpec;
 use acta_core::{Error, Json, Namespace, Result};
 
 use crate::{Context, Middleware, NextBatch};
+pub(crate) use jobs::MAX_DELAY_MS;
 pub use jobs::undecrypted;
 use key::Key;
 use readable::Readable;

@@ -17,7 +17,7 @@ impl Jobs {
     }
 
     /// The key of an encrypted job that workers have postponed without doing anything else.
-    async fn suspected_key(&self, id: &JobId) -> Result<Option<String>> {
+    pub(super) async fn suspected_key(&self, id: &JobId) -> Result<Option<String>> {
         let store = self.ledger.store();
         if self.history(id).await?.last().is_none_or(|entry| entry.event != EventKind::Snoozed)
             || !store.steps(id.clone()).await?.is_empty()

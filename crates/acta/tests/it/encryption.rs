@@ -169,3 +169,24 @@ async fn a_transaction_enqueues_and_completes_encrypted() {
     assert_eq!(ledger.jobs().list(JobQuery::new().limit(9)).await.unwrap().jobs.len(), 2);
     assert_hidden(&ledger).await;
 }
+
+#[tokio::test]
+async fn a_missing_key_raises_an_alert_and_a_held_limit_does_not() {
+    let test = TestLedger::new();
+    with_keys(&test, "a").enqueue(&pay(2)).await.unwrap();
+    let alert_after = async |runs: u32, worker: Worker| {
+        for _ in 0..runs {
+            test.advance(Duration::from_mins(1));
+            test.run(&worker).await.unwrap();
+        }
+        test.ledger().alerts().await.unwrap().into_iter().find(|alert| alert.kind == acta::ops::AlertKind::MissingKey)
+    };
+    assert_eq!(alert_after(3, worker(test.ledger())).await, None);
+    let alert = alert_after(4, worker(&with_keys(&test, "b"))).await.unwrap();
+    assert!(alert.detail.contains(keys("a").key_ids()[0]), "{alert:?}");
+    let limit = serde_json::from_str(r#"{"concurrency": 1}"#).unwrap();
+    test.ledger().queue(Pay::QUEUE).unwrap().limits().update("api", limit).await.unwrap();
+    let polling = Worker::new(&with_keys(&test, "a"), Pay::QUEUE)
+        .handle(async |_: Pay, context: Context| Err::<(), _>(context.hold_limit(Duration::from_secs(45)).await));
+    assert_eq!(alert_after(7, polling).await, None);
+}

@@ -1,6 +1,7 @@
 //! What an operator should look at. The dashboard, the command line and webhooks show the same alerts.
 
 mod failing;
+mod keys;
 mod robots;
 mod schedules;
 mod waiting;
@@ -63,6 +64,8 @@ pub enum AlertKind {
     StuckSlots,
     /// A worker has fallen silent without shutting down, and none has replaced it.
     WorkerLost,
+    /// Workers keep postponing an encrypted job, as they do when they lack its key.
+    MissingKey,
 }
 
 impl AlertKind {
@@ -87,6 +90,7 @@ impl AlertKind {
             Self::LongJob => "Long job",
             Self::StuckSlots => "Stuck slots",
             Self::WorkerLost => "Worker lost",
+            Self::MissingKey => "Missing key",
         }
     }
 }
@@ -188,6 +192,7 @@ impl Ledger {
         alerts.extend(robots::alerts(self, queues).await?);
         alerts.extend(failing::of_dependents(self, queues).await?);
         alerts.extend(waiting::alerts(self, queues).await?);
+        alerts.extend(keys::alerts(self, queues).await?);
         alerts.extend(self.schedule_alerts().await?);
         Alert::sort(&mut alerts);
         Ok(alerts)
