@@ -46,6 +46,19 @@ pub(crate) enum Access {
 impl Access {
     pub(crate) const READ: Self = Self::Queue(Right::Read);
 
+    /// What a token needs, for the API's reference.
+    pub(crate) fn describe(self) -> String {
+        match self {
+            Self::Public => "none".into(),
+            Self::AnyToken => "any token, which gets what its rights allow".into(),
+            Self::Queue(right) => format!("{} on the queue", right.name()),
+            Self::ReadOwn => "read on the queue, or consume for its counts and the token's own jobs".into(),
+            Self::Follow => "read on the queue, or follow or consume for the token's own jobs".into(),
+            Self::Counts => "read, consume or metrics".into(),
+            Self::Global(right) => format!("{} on all queues", right.name()),
+        }
+    }
+
     pub(crate) fn right(self) -> Right {
         match self {
             Self::Public | Self::AnyToken | Self::ReadOwn | Self::Follow | Self::Counts => Right::Read,

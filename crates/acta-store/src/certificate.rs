@@ -41,6 +41,18 @@ fn decode(certificate: &CertificateDer<'_>) -> Result<TbsCertificate, Error> {
     Ok(Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?.tbs_certificate)
 }
 
+/// Says what to do about a version 1 certificate, which `openssl x509 -req` makes unless it is given an extension.
+fn explained(error: Error, certificate: &CertificateDer<'_>) -> Error {
+    const ADVICE: &str = "the server's certificate has X.509 version 1; issue it again with a subjectAltName extension";
+    match decode(certificate) {
+        Ok(decoded) if decoded.version == x509_cert::Version::V1 => {
+            let advice: Box<dyn std::error::Error + Send + Sync> = ADVICE.into();
+            CertificateError::Other(rustls::OtherError(advice.into())).into()
+        }
+        _ => error,
+    }
+}
+
 /// Whether `host` is the certificate's common name, which counts only if there are no alternative names.
 fn has_common_name(certificate: &TbsCertificate, host: &str) -> bool {
     let mut subject = certificate.subject.0.iter().flat_map(|part| part.0.iter());
@@ -60,7 +72,7 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let Some(roots) = &self.roots else { return Ok(ServerCertVerified::assertion()) };
-        let parsed = ParsedCertificate::try_from(certificate)?;
+        let parsed = ParsedCertificate::try_from(certificate).map_err(|error| explained(error, certificate))?;
         if self.own_roots.contains(certificate) {
             let validity = decode(certificate)?.validity;
             let [from, until] = [validity.not_before, validity.not_after].map(|time| time.to_unix_duration().as_secs());
@@ -94,6 +106,7 @@ impl ServerCertVerifier for Verifier {
             return Ok(HandshakeSignatureValid::assertion());
         }
         verify_tls12_signature(message, certificate, signed, &self.algorithms)
+            .map_err(|error| explained(error, certificate))
     }
 
     fn verify_tls13_signature(
@@ -106,6 +119,7 @@ impl ServerCertVerifier for Verifier {
             return Ok(HandshakeSignatureValid::assertion());
         }
         verify_tls13_signature(message, certificate, signed, &self.algorithms)
+            .map_err(|error| explained(error, certificate))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

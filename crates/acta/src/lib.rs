@@ -73,3 +73,32 @@ pub use probe::HealthProbe;
 pub use schedule::{BusinessDay, Calendar, Missed, Overlap, Schedule, ScheduleStatus, Scheduler};
 pub use shutdown::shutdown_signal;
 pub use worker::Worker;
+
+/// Runs the Rust examples of the manual.
+#[cfg(doctest)]
+mod manual {
+    macro_rules! pages {
+        ($($page:literal),+) => {
+            $(#[doc = include_str!(concat!("../../../", $page, ".md"))])+
+            struct Pages;
+        };
+    }
+
+    pages!(
+        "README",
+        "docs/start/getting-started",
+        "docs/guides/attachments",
+        "docs/guides/bad-jobs",
+        "docs/guides/encryption",
+        "docs/guides/jobs",
+        "docs/guides/lanes",
+        "docs/guides/limits",
+        "docs/guides/outbox",
+        "docs/guides/recipes",
+        "docs/guides/schedules",
+        "docs/guides/testing",
+        "docs/guides/waits",
+        "docs/guides/workers",
+        "docs/guides/workflows"
+    );
+}

@@ -33,7 +33,7 @@ impl Pace {
 
 /// Periodically processes due jobs and prunes old ones, until aborted.
 pub(crate) async fn maintain(queue: QueueHandle, mut pace: Pace) {
-    let mut health = Health::new(format!("maintenance of {}", queue.namespace));
+    let mut health = Health::new(format!("maintenance of {:#}", queue.namespace));
     for number in (0..PASSES_PER_PURGE).cycle() {
         sleep(pace.next()).await;
         health.observe(pass(&queue.ledger, Some(&queue.namespace), number == 0).await);

@@ -117,7 +117,7 @@ impl Registration {
     /// Refreshes the registration until dropped. Job heartbeats count as refreshes.
     pub(crate) async fn keep(self, queue: QueueHandle) {
         let mut pause = FIRST_RETRY_DELAY;
-        let mut health = Health::new(format!("worker heartbeat in {}", queue.namespace));
+        let mut health = Health::new(format!("worker heartbeat in {:#}", queue.namespace));
         let mut names_due = Instant::now();
         loop {
             if names_due <= Instant::now() {

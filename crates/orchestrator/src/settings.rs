@@ -33,6 +33,8 @@ pub(crate) struct Settings {
     address: Address,
     /// If set, this server is used instead of the ledger at `address`.
     server: Option<ServerSettings>,
+    /// The default of `--jobdefs`, if the settings file has one.
+    pub(crate) jobdef_paths: Vec<PathBuf>,
     pub(crate) outboxes: Vec<OutboxSettings>,
     pub(crate) webhooks: Vec<WebhookSettings>,
     pub(crate) emails: Vec<EmailSettings>,
@@ -74,6 +76,8 @@ struct SettingsFile {
     token_file: Option<PathBuf>,
     ca_file: Option<PathBuf>,
     #[serde(default)]
+    jobdefs: Vec<PathBuf>,
+    #[serde(default)]
     outbox: Vec<OutboxSettings>,
     #[serde(default)]
     webhook: Vec<WebhookSettings>,
@@ -105,7 +109,8 @@ impl Settings {
     pub(crate) fn of(args: &Args, matches: &ArgMatches, printer: &Printer) -> Result<Self> {
         let mut file = read_file(Path::new(FILE))?;
         let encryption = security::encryption(file.encryption.take())?;
-        let mut settings = Self::without_keys(file, args, matches, printer)?;
+        let jobdef_paths = file.jobdefs.iter().map(|path| with_home(path)).collect();
+        let mut settings = Self { jobdef_paths, ..Self::without_keys(file, args, matches, printer)? };
         if let Some((encryption, origin)) = encryption {
             settings.origins.push(("key ids", encryption.key_ids().join(", "), origin));
             settings.encryption = Some(encryption);
@@ -187,6 +192,7 @@ impl Settings {
             root,
             address,
             server: None,
+            jobdef_paths: Vec::new(),
             outboxes: Vec::new(),
             webhooks: Vec::new(),
             emails: Vec::new(),
@@ -372,7 +378,7 @@ fn read_file(path: &Path) -> Result<SettingsFile> {
         };
         let message = format!("{}: line {line}, column {column}: {name}{cause}", path.display());
         CliError::new(Exit::Usage, message)
-            .hint("the settings are root, provider, database_url, server, token_file, ca_file, [encryption], [sign_in], [[outbox]], [[webhook]] and [[email]]; put a Windows path in single quotes")
+            .hint("the settings are root, provider, database_url, server, token_file, ca_file, jobdefs, [encryption], [sign_in], [[outbox]], [[webhook]] and [[email]]; put a Windows path in single quotes")
             .into()
     })
 }
@@ -389,13 +395,9 @@ impl QueueArgs {
 
     /// The selected queue. Fails if no flag selects one.
     pub(crate) fn the_namespace(&self) -> Result<Namespace> {
-        Ok(self.namespace()?.ok_or_else(no_queue)?)
+        let hint = "pass --queue jobs/NAME, --queue transactions/NAME or --queue plain/NAME";
+        Ok(self.namespace()?.ok_or_else(|| CliError::new(Exit::Usage, "no queue specified").hint(hint))?)
     }
-}
-
-pub(crate) fn no_queue() -> CliError {
-    let hint = "pass --queue jobs/NAME, --queue transactions/NAME or --queue plain/NAME";
-    CliError::new(Exit::Usage, "no queue specified").hint(hint)
 }
 
 impl crate::args::WhyArgs {

@@ -77,7 +77,7 @@ pub(crate) struct Invariants {
 impl Invariants {
     fn report(&mut self, place: impl std::fmt::Display, what: impl Into<String>) {
         let fix = "this is caused by a bug or a manual edit: make a backup, then repair or restore the ledger";
-        self.found.push(Finding::new(place, what, fix));
+        self.found.push(Finding::new(format!("{place:#}"), what, fix));
     }
 
     pub(crate) fn add(&mut self, part: &Contents) {
@@ -153,7 +153,7 @@ impl UniquenessCheck {
         if self.namespaces.last() != Some(namespace) {
             if let Some(other) = self.paths.insert(namespace.to_string().to_ascii_lowercase(), self.namespaces.len()) {
                 let what = format!("differs from {} only by case", self.namespaces[other]);
-                found.push(Finding::new(namespace, what, "rename one of them"));
+                found.push(Finding::new(namespace.path(), what, "rename one of them"));
             }
             self.namespaces.push(namespace.clone());
         }
@@ -161,7 +161,7 @@ impl UniquenessCheck {
         for job in contents.jobs.values() {
             let id = &job.identity.id;
             if let Some(other) = self.id_hashes.insert(self.hasher.hash_one(id), index) {
-                let what = format!("is in {} and in {namespace}", self.namespaces[other]);
+                let what = format!("is in {:#} and in {namespace:#}", self.namespaces[other]);
                 found.push(Finding::new(id, what, "remove one of them, or give it another id"));
             } else if let Some(other) = self.rows.insert(job.row, index) {
                 let what = format!("shares row number {} with a job in {}", job.row, self.namespaces[other]);
@@ -207,7 +207,7 @@ impl Warnings {
             let what = format!("lane {:?} is paused; unfinished items: {}", lane.name.as_str(), lane.live);
             let (name, flag) = (shell_quote(lane.name.as_str()), queue.namespace.flag());
             let fix = format!("to resume it, run `lanes resume {name} {flag}`");
-            self.pauses.push(Finding::new(&queue.namespace, what, fix));
+            self.pauses.push(Finding::new(queue.namespace.path(), what, fix));
         }
     }
 
@@ -215,17 +215,17 @@ impl Warnings {
         let Self { mut found, pauses, expired, ahead } = self;
         if expired > MAX_REPORTED {
             let what = format!("{} more leases have expired", expired - MAX_REPORTED);
-            found.push(Finding::new(&queue.namespace, what, "check that workers are running"));
+            found.push(Finding::new(queue.namespace.path(), what, "check that workers are running"));
         }
         if ahead > 0 {
             let what = format!("{ahead} jobs have timestamps in the future: a clock is or was wrong");
             let fix = "check this machine's clock; leases and delays depend on it";
-            found.push(Finding::new(&queue.namespace, what, fix));
+            found.push(Finding::new(queue.namespace.path(), what, fix));
         }
         found.extend(pauses);
         if queue.paused {
-            let fix = format!("to resume it, run `queues resume {}`", queue.namespace.flag());
-            found.push(Finding::new(&queue.namespace, "the queue is paused", fix));
+            let fix = format!("to resume it, run `queues resume {:#}`", queue.namespace);
+            found.push(Finding::new(queue.namespace.path(), "the queue is paused", fix));
         }
         found
     }

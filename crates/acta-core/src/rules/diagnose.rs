@@ -86,8 +86,8 @@ impl<R: Rows> Rules<'_, R> {
                 _ if !job.is_candidate() || self.rows.queue().paused => {}
                 Some(_) => diagnosis.advice = format!("{}; {}", diagnosis.advice, cause.message),
                 None => {
-                    let flag = self.rows.queue().namespace.flag();
-                    diagnosis.advice = format!("{}; `queues resume {flag}` ends that now", cause.message);
+                    let queue = &self.rows.queue().namespace;
+                    diagnosis.advice = format!("{}; `queues resume {queue:#}` ends that now", cause.message);
                     (diagnosis.reason, diagnosis.blocker) = (cause.code, None);
                     (diagnosis.since, diagnosis.until) = (Some(suspension.since), cause.until);
                 }

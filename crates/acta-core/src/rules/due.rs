@@ -72,7 +72,10 @@ impl<R: Rows> Rules<'_, R> {
             Event::Lapse | Event::LapseExhausted if ends_in_timeout(job_state) => self.time_out(row, job_state),
             Event::LapseExhausted => {
                 self.note(row, EventKind::LeaseLost, |entry| lost(entry, job_state))?;
-                let message = format!("lease lost {} times", job_state.lost_leases + 1);
+                let message = match job_state.lost_leases {
+                    0 => "lease lost once".into(),
+                    earlier => format!("lease lost {} times", earlier + 1),
+                };
                 self.end_with(row, job_state, event, "lease-lost", message)
             }
             Event::LapseCancelled => {

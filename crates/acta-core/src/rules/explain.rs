@@ -139,7 +139,7 @@ impl<R: Rows> Rules<'_, R> {
         let namespace = self.rows.queue().namespace.clone();
         let pause = self.pause(None)?;
         let explanation = pause.as_ref().map_or_else(|| "paused".into(), ToString::to_string);
-        let advice = format!("{namespace} is {explanation}; `queues resume {}` resumes it", namespace.flag());
+        let advice = format!("{namespace:#} is {explanation}; `queues resume {namespace:#}` resumes it");
         Ok((pause.map(|pause| pause.since), advice))
     }
 

@@ -108,7 +108,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         } else {
             return Ok(());
         };
-        Err(Error::conflict(format!("{} {why}, or force the deletion", self.rows.queue().namespace)))
+        Err(Error::conflict(format!("{:#} {why}, or force the deletion", self.rows.queue().namespace)))
     }
 
     /// Loads a job.

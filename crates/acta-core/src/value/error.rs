@@ -13,7 +13,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[non_exhaustive]
 pub enum Error {
     /// An invalid argument.
-    #[error("{what} {given:?} {why}")]
+    #[error("{what}{} {why}", quoted_unless_empty(given))]
     Invalid {
         /// The argument's name.
         what: &'static str,
@@ -23,7 +23,7 @@ pub enum Error {
         why: String,
     },
     /// A name differs from an existing one only by case.
-    #[error("{what} {given:?} differs from the existing {existing:?} only by case")]
+    #[error("{what} {:?} differs from the existing {:?} only by case", shown(what, given), shown(what, existing))]
     CaseDiffers {
         /// Which kind of name it is.
         what: &'static str,
@@ -33,7 +33,7 @@ pub enum Error {
         existing: String,
     },
     /// There is no such job (or lane, or queue).
-    #[error("there is no {what} {given:?}")]
+    #[error("there is no {what} {:?}", shown(what, given))]
     NotFound {
         /// The kind of object.
         what: &'static str,
@@ -146,6 +146,18 @@ const OUTCOME_UNKNOWN: &str = "; the outcome is unknown";
 
 /// Begins the message of an [`Error::Busy`] for a full queue. Released remote commands could not read a new variant.
 const QUEUE_FULL: &str = "the queue is full";
+
+/// A name as people read it. The error's fields keep the stored spelling of a queue.
+fn shown(what: &str, name: &str) -> String {
+    match name.parse::<crate::value::Namespace>() {
+        Ok(queue) if what == "queue" => queue.path(),
+        _ => name.to_owned(),
+    }
+}
+
+fn quoted_unless_empty(given: &str) -> String {
+    if given.is_empty() { String::new() } else { format!(" {given:?}") }
+}
 
 fn held_by(holder: Option<&str>) -> String {
     holder.map(|robot| format!(" by {robot:?}")).unwrap_or_default()

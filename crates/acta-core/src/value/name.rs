@@ -193,7 +193,8 @@ pub fn shell_quote(text: &str) -> String {
 /// A queue: the scope of claims, lanes and keys.
 ///
 /// It is parsed from `jobs/NAME` or `queues/NAME`, `transactions/NAME`, and `plain/NAME` or a bare name. It is stored
-/// and displayed as `queues/NAME`, `transactions/NAME` or `NAME`.
+/// and displayed as `queues/NAME`, `transactions/NAME` or `NAME`. Text for people uses `{:#}`, which writes its
+/// [path](Namespace::path).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Namespace {
     family: Family,
@@ -238,12 +239,7 @@ impl Namespace {
 
     /// The qualified name, which means the same in every interface: `jobs/NAME`, `transactions/NAME` or `plain/NAME`.
     pub fn path(&self) -> String {
-        let kind = match self.family {
-            Family::JobQueue => "jobs",
-            Family::TransactionQueue => "transactions",
-            Family::Plain => "plain",
-        };
-        format!("{kind}/{}", self.name)
+        format!("{self:#}")
     }
 
     /// Every text that parses to this queue.
@@ -258,14 +254,9 @@ impl Namespace {
         self.family
     }
 
-    /// The command-line option that selects this namespace, such as `--queue a`. Names never need quoting.
+    /// The command-line option that selects this namespace, such as `--queue jobs/a`. Names never need quoting.
     pub fn flag(&self) -> String {
-        let flag = match self.family {
-            Family::JobQueue => "queue",
-            Family::TransactionQueue => "transactions",
-            Family::Plain => "namespace",
-        };
-        format!("--{flag} {}", self.name)
+        format!("--queue {self:#}")
     }
 
     /// The name without the path prefix.
@@ -276,7 +267,13 @@ impl Namespace {
 
 impl fmt::Display for Namespace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.family.prefix(), self.name)
+        let prefix = match self.family {
+            Family::JobQueue if f.alternate() => "jobs/",
+            Family::Plain if f.alternate() => "plain/",
+            family => family.prefix(),
+        };
+        f.write_str(prefix)?;
+        f.write_str(self.name.as_str())
     }
 }
 

@@ -81,7 +81,8 @@ impl Route {
             Access::Queue(right) | Access::Global(right) => right.role().name(),
         };
         let security = if access == Access::Public { json!([]) } else { json!([{ "token": [] }]) };
-        let operation = json!({ "summary": summary, "x-role": role, "security": security });
+        let operation =
+            json!({ "summary": summary, "x-role": role, "x-right": access.describe(), "security": security });
         let mut route =
             Self { method: method.to_lowercase(), path, access, handler, operation, parameters, schemas: Vec::new() };
         let problem = json!({ "application/problem+json": route.reference::<Problem>() });

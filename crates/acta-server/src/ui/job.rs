@@ -1,5 +1,6 @@
 //! The page of one job.
 
+use acta::internal::timeline::Timeline;
 use acta::ops::{Amendment, Attachment, Cause, CauseCode, Import, JobAction, JobView, SummaryOptions};
 use acta_core::internal::if_supported;
 use acta_core::internal::waits::{self, NOTE_PREFIX};
@@ -15,7 +16,6 @@ use super::children::ChildList;
 use super::format::{CountExt, JobExt, JsonExt, QueueExt, TextExt, TimeExt, encode, job_title};
 use super::lanes::optional;
 use super::page::{Page, Rendered, render};
-use super::timeline::Timeline;
 use super::workflow::{Drawing, JobBox, WIDTH};
 use crate::app::{App, AppState};
 use crate::auth::Caller;
@@ -23,6 +23,8 @@ use crate::extract;
 
 const MAX_BLOCKERS: usize = 10;
 const MAX_STEPS: usize = 200;
+
+const MAX_HISTORY: usize = 100;
 
 #[derive(Template)]
 #[template(path = "job/page.html")]
@@ -153,7 +155,7 @@ pub(super) async fn show(
     let successor = app.ledger.jobs().successor(&found).await?;
     let Found { namespace, job } = found.into_stored();
     let id = &job.identity.id;
-    let timeline = Timeline::new(&job, app.ledger.jobs().history(id).await?);
+    let timeline = Timeline::new(&job, app.ledger.jobs().history(id).await?, MAX_HISTORY);
     let steps = app.ledger.jobs().steps(id).await?;
     let attachments = if_supported(app.ledger.jobs().attachments(id).await)?;
     let path = format!("/jobs/{}", encode(id.as_str()));

@@ -18,7 +18,6 @@ mod queue;
 mod reference;
 mod session;
 mod summary;
-mod timeline;
 mod workflow;
 
 use std::sync::Arc;

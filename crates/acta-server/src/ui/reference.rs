@@ -22,7 +22,7 @@ struct Operation {
     method: &'static str,
     path: &'static str,
     summary: &'static str,
-    role: &'static str,
+    right: &'static str,
     parts: Vec<Part>,
 }
 
@@ -63,7 +63,7 @@ fn operation(method: &'static str, path: &'static str, node: Node) -> Operation 
         .chain([body("Request".into(), &node["requestBody"])])
         .chain(responses.map(|(status, node)| body(format!("Response {status}"), node)))
         .filter(|part| !part.fields.is_empty() || !part.caption.is_empty());
-    Operation { method, path, summary: text(&node["summary"]), role: text(&node["x-role"]), parts: parts.collect() }
+    Operation { method, path, summary: text(&node["summary"]), right: text(&node["x-right"]), parts: parts.collect() }
 }
 
 fn body(title: String, node: Node) -> Part {

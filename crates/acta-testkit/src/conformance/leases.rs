@@ -290,3 +290,13 @@ pub async fn promotion_is_limited_to_a_thousand_due_jobs(fixture: Fixture) {
     assert_eq!(fixture.state(&jobs[999]).await, State::Scheduled);
     assert_eq!(fixture.store.recover(namespace(Q)).await, Ok(6));
 }
+
+/// The message counts the lost leases in words.
+pub async fn one_lost_lease_is_reported_as_once(fixture: Fixture) {
+    fixture.configure("q", r#"{"maxLostLeases": 0}"#).await;
+    let id = fixture.add("q", vec![new_job()]).await.remove(0);
+    fixture.claim_for("q", "r", 10).await;
+    fixture.pass(11);
+    assert!(fixture.claim("q", "r", 1).await.is_empty());
+    assert_eq!(fixture.item(&id).await.exception.unwrap().message, "lease lost once");
+}

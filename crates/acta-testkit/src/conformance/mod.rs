@@ -107,6 +107,7 @@ macro_rules! conformance {
                 due_jobs_and_expired_leases_are_demand_unless_they_are_paused,
                 demand_is_what_a_claim_would_take_under_limits,
                 a_suspended_name_is_no_demand,
+                demand_counts_the_cost_of_each_job,
             ],
             controls: [
                 a_timeout_bounds_the_lease_and_fails_the_attempt,
@@ -222,6 +223,7 @@ macro_rules! conformance {
             ],
             leases: [
                 renewed_lease_keeps_the_lane_blocked,
+                one_lost_lease_is_reported_as_once,
                 stale_fence_changes_nothing,
                 expired_lease_is_valid_until_reclaimed,
                 delayed_job_holds_no_lease,

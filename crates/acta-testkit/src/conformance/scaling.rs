@@ -78,3 +78,18 @@ pub async fn a_suspended_name_is_no_demand(fixture: Fixture) {
     fixture.pass(5);
     assert_eq!(demand(&fixture).await, 3);
 }
+
+/// The third job of each tenant is beyond its window.
+pub async fn demand_counts_the_cost_of_each_job(fixture: Fixture) {
+    let mut jobs = [1, 2, 1, 2, 1, 2].map(|tenant| JobSpec::new(json(&format!(r#"{{"t": {tenant}}}"#))));
+    for job in &mut jobs {
+        job.attributes.cost = Some(4);
+    }
+    fixture.add("q", jobs.into()).await;
+    fixture.configure("q", r#"{"limits": [{"name": "all", "windows": ["13/1h"]}]}"#).await;
+    assert_eq!(demand(&fixture).await, 3);
+    fixture.configure("q", r#"{"limits": [{"name": "each", "by": "/t", "windows": ["10/1h"]}]}"#).await;
+    assert_eq!(demand(&fixture).await, 4);
+    assert_eq!(fixture.claim("q", "r", 9).await.len(), 4);
+    assert_eq!(demand(&fixture).await, 4);
+}

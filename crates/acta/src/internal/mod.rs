@@ -12,6 +12,7 @@ pub mod sessions;
 pub mod spelling;
 pub mod test_clock;
 pub mod text;
+pub mod timeline;
 pub mod tokens;
 
 pub use crate::encryption::{misfit, undecrypted};

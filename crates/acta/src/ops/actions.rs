@@ -304,7 +304,7 @@ impl Jobs {
             let (listed, more) =
                 (ids[..ids.len().min(AUDITED_IDS)].join(", "), if ids.len() > AUDITED_IDS { ", …" } else { "" });
             let count = (ids.len() as u64).of("job");
-            self.ledger.audit(format!("{verb} {count} of {queue}: {listed}{more}")).await;
+            self.ledger.audit(format!("{verb} {count} of {queue:#}: {listed}{more}")).await;
         }
     }
 }

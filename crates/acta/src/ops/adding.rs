@@ -18,7 +18,7 @@ pub(super) const MAX_WARNINGS: usize = 10;
 /// How many of a queue's latest jobs show whether it is encrypted.
 const LATEST: usize = 10;
 const IMPORT_ENCRYPTED: &str = "the queue's jobs are encrypted, and this file would be stored as plain text; import it \
-    with `orchestrator buildout add --from` where the encryption keys are set";
+    with `orchestrator jobs import` where the encryption keys are set";
 pub(super) const CORRECT_ENCRYPTED: &str = "rows cannot correct encrypted jobs; use `orchestrator jobs restart ID \
     --payload` where the encryption keys are set";
 

@@ -132,7 +132,7 @@ impl Followers {
 /// Wakes the followers whose jobs have changed, until none is left.
 async fn watch(ledger: Ledger, queue: Namespace, followers: Arc<Mutex<Vec<Follower>>>) {
     let least = if ledger.is_remote() { LONG_PAUSE } else { MIN_PAUSE };
-    let mut health = Health::new(format!("following jobs of {queue}"));
+    let mut health = Health::new(format!("following jobs of {queue:#}"));
     loop {
         sleep(least).await;
         let (began, rows) = (Instant::now(), lock(&followers).iter().map(|follower| follower.row).collect());

@@ -66,7 +66,7 @@ impl Session<'_> {
             }
         }
         let partition = partition.map(|value| format!(" for {value:?}")).unwrap_or_default();
-        self.ledger.audit(format!("resume limit {name}{partition} on {namespace}")).await;
+        self.ledger.audit(format!("resume limit {name}{partition} on {namespace:#}")).await;
         Ok(())
     }
 }

@@ -53,7 +53,8 @@ impl Queue {
         self.ledger.perform().delete(self.namespace.clone(), force).await
     }
 
-    pub(crate) async fn exists(&self) -> Result<bool> {
+    /// Whether the queue exists, as far as the caller may see.
+    pub async fn exists(&self) -> Result<bool> {
         let filter = QueueFilter { namespace: Some(self.namespace.clone()), activity: None };
         match self.ledger.store().queues(filter).await {
             Err(Error::CaseDiffers { .. } | Error::Forbidden { .. }) => Ok(false),
@@ -84,7 +85,7 @@ impl Session<'_> {
     pub(crate) async fn hold(&self, namespace: Namespace, lane: Option<Label>, paused: bool) -> Result<()> {
         let queue = self.queue(Right::Operate, &namespace)?;
         let Author { actor, reason } = self.ledger.author().clone();
-        let subject = lane.as_ref().map_or_else(|| namespace.to_string(), |lane| format!("lane {lane} of {namespace}"));
+        let subject = lane.as_ref().map_or_else(|| namespace.path(), |lane| format!("lane {lane} of {namespace:#}"));
         let resumes_queue = lane.is_none() && !paused;
         self.ledger.store().hold(Hold { namespace, lane, paused, actor, reason }).await?;
         if resumes_queue {
@@ -103,7 +104,7 @@ impl Session<'_> {
         static LEFT: Recurring = Recurring::new("maintenance will free the rest of a deleted queue's storage");
         let queue = self.queue(Right::Operate, &namespace)?;
         self.ledger.store().delete_queue(namespace.clone(), force).await?;
-        self.ledger.audit(format!("delete queue {namespace}")).await;
+        self.ledger.audit(format!("delete queue {namespace:#}")).await;
         queue
             .forget_imports()
             .await

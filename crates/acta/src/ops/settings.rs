@@ -58,7 +58,7 @@ impl Queue {
                 return Ok(ConfigChange { before, after });
             }
         }
-        Err(Error::conflict(format!("other processes keep changing the settings of {}; try again", self.namespace)))
+        Err(Error::conflict(format!("other processes keep changing the settings of {:#}; try again", self.namespace)))
     }
 
     /// Registers a definition for one of this queue's workers. With a token that is bound to queues, the definition
@@ -83,32 +83,36 @@ impl Queue {
         let (queue, mut actions) = (&self.namespace, Vec::new());
         let [mut old, mut new] = [before, after].map(|config| without_limits(config.clone()));
         if old.schema.take() != new.schema.take() {
-            actions.push(format!("set the schema of {queue} to {}", json!(after.schema)));
+            actions.push(format!("set the schema of {queue:#} to {}", json!(after.schema)));
         }
         if is_notable || old != new {
-            actions.push(format!("set queue {queue} to {}", json!(new)));
+            actions.push(format!("set queue {queue:#} to {}", json!(new)));
         }
         for (name, jobdef) in after.jobdefs.iter().filter(|(name, new)| before.jobdefs.get(*name) != Some(new)) {
-            actions.push(format!("register jobdef {name} on {queue} as {}", json!(jobdef)));
+            actions.push(format!("register jobdef {name} on {queue:#} as {}", json!(jobdef)));
         }
         let is_kept = |old: &&Limit| after.limits.iter().any(|new| new.name == old.name);
         actions.extend(
-            before.limits.iter().filter(|old| !is_kept(old)).map(|old| format!("remove limit {} on {queue}", old.name)),
+            before
+                .limits
+                .iter()
+                .filter(|old| !is_kept(old))
+                .map(|old| format!("remove limit {} on {queue:#}", old.name)),
         );
         for new in &after.limits {
             let (name, old) = (&new.name, before.limits.iter().find(|old| old.name == new.name));
             if old.is_none_or(|old| (&old.job, &old.by, old.quota) != (&new.job, &new.by, new.quota)) {
-                actions.push(format!("set limit {name} on {queue} to {}", json!(new.quota)));
+                actions.push(format!("set limit {name} on {queue:#} to {}", json!(new.quota)));
             }
             if old.map(|old| old.shared_with.as_slice()).unwrap_or_default() != new.shared_with {
-                actions.push(format!("share limit {name} on {queue} with {}", json!(new.shared_with)));
+                actions.push(format!("share limit {name} on {queue:#} with {}", json!(new.shared_with)));
             }
             let old = old.map(|old| old.partitions.clone()).unwrap_or_default();
             for (value, quota) in new.partitions.iter().filter(|(value, quota)| old.get(*value) != Some(quota)) {
-                actions.push(format!("set limit {name} for {value:?} on {queue} to {}", json!(quota)));
+                actions.push(format!("set limit {name} for {value:?} on {queue:#} to {}", json!(quota)));
             }
             let removed = old.keys().filter(|value| !new.partitions.contains_key(*value));
-            actions.extend(removed.map(|value| format!("remove limit {name} for {value:?} on {queue}")));
+            actions.extend(removed.map(|value| format!("remove limit {name} for {value:?} on {queue:#}")));
         }
         actions
     }
@@ -225,7 +229,7 @@ impl Session<'_> {
     pub(crate) async fn apply_retention(&self, namespace: Namespace) -> Result<()> {
         let queue = self.queue(Right::Operate, &namespace)?;
         // Audit first, because even an interrupted run deletes jobs.
-        self.ledger.audit(format!("apply the retention of {namespace} to its finished jobs")).await;
+        self.ledger.audit(format!("apply the retention of {namespace:#} to its finished jobs")).await;
         for state in final_states() {
             queue.redate(state, |_| true).await?;
         }

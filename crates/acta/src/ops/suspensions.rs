@@ -81,7 +81,7 @@ impl Session<'_> {
             })
             .await?;
         let verb = if paused { "pause" } else { "resume" };
-        self.ledger.audit(format!("{verb} robot {robot} on {}", queue.namespace)).await;
+        self.ledger.audit(format!("{verb} robot {robot} on {:#}", queue.namespace)).await;
         Ok(())
     }
 }

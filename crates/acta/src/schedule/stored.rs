@@ -137,7 +137,7 @@ fn require_stored(status: &ScheduleStatus, queue: &Namespace) -> Result<()> {
     };
     let name = &status.schedule.name;
     Err(Error::conflict(format!(
-        "the schedule {name} belongs to {owner}; choose another name, or run `orchestrator schedules remove {name}` first"
+        "the schedule {name} belongs to {owner}; choose another name, or run `orchestrator schedules delete {name}` first"
     )))
 }
 

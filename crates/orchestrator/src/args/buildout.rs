@@ -11,11 +11,7 @@ use super::{ListArgs, QueueArgs};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BuildoutCommand {
-    /// Add items to a queue and print their ids, one per line
-    #[command(after_help = "Examples:
-  orchestrator buildout add --queue transactions/invoices --payload '{\"amount\": 120}' --key INV-1 --unique
-  orchestrator buildout add --queue transactions/invoices --from invoices.csv --map key=Reference --dry-run
-  orchestrator buildout add --queue transactions/invoices --from report.xlsx --replace-failed")]
+    /// Add items to a queue and print their ids; the same as `jobs add`, or with --from `jobs import`
     Add(Box<AddArgs>),
     /// List the items of a queue, newest first
     List(Box<ListArgs>),
@@ -64,7 +60,7 @@ pub(crate) struct AddArgs {
     #[arg(long, value_name = "JSON", conflicts_with = "from")]
     pub(crate) payload: Option<String>,
 
-    /// Add items atomically from a JSON Lines, CSV or Excel file; - reads stdin
+    /// A JSON Lines, CSV or Excel file; - reads stdin
     ///
     /// Each JSON line is an object with `payload` and any of lane, key, unique, maxAttempts, retryable, runAt,
     /// expiresAt, lease, priority, name and scheduledAt. Columns with these names set the same fields, except that
@@ -74,7 +70,7 @@ pub(crate) struct AddArgs {
     pub(crate) from: Option<PathBuf>,
 
     /// File format [default: by the file's extension; jsonl for stdin]
-    #[arg(long, value_name = "FORMAT", requires = "from")]
+    #[arg(long, value_name = "FORMAT", requires = "from", help_heading = "Reading files")]
     pub(crate) format: Option<Format>,
 
     #[command(flatten)]
@@ -161,7 +157,7 @@ pub(crate) struct AddArgs {
     pub(crate) priority: Option<u8>,
 
     /// Job name; selects the job definition that supplies the item's defaults
-    #[arg(long, value_name = "NAME")]
+    #[arg(long = "job-name", alias = "name", value_name = "NAME", display_order = 1)]
     pub(crate) name: Option<String>,
     /// Add this file, of up to 100 MiB, as an input of the item; may be repeated
     #[arg(long, value_name = "FILE", conflicts_with_all = ["from", "replace_failed"])]

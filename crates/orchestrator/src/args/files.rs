@@ -79,7 +79,7 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "COLUMN", requires_all = ["from", "replace_failed"], help_heading = "Reading files")]
     pub(crate) as_written: Vec<String>,
 
-    /// Keep --map, --keep, --date-format, --timezone, --skip-totals, --unique and --name for the queue, as the dashboard does
+    /// Keep --map, --keep, --date-format, --timezone, --skip-totals, --unique and --job-name for the queue, as the dashboard does
     #[arg(long, requires = "from", help_heading = "Reading files")]
     pub(crate) remember: bool,
 

@@ -2,11 +2,23 @@
 
 use clap::Subcommand;
 
-use super::QueueArgs;
+use super::help::hiding;
 use super::operators::WhyArgs;
+use super::{AddArgs, QueueArgs};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum JobsCommand {
+    /// Add a job and print its id
+    #[command(after_help = "Example:
+  orchestrator jobs add --queue jobs/mail --job-name welcome --payload '{\"user\": 17}' --key user-17 --unique")]
+    #[command(mut_args = hiding(&["from", "Reading files"]))]
+    Add(Box<AddArgs>),
+    /// Add a job for each row of a file, all or none, and print their ids
+    #[command(after_help = "Examples:
+  orchestrator jobs import invoices.csv --queue transactions/invoices --map key=Reference --dry-run
+  orchestrator jobs import report.xlsx --queue transactions/invoices --replace-failed")]
+    #[command(mut_args = hiding(&["payload", "attach"]), mut_arg("from", |file| file.long(None).required(true)))]
+    Import(Box<AddArgs>),
     /// List jobs, newest first
     #[command(after_help = "Examples:
   orchestrator jobs list --queue transactions/invoices --status failed --since 2h
@@ -19,17 +31,19 @@ pub(crate) enum JobsCommand {
   orchestrator jobs export --queue transactions/invoices --output report.xlsx")]
     Export(super::ExportArgs),
     /// Show one job: outcome, output, timing, history
-    Show(IdArgs),
+    Show(JobArgs),
+    /// List what has happened to a job, oldest first
+    History(JobArgs),
     /// Print a job's stdout and stderr
-    Logs(IdArgs),
+    Logs(JobArgs),
     /// List a job's input files and results, or download them
     #[command(after_help = "Example:
   orchestrator jobs attachments \"$ID\" --save . receipt.pdf")]
     Attachments(AttachmentsArgs),
     /// Explain a job's state and what it is waiting for
-    Explain(IdArgs),
+    Explain(JobArgs),
     /// Show the workflow around a job: its dependencies, children and dependents
-    Graph(IdArgs),
+    Graph(JobArgs),
     /// List the children that a job awaits
     Children(ChildrenArgs),
     /// Count the unfinished jobs that need the old code of a patch
@@ -47,7 +61,9 @@ pub(crate) enum JobsCommand {
     Pause(ActArgs),
     /// Resume paused jobs
     Resume(ActArgs),
-    /// Requeue failed or cancelled jobs at the end of their queue and lane; one that holds its lane or is in a workflow keeps its position
+    /// Run failed or cancelled jobs again
+    ///
+    /// They go to the end of their queue and lane. One that holds its lane or is in a workflow keeps its position.
     #[command(after_help = "Examples:
   orchestrator jobs restart --queue transactions/invoices --status failed --yes
   orchestrator jobs restart \"$ID\" --payload '{\"amount\": 120}' --reason 'wrong sign'")]
@@ -73,15 +89,19 @@ pub(crate) enum JobsCommand {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct IdArgs {
-    /// Item id, or the job id assigned by `run`
-    pub(crate) id: String,
+pub(crate) struct JobArgs {
+    /// The job's id, or its business key; --queue narrows the search for a key
+    #[arg(value_name = "ID_OR_KEY")]
+    pub(crate) text: String,
+
+    #[command(flatten)]
+    pub(crate) queue: QueueArgs,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct AttachmentsArgs {
     #[command(flatten)]
-    pub(crate) job: IdArgs,
+    pub(crate) job: JobArgs,
     /// Only the files with these names or ids
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<String>,
@@ -96,7 +116,7 @@ pub(crate) struct AttachmentsArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct ChildrenArgs {
     #[command(flatten)]
-    pub(crate) job: IdArgs,
+    pub(crate) job: JobArgs,
 
     /// Only children with this status
     #[arg(long, value_parser = ["unfinished", "succeeded", "failed", "cancelled", "missing"])]
@@ -116,7 +136,7 @@ pub(crate) struct PatchArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct RetryArgs {
     #[command(flatten)]
-    pub(crate) job: IdArgs,
+    pub(crate) job: JobArgs,
 
     #[command(flatten)]
     pub(crate) why: WhyArgs,
@@ -125,7 +145,7 @@ pub(crate) struct RetryArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct EditArgs {
     #[command(flatten)]
-    pub(crate) job: IdArgs,
+    pub(crate) job: JobArgs,
 
     /// The new payload
     #[arg(long, value_name = "JSON")]
@@ -138,8 +158,8 @@ pub(crate) struct EditArgs {
 /// Selects jobs by id or by filter.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ActArgs {
-    /// Item ids, or job ids assigned by `run`; omit them to select jobs with filters
-    #[arg(value_name = "ID", conflicts_with_all = ["queue", "transactions", "namespace", "status", "lane", "key", "since", "until", "job_name", "search", "finished_since", "finished_until", "code", "group", "import", "handled", "cancelled"])]
+    /// Ids, or business keys that only one job has; omit them to select jobs with filters
+    #[arg(value_name = "ID_OR_KEY", conflicts_with_all = ["queue", "transactions", "namespace", "status", "lane", "key", "since", "until", "job_name", "search", "finished_since", "finished_until", "code", "group", "import", "handled", "cancelled"])]
     pub(crate) ids: Vec<String>,
 
     #[command(flatten)]

@@ -3,7 +3,7 @@
 use acta_core::Name;
 use clap::Subcommand;
 
-use super::{QueueArgs, QueueWhyArgs};
+use super::{QueueArgs, WhyArgs};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LimitsCommand {
@@ -16,7 +16,7 @@ pub(crate) enum LimitsCommand {
         #[command(flatten)]
         limit: LimitArgs,
         /// Only for jobs with this name
-        #[arg(long, value_name = "NAME", value_parser = |text: &str| Name::new("job", text))]
+        #[arg(long = "job-name", alias = "job", value_name = "NAME", value_parser = |text: &str| Name::new("job", text))]
         job: Option<Name>,
         /// JSON pointer into the payload, such as /tenant; each value is limited separately
         #[arg(long, value_name = "POINTER")]
@@ -39,8 +39,9 @@ pub(crate) enum LimitsCommand {
     },
     /// List limits with their usage
     List(QueueArgs),
-    /// Remove a limit from one queue
-    Remove(LimitArgs),
+    /// Delete a limit from one queue
+    #[command(alias = "remove")]
+    Delete(LimitArgs),
     /// End the holds that handlers have put on a limit
     Resume(LimitArgs),
 }
@@ -51,7 +52,9 @@ pub(crate) struct LimitArgs {
     #[arg(value_parser = |text: &str| Name::new("limit", text))]
     pub(crate) name: Name,
     #[command(flatten)]
-    pub(crate) target: QueueWhyArgs,
+    pub(crate) queue: QueueArgs,
+    #[command(flatten)]
+    pub(crate) why: WhyArgs,
     /// Apply the change only to this value of --by
     #[arg(long, value_name = "VALUE")]
     pub(crate) partition: Option<String>,

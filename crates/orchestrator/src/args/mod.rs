@@ -2,10 +2,12 @@
 
 mod buildout;
 mod files;
+pub(crate) mod help;
 mod jobs;
 mod limits;
 mod operators;
 mod outbox;
+mod queues;
 mod server;
 mod worker;
 
@@ -19,20 +21,21 @@ pub(crate) use buildout::{
 };
 pub(crate) use files::{ExportArgs, ImportArgs, ImportsCommand};
 pub(crate) use jobs::{
-    ActArgs, AttachmentsArgs, ChildrenArgs, EditArgs, FilterArgs, JobsCommand, ListArgs, PatchArgs, RestartArgs,
-    RetryArgs,
+    ActArgs, AttachmentsArgs, ChildrenArgs, EditArgs, FilterArgs, JobArgs, JobsCommand, ListArgs, PatchArgs,
+    RestartArgs, RetryArgs,
 };
 pub(crate) use limits::LimitsCommand;
 pub(crate) use operators::{
-    BackupArgs, ConfigCommand, CopyArgs, LaneArgs, LaneWhyArgs, LanesCommand, LanesListArgs, MigrateArgs,
-    QueuePauseArgs, QueueSetArgs, QueueWhyArgs, QueuesCommand, SkipArgs, WhyArgs,
+    BackupArgs, ConfigCommand, CopyArgs, LaneArgs, LaneWhyArgs, LanesCommand, LanesListArgs, MigrateArgs, SkipArgs,
+    WhyArgs,
 };
 pub(crate) use outbox::{
     DdlArgs, DiscardArgs, Kind, OutboxCommand, QuarantineArgs, QuarantineCommand, QuarantineListArgs, RelayArgs,
     SourceArgs,
 };
+pub(crate) use queues::{NamedQueue, QueuePauseArgs, QueueSetArgs, QueueWhyArgs, QueuesCommand};
 pub(crate) use server::{
-    DemoArgs, DrainArgs, ScheduleArgs, SchedulesCommand, ServeArgs, SessionsCommand, TokensCommand,
+    DemoArgs, DrainArgs, DrainsCommand, ScheduleArgs, SchedulesCommand, ServeArgs, SessionsCommand, TokensCommand,
 };
 pub(crate) use worker::WorkerArgs;
 
@@ -122,13 +125,17 @@ pub(crate) enum LogFormat {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Write a small working project, with a test
+    #[command(after_help = "Example:
+  orchestrator init python shop")]
+    Init(InitArgs),
     /// Enqueue one job, run it on this machine and print the result
     #[command(after_help = "Example:
   orchestrator run jobdefs/reports.json --wait")]
     Run(RunArgs),
     /// Claim and run a queue's jobs on this machine until stopped
     #[command(after_help = "Example:
-  orchestrator worker --queue jobs/reports --robots 4 --jobdefs jobdefs")]
+  orchestrator worker --jobdefs jobdefs --robots 4")]
     Worker(WorkerArgs),
     /// Run the HTTP API, the dashboard, the scheduler, local robots and outbox relays
     #[command(after_help = "Example:
@@ -140,6 +147,19 @@ pub(crate) enum Command {
     #[command(after_help = "Example:
   orchestrator drain --queue transactions/invoices --processor jobdefs/invoices.json --robots 4")]
     Drain(DrainArgs),
+    /// List and cancel the drains that servers run
+    Drains {
+        #[command(subcommand)]
+        command: Option<DrainsCommand>,
+    },
+    /// List the workers of all queues, or of one
+    Workers {
+        /// Accepted because the other lists are subcommands.
+        #[arg(value_parser = ["list"], hide = true)]
+        _list: Option<String>,
+        #[command(flatten)]
+        queue: QueueArgs,
+    },
     /// List what needs attention: failures, retry storms, late schedules, stuck lanes and queues without a worker
     Alerts,
     /// List who paused queues, changed settings, created tokens or handled failures, newest first
@@ -157,10 +177,10 @@ pub(crate) enum Command {
     /// List and end the sessions of people who have signed in
     #[command(subcommand)]
     Sessions(SessionsCommand),
-    /// Inspect and manage jobs
+    /// Add, inspect and manage jobs
     #[command(subcommand)]
     Jobs(Box<JobsCommand>),
-    /// Add items to a queue, claim them and report their results
+    /// Claim items and report their results, from a script
     #[command(subcommand)]
     Buildout(Box<BuildoutCommand>),
     /// Follow and cancel the files that were added
@@ -169,7 +189,7 @@ pub(crate) enum Command {
     /// Inspect and manage lanes: groups of jobs that run one at a time, in order
     #[command(subcommand)]
     Lanes(LanesCommand),
-    /// Inspect and manage queues
+    /// Create, inspect and manage queues
     #[command(subcommand)]
     Queues(QueuesCommand),
     /// Limit concurrency and rate across all workers
@@ -209,6 +229,32 @@ pub(crate) enum Command {
 }
 
 #[derive(Debug, clap::Args)]
+pub(crate) struct InitArgs {
+    /// The kind of project
+    pub(crate) template: Template,
+
+    /// Where to write it; no file is overwritten
+    #[arg(default_value = ".")]
+    pub(crate) folder: PathBuf,
+
+    /// The folder with Acta's package files [default: the nearest dist/ that has them]
+    #[arg(long, value_name = "FOLDER")]
+    pub(crate) packages: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub(crate) enum Template {
+    /// A task and a worker in Python
+    Python,
+    /// A task and a worker in TypeScript
+    Typescript,
+    /// A job and a worker in Rust
+    Rust,
+    /// A robot that processes the rows of a spreadsheet
+    Spreadsheet,
+}
+
+#[derive(Debug, clap::Args)]
 pub(crate) struct RunArgs {
     /// The job definition, a JSON file
     #[arg(value_name = "JOBDEF.JSON")]
@@ -232,11 +278,11 @@ pub(crate) struct QueueArgs {
     pub(crate) queue: Option<String>,
 
     /// Like --queue, but a bare name is a transaction queue
-    #[arg(long, value_name = "QUEUE")]
+    #[arg(long, hide = true, value_name = "QUEUE")]
     pub(crate) transactions: Option<String>,
 
     /// Like --queue, but a bare name is a plain queue
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, hide = true, value_name = "NAME")]
     pub(crate) namespace: Option<String>,
 }
 
@@ -252,12 +298,15 @@ impl Command {
             Self::Run(_) => "run",
             Self::Serve(_) => "serve",
             Self::Drain(_) => "drain",
+            Self::Drains { .. } => "drains",
             Self::Alerts => "alerts",
             Self::Audit { .. } => "audit",
             Self::Tokens(_) => "tokens",
             Self::Sessions(_) => "sessions",
             Self::Outbox(OutboxCommand::Ddl(_) | OutboxCommand::Status(_))
+            | Self::Init(_)
             | Self::Worker(_)
+            | Self::Workers { .. }
             | Self::Demo(_)
             | Self::Schedules(_)
             | Self::Jobs(_)

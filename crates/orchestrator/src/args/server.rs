@@ -1,4 +1,4 @@
-//! Arguments of `serve`, `demo`, `drain`, `tokens` and `schedules`.
+//! Arguments of `serve`, `demo`, `drain`, `drains`, `tokens`, `sessions` and `schedules`.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7878", value_parser = socket_address)]
     pub(crate) listen: SocketAddr,
 
-    /// Job definition files or folders [default: ROOT/jobdefs]
+    /// Job definition files or folders [default: `jobdefs` in orchestrator.toml, or ROOT/jobdefs]
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub(crate) jobdefs: Vec<PathBuf>,
 
@@ -94,11 +94,11 @@ pub(crate) struct DrainArgs {
     #[command(flatten)]
     pub(crate) queue: QueueArgs,
 
-    /// Jobdef that processes the items: its file or its name
+    /// Jobdef that processes the items: its file or its name [default: the only one for the queue]
     #[arg(long, value_name = "JOBDEF")]
-    pub(crate) processor: PathBuf,
+    pub(crate) processor: Option<PathBuf>,
 
-    /// Job definition files or folders [default: ROOT/jobdefs]
+    /// Job definition files or folders [default: `jobdefs` in orchestrator.toml, or ROOT/jobdefs]
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub(crate) jobdefs: Vec<PathBuf>,
 
@@ -109,6 +109,25 @@ pub(crate) struct DrainArgs {
     /// Items per process, as JSON lines on stdin [default: run once per item, as an ordinary jobdef]
     #[arg(long, value_name = "N")]
     pub(crate) wave_size: Option<u16>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum DrainsCommand {
+    /// List drains, newest first
+    List(QueueArgs),
+    /// Show a drain's progress, and what it waits for or has left
+    Show {
+        /// The drain's id
+        id: String,
+    },
+    /// Stop a drain from claiming; its running items finish
+    #[command(alias = "stop")]
+    Cancel {
+        /// The drain's id
+        id: String,
+        #[command(flatten)]
+        why: WhyArgs,
+    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -140,11 +159,11 @@ pub(crate) enum TokensCommand {
         queue: Vec<Namespace>,
 
         /// Restrict the roles to this transaction queue; may be repeated
-        #[arg(long, value_name = "QUEUE", conflicts_with = "grant", value_parser = |text: &str| Namespace::parse_as(text, Family::TransactionQueue))]
+        #[arg(long, hide = true, value_name = "QUEUE", conflicts_with = "grant", value_parser = |text: &str| Namespace::parse_as(text, Family::TransactionQueue))]
         transactions: Vec<Namespace>,
 
         /// Restrict the roles to this plain queue; may be repeated
-        #[arg(long, value_name = "NAME", conflicts_with = "grant", value_parser = |text: &str| Namespace::parse_as(text, Family::Plain))]
+        #[arg(long, hide = true, value_name = "NAME", conflicts_with = "grant", value_parser = |text: &str| Namespace::parse_as(text, Family::Plain))]
         namespace: Vec<Namespace>,
 
         #[command(flatten)]
@@ -190,8 +209,9 @@ pub(crate) enum SchedulesCommand {
     Pause(ScheduleArgs),
     /// Resume a schedule from its next tick
     Resume(ScheduleArgs),
-    /// Remove a schedule from all servers, until one that still declares it starts
-    Remove(ScheduleArgs),
+    /// Delete a schedule from all servers, until one that still declares it starts
+    #[command(alias = "remove")]
+    Delete(ScheduleArgs),
 }
 
 #[derive(Debug, clap::Args)]

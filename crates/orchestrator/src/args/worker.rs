@@ -8,7 +8,8 @@ use acta_core::{Error, Family, Namespace, Result, Span};
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
 pub(crate) struct WorkerQueueArgs {
-    /// Queue: jobs/NAME, transactions/NAME or plain/NAME. A bare name is a job queue
+    /// Queue: jobs/NAME, transactions/NAME or plain/NAME. A bare name is a job queue [default: those of the jobdefs,
+    /// in equal shares]
     ///
     /// Repeat it to serve several queues in strict order. With weights, such as jobs/mail=3, they share the starts in
     /// that proportion instead.
@@ -16,11 +17,11 @@ pub(crate) struct WorkerQueueArgs {
     pub(crate) queue: Vec<String>,
 
     /// Like --queue, but a bare name is a transaction queue
-    #[arg(long, value_name = "QUEUE")]
+    #[arg(long, hide = true, value_name = "QUEUE")]
     pub(crate) transactions: Vec<String>,
 
     /// Like --queue, but a bare name is a plain queue
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, hide = true, value_name = "NAME")]
     pub(crate) namespace: Vec<String>,
 }
 
@@ -49,10 +50,10 @@ pub(crate) struct WorkerArgs {
     pub(crate) queues: WorkerQueueArgs,
 
     /// Number of jobs to run at once
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub(crate) robots: u16,
 
-    /// Job definition files, or folders of *.json files [default: ROOT/jobdefs]
+    /// Job definition files, or folders of *.json files [default: `jobdefs` in orchestrator.toml, or ROOT/jobdefs]
     ///
     /// The worker claims only jobs whose name matches one of these definitions.
     #[arg(long, value_name = "PATH", num_args = 1..)]

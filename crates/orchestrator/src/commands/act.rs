@@ -69,7 +69,8 @@ pub(super) async fn restart(settings: &Settings, printer: &mut Printer, args: &R
         None => Restart::default(),
         Some(payload) if args.act.ids.len() == 1 => Restart::with_payload(Json::new(payload)?),
         Some(_) => {
-            let hint = "to correct many jobs, edit the file from `jobs export`, and pass it to `buildout add --replace-failed`";
+            let hint =
+                "to correct many jobs, edit the file from `jobs export`, and pass it to `jobs import --replace-failed`";
             return Err(CliError::new(Exit::Usage, "--payload belongs to one job").hint(hint).into());
         }
     };
@@ -78,16 +79,15 @@ pub(super) async fn restart(settings: &Settings, printer: &mut Printer, args: &R
 
 pub(super) async fn edit(settings: &Settings, printer: &Printer, args: &EditArgs) -> Result<Exit> {
     let action = JobAction::Amend(Amendment::Edit { payload: Json::new(&args.payload)?, fence: None });
-    let (ledger, job) = super::find_outline(settings, printer, &args.job.id).await?;
+    let (ledger, job) = super::find(settings, printer, &args.job).await?;
     let operated = args.why.on(&ledger)?.jobs().apply(job.id(), &action).await?;
     print_result(printer, &action, job.id(), operated).map(|()| Exit::Done)
 }
 
 async fn named(settings: &Settings, printer: &Printer, args: &ActArgs) -> Result<(Ledger, Vec<Target>)> {
-    args.ids.iter().try_for_each(|text| JobId::new(text).map(drop))?;
     let (ledger, mut targets) = (settings.open(printer).await?, Vec::<Target>::new());
     for text in &args.ids {
-        let target = Target::from(&ledger.jobs().find_outline(text).await?);
+        let target = Target::from(&ledger.jobs().find_by_id_or_key(text, None).await?);
         if !targets.iter().any(|other| other.id == target.id) {
             targets.push(target);
         }

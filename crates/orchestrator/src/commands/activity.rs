@@ -1,12 +1,45 @@
-//! A queue's throughput and worker tables.
+//! `workers`, and a queue's throughput and worker tables.
 
-use acta::ops::{QueueSummary, WorkerStatus};
+use acta::ops::{QueueSummary, SummaryOptions, WorkerStatus};
 use acta_core::Name;
 use acta_core::State;
 use acta_core::stats::{Flow, WorkerView};
 use anyhow::Result;
 
+use crate::args::QueueArgs;
+use crate::exit::Exit;
 use crate::printer::Printer;
+use crate::settings::Settings;
+
+const WORKER_COLUMNS: [&str; 9] =
+    ["WORKER", "STATUS", "RUNNING", "HOST", "PID", "VERSION", "STARTED", "LAST SEEN", "JOB NAMES"];
+
+/// A worker that serves several queues has a row for each.
+pub(super) async fn workers(settings: &Settings, printer: &Printer, only: &QueueArgs) -> Result<Exit> {
+    let (only, ledger) = (only.namespace()?, settings.open(printer).await?);
+    let (queues, unreadable) = match only {
+        Some(queue) => (vec![super::summary(&ledger.queue_at(&queue)).await?], Vec::new()),
+        None => ledger.queues(SummaryOptions::activity(1)).await.map(|list| (list.queues, list.unreadable))?,
+    };
+    let mut workers = Vec::new();
+    for summary in &queues {
+        let statuses = summary.activity.iter().flat_map(|activity| &activity.workers);
+        workers.extend(statuses.map(|status| QueueWorker { queue: &summary.path, status, summary }));
+    }
+    printer.list(&workers, "no workers", &[&["QUEUE"], &WORKER_COLUMNS[..]].concat(), |row| {
+        [vec![row.queue.to_owned()], worker(row.summary, row.status)].concat()
+    })?;
+    Ok(super::unreadable(printer, &unreadable))
+}
+
+#[derive(serde::Serialize)]
+struct QueueWorker<'a> {
+    queue: &'a str,
+    #[serde(flatten)]
+    status: &'a WorkerStatus,
+    #[serde(skip)]
+    summary: &'a QueueSummary,
+}
 
 /// Prints the tables that have data.
 pub(super) fn print(printer: &Printer, queue: &QueueSummary) -> Result<()> {
@@ -25,10 +58,7 @@ pub(super) fn print(printer: &Printer, queue: &QueueSummary) -> Result<()> {
     if !activity.workers.is_empty() {
         printer.line("")?;
         let rows: Vec<_> = activity.workers.iter().map(|view| worker(queue, view)).collect();
-        printer.table(
-            &["WORKER", "STATUS", "RUNNING", "HOST", "PID", "VERSION", "STARTED", "LAST SEEN", "JOB NAMES"],
-            &rows,
-        )?;
+        printer.table(&WORKER_COLUMNS, &rows)?;
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use crate::printer::Printer;
 use crate::settings::Settings;
 
 pub(super) async fn attachments(settings: &Settings, printer: &Printer, args: &AttachmentsArgs) -> Result<Exit> {
-    let (ledger, found) = super::find(settings, printer, &args.job.id).await?;
+    let (ledger, found) = super::find(settings, printer, &args.job).await?;
     let is_named = |file: &Attachment, text: &String| [file.name.as_str(), file.id.as_str()].contains(&text.as_str());
     let mut files = ledger.jobs().attachments(found.id()).await?;
     files.retain(|file| !(args.inputs && file.fence.is_some()));

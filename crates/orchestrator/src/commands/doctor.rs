@@ -11,7 +11,7 @@ use crate::settings::Settings;
 
 pub(crate) async fn doctor(settings: &Settings, printer: &Printer) -> Result<Exit> {
     let place = settings.address().to_string();
-    let fix = "`run` or `buildout add` creates one; or select another with --root";
+    let fix = "`run` or `jobs add` creates one; or select another with --root";
     let absent = || vec![Finding::new(&place, "there is no ledger", fix)];
     let findings = match settings.address().exists().await {
         Ok(false) => absent(),
@@ -45,8 +45,9 @@ pub(crate) async fn doctor(settings: &Settings, printer: &Printer) -> Result<Exi
 
 /// The finding for a ledger that cannot be opened. Opening checks the schema version, file system and permissions.
 fn refused(place: &str, error: &anyhow::Error) -> Finding {
+    let usual = "check the address with `config show`, and this user's access to it; restore a backup if it is damaged";
     let hint = error.downcast_ref::<Error>().and_then(Error::hint);
-    Finding::new(place, format!("can't be opened: {error:#}"), hint.unwrap_or_else(|| "see the error".into()))
+    Finding::new(place, format!("can't be opened: {error:#}"), hint.unwrap_or_else(|| usual.into()))
 }
 
 /// A bar over all jobs of the ledger, shown only on a terminal.

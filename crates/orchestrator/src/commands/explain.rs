@@ -3,12 +3,13 @@
 use acta::ops::CauseCode;
 use anyhow::Result;
 
+use crate::args::JobArgs;
 use crate::exit::Exit;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
-pub(crate) async fn explain(settings: &Settings, printer: &mut Printer, id: &str) -> Result<Exit> {
-    let (ledger, found) = super::find(settings, printer, id).await?;
+pub(crate) async fn explain(settings: &Settings, printer: &mut Printer, job: &JobArgs) -> Result<Exit> {
+    let (ledger, found) = super::find(settings, printer, job).await?;
     let diagnosis = ledger.jobs().explain(found.id()).await?;
     if printer.is_json() {
         printer.json(&diagnosis)?;

@@ -15,24 +15,25 @@ pub(crate) async fn limits(settings: &Settings, printer: &Printer, command: Limi
     let namespace = match command {
         LimitsCommand::List(queue) => queue.namespace()?,
         LimitsCommand::Set { limit, job, by, concurrency, rate, burst, window, share_with } => {
-            let (queue, mut request) = (limit.target.queue.the_namespace()?, LimitRequest::default());
+            let (queue, mut request) = (limit.queue.the_namespace()?, LimitRequest::default());
             (request.job, request.by, request.partition) = (job, by, limit.partition);
             (request.concurrency, request.rate, request.burst) = (concurrency, rate, burst);
             request.windows = Some(acta::Windows::new(&window)?);
             let others = share_with.iter().map(|other| Namespace::parse_as(other, queue.family()));
             request.shared_with = Some(others.collect::<Result<_, _>>()?);
-            limit.target.why.on(&ledger)?.queue_at(&queue).limits().update(limit.name.as_str(), request).await?;
+            super::warn_of_namesakes(printer, &ledger.queue_at(&queue)).await?;
+            limit.why.on(&ledger)?.queue_at(&queue).limits().update(limit.name.as_str(), request).await?;
             Some(queue)
         }
-        LimitsCommand::Remove(limit) => {
-            let queue = limit.target.queue.the_namespace()?;
-            let limits = limit.target.why.on(&ledger)?.queue_at(&queue).limits();
+        LimitsCommand::Delete(limit) => {
+            let queue = limit.queue.the_namespace()?;
+            let limits = limit.why.on(&ledger)?.queue_at(&queue).limits();
             limits.remove(limit.name.as_str(), limit.partition.as_deref()).await?;
             Some(queue)
         }
         LimitsCommand::Resume(limit) => {
-            let queue = limit.target.queue.the_namespace()?;
-            let limits = limit.target.why.on(&ledger)?.queue_at(&queue).limits();
+            let queue = limit.queue.the_namespace()?;
+            let limits = limit.why.on(&ledger)?.queue_at(&queue).limits();
             limits.resume(limit.name.as_str(), limit.partition.as_deref()).await?;
             Some(queue)
         }
@@ -64,5 +65,5 @@ fn row(LimitView { queue, limit, running, .. }: &LimitView) -> Vec<String> {
     let shared = (!sharers.is_empty()).then(|| format!("shared with {}", sharers.join(", ")));
     let allows: Vec<_> = std::iter::once(limit.quota.to_string()).chain(own).chain(shared).collect();
     let (job, by) = (limit.job.as_ref().map_or("-", Name::as_str), limit.by.as_deref().unwrap_or("-"));
-    vec![limit.name.to_string(), queue.to_string(), job.into(), by.into(), allows.join("; "), running.to_string()]
+    vec![limit.name.to_string(), queue.path(), job.into(), by.into(), allows.join("; "), running.to_string()]
 }

@@ -2,12 +2,13 @@
 
 use anyhow::Result;
 
+use crate::args::JobArgs;
 use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
 use crate::settings::Settings;
 
-pub(crate) async fn logs(settings: &Settings, printer: &mut Printer, id: &str) -> Result<Exit> {
-    let (ledger, found) = super::find(settings, printer, id).await?;
+pub(crate) async fn logs(settings: &Settings, printer: &mut Printer, job: &JobArgs) -> Result<Exit> {
+    let (ledger, found) = super::find(settings, printer, job).await?;
     let id = &found.job.identity.id;
     let text = ledger.jobs().log(id, 0).await?;
     if text.is_empty() && (found.job.detail.started_at.is_none() || found.job.identity.name.is_none()) {

@@ -10,10 +10,12 @@ mod confirm;
 mod demo;
 mod doctor;
 mod drain;
+mod drains;
 mod explain;
 mod export;
 mod filter;
 mod imports;
+mod init;
 mod lanes;
 mod limits;
 mod list;
@@ -37,7 +39,7 @@ use acta_core::store::{Action, JobUpdate, Outcome};
 use acta_core::{Error, JobId, Json, Name, Timestamp};
 use anyhow::Result;
 
-use crate::args::{BuildoutCommand, Command, ConfigCommand, JobsCommand};
+use crate::args::{BuildoutCommand, Command, ConfigCommand, JobArgs, JobsCommand};
 use crate::exit::{CliError, Exit, exit_of};
 use crate::printer::Printer;
 use crate::settings::Settings;
@@ -49,11 +51,14 @@ pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Pri
         return Err(CliError::new(Exit::Usage, message).hint(hint).into());
     }
     match command {
+        Command::Init(args) => init::init(printer, &args),
         Command::Run(args) => run::run(settings, printer, &args).await,
         Command::Worker(args) => worker::worker(settings, printer, &args).await,
         Command::Serve(args) => serve::serve(settings, printer, &args).await,
         Command::Demo(args) => Box::pin(demo::demo(printer, &args)).await,
         Command::Drain(args) => drain::drain(settings, printer, &args).await,
+        Command::Drains { command } => drains::drains(settings, printer, command).await,
+        Command::Workers { queue, .. } => activity::workers(settings, printer, &queue).await,
         Command::Alerts => attention::alerts(settings, printer).await,
         Command::Audit { limit } => attention::audit(settings, printer, limit.into()).await,
         Command::Tokens(command) => tokens::tokens(settings, printer, command).await,
@@ -78,14 +83,16 @@ pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Pri
 
 async fn jobs(settings: &Settings, printer: &mut Printer, command: JobsCommand) -> Result<Exit> {
     let (args, action) = match command {
+        JobsCommand::Add(args) | JobsCommand::Import(args) => return buildout::add(settings, printer, &args).await,
+        JobsCommand::History(args) => return show::history(settings, printer, &args).await,
         JobsCommand::List(args) => return list::list(settings, printer, &args).await,
         JobsCommand::Failures(queue) => return attention::failures(settings, printer, &queue).await,
         JobsCommand::Export(args) => return export::export(settings, printer, &args).await,
-        JobsCommand::Show(args) => return show::show(settings, printer, &args.id).await,
-        JobsCommand::Logs(args) => return logs::logs(settings, printer, &args.id).await,
+        JobsCommand::Show(args) => return show::show(settings, printer, &args).await,
+        JobsCommand::Logs(args) => return logs::logs(settings, printer, &args).await,
         JobsCommand::Attachments(args) => return attachments::attachments(settings, printer, &args).await,
-        JobsCommand::Explain(args) => return explain::explain(settings, printer, &args.id).await,
-        JobsCommand::Graph(args) => return workflow::graph(settings, printer, &args.id).await,
+        JobsCommand::Explain(args) => return explain::explain(settings, printer, &args).await,
+        JobsCommand::Graph(args) => return workflow::graph(settings, printer, &args).await,
         JobsCommand::Children(args) => return workflow::children(settings, printer, &args).await,
         JobsCommand::Patch(args) => return workflow::patch(settings, printer, &args).await,
         JobsCommand::Retry(args) => return workflow::retry(settings, printer, &args).await,
@@ -140,15 +147,15 @@ fn unreadable(printer: &Printer, errors: &[Error]) -> Exit {
     errors.first().map_or(Exit::Done, exit_of)
 }
 
-/// Opens the ledger and finds a job by its item id or the job id assigned by `run`.
-async fn find(settings: &Settings, printer: &Printer, text: &str) -> Result<(Ledger, JobView)> {
-    JobId::new(text)?;
-    let ledger = settings.open(printer).await?;
-    let found = ledger.jobs().find(text).await?;
+/// Opens the ledger and finds a job by its item id, the job id assigned by `run`, or its key. The payload may be missing,
+/// so a token need not be allowed to read the job.
+async fn find(settings: &Settings, printer: &Printer, job: &JobArgs) -> Result<(Ledger, JobView)> {
+    let (queue, ledger) = (job.queue.namespace()?, settings.open(printer).await?);
+    let found = ledger.jobs().find_by_id_or_key(&job.text, queue.as_ref()).await?;
     Ok((ledger, found))
 }
 
-/// Like [`find`], for a command that only acts on the job. The token need not be allowed to read the job.
+/// Like [`find`], for a robot, which names its job by id.
 async fn find_outline(settings: &Settings, printer: &Printer, text: &str) -> Result<(Ledger, JobView)> {
     JobId::new(text)?;
     let ledger = settings.open(printer).await?;
@@ -165,4 +172,14 @@ async fn summary(queue: &Queue) -> Result<QueueSummary> {
         },
         summary => Ok(summary?),
     }
+}
+
+/// Warns before a queue is created beside one of another kind with the same name.
+async fn warn_of_namesakes(printer: &Printer, queue: &Queue) -> Result<()> {
+    if !queue.exists().await?
+        && let Some(suggestion) = queue.suggestion().await?
+    {
+        printer.complain(&format!("warning: {:#} is a new queue; {suggestion}", queue.namespace()));
+    }
+    Ok(())
 }

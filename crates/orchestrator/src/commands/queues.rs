@@ -2,11 +2,11 @@
 
 use acta::QueueConfig;
 use acta::ops::{QueueList, QueueSummary, SummaryOptions, Suspension};
-use acta_core::State;
+use acta_core::{Error, State};
 use anyhow::Result;
 
 use super::{activity, confirm};
-use crate::args::{QueueArgs, QueuePauseArgs, QueueSetArgs, QueueWhyArgs, QueuesCommand};
+use crate::args::{NamedQueue, QueuePauseArgs, QueueSetArgs, QueueWhyArgs, QueuesCommand};
 use crate::exit::Exit;
 use crate::printer::Printer;
 use crate::settings::Settings;
@@ -17,7 +17,8 @@ pub(crate) async fn queues(settings: &Settings, printer: &mut Printer, command: 
         QueuesCommand::Show(args) => show(settings, printer, &args).await,
         QueuesCommand::Pause(args) => set_paused(settings, printer, &args, true).await,
         QueuesCommand::Resume(args) => set_paused(settings, printer, &args, false).await,
-        QueuesCommand::Set(args) => set(settings, printer, *args).await,
+        QueuesCommand::Create(args) => set(settings, printer, *args, true).await,
+        QueuesCommand::Set(args) => set(settings, printer, *args, false).await,
         QueuesCommand::Delete { target, force, yes } => delete(settings, printer, &target, force, yes).await,
     }
 }
@@ -35,7 +36,7 @@ async fn delete(settings: &Settings, printer: &Printer, target: &QueueWhyArgs, f
         }
     }
     queue.delete(force).await?;
-    printer.result(&serde_json::json!({ "namespace": namespace, "deleted": true }), &format!("deleted {namespace}"))
+    printer.result(&serde_json::json!({ "namespace": namespace, "deleted": true }), &format!("deleted {namespace:#}"))
 }
 
 async fn list(settings: &Settings, printer: &Printer) -> Result<Exit> {
@@ -54,10 +55,10 @@ fn row(queue: &QueueSummary) -> Vec<String> {
     let finished =
         [State::Succeeded, State::Failed, State::Cancelled].map(|wanted| queue.count(|state| state == wanted));
     let counts = live.iter().chain(&finished).map(u64::to_string);
-    [queue.namespace.to_string(), if queue.paused { "yes" } else { "-" }.into()].into_iter().chain(counts).collect()
+    [queue.namespace.path(), if queue.paused { "yes" } else { "-" }.into()].into_iter().chain(counts).collect()
 }
 
-async fn show(settings: &Settings, printer: &Printer, args: &QueueArgs) -> Result<Exit> {
+async fn show(settings: &Settings, printer: &Printer, args: &NamedQueue) -> Result<Exit> {
     let namespace = args.the_namespace()?;
     let queue = settings.open(printer).await?.queue_at(&namespace);
     print(printer, &super::summary(&queue).await?)?;
@@ -73,7 +74,7 @@ fn print(printer: &Printer, queue: &QueueSummary) -> Result<Exit> {
         return Ok(Exit::Done);
     }
     let line = |name: &str, value: &dyn std::fmt::Display| printer.line(&format!("{name:<12} {value}"));
-    line("queue", &queue.namespace)?;
+    line("queue", &queue.path)?;
     match &queue.pause {
         Some(pause) => line("status", pause)?,
         None => line("status", &if queue.paused { "paused" } else { "open" })?,
@@ -94,9 +95,13 @@ fn print(printer: &Printer, queue: &QueueSummary) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Result<Exit> {
+async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs, must_be_new: bool) -> Result<Exit> {
     let namespace = args.target.queue.the_namespace()?;
     let queue = args.target.why.on(&settings.open_or_make().await?)?.queue_at(&namespace);
+    if must_be_new && queue.exists().await? {
+        return Err(Error::conflict(format!("{namespace:#} exists; `queues set` changes its settings")).into());
+    }
+    super::warn_of_namesakes(printer, &queue).await?;
     if args.apply_retention && !args.yes && confirm::has_terminal() {
         let contents = super::summary(&queue).await?.contents();
         let consequence = format!("Of its {contents}, the finished ones that are past the retention will be deleted");
@@ -155,6 +160,7 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Resu
 async fn set_paused(settings: &Settings, printer: &Printer, args: &QueuePauseArgs, paused: bool) -> Result<Exit> {
     let namespace = args.target.queue.the_namespace()?;
     let queue = args.target.why.on(&settings.open(printer).await?)?.queue_at(&namespace);
+    super::summary(&queue).await?;
     let (mut result, state) =
         (serde_json::json!({ "namespace": namespace, "paused": paused }), if paused { "paused" } else { "resumed" });
     let Some(robot) = &args.robot else {
@@ -162,7 +168,7 @@ async fn set_paused(settings: &Settings, printer: &Printer, args: &QueuePauseArg
         for suspension in queue.suspensions().await?.iter().filter(|_| !paused) {
             printer.complain(&format!("note: the {suspension}; resume it with --robot"));
         }
-        return printer.result(&result, &format!("{namespace} is {state}"));
+        return printer.result(&result, &format!("{namespace:#} is {state}"));
     };
     let names_it = |held: &Suspension| held.robot.as_ref().is_some_and(|own| own.as_str() == robot);
     if !paused && !queue.suspensions().await?.iter().any(names_it) {
@@ -173,5 +179,5 @@ async fn set_paused(settings: &Settings, printer: &Printer, args: &QueuePauseArg
         printer.complain(&format!("warning: no registered worker is called {robot}; check the name"));
     }
     result["robot"] = robot.as_str().into();
-    printer.result(&result, &format!("robot {robot} is {state} on {namespace}"))
+    printer.result(&result, &format!("robot {robot} is {state} on {namespace:#}"))
 }

@@ -19,7 +19,7 @@ pub(crate) async fn schedules(settings: &Settings, printer: &Printer, command: S
         SchedulesCommand::Trigger(args) => apply(args, ScheduleAction::Trigger).await?,
         SchedulesCommand::Pause(args) => apply(args, ScheduleAction::Pause).await?,
         SchedulesCommand::Resume(args) => apply(args, ScheduleAction::Resume).await?,
-        SchedulesCommand::Remove(args) => {
+        SchedulesCommand::Delete(args) => {
             let name = apply(args, ScheduleAction::Remove).await?.remove(0).name;
             let text = format!("removed {name}; it returns when a server or application that still declares it starts");
             return printer.result(&serde_json::json!({ "name": name, "removed": true }), &text);

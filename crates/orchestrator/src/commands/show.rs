@@ -1,24 +1,27 @@
-//! `jobs show`
+//! `jobs show` and `jobs history`.
 
 use acta::internal::text::CountExt;
+use acta::internal::timeline::Timeline;
 use acta::ops::HistoryEntry;
 use acta_core::history::EventKind;
-use acta_core::{Item, Json, Timestamp};
+use acta_core::{Item, Json, Label, Timestamp};
 use anyhow::Result;
 
+use crate::args::JobArgs;
 use crate::exit::Exit;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
-pub(crate) async fn show(settings: &Settings, printer: &mut Printer, id: &str) -> Result<Exit> {
-    let (ledger, found) = super::find(settings, printer, id).await?;
+pub(crate) async fn show(settings: &Settings, printer: &mut Printer, job: &JobArgs) -> Result<Exit> {
+    let (ledger, found) = super::find(settings, printer, job).await?;
+    let found = ledger.jobs().get(found.id()).await?;
     let item = found.item();
     if printer.is_json() {
         printer.json(&found)?;
         return Ok(Exit::Done);
     }
     let history = ledger.jobs().history(&item.id).await?;
-    for (name, value) in lines(&found.namespace.to_string(), &item) {
+    for (name, value) in lines(&found.namespace.path(), &item) {
         printer.line(&format!("{name:<12} {value}"))?;
     }
     for file in ledger.jobs().attachments(&item.id).await? {
@@ -58,6 +61,17 @@ pub(crate) async fn show(settings: &Settings, printer: &mut Printer, id: &str) -
         printer.line(&format!("{:<12} {}", "history", describe_entry(&entry.into())))?;
     }
     Ok(Exit::Done)
+}
+
+pub(super) async fn history(settings: &Settings, printer: &Printer, job: &JobArgs) -> Result<Exit> {
+    let (ledger, found) = super::find(settings, printer, job).await?;
+    let events = Timeline::new(&found.job, ledger.jobs().history(found.id()).await?, usize::MAX).events;
+    printer.list(&events, "", &["AT", "EVENT", "BY", "DETAIL"], |event| {
+        let previous = event.previous_payload.as_ref().map(|json| format!("previous payload {}", single_line(json)));
+        let detail: Vec<_> = event.detail.iter().cloned().chain(previous).collect();
+        let actor = event.actor.as_ref().map_or("-", Label::as_str);
+        vec![event.at.to_string(), event.title.clone(), actor.into(), detail.join("; ")]
+    })
 }
 
 fn lines(namespace: &str, item: &Item) -> Vec<(&'static str, String)> {

@@ -35,7 +35,7 @@ pub(crate) async fn tokens(settings: &Settings, printer: &Printer, command: Toke
                 if status.stored_by.is_some_and(|token| token.as_str() == name) && !status.paused {
                     let schedule = status.schedule.name;
                     printer.complain(&format!(
-                        "warning: its schedule {schedule} still fires; `schedules remove {schedule}` ends it"
+                        "warning: its schedule {schedule} still fires; `schedules delete {schedule}` ends it"
                     ));
                 }
             }

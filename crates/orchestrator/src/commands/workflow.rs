@@ -4,13 +4,13 @@ use acta::ops::{GraphNode, LinkQuery, LinkStatus, Relation};
 use anyhow::Result;
 use serde_json::json;
 
-use crate::args::{ChildrenArgs, PatchArgs, RetryArgs};
+use crate::args::{ChildrenArgs, JobArgs, PatchArgs, RetryArgs};
 use crate::exit::Exit;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
-pub(super) async fn graph(settings: &Settings, printer: &mut Printer, id: &str) -> Result<Exit> {
-    let (ledger, found) = super::find(settings, printer, id).await?;
+pub(super) async fn graph(settings: &Settings, printer: &mut Printer, job: &JobArgs) -> Result<Exit> {
+    let (ledger, found) = super::find(settings, printer, job).await?;
     let graph = ledger.jobs().graph(found.id(), |_| true).await?;
     if printer.is_json() {
         return printer.json(&graph).map(|()| Exit::Done);
@@ -41,7 +41,7 @@ pub(super) async fn graph(settings: &Settings, printer: &mut Printer, id: &str) 
 }
 
 pub(super) async fn children(settings: &Settings, printer: &mut Printer, args: &ChildrenArgs) -> Result<Exit> {
-    let (ledger, found) = super::find(settings, printer, &args.job.id).await?;
+    let (ledger, found) = super::find(settings, printer, &args.job).await?;
     let status: Option<LinkStatus> = serde_json::from_value(json!(args.status))?;
     let query = LinkQuery::new(found.id().clone(), Relation::Children).status(status);
     let mut results =
@@ -70,7 +70,7 @@ pub(super) async fn patch(settings: &Settings, printer: &mut Printer, args: &Pat
 }
 
 pub(super) async fn retry(settings: &Settings, printer: &mut Printer, args: &RetryArgs) -> Result<Exit> {
-    let (ledger, found) = super::find(settings, printer, &args.job.id).await?;
+    let (ledger, found) = super::find(settings, printer, &args.job).await?;
     let outcome = args.why.on(&ledger)?.jobs().retry(found.id()).await?;
     let exits: Vec<_> = outcome.refusals.iter().map(|(_, error)| super::act::complain(printer, error)).collect();
     if printer.is_json() {

@@ -12,7 +12,8 @@ fn transcript(fixture: &Fixture, arguments: &[&str]) -> String {
 
 /// The subcommands listed on a help page.
 fn commands_of(help: &str) -> Vec<String> {
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+    let after_usage = help.lines().skip_while(|line| !(line.starts_with("Usage:") && line.contains("COMMAND")));
+    let listed = after_usage.take_while(|line| *line != "Options:");
     let name =
         |line: &str| line.strip_prefix("  ")?.split(' ').next().filter(|name| !name.is_empty()).map(ToOwned::to_owned);
     listed.filter_map(name).collect()

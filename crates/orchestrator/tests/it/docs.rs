@@ -3,8 +3,6 @@
 use std::path::Path;
 use std::process::Command;
 
-use serde_json::Value;
-
 use crate::common::{Fixture, PROVIDERS, ended, repository};
 use crate::server::Served;
 
@@ -48,61 +46,53 @@ fn the_readme_command_runs_a_job() {
     assert!(blocks("README.md", "bash").contains("./test"));
 }
 
-#[test]
-fn the_readme_rust_example_is_a_doctest() {
-    let example = blocks("README.md", "rust,no_run");
-    assert!(example.contains("fn main") && read("docs/reference/rust.md").contains(&example));
+/// The pages in these folders of the manual that have blocks in a language.
+fn pages(folders: &[&str], language: &str) -> Vec<String> {
+    let mut pages = Vec::new();
+    for folder in folders {
+        let entries = repository(&format!("docs/{folder}")).read_dir().unwrap();
+        pages.extend(entries.map(|entry| format!("docs/{folder}/{}", entry.unwrap().file_name().display())));
+    }
+    pages.retain(|page| !blocks(page, language).is_empty());
+    assert!(pages.len() >= 2, "{folders:?} have too few {language} examples");
+    pages
 }
 
 #[test]
-fn the_guides_run_in_an_empty_folder() {
-    for page in [
-        "start/getting-started",
-        "guides/robots",
-        "guides/spreadsheets",
-        "guides/failures",
-        "guides/limits",
-        "operations/backups",
-        "reference/file-ledger",
-        "guides/outbox",
-        "operations/upgrading",
-        "guides/encryption",
-    ] {
-        let folder = tempfile::tempdir().unwrap();
-        check_page(&format!("docs/{page}.md"), folder.path(), &[]);
+fn every_rust_example_is_a_doctest() {
+    let library = read("crates/acta/src/lib.rs");
+    for page in pages(&["start", "guides"], "rust") {
+        assert!(library.contains(page.trim_end_matches(".md")), "add {page} to the module `manual` of acta");
+    }
+}
+
+fn check_guides(provider: &'static str) {
+    for page in pages(&["start", "guides"], "sh") {
+        let fixture = Fixture::on(provider);
+        let url = fixture.database_url().unwrap_or_default();
+        check_page(&page, fixture.path(), &[("TS_QUEUE_PROVIDER", provider), ("DATABASE_URL", &url)]);
     }
 }
 
 #[test]
-fn the_recipes_for_job_controls_run_on_every_provider() {
-    check_on_every_provider("docs/guides/jobs.md");
+fn the_guides_run_on_sqlite() {
+    check_guides("sqlite");
 }
 
 #[test]
-fn the_recipes_for_workers_run_on_every_provider() {
-    check_on_every_provider("docs/guides/workers.md");
+fn the_guides_run_on_files() {
+    check_guides("file");
 }
 
 #[test]
-fn the_recipe_for_attachments_runs_on_every_provider() {
-    check_on_every_provider("docs/guides/attachments.md");
+fn the_guides_run_on_postgres() {
+    check_guides("postgres");
 }
 
 #[test]
-fn the_recipes_for_workflows_run_on_every_provider() {
-    check_on_every_provider("docs/guides/workflows.md");
-    check_on_every_provider("docs/guides/waits.md");
-}
-
-#[test]
-fn the_general_recipes_run_on_every_provider() {
-    check_on_every_provider("docs/guides/recipes.md");
-}
-
-fn check_on_every_provider(page: &str) {
-    for fixture in PROVIDERS.map(Fixture::on) {
-        let url = fixture.database_url().unwrap_or_default();
-        check_page(page, fixture.path(), &[("TS_QUEUE_PROVIDER", fixture.provider()), ("DATABASE_URL", &url)]);
+fn the_other_pages_run_in_an_empty_folder() {
+    for page in pages(&["operations", "reference"], "sh").iter().filter(|page| !page.ends_with("/server.md")) {
+        check_page(page, tempfile::tempdir().unwrap().path(), &[]);
     }
 }
 
@@ -123,26 +113,16 @@ fn the_invoice_example_prints_what_its_readme_shows() {
 }
 
 #[test]
-fn the_server_guide_runs_and_every_route_is_documented() {
+fn the_server_guide_runs() {
     let fixture = Fixture::on("sqlite");
     let server = Served::start(&fixture, &["--json"]);
     let url = server.url.as_str();
     check_page("docs/operations/server.md", fixture.path(), &[("ACTA_URL", url), ("ORCHESTRATOR_ROOT", "root")]);
-
-    let response = Command::new("curl").arg(format!("{url}/openapi.json")).output().unwrap();
-    let api: Value = serde_json::from_slice(&response.stdout).unwrap();
-    let page = read("docs/reference/http.md");
-    for (path, methods) in api["paths"].as_object().unwrap() {
-        for method in methods.as_object().unwrap().keys() {
-            let route = format!("`{} {}`", method.to_uppercase(), path.replace("/queues/{family}/{name}", "Q"));
-            assert!(page.contains(&route), "docs/reference/http.md lacks {route}");
-        }
-    }
 }
 
 #[test]
 fn the_documented_jobdef_fields_are_accepted() {
-    let page = read("docs/guides/robots.md");
+    let page = read("docs/reference/jobdefs.md");
     let fixture = Fixture::new();
     let definition = r#"{"name": "work", "command": ["true"], "queue": "q", "cwd": ".", "env": {"A": "b"}, "input": 1,
         "maxAttempts": 2, "retryable": false, "backoff": "none", "lease": "1m", "timeout": "1m", "schedule": "0 0 * * *",

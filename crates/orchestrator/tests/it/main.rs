@@ -11,6 +11,7 @@ mod copying;
 mod crashes;
 mod docs;
 mod doctor;
+mod first_hour;
 mod importing;
 mod layers;
 mod outage;

@@ -185,7 +185,7 @@ pub async fn start(ledger: &Ledger, drain: &Drain) -> Result<()> {
     const LOCK_MS: i64 = 30_000;
     let lock = super::sha256(drain.queue.to_string());
     if !STARTING.put(ledger, &lock, None, &drain.id, ledger.clock().now().plus_ms(LOCK_MS)).await? {
-        return Err(Error::conflict(format!("another drain of {} is starting", drain.queue)));
+        return Err(Error::conflict(format!("another drain of {:#} is starting", drain.queue)));
     }
     let started = start_locked(ledger, drain).await;
     STARTING.withdraw(ledger, &lock, &drain.id).await?;
@@ -195,12 +195,12 @@ pub async fn start(ledger: &Ledger, drain: &Drain) -> Result<()> {
 async fn start_locked(ledger: &Ledger, drain: &Drain) -> Result<()> {
     if let Some(other) = list(ledger).await?.iter().find(|other| other.is_running() && other.queue == drain.queue) {
         return Err(Error::conflict(format!(
-            "{} is already draining {}; wait for it or cancel it",
+            "{} is already draining {:#}; wait for it or cancel it",
             other.id, other.queue
         )));
     }
     drain.save(ledger, None).await?;
-    ledger.audit(format!("start {} on {} with {}", drain.id, drain.queue, drain.processor)).await;
+    ledger.audit(format!("start {} on {:#} with {}", drain.id, drain.queue, drain.processor)).await;
     Ok(())
 }
 
@@ -209,6 +209,10 @@ pub async fn list(ledger: &Ledger) -> Result<Vec<Drain>> {
     let mut drains: Vec<Drain> = DRAINS.values(ledger).await?.into_iter().map(|stored| stored.0).collect();
     drains.sort_by_key(|drain| std::cmp::Reverse(drain.started_at));
     Ok(drains)
+}
+
+pub async fn get(ledger: &Ledger, id: &Name) -> Result<Drain> {
+    Ok(DRAINS.get(ledger, id.as_str()).await?.ok_or_else(|| Error::not_found("drain", id.as_str()))?.value.0)
 }
 
 /// Changes a stored drain without losing a concurrent change, and returns it.

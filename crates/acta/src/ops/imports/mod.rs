@@ -227,7 +227,7 @@ impl Session<'_> {
         targets.reverse();
         let mut outcome = jobs.apply_all(targets, Amendment::CancelUnclaimed).await?;
         let count = (outcome.changed as u64).of("job");
-        self.ledger.audit(format!("cancel {count} of import {id} ({}) in {}", import.file, import.queue)).await;
+        self.ledger.audit(format!("cancel {count} of import {id} ({}) in {:#}", import.file, import.queue)).await;
         // Most of the jobs that refused have finished meanwhile.
         let remaining = self.recount(self.stored_import(&id, Right::Operate).await?).await?.counts.remaining;
         outcome.refused = usize::try_from(remaining).unwrap_or(usize::MAX);

@@ -1,4 +1,4 @@
-//! `buildout add`
+//! `jobs add`, `jobs import` and `buildout add`.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -15,6 +15,7 @@ use anyhow::{Context, Result};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::args::{AddArgs, ImportArgs};
+use crate::commands::warn_of_namesakes;
 use crate::exit::{CliError, Exit};
 use crate::files::LocalFile;
 use crate::printer::Printer;
@@ -63,6 +64,7 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
         return Ok(Exit::Done);
     }
     let queue = args.why.on(&settings.open_or_make().await?)?.queue_at(&namespace);
+    warn_of_namesakes(printer, &queue).await?;
     for file in &files {
         imported.jobs[0].attributes.attachments.push(file.upload(&queue).await?.id);
     }
@@ -106,7 +108,9 @@ async fn reading_rules(
 }
 
 async fn print_outcome(settings: &Settings, printer: &Printer, queue: &Namespace, request: &AddRequest) -> Result<()> {
-    let outcome = settings.open_quietly().await?.queue_at(queue).preview(request).await?;
+    let queue = settings.open_quietly().await?.queue_at(queue);
+    let outcome = queue.preview(request).await?;
+    warn_of_namesakes(printer, &queue).await?;
     printer.complain(&format!("{} new, {} replaced, {} skipped", outcome.new, outcome.replaced, outcome.skipped));
     for skip in outcome.skip_reasons {
         print_skip(printer, skip.count, skip.index, &skip.reason);

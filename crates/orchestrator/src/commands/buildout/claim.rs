@@ -41,8 +41,10 @@ pub(crate) async fn claim(settings: &Settings, printer: &mut Printer, args: &Cla
         }
         ClaimOutcome::Mismatch { expected, found } => {
             let message = match &found {
-                Some(found) => format!("the next item of {namespace} is {found}, not {expected}; neither was claimed"),
-                None => format!("cannot claim {expected}: {namespace} has no claimable item"),
+                Some(found) => {
+                    format!("the next item of {namespace:#} is {found}, not {expected}; neither was claimed")
+                }
+                None => format!("cannot claim {expected}: {namespace:#} has no claimable item"),
             };
             let hint = format!("`jobs explain {expected}` shows what is ahead of it");
             Err(CliError::new(Exit::ClaimFailure, message).hint(hint).into())
@@ -52,11 +54,11 @@ pub(crate) async fn claim(settings: &Settings, printer: &mut Printer, args: &Cla
 
 /// Describes why a claim returned no jobs.
 fn why(namespace: &Namespace, nothing: Option<EmptyClaim>) -> String {
-    let Some(EmptyClaim { why, next_at, .. }) = nothing else { return format!("{namespace} has no claimable item") };
+    let Some(EmptyClaim { why, next_at, .. }) = nothing else { return format!("{namespace:#} has no claimable item") };
     let reason = match why {
-        EmptyReason::NoSuchQueue => format!("{namespace} does not exist"),
-        EmptyReason::QueuePaused => format!("{namespace} is paused"),
-        EmptyReason::Empty => format!("{namespace} has no unfinished items"),
+        EmptyReason::NoSuchQueue => format!("{namespace:#} does not exist"),
+        EmptyReason::QueuePaused => format!("{namespace:#} is paused"),
+        EmptyReason::Empty => format!("{namespace:#} has no unfinished items"),
         EmptyReason::OtherNames => "all eligible jobs have other job names".into(),
         EmptyReason::Leased => "all eligible jobs are already claimed".into(),
         EmptyReason::Deferred => "all eligible jobs are scheduled for later".into(),

@@ -1,11 +1,12 @@
 //! `drain`.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use acta::internal::admission::Role;
 use acta::internal::drains::{Counters, Drain, DrainCounts, DrainRequest, DrainState};
 use acta::ops::Suspension;
-use acta_core::Error;
+use acta_core::{Error, Namespace};
 use acta_store::internal::health::Health;
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -28,8 +29,12 @@ pub(crate) use supervisor::Supervisor;
 const INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainArgs) -> Result<Exit> {
-    let (queue, jobdef, mut interrupts) =
-        (args.queue.the_namespace()?, processor(settings, args)?, Interrupts::listen()?);
+    let given = args.queue.namespace()?;
+    let jobdef = match &args.processor {
+        Some(processor) => named_processor(settings, processor, &args.jobdefs)?,
+        None => only_processor(settings, given.as_ref(), &args.jobdefs)?,
+    };
+    let (queue, mut interrupts) = (given.unwrap_or_else(|| jobdef.home()), Interrupts::listen()?);
     let ledger = settings.open(printer).await?;
     let is_paused = super::summary(&ledger.queue_at(&queue)).await?.paused;
     let request = DrainRequest { processor: jobdef.name.clone(), robots: Some(args.robots), wave_size: args.wave_size };
@@ -37,7 +42,7 @@ pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainAr
     if is_paused {
         printer.complain(&format!(
             "waiting: the queue is paused; `orchestrator queues resume {}` resumes it",
-            drain.queue.flag()
+            drain.queue.path()
         ));
     }
     let (counts, started) = (tokio::sync::watch::Sender::new(drain.counts), drain.clone());
@@ -87,7 +92,7 @@ pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainAr
     drain.set_progress(&counters, *robots.counts.borrow(), settings.now());
     let remaining = drain.remaining;
     let took = super::show::seconds(drain.updated_at.since_ms(drain.started_at));
-    printer.result(&drain, &format!("{}: {}, left {remaining}, in {took}", drain.queue, summary(&drain.counts)))?;
+    printer.result(&drain, &format!("{:#}: {}, left {remaining}, in {took}", drain.queue, summary(&drain.counts)))?;
     drain.left.iter().for_each(|line| printer.complain(&format!("left {line}")));
     Ok(match drain.counts.system_exceptions {
         _ if stop.is_cancelled() => Exit::Interrupted,
@@ -96,23 +101,36 @@ pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainAr
     })
 }
 
-fn summary(counts: &DrainCounts) -> String {
+pub(super) fn summary(counts: &DrainCounts) -> String {
     let DrainCounts { successful, business_exceptions, system_exceptions, retries } = counts;
     format!(
         "successful {successful}, business exceptions {business_exceptions}, system exceptions {system_exceptions}, retries {retries}"
     )
 }
 
-fn processor(settings: &Settings, args: &DrainArgs) -> Result<Jobdef> {
-    if args.processor.is_file() || args.processor.extension().is_some_and(|extension| extension == "json") {
-        return Jobdef::read(&args.processor, "nothing was claimed");
+fn named_processor(settings: &Settings, processor: &Path, paths: &[PathBuf]) -> Result<Jobdef> {
+    if processor.is_file() || processor.extension().is_some_and(|extension| extension == "json") {
+        return Jobdef::read(processor, "nothing was claimed");
     }
-    let name = args.processor.to_string_lossy();
-    let found = jobdefs::all(settings, &args.jobdefs)?.into_iter().find(|(_, jobdef)| jobdef.name.as_str() == name);
-    Ok(found
-        .ok_or_else(|| {
-            CliError::new(Exit::Usage, format!("no jobdef is named {name}"))
-                .hint("give its file, or its folder with --jobdefs")
-        })?
-        .1)
+    let name = processor.to_string_lossy();
+    let found = jobdefs::all(settings, paths)?.into_iter().find(|(_, jobdef)| jobdef.name.as_str() == name);
+    let missing = CliError::new(Exit::Usage, format!("no jobdef is named {name}"));
+    Ok(found.ok_or(missing.hint("give its file, or its folder with --jobdefs"))?.1)
+}
+
+/// The one jobdef that serves the queue. The only jobdef of all also fits, unless it names another queue.
+fn only_processor(settings: &Settings, queue: Option<&Namespace>, paths: &[PathBuf]) -> Result<Jobdef> {
+    let all = jobdefs::all(settings, paths)?;
+    let fits = |jobdef: &&Jobdef| match queue {
+        Some(queue) => jobdef.serves(queue) || (all.len() == 1 && !jobdef.names_queue()),
+        None => !jobdef.handles_failures(),
+    };
+    let fitting: Vec<_> = all.iter().map(|(_, jobdef)| jobdef).filter(fits).collect();
+    let names: Vec<_> = fitting.iter().map(|jobdef| jobdef.name.as_str()).collect();
+    let message = match fitting[..] {
+        [only] => return Ok(only.clone()),
+        [] => "no jobdef is meant for this queue".into(),
+        _ => format!("several jobdefs could process the items: {}", names.join(", ")),
+    };
+    Err(CliError::new(Exit::Usage, message).hint("choose one with --processor").into())
 }

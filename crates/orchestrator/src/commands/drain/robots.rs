@@ -57,7 +57,7 @@ impl Robots<'_> {
 
     /// Repeats a read through an outage, until the drain is stopped.
     pub(super) async fn read<T, F: Future<Output = acta::Result<T>>>(&self, read: impl Fn() -> F) -> acta::Result<T> {
-        let mut health = Health::new(format!("reading the totals of {}", self.drain.queue));
+        let mut health = Health::new(format!("reading the totals of {:#}", self.drain.queue));
         loop {
             match read().await {
                 Err(error) if error.is_unavailable() && !error.is_permanent() && !self.stop.is_cancelled() => {
@@ -76,7 +76,7 @@ impl Robots<'_> {
     async fn work(&self, number: u16) -> Result<()> {
         let robot = Label::new("robot", &format!("{}-drain-{number}", robot_name(None)?))?;
         let work = Work { ledger: self.ledger, jobdef: self.jobdef, namespace: &self.drain.queue, robot: &robot };
-        let mut health = Health::new(format!("drain of {}", self.drain.queue));
+        let mut health = Health::new(format!("drain of {:#}", self.drain.queue));
         let mut machine = Health::new(format!("starting {}", self.drain.processor));
         let mut worked_at = None::<Instant>;
         while !self.stop.is_cancelled() {
@@ -158,7 +158,8 @@ impl Robots<'_> {
             EmptyReason::Deferred if empty.next_at > Some(empty.at.plus_ms(HORIZON_MS)) => {}
             EmptyReason::Leased if empty.next_at.is_none() => {
                 static STUCK: Recurring = Recurring::new("a drain is waiting");
-                STUCK.warn(&format!("paused jobs or lanes hold the slots of {}; see `limits list`", self.drain.queue));
+                STUCK
+                    .warn(&format!("paused jobs or lanes hold the slots of {:#}; see `limits list`", self.drain.queue));
                 return Ok(true);
             }
             EmptyReason::QueuePaused | EmptyReason::Leased | EmptyReason::Deferred => return Ok(true),
@@ -252,7 +253,7 @@ impl Robots<'_> {
             outcome,
         };
         let settlements: Vec<_> = outcomes.into_iter().map(settlement).collect();
-        let mut health = Health::new(format!("settling in {}", self.drain.queue));
+        let mut health = Health::new(format!("settling in {:#}", self.drain.queue));
         let deadline = Instant::now() + self.jobdef.lease().to_std();
         let results = loop {
             match self.claims().settle(settlements.clone()).await {

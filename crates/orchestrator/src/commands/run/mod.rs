@@ -165,7 +165,7 @@ impl Run<'_> {
             _ if explanation.state.is_final() => Ok(Claimed::Ended(explanation.state)),
             Some(other) if !explanation.state.is_held() => {
                 let message = format!(
-                    "claim failure: expected {id}, but {other} is ahead of it in {}; neither was claimed, and {id} stays queued",
+                    "claim failure: expected {id}, but {other} is ahead of it in {:#}; neither was claimed, and {id} stays queued",
                     self.namespace
                 );
                 let hint = format!(

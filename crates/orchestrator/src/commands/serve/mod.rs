@@ -45,7 +45,7 @@ const LATENCY_BUCKETS: [f64; 8] = [0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 5.0, 30.
 const JOB_BUCKETS: [f64; 12] = [0.01, 0.05, 0.25, 1.0, 5.0, 15.0, 60.0, 300.0, 900.0, 3_600.0, 14_400.0, 86_400.0];
 
 pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeArgs) -> Result<Exit> {
-    let has_jobdefs = !args.jobdefs.is_empty() || settings.jobdefs().is_dir();
+    let has_jobdefs = !args.jobdefs.is_empty() || !settings.jobdef_paths.is_empty() || settings.jobdefs().is_dir();
     let files = if has_jobdefs { jobdefs::all(settings, &args.jobdefs)? } else { Vec::new() };
     let recipients = recipient::Recipient::all(settings)?;
     let sign_in = settings.sign_in.as_ref().filter(|_| !args.no_api).map(openid::sign_in).transpose()?;

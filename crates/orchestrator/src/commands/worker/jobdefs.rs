@@ -1,6 +1,6 @@
 //! Loads a worker's job definitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use acta_core::Namespace;
@@ -11,18 +11,26 @@ use crate::jobdef::Jobdef;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
-/// Each queue with its definitions, from the given paths or the default folder.
-pub(super) fn load(
-    settings: &Settings,
+/// The queues of the jobdefs. They have equal weights, because a strict order could starve the later ones.
+pub(super) fn homes(all: &[(PathBuf, Jobdef)]) -> Result<Vec<(Namespace, Option<u32>)>> {
+    let homes: BTreeSet<_> = all.iter().map(|(_, jobdef)| jobdef.home()).collect();
+    if homes.is_empty() {
+        return Err(CliError::new(Exit::Usage, "there are no job definitions").hint(HINT).into());
+    }
+    let weight = (homes.len() > 1).then_some(1);
+    Ok(homes.into_iter().map(|queue| (queue, weight)).collect())
+}
+
+/// Each queue with its definitions.
+pub(super) fn by_queue(
     printer: &Printer,
-    named: &[PathBuf],
+    all: &[(PathBuf, Jobdef)],
     queues: &[&Namespace],
 ) -> Result<Vec<(Namespace, Vec<Jobdef>)>> {
-    let all = all(settings, named)?;
     for (path, jobdef) in all.iter().filter(|(_, jobdef)| !queues.iter().any(|queue| jobdef.serves(queue))) {
         let (path, home) = (path.display(), jobdef.home());
         let queue = if jobdef.is_qualified() { home.path() } else { home.name().to_string() };
-        let own: Vec<_> = queues.iter().map(ToString::to_string).collect();
+        let own: Vec<_> = queues.iter().map(|queue| queue.path()).collect();
         printer.complain(&format!("skipping {path}: its queue is {queue}, this worker's is {}", own.join(" or ")));
     }
     let with_jobdefs = |queue: &Namespace| {
@@ -43,7 +51,7 @@ const HINT: &str = "pass job definition files or folders with --jobdefs";
 /// Expands folders into their files and removes duplicates.
 fn expand(named: &[PathBuf]) -> Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = BTreeSet::new();
     for path in named {
         let files = if path.is_dir() { files_of(path)? } else { vec![path.clone()] };
         let is_new = |path: &PathBuf| seen.insert(path.canonicalize().unwrap_or_else(|_| path.clone()));
@@ -68,10 +76,11 @@ fn files_of(folder: &Path) -> Result<Vec<PathBuf>> {
     list().map_err(|error| CliError::new(Exit::Usage, format!("{}: {error}", folder.display())).hint(HINT).into())
 }
 
-/// The jobdefs in the named files and folders, or else in the default folder.
+/// The jobdefs in the named files and folders, or else in those of the settings file, or in the default folder.
 pub(crate) fn all(settings: &Settings, named: &[PathBuf]) -> Result<Vec<(PathBuf, Jobdef)>> {
     let folder = settings.jobdefs();
     let paths = match named {
+        [] if !settings.jobdef_paths.is_empty() => expand(&settings.jobdef_paths)?,
         [] if folder.is_dir() => files_of(&folder)?,
         [] => {
             let message = format!("{}: no such folder", folder.display());

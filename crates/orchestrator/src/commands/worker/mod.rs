@@ -24,7 +24,7 @@ use crate::exit::Exit;
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
 use crate::robot::{Interrupts, STOPPING, robot_name};
-use crate::settings::{Settings, no_queue};
+use crate::settings::Settings;
 
 /// The maximum heartbeat interval, which bounds how long a cancellation takes to arrive.
 const HEARTBEAT: Duration = Duration::from_secs(2);
@@ -34,10 +34,13 @@ const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
 
 pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &WorkerArgs) -> Result<Exit> {
     let printer = &*printer;
-    let weighted = Some(args.queues.weighted()?).filter(|queues| !queues.is_empty()).ok_or_else(no_queue)?;
-    let robot = robot_name(args.robot.as_deref())?;
+    let (mut weighted, robot) = (args.queues.weighted()?, robot_name(args.robot.as_deref())?);
+    let files = jobdefs::all(settings, &args.jobdefs)?;
+    if weighted.is_empty() {
+        weighted = jobdefs::homes(&files)?;
+    }
     let queues: Vec<_> = weighted.iter().map(|(queue, _)| queue).collect();
-    let queues = jobdefs::load(settings, printer, &args.jobdefs, &queues)?;
+    let queues = jobdefs::by_queue(printer, &files, &queues)?;
     let mut interrupts = Interrupts::listen()?;
     // Start the probe before opening the ledger, which may be unreachable.
     let probe = args.health.as_deref().map(HealthProbe::listen).transpose()?;

@@ -180,3 +180,19 @@ fn a_failed_workflow_is_erased_in_one_command_with_the_breakers_message() {
     fixture.ok("jobs erase --transactions t --yes");
     assert!(fixture.jobs().is_empty() && !has_marker(&fixture, "root"));
 }
+
+#[test]
+fn a_job_that_cannot_be_erased_keeps_its_on_failure_job() {
+    for fixture in PROVIDERS.map(Fixture::on) {
+        fixture.shell("exit 65", "");
+        fixture.ok("queues create work --on-failure work");
+        let first = fixture.ok("jobs add --queue work --job-name work");
+        fixture.ok(&format!("jobs add --queue later --always --after {}", first.trim()));
+        fixture.ok("worker --jobdefs job.json --once");
+        let erase = format!("jobs erase {} --yes", first.trim());
+        assert_eq!(run(&fixture, &erase).code, Some(5));
+        fixture.ok("jobs cancel --queue work.on-failure --yes");
+        assert!(run(&fixture, &erase).err.contains("its workflow needs it"));
+        assert_eq!(fixture.jobs().len(), 3);
+    }
+}

@@ -19,7 +19,9 @@ BEGIN
                    acta._system_exception(e.code, CASE e.code WHEN 'expired' THEN 'not claimed before it expired'
                                                               WHEN 'cancelled' THEN 'cancelled; the lease expired'
                                                               WHEN 'timeout' THEN '{TIMED_OUT}'
-                                                              ELSE 'lease lost ' || s.lost_leases + 1 || ' times' END),
+                                                              ELSE 'lease lost ' || CASE s.lost_leases
+                                                                  WHEN 0 THEN 'once'
+                                                                  ELSE s.lost_leases + 1 || ' times' END END),
                    NULL, CASE WHEN r.delay > 0 THEN least(now_ms + r.delay, {MAX_TIME}) END, false, false,
                    false)::acta.move
         FROM acta.standing s CROSS JOIN LATERAL (SELECT CASE

@@ -1,31 +1,34 @@
 //! A job's history, merged with the times that only its row records.
 
-use acta::ops::HistoryEntry;
 use acta_core::history::{Entry, EventKind};
 use acta_core::job::Exception;
 use acta_core::{Job, Json, Label, State, Timestamp};
 
-use super::format::MillisExt;
+use super::text::MillisExt;
+use crate::ops::HistoryEntry;
 
-const MAX_ENTRIES: usize = 100;
-
-pub(super) struct Timeline {
+#[derive(Debug)]
+pub struct Timeline {
     /// The events, oldest first.
-    pub(super) events: Vec<Event>,
+    pub events: Vec<Event>,
     /// How many older history entries are left out.
-    pub(super) omitted: usize,
+    pub omitted: usize,
 }
 
-pub(super) struct Event {
-    pub(super) at: Timestamp,
-    pub(super) title: String,
-    pub(super) tone: &'static str,
-    pub(super) actor: Option<Label>,
-    pub(super) detail: Option<String>,
+#[derive(Debug, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Event {
+    pub at: Timestamp,
+    pub title: String,
+    #[serde(skip)]
+    pub tone: &'static str,
+    pub actor: Option<Label>,
+    pub detail: Option<String>,
     /// The payload that a correction replaced.
-    pub(super) previous_payload: Option<Json>,
+    pub previous_payload: Option<Json>,
     /// The time since the previous event.
-    pub(super) gap: Option<String>,
+    #[serde(skip)]
+    pub gap: Option<String>,
 }
 
 fn event(at: Timestamp, title: &str, tone: &'static str) -> Event {
@@ -33,8 +36,8 @@ fn event(at: Timestamp, title: &str, tone: &'static str) -> Event {
 }
 
 impl Timeline {
-    pub(super) fn new(job: &Job, mut history: Vec<Entry>) -> Self {
-        let (state, omitted) = (&job.standing, history.len().saturating_sub(MAX_ENTRIES));
+    pub fn new(job: &Job, mut history: Vec<Entry>, max_entries: usize) -> Self {
+        let (state, omitted) = (&job.standing, history.len().saturating_sub(max_entries));
         history.drain(..omitted);
         // Only the latest claim has a recorded time. The fence orders entries of the same millisecond.
         let is_after_claim = |entry: &Entry| entry.fence == Some(state.fence) || Some(entry.at) > state.claimed_at;

@@ -1,0 +1,1 @@
+-- Installs the functions, one of whose messages has changed.
