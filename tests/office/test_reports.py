@@ -132,26 +132,13 @@ def test_a_separator_is_lost_only_if_a_person_removed_it(ledger, calc, edit, rou
     assert ledger.payloads() == [payload | edits, payload]
 
 
-@pytest.mark.parametrize(
-    "route",
-    [
-        "csv-csv-csv",
-        "csv-xlsx-csv",
-        "xlsx-xlsx-csv",
-        pytest.param("csv-csv-xlsx", marks=pytest.mark.xfail(strict=True, reason='the text "4.10" becomes "4.1"')),
-        pytest.param("xlsx-csv-csv", marks=pytest.mark.xfail(strict=True, reason="the number 1.234 becomes 1234")),
-    ],
-)
+@pytest.mark.parametrize("route", ["csv-csv-csv", "csv-xlsx-csv", "xlsx-xlsx-csv", "csv-csv-xlsx", "xlsx-csv-csv"])
 def test_two_locales_in_a_row_change_no_untouched_value(
     ledger: Ledger, calc: Calc, other_calc: Calc, route: str
 ) -> None:
     exported, passed_on, returned = route.split("-")
     # Unlike 1.200, the first two keep three decimals in one locale, so the next takes them for thousands.
     values = {"point": "5.678", "comma": "5,678"} | VALUES
-    if route == "csv-csv-xlsx":
-        # A rounded number in a text cell gets the whole file refused, which would hide changes to the others.
-        rounded = [Number("9007199254740993"), Number("1234567890123456789")]
-        values = {key: value for key, value in values.items() if value not in rounded}
     # Each value has its own job, so that a row that is skipped as unclear hides nothing either.
     ledger.add_failed({key: {"value": value} for key, value in ({"edited": "Alder Works"} | values).items()})
     first = calc.resave(ledger.export(exported), ledger.folder / f"first.{passed_on}")
@@ -165,8 +152,8 @@ def test_two_locales_in_a_row_change_no_untouched_value(
     after = {job["key"]: job["payload"]["value"] for job in ledger.jobs()}
     assert after.pop("edited") == "Birch Mill"
     assert changes(values, after) == []
-    if route not in ("csv-csv-xlsx", "xlsx-csv-csv"):
-        assert f"0 new, {len(values) + 1} replaced, 0 skipped" in summary
+    calculated = int(route == "xlsx-csv-csv")
+    assert f"0 new, {len(values) + 1 - calculated} replaced, {calculated} skipped" in summary
 
 
 def test_an_edit_that_breaks_the_schema_is_refused_with_its_line_column_and_rule(ledger, edit):

@@ -60,7 +60,7 @@ pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> R
                     needs_types || *first_types.get_or_insert_with(|| all_text(&types)) != Some(types.clone());
                 let types = if format == Format::Xlsx { types.replacen('{', WORKBOOK_TYPES, 1) } else { types };
                 row.insert(TYPES.into(), Cell { text: types, is_number: false });
-                if format != Format::Xlsx && has_ambiguous_number(&row) {
+                if needs_samples(&row, format) {
                     needs_sample = true;
                     for (column, separator) in SAMPLES {
                         row.insert(column.into(), Cell { text: sample(separator), is_number: false });
@@ -103,8 +103,10 @@ pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> R
     tokio::task::spawn_blocking(write).await.map_err(io)?
 }
 
-fn has_ambiguous_number(row: &Row) -> bool {
-    row.iter().any(|(column, cell)| column.starts_with("payload") && lone_separator(&cell.text).is_some())
+/// Whether a payload's cell could change beyond recognition if a spreadsheet reads it from CSV.
+fn needs_samples(row: &Row, format: Format) -> bool {
+    let is_at_risk = |text: &str| lone_separator(text).is_some() || (format == Format::Xlsx && text.starts_with('='));
+    row.iter().any(|(column, cell)| column.starts_with("payload") && is_at_risk(&cell.text))
 }
 
 /// Returns `types` if it describes an object whose members are all strings.

@@ -24,7 +24,7 @@ pub(crate) const FIXED: [&str; 14] = [
 pub(crate) const TYPES: &str = "payloadTypes";
 /// How the cells of that column start in a workbook. The space shows their origin, even once they are saved as CSV.
 pub(crate) const WORKBOOK_TYPES: &str = "{ ";
-/// The columns that CSV gets if a payload has a number such as `1.200`, each with its separator. Their cells hold such
+/// The columns that a report gets if a payload has a number such as `1.200`, each with its separator. Their cells hold such
 /// a number too, and so show what spreadsheets have made of it.
 pub(crate) const SAMPLES: [(&str, char); 2] = [("pointSample", '.'), ("commaSample", ',')];
 /// Ends a text that was too long for a workbook's cell.

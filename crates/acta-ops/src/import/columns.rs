@@ -156,10 +156,16 @@ impl Columns {
 
     pub(super) fn describe(&self) -> String {
         if self.fields.is_empty() {
-            return format!("every column is payload; {} makes one a field", self.syntax.with(MAP, "key=COLUMN"));
+            return format!(
+                "every column is payload; to find the items by one of them, use {}",
+                self.syntax.with(MAP, "key=COLUMN")
+            );
         }
-        let fields: Vec<_> =
-            self.fields.iter().map(|(field, index)| format!("{field} from {:?}", self.all[*index].heading)).collect();
+        let fields: Vec<_> = self
+            .fields
+            .iter()
+            .map(|(field, index)| format!("{field} from the column {:?}", self.all[*index].heading))
+            .collect();
         format!("fields: {}", fields.join(", "))
     }
 

@@ -129,6 +129,10 @@ impl Report {
         Some(unguarded(cell)).filter(|text| !text.is_empty())
     }
 
+    fn began_as_workbook(&self, row: &Row) -> bool {
+        self.cell(&row.cells, TYPES).is_some_and(|types| types.starts_with(WORKBOOK_TYPES))
+    }
+
     /// The type of each member of the row's payload, if the row's types cell lists members.
     fn member_types(&mut self, cells: &[String]) -> Result<Option<IndexMap<String, Json>>, String> {
         let Some(text) = self.cell(cells, TYPES).filter(|text| text.trim_start().starts_with('{')) else {
@@ -147,6 +151,10 @@ impl Report {
     pub(super) fn item(&mut self, row: &Row, notation: &mut Notation<'_>) -> Result<Reported, String> {
         notation.forget_marks();
         notation.dropped = dropped_separators(|column| self.cell(&row.cells, column));
+        // A workbook's numbers get the first spreadsheet's decimal mark, so the next may drop it whichever it was.
+        if self.began_as_workbook(row) && notation.dropped.as_ref().is_some_and(|dropped| !dropped.is_empty()) {
+            notation.dropped = Some(".,".into());
+        }
         let (payload, cells) = (self.payload(row, notation)?, &row.cells);
         let text = |heading| self.cell(cells, heading).map(String::from);
         let origin = exported(self.cell(cells, "id"), self.cell(cells, "finishedAt"));
@@ -242,11 +250,14 @@ impl Report {
             Some(_) => located(why),
             None => located(format!("{why}; correct it, or change its type to \"text\" in {TYPES:?}")),
         });
-        // A workbook's numbers are never parsed, so only a person makes 1200 of 1.200 there.
+        // Only a person makes 1200 of a workbook's 1.200, unless it was saved as CSV and opened again.
         let is_typed_in = own == Kind::Number
             && cell.parse::<i32>().is_ok()
-            && self.cell(&row.cells, TYPES).is_some_and(|types| types.starts_with(WORKBOOK_TYPES));
-        let json = notation.unless_respelt((member, cell), is_typed_in || row.is_literal(column), value)?;
+            && self.began_as_workbook(row)
+            && notation.dropped.as_ref().is_none_or(String::is_empty);
+        // Text without the export's format may have come through CSV, from another spreadsheet.
+        let is_literal = row.formatted_as_text.binary_search(&column).is_ok();
+        let json = notation.unless_respelt((member, cell), is_typed_in || is_literal, value)?;
         let is_unchanged = |entry: &&Json| json.parse::<f64>().is_ok_and(|number| entry.as_str().parse() == Ok(number));
         Json::new(entry.filter(is_unchanged).map_or(&*json, Json::as_str)).map_err(|error| located(error.to_string()))
     }

@@ -16,6 +16,8 @@ pub(super) struct Row {
     pub(super) is_sparse: bool,
     /// The cells that a workbook holds as numbers, dates or booleans, in order.
     pub(super) typed: Vec<usize>,
+    /// The cells that hold text and have the Text format, in order.
+    pub(super) formatted_as_text: Vec<usize>,
 }
 
 impl Row {

@@ -29,7 +29,8 @@ pub(super) fn read(input: impl Read, collector: &mut Collector<'_>) -> Result<()
         while let Some((cell, style)) = next.take_if(|(cell, _)| cell.get_position().0 == index) {
             let column = cell.get_position().1 as usize;
             let format = reader.styles().get(style).and_then(|style| style.number_format.as_ref());
-            let text = text(cell.get_value(), format.map_or("", |format| &format.format_code)).map_err(|error| {
+            let format = format.map_or("", |format| &format.format_code);
+            let text = text(cell.get_value(), format).map_err(|error| {
                 at(row.line, format!("cell {} holds the error {error}; correct its formula", column + 1))
             })?;
             bytes += text.len();
@@ -41,6 +42,8 @@ pub(super) fn read(input: impl Read, collector: &mut Collector<'_>) -> Result<()
                 row.cells[column] = text;
                 if !matches!(cell.get_value(), DataRef::String(_) | DataRef::SharedString(_)) {
                     row.typed.push(column);
+                } else if format == "@" {
+                    row.formatted_as_text.push(column);
                 }
             }
             next = reader.next_cell_with_style_id().map_err(damaged)?;

@@ -31,6 +31,14 @@ impl SheetRow {
     /// A value that `breaks_schema` may need nothing but another spelling, so it is never kept.
     fn respells(&self, member: &str, was: &str, breaks_schema: bool) -> Result<bool, String> {
         let Some(Cell { text, .. }) = self.cells.iter().find(|cell| cell.member == member) else { return Ok(false) };
+        // A workbook that is saved as CSV leaves such a text unguarded.
+        let was_parsed = self.dropped.as_ref().is_some_and(|dropped| !dropped.is_empty());
+        if was_parsed && was.starts_with('=') && !text.starts_with('=') {
+            return Err(format!(
+                "{member:?} was {was} and is now {text}, which a spreadsheet may have calculated; restore it, or take \
+                 the column as written"
+            ));
+        }
         if !is_respelling(was, text) {
             return Ok(false);
         }
