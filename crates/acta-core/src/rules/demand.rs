@@ -3,10 +3,11 @@
 use std::collections::HashMap;
 
 use super::gate::name_of;
-use super::limits::Slot;
+use super::limits::{Slot, rank};
 use super::load::Load;
 use super::turns::TURN_PREFIX;
 use super::{Rows, Rules};
+use crate::model::JobState;
 use crate::value::{Name, Result};
 
 /// The most jobs that count beside the running ones, so that a backlog of any size is cheap to measure.
@@ -26,7 +27,6 @@ impl<R: Rows> Rules<'_, R> {
             let lapsed: Vec<_> = due.iter().filter(|(_, job)| job.state.is_held()).map(|(row, _)| *row).collect();
             self.limit_keys(&lapsed)?.into_iter().for_each(|key| load.free_slot(key));
         }
-        let due: Vec<_> = due.into_iter().map(|(row, _)| row).collect();
         let (mut taken, mut starts) = (HashMap::new(), Vec::new());
         for (names, most) in self.open_names()? {
             let jobs = self.claimable_keys(&due, names.as_deref(), load.as_ref())?;
@@ -62,36 +62,46 @@ impl<R: Rows> Rules<'_, R> {
         Ok(groups)
     }
 
-    /// The rows and limit keys of the jobs with these names that are ready, or among the `due` ones.
-    fn claimable_keys(&mut self, due: &[u64], names: Option<&[Name]>, load: Option<&Load>) -> Result<Vec<Slot>> {
-        let mut rows: Vec<_> =
-            self.rows.upcoming(self.now, names, MAX_DEMAND)?.into_iter().map(|(row, _)| row).collect();
-        for &row in due {
+    /// The rows and limit keys of the jobs with these names that are ready or `due`, in the order of a claim.
+    fn claimable_keys(
+        &mut self,
+        due: &[(u64, JobState)],
+        names: Option<&[Name]>,
+        load: Option<&Load>,
+    ) -> Result<Vec<Slot>> {
+        let mut unkeyed = self.rows.upcoming(self.now, names, MAX_DEMAND)?;
+        for (row, job) in due {
             match names {
-                Some(names) if !names.contains(&Name::trusted(name_of(&self.rows.outline(row)?))) => {}
-                _ => rows.push(row),
+                Some(names) if !names.contains(&Name::trusted(name_of(&self.rows.outline(*row)?))) => {}
+                _ => unkeyed.push((*row, job.clone())),
             }
         }
-        let mut keys = Vec::new();
-        for (row, key) in self.first_parked(names, load)? {
+        let mut ranked = Vec::new();
+        for (row, job, key) in self.first_parked(names, load)? {
             match key {
-                Some(key) if key.starts_with(TURN_PREFIX) => rows.push(row),
-                key => keys.push((row, key)),
+                Some(key) if key.starts_with(TURN_PREFIX) => unkeyed.push((row, job)),
+                key => ranked.push((rank(&job), (row, key))),
             }
         }
-        keys.extend(rows.iter().copied().zip(self.limit_keys(&rows)?));
-        Ok(keys)
+        let keys = self.limit_keys(&unkeyed.iter().map(|(row, _)| *row).collect::<Vec<_>>())?;
+        ranked.extend(unkeyed.iter().zip(keys).map(|((row, job), key)| (rank(job), (*row, key))));
+        ranked.sort();
+        Ok(ranked.into_iter().map(|(_, slot)| slot).collect())
     }
 
     /// The parked jobs that their partitions have room for. There may be one partition or thousands, so it reads more
     /// of each until it has all, or enough.
-    fn first_parked(&mut self, names: Option<&[Name]>, load: Option<&Load>) -> Result<Vec<(u64, Option<String>)>> {
+    fn first_parked(
+        &mut self,
+        names: Option<&[Name]>,
+        load: Option<&Load>,
+    ) -> Result<Vec<(u64, JobState, Option<String>)>> {
         let (policy, mut each, mut before) = (self.policy()?, 1, 0);
         loop {
             let room = |key: &str| load.map_or(each, |load| load.room(key).min(each));
             let parked = self.rows.parked_keys(self.now, names, &policy, &room)?;
             if parked.len() == before || parked.len() >= MAX_DEMAND {
-                return Ok(parked.into_iter().map(|(row, _, key)| (row, key)).collect());
+                return Ok(parked);
             }
             (each, before) = (each * (MAX_DEMAND / parked.len() + 1), parked.len());
         }
