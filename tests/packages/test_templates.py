@@ -68,6 +68,7 @@ class Project:
         assert failure["code"] == "unknown-country"
         assert ("text", failure["message"] + "\n") in self.blocks
         assert failure["message"] in output
+        assert "Traceback" not in output
         return output
 
     def shell(self, script: str) -> str:

@@ -3,7 +3,7 @@
 
 model_shares=10
 long_parts="build build-tests features soaks $(seq -s ' ' -f 'model-%g' $model_shares) store library orchestrator other-crates"
-long_parts+=" ignored silence system failover bad-jobs client-packages upgrade previous-clients newest-postgres"
+long_parts+=" ignored silence system failover bad-jobs client-packages templates upgrade previous-clients newest-postgres"
 
 # Filters for nextest. Every Rust test is in `soaks`, the model's shares, `silence`, `ignored` or its package's part.
 soak_tests='test(memory_stays_flat)'
@@ -55,6 +55,13 @@ long_part() {
         prepare_clients
         build_workspace --release
         ACTA_TEST_ORCHESTRATOR=$binary test_client_packages
+        ;;
+    templates)
+        ensure_tools
+        build_workspace --release
+        ./package --out "$target/tmp/dist" --binary "$binary"
+        ACTA_LONG=1 ACTA_TEST_DIST=$target/tmp/dist ACTA_TEST_PREBUILT=1 "$python_client/bin/python" -m pytest --quiet \
+            -o faulthandler_timeout=1800 tests/packages/test_templates.py
         ;;
     upgrade)
         ensure_postgres

@@ -53,7 +53,7 @@ function options(form) {
 function withLabels(form, message) {
   return message.replace(/`(?:map=(\w+)|(\w+))(?:=([^`]*))?`/g, (text, field, name, encoded = "") => {
     const input = form.querySelector(field ? `[data-field="${field}"]` : `[name="${name}"]:not([data-field])`);
-    const value = new URLSearchParams(`value=${encoded}`).get("value");
+    const value = new URLSearchParams(`value=${encoded}`).get("value")?.replace(/^COLUMN$/, "");
     return input ? `“${input.closest("label")?.textContent.trim()}”${value ? ` ${value}` : ""}` : text;
   });
 }

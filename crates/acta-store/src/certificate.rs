@@ -128,3 +128,18 @@ impl ServerCertVerifier for Verifier {
         schemes
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use rustls::pki_types::pem::PemObject;
+
+    use super::*;
+
+    #[test]
+    fn a_version_1_certificate_is_refused_with_the_fix() {
+        let pem = include_bytes!("../../../tests/inputs/version-1-certificate.pem");
+        let certificate = CertificateDer::from_pem_slice(pem).unwrap();
+        let error = explained(ParsedCertificate::try_from(&certificate).err().unwrap(), &certificate).to_string();
+        assert!(error.starts_with("invalid peer certificate") && error.contains("subjectAltName"), "{error}");
+    }
+}

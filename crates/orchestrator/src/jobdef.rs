@@ -104,10 +104,6 @@ impl Jobdef {
             .map_or_else(|| Namespace::new(Family::JobQueue, self.name.clone()), |queue| queue.home.clone())
     }
 
-    pub(crate) fn names_queue(&self) -> bool {
-        self.queue.is_some()
-    }
-
     /// Whether the jobdef names the kind of its queue. If not, it serves every queue of that name.
     pub(crate) fn is_qualified(&self) -> bool {
         self.queue.as_ref().is_some_and(|queue| queue.is_qualified)

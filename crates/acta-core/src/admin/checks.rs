@@ -152,7 +152,7 @@ impl UniquenessCheck {
         let mut found = Vec::new();
         if self.namespaces.last() != Some(namespace) {
             if let Some(other) = self.paths.insert(namespace.to_string().to_ascii_lowercase(), self.namespaces.len()) {
-                let what = format!("differs from {} only by case", self.namespaces[other]);
+                let what = format!("differs from {:#} only by case", self.namespaces[other]);
                 found.push(Finding::new(namespace.path(), what, "rename one of them"));
             }
             self.namespaces.push(namespace.clone());
@@ -164,7 +164,7 @@ impl UniquenessCheck {
                 let what = format!("is in {:#} and in {namespace:#}", self.namespaces[other]);
                 found.push(Finding::new(id, what, "remove one of them, or give it another id"));
             } else if let Some(other) = self.rows.insert(job.row, index) {
-                let what = format!("shares row number {} with a job in {}", job.row, self.namespaces[other]);
+                let what = format!("shares row number {} with a job in {:#}", job.row, self.namespaces[other]);
                 found.push(Finding::new(
                     id,
                     what,

@@ -321,7 +321,7 @@ impl Error {
     /// A suggested fix, if there is one.
     pub fn hint(&self) -> Option<String> {
         match self.root() {
-            Self::CaseDiffers { existing, .. } => Some(format!("write {existing:?}")),
+            Self::CaseDiffers { what, existing, .. } => Some(format!("write {:?}", shown(what, existing))),
             Self::LeaseLost { .. } => {
                 Some("another robot may have claimed the job: stop working on it, and do not repeat its side effects".into())
             }

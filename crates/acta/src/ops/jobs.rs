@@ -87,33 +87,6 @@ impl Jobs {
         self.get(&self.resolve(text).await?).await
     }
 
-    /// Like [`Jobs::find_outline`], or else the one job that has `text` as its business key, in `queue` or in any queue. If
-    /// several have it, the error lists them.
-    pub async fn find_by_id_or_key(&self, text: &str, queue: Option<&Namespace>) -> Result<JobView> {
-        // A job's key may be the id of another job, for which it must not stand in.
-        let is_item_id = text.rsplit('-').nth(2) == Some("item");
-        let may_be_key = Label::new("key", text).is_ok() && !is_item_id;
-        let missing = match self.find_outline(text).await {
-            Err(error) if may_be_key && (error.is_not_found() || error.is_invalid()) => error,
-            found => return found,
-        };
-        let query = queue.into_iter().fold(JobQuery::new(), JobQuery::queue).key(text).without_payloads().limit(5);
-        let matches = match self.list(query).await {
-            Err(error) if error.is_forbidden() => Vec::new(),
-            page => page?.jobs,
-        };
-        match &matches[..] {
-            [] if missing.is_invalid() => Err(Error::invalid("job", text, "is neither an id nor any job's key")),
-            [] => Err(missing),
-            [only] => Ok(only.clone()),
-            several => {
-                let describe = |job: &JobView| format!("{} ({} in {:#})", job.id(), job.state(), job.namespace);
-                let newest = several.iter().map(describe).collect::<Vec<_>>().join(", ");
-                Err(Error::conflict(format!("several jobs have the key {text:?}, so give an id; the newest: {newest}")))
-            }
-        }
-    }
-
     /// Like [`Jobs::find`], but the payload may be null and the output missing.
     pub async fn find_outline(&self, text: &str) -> Result<JobView> {
         self.outline(&self.resolve(text).await?).await

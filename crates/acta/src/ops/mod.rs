@@ -32,6 +32,7 @@ mod jobs;
 mod lanes;
 mod limit_holds;
 mod limits;
+mod lookup;
 mod mapping;
 mod patches;
 mod preview;

@@ -105,7 +105,10 @@ impl Queue {
                 actions.push(format!("set limit {name} on {queue:#} to {}", json!(new.quota)));
             }
             if old.map(|old| old.shared_with.as_slice()).unwrap_or_default() != new.shared_with {
-                actions.push(format!("share limit {name} on {queue:#} with {}", json!(new.shared_with)));
+                actions.push(format!(
+                    "share limit {name} on {queue:#} with {}",
+                    json!(new.shared_with.iter().map(Namespace::path).collect::<Vec<_>>())
+                ));
             }
             let old = old.map(|old| old.partitions.clone()).unwrap_or_default();
             for (value, quota) in new.partitions.iter().filter(|(value, quota)| old.get(*value) != Some(quota)) {

@@ -186,7 +186,8 @@ async fn a_missing_key_raises_an_alert_and_a_held_limit_does_not() {
     assert!(alert.detail.contains(keys("a").key_ids()[0]), "{alert:?}");
     let limit = serde_json::from_str(r#"{"concurrency": 1}"#).unwrap();
     test.ledger().queue(Pay::QUEUE).unwrap().limits().update("api", limit).await.unwrap();
-    let polling = Worker::new(&with_keys(&test, "a"), Pay::QUEUE)
-        .handle(async |_: Pay, context: Context| Err::<(), _>(context.hold_limit(Duration::from_secs(45)).await));
+    let polling = Worker::new(&with_keys(&test, "a"), Pay::QUEUE).handle(async |_: Pay, context: Context| {
+        Err::<(), _>(context.hold_named_limit("api", Duration::from_secs(45)).await)
+    });
     assert_eq!(alert_after(7, polling).await, None);
 }

@@ -57,7 +57,7 @@ async fn an_application_lists_pauses_and_restarts_jobs() {
     assert_eq!((restart.actor, restart.reason.as_deref()), (Some(label("support")), Some("ticket 7")));
     queue.pause().await.unwrap();
     assert!(queue.summary(SummaryOptions::counts()).await.unwrap().paused);
-    assert_eq!(actions(&ledger).await, ["pause lane north of orders", "pause orders"]);
+    assert_eq!(actions(&ledger).await, ["pause lane north of plain/orders", "pause plain/orders"]);
 }
 
 #[tokio::test]
@@ -145,7 +145,7 @@ async fn unchanged_settings_are_audited_only_for_a_new_queue_or_with_a_reason() 
     let (ledger, _folder) = sqlite().await;
     for (reason, entries) in [(None, 1), (None, 1), (Some("checked"), 2)] {
         ledger.acting_as("support", reason).unwrap().queue("jobs/q").unwrap().configure(|_| Ok(())).await.unwrap();
-        assert_eq!(actions(&ledger).await, vec!["set queue queues/q to {}"; entries]);
+        assert_eq!(actions(&ledger).await, vec!["set queue jobs/q to {}"; entries]);
     }
 }
 

@@ -159,7 +159,7 @@ pub(crate) struct EditArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct ActArgs {
     /// Ids, or business keys that only one job has; omit them to select jobs with filters
-    #[arg(value_name = "ID_OR_KEY", conflicts_with_all = ["queue", "transactions", "namespace", "status", "lane", "key", "since", "until", "job_name", "search", "finished_since", "finished_until", "code", "group", "import", "handled", "cancelled"])]
+    #[arg(value_name = "ID_OR_KEY", conflicts_with_all = ["status", "lane", "key", "since", "until", "job_name", "search", "finished_since", "finished_until", "code", "group", "import", "handled", "cancelled"])]
     pub(crate) ids: Vec<String>,
 
     #[command(flatten)]

@@ -45,7 +45,7 @@ pub(crate) use worker::WorkerArgs;
 /// queue, a robot is a process that claims and runs items, and a jobdef is a JSON file that defines a job's command.
 ///
 /// Exit codes: 0 success, 1 the job failed or `doctor` found a problem, 2 invalid usage or input, 3 claim failure, 4
-/// nothing to claim, 5 not allowed in the current state or for the token, 6 not found, 7 ledger unavailable or unreadable, 130
+/// nothing to claim, 5 not allowed in the current state or for the token, 6 not found, 7 ledger unavailable or unreadable, or queue full, 130
 /// interrupted.
 #[derive(Debug, Parser)]
 #[command(name = "orchestrator", version, disable_help_subcommand = true)]
@@ -237,7 +237,7 @@ pub(crate) struct InitArgs {
     #[arg(default_value = ".")]
     pub(crate) folder: PathBuf,
 
-    /// The folder with Acta's package files [default: the nearest dist/ that has them]
+    /// The folder with Acta's package files [default: dist or ../dist]
     #[arg(long, value_name = "FOLDER")]
     pub(crate) packages: Option<PathBuf>,
 }

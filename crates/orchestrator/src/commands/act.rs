@@ -85,9 +85,10 @@ pub(super) async fn edit(settings: &Settings, printer: &Printer, args: &EditArgs
 }
 
 async fn named(settings: &Settings, printer: &Printer, args: &ActArgs) -> Result<(Ledger, Vec<Target>)> {
+    let queue = args.which.queue.namespace()?;
     let (ledger, mut targets) = (settings.open(printer).await?, Vec::<Target>::new());
     for text in &args.ids {
-        let target = Target::from(&ledger.jobs().find_by_id_or_key(text, None).await?);
+        let target = Target::from(&ledger.jobs().find_by_id_or_key(text, queue.as_ref()).await?);
         if !targets.iter().any(|other| other.id == target.id) {
             targets.push(target);
         }

@@ -63,13 +63,21 @@ pub(super) fn init(printer: &Printer, args: &InitArgs) -> Result<Exit> {
     let packages = packages(args.packages.as_deref())?.map_or(UNKNOWN_PACKAGES.into(), |folder| quoted(&folder));
     let (mut planned, mut next) = (Vec::new(), Vec::new());
     next.extend((args.folder != Path::new(".")).then(|| format!("cd {}", quoted(&args.folder))));
+    // A new repository often has a README and a .gitignore already.
+    let readme = if args.folder.join("README.md").exists() { "ACTA.md" } else { "README.md" };
     for (name, text) in files(args.template) {
         let text = text.replace("{{version}}", VERSION).replace("{{packages}}", &packages);
+        let mut path = args.folder.join(name.trim_end_matches(".in"));
         if *name == "README.md" {
             let block = text.lines().skip_while(|line| *line != "```sh").skip(1).take_while(|line| *line != "```");
             next.extend(block.map(str::to_owned));
+            path.set_file_name(readme);
         }
-        planned.push((args.folder.join(name.trim_end_matches(".in")), text));
+        if *name == ".gitignore.in" && path.exists() {
+            printer.complain(&format!("add to your .gitignore: {}", text.trim().replace('\n', " ")));
+        } else {
+            planned.push((path, text));
+        }
     }
     if let Some((path, _)) = planned.iter().find(|(path, _)| path.symlink_metadata().is_ok()) {
         let taken = CliError::new(Exit::Refused, format!("{} exists; nothing was written", path.display()));
@@ -82,7 +90,10 @@ pub(super) fn init(printer: &Printer, args: &InitArgs) -> Result<Exit> {
         let paths: Vec<_> = planned.iter().map(|(path, _)| path.to_string_lossy()).collect();
         return printer.json(&serde_json::json!({ "files": paths, "next": next })).map(|()| Exit::Done);
     }
-    printer.line(&format!("Wrote {} files. README.md walks through them, and begins with:", planned.len()))?;
+    printer.line(&format!(
+        "Wrote {} files. One sample job will fail, and {readme} shows how to fix it. Next, run:",
+        planned.len()
+    ))?;
     next.iter().try_for_each(|command| printer.line(&format!("  {command}")))?;
     if next.iter().any(|command| command.contains(UNKNOWN_PACKAGES)) {
         printer.complain(&format!(
@@ -92,7 +103,7 @@ pub(super) fn init(printer: &Printer, args: &InitArgs) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// The folder with this release's packages: the given one, or a `dist` in or above the working directory.
+/// The folder with this release's packages: the given one, or a `dist` in or beside the working directory.
 fn packages(given: Option<&Path>) -> Result<Option<PathBuf>> {
     let has_packages = |folder: &Path| {
         let mut names = folder.read_dir().into_iter().flatten().flatten().map(|entry| entry.file_name());
@@ -104,9 +115,11 @@ fn packages(given: Option<&Path>) -> Result<Option<PathBuf>> {
             let missing = CliError::new(Exit::Usage, format!("{} has no packages of Acta {VERSION}", folder.display()));
             Err(missing.hint("pass the folder that `./package` has written").into())
         }
-        None => {
-            Ok(std::env::current_dir()?.ancestors().map(|folder| folder.join("dist")).find(|dist| has_packages(dist)))
-        }
+        None => Ok(std::env::current_dir()?
+            .ancestors()
+            .take(2)
+            .map(|folder| folder.join("dist"))
+            .find(|dist| has_packages(dist))),
     }
 }
 

@@ -83,7 +83,8 @@ pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Pri
 
 async fn jobs(settings: &Settings, printer: &mut Printer, command: JobsCommand) -> Result<Exit> {
     let (args, action) = match command {
-        JobsCommand::Add(args) | JobsCommand::Import(args) => return buildout::add(settings, printer, &args).await,
+        JobsCommand::Add(args) => return buildout::add_for_worker(settings, printer, &args).await,
+        JobsCommand::Import(args) => return buildout::add(settings, printer, &args).await,
         JobsCommand::History(args) => return show::history(settings, printer, &args).await,
         JobsCommand::List(args) => return list::list(settings, printer, &args).await,
         JobsCommand::Failures(queue) => return attention::failures(settings, printer, &queue).await,

@@ -4,6 +4,7 @@ use acta::internal::text::CountExt;
 use acta::internal::timeline::Timeline;
 use acta::ops::HistoryEntry;
 use acta_core::history::EventKind;
+use acta_core::job::Exception;
 use acta_core::{Item, Json, Label, Timestamp};
 use anyhow::Result;
 
@@ -117,12 +118,15 @@ fn lines(namespace: &str, item: &Item) -> Vec<(&'static str, String)> {
     add("payload", Some(single_line(&item.payload)));
     add("output", item.output.as_ref().map(single_line));
     if let Some(exception) = &item.exception {
-        let code = exception.code.as_ref().map(|code| format!(" [{code}]")).unwrap_or_default();
-        let kind = format!("{:?}", exception.kind).to_lowercase();
-        add("exception", Some(format!("{kind}{code}: {}", exception.message)));
+        add("exception", Some(describe_exception(exception)));
         add("details", exception.details.as_ref().map(single_line));
     }
     lines
+}
+
+fn describe_exception(exception: &Exception) -> String {
+    let code = exception.code.as_ref().map(|code| format!(" [{code}]")).unwrap_or_default();
+    format!("{}{code}: {}", words(&format!("{:?}", exception.kind)), exception.message)
 }
 
 /// JSON allows raw line breaks only between tokens, so spaces can replace them.
@@ -159,7 +163,8 @@ fn describe_entry(HistoryEntry { entry, previous_payload, .. }: &HistoryEntry) -
     add("by", entry.actor.as_ref().map(ToString::to_string));
     add("next attempt at", entry.run_at.map(|at| at.to_string()));
     add("because", entry.reason.clone());
-    add("exception", entry.exception.as_ref().map(ToString::to_string));
+    let parsed = entry.exception.as_ref().and_then(|json| serde_json::from_str(json.as_str()).ok());
+    add("exception", parsed.as_ref().map(describe_exception));
     add("previous payload", previous_payload.as_ref().map(single_line));
     text
 }

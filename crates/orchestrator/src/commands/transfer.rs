@@ -43,7 +43,7 @@ pub(crate) async fn copy(settings: &Settings, printer: &Printer, args: &CopyArgs
     if printer.is_json() {
         printer.json(&serde_json::json!({ "from": names.0, "to": names.1, "namespaces": namespaces, "jobs": jobs }))?;
     } else {
-        printer.line(&format!("copied to {to}: jobs {jobs}, namespaces {namespaces}"))?;
+        printer.line(&format!("copied to {to}: jobs {jobs}, queues {namespaces}"))?;
         printer.complain(&format!(
             "{from} is now read-only; select the new ledger with --provider and --root or --database-url"
         ));

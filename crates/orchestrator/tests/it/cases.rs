@@ -61,7 +61,7 @@ fn reloading_a_batch_adds_no_duplicates() {
         assert_eq!(again.out.lines().count(), 800);
         assert_eq!(
             crate::common::steady(&again.err, &fixture),
-            "fields: key from \"key\"\nskipped as duplicate keys: 300 of 800\nto follow it: orchestrator imports show imp-[id]\n"
+            "fields: key from the column \"key\"\nskipped as duplicate keys: 300 of 800\nto follow it: orchestrator imports show imp-[id]\n"
         );
         assert_eq!(fixture.jobs().len(), 800);
     }
@@ -123,9 +123,9 @@ fn pause_applies_to_all_processes_and_names_the_actor() {
         };
         assert!(output(&["queues", "show", "--transactions", "t"]).contains("by ann (audit)"));
         assert!(output(&["lanes", "show", "north", "--transactions", "t"]).contains("by bob"));
-        assert!(output(&["jobs", "explain", &id]).contains("by bob; `lanes resume north --transactions t`"));
+        assert!(output(&["jobs", "explain", &id]).contains("by bob; `lanes resume north --queue transactions/t`"));
         run(&fixture, 0, &["lanes", "resume", "north", "--transactions", "t"]);
-        assert!(output(&["jobs", "explain", &id]).contains("by ann (audit); `queues resume --transactions t`"));
+        assert!(output(&["jobs", "explain", &id]).contains("by ann (audit); `queues resume transactions/t`"));
         run(&fixture, 0, &["queues", "resume", "--transactions", "t"]);
         assert!(!output(&["queues", "show", "--transactions", "t"]).contains("ann"));
         claim(&fixture, 0);

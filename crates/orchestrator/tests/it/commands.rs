@@ -176,7 +176,7 @@ fn operators_inspect_and_manage_jobs_lanes_and_queues() {
     run(0, &["jobs", "pause", "--transactions", "t", "--dry-run"]);
     run(2, &["jobs", "pause", "--transactions", "t"]);
     run(2, &["jobs", "pause"]);
-    run(2, &["jobs", "pause", "{1}", "--transactions", "t"]);
+    run(2, &["jobs", "pause", "{1}", "--lane", "a"]);
     run(0, &["jobs", "pause", "--transactions", "t", "--yes", "--reason", "night"]);
     run(0, &["jobs", "resume", "{1}", "{2}", "{1}"]);
     run(6, &["jobs", "resume", "{1}", "nobody"]);

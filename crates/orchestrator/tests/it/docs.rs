@@ -6,6 +6,8 @@ use std::process::Command;
 use crate::common::{Fixture, PROVIDERS, ended, repository};
 use crate::server::Served;
 
+const ALSO_ON_EVERY_PROVIDER: [&str; 2] = ["docs/reference/job-controls.md", "tests/inputs/recipes.md"];
+
 fn read(page: &str) -> String {
     std::fs::read_to_string(repository(page)).unwrap()
 }
@@ -67,7 +69,7 @@ fn every_rust_example_is_a_doctest() {
 }
 
 fn check_guides(provider: &'static str) {
-    for page in pages(&["start", "guides"], "sh") {
+    for page in pages(&["start", "guides"], "sh").into_iter().chain(ALSO_ON_EVERY_PROVIDER.map(Into::into)) {
         let fixture = Fixture::on(provider);
         let url = fixture.database_url().unwrap_or_default();
         check_page(&page, fixture.path(), &[("TS_QUEUE_PROVIDER", provider), ("DATABASE_URL", &url)]);

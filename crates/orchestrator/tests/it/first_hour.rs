@@ -44,6 +44,11 @@ fn init_finds_the_packages_and_overwrites_nothing() {
     refused(&fixture, "init python", 5, "test_jobs.py exists; nothing was written");
     refused(&fixture, "init python app --packages .", 2, "has no packages");
     assert_eq!((files(fixture.path()).len(), fixture.read("test_jobs.py")), (1, "mine".into()));
+    for name in ["README.md", ".gitignore"] {
+        fixture.write(name, "mine");
+    }
+    assert!(fixture.ok("init spreadsheet").contains("ACTA.md") && fixture.read("ACTA.md").contains("drain"));
+    assert_eq!([fixture.read("README.md"), fixture.read(".gitignore")], ["mine"; 2]);
     std::fs::create_dir(fixture.path().join("dist")).unwrap();
     fixture.write(concat!("dist/acta-rust-", env!("CARGO_PKG_VERSION"), ".tar.gz"), "");
     assert!(fixture.ok("init rust app").contains(fixture.path().join("dist").to_str().unwrap()));
@@ -52,7 +57,7 @@ fn init_finds_the_packages_and_overwrites_nothing() {
 #[test]
 fn a_row_is_imported_run_and_found_by_its_key() {
     for fixture in everywhere() {
-        fixture.shell("echo done", r#", "queue": "transactions/inv""#);
+        fixture.shell("echo done", r#", "queue": "inv""#);
         fixture.write("orchestrator.toml", "jobdefs = ['job.json']");
         fixture.write("rows.csv", "key,amount\nINV-20261,1\n2026/7,2\n");
         let ids = fixture.ok("jobs import rows.csv --queue transactions/inv --job-name work");
@@ -66,14 +71,17 @@ fn a_row_is_imported_run_and_found_by_its_key() {
         refused(&fixture, "jobs logs INV-20261", 5, &format!("{} (ready in jobs/other)", other.trim()));
         assert!(fixture.ok("jobs logs INV-20261 --queue transactions/inv").contains("done"));
         refused(&fixture, "jobs cancel INV-20261", 5, "several jobs have the key");
+        refused(&fixture, &format!("jobs cancel {} --queue inv", other.trim()), 2, "is in jobs/other");
+        fixture.ok("jobs cancel INV-20261 --queue other");
+        fixture.ok("jobs add --queue other.on-failure --key 2026/8");
         fixture.ok("jobs add --queue other --key 2026/8");
         for line in ["jobs edit 2026/8 --payload 1", "jobs cancel 2026/8", "jobs restart 2026/8 --payload 2"] {
             fixture.ok(line);
         }
         assert_eq!(fixture.json("jobs show 2026/8")[0]["payload"], 2);
         refused(&fixture, "jobs show INV-9", 6, "there is no job");
-        fixture.ok("jobs add --queue other --key gone-item-abc-12345");
-        refused(&fixture, "jobs show gone-item-abc-12345", 6, "there is no job");
+        fixture.ok("jobs add --queue other --key gone-item-mgabcdef-12345");
+        refused(&fixture, "jobs show gone-item-mgabcdef-12345", 6, "there is no job");
     }
 }
 
@@ -118,7 +126,7 @@ fn people_read_the_qualified_name_and_programs_the_stored_one() {
         let text = format!("{:?}", run(&fixture, line));
         assert!(text.contains("jobs/mail") && !text.contains("queues/"), "{line}: {text}");
     }
-    assert_eq!(fixture.json("jobs show k")[0]["namespace"], "queues/mail");
+    assert_eq!(fixture.json("queues show mail")[0]["namespace"], "queues/mail");
     assert!(fixture.json("limits delete a --queue mail").is_empty());
 }
 
@@ -144,13 +152,13 @@ fn a_drain_takes_the_only_jobdef_that_fits() {
     for (queue, line) in [
         ("transactions/a", "drain --jobdefs a.json"),
         ("transactions/a", "drain --jobdefs . --queue transactions/a"),
-        ("transactions/c", "drain --jobdefs b.json --queue transactions/c"),
+        ("transactions/b", "drain --jobdefs b.json"),
     ] {
         fixture.ok(&format!("jobs add --queue {queue} --max-attempts 1"));
         assert_eq!(fixture.json(line)[0]["successful"], 1);
     }
     refused(&fixture, "drain --jobdefs .", 2, "several jobdefs could process the items: a, b");
-    refused(&fixture, "drain --jobdefs a.json --queue transactions/c", 2, "no jobdef is meant");
+    refused(&fixture, "drain --jobdefs b.json --queue transactions/a", 2, "no jobdef is meant");
 }
 
 #[test]
@@ -170,4 +178,22 @@ fn workers_and_drains_of_a_server_are_listed() {
     assert!(fixture.ok(&format!("drains show {id}")).contains("state        running"));
     assert_eq!(fixture.json(&format!("drains cancel {id}"))[0]["state"], "cancelled");
     refused(&fixture, "drains show nothing", 6, "there is no drain");
+}
+
+#[test]
+fn a_missing_name_and_an_ignored_setting_are_pointed_out() {
+    let fixture = Fixture::on("sqlite");
+    fixture.shell("true", "");
+    assert!(run(&fixture, "jobs add --queue work").err.contains("the job has no name"));
+    fixture.ok("queues set work --job-name work --max-attempts 3");
+    assert_eq!(run(&fixture, "jobs add --queue work").err, "");
+    assert!(run(&fixture, "worker --jobdefs job.json --once").err.contains("one attempt, not the queue's 3"));
+}
+
+#[test]
+fn a_key_selects_nothing_while_a_queue_is_unreadable() {
+    let fixture = Fixture::on("file");
+    fixture.ok("jobs add --queue a --key 1/2");
+    fixture.write("root/queues/b.json", "{");
+    refused(&fixture, "jobs cancel 1/2", 7, "b.json");
 }

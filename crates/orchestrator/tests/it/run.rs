@@ -100,7 +100,7 @@ fn an_earlier_item_causes_a_claim_failure_and_both_stay_queued() {
     let jobs = fixture.jobs();
     let ours = &jobs[1].job.identity.id;
     assert!(ended.err.contains(first.as_str()) && ended.err.contains(ours.as_str()), "{ended:?}");
-    assert!(ended.err.contains("jobs cancel --queue work --status queued --yes"), "the way out: {ended:?}");
+    assert!(ended.err.contains("jobs cancel --queue jobs/work --status queued --yes"), "the way out: {ended:?}");
     for found in &jobs {
         assert_eq!((found.job.standing.state, found.job.standing.attempts), (State::Ready, 0));
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use acta::internal::Schema;
 use acta::ops::{AddRequest, Added, Change, ImportMapping, JobSpec};
-use acta_core::{Error, Namespace};
+use acta_core::{Error, Family, Namespace};
 use acta_ops::import::{self, Format, Imported, Options, Syntax};
 use acta_ops::items::{NewItem, Preview};
 use anyhow::{Context, Result};
@@ -87,6 +87,19 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
         printer.complain(&format!("to follow it: orchestrator imports show {}", import.id));
     }
     Ok(Exit::Done)
+}
+
+/// Like [`add`], with a warning if the job gets no name. Drains, which take any job, are the rule in a transaction queue.
+pub(crate) async fn add_for_worker(settings: &Settings, printer: &mut Printer, args: &AddArgs) -> Result<Exit> {
+    let (exit, queue) = (add(settings, printer, args).await?, args.queue.the_namespace()?);
+    if args.name.is_none()
+        && queue.family() != Family::TransactionQueue
+        && let Ok(ledger) = settings.open_quietly().await
+        && ledger.queue_at(&queue).config().await.is_ok_and(|config| config.job_name.is_none())
+    {
+        printer.complain("warning: the job has no name, so workers that run named jobs skip it; give it --job-name");
+    }
+    Ok(exit)
 }
 
 /// The mapping that the queue remembers and its schema, if a file is read.

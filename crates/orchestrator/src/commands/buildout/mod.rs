@@ -4,6 +4,6 @@ mod add;
 mod claim;
 mod holder;
 
-pub(crate) use add::add;
+pub(crate) use add::{add, add_for_worker};
 pub(crate) use claim::claim;
 pub(crate) use holder::{attach, heartbeat, report, settle};

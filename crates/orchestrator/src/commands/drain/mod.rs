@@ -34,8 +34,11 @@ pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainAr
         Some(processor) => named_processor(settings, processor, &args.jobdefs)?,
         None => only_processor(settings, given.as_ref(), &args.jobdefs)?,
     };
-    let (queue, mut interrupts) = (given.unwrap_or_else(|| jobdef.home()), Interrupts::listen()?);
-    let ledger = settings.open(printer).await?;
+    let (mut interrupts, ledger) = (Interrupts::listen()?, settings.open(printer).await?);
+    let queue = match given {
+        Some(queue) => queue,
+        None => jobdefs::queue_of(&ledger, &jobdef).await?,
+    };
     let is_paused = super::summary(&ledger.queue_at(&queue)).await?.paused;
     let request = DrainRequest { processor: jobdef.name.clone(), robots: Some(args.robots), wave_size: args.wave_size };
     let mut drain = Drain::new(&ledger, queue, request).await?;
@@ -118,18 +121,18 @@ fn named_processor(settings: &Settings, processor: &Path, paths: &[PathBuf]) -> 
     Ok(found.ok_or(missing.hint("give its file, or its folder with --jobdefs"))?.1)
 }
 
-/// The one jobdef that serves the queue. The only jobdef of all also fits, unless it names another queue.
+/// The one jobdef that serves the queue. Another would mark its items as done, so it is never guessed.
 fn only_processor(settings: &Settings, queue: Option<&Namespace>, paths: &[PathBuf]) -> Result<Jobdef> {
     let all = jobdefs::all(settings, paths)?;
     let fits = |jobdef: &&Jobdef| match queue {
-        Some(queue) => jobdef.serves(queue) || (all.len() == 1 && !jobdef.names_queue()),
+        Some(queue) => jobdef.serves(queue),
         None => !jobdef.handles_failures(),
     };
     let fitting: Vec<_> = all.iter().map(|(_, jobdef)| jobdef).filter(fits).collect();
     let names: Vec<_> = fitting.iter().map(|jobdef| jobdef.name.as_str()).collect();
     let message = match fitting[..] {
         [only] => return Ok(only.clone()),
-        [] => "no jobdef is meant for this queue".into(),
+        [] => "no jobdef is meant for this queue, by its name or its \"queue\"".into(),
         _ => format!("several jobdefs could process the items: {}", names.join(", ")),
     };
     Err(CliError::new(Exit::Usage, message).hint("choose one with --processor").into())

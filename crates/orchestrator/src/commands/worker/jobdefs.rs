@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use acta::Ledger;
 use acta_core::Namespace;
 use anyhow::Result;
 
@@ -11,9 +12,24 @@ use crate::jobdef::Jobdef;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
+/// A jobdef's queue. A bare name is a job queue, unless the one existing queue of that name is of another kind.
+pub(crate) async fn queue_of(ledger: &Ledger, jobdef: &Jobdef) -> Result<Namespace> {
+    let home = ledger.queue_at(&jobdef.home());
+    if !jobdef.is_qualified()
+        && !home.exists().await?
+        && let [only] = &home.namesakes().await?[..]
+    {
+        return Ok(only.clone());
+    }
+    Ok(jobdef.home())
+}
+
 /// The queues of the jobdefs. They have equal weights, because a strict order could starve the later ones.
-pub(super) fn homes(all: &[(PathBuf, Jobdef)]) -> Result<Vec<(Namespace, Option<u32>)>> {
-    let homes: BTreeSet<_> = all.iter().map(|(_, jobdef)| jobdef.home()).collect();
+pub(super) async fn homes(ledger: &Ledger, all: &[(PathBuf, Jobdef)]) -> Result<Vec<(Namespace, Option<u32>)>> {
+    let mut homes = BTreeSet::new();
+    for (_, jobdef) in all {
+        homes.insert(queue_of(ledger, jobdef).await?);
+    }
     if homes.is_empty() {
         return Err(CliError::new(Exit::Usage, "there are no job definitions").hint(HINT).into());
     }

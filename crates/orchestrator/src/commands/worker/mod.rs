@@ -36,20 +36,24 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let printer = &*printer;
     let (mut weighted, robot) = (args.queues.weighted()?, robot_name(args.robot.as_deref())?);
     let files = jobdefs::all(settings, &args.jobdefs)?;
-    if weighted.is_empty() {
-        weighted = jobdefs::homes(&files)?;
+    // Start the probe before opening the ledger, which may be unreachable.
+    let probe = args.health.as_deref().map(HealthProbe::listen).transpose()?;
+    let waits = settings.server().is_some() && !args.once;
+    while weighted.is_empty() {
+        match jobdefs::homes(&settings.open_quietly().await?, &files).await {
+            Ok(homes) => weighted = homes,
+            Err(error) => wait_for_server(printer, error.downcast()?, waits).await?,
+        }
     }
     let queues: Vec<_> = weighted.iter().map(|(queue, _)| queue).collect();
     let queues = jobdefs::by_queue(printer, &files, &queues)?;
     let mut interrupts = Interrupts::listen()?;
-    // Start the probe before opening the ledger, which may be unreachable.
-    let probe = args.health.as_deref().map(HealthProbe::listen).transpose()?;
     let ledger = settings.open_as(Some(robot.clone())).await?;
     // Register before the first claim, which takes its lease from the definition.
     for (namespace, jobdefs) in &queues {
         tokio::select! {
             biased;
-            registered = register(&ledger, namespace, printer, jobdefs, settings.server().is_some() && !args.once) => registered?,
+            registered = register(&ledger, namespace, printer, jobdefs, waits) => registered?,
             () = interrupts.next(), if settings.server().is_some() => return Ok(Exit::Done),
         }
     }
@@ -112,7 +116,16 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     })
 }
 
-/// Registers the jobdefs. With `waits`, retries an unreachable server forever, so that a robot may start first.
+/// With `waits`, pauses if the server is unreachable, so that a robot may start first. Otherwise returns the error.
+async fn wait_for_server(printer: &Printer, error: acta::Error, waits: bool) -> Result<()> {
+    if !waits || error.is_permanent() || !error.is_unavailable() {
+        return Err(error.into());
+    }
+    printer.complain(&format!("waiting for the server: {error}"));
+    tokio::time::sleep(RECONNECT_PAUSE).await;
+    Ok(())
+}
+
 async fn register(
     ledger: &Ledger,
     queue: &Namespace,
@@ -132,14 +145,19 @@ async fn register(
                 }
                 break;
             }
-            if !waits || error.is_permanent() || !error.is_unavailable() {
-                return Err(error.into());
-            }
-            printer.complain(&format!("waiting for the server: {error}"));
-            tokio::time::sleep(RECONNECT_PAUSE).await;
+            wait_for_server(printer, error, waits).await?;
         }
     }
     let config = ledger.queue_at(queue).config().await.unwrap_or_default();
+    let is_overriding = |jobdef: &&Jobdef| !jobdef.handles_failures() && !config.jobdefs.contains_key(&jobdef.name);
+    for Jobdef { name, .. } in jobdefs.iter().filter(is_overriding).filter(|jobdef| jobdef.stated_attempts().is_none())
+    {
+        if let Some(attempts @ 2..) = config.max_attempts {
+            printer.complain(&format!(
+                "warning: {name} jobs get one attempt, not the queue's {attempts}; set maxAttempts in the jobdef"
+            ));
+        }
+    }
     for own in jobdefs.iter().filter_map(|jobdef| config.jobdefs.get(&jobdef.name)) {
         if differ(own.max_attempts, config.max_attempts)
             || differ(own.backoff, config.backoff)

@@ -106,7 +106,7 @@ fn a_producer_cannot_undo_a_pause_and_its_schedule_is_noticed_when_its_token_end
 
     let alerts = || fixture.json("alerts").iter().map(|alert| alert["kind"].clone()).collect::<Vec<_>>();
     assert!(alerts().is_empty());
-    assert!(fixture.run(&["tokens", "revoke", "shop"]).err.contains("schedules remove s"));
+    assert!(fixture.run(&["tokens", "revoke", "shop"]).err.contains("schedules delete s"));
     assert_eq!(alerts(), ["schedule-abandoned"]);
     assert!(fixture.ok("alerts").contains("transactions/t"));
     assert_eq!(store(&next)["storedBy"], "next");
