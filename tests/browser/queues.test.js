@@ -19,7 +19,7 @@ test("create a queue, upload a CSV, drain it and export the report", async (t) =
 
   await button(page, "Upload file").click();
   await page.setInputFiles("[type=file]", csv("Ref;Vendor;runAt\n007;north;01/02/2020\n008;unknown;\n009;east;\n"));
-  assert.match(await page.innerText("#preview .bad"), /line 2.*“Date format” dmy.*“Keep as payload” COLUMN/i);
+  assert.match(await page.innerText("#preview .bad"), /line 2.*“Date format” dmy.*“Keep as payload” leaves/i);
   assert.ok(await button(page, "Add items").isDisabled());
   await page.getByLabel("Date format").fill("dmy");
   await page.getByLabel("Time zone").fill("UTC");

@@ -157,7 +157,7 @@ impl Columns {
     pub(super) fn describe(&self) -> String {
         if self.fields.is_empty() {
             return format!(
-                "every column is payload; to find the items by one of them, use {}",
+                "no column sets a field; to find the items by a key, use {}",
                 self.syntax.with(MAP, "key=COLUMN")
             );
         }
