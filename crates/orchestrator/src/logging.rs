@@ -12,8 +12,8 @@ pub(crate) fn install(args: &Args, printer: &Printer) {
     let mut filter = Targets::new()
         .with_default(LevelFilter::WARN)
         .with_targets([("acta", LevelFilter::INFO), ("orchestrator", LevelFilter::INFO)]);
-    if matches!(args.command, Command::Worker(_)) {
-        // The command prints these events itself.
+    if matches!(args.command, Command::Worker(_) | Command::Demo(_)) {
+        // A worker prints these events itself, and the failures of the demo are intended.
         filter = filter.with_target("acta::worker_loop", LevelFilter::OFF);
     }
     match std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty()).map(|text| text.parse()) {

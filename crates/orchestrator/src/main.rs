@@ -35,6 +35,7 @@ fn main() -> ExitCode {
             if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand) {
                 error = args::help::by_task().try_get_matches().err().unwrap_or(error);
             }
+            args::help::answer_guess(&mut error);
             redact_arguments(&mut error);
             let _ = error.print();
             return if error.use_stderr() { Exit::Usage.into() } else { Exit::Done.into() };

@@ -169,6 +169,16 @@ impl Settings {
                 database_from.word()
             ));
         }
+        if root_from == Origin::Default
+            && provider != "postgres"
+            && !matches!(args.command, Command::Init(_) | Command::Demo(_) | Command::Completions { .. })
+            && let Some(project) = enclosing_project(&root)
+        {
+            printer.complain(&format!(
+                "warning: this folder does not share the ledger of {}; run the command there to use that one",
+                project.display()
+            ));
+        }
         let origins = vec![
             ("root", root.display().to_string(), root_from),
             ("provider", provider, provider_from),
@@ -309,6 +319,13 @@ impl Settings {
     pub(crate) fn jobdefs(&self) -> PathBuf {
         self.root.join("jobdefs")
     }
+}
+
+/// The nearest folder with a data folder or a settings file, if that is above the working directory.
+fn enclosing_project(root: &Path) -> Option<PathBuf> {
+    let here = std::env::current_dir().ok()?;
+    let nearest = here.ancestors().find(|folder| folder.join(root).exists() || folder.join(FILE).exists())?;
+    (nearest != here).then(|| nearest.to_owned())
 }
 
 /// The server and its origin, unless the provider's origin takes precedence. An empty value counts as unset.

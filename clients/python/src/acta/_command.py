@@ -113,7 +113,7 @@ def _load(target: str) -> Worker:
     module_name, _, name = target.partition(":")
     name = name or "worker"
     if module_name.endswith(".py") or not all(part.isidentifier() for part in module_name.split(".")):
-        raise _UsageError(f"{module_name!r} is not a module's name; write it as in shop.tasks:worker")
+        raise _UsageError(f"{module_name!r} is not a module's name; for shop/tasks.py, write shop.tasks")
     try:
         module = importlib.import_module(module_name)
     except ModuleNotFoundError as error:

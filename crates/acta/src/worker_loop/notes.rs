@@ -35,6 +35,9 @@ fn log(namespace: &Namespace, note: &Note) {
             let (error, code) = (&failure.message, &failure.code);
             tracing::error!(%namespace, job = %ticket.id, error, code, "the job has failed for good");
         }
+        Note::Settled(ticket, Outcome::Failed(failure), answer) if !answer.state.is_final() => {
+            tracing::warn!(%namespace, job = %ticket.id, error = failure.message, "an attempt has failed; it will be retried");
+        }
         // Normal completions are counted in metrics but not logged.
         Note::Settled(..) => {}
         // The ledger already timed the attempt out itself, and the job has run again since.

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, Command, CommandFactory};
 
 use super::Args;
@@ -44,6 +45,25 @@ fn grouped(mut command: Command, path: &str, groups: &Groups) -> Command {
         let _ = writeln!(lists, "{style}{heading}:{style:#}\n{}", list.render_help().ansi());
     }
     command.help_template(format!("{{about}}\n\n{{usage-heading}} {path} [OPTIONS] <COMMAND>\n\n{lists}{{all-args}}"))
+}
+
+/// Says what a common wrong guess means, where clap would suggest a word that is only spelt alike.
+pub(crate) fn answer_guess(error: &mut clap::Error) {
+    let given = error.get(ContextKind::InvalidSubcommand).or(error.get(ContextKind::InvalidArg));
+    let given = given.map(ToString::to_string).unwrap_or_default();
+    let is_first = std::env::args_os().nth(1).is_some_and(|first| first == *given);
+    let meant = match given.as_str() {
+        "--failed" => "--status failed".into(),
+        _ if !is_first => return,
+        "status" => "queues list".into(),
+        "start" | "dashboard" => "serve".into(),
+        "enqueue" => "jobs add".into(),
+        word if JOBS.iter().any(|(_, names)| names.contains(&word)) => format!("jobs {word}"),
+        _ => return,
+    };
+    error.remove(ContextKind::SuggestedSubcommand);
+    error.remove(ContextKind::SuggestedArg);
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![format!("try '{meant}'").into()]));
 }
 
 /// Hides the arguments with these ids or headings, for a command that shares its arguments with another.

@@ -54,6 +54,9 @@ pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActAr
         }
         Err(error) => {
             exit = complain(printer, &error);
+            if is_restart && matches!(error, Error::Refused { state: State::Scheduled | State::Ready, .. }) {
+                printer.complain("hint: a worker will run it when it is due; `jobs run-now` ends its delay");
+            }
             Ok(())
         }
     })

@@ -61,7 +61,7 @@ fn files(template: Template) -> &'static [(&'static str, &'static str)] {
 
 pub(super) fn init(printer: &Printer, args: &InitArgs) -> Result<Exit> {
     let packages = packages(args.packages.as_deref())?.map_or(UNKNOWN_PACKAGES.into(), |folder| quoted(&folder));
-    let (mut planned, mut next) = (Vec::new(), Vec::new());
+    let (mut planned, mut next, mut to_ignore) = (Vec::new(), Vec::new(), None);
     next.extend((args.folder != Path::new(".")).then(|| format!("cd {}", quoted(&args.folder))));
     // A new repository often has a README and a .gitignore already.
     let readme = if args.folder.join("README.md").exists() { "ACTA.md" } else { "README.md" };
@@ -74,7 +74,7 @@ pub(super) fn init(printer: &Printer, args: &InitArgs) -> Result<Exit> {
             path.set_file_name(readme);
         }
         if *name == ".gitignore.in" && path.exists() {
-            printer.complain(&format!("add to your .gitignore: {}", text.trim().replace('\n', " ")));
+            to_ignore = Some(text.trim().replace('\n', " "));
         } else {
             planned.push((path, text));
         }
@@ -85,6 +85,9 @@ pub(super) fn init(printer: &Printer, args: &InitArgs) -> Result<Exit> {
     }
     for (path, text) in &planned {
         write_new(path, text).map_err(|error| CliError::new(Exit::Usage, format!("{}: {error}", path.display())))?;
+    }
+    if let Some(patterns) = to_ignore {
+        printer.complain(&format!("add to your .gitignore: {patterns}"));
     }
     if printer.is_json() {
         let paths: Vec<_> = planned.iter().map(|(path, _)| path.to_string_lossy()).collect();

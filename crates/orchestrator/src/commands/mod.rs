@@ -50,6 +50,22 @@ pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Pri
         let hint = "run it on a machine that can open the ledger; --provider overrides a server that is set elsewhere";
         return Err(CliError::new(Exit::Usage, message).hint(hint).into());
     }
+    match Box::pin(dispatch(settings, command, printer)).await {
+        Err(error) => match queue_suggestion(settings, &error).await {
+            Some(hint) => Err(CliError::new(Exit::NotFound, error.to_string()).hint(hint).into()),
+            None => Err(error),
+        },
+        done => done,
+    }
+}
+
+/// For a missing queue: the queues of other kinds with the same name.
+async fn queue_suggestion(settings: &Settings, error: &anyhow::Error) -> Option<String> {
+    let Error::NotFound { what: "queue", given } = error.downcast_ref()? else { return None };
+    settings.open_quietly().await.ok()?.queue(given).ok()?.suggestion().await.ok()?
+}
+
+async fn dispatch(settings: &Settings, command: Command, printer: &mut Printer) -> Result<Exit> {
     match command {
         Command::Init(args) => init::init(printer, &args),
         Command::Run(args) => run::run(settings, printer, &args).await,
@@ -164,15 +180,8 @@ async fn find_outline(settings: &Settings, printer: &Printer, text: &str) -> Res
     Ok((ledger, found))
 }
 
-/// A queue's summary. If the queue is missing, the error suggests queues of other kinds with the same name.
 async fn summary(queue: &Queue) -> Result<QueueSummary> {
-    match queue.summary(SummaryOptions::default()).await {
-        Err(error) if error.is_not_found() => match queue.suggestion().await? {
-            Some(hint) => Err(CliError::new(Exit::NotFound, error.to_string()).hint(hint).into()),
-            None => Err(error.into()),
-        },
-        summary => Ok(summary?),
-    }
+    Ok(queue.summary(SummaryOptions::default()).await?)
 }
 
 /// Warns before a queue is created beside one of another kind with the same name.

@@ -160,7 +160,6 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs, must_be
 async fn set_paused(settings: &Settings, printer: &Printer, args: &QueuePauseArgs, paused: bool) -> Result<Exit> {
     let namespace = args.target.queue.the_namespace()?;
     let queue = args.target.why.on(&settings.open(printer).await?)?.queue_at(&namespace);
-    super::summary(&queue).await?;
     let (mut result, state) =
         (serde_json::json!({ "namespace": namespace, "paused": paused }), if paused { "paused" } else { "resumed" });
     let Some(robot) = &args.robot else {

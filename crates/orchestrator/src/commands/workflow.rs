@@ -73,6 +73,9 @@ pub(super) async fn retry(settings: &Settings, printer: &mut Printer, args: &Ret
     let (ledger, found) = super::find(settings, printer, &args.job).await?;
     let outcome = args.why.on(&ledger)?.jobs().retry(found.id()).await?;
     let exits: Vec<_> = outcome.refusals.iter().map(|(_, error)| super::act::complain(printer, error)).collect();
+    if outcome.changed + outcome.refused == 0 {
+        printer.complain(&format!("{} is {}, and nothing in its workflow has failed", found.id(), found.state()));
+    }
     if printer.is_json() {
         printer.json(&json!({ "changed": outcome.changed, "refused": outcome.refused }))?;
     } else {

@@ -197,3 +197,20 @@ fn a_key_selects_nothing_while_a_queue_is_unreadable() {
     fixture.write("root/queues/b.json", "{");
     refused(&fixture, "jobs cancel 1/2", 7, "b.json");
 }
+
+#[test]
+fn wrong_guesses_are_answered() {
+    let fixture = Fixture::on("sqlite");
+    fixture.ok("jobs add --queue transactions/inv --key k --run-at 1h");
+    refused(&fixture, "logs k", 2, "try 'jobs logs'");
+    refused(&fixture, "jobs list --failed", 2, "try '--status failed'");
+    refused(&fixture, "jobs list --queue inv", 6, "did you mean transactions/inv?");
+    refused(&fixture, "jobs restart k", 5, "`jobs run-now`");
+    refused(&fixture, "jobs retry k", 0, "is scheduled, and nothing in its workflow has failed");
+    fixture.ok("init spreadsheet");
+    for (folder, warns) in [(".", false), ("jobdefs", true)] {
+        let mut command = fixture.command(&["jobs", "list"]);
+        let output = command.env_remove("ORCHESTRATOR_ROOT").current_dir(fixture.path().join(folder)).output().unwrap();
+        assert_eq!(String::from_utf8(output.stderr).unwrap().contains("does not share the ledger"), warns);
+    }
+}

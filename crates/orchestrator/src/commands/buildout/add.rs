@@ -193,7 +193,7 @@ fn print_added(printer: &Printer, added: &[Added]) -> Result<()> {
         printer.complain(&format!("skipped as duplicate keys: {duplicates} of {}", added.len()));
     }
     if differing > 0 {
-        printer.complain(&format!("duplicates whose payload differs from the existing item: {differing}"));
+        printer.complain(&format!("duplicates whose payload differs from the existing item: {differing}; --replace-failed corrects those that have failed"));
     }
     Ok(())
 }

@@ -17,6 +17,9 @@ use super::stalls::{Acceptor, STALL_TIMEOUT};
 use crate::args::ServeArgs;
 use crate::exit::{CliError, Exit};
 
+const ADDRESS_TAKEN: &str = "if another orchestrator runs there, your clients are using its ledger; stop it, or choose \
+    another address with --listen and put that into ACTA_URL";
+
 /// How long a client may take to send its headers, and how long an idle connection stays open.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(75);
 
@@ -63,8 +66,13 @@ impl Listener {
         }
         crate::platform::raise_open_file_limit();
         let socket = tokio::net::TcpListener::bind(address).await.map_err(|error| {
-            CliError::new(Exit::Unavailable, format!("cannot listen on {address}: {error}"))
-                .hint("choose another address with --listen")
+            CliError::new(Exit::Unavailable, format!("cannot listen on {address}: {error}")).hint(
+                if error.kind() == std::io::ErrorKind::AddrInUse {
+                    ADDRESS_TAKEN
+                } else {
+                    "choose another address with --listen"
+                },
+            )
         })?;
         let has_had_tokens = has_tokens || tokens::find_revocations(ledger).await?;
         let allows_anonymous = args.allow_anonymous || !has_had_tokens;

@@ -11,6 +11,10 @@ use crate::jobs::{AddTax, worker};
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt::init();
+    // Opening would create a second, empty ledger in any other folder.
+    if !std::fs::exists(".orchestrator")? {
+        return Err("there is no ledger here; run the README's commands in the project's folder".into());
+    }
     let ledger = Ledger::open("sqlite:.orchestrator/acta.db").await?;
 
     match std::env::args().nth(1).as_deref() {
