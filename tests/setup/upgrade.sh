@@ -11,8 +11,11 @@ test_upgrade() {
         "${python_client:?}/bin/python" -m pytest --quiet tests/upgrade "${@:2}"
 }
 
-# Usage: test_previous_clients BINARY. Needs prepare_clients, and no other release's binary.
+# Usage: test_previous_clients BINARY. Needs prepare_clients.
 test_previous_clients() {
+    local previous
     require git git command -v git
-    ACTA_TEST_CURRENT=$(realpath "$1") "$python_client/bin/python" -m pytest --quiet tests/upgrade/test_clients.py
+    previous=$(tests/upgrade/build previous)
+    ACTA_TEST_PREVIOUS=$previous ACTA_TEST_CURRENT=$(realpath "$1") \
+        "$python_client/bin/python" -m pytest --quiet tests/upgrade/test_clients.py
 }

@@ -11,7 +11,6 @@ from pydantic import AfterValidator, AliasPath, BaseModel, Field, HttpUrl, Secre
 
 import acta
 from acta import _step_values
-from acta._json import snapshot
 
 T = TypeVar("T")
 
@@ -149,7 +148,7 @@ def test_a_declared_secret_is_stored_in_plain_text(client, queue):
 
 @pytest.mark.parametrize("secret", [SecretStr("hunter2"), SecretBytes(b"hunter2")], ids=name_of)
 def test_an_undeclared_secret_is_refused(queue, secret):
-    for store in (queue.enqueue, echo_task(queue, Any)[1].enqueue, lambda value: snapshot(_step_values.freeze(value))):
+    for store in (queue.enqueue, echo_task(queue, Any)[1].enqueue, _step_values.freeze):
         with pytest.raises((TypeError, ValueError)) as refusal:
             store(secret)
         assert "hunter2" not in str(refusal.value)

@@ -33,15 +33,15 @@ _KINDS: dict[str, tuple[type, Callable[[Any], Any], Callable[[Any], Any]]] = {
     "uuid": (UUID, str, UUID),
     "path": (Path, str, Path),
     "bytes": (bytes, lambda value: base64.b64encode(value).decode(), base64.b64decode),
-    "set": (set, lambda value: [freeze(inner) for inner in value], lambda saved: set(map(_thaw_key, saved))),
+    "set": (set, lambda value: [_freeze(inner) for inner in value], lambda saved: set(map(_thaw_key, saved))),
     "frozenset": (
         frozenset,
-        lambda value: [freeze(inner) for inner in value],
+        lambda value: [_freeze(inner) for inner in value],
         lambda saved: frozenset(map(_thaw_key, saved)),
     ),
     "dict": (
         dict,
-        lambda value: [[freeze(key), freeze(inner)] for key, inner in value.items()],
+        lambda value: [[_freeze(key), _freeze(inner)] for key, inner in value.items()],
         lambda saved: {_thaw_key(key): thaw(inner) for key, inner in saved},
     ),
 }
@@ -50,15 +50,21 @@ _KINDS: dict[str, tuple[type, Callable[[Any], Any], Callable[[Any], Any]]] = {
 _classes: dict[str, type] = {}
 
 
-def freeze(value: Any) -> Any:
+def freeze(value: Any, *, encrypts: bool = False) -> Any:
+    """A copy that can be saved. It may hold an undeclared secret only if it is about to be encrypted."""
+    frozen = _freeze(value)
+    return snapshot(reveal(frozen) if encrypts else frozen)
+
+
+def _freeze(value: Any) -> Any:
     if isinstance(value, Enum):
-        return _freeze_instance(value, freeze(value.value))
+        return _freeze_instance(value, _freeze(value.value))
     if is_plain(value):
         return value
     if isinstance(value, list | tuple):
-        return [freeze(inner) for inner in value]
+        return [_freeze(inner) for inner in value]
     if isinstance(value, dict) and _TAG not in value and all(map(is_plain, value)):
-        return {key: freeze(inner) for key, inner in value.items()}
+        return {key: _freeze(inner) for key, inner in value.items()}
     for kind, (of, save, _) in _KINDS.items():
         if isinstance(value, of):
             return {_TAG: kind, "value": save(value)}
@@ -69,7 +75,7 @@ def freeze(value: Any) -> Any:
         if is_model(value):
             return _freeze_model(value)
         if dataclasses.is_dataclass(value):
-            fields = {field.name: freeze(getattr(value, field.name)) for field in dataclasses.fields(value)}
+            fields = {field.name: _freeze(getattr(value, field.name)) for field in dataclasses.fields(value)}
             return _freeze_instance(value, fields)
     raise TypeError(f"a value of type {type(value).__name__} has no JSON form; convert it first")
 
@@ -122,7 +128,7 @@ def _freeze_model(model: Any) -> dict[str, Any]:
         try:
             typed[name] = _field_codec(kind, name).dump(value)
         except Exception:  # It is an extra field, or its type does not describe the value.
-            others[name] = freeze(value)
+            others[name] = _freeze(value)
     saved = {**_freeze_instance(model, others), _TAG: "model", "typed": typed}
     require_same(model, thaw(snapshot(reveal(saved))))
     return saved

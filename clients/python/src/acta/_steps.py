@@ -20,9 +20,7 @@ from ._history import (
     short,
 )
 from ._http import logger
-from ._json import snapshot
 from ._outcome import REFUSED_CODE
-from ._secrets import reveal
 from ._step_values import freeze, thaw
 from ._wire import job_path
 
@@ -73,7 +71,7 @@ def save(item: Item, name: str, result: Any, *, is_own: bool = False) -> None:
     problem = f"the result of the step {name.removeprefix(AWAITED_PREFIX)!r} cannot be saved"
     encrypts = item._cipher.encrypts and not is_own
     try:
-        value = snapshot(reveal(freeze(result)) if encrypts else freeze(result))
+        value = freeze(result, encrypts=encrypts)
         thaw(value)
     except Exception as error:  # A model's own validators run here.
         if encrypts and not isinstance(error, TypeError):
