@@ -104,7 +104,7 @@ pub async fn names_that_differ_by_case_are_refused(fixture: Fixture) {
     for path in ["queues/mail", "queues/MAIL"] {
         let refusal = fixture.try_add(path, vec![new_job()]).await.unwrap_err();
         assert!(refusal.is_invalid(), "{refusal}");
-        assert_eq!(refusal.hint().as_deref(), Some("write \"queues/Mail\""));
+        assert_eq!(refusal.hint().as_deref(), Some("write \"jobs/Mail\""));
         let claim = acta_core::store::Claim::one(namespace(path), label("r"));
         assert!(fixture.store.claim(claim).await.unwrap_err().is_invalid());
         let filter = JobFilter { namespace: Some(namespace(path)), ..JobFilter::default() };
