@@ -28,6 +28,8 @@ pub(crate) struct Exchange {
     pub(crate) settlements: ByQueue<Settlement>,
     pub(crate) asks: Vec<Ask>,
     pub(crate) is_idle: bool,
+    /// Whether to go on to the next claim after one whose jobs were all given back.
+    pub(crate) is_stalled: bool,
     /// The time until an empty claim may ask for its reason.
     pub(crate) reason_in: Duration,
 }
@@ -38,6 +40,8 @@ pub(crate) struct Tried {
     pub(crate) asks: Vec<Ask>,
     /// The queues whose claims may have been held back by a pause or a suspension.
     pub(crate) held: Vec<(usize, EmptyClaim)>,
+    /// The queue and row of each claimed job, including those that were given back at once.
+    pub(crate) rows: Vec<(usize, u64)>,
 }
 
 /// A list that is split into one call for each queue.
@@ -104,10 +108,13 @@ impl Exchange {
             answers.extend(settles.then_some((ask.queue, settled)));
             match answer.outcome {
                 ClaimOutcome::Claimed(jobs) => {
+                    tried.rows.extend(jobs.iter().map(|job| (ask.queue, job.row)));
                     claimed = served.admit(jobs).await?;
                     // The queue is not known to be empty.
                     next_in_ms = if claimed.is_empty() { Some(0) } else { next_in_ms };
-                    break;
+                    if !claimed.is_empty() || !self.is_stalled {
+                        break;
+                    }
                 }
                 ClaimOutcome::Nothing(empty) => {
                     next_in_ms = next_in_ms.into_iter().chain(self.next_in_ms(empty)).min();

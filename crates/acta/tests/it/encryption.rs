@@ -1,10 +1,14 @@
 //! Client-side encryption.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use acta::ops::{AddRequest, JobQuery, JobSpec};
 use acta::testing::TestLedger;
 use acta::{Context, Encryption, Job, JobError, JobId, Json, Ledger, Name, Schedule, Scheduler, State, Worker};
+use acta_core::snapshot::MemoryStore;
+use acta_core::{Clock, Seeded, SystemClock, Timestamp};
 use serde::{Deserialize, Serialize};
 
 const MARKER: &str = "marker-4711";
@@ -190,4 +194,56 @@ async fn a_missing_key_raises_an_alert_and_a_held_limit_does_not() {
         Err::<(), _>(context.hold_named_limit("api", Duration::from_secs(45)).await)
     });
     assert_eq!(alert_after(7, polling).await, None);
+}
+
+/// Gains two seconds at each reading, so postponed jobs are due again before a worker has seen the rest.
+#[derive(Debug, Default)]
+struct RacingClock(AtomicI64);
+
+impl Clock for RacingClock {
+    fn now(&self) -> Timestamp {
+        SystemClock.now().plus_ms(self.0.fetch_add(2_000, Ordering::Relaxed))
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Remind;
+
+impl Job for Remind {
+    const NAME: &'static str = "remind";
+    const QUEUE: &'static str = "reminders";
+}
+
+#[tokio::test]
+async fn an_endless_unreadable_backlog_holds_up_neither_another_queue_nor_the_end_of_a_run() {
+    let clock: Arc<dyn Clock> = Arc::new(RacingClock::default());
+    let ledger = Ledger::by_clock(Arc::new(MemoryStore::new(Arc::clone(&clock), Box::new(Seeded::new(0)))), clock);
+    let backlog: Vec<_> = (0..200).map(pay).collect();
+    ledger.clone().middleware(keys("a")).enqueue_many(&backlog).await.unwrap();
+    let reminder = ledger.enqueue(&Remind).await.unwrap().id;
+
+    let worker = worker(&ledger).queue(Remind::QUEUE).handle(async |_: Remind, _| Ok::<_, JobError>(()));
+    let run = worker.concurrency(1).prefetch(0).until_idle().run(std::future::pending());
+    tokio::time::timeout(Duration::from_mins(1), run).await.expect("the run did not end").unwrap();
+
+    assert_eq!(ledger.job(&reminder).await.unwrap().job.standing.state, State::Succeeded);
+    let left = ledger.jobs().list(JobQuery::new().queue(&Pay::QUEUE.parse().unwrap()).limit(200)).await.unwrap().jobs;
+    assert_eq!(left.iter().filter(|job| job.job.standing.attempts == 0).count(), 200);
+    assert!(left.iter().any(|job| job.job.standing.fence == 0), "the backlog was too short to be endless");
+}
+
+#[tokio::test]
+async fn a_few_unreadable_jobs_do_not_cost_a_queue_its_precedence() {
+    let test = TestLedger::new();
+    with_keys(&test, "a").enqueue_many(&[pay(2), pay(3)]).await.unwrap();
+    let (ledger, urgent) = (test.ledger().clone(), test.ledger().enqueue(&pay(4)).await.unwrap().id);
+    let reminder = ledger.enqueue(&Remind).await.unwrap().id;
+
+    let worker = worker(&ledger).queue(Remind::QUEUE).handle(move |_: Remind, _| {
+        let (ledger, urgent) = (ledger.clone(), urgent.clone());
+        async move { Ok::<_, JobError>(ledger.job(&urgent).await?.job.standing.attempts) }
+    });
+    worker.concurrency(1).prefetch(0).until_idle().run(std::future::pending()).await.unwrap();
+
+    assert_eq!(test.item(&reminder).await.unwrap().output.unwrap().as_str(), "1");
 }
