@@ -73,7 +73,10 @@ fn print(printer: &Printer, queue: &QueueSummary) -> Result<Exit> {
         printer.json(queue)?;
         return Ok(Exit::Done);
     }
-    let line = |name: &str, value: &dyn std::fmt::Display| printer.line(&format!("{name:<12} {value}"));
+    let settings = serde_json::json!(queue.settings);
+    let settings: Vec<_> = settings.as_object().into_iter().flatten().collect();
+    let width = settings.iter().map(|(name, _)| name.len()).fold(12, usize::max);
+    let line = |name: &str, value: &dyn std::fmt::Display| printer.line(&format!("{name:<width$} {value}"));
     line("queue", &queue.path)?;
     match &queue.pause {
         Some(pause) => line("status", pause)?,
@@ -82,7 +85,7 @@ fn print(printer: &Printer, queue: &QueueSummary) -> Result<Exit> {
     for suspension in &queue.suspensions {
         line("held back", &format!("the {suspension}"))?;
     }
-    for (name, value) in serde_json::json!(queue.settings).as_object().into_iter().flatten() {
+    for (name, value) in settings {
         line(name, &value.to_string().trim_matches('"'))?;
     }
     for (state, count) in &queue.states {
