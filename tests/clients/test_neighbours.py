@@ -90,7 +90,8 @@ def work_until_done(stage, supervisor):
 @pytest.mark.parametrize(("worker", "kinds"), CASES)
 def test_every_healthy_job_succeeds_and_each_bad_one_has_its_cause(stage, port, worker, kinds):
     # A short lease brings back the jobs of a worker that has died. The command worker must lose none.
-    lease = "10m" if worker == "command" else "2s"
+    # A frozen Python worker's last poll stays open for two seconds, and would claim a job whose lease ended sooner.
+    lease = {"python": "3s", "typescript": "2s", "command": "10m"}[worker]
     stage.operate("queues", "set", f"--lease={lease}", "--max-attempts=1", "--backoff=none")
     stage.operate("limits", "set", "all", "--concurrency=5")
     enqueue(stage, kinds)
