@@ -115,7 +115,10 @@ def test_the_typescript_project(machine: Machine, registry: str) -> None:
     run("npm", "install", "--ignore-scripts", "--no-audit", "--prefer-offline", cwd=project.folder)
     machine.env |= {"npm_config_registry": registry, "npm_config_audit": "false"}
 
-    assert "pass 2" in project.follow_readme(fix_in="src/jobs.ts")
+    output = project.follow_readme(fix_in="src/jobs.ts")
+    assert "the total is 12000 cents" in output
+    assert "pass 2" in output
+    assert "jobs.ts:" not in output, "an expected failure printed a stack trace"
     assert project.outputs() == {"INV-1": 11_900, "INV-2": 12_000}
 
 
@@ -128,7 +131,9 @@ def test_the_rust_project(machine: Machine) -> None:
     machine.env["PATH"] += os.pathsep + os.environ["PATH"]
     machine.env |= {"CARGO_PROFILE_DEV_DEBUG": "false", "CARGO_INCREMENTAL": "0"}
 
-    assert "2 passed" in project.follow_readme(fix_in="src/jobs.rs")
+    output = project.follow_readme(fix_in="src/jobs.rs")
+    assert "the total is 12000 cents" in output
+    assert "2 passed" in output
     assert project.outputs() == {"INV-1": 11_900, "INV-2": 12_000}
     project.shell("cargo clippy --all-targets -- --deny warnings && cargo clean")
 

@@ -1,5 +1,5 @@
 import { ValidationError } from "./errors.js";
-import { revive, summarize, traceOf } from "./thrown.js";
+import { CAUSED_BY, revive, summarize, traceOf } from "./thrown.js";
 
 /** Where the client reports what it cannot throw. `console`, pino and winston all fit. */
 export interface Logger {
@@ -10,7 +10,13 @@ export interface Logger {
 
 const STANDARD: Required<Logger> = {
   warn: (message) => console.warn(`acta: ${message}`),
-  error: (message, error) => console.error("acta:", message, error),
+  error(message, error) {
+    // The console prints every property of an error, and those of HTTP clients hold credentials.
+    const summary = summarize(error);
+    // A rejection by a business rule is no bug, so its stack would only alarm. Its cause may be one.
+    if (summary.name === "BusinessError" && !summary.stack.includes(CAUSED_BY)) console.error("acta:", message);
+    else console.error("acta:", `${message}\n`, revive(summary));
+  },
 };
 
 /** Wraps a logger, so that its own failure cannot end a heartbeat or a settle. */
@@ -31,8 +37,7 @@ export function guard(logger: Logger = STANDARD): Logger {
       const whole = `${message}\n${traceOf(error)}`;
       try {
         if (!logger.error) warn(whole);
-        // The console prints every property of an error, and those of HTTP clients hold credentials.
-        else if (logger === STANDARD || logger === console) STANDARD.error(`${message}\n`, revive(summarize(error)));
+        else if (logger === STANDARD || logger === console) STANDARD.error(message, error);
         else logger.error(whole, error);
       } catch {
         warn(whole);

@@ -1,6 +1,7 @@
 // Describes whatever was thrown, which need not be an `Error`.
 
 const MAX_CAUSES = 5;
+export const CAUSED_BY = "\ncaused by ";
 
 /** The message of whatever was thrown. */
 export function messageOf(error: unknown): string {
@@ -32,7 +33,7 @@ export function traceOf(error: unknown): string {
   } catch {
     stacks.push(messageOf(error));
   }
-  return stacks.join("\ncaused by ");
+  return stacks.join(CAUSED_BY);
 }
 
 /** What is safe to print of an error, and to send to another process. */

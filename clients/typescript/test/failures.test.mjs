@@ -28,6 +28,14 @@ test("the console gets the stack of a final failure, but not its properties", as
   assert.doesNotMatch(text, /secret/);
 });
 
+test("the console gets a business error in one line", async (context) => {
+  const logged = context.mock.method(console, "error", () => undefined);
+  const { queue, drain } = fixture(server, { logger: undefined });
+  const { id } = await queue.enqueue(null);
+  await drain(decline);
+  assert.equal(format(...logged.mock.calls[0].arguments), `acta: ${id} failed: declined (it will not be retried)`);
+});
+
 test("an on-failure handler runs for final failures, also after an outage at the start", async (context) => {
   const proxy = await startProxy(context, server, first(503, "on-failure"));
   const { client, queue, warnings } = fixture(proxy);

@@ -21,13 +21,15 @@ impl Job for AddTax {
 }
 
 /// Returns an invoice's total in cents.
-async fn add_tax(job: AddTax, _: Context) -> Result<u64, JobError> {
+async fn add_tax(job: AddTax, context: Context) -> Result<u64, JobError> {
     let Some((_, percent)) = TAX_PERCENT.iter().find(|(country, _)| *country == job.country) else {
         // A business error fails the job at once. Any other error is retried.
         let message = format!("no tax rate for {}", job.country);
         return Err(JobError::business("unknown-country", message));
     };
-    Ok(job.cents + job.cents * percent / 100)
+    let total = job.cents + job.cents * percent / 100;
+    println!("{}: the total is {total} cents", context.id());
+    Ok(total)
 }
 
 pub fn worker(ledger: &Ledger) -> Worker {

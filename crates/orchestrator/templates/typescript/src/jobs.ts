@@ -17,6 +17,8 @@ export function createWorker(client: Client, options: WorkerOptions = {}) {
       // A business error fails the job at once. Any other error is retried.
       throw new BusinessError(`no tax rate for ${country}`, { code: "unknown-country" });
     }
-    return cents + Math.floor((cents * percent) / 100);
+    const total = cents + Math.floor((cents * percent) / 100);
+    console.log(`${job.id}: the total is ${total} cents`);
+    return total;
   });
 }
