@@ -193,16 +193,31 @@ def test_a_robot_without_the_key_passes_jobs_over(queue, encrypted, drain, caplo
 
 
 @pytest.mark.parametrize("robot", ["loop", "worker", "several queues"])
-def test_a_run_ends_although_unreadable_jobs_keep_returning(queue, plain, encrypted, monkeypatch, robot):
+def test_a_run_gets_past_unreadable_jobs_that_keep_returning(queue, plain, encrypted, monkeypatch, robot):
     # As in a large backlog, the first job is due again before the last has been passed over.
     monkeypatch.setattr("acta._decrypting._MAX_SNOOZE", 0)
-    monkeypatch.setattr("acta._claim._UNREADABLE_OVERTIME", 0.2)
-    encrypted.enqueue_many([{}] * 10)
+    encrypted.enqueue_many([{}] * 40)
+    queue.enqueue()
+    if robot == "loop":
+        for item in queue.items():
+            item.succeed()
+    else:
+        worker_of(queue if robot == "worker" else [plain, queue], print).run(wait=0)
+    assert (queue.remainder.states["succeeded"], queue.remainder.unfinished) == (1, 40)
+    assert [job.attempts for job in queue.find()] == [1, *[0] * 40]
+
+
+@pytest.mark.parametrize("robot", ["loop", "worker", "several queues"])
+def test_a_run_ends_although_unreadable_jobs_keep_returning(queue, plain, encrypted, monkeypatch, robot):
+    # Even the longest delay ends before the last job has been passed over.
+    monkeypatch.setattr("acta._decrypting._MAX_SNOOZE", 0)
+    monkeypatch.setattr("acta._claim._MAX_STALL", 0.02)
+    encrypted.enqueue_many([{}] * 500)
     if robot == "loop":
         assert list(queue.items()) == []
     else:
         worker_of(queue if robot == "worker" else [plain, queue], print).run(wait=0)
-    assert (queue.remainder.reason, queue.remainder.unfinished) == ("undecryptable", 10)
+    assert (queue.remainder.reason, queue.remainder.unfinished) == ("undecryptable", 500)
     assert {job.attempts for job in queue.find()} == {0}
 
 

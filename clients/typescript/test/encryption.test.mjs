@@ -212,6 +212,11 @@ function slowDownSettles(context, { http }) {
   });
 }
 
+/** Stands for a large backlog: only what a stall adds is left of each snooze. */
+function shortenSnoozes(context) {
+  context.mock.method(Math, "random", () => -1);
+}
+
 const ECHOES = {
   "a handler": (worker) => worker.handle("echo", (job) => job.payload),
   "a batch handler": (worker) => worker.handleBatch("echo", { size: 9 }, (jobs) => jobs.map((job) => job.payload)),
@@ -233,6 +238,18 @@ for (const [handler, echo] of Object.entries(ECHOES)) {
       assert.equal(await server.client.result(left), SECRET);
     });
   }
+
+  test(`${handler} gets past jobs without their key that keep coming back`, async (context) => {
+    const { client, queue } = fixture(server);
+    await queue.enqueueMany(Array(100).fill({ name: "echo", payload: FOREIGN }));
+    const own = await queue.enqueue("own", { name: "echo" });
+    shortenSnoozes(context);
+    const stop = new AbortController();
+    const run = echo(client.worker(queue, { concurrency: 2 })).run({ signal: stop.signal });
+    const output = await client.result(own, { timeout: "30s" }).finally(() => stop.abort());
+    await run;
+    assert.equal(output, "own");
+  });
 
   test(`a run until idle with ${handler} ends although jobs without their key keep coming back`, async (context) => {
     const { client, queue } = fixture(server);

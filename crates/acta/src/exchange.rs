@@ -9,6 +9,7 @@ use acta_core::worker::Exchanged;
 use acta_core::{Label, Name, Result};
 use acta_store::internal::health::Recurring;
 
+use crate::encryption::Stall;
 use crate::served::Served;
 
 /// One claim that a worker may make.
@@ -28,8 +29,7 @@ pub(crate) struct Exchange {
     pub(crate) settlements: ByQueue<Settlement>,
     pub(crate) asks: Vec<Ask>,
     pub(crate) is_idle: bool,
-    /// Whether to go on to the next claim after one whose jobs were all given back.
-    pub(crate) is_stalled: bool,
+    pub(crate) stall: Arc<Stall>,
     /// The time until an empty claim may ask for its reason.
     pub(crate) reason_in: Duration,
 }
@@ -40,8 +40,6 @@ pub(crate) struct Tried {
     pub(crate) asks: Vec<Ask>,
     /// The queues whose claims may have been held back by a pause or a suspension.
     pub(crate) held: Vec<(usize, EmptyClaim)>,
-    /// The queue and row of each claimed job, including those that were given back at once.
-    pub(crate) rows: Vec<(usize, u64)>,
 }
 
 /// A list that is split into one call for each queue.
@@ -86,6 +84,7 @@ impl Exchange {
             answers.push((index, unless_deleted(settled, count)?));
         }
         let (mut claimed, mut next_in_ms, mut refusals) = (Vec::new(), None, Vec::new());
+        let mut found_none = true;
         for ask in &self.asks {
             let (settlements, served) = (with_claim.take().unwrap_or_default(), &self.queues[ask.queue]);
             let (queue, settles) = (&served.queue, !settlements.is_empty());
@@ -108,11 +107,11 @@ impl Exchange {
             answers.extend(settles.then_some((ask.queue, settled)));
             match answer.outcome {
                 ClaimOutcome::Claimed(jobs) => {
-                    tried.rows.extend(jobs.iter().map(|job| (ask.queue, job.row)));
-                    claimed = served.admit(jobs).await?;
+                    found_none = false;
+                    claimed = served.admit(jobs, &self.stall).await?;
                     // The queue is not known to be empty.
                     next_in_ms = if claimed.is_empty() { Some(0) } else { next_in_ms };
-                    if !claimed.is_empty() || !self.is_stalled {
+                    if !claimed.is_empty() || !self.stall.has_backlog() {
                         break;
                     }
                 }
@@ -124,6 +123,9 @@ impl Exchange {
                 }
                 ClaimOutcome::Mismatch { .. } => {}
             }
+        }
+        if found_none {
+            self.stall.interrupt();
         }
         for (queue, error) in &refusals {
             if refusals.len() == self.asks.len() {

@@ -13,7 +13,7 @@ use serde::Serialize;
 use tokio::sync::OnceCell;
 
 use crate::context::QueueHandle;
-use crate::encryption::Encryption;
+use crate::encryption::{Encryption, Stall};
 use crate::internal::admission::Admission;
 use crate::job::{Job, definition_of, namespace_of};
 use crate::job_set::JobSet;
@@ -41,6 +41,8 @@ struct Inner {
     admission: Admission,
     followers: Followers,
     schemas: Schemas,
+    /// That of the claims which no [`crate::Worker`] makes.
+    stall: Stall,
     /// Definitions that this process has registered, or is about to.
     defined: Mutex<HashMap<&'static str, Arc<OnceCell<()>>>>,
     /// The concrete store, for store-specific operations. `None` if the application supplied its own.
@@ -60,6 +62,7 @@ impl Inner {
             admission: Admission::default(),
             followers: Followers::default(),
             schemas: Schemas::default(),
+            stall: Stall::default(),
             defined: Mutex::default(),
             #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
             opened: None,
@@ -164,6 +167,10 @@ impl Ledger {
     #[doc(hidden)]
     pub fn encryption(&self) -> &Encryption {
         &self.stack.encryption
+    }
+
+    pub(crate) fn stall(&self) -> &Stall {
+        &self.inner.stall
     }
 
     pub(crate) fn admission(&self) -> &Admission {

@@ -12,6 +12,7 @@ use acta_core::{Job, Name, Namespace, Result};
 use tokio::time::Instant;
 
 use crate::context::QueueHandle;
+use crate::encryption::Stall;
 use crate::handler::Handler;
 
 /// How often a busy worker looks into a failure queue that was empty.
@@ -48,7 +49,7 @@ impl Served {
     }
 
     /// The claimed jobs that this worker may run. It settles the others.
-    pub(crate) async fn admit(&self, mut jobs: Vec<Job>) -> Result<Vec<Job>> {
+    pub(crate) async fn admit(&self, mut jobs: Vec<Job>, stall: &Stall) -> Result<Vec<Job>> {
         let QueueHandle { ledger, namespace, .. } = &self.queue;
         let release_foreign = |job: &mut Job| {
             let is_foreign = job.identity.name.is_none() && job.identity.attributes().import().is_none();
@@ -63,7 +64,7 @@ impl Served {
             is_foreign.then_some(Outcome::Release)
         };
         ledger.withhold(namespace, &mut jobs, release_foreign).await;
-        ledger.runnable(namespace, jobs).await
+        ledger.runnable(namespace, jobs, stall).await
     }
 
     pub(crate) fn handler_of(&self, job: &Job) -> Option<&Handler> {

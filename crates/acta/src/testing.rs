@@ -13,6 +13,7 @@ use acta_core::worker::Ticket;
 use acta_core::{Clock, Item, JobId, Label, ManualClock, Result, Seeded, Span, State, Store, Timestamp};
 
 use crate::batch::is_spared;
+use crate::encryption::Stall;
 use crate::handler::{Handler, panicked};
 use crate::internal::test_clock::catch_up;
 use crate::job::{Job, name_of, namespace_of};
@@ -106,7 +107,7 @@ impl TestLedger {
                 jobs.extend(more);
             }
             let mut claimed = Prefetched::default();
-            for job in served.admit(jobs).await? {
+            for job in served.admit(jobs, &Stall::default()).await? {
                 claimed.push(index, job, batching);
             }
             return Ok(Some(claimed));

@@ -234,7 +234,7 @@ impl Worker {
     }
 
     /// Exits once no job is running or claimable, without waiting for jobs scheduled for later.
-    /// It also exits, with a warning, after a minute of claiming only payloads that it cannot decrypt.
+    /// It also exits, with a warning, after an hour of claiming only payloads that it cannot decrypt.
     pub fn until_idle(mut self) -> Self {
         self.settings.until_idle = true;
         self

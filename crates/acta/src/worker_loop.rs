@@ -1,6 +1,5 @@
 //! The worker runtime: performs the state machine's store calls, handlers and timers.
 
-mod given_back;
 mod notes;
 mod requests;
 
@@ -19,10 +18,10 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::given_back::GivenBack;
 use self::requests::Watch;
 use crate::batch::{is_spared, log_failure};
 use crate::blocking::Spare;
+use crate::encryption::Stall;
 use crate::exchange::{Ask, Tried};
 use crate::handler::{Handler, died, panicked};
 use crate::ledger::Ledger;
@@ -77,7 +76,7 @@ pub(crate) struct WorkerLoop {
     prefetch: usize,
     has_batches: bool,
     until_idle: bool,
-    given_back: GivenBack,
+    stall: Arc<Stall>,
     /// The number of running handlers.
     calls: usize,
     /// The claims that have been answered since the state machine's last step.
@@ -145,7 +144,7 @@ impl WorkerLoop {
             prefetch,
             has_batches: batch_size.is_some(),
             until_idle: settings.until_idle,
-            given_back: GivenBack::default(),
+            stall: Arc::default(),
             calls: 0,
             answered: Vec::new(),
             prefetched: Prefetched::default(),
@@ -340,8 +339,6 @@ impl WorkerLoop {
 
     fn end_call(&mut self, jobs: Vec<(Ticket, bool)>, outcomes: Vec<Outcome>, events: &mut Vec<Event>) {
         self.calls -= 1;
-        // Its results may make other jobs ready.
-        self.given_back.repeats_from = None;
         for ((ticket, _), outcome) in jobs.into_iter().zip(outcomes) {
             if self.stop_signal.remove(&ticket).is_some_and(|signal| signal.completion().is_some()) {
                 self.completed.push(ticket.clone());

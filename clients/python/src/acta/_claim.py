@@ -16,9 +16,10 @@ T = TypeVar("T")
 
 # Windows cannot interrupt a blocked read, so the length of a long poll bounds the time that a shutdown takes.
 LONG_POLL = 2.0
-# How long a poll looks behind jobs that it cannot decrypt. They return to their place in the queue within a minute, so
-# it would never get past a larger backlog.
-_UNREADABLE_OVERTIME = 60.0
+# A claim that takes this many seconds has waited for the server.
+_OUTAGE = 60.0
+# Without a limit, a steady flood of jobs that cannot be decrypted would be postponed ever further.
+_MAX_STALL = 3600.0
 
 
 class Claim:
@@ -50,24 +51,54 @@ class Claim:
         return max(age, 0.0)
 
 
+class Stall:
+    """The time that a robot has spent only giving back jobs whose key it lacks, less the time spent otherwise.
+
+    It is added to their delays. They then return half as fast as the robot gives them back, so it reaches the jobs
+    behind them.
+    """
+
+    def __init__(self) -> None:
+        self._ends_at = 0.0
+
+    @property
+    def seconds(self) -> float:
+        return max(self._ends_at - monotonic(), 0.0)
+
+    def add_time_since(self, start: float) -> None:
+        if (passed := monotonic() - start) < _OUTAGE:
+            self._ends_at = min(max(self._ends_at, start) + 2 * passed, monotonic() + _MAX_STALL)
+
+
 def poll(
-    send: Callable[[Claim, float], list[T]], count: int, wait: float, retry_for: float, stopped: Callable[[], bool]
+    send: Callable[[Claim, float], list[T]],
+    count: int,
+    wait: float,
+    retry_for: float,
+    stopped: Callable[[], bool],
+    stall: Stall,
 ) -> list[T]:
-    """Send long polls until one has items. Returns none after `wait` seconds, or once `stopped`."""
-    deadline = monotonic() + wait
+    """Send long polls until one has items. Returns none after `wait` seconds and any stall, or once `stopped`."""
+    deadline, answered_at, is_stalled = monotonic() + wait, 0.0, False
 
     def should_retry() -> bool:
-        return not stopped() and monotonic() < deadline + retry_for
+        return not stopped() and monotonic() < max(deadline, answered_at) + retry_for
 
     while not stopped():
-        claim = Claim(count, should_retry)
+        claim, start = Claim(count, should_retry), monotonic()
+        # Only a claim that does not wait tells a backlog from a trickle.
+        poll_wait = 0 if is_stalled else min(max(deadline - start, 0), LONG_POLL)
         try:
-            if items := send(claim, min(max(deadline - monotonic(), 0), LONG_POLL)):
+            if items := send(claim, poll_wait):
                 return items
         except Unavailable:
             if not stopped():
                 raise
-        overtime = _UNREADABLE_OVERTIME if claim.had_unreadable else 0
-        if monotonic() >= deadline + overtime:
+        is_stalled = claim.had_unreadable
+        if is_stalled:
+            answered_at = monotonic()
+            if poll_wait == 0:
+                stall.add_time_since(start)
+        if monotonic() >= deadline + (_MAX_STALL if is_stalled else 0):
             break
     return []

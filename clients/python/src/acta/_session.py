@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import httpx
 
 from ._attempts import REFUSED_BODY
-from ._claim import Claim, poll
+from ._claim import Claim, Stall, poll
 from ._clock import monotonic
 from ._decrypting import decrypt_claimed
 from ._errors import ActaError, ApiError
@@ -70,6 +70,7 @@ class Session:
         self._empty_claim_at = 0.0
         # Whether the latest claim took items that could not be decrypted.
         self.had_unreadable = False
+        self.stall = Stall()
         self._warned_of_other_queues = False
         self.http = http
         self.path = path
@@ -132,7 +133,7 @@ class Session:
 
     def claim(self, count: int, wait: float, stopped: Callable[[], bool] = lambda: False) -> list[Item]:
         """Claim up to `count` items. Returns none after `wait` seconds, or once `stopped`."""
-        return poll(self.claim_once, count, wait, self.http.retry_for, partial(self.has_ended, stopped))
+        return poll(self.claim_once, count, wait, self.http.retry_for, partial(self.has_ended, stopped), self.stall)
 
     def claim_once(self, claim: Claim, wait: float) -> list[Item]:
         return self._send_claim("claim", {**self._fields_of(claim), **fields({"wait": wait})}, claim)[1]
@@ -146,7 +147,7 @@ class Session:
         items = [Item(self, raw, claim.age(parse_time(raw["claimedAt"]), response)) for raw in reply.get("items", [])]
         items = self._track(claim, items)
         for item in items:
-            decrypt_claimed(item)
+            decrypt_claimed(item, self.stall.seconds)
         unreadable = [item for item in items if item._outcome]
         self.had_unreadable = bool(unreadable)
         if unreadable:

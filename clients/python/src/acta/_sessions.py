@@ -39,6 +39,8 @@ class Sessions:
         self._order = Order(own, [session for session in self.queues if session.serves_failures])
         # Any of them can make a request of the robot as a whole.
         self._first = next(iter(self.queues))
+        for session in self.queues:
+            session.stall = self._first.stall
         self.owner, self.robot = self._first.owner, self._first.robot
         self._unanswered: dict[Claim, list[Session]] = {}
         self._explain_at = 0.0
@@ -109,7 +111,8 @@ class Sessions:
     def _poll(
         self, send: Callable[[Claim, float], list[Item]], count: int, wait: float, stopped: Stopped
     ) -> list[Item]:
-        return poll(send, count, wait, self._first.http.retry_for, partial(self._first.has_ended, stopped))
+        first = self._first
+        return poll(send, count, wait, first.http.retry_for, partial(first.has_ended, stopped), first.stall)
 
     def _allowed(self) -> list[Session]:
         """A job that keeps losing its lease may be what crashes the worker, so other queues' jobs stay away from it."""

@@ -267,7 +267,7 @@ export class Pool {
   }
 
   #settle(session: Session, wave: Attempt[], freed: number): Promise<Delivery | undefined> {
-    this.#intake.noteOutcomes(wave);
+    this.#intake.beforeSettling(wave);
     const mayClaim = !this.#stopping && !this.#intake.isFutile;
     // The other free slots are the poller's.
     const room = mayClaim ? freed - Math.max(this.#occupied - this.#slots, 0) - this.#collector.waiting : 0;

@@ -1,13 +1,45 @@
-// Notices that a worker does nothing but give back the same encrypted jobs.
-//
-// A job whose key is missing is snoozed for up to a minute. If a pass over the backlog takes longer than that, no claim
-// is ever empty. One repeat proves nothing, because a snoozed job keeps its place ahead of those not yet seen.
+// Gets a worker past a backlog whose key it lacks, and notices when nothing else is left.
 
 import { performance } from "../timers.js";
 import type { Attempt } from "./attempt.js";
+import { plain } from "./outcome.js";
 
+/** The longest that a job is snoozed for a missing key, unless its worker is stalled. */
 export const MAX_KEY_SNOOZE_MS = 60_000;
+/** Without a limit, a steady flood of such jobs would be postponed ever further. */
+const MAX_STALL_MS = 3_600_000;
 
+/**
+ * The time that a worker has spent only giving back jobs, less the time spent otherwise. It is added to their snoozes. They
+ * then return half as fast as the worker gives them back, so it reaches the jobs behind them.
+ */
+export class Stall {
+  /** Whether the worker has found neither work nor an empty queue since it last gave back a job. */
+  isOngoing = false;
+  #lengthMs = 0;
+  #measuredAtMs = 0;
+
+  /** Takes each attempt before it is settled, and lengthens the snooze of one whose key is missing. */
+  apply(attempt: Attempt): void {
+    const { outcome } = attempt;
+    if (outcome?.missingKey) {
+      const dueMs = Date.parse((JSON.parse(outcome.json) as { until: string }).until) + this.#measure();
+      attempt.outcome = { ...outcome, ...plain({ outcome: "snooze", until: new Date(dueMs).toISOString() }) };
+    }
+    if (outcome?.name !== "release") this.isOngoing = Boolean(outcome?.missingKey);
+  }
+
+  #measure(): number {
+    const passedMs = performance.now() - this.#measuredAtMs;
+    // A longer gap is an outage.
+    const isStalled = this.isOngoing && passedMs < MAX_KEY_SNOOZE_MS;
+    this.#measuredAtMs += passedMs;
+    this.#lengthMs = Math.min(Math.max(this.#lengthMs + (isStalled ? passedMs : -passedMs), 0), MAX_STALL_MS);
+    return this.#lengthMs;
+  }
+}
+
+/** Ends a run that returning jobs keep from becoming idle. One repeat proves nothing, since others may be behind it. */
 export class Undecryptable {
   /** The ids of the jobs that were given back since the worker last did anything else. */
   readonly #givenBack = new Set<string>();

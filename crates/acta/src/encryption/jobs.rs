@@ -16,6 +16,7 @@ use serde_json::value::RawValue;
 use super::{Encryption, MISSING_KEY, SUBJECT};
 use crate::ops::JobAction;
 
+/// The longest that a job is postponed for a missing key, unless its robot is [stalled](super::Stall).
 pub(crate) const MAX_DELAY_MS: u64 = 60_000;
 /// The prefixes of the engine's steps, which hold only times, names and counts.
 const OWN_STEPS: [&str; 5] = [NOTE_PREFIX, PATCH_PREFIX, SLEEP_PREFIX, SPAWN_PREFIX, WAIT_PREFIX];

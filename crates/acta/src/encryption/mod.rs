@@ -3,6 +3,7 @@
 mod jobs;
 mod key;
 mod readable;
+mod stall;
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ pub(crate) use jobs::MAX_DELAY_MS;
 pub use jobs::undecrypted;
 use key::Key;
 use readable::Readable;
+pub(crate) use stall::Stall;
 
 /// Begins the error for a missing key.
 const MISSING_KEY: &str = "a value is encrypted, and this process lacks its key";

@@ -136,9 +136,11 @@ impl Claims {
         request: &ClaimRequest,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimOutcome)> {
         let (settled, mut outcome) = self.exchange(settlements, request).await?;
-        let start = Instant::now();
+        let (start, stall) = (Instant::now(), self.0.ledger.stall());
+        // The caller may have done anything since its last claim.
+        stall.interrupt();
         while let ClaimOutcome::Claimed(jobs) = outcome {
-            let jobs = self.0.ledger.runnable(&self.0.namespace, jobs).await?;
+            let jobs = self.0.ledger.runnable(&self.0.namespace, jobs, stall).await?;
             if !jobs.is_empty() {
                 return Ok((settled, ClaimOutcome::Claimed(jobs)));
             }

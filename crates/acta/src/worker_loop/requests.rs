@@ -8,7 +8,7 @@ use acta_core::worker::{Event, Ticket};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use super::{GivenBack, TaskKind, TaskOutput, WorkerLoop};
+use super::{TaskKind, TaskOutput, WorkerLoop};
 use crate::exchange::{Ask, ByQueue, Exchange, Tried, unless_deleted};
 
 /// The delay before a failed watch is retried. The worker polls in the meantime.
@@ -95,7 +95,7 @@ impl WorkerLoop {
             robot: self.robot.clone(),
             asks: self.asks(wanted),
             is_idle: self.worker.running() == 0 && self.queues.len() == 1,
-            is_stalled: self.given_back.is_stalled(),
+            stall: Arc::clone(&self.stall),
             reason_in: self.reason_in(wanted),
         };
         self.set_asked(&exchange.asks, false);
@@ -106,12 +106,10 @@ impl WorkerLoop {
         });
     }
 
-    pub(super) fn take_exchanged(&mut self, event: Event, Tried { asks, held, rows }: Tried, events: &mut Vec<Event>) {
-        let is_futile = matches!(&event, Event::Exchanged { answer: Ok(answer), .. } if answer.claimed.is_empty());
-        if is_futile && !rows.is_empty() {
-            self.take_given_back(rows, events);
-        } else {
-            self.given_back = GivenBack::default();
+    pub(super) fn take_exchanged(&mut self, event: Event, Tried { asks, held }: Tried, events: &mut Vec<Event>) {
+        if self.until_idle && !asks.is_empty() && self.worker.running() == 0 && self.stall.is_at_limit() {
+            tracing::warn!("for an hour, this worker has claimed only jobs that it cannot read, so it gives up");
+            self.shut_down(events);
         }
         if let Event::Exchanged { answer: Ok(answer), .. } = &event
             && let Some((last, empty)) = asks.split_last().filter(|_| !answer.claimed.is_empty())

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use acta::ops::{AddRequest, JobQuery, JobSpec};
+use acta::ops::{AddRequest, ClaimRequest, JobQuery, JobSpec};
 use acta::testing::TestLedger;
 use acta::{Context, Encryption, Job, JobError, JobId, Json, Ledger, Name, Schedule, Scheduler, State, Worker};
 use acta_core::snapshot::MemoryStore;
+use acta_core::store::ClaimOutcome;
 use acta_core::{Clock, Seeded, SystemClock, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -214,22 +215,61 @@ impl Job for Remind {
     const QUEUE: &'static str = "reminders";
 }
 
-#[tokio::test]
-async fn an_endless_unreadable_backlog_holds_up_neither_another_queue_nor_the_end_of_a_run() {
+/// A ledger with more unreadable jobs than can be postponed in a minute, and the id of a readable one behind them.
+async fn behind_an_unreadable_backlog(size: usize) -> (Ledger, JobId) {
     let clock: Arc<dyn Clock> = Arc::new(RacingClock::default());
     let ledger = Ledger::by_clock(Arc::new(MemoryStore::new(Arc::clone(&clock), Box::new(Seeded::new(0)))), clock);
-    let backlog: Vec<_> = (0..200).map(pay).collect();
+    let backlog: Vec<_> = (0..size).map(|_| pay(2)).collect();
     ledger.clone().middleware(keys("a")).enqueue_many(&backlog).await.unwrap();
-    let reminder = ledger.enqueue(&Remind).await.unwrap().id;
+    let readable = ledger.enqueue(&pay(2)).await.unwrap().id;
+    (ledger, readable)
+}
 
-    let worker = worker(&ledger).queue(Remind::QUEUE).handle(async |_: Remind, _| Ok::<_, JobError>(()));
+async fn run_both_queues(ledger: &Ledger) {
+    let worker = Worker::new(ledger, Pay::QUEUE).handle(async |_: Pay, _| Ok::<_, JobError>(()));
+    let worker = worker.queue(Remind::QUEUE).handle(async |_: Remind, _| Ok::<_, JobError>(()));
     let run = worker.concurrency(1).prefetch(0).until_idle().run(std::future::pending());
     tokio::time::timeout(Duration::from_mins(1), run).await.expect("the run did not end").unwrap();
+}
+
+#[tokio::test]
+async fn an_endless_unreadable_backlog_holds_up_neither_another_queue_nor_the_end_of_a_run() {
+    let (ledger, readable) = behind_an_unreadable_backlog(1_000).await;
+    let reminder = ledger.enqueue(&Remind).await.unwrap().id;
+
+    run_both_queues(&ledger).await;
 
     assert_eq!(ledger.job(&reminder).await.unwrap().job.standing.state, State::Succeeded);
-    let left = ledger.jobs().list(JobQuery::new().queue(&Pay::QUEUE.parse().unwrap()).limit(200)).await.unwrap().jobs;
-    assert_eq!(left.iter().filter(|job| job.job.standing.attempts == 0).count(), 200);
-    assert!(left.iter().any(|job| job.job.standing.fence == 0), "the backlog was too short to be endless");
+    assert_eq!(ledger.job(&readable).await.unwrap().job.standing.fence, 0, "the backlog was too short to be endless");
+}
+
+#[tokio::test]
+async fn a_worker_gets_past_an_unreadable_backlog_and_ends_its_run() {
+    let (ledger, readable) = behind_an_unreadable_backlog(50).await;
+    let reminder = ledger.enqueue(&Remind).await.unwrap().id;
+
+    run_both_queues(&ledger).await;
+
+    for id in [readable, reminder] {
+        assert_eq!(ledger.job(&id).await.unwrap().job.standing.state, State::Succeeded);
+    }
+    let left = ledger.jobs().list(JobQuery::new().queue(&Pay::QUEUE.parse().unwrap()).limit(51)).await.unwrap().jobs;
+    assert_eq!(left.iter().filter(|job| job.job.standing.attempts == 0).count(), 50);
+    assert!(ledger.alerts().await.unwrap().iter().any(|alert| alert.kind == acta::ops::AlertKind::MissingKey));
+}
+
+#[tokio::test]
+async fn single_claims_get_past_an_unreadable_backlog() {
+    let (ledger, readable) = behind_an_unreadable_backlog(50).await;
+    let (claims, request) =
+        (ledger.queue(Pay::QUEUE).unwrap().claims(), ClaimRequest::new(acta::Label::trusted("robot")));
+    // On a slow machine, a claim is cut short.
+    for _ in 0..10 {
+        if let ClaimOutcome::Claimed(jobs) = claims.claim(&request).await.unwrap() {
+            return assert_eq!(jobs[0].identity.id, readable);
+        }
+    }
+    panic!("no claim reached the readable job");
 }
 
 #[tokio::test]

@@ -48,9 +48,11 @@ async fn of_queue(ledger: &Ledger, queue: &Namespace) -> Result<Option<Alert>> {
 }
 
 fn has_random_delays(history: &[Entry]) -> bool {
-    let snoozes = history.iter().rev().take_while(|entry| entry.event == EventKind::Snoozed).take(REPEATS);
-    let mut delays: Vec<_> = snoozes.map(|entry| entry.run_at.map_or(0, |due| due.since_ms(entry.at))).collect();
-    delays.sort_unstable();
-    let [shortest, .., longest] = delays[..] else { return false };
-    delays.len() == REPEATS && longest - shortest > SLACK_MS && longest <= MAX_DELAY_MS.cast_signed() + SLACK_MS
+    let snoozes = history.iter().rev().take_while(|entry| entry.event == EventKind::Snoozed);
+    let delays: Vec<_> = snoozes.map(|entry| entry.run_at.map_or(0, |due| due.since_ms(entry.at))).collect();
+    let Some(latest) = delays.get(..REPEATS) else { return false };
+    let are_uneven = latest.iter().any(|delay| (delay - latest[0]).abs() > SLACK_MS);
+    let are_short = latest.iter().all(|delay| *delay <= MAX_DELAY_MS.cast_signed() + SLACK_MS);
+    // A large backlog lengthens the delays, but not the first one of its oldest job.
+    are_uneven && (are_short || delays.last().is_some_and(|first| *first <= SLACK_MS))
 }
