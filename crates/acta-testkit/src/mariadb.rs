@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, Opts, Row, from_value_opt};
 
-use crate::postgres::{free_port, in_memory, is_root, next};
+use crate::postgres::{OpenTransaction, free_port, in_memory, is_root, next};
 
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 /// Settings for a small server. Commits survive a server crash but not a power failure.
@@ -190,6 +190,15 @@ pub fn sql(url: &str, script: &str) -> Result<Vec<String>, String> {
         })
     };
     std::thread::spawn(run).join().unwrap_or_else(|_| Err("the thread panicked".into()))
+}
+
+/// Runs a script in a transaction, and leaves that open.
+pub fn begin(url: &str, script: &str) -> OpenTransaction {
+    let opts = Opts::from_url(&format!("{url}?prefer_socket=false")).expect("the URL is valid");
+    OpenTransaction::begin(script, move |runtime| {
+        let mut conn = runtime.block_on(Conn::new(opts)).expect("the server answers");
+        move |script: &str| runtime.block_on(conn.query_drop(script)).expect(script)
+    })
 }
 
 fn first(row: Row) -> String {

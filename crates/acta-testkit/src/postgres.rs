@@ -171,7 +171,7 @@ impl Server {
             Stop::Fast => "-INT",
             Stop::Immediate => "-QUIT",
         };
-        let _ = Command::new("kill").args([signal, pid]).status();
+        crate::process::kill(signal, &[pid]);
         let began = Instant::now();
         while self.data().join("postmaster.pid").exists() && Path::new("/proc").join(pid).exists() {
             assert!(began.elapsed() < START_TIMEOUT, "the server does not stop");
@@ -315,6 +315,50 @@ pub fn sql(url: &str, script: &str) -> Result<Vec<String>, String> {
         })
     };
     std::thread::spawn(run).join().unwrap_or_else(|_| Err("the thread panicked".into()))
+}
+
+/// A transaction that keeps its locks until it is committed or dropped.
+#[derive(Debug)]
+pub struct OpenTransaction {
+    commit: std::sync::mpsc::Sender<()>,
+    thread: std::thread::JoinHandle<()>,
+}
+
+impl OpenTransaction {
+    /// `connect` returns a function that runs scripts in one session.
+    pub(crate) fn begin<R: FnMut(&str)>(
+        script: &str,
+        connect: impl FnOnce(tokio::runtime::Runtime) -> R + Send + 'static,
+    ) -> Self {
+        let script = format!("BEGIN; {script}");
+        let (begun, has_begun) = std::sync::mpsc::channel();
+        let (commit, may_commit) = std::sync::mpsc::channel();
+        let thread = std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            let mut run = connect(runtime.expect("a runtime starts"));
+            run(&script);
+            if begun.send(()).is_ok() && may_commit.recv().is_ok() {
+                run("COMMIT");
+            }
+        });
+        has_begun.recv().expect("the transaction begins");
+        Self { commit, thread }
+    }
+
+    /// Commits, and waits for the answer.
+    pub fn commit(self) {
+        assert!(self.commit.send(()).is_ok() && self.thread.join().is_ok(), "the commit failed");
+    }
+}
+
+/// Runs a script in a transaction, and leaves that open.
+pub fn begin(url: &str, script: &str) -> OpenTransaction {
+    let url = url.to_owned();
+    OpenTransaction::begin(script, move |runtime| {
+        let (client, connection) = runtime.block_on(tokio_postgres::connect(&url, NoTls)).expect("the server answers");
+        runtime.spawn(connection);
+        move |script: &str| runtime.block_on(client.batch_execute(script)).expect(script)
+    })
 }
 
 fn error_text(error: &tokio_postgres::Error) -> String {

@@ -5,15 +5,15 @@ use std::time::{Duration, Instant};
 
 use acta_core::relay::{Reason, Requeue, Row, Source};
 use acta_core::store::{Dedup, Delivered, JobSpec};
-use acta_core::{Json, Label, Span, Store};
+use acta_core::{Clock as _, Json, Label, Span, Store, SystemClock};
 use acta_store::PostgresStore;
 use acta_store::outbox::{Dialect, TableName, open};
 use acta_store::postgres::Options;
-use acta_testkit::postgres::{Database, Server, sql};
+use acta_testkit::postgres::{Database, Server, begin, sql};
 use acta_testkit::spec;
 use rusqlite::Connection;
 
-const LEASE: Span = Span::of(Duration::from_secs(30));
+const LEASE: Span = Span::of(Duration::from_mins(4));
 
 /// An application's database with an outbox in it.
 enum Shop {
@@ -188,16 +188,28 @@ async fn key_lookups_use_the_index_without_statistics() {
     assert!((10_000..100_000).contains(&used), "read {used} keys for 20,000 lookups");
 }
 
-#[tokio::test]
-async fn stuck_rows_do_not_slow_down_sqlite() {
+/// The processor time that this thread has used.
+fn thread_time() -> Duration {
+    let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+    let ticks = stat.rsplit(") ").next().unwrap().split(' ').skip(11).take(2);
+    Duration::from_millis(ticks.map(|count| count.parse::<u64>().unwrap() * 10).sum())
+}
+
+#[test]
+fn stuck_rows_do_not_slow_down_sqlite() {
     let shop = Shop::sqlite();
     stage_stuck_rows(&shop, 100_000);
     let source = shop.source();
-    let begun = Instant::now();
-    let rows = all(&*source).await;
-    assert_eq!(rows.len(), 200);
-    assert_eq!(source.remove(&rows).await.unwrap(), rows.len() as u64);
-    assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
+    // The outbox's statements all run on the one blocking thread.
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.max_blocking_threads(1).thread_keep_alive(Duration::from_hours(1));
+    builder.enable_all().build().unwrap().block_on(async {
+        let rows = all(&*source).await;
+        assert_eq!(rows.len(), 200);
+        assert_eq!(source.remove(&rows).await.unwrap(), rows.len() as u64);
+        let used = tokio::task::spawn_blocking(thread_time).await.unwrap();
+        assert!(used < Duration::from_secs(2), "{used:?}");
+    });
 }
 
 /// An application without a busy timeout never finds the database locked by an idle relay.
@@ -207,20 +219,20 @@ async fn an_idle_relay_writes_nothing() {
     let source = shop.source();
     let writer = shop.connection();
     writer.busy_timeout(Duration::ZERO).unwrap();
+    let (finish, mut finished) = tokio::sync::oneshot::channel();
     let relay = tokio::spawn(async move {
-        let begun = Instant::now();
-        while begun.elapsed() < Duration::from_millis(1_500) {
+        while finished.try_recv().is_err() {
             assert!(source.look(1_000, &[], &[]).await.unwrap().rows.is_empty());
         }
     });
-    let mut count = 0;
-    while !relay.is_finished() {
+    let (begun, mut count) = (Instant::now(), 0);
+    while count <= 100 || begun.elapsed() < Duration::from_millis(1_500) {
         writer.execute_batch("BEGIN IMMEDIATE; COMMIT").unwrap();
         count += 1;
         tokio::task::yield_now().await;
     }
+    let _ = finish.send(());
     relay.await.unwrap();
-    assert!(count > 100, "{count}");
 }
 
 /// A relay can crash before unparking rows. All of them must be recovered, however many lanes there are.
@@ -248,20 +260,13 @@ async fn locked_row_is_removed_later() {
     let shop = Shop::postgres();
     shop.stage("lane", "'lane ' || (n % 3)", 9);
     let Shop::Postgres(database) = &shop else { panic!("no PostgreSQL") };
-    let url = database.url();
-    let script = "BEGIN; UPDATE acta_outbox SET options = NULL WHERE id = 5; SELECT pg_sleep(3); COMMIT";
-    let locker = std::thread::spawn(move || sql(&url, script).unwrap());
-    let sleeping =
-        "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = current_database()";
-    while sql(&database.url(), sleeping).unwrap() != ["1"] {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let locker = begin(&database.url(), "UPDATE acta_outbox SET options = NULL WHERE id = 5");
     let source = shop.source();
     let rows = all(&*source).await;
     assert_eq!(rows.iter().map(|row| row.id).collect::<Vec<_>>(), [1, 2, 3, 4, 5, 6, 7, 8, 9]);
-    assert_eq!(source.remove(&rows).await.unwrap(), 8);
-    assert!(!locker.is_finished(), "the relay should not wait for the lock");
-    locker.join().unwrap();
+    let removed = tokio::time::timeout(Duration::from_mins(1), source.remove(&rows)).await;
+    assert_eq!(removed.expect("the relay should not wait for the lock").unwrap(), 8);
+    locker.commit();
     let left = all(&*source).await;
     assert_eq!(left.iter().map(|row| row.id).collect::<Vec<_>>(), [5]);
     assert_eq!(source.remove(&left).await.unwrap(), 1);
@@ -272,26 +277,30 @@ async fn locked_row_is_removed_later() {
 async fn relay_lease_is_exclusive() {
     for shop in Shop::all() {
         let [source, other] = [shop.source(), shop.source()];
-        let short = Span::of(Duration::from_millis(400));
-        let first = source.hold("first", short, false).await.unwrap().unwrap();
-        assert!(first.now.since_ms(first.since) < 100, "the first lease sets `since`");
+        let pass_most_of_a_lease = || shop.run("UPDATE acta_outbox_source SET until_ms = until_ms - 150000");
+        let before = SystemClock.now();
+        let first = source.hold("first", LEASE, false).await.unwrap().unwrap();
+        assert!(before.since_ms(first.since) < 100 && first.since <= first.now, "the first lease sets `since`");
         assert_eq!(other.hold("second", LEASE, false).await.unwrap(), None);
         assert_eq!(source.standing().await.unwrap().relay.unwrap().0, "first");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        let again = source.hold("first", short, false).await.unwrap().unwrap();
+        pass_most_of_a_lease();
+        // `since` can advance only if the clock has.
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        let again = source.hold("first", LEASE, false).await.unwrap().unwrap();
         assert_eq!(again.since, first.since);
-        let clear = source.hold("first", short, true).await.unwrap().unwrap();
+        let clear = source.hold("first", LEASE, true).await.unwrap().unwrap();
         assert!(clear.since > first.since, "an empty outbox advances `since`");
+        pass_most_of_a_lease();
         assert_eq!(other.hold("second", LEASE, true).await.unwrap(), None, "the lease was renewed");
-        tokio::time::sleep(Duration::from_millis(450)).await;
+        pass_most_of_a_lease();
         assert_eq!(source.standing().await.unwrap().relay, None);
         let second = other.hold("second", LEASE, true).await.unwrap().unwrap();
         assert_eq!(second.since, clear.since, "a takeover keeps `since`");
-        assert_eq!(source.hold("first", short, true).await.unwrap(), None);
+        assert_eq!(source.hold("first", LEASE, true).await.unwrap(), None);
         source.let_go("first").await.unwrap();
-        assert_eq!(source.hold("first", short, true).await.unwrap(), None, "only the holder can release the lease");
+        assert_eq!(source.hold("first", LEASE, true).await.unwrap(), None, "only the holder can release the lease");
         other.let_go("second").await.unwrap();
-        assert_eq!(source.hold("first", short, true).await.unwrap().unwrap().since, clear.since);
+        assert_eq!(source.hold("first", LEASE, true).await.unwrap().unwrap().since, clear.since);
         shop.run("UPDATE acta_outbox_source SET until_ms = until_ms + 3600000");
         assert!(other.hold("second", LEASE, false).await.unwrap().is_some(), "the clock was set back by an hour");
     }
@@ -335,11 +344,13 @@ async fn removing_a_row_unparks_its_successors() {
         shop.stage("lane", "'a'", 3);
         let source = shop.source();
         let rows = all(&*source).await;
-        source.defer(&rows[0], &[rows[1].id], Span::of(Duration::from_millis(300)), "no").await.unwrap();
+        source.defer(&rows[0], &[rows[1].id], LEASE, "no").await.unwrap();
         let (first, again) = (source.look(10, &[], &[]).await.unwrap(), source.look(10, &[], &[]).await.unwrap());
         assert!(first.rows.is_empty() && first.has_found && !again.has_found, "parked rows should not be polled");
         assert_eq!((shop.count("status = 1"), shop.count("status = 2")), (1, 2));
-        tokio::time::sleep(Duration::from_millis(700)).await;
+        shop.run(&format!("UPDATE acta_outbox SET until_ms = until_ms - {} WHERE status = 1", LEASE.as_millis()));
+        // A source looks for due rows at most every 250 ms.
+        tokio::time::sleep(Duration::from_millis(300)).await;
         let head = source.look(10, &[], &[]).await.unwrap().rows;
         assert_eq!((head.len(), head[0].id, head[0].refusals, head[0].has_behind), (1, rows[0].id, 1, true));
         assert_eq!(source.remove(&head).await.unwrap(), 1);

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use acta_core::Span;
 use acta_core::relay::{PollResult, Reason, Requeue, Source};
+use acta_core::{Clock as _, Span, SystemClock};
 use acta_store::outbox::{Dialect, TableName, open};
-use acta_testkit::mariadb::{Database, Server, sql};
+use acta_testkit::mariadb::{Database, Server, begin, sql};
 
-const LEASE: Span = Span::of(std::time::Duration::from_secs(30));
+const LEASE: Span = Span::of(std::time::Duration::from_mins(4));
 
 fn shop(server: &Server) -> (Database, Arc<dyn Source>) {
     let shop = Database::new(&server.url("mysql"));
@@ -68,10 +68,13 @@ async fn removing_a_row_unparks_its_successors() {
     sql(&shop.url(), &format!("INSERT INTO acta_outbox (namespace, payload, lane) VALUES {rows}")).unwrap();
     let source = open(&shop.url(), &TableName::default()).unwrap();
     let rows = source.look(1, &[], &[]).await.unwrap().rows;
-    source.defer(&rows[0], &[2], Span::of(std::time::Duration::from_millis(300)), "no").await.unwrap();
+    source.defer(&rows[0], &[2], LEASE, "no").await.unwrap();
     let (first, again) = (source.look(10, &[], &[]).await.unwrap(), source.look(10, &[], &[]).await.unwrap());
     assert!(first.rows.is_empty() && first.has_found && !again.has_found, "parked rows should not be polled");
-    tokio::time::sleep(std::time::Duration::from_millis(700)).await;
+    sql(&shop.url(), &format!("UPDATE acta_outbox SET until_ms = until_ms - {} WHERE status = 1", LEASE.as_millis()))
+        .unwrap();
+    // A source looks for due rows at most every 250 ms.
+    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
     let head = source.look(10, &[], &[]).await.unwrap().rows;
     assert_eq!((head.len(), head[0].id, head[0].has_behind), (1, 1, true));
     assert_eq!(source.remove(&head).await.unwrap(), 1);
@@ -86,20 +89,13 @@ async fn locked_row_is_removed_later() {
     let (shop, source) = shop(&server);
     sql(&shop.url(), "INSERT INTO acta_outbox (namespace, payload) VALUES ('plain', '1'), ('plain', '2')").unwrap();
     let PollResult { rows, .. } = source.look(100, &[], &[]).await.unwrap();
-    let url = shop.url();
-    let locked = std::thread::spawn(move || {
-        sql(&url, "BEGIN; UPDATE acta_outbox SET options = '{}' WHERE id = 1; DO sleep(7); COMMIT").unwrap()
-    });
-    let sleeping = "SELECT count(*) FROM information_schema.processlist WHERE state = 'User sleep'";
-    while sql(&shop.url(), sleeping).unwrap() != ["1"] {
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
+    // A call that waited for this lock would fail with a lock timeout.
+    let locked = begin(&shop.url(), "UPDATE acta_outbox SET options = '{}' WHERE id = 1");
     assert_eq!(source.remove(&rows).await.unwrap(), 1);
     source.defer(&rows[0], &[], LEASE, "no").await.unwrap();
     source.quarantine(&rows[0], &Reason::Closed).await.unwrap();
-    assert!(!locked.is_finished());
     assert_eq!(sql(&shop.url(), "SELECT status FROM acta_outbox").unwrap(), ["0"]);
-    assert!(locked.join().unwrap().is_empty());
+    locked.commit();
     source.quarantine(&rows[0], &Reason::Closed).await.unwrap();
     assert_eq!(sql(&shop.url(), "SELECT status FROM acta_outbox").unwrap(), ["3"]);
     // The new message id makes updates based on the old one ineffective.
@@ -118,11 +114,13 @@ async fn relay_lease_is_exclusive() {
     sql(&shop.url(), &Dialect::Mysql.ddl(&TableName::default())).unwrap();
     let source = open(&shop.url(), &TableName::default()).unwrap();
     let other = open(&shop.url(), &TableName::default()).unwrap();
-    let short = Span::of(std::time::Duration::from_millis(300));
-    let first = source.hold("first", short, false).await.unwrap().unwrap();
-    assert!(first.now.since_ms(first.since) < 100);
+    let before = SystemClock.now();
+    let first = source.hold("first", LEASE, false).await.unwrap().unwrap();
+    assert!(before.since_ms(first.since) < 100 && first.since <= first.now, "the first lease sets `since`");
     assert_eq!(other.hold("second", LEASE, false).await.unwrap(), None);
-    tokio::time::sleep(std::time::Duration::from_millis(400)).await;
+    sql(&shop.url(), &format!("UPDATE acta_outbox_source SET until_ms = until_ms - {}", LEASE.as_millis())).unwrap();
+    // `since` can advance only if the clock has.
+    tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     assert_eq!(other.hold("second", LEASE, true).await.unwrap().unwrap().since, first.since);
     let again = other.hold("second", LEASE, true).await.unwrap().unwrap();
     assert!(again.since > first.since, "an empty outbox advances `since`");

@@ -283,11 +283,14 @@ fn stale_lock_does_not_block_sqlite() {
     let store = &*open(&ledger);
     let turn = std::fs::File::open(folder.path().join("acta.db-turn")).unwrap();
     turn.lock().unwrap();
-    let start = std::time::Instant::now();
+    // A wait for the turnstile takes a second. A stall of the machine, however long, looks like one more.
+    let mut waits = 0;
     for number in 0..20 {
+        let start = std::time::Instant::now();
         block_on(add(store, vec![numbered(number)])).unwrap();
+        waits += u32::from(start.elapsed() >= std::time::Duration::from_secs(1));
     }
-    assert!(start.elapsed() < std::time::Duration::from_secs(5), "only the first commit should wait");
+    assert!(waits < 5, "only the first commit should wait, but {waits} did");
 }
 
 /// A killed process releases its lock immediately.
@@ -301,9 +304,10 @@ fn stale_lock_does_not_block_files() {
     child.kill().unwrap();
     child.wait().unwrap();
     assert!(ledger.join(".lock").exists(), "the lock file should remain");
-    let start = std::time::Instant::now();
+    let lock = std::fs::File::open(ledger.join(".lock")).unwrap();
+    lock.try_lock().expect("the lock should be free");
+    lock.unlock().unwrap();
     block_on(add(&*open(&ledger), vec![numbered(1)])).unwrap();
-    assert!(start.elapsed() < std::time::Duration::from_secs(2));
 }
 
 /// After a crash at any failpoint, the store opens and contains all acknowledged writes.

@@ -9,6 +9,9 @@ use std::time::{Duration, Instant};
 
 use acta::{Context, Job, JobError, Ledger, Worker};
 use acta_core::store::{JobQuery, QueueFilter};
+use acta_core::{Clock, ManualClock, SystemClock};
+use acta_store::PostgresStore;
+use acta_store::postgres::Options;
 use acta_testkit::postgres::{Database, Server, sql};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
@@ -56,7 +59,11 @@ fn two_hundred_running_jobs_need_no_more_than_four_connections() {
         sql(Server::shared_url(), &count).unwrap()[0].parse().unwrap()
     };
     runtime().block_on(async {
-        let ledger = Ledger::open(&url).await.unwrap();
+        let clock = Arc::new(ManualClock::new(SystemClock.now()));
+        let options = Options { clock: Some(Arc::clone(&clock) as Arc<dyn Clock>), ..Options::default() };
+        let store = PostgresStore::new(&url.parse().unwrap(), options).unwrap();
+        store.create_or_accept().await.unwrap();
+        let ledger = Ledger::by_clock(Arc::new(store), Arc::clone(&clock) as Arc<dyn Clock>);
         let running = Arc::new(AtomicUsize::new(0));
         let (end, ended) = watch::channel(false);
         let counted = Arc::clone(&running);
@@ -77,11 +84,17 @@ fn two_hundred_running_jobs_need_no_more_than_four_connections() {
         let parcels: Vec<Parcel> = (0..JOBS).map(|number| Parcel::new(number * 4 + 1)).collect();
         let added = ledger.enqueue_many(&parcels).await.unwrap();
         let begun = Instant::now();
-        let mut peak = 0;
-        // Run for more than two lease durations, so that a missed renewal would cause a second run.
-        while running.load(Ordering::SeqCst) < JOBS || begun.elapsed() < Duration::from_secs(5) {
+        let (mut peak, mut seconds) = (0, 0);
+        // Run for more than two lease durations. A second passes only when every lease has been renewed beyond it.
+        while running.load(Ordering::SeqCst) < JOBS || seconds < 5 {
             peak = peak.max(connections());
-            assert!(begun.elapsed() < Duration::from_mins(2), "timed out waiting for all jobs to start");
+            assert!(begun.elapsed() < Duration::from_mins(2), "timed out waiting for all jobs to start and be renewed");
+            let jobs = ledger.store().search(JobQuery::new().limit(1_000)).await.unwrap().jobs;
+            let expiries = jobs.iter().filter_map(|found| found.job.standing.lease_expires_at);
+            if expiries.filter(|at| at.since_ms(clock.now()) > 1_000).count() == JOBS {
+                clock.advance_ms(1_000);
+                seconds += 1;
+            }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         assert_eq!(running.load(Ordering::SeqCst), JOBS, "each job should run once");

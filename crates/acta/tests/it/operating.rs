@@ -1,6 +1,5 @@
 //! The operations API, as an application calls it.
 
-use std::io::{Read as _, Seek as _};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -125,17 +124,23 @@ async fn a_worker_lists_its_job_names_and_takes_any_spelling() {
 
 #[tokio::test]
 async fn a_worker_on_a_missing_queue_is_warned_once_of_a_namesake() {
-    let mut log = tempfile::tempfile().unwrap();
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let logged = || std::fs::read_to_string(log.path()).unwrap();
     let _guard =
-        tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(log.try_clone().unwrap()).finish());
+        tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish());
     let (ledger, _folder) = sqlite().await;
     for existing in ["transactions/unrelated", "transactions/orders"] {
         ledger.queue(existing).unwrap().configure(|_| Ok(())).await.unwrap();
-        worker(&ledger, "orders").run(tokio::time::sleep(Duration::from_millis(100))).await.unwrap();
+        let warned = async {
+            while existing == "transactions/orders" && !logged().contains("does not exist") {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+            // Leave time for a warning too many.
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        };
+        worker(&ledger, "orders").run(with_timeout(warned)).await.unwrap();
     }
-    let mut text = String::new();
-    log.rewind().unwrap();
-    log.read_to_string(&mut text).unwrap();
+    let text = logged();
     assert_eq!(text.matches("does not exist").count(), 1, "{text}");
     assert!(text.contains("plain/orders does not exist; did you mean transactions/orders?"), "{text}");
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use acta::{Context, Job, JobError, Ledger, StopReason, Worker};
 use acta_core::store::{Beat, Claim, ClaimOutcome, Claimant, Heartbeats, JobUpdate, Outcome, Report, Settlement, Wave};
-use acta_core::{Error, Item, JobId, Json, Label, Namespace};
+use acta_core::{Error, Item, JobId, Json, Label, Namespace, Span};
 use acta_testkit::postgres::{Database, Server};
 use acta_testkit::proxy::Proxy;
 use serde::{Deserialize, Serialize};
@@ -61,7 +61,9 @@ async fn item(ledger: &Ledger, id: &JobId) -> Item {
 /// Claims the job as another robot once the first lease has expired.
 async fn take_over(ledger: &Ledger) -> acta_core::Job {
     loop {
-        let claim = Claim::one(queue(), Label::new("robot", "second").unwrap());
+        // Nobody renews this lease, so it must outlast the test.
+        let lease = Some(Span::of(Duration::from_mins(10)));
+        let claim = Claim { lease, ..Claim::one(queue(), Label::new("robot", "second").unwrap()) };
         if let ClaimOutcome::Claimed(jobs) = ledger.store().claim(claim).await.unwrap().outcome {
             return jobs.into_iter().next().unwrap();
         }

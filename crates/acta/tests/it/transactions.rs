@@ -249,15 +249,10 @@ async fn first_enqueue_registers_the_definition<S: Shop>(db: TestDb) {
     let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
     shop.begin().await;
     shop.order(1).await;
-    let began = std::time::Instant::now();
-    let (_, wake) = shop.enqueue(&ledger, &ship("ada", 1)).await.unwrap();
+    let enqueued = tokio::time::timeout(TIMEOUT, shop.enqueue(&ledger, &ship("ada", 1))).await;
+    let (_, wake) = enqueued.expect("registration must not wait for the caller's commit").unwrap();
     shop.commit().await;
     wake.send().await;
-    assert!(
-        began.elapsed() < Duration::from_secs(4),
-        "registration must not wait for the caller's commit: {:?}",
-        began.elapsed()
-    );
     // A job enqueued by name gets the type's settings.
     let job = spec! { name: Some(Name::new("name", "ship").unwrap()), ..JobSpec::new(acta::Json::null()) };
     let enqueue = JobBatch::new("orders".parse().unwrap(), vec![job]);

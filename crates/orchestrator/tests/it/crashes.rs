@@ -33,6 +33,7 @@ fn a_hangup_is_ignored_under_nohup() {
     let mut nohup = Command::new("nohup");
     nohup.args([env!("CARGO_BIN_EXE_orchestrator"), "run", "job.json", "--root=root", "--provider=sqlite"]);
     assert_eq!(nohup.current_dir(fixture.path()).output().unwrap().status.code(), Some(0));
+    fixture.shell("kill -HUP $PPID; sleep 200", "");
     assert_eq!(fixture.run(&["run", "job.json"]).code, Some(130));
 }
 

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use crate::common::Fixture;
 
 use acta_testkit::block_on;
-use acta_testkit::postgres::{Database, Server, sql};
+use acta_testkit::postgres::{Database, Server, begin};
 use checker::{arrived, faults};
 use relay::Relay;
 use shop::{KINDS, Shop};
@@ -75,28 +75,19 @@ fn cancel_and_prune(fixture: &Fixture) -> Vec<(usize, String)> {
 }
 
 /// A row that commits late is still delivered and delays no other row. The application never waits for a relay.
-fn late_commit_is_delivered(kind: &str, sleep: &str, has_begun: &str, set_lock_timeout: &str) {
+fn late_commit_is_delivered(kind: &str, set_lock_timeout: &str) {
     let fixture = Fixture::on("sqlite");
     let shop = Shop::new(&fixture, kind);
     let _relay = Relay::start(&fixture, &shop);
-    std::thread::scope(|scope| {
-        let late = scope.spawn(|| {
-            shop.run(&format!(
-                "BEGIN;
-                 INSERT INTO orders (number, lane) VALUES (1, 'a');
-                 INSERT INTO acta_outbox (namespace, payload, lane) VALUES ('transactions/orders', '{{\"order\": 1}}', 'a');
-                 {sleep};
-                 COMMIT"
-            ))
-        });
-        until("the late row is inserted", || shop.run(has_begun)[0] == "1");
-        for number in 2..10 {
-            shop.order(number, if number % 2 == 0 { "a" } else { "b" }, true);
-        }
-        until("the other rows are delivered", || arrived(&fixture).len() == 8);
-        assert!(!late.is_finished(), "the late transaction should still be open");
-        late.join().unwrap();
-    });
+    let late = shop.begin(
+        "INSERT INTO orders (number, lane) VALUES (1, 'a');
+         INSERT INTO acta_outbox (namespace, payload, lane) VALUES ('transactions/orders', '{\"order\": 1}', 'a')",
+    );
+    for number in 2..10 {
+        shop.order(number, if number % 2 == 0 { "a" } else { "b" }, true);
+    }
+    until("the other rows are delivered", || arrived(&fixture).len() == 8);
+    late.commit();
     until("the late row is delivered", || arrived(&fixture).len() == 9 && shop.left() == 0);
     // A stopped relay holds no locks on its rows in flight.
     let stopped = Relay::start(&fixture, &shop);
@@ -117,15 +108,12 @@ fn late_commit_is_delivered(kind: &str, sleep: &str, has_begun: &str, set_lock_t
 
 #[test]
 fn late_commit_is_delivered_on_postgres() {
-    let has_begun = "SELECT last_value FROM acta_outbox_id_seq";
-    late_commit_is_delivered("postgres", "SELECT pg_sleep(5)", has_begun, "SET lock_timeout = '1s'");
+    late_commit_is_delivered("postgres", "SET lock_timeout = '1s'");
 }
 
 #[test]
 fn late_commit_is_delivered_on_mysql() {
-    let has_begun =
-        "SELECT count(*) FROM information_schema.processlist WHERE db = database() AND state = 'User sleep'";
-    late_commit_is_delivered("mysql", "DO sleep(5)", has_begun, "SET innodb_lock_wait_timeout = 1");
+    late_commit_is_delivered("mysql", "SET innodb_lock_wait_timeout = 1");
 }
 
 /// A row that the application has locked is deleted once the lock is released.
@@ -136,23 +124,15 @@ fn locked_row_does_not_block_others() {
     for (number, lane) in [(1, "a"), (2, "a"), (3, "b")] {
         shop.order(number, lane, true);
     }
-    std::thread::scope(|scope| {
-        let locked = scope.spawn(|| {
-            shop.run("BEGIN; UPDATE acta_outbox SET options = '{}' WHERE id = 1; DO sleep(7); COMMIT");
-        });
-        let sleeping =
-            "SELECT count(*) FROM information_schema.processlist WHERE db = database() AND state = 'User sleep'";
-        until("the row is locked", || shop.run(sleeping)[0] == "1");
-        let relay = Relay::start(&fixture, &shop);
-        until("the unlocked rows are deleted", || arrived(&fixture).len() == 3 && shop.left() == 1);
-        let (before, begun) = (cpu_ms(&relay.child), Instant::now());
-        std::thread::park_timeout(Duration::from_secs(1));
-        let used = Duration::from_millis(cpu_ms(&relay.child) - before);
-        assert!(used < begun.elapsed() / 3, "{used:?} of {:?}: the relay is busy-polling", begun.elapsed());
-        assert!(!locked.is_finished(), "the row should still be locked");
-        locked.join().unwrap();
-        until("the outbox is empty", || shop.left() == 0);
-    });
+    let locked = shop.begin("UPDATE acta_outbox SET options = '{}' WHERE id = 1");
+    let relay = Relay::start(&fixture, &shop);
+    until("the unlocked rows are deleted", || arrived(&fixture).len() == 3 && shop.left() == 1);
+    let (before, begun) = (cpu_ms(&relay.child), Instant::now());
+    std::thread::park_timeout(Duration::from_secs(1));
+    let used = Duration::from_millis(cpu_ms(&relay.child) - before);
+    assert!(used < begun.elapsed() / 3, "{used:?} of {:?}: the relay is busy-polling", begun.elapsed());
+    locked.commit();
+    until("the outbox is empty", || shop.left() == 0);
     assert_eq!(arrived(&fixture).iter().map(|(number, _)| *number).collect::<Vec<_>>(), [1, 2, 3]);
 }
 
@@ -162,7 +142,6 @@ fn locked_row_does_not_block_others() {
 fn locked_ledger_key_blocks_only_its_queue() {
     let fixture = Fixture::on("postgres");
     let (shop, ledger) = (Shop::new(&fixture, "sqlite"), fixture.database_url().unwrap());
-    let in_ledger = |script: &str| sql(&ledger, script).unwrap();
     assert_eq!(fixture.run(&["migrate"]).code, Some(0));
     shop.stage(", dedup_key, lane", "'{\"order\": 1}', 'k', 'a'");
     shop.run(
@@ -171,22 +150,13 @@ fn locked_ledger_key_blocks_only_its_queue() {
          SELECT CASE WHEN n <= 1400 THEN 'transactions/orders' ELSE 'transactions/mails' END, '{\"order\": ' || n || '}', 'a' FROM s",
     );
     let mails = "SELECT count(*) FROM acta_outbox WHERE namespace = 'transactions/mails'";
-    std::thread::scope(|scope| {
-        let held = scope.spawn(|| {
-            in_ledger(
-                "BEGIN; SELECT acta.enqueue('transactions/orders', '{\"order\": 0}', lane => 'a', dedup_key => 'k');
-                 SELECT pg_sleep(12); COMMIT",
-            );
-        });
-        let sleeping =
-            "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'";
-        until("the key is locked", || in_ledger(sleeping)[0] == "1");
-        let _relay = Relay::start(&fixture, &shop);
-        until("the other queue is served", || shop.run(mails)[0] == "0");
-        assert!(!held.is_finished() && shop.left() == 1_400, "while the key is held");
-        held.join().unwrap();
-        until("the outbox is empty", || shop.left() == 0);
-    });
+    let held =
+        begin(&ledger, "SELECT acta.enqueue('transactions/orders', '{\"order\": 0}', lane => 'a', dedup_key => 'k')");
+    let _relay = Relay::start(&fixture, &shop);
+    until("the other queue is served", || shop.run(mails)[0] == "0");
+    assert_eq!(shop.left(), 1_400, "while the key is held");
+    held.commit();
+    until("the outbox is empty", || shop.left() == 0);
     let arrived: Vec<usize> =
         arrived(&fixture).iter().map(|(number, _)| *number).filter(|number| *number <= 1_400).collect();
     assert_eq!(arrived, std::iter::once(0).chain(2..=1_400).collect::<Vec<_>>(), "order 1 should be deduplicated");

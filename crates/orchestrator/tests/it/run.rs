@@ -3,14 +3,14 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command};
 
-use crate::common::{Fixture, wait};
+use crate::common::{Fixture, until, wait};
 use acta_core::State;
-use acta_core::store::Claim;
+use acta_core::store::{Claim, JobQuery};
 use acta_testkit::block_on;
+use acta_testkit::process::kill;
 
 fn signal(child: &Child, name: &str) {
-    let sent = Command::new("kill").args([name, &child.id().to_string()]).status().unwrap();
-    assert!(sent.success());
+    assert!(kill(name, &[child.id()]));
 }
 
 /// Reads a child's stderr until a line contains `text`.
@@ -198,8 +198,7 @@ fn ctrl_c_and_term_end_the_whole_process_group_and_cancel_the_job() {
         assert_eq!(ended.code, Some(130), "{ended:?}");
         assert!(ended.out.starts_with("failed work-item-"), "{ended:?}");
         assert_eq!(fixture.jobs()[0].job.standing.state, State::Cancelled);
-        let alive = Command::new("kill").args(["-0", &sleeper]).output().unwrap();
-        assert!(!alive.status.success(), "its child is gone, too");
+        assert!(!kill("-0", &[sleeper]), "its child is gone, too");
     }
 }
 
@@ -218,7 +217,7 @@ fn ctrl_c_between_attempts_cancels_the_job() {
 #[test]
 fn a_cancel_from_elsewhere_reaches_the_robot() {
     let fixture = Fixture::new();
-    fixture.shell("echo started; sleep 300", r#", "lease": "300ms""#);
+    fixture.shell("echo started; sleep 300", "");
     let mut child = fixture.start(&["run", "job.json"]);
     until_says(&mut child, "started");
     let id = fixture.jobs()[0].job.identity.id.clone();
@@ -231,20 +230,35 @@ fn a_cancel_from_elsewhere_reaches_the_robot() {
     assert!(again.code == Some(0) && again.out.contains("nothing to do"), "{again:?}");
 }
 
+/// Waits until the only job has been renewed for three leases of 300 ms, and checks that no other robot can claim it.
+fn outlast_the_lease(fixture: &Fixture) {
+    let (store, mut is_timely) = (fixture.store(), false);
+    let expiry = || {
+        let jobs = block_on(store.search(JobQuery::new().limit(1))).unwrap().jobs;
+        jobs[0].job.standing.lease_expires_at.expect("the job is held")
+    };
+    let first = expiry();
+    let mut last = first;
+    until("the lease is renewed before it expires", || {
+        let previous = std::mem::replace(&mut last, expiry());
+        is_timely |= (1..300).contains(&last.since_ms(previous));
+        is_timely && last.since_ms(first) >= 900
+    });
+    // The thief's clock stands still, so a renewal that a busy machine delays gives it no chance.
+    let thief = fixture.store_at(acta_core::Timestamp::from_millis(last.as_millis() - 1));
+    let namespace = acta_core::Namespace::job_queue("work").unwrap();
+    let claim = Claim::one(namespace, acta_core::Label::new("robot", "thief").unwrap());
+    assert!(!matches!(block_on(thief.claim(claim)).unwrap().outcome, acta_core::store::ClaimOutcome::Claimed(_)));
+}
+
 #[test]
 fn a_job_longer_than_its_lease_runs_once() {
     let fixture = Fixture::new();
-    fixture.shell("echo run >> runs; sleep 1", r#", "lease": "300ms""#);
+    fixture.shell("echo run >> runs; until [ -e go ]; do sleep 0.05; done", r#", "lease": "300ms""#);
     let mut child = fixture.start(&["run", "job.json"]);
     until_says(&mut child, "attempt 1");
-    let store = fixture.store();
-    let namespace = acta_core::Namespace::job_queue("work").unwrap();
-    let thief = acta_core::Label::new("robot", "thief").unwrap();
-    // Another robot keeps trying to claim the job.
-    while child.try_wait().unwrap().is_none() {
-        let claim = Claim::one(namespace.clone(), thief.clone());
-        block_on(store.claim(claim)).unwrap();
-    }
+    outlast_the_lease(&fixture);
+    fixture.write("go", "");
     let ended = wait(child);
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert_eq!(std::fs::read_to_string(fixture.path().join("runs")).unwrap(), "run\n");
@@ -280,18 +294,14 @@ fn stop_between_writes(fixture: &Fixture, child: &Child) {
 fn a_stopping_job_keeps_its_lease() {
     let fixture = Fixture::new();
     fixture.shell(
-        "trap 'echo cleaning up; sleep 1; echo clean; exit 0' TERM; echo started; sleep 300 & wait",
+        "trap 'echo cleaning up; until [ -e go ]; do sleep 0.05; done; echo clean; exit 0' TERM; echo started; sleep 300 & wait",
         r#", "lease": "300ms""#,
     );
     let mut child = fixture.start(&["run", "job.json"]);
     until_says(&mut child, "started");
     signal(&child, "-TERM");
-    let store = fixture.store();
-    let namespace = acta_core::Namespace::job_queue("work").unwrap();
-    let thief = acta_core::Label::new("robot", "thief").unwrap();
-    while child.try_wait().unwrap().is_none() {
-        block_on(store.claim(Claim::one(namespace.clone(), thief.clone()))).unwrap();
-    }
+    outlast_the_lease(&fixture);
+    fixture.write("go", "");
     let ended = wait(child);
     assert_eq!(ended.code, Some(130), "{ended:?}");
     let job = &fixture.jobs()[0].job;
@@ -302,22 +312,33 @@ fn a_stopping_job_keeps_its_lease() {
 
 #[test]
 fn an_interrupt_during_a_timeout_ends_the_run() {
-    let fixture = Fixture::new();
-    let more = r#", "timeout": "100ms", "maxAttempts": 3, "backoff": {"initial": "1h", "max": "1h"}"#;
-    fixture.shell("trap 'echo ending' TERM; while :; do sleep 0.05; done", more);
-    let mut child = fixture.start(&["run", "job.json"]);
-    until_says(&mut child, "ending");
-    signal(&child, "-INT");
-    let ended = wait(child);
-    assert_eq!(ended.code, Some(130), "{ended:?}");
-    assert_eq!(fixture.jobs()[0].job.standing.state, State::Cancelled);
+    // On a busy machine, a short timeout can come before the script has set its trap.
+    for timeout in ["100ms", "2s", "30s"] {
+        let fixture = Fixture::new();
+        let more =
+            format!(r#", "timeout": "{timeout}", "maxAttempts": 3, "backoff": {{"initial": "1h", "max": "1h"}}"#);
+        fixture.shell("trap 'echo ending' TERM; while :; do sleep 0.05; done", &more);
+        let mut child = fixture.start(&["run", "job.json"]);
+        let said = BufReader::new(child.stderr.as_mut().unwrap())
+            .lines()
+            .map(Result::unwrap)
+            .find(|line| line.contains("ending") || line.contains("next attempt at"));
+        signal(&child, "-INT");
+        let ended = wait(child);
+        assert_eq!(ended.code, Some(130), "{ended:?}");
+        assert_eq!(fixture.jobs()[0].job.standing.state, State::Cancelled);
+        if said.unwrap().contains("ending") {
+            return;
+        }
+    }
+    panic!("the script was never asked to end");
 }
 
 #[test]
 fn output_after_the_group_leader_exits_is_logged() {
     let fixture = Fixture::new();
     let script =
-        "(trap 'sleep 0.3; echo worker is done; exit' TERM; while :; do sleep 0.05; done) & echo started; wait";
+        "(trap 'sleep 0.3; echo worker is done; exit' TERM; echo started; while :; do sleep 0.05; done) & wait";
     fixture.shell(script, "");
     let mut child = fixture.start(&["run", "job.json"]);
     until_says(&mut child, "started");
@@ -379,7 +400,8 @@ fn a_suspended_robot_is_fenced_off() {
     let namespace = acta_core::Namespace::job_queue("work").unwrap();
     let second = acta_core::Label::new("robot", "second").unwrap();
     let taken = loop {
-        let claim = Claim { count: 1, ..Claim::one(namespace.clone(), second.clone()) };
+        let lease = Some(acta_core::Span::from_millis(600_000));
+        let claim = Claim { lease, ..Claim::one(namespace.clone(), second.clone()) };
         if let acta_core::store::ClaimOutcome::Claimed(mut jobs) = block_on(store.claim(claim)).unwrap().outcome {
             break jobs.remove(0);
         }

@@ -13,6 +13,7 @@ use acta_core::history::Entry;
 use acta_core::store::{Dedup, JobBatch, JobSpec};
 use acta_core::{Job, JobId, Json, Label, Name, Namespace, State};
 use acta_testkit::block_on;
+use acta_testkit::process::kill;
 use acta_testkit::spec;
 
 /// A running worker and its output.
@@ -36,8 +37,7 @@ impl Running {
     }
 
     fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args([name, &self.child.id().to_string()]).status().unwrap();
-        assert!(sent.success());
+        assert!(kill(name, &[self.child.id()]));
     }
 
     /// Waits for the worker to exit and returns all its output.
@@ -328,13 +328,19 @@ fn a_job_fails_after_its_last_attempt() {
 
 #[test]
 fn a_timeout_stops_a_group_that_writes_continuously() {
-    let shop = Shop::new();
-    shop.define("writes", "sleep 300 & echo $! > ../../pid; yes", r#", "timeout": "300ms""#);
-    let id = shop.put("writes", "null");
-    let ended = shop.once("1");
-    assert!(ended.err.contains("the job exceeded its timeout of 300ms"), "{ended:?}");
-    assert_eq!(shop.state(&id), State::Failed);
-    assert!(!is_alive(shop.read("pid").trim()));
+    // On a busy machine, a short timeout can come before the script has started its child.
+    for timeout in ["300ms", "3s", "30s"] {
+        let shop = Shop::new();
+        shop.define("writes", "sleep 300 & echo $! > ../../pid; yes", &format!(r#", "timeout": "{timeout}""#));
+        let id = shop.put("writes", "null");
+        let ended = shop.once("1");
+        assert!(ended.err.contains(&format!("the job exceeded its timeout of {timeout}")), "{ended:?}");
+        assert_eq!(shop.state(&id), State::Failed);
+        if let Some(pid) = shop.fixture.read("pid").lines().next() {
+            return assert!(!is_alive(pid));
+        }
+    }
+    panic!("the script never started its child");
 }
 
 #[test]
@@ -395,6 +401,8 @@ fn a_worker_that_lost_its_lease_kills_its_process_and_settles_nothing() {
     let mut first = shop.start(&["--robots", "1", "--robot", "first"]);
     let process = Shop::hear(&there);
     stop_between_writes(&shop, &first);
+    // Only the first worker's lease is meant to expire.
+    shop.define("long", script, r#", "lease": "10m", "maxAttempts": 1"#);
     let mut second = shop.start(&["--robots", "1", "--robot", "second"]);
     Shop::hear(&there);
     assert!(is_alive(&process), "nobody could end it meanwhile");
@@ -426,12 +434,13 @@ fn another_worker_takes_over_after_a_kill() {
     first.signal("-KILL");
     first.end();
     assert!(shop.state(&id).is_held());
+    shop.define("long", script, r#", "lease": "10m""#);
     let mut second = shop.start(&["--robots", "1"]);
     second.until_says(&["succeeded", id.as_str()]);
     second.stop();
     let job = shop.job(&id);
     assert_eq!((job.standing.state, job.standing.fence, job.standing.attempts), (State::Succeeded, 2, 2));
-    Command::new("kill").args(["-KILL", &process]).status().unwrap();
+    kill("-KILL", &[process]);
 }
 
 #[test]
@@ -462,7 +471,7 @@ fn a_signal_for_the_worker_and_its_job_together_releases_the_job() {
         let worker = shop.start(&["--robots", "1", "--grace", "10m"]);
         let mut processes = [worker.child.id().to_string(), Shop::hear(&there).trim().to_owned()];
         processes.rotate_left(is_job_first.into());
-        assert!(Command::new("kill").args(processes).status().unwrap().success());
+        assert!(kill("-TERM", &processes));
         let ((status, said), job) = (worker.end(), shop.job(&id).standing);
         assert_eq!((status.code(), job.state, job.attempts), (Some(0), State::Ready, 0), "{said}");
     }

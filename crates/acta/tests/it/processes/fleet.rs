@@ -8,6 +8,7 @@ use acta::{Context, Job, JobError, Ledger, Worker};
 use acta_core::history::EventKind;
 use acta_core::store::{JobFilter, QueueFilter};
 use acta_core::{Namespace, State};
+use acta_testkit::process::kill;
 use serde::{Deserialize, Serialize};
 
 use super::checker::{FinalState, check};
@@ -176,7 +177,7 @@ impl Fleet {
     pub(crate) fn terminate_one(&mut self) -> Duration {
         let mut one = self.workers.remove(0);
         let asked = Instant::now();
-        assert!(Command::new("kill").arg(one.id().to_string()).status().unwrap().success());
+        assert!(kill("-TERM", &[one.id()]));
         assert!(one.wait().unwrap().success(), "the worker should exit successfully");
         let took = asked.elapsed();
         self.record.add(&Line::Gone { pid: one.id() });

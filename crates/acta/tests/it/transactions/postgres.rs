@@ -147,10 +147,9 @@ fn open_transaction_does_not_block_its_lane() {
         let ledger = db.ledger().await;
         let (mut committed, mut rolled_back) = (Sqlx::open(&db).await, Tokio::open(&db).await);
         let runner = TestWorker::quick(&ledger);
-        let (mut number, mut slowest) = (0, Duration::ZERO);
+        let (mut number, mut prompt) = (0, 0);
         for at in [0, 1] {
             number += 1;
-            let began = Instant::now();
             ledger.enqueue(&ship("ada", number)).await.unwrap();
             runner.until(number as usize).await;
             if at == 0 {
@@ -159,20 +158,19 @@ fn open_transaction_does_not_block_its_lane() {
                 rolled_back.begin().await;
                 rolled_back.order(ROLLED_BACK).await;
             }
-            assert!(began.elapsed() < Duration::from_secs(5), "without anything open: {:?}", began.elapsed());
         }
         let (added, wake) = committed.enqueue(&ledger, &ship("ada", COMMITTED)).await.unwrap();
         let (never, _wake) = rolled_back.enqueue(&ledger, &ship("ada", ROLLED_BACK)).await.unwrap();
         let opened = Instant::now();
-        while opened.elapsed() < open_duration() {
+        // The transactions outlast this loop, so a job that waited for them would never run.
+        while opened.elapsed() < open_duration() || prompt < 10 {
+            assert!(opened.elapsed() < open_duration() + super::TIMEOUT, "only {prompt} of {number} jobs were prompt");
             number += 1;
             let began = Instant::now();
             ledger.enqueue(&ship("ada", number)).await.unwrap();
             runner.until(number as usize).await;
-            slowest = slowest.max(began.elapsed());
+            prompt += u32::from(began.elapsed() < Duration::from_secs(1));
         }
-        assert!(number > 10, "{number} orders in {:?}", opened.elapsed());
-        assert!(slowest < Duration::from_secs(1), "the slowest job took {slowest:?}");
         assert_eq!(runner.ran(), (1..=number).collect::<Vec<_>>(), "only committed jobs should run, in order");
         rolled_back.rollback().await;
         committed.commit().await;

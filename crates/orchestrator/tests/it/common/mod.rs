@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use acta_core::store::{Found, JobBatch, JobQuery, JobSpec};
-use acta_core::{JobId, Json, Namespace, Store, SystemClock};
-use acta_store::Address;
+use acta_core::{Clock, JobId, Json, ManualClock, Namespace, Store, SystemClock, Timestamp};
+use acta_store::postgres::Options;
+use acta_store::{Address, PostgresStore};
 use acta_testkit::block_on;
 use acta_testkit::postgres::{Database, Server};
 
@@ -139,14 +140,25 @@ impl Fixture {
         self.command(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     }
 
-    pub(crate) fn store(&self) -> Arc<dyn Store> {
+    fn address(&self) -> Address {
         let root = self.path().join("root");
-        let address = match (&self.database, self.provider) {
+        match (&self.database, self.provider) {
             (Some(database), _) => database.url().parse().unwrap(),
             (None, "file") => Address::File(root),
             (None, _) => Address::Sqlite(root.join("acta.db")),
-        };
-        block_on(address.open(Arc::new(SystemClock))).unwrap()
+        }
+    }
+
+    pub(crate) fn store(&self) -> Arc<dyn Store> {
+        block_on(self.address().open(Arc::new(SystemClock))).unwrap()
+    }
+
+    /// The ledger as a client sees it whose clock stands still at `now`.
+    pub(crate) fn store_at(&self, now: Timestamp) -> Arc<dyn Store> {
+        let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(now));
+        let Some(url) = self.database_url() else { return block_on(self.address().open(clock)).unwrap() };
+        let options = Options { clock: Some(clock), ..Options::default() };
+        Arc::new(block_on(async { PostgresStore::new(&url.parse().unwrap(), options) }).unwrap())
     }
 
     /// All jobs, oldest first.

@@ -1,6 +1,8 @@
 //! Runs relays as child processes.
 
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
+
+use acta_testkit::process::kill;
 
 use super::shop::Shop;
 use crate::common::Fixture;
@@ -33,8 +35,7 @@ impl Relay {
 
     /// Sends a signal such as `-STOP` or `-CONT`.
     pub(crate) fn signal(&self, signal: &str) {
-        let status = Command::new("kill").args([signal, &self.child.id().to_string()]).status().unwrap();
-        assert!(status.success(), "{signal}");
+        assert!(kill(signal, &[self.child.id()]), "{signal}");
         // Threads stop only when they are next scheduled.
         let is_stopped = |thread: std::fs::DirEntry| {
             std::fs::read_to_string(thread.path().join("stat")).ok().is_none_or(|stat| stat.contains(") T "))

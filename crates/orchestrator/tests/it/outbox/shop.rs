@@ -59,6 +59,15 @@ impl Shop {
         self.try_run(script).unwrap_or_else(|error| panic!("{error}: {script}"))
     }
 
+    /// Runs a script in a transaction, and leaves that open.
+    pub(crate) fn begin(&self, script: &str) -> postgres::OpenTransaction {
+        match self {
+            Self::Sqlite(_) => panic!("an open transaction would lock the whole database"),
+            Self::Postgres(database) => postgres::begin(&database.url(), script),
+            Self::Mysql(database) => mariadb::begin(&database.url(), script),
+        }
+    }
+
     fn try_run(&self, script: &str) -> Result<Vec<String>, String> {
         match self {
             Self::Sqlite(path) => by_rusqlite(path, script).map_err(|error| error.to_string()),

@@ -89,8 +89,8 @@ fn an_unanswered_item_fails_and_a_missing_program_costs_no_attempt() {
 #[test]
 fn answers_are_settled_while_the_wave_runs_and_a_forced_cancel_spares_the_rest() {
     let fixture = Fixture::new();
-    let script = r#"echo >>starts; jq -c '{id, status, outcome: "succeeded"}' >all; head -1 all; until [ -e go ]; do sleep 0.05; done; sleep 1.5; tail -2 all"#;
-    fixture.shell(script, r#", "lease": "3s""#);
+    let script = r#"echo >>starts; jq -c '{id, status, outcome: "succeeded"}' >all; head -1 all; until [ -e go ]; do sleep 0.05; done; sleep 0.5; tail -2 all"#;
+    fixture.shell(script, r#", "lease": "10m""#);
     let server = Served::start(&fixture, &["--jobdefs", "job.json"]);
     let [_, _, last] = [(); 3].map(|()| server.add());
     let start = || server.send("POST Q/drains", &[], r#"{"processor": "work", "waveSize": 3}"#);
@@ -100,6 +100,9 @@ fn answers_are_settled_while_the_wave_runs_and_a_forced_cancel_spares_the_rest()
     until("the first answer is settled", || server.ok("GET Q", "")["statuses"]["successful"] == 1);
     until("the robot is listed", || server.ok("GET /workers", "").to_string().contains("drain-1"));
     fixture.ok(&format!("jobs cancel {last} --force"));
+    let expiry = || fixture.jobs().iter().filter_map(|found| found.job.standing.lease_expires_at).max();
+    let before = expiry();
+    until("a heartbeat has met the cancelled job", || expiry() != before);
     fixture.write("go", "");
     assert_eq!(finished(&server, &started[0].json)["successful"], 2);
     assert_eq!(std::fs::read_to_string(fixture.path().join("starts")).unwrap(), "\n");

@@ -40,6 +40,7 @@ mod workflows;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use acta_testkit::process::kill;
 use serde_json::Value;
 
 use crate::common::{Fixture, Running};
@@ -105,7 +106,7 @@ impl Served {
     }
 
     pub(crate) fn signal(&self, name: &str) {
-        assert!(Command::new("kill").args([name, &self.process.0.id().to_string()]).status().unwrap().success());
+        assert!(kill(name, &[self.process.0.id()]));
     }
 }
 
