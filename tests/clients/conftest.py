@@ -15,8 +15,13 @@ def stack():
 
 
 @pytest.fixture
-def stage(stack, tmp_path):
-    return Stage(stack, tmp_path, Server(tmp_path / "ledger"))
+def server_arguments():
+    return []
+
+
+@pytest.fixture
+def stage(stack, tmp_path, server_arguments):
+    return Stage(stack, tmp_path, Server(tmp_path / "ledger", *server_arguments))
 
 
 @pytest.fixture(params=PROGRAMS)

@@ -78,6 +78,19 @@ class Stage:
     def wait_for(self, event, times=1):
         eventually(lambda: self.count(event) >= times)
 
+    def begin_with_timeout(self, name, event):
+        """Enqueues a job that times out soon, and returns it once its handler has recorded `event`.
+
+        A machine that stalls for the whole timeout never starts the handler, and then gets a longer one.
+        """
+        earlier = self.count(event)
+        for timeout in (1, 4, 16):
+            job = self.queue.enqueue(name=name, timeout=timeout, max_attempts=1)
+            eventually(lambda job=job: self.count(event) > earlier or self.client.job(job.id).state == "failed")
+            if self.count(event) > earlier:
+                return job
+        raise AssertionError(f"the handler of {name} never started")
+
     def let_go(self):
         (self.folder / "go").touch()
 

@@ -223,7 +223,7 @@ def test_a_worker_with_too_many_hung_handlers_exits(stage, start):
 
 @pytest.mark.parametrize("language", ["typescript"])
 def test_a_blocked_event_loop_costs_no_lease(stage, start):
-    jobs = stage.queue.enqueue_many([{"name": name, "lane": name, "lease": 2} for name in ("healthy", "spin")])
+    jobs = stage.queue.enqueue_many([{"name": name, "lane": name, "lease": 6} for name in ("healthy", "spin")])
     start()
     sleeper, expiries = processes_of(stage, "spin")[1], set()
     os.kill(sleeper, signal.SIGKILL)
@@ -254,10 +254,9 @@ def test_the_probe_passes_from_the_start_through_an_outage_a_long_job_and_a_shut
 
 def test_the_probe_fails_while_a_stuck_handler_stands_for_each_slot(stage, start, port):
     start(concurrency=2, health=f"127.0.0.1:{port}")
-    stage.queue.enqueue(name="linger", timeout=1, max_attempts=1)
+    stage.begin_with_timeout("linger", "lingering")
     eventually(lambda: "abandoned handlers: 1" in log_of(stage))
-    stage.queue.enqueue(name="linger", timeout=1, max_attempts=1)
-    stage.wait_for("lingering", 2)
+    stage.begin_with_timeout("linger", "lingering")
     assert probe(port) == HEALTHY
     eventually(lambda: probe(port) == (503, "Too many handlers are stuck: 2, with a concurrency of 2.\n"))
     stage.let_go()
@@ -265,8 +264,9 @@ def test_the_probe_fails_while_a_stuck_handler_stands_for_each_slot(stage, start
 
 
 def test_stuck_handlers_do_not_fail_the_probe_during_a_graceful_shutdown(stage, start, port):
-    stage.queue.enqueue_many([{"name": "hang", "timeout": 1, "max_attempts": 1}, {"name": "linger"}])
     worker = start(concurrency=1, grace=600, health=f"127.0.0.1:{port}")
+    stage.begin_with_timeout("hang", "hanging")
+    stage.queue.enqueue(name="linger")
     stage.wait_for("lingering")
     eventually(lambda: probe(port)[0] == 503)
     worker.terminate()

@@ -11,6 +11,7 @@ from stage import QUEUE, Stage
 
 from databases import PostgresServer, create_outbox, database, execute
 from support import TIMEOUT, Server, eventually, run
+from support.clocks import expire_lease
 from support.proxy import Proxy
 
 LARGE = 2**64 + 1
@@ -81,12 +82,17 @@ def test_lost_responses(stage, stack, language):
     assert lost >= {"items", "claim", "settle", "steps", "children"}
 
 
+with_test_clock = pytest.mark.parametrize("server_arguments", [["--test-clock"]], ids=["clock"])
+
+
+@with_test_clock
 def test_lost_lease(stage, stack, language, other):
     proxy = stack.enter_context(closing(Proxy(stage.server.url)))
-    job = stage.queue.enqueue(name="charge", lease=2, backoff="none")
+    job = stage.queue.enqueue(name="charge", lease=600, backoff="none")
     stage.start(language, "work", url=proxy.url, concurrency=1)
     stage.wait_for("waiting")
     proxy.blocked = {"heartbeat", "claim", "settle"}
+    expire_lease(stage.server.url, stage.client, job)
     stage.start(other, "work")
     stage.wait_for("waiting", 2)
     proxy.blocked = set()
@@ -96,13 +102,14 @@ def test_lost_lease(stage, stack, language, other):
     assert stage.ended(job).raw["fence"] > 1
 
 
+@with_test_clock
 def test_kill(stage, language, other):
-    job = stage.queue.enqueue(name="charge", lease=2, backoff="none")
-    # With a free slot, a stalled worker would take over its own job before the step is saved.
+    job = stage.queue.enqueue(name="charge", lease=600, backoff="none")
     worker = stage.start(language, "work", concurrency=1)
     stage.wait_for("waiting")
     worker.kill()
     worker.wait()
+    expire_lease(stage.server.url, stage.client, job)
     stage.let_go()
     stage.start(other, "work")
     assert (stage.ended(job).output, stage.count("charged")) == (LARGE, 1)
@@ -117,8 +124,8 @@ def test_cancel(stage, language):
 
 
 def test_attempt_timeout(stage, language):
-    job = stage.queue.enqueue(name="wait", timeout=2, max_attempts=1)
     stage.start(language, "work")
+    job = stage.begin_with_timeout("wait", "waiting")
     stage.wait_for("aborted")
     assert stage.ended(job).failure.code == "timeout"
 

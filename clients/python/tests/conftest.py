@@ -80,6 +80,14 @@ def kit(monkeypatch):
 
 
 @pytest.fixture
+def clocked(kit, client, monkeypatch):
+    """The URL of a server with a test clock, which `client` and all later clients use."""
+    kit.attach(client)
+    monkeypatch.setenv("ACTA_URL", kit.url)
+    return kit.url
+
+
+@pytest.fixture
 def app(kit):
     with acta.Client(kit.url) as client:
         yield App(kit, client)

@@ -48,7 +48,7 @@ def database(kind, folder):
         yield f"sqlite:{folder / 'shop.db'}"
         return
     server, name = SERVERS[kind], f"shop_{uuid.uuid4().hex}"
-    assert server, f"set ACTA_TEST_{kind.upper()} to a server's URL, or run ./test, which starts one"
+    assert server, f"set ACTA_TEST_{kind.upper()} to a server's URL, or run ./test clients, which starts one"
     execute(server, f"CREATE DATABASE {name}")
     try:
         yield f"{server.rpartition('/')[0]}/{name}"

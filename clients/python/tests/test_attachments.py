@@ -10,6 +10,7 @@ import pytest
 
 import acta
 from support import TIMEOUT, eventually
+from support.clocks import move_clock_past, reach_timeout
 
 BINARY_DATA = bytes(range(256)) * 5000
 
@@ -212,6 +213,7 @@ def test_a_damaged_file_is_not_retried_for_ever_and_replaces_nothing(own_server,
 
 
 @pytest.mark.parametrize("kind", [acta.Client, acta.AsyncClient])
+@pytest.mark.full
 def test_a_large_file_needs_little_memory(queue, tmp_path, kind):
     def finish(call):
         return asyncio.run(call) if kind is acta.AsyncClient else call
@@ -229,10 +231,13 @@ def test_a_large_file_needs_little_memory(queue, tmp_path, kind):
     assert (path.stat().st_size, peak < 10 << 20) == (40 << 20, True)
 
 
-def test_an_upload_is_repeated_after_its_job_has_timed_out(client, queue, gateway, gated):
-    job = queue.enqueue(timeout=2, max_attempts=2, backoff="none")
+@pytest.mark.usefixtures("frequent_heartbeats")
+def test_an_upload_is_repeated_after_its_job_has_timed_out(clocked, client, queue, gateway, gated):
+    gateway.upstream.base_url = clocked
+    job = queue.enqueue(timeout=600, lease=3600, max_attempts=2, backoff="none")
     for item in gated.items():
-        eventually(lambda item=item: item._time_left() == 0)
+        reach_timeout(item)
+        move_clock_past(clocked, item.timeout_at)
         for again in queue.items(robot="other"):
             again.succeed()
         eventually(lambda item=item: item.lost)

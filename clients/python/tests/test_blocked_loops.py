@@ -24,7 +24,8 @@ def test_a_blocking_result_lets_the_awaited_handlers_start(client, queue, caplog
     @worker.handler
     async def count_down(item):
         if item.name == "leaf":
-            return await asyncio.sleep(0.5, 0)
+            await until_blocked(item)
+            return 0
         if in_one_wave:
             return client.result(jobs[1].id, TIMEOUT) + 1
         child = queue.enqueue(item.payload - 1, name="node" if item.payload > 1 else "leaf")
@@ -50,6 +51,7 @@ async def until_blocked(job):
 def long_hold(monkeypatch):
     """A test that needs the other handlers to resume then fails."""
     monkeypatch.setattr("acta._loops._HOLD", TIMEOUT * 2)
+    monkeypatch.setattr("acta._loops._HOLD_IF_UNCLAIMED", TIMEOUT * 2)
 
 
 @pytest.mark.usefixtures("long_hold")
@@ -245,12 +247,14 @@ def test_a_blocking_result_on_the_applications_loop_is_reported(client, queue, c
 
 
 def test_a_blocked_loop_is_reported_once_with_its_place(queue, caplog, monkeypatch):
-    monkeypatch.setattr("acta._coroutines._LONG_BLOCK", 0.5)
+    # Until the handler runs, so that a stall of the machine is not reported in its place.
+    monkeypatch.setattr("acta._coroutines._LONG_BLOCK", TIMEOUT)
     queue.enqueue()
     worker = acta.Worker(queue)
 
     @worker.handler
     async def hog(_):
+        monkeypatch.setattr("acta._coroutines._LONG_BLOCK", 0.5)
         eventually(lambda: "has been blocked" in caplog.text)
         threading.Event().wait(0.3)
 

@@ -10,6 +10,7 @@ import pytest
 
 from databases import database
 from support import BINARY, REPOSITORY, TIMEOUT, eventually, run
+from support.clocks import expire_lease
 
 COMMAND = Path(sys.executable).with_name("acta-worker")
 APP = """
@@ -76,19 +77,20 @@ def test_a_signal_lets_running_jobs_finish(queue, processes, send):
     assert sorted(job.output or 0 for job in queue.find()) == sorted([0, *running])
 
 
-# Only the lease that must expire is short. Its job is claimed last, when no process is left to take it over.
-SURVIVOR_AND_VICTIM = [{"name": "hold"}, {"name": "hold", "lease": 2}]
+# The survivor's lease outlasts a move of the clock to the end of the victim's.
+SURVIVOR_AND_VICTIM = [{"name": "hold", "lease": 3600}, {"name": "hold", "lease": 600}]
 
 
 def holder_of(client, job):
     return next(pid for pid in pids(2) if client.job(job.id).raw["claimedBy"].endswith(f"-{pid}"))
 
 
-def test_a_dead_process_is_replaced_and_orphans_stop(client, queue):
+def test_a_dead_process_is_replaced_and_orphans_stop(clocked, client, queue):
     jobs = queue.enqueue_many(SURVIVOR_AND_VICTIM)
     with started("app:worker", "-p", "2") as process:
         os.kill(holder_of(client, jobs[1]), signal.SIGKILL)
         logged("killed by signal 9; starting another")
+        expire_lease(clocked, client, jobs[1])
         pids(3)
         process.kill()
         logged("shutting down", 2)
@@ -96,7 +98,8 @@ def test_a_dead_process_is_replaced_and_orphans_stop(client, queue):
         assert len({client.result(job.id, TIMEOUT) for job in jobs}) == 2
 
 
-def test_a_replacement_that_cannot_be_loaded_is_tried_again(client, queue):
+@pytest.mark.full
+def test_a_replacement_that_cannot_be_loaded_is_tried_again(clocked, client, queue):
     Path("app.py").write_text(APP + "if os.path.exists('down'): raise ConnectionError('the database is restarting')")
     jobs = queue.enqueue_many(SURVIVOR_AND_VICTIM)
     with started("app", "-p", "2") as process:
@@ -104,6 +107,7 @@ def test_a_replacement_that_cannot_be_loaded_is_tried_again(client, queue):
         Path("down").touch()
         os.kill(victim, signal.SIGKILL)
         logged("exited with status 1; starting another")
+        expire_lease(clocked, client, jobs[1])
         Path("down").unlink()
         pids(3)
         Path("go").touch()
@@ -164,6 +168,7 @@ def test_several_workers_run_until_idle(client, queue, processes):
         ("app", "valid token"),
     ],
 )
+@pytest.mark.full
 def test_a_worker_that_cannot_work_is_not_restarted(own_server, monkeypatch, target, message, processes):
     Path("broken.py").write_text("import absent")
     own_server.token("any", "robot")
@@ -193,6 +198,7 @@ def query():
 
 
 @pytest.mark.parametrize("has_company", [False, True])
+@pytest.mark.full
 def test_async_tasks_get_past_a_broken_django_connection(queue, has_company):
     Path("tasks.py").write_text("""
 import asyncio
@@ -223,7 +229,9 @@ async def query(sql: str):
     assert [job.state for job in queue.find(name="query")] == ["succeeded", "failed"]
 
 
-@pytest.mark.parametrize("place", ["sqlite", "postgres", "mysql", "ledger"])
+@pytest.mark.parametrize(
+    "place", ["sqlite", *(pytest.param(kind, marks=pytest.mark.full) for kind in ("postgres", "mysql", "ledger"))]
+)
 def test_the_pytest_fixture_delivers_what_a_transaction_enqueues(place, tmp_path):
     Path("go").touch()
     Path("test_app.py").write_text("""

@@ -107,7 +107,7 @@ class Witness:
             assert result.startswith(call.signal) and self.takers[result] == {identity}, f"{call} took {result}"
 
 
-@pytest.mark.parametrize("case", range(3))
+@pytest.mark.parametrize("case", [0, *(pytest.param(case, marks=pytest.mark.full) for case in (1, 2))])
 def test_no_named_wait_ends_early_and_no_signal_is_used_twice(app, case):
     print(f"ACTA_SEED={SEED}")
     chance, numbers = random.Random(f"{SEED} {case}"), itertools.count()

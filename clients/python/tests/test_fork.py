@@ -27,6 +27,7 @@ ROBOTS = [
     scenarios.children_run_a_worker_of_the_parent,
     scenarios.a_child_leaves_robocorp_inputs_and_outputs,
 ]
+FURTHER = [pytest.param(each, marks=pytest.mark.full) for each in (*CONNECTIONS[1:], ROBOTS[0], *ROBOTS[2:])]
 
 
 @pytest.fixture(autouse=True)
@@ -34,12 +35,13 @@ def importable_support(monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(REPOSITORY / "tests"))
 
 
-@pytest.mark.parametrize("scenario", CONNECTIONS + ROBOTS)
+@pytest.mark.parametrize("scenario", [CONNECTIONS[0], ROBOTS[1], *FURTHER])
 def test_fork(scenario, queue):
     run(sys.executable, scenarios.__file__, scenario.__name__, queue.name)
 
 
 @pytest.mark.parametrize("scenario", CONNECTIONS + OPENSSL)
+@pytest.mark.full
 def test_fork_with_tls(scenario, tls_server):
     settings = {"ACTA_URL": tls_server.url, "SSL_CERT_FILE": str(tls_server.certificate)}
     run(sys.executable, scenarios.__file__, scenario.__name__, "q", **settings)

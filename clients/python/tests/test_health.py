@@ -14,7 +14,7 @@ import pytest
 
 import acta
 from acta._probe import Probe, parse_address
-from support import TIMEOUT, background, eventually, run
+from support import REPOSITORY, TIMEOUT, background, eventually, run
 
 COMMAND = Path(sys.executable).with_name("acta-worker")
 HEALTHY = (200, "ok\n")
@@ -22,6 +22,7 @@ BLOCKED = (503, "The handlers' event loop has made no progress for 1 seconds.\n"
 APP = """
 import os, time
 import acta, httpx
+from support.clocks import reach_timeout
 
 acta._in_process._PATIENCE = 0
 first = acta.Worker(acta.Client().queue(os.environ["QUEUE"] + "-first"), health=os.environ["HEALTH"])
@@ -31,6 +32,7 @@ second = acta.Worker(acta.Client().queue(os.environ["QUEUE"]))
 @second.handler
 def work(item):
     if item.payload:
+        reach_timeout(item)
         time.sleep(600)
     while (response := httpx.get("http://" + os.environ["HEALTH"], timeout=60, verify=False)).is_success:
         time.sleep(0.02)
@@ -53,6 +55,7 @@ def app(tmp_path, queue, address, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUEUE", queue.name)
     monkeypatch.setenv("HEALTH", address)
+    monkeypatch.setenv("PYTHONPATH", str(REPOSITORY / "tests"), prepend=":")
 
 
 @pytest.fixture
@@ -139,7 +142,7 @@ def test_a_forked_child_does_not_keep_the_port(address):
 
 
 def test_the_command_has_one_probe_for_all_its_workers(client, queue, address, app):
-    _, asking = queue.enqueue_many([{"payload": True, "timeout": 1, "max_attempts": 1}, {"payload": False}])
+    _, asking = queue.enqueue_many([{"payload": True, "timeout": 600, "max_attempts": 1}, {"payload": False}])
     run(COMMAND, "app:first", "app:second", "--until-idle", "--health", address)
     assert client.result(asking.id, 0) == "Too many handlers are stuck: 1, with a concurrency of 1.\n"
 

@@ -93,6 +93,7 @@ def test_a_trace_has_the_requests_of_handlers_but_not_those_of_the_worker(plain)
     assert names == ["POST", "request", "POST", "process one", "process many"]
 
 
+@pytest.mark.full
 def test_every_driver_and_the_async_client_work_when_instrumented():
     tests = ["test_transactions.py::test_items_share_the_fate_of_their_transaction", "test_async_client.py"]
     command = [

@@ -50,6 +50,7 @@ def test_what_a_child_cannot_have_is_refused_before_any_claim(queue):
 
 
 @pytest.mark.parametrize("arguments", [["app.py"], ["-c", "import app"]])
+@pytest.mark.full
 def test_a_worker_that_starts_on_import_says_what_to_change(queue, write, arguments):
     write("@worker.task\ndef work(): pass\nworker.run()")
     queue.enqueue({}, name="work")
@@ -90,6 +91,7 @@ def crash(_):
     assert client.job(job.id).failure.code == "exit-code-255"
 
 
+@pytest.mark.full
 def test_a_child_sets_up_django_and_sends_its_spans(queue, write):
     Path("settings.py").write_text('DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}}')
     write("""

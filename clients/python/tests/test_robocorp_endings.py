@@ -61,6 +61,7 @@ def robot(queue, tmp_path, monkeypatch):
         (SCRIPT, LOOP + "break", 0, LEFT),
     ],
 )
+@pytest.mark.full
 def test_an_unfinished_input_records_why(robot, queue, runner, body, status, expected):
     queue.enqueue_many([{"max_attempts": 1}] * 2)
     robot(body, status, runner)
@@ -84,6 +85,7 @@ def test_an_unfinished_input_records_why(robot, queue, runner, body, status, exp
         (CAUGHT + LOOP + "pass", 0, ["succeeded", "failed"]),
     ],
 )
+@pytest.mark.full
 def test_a_failure_reaches_no_other_input(robot, queue, body, status, states):
     queue.enqueue_many([{"max_attempts": 1}] * 2)
     robot(body, status)

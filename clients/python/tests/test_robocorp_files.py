@@ -13,6 +13,7 @@ from robocorp.workitems._context import Context
 
 import acta
 from support import REPOSITORY, TIMEOUT, eventually, run
+from support.clocks import move_clock_past, reach_timeout
 
 TASK = [sys.executable, "-m", "robocorp.tasks", "run", "tasks.py", "-t"]
 
@@ -124,6 +125,7 @@ def test_the_standard_pattern_runs_by_hand(client, queue):
     ]
 
 
+@pytest.mark.full
 def test_the_guides_jobdefs_run_under_a_worker(own_server, monkeypatch):
     guide = (REPOSITORY / "docs/guides/robocorp.md").read_text(encoding="utf-8")
     for jobdef in map(json.loads, re.findall(r"```json\n(.*?)```", guide, re.DOTALL)):
@@ -148,6 +150,7 @@ def test_the_guides_jobdefs_run_under_a_worker(own_server, monkeypatch):
 @pytest.mark.parametrize(
     "command", [[*TASK, "refusing_producer"], [sys.executable, "-c", "import tasks; tasks.refusing_producer()"]]
 )
+@pytest.mark.full
 def test_a_failed_start_input_fails_the_process(queue, monkeypatch, command):
     monkeypatch.setenv("ACTA_OUTPUT_QUEUE", queue.name)
     done = subprocess.run(command, capture_output=True, text=True, timeout=300)
@@ -156,6 +159,7 @@ def test_a_failed_start_input_fails_the_process(queue, monkeypatch, command):
 
 @pytest.mark.parametrize("name", ["terminated", "terminated_in_a_block"])
 @pytest.mark.parametrize(("signals", "first"), [(1, ("succeeded", 1)), (2, ("ready", 0))])
+@pytest.mark.full
 def test_a_signal_leaves_no_input_processing(queue, monkeypatch, name, signals, first):
     monkeypatch.setenv("ACTA_INPUT_QUEUE", queue.name)
     queue.enqueue_many([{"payload": signals}, {"payload": 0}])
@@ -175,14 +179,15 @@ def test_a_signal_ends_a_waiting_consumer(gateway, queue):
             process.kill()
 
 
-def test_an_input_that_has_timed_out_keeps_its_files(context, client, queue):
-    job = queue.enqueue(timeout=2, max_attempts=1)
+def test_an_input_that_has_timed_out_keeps_its_files(clocked, context, client, queue):
+    job = queue.enqueue(timeout=600, lease=3600, max_attempts=1)
     write(shot="1")
     item = context.reserve_input()
     item.add_file("shot.txt")
     item.save()
-    eventually(lambda: context.adapter._input.item._time_left() == 0)
-    # A claim takes the job back.
+    claimed = context.adapter._input.item
+    reach_timeout(claimed)
+    move_clock_past(clocked, claimed.timeout_at)
     assert list(queue.items(robot="other")) == []
     with pytest.raises(acta.LeaseLost):
         item.fail()

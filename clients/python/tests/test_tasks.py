@@ -106,6 +106,7 @@ def test_a_function_that_cannot_be_a_task_is_explained(worker):
         worker.task(takes_a_number).enqueue(float("nan"))
 
 
+@pytest.mark.full
 def test_a_type_checker_finds_wrong_arguments(tmp_path):
     code = """
 import acta

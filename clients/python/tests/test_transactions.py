@@ -17,7 +17,7 @@ from support import run
 ON_POSTGRES = ["psycopg", "psycopg2", "sqlalchemy", "django", "async_psycopg", "asyncpg", "async_sqlalchemy"]
 CASES = [(place, driver) for place in ("ledger", "postgres") for driver in ON_POSTGRES]
 CASES += [("sqlite", driver) for driver in ("dbapi", "sqlalchemy", "django", "async_sqlalchemy")]
-CASES += [("mysql", driver) for driver in ("dbapi", "sqlalchemy")]
+CASES += [pytest.param("mysql", driver, marks=pytest.mark.full) for driver in ("dbapi", "sqlalchemy")]
 
 TEXT = "ü🙂 ' \" \\ %s ? :p1 $1 \0 \udcff"
 CONTEXT = trace.SpanContext(1, 2, is_remote=False, trace_flags=trace.TraceFlags(1))
@@ -89,7 +89,8 @@ def test_items_share_the_fate_of_their_transaction(shop, queue, place, driver):
     assert [(item.id, item.created) for item in staged] == expected
 
 
-@pytest.mark.parametrize("place", ["ledger", "postgres", "sqlite", "mysql"])
+@pytest.mark.parametrize("place", ["ledger", "postgres", "sqlite", pytest.param("mysql", marks=pytest.mark.full)])
+@pytest.mark.full
 def test_a_large_batch_keeps_its_order_and_its_dependency(shop, queue, place):
     url, server = shop
     own = acta.Client(server.url).queue(queue.name.replace("transactions", "jobs"))
@@ -113,7 +114,7 @@ def test_a_named_outbox_is_used_even_beside_the_ledger(ledger, queue):
         acta.Client(outbox='x"; --')
 
 
-@pytest.mark.parametrize("kind", ["postgres", "sqlite", "mysql"])
+@pytest.mark.parametrize("kind", ["postgres", "sqlite", pytest.param("mysql", marks=pytest.mark.full)])
 def test_a_missing_outbox_names_its_fix(kind, tmp_path):
     with database(kind, tmp_path) as url, pytest.raises(acta.ActaError, match=f"outbox ddl --for {kind}`"):
         stage("sqlalchemy", url, "q", [{}])

@@ -11,6 +11,7 @@ import pytest
 
 import acta
 from support import TIMEOUT, background, eventually
+from support.clocks import reach_timeout
 
 
 def test_handlers_run_concurrently_and_settles_carry_the_next_claim(queue, proxy, proxied):
@@ -113,11 +114,13 @@ def test_an_idle_worker_keeps_no_finished_job(queue, is_async):
 
 def test_an_async_handler_that_ignores_its_timeout_gives_up_its_slot(client, queue, monkeypatch):
     monkeypatch.setattr("acta._in_process._PATIENCE", 0)
-    stubborn, healthy = queue.enqueue_many([{"payload": True, "timeout": 1, "max_attempts": 1}, {"payload": False}])
+    stubborn, healthy = queue.enqueue_many([{"payload": True, "timeout": 600, "max_attempts": 1}, {"payload": False}])
     worker, done = acta.Worker(queue), threading.Event()
 
     @worker.handler
     async def ignore(item):
+        if item.payload:
+            reach_timeout(item)
         while item.payload and not done.is_set():
             with suppress(asyncio.CancelledError):
                 await asyncio.sleep(0.01)
@@ -130,11 +133,12 @@ def test_an_async_handler_that_ignores_its_timeout_gives_up_its_slot(client, que
 def test_a_worker_whose_event_loop_is_stuck_stops(queue, monkeypatch):
     for name in ("_in_process._LOOP_PATIENCE", "_pool._ABORT_TIMEOUT"):
         monkeypatch.setattr(f"acta.{name}", 0)
-    queue.enqueue(timeout=3)
+    queue.enqueue(timeout=600)
     worker, done = acta.Worker(queue, grace=0), threading.Event()
 
     @worker.handler
-    async def block(_):
+    async def block(item):
+        reach_timeout(item)
         done.wait(TIMEOUT)
 
     with pytest.raises(acta.ActaError, match="its event loop is stuck"):

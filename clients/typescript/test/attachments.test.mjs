@@ -167,7 +167,7 @@ test("each claim keeps its results, awaited or not, and they do not hide a handl
   await assert.rejects(files.save(folder, { files: await files.list() }), /two files named "a"/);
 });
 
-test("a claim's 101st result is refused before it is sent", async (context) => {
+test("a claim's 101st result is refused before it is sent", { full: true }, async (context) => {
   const proxy = await startProxy(context, server);
   const { client, queue, drain } = fixture(proxy);
   const added = await queue.enqueue();

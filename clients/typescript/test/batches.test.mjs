@@ -4,6 +4,7 @@ import { z } from "zod";
 import { frequentHeartbeats } from "./heartbeats.mjs";
 import { startProxy } from "./proxy.mjs";
 import { aborted, api, eventually, fixture, gate, numbered, sharedServer, test } from "./support.mjs";
+import { skippableTimeouts } from "./timeouts.mjs";
 
 const server = await sharedServer();
 const IDLE = { untilIdle: true };
@@ -171,12 +172,15 @@ test("a cancel during the call stops only its job", async (context) => {
 
 test("a call that hangs is stopped and released before its timeout", async (context) => {
   const via = await startProxy(context, server);
-  const hung = gate();
+  const [hung, skip] = [gate(), skippableTimeouts(context)];
   const handler = (jobs, { signal }) => (jobs.length > 1 ? new Promise(() => hung.open(signal)) : undefined);
-  const { worker, queue } = await batches(1, { size: 2 }, handler, { via });
-  await queue.enqueue(1, { name: "row", attemptTimeout: "2s" });
-  await worker.run(IDLE);
-  assert.equal((await hung.opened).reason.name, "AttemptTimeoutError");
+  const { worker, queue, added } = await batches(1, { size: 2 }, handler, { via });
+  await queue.enqueue(1, { name: "row", attemptTimeout: "100m" });
+  const run = worker.run(IDLE);
+  const signal = await hung.opened;
+  skip(added[0], 96 * 60_000);
+  await run;
+  assert.equal(signal.reason.name, "AttemptTimeoutError");
   assert.deepEqual(
     via.sent("settle")[0].body.settlements.map(({ outcome }) => outcome),
     ["release", "release"],

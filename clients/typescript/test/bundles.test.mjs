@@ -58,26 +58,31 @@ const LAYOUTS = {
 };
 
 for (const [layout, make] of Object.entries(LAYOUTS)) {
-  test(`the client has its threads, tracing, isolation, encryption and test server in ${layout}`, async (context) => {
-    const { client, queue, read } = fixture(server, { middleware });
-    const options = { traceparent: `00-${TRACE_ID}-${"b".repeat(16)}-01` };
-    const added = [await queue.enqueue(0, options), await client.queue(`${queue.name}-blocking`).enqueue(0, options)];
-    const folder = temporaryFolder(context);
-    const env = {
-      ACTA_URL: server.url,
-      ACTA_ORCHESTRATOR: BINARY,
-      KEYS,
-      QUEUE: queue.name,
-      HEALTH: `127.0.0.1:${await reservePort()}`,
-    };
-    const running = node(context, [await make(folder)], env, folder);
-    assert.deepEqual([await running.ended, running.stderr], [[0, null], ""]);
-    const [{ failure }, { output }] = await read(added);
-    assert.deepEqual(
-      [failure.kind, failure.details, output],
-      ["business", [running.child.pid, TRACE_ID], ["ok\n", TRACE_ID]],
-    );
-  });
+  const full = layout !== "a minified ESM bundle of esbuild";
+  test(
+    `the client has its threads, tracing, isolation, encryption and test server in ${layout}`,
+    { full },
+    async (context) => {
+      const { client, queue, read } = fixture(server, { middleware });
+      const options = { traceparent: `00-${TRACE_ID}-${"b".repeat(16)}-01` };
+      const added = [await queue.enqueue(0, options), await client.queue(`${queue.name}-blocking`).enqueue(0, options)];
+      const folder = temporaryFolder(context);
+      const env = {
+        ACTA_URL: server.url,
+        ACTA_ORCHESTRATOR: BINARY,
+        KEYS,
+        QUEUE: queue.name,
+        HEALTH: `127.0.0.1:${await reservePort()}`,
+      };
+      const running = node(context, [await make(folder)], env, folder);
+      assert.deepEqual([await running.ended, running.stderr], [[0, null], ""]);
+      const [{ failure }, { output }] = await read(added);
+      assert.deepEqual(
+        [failure.kind, failure.details, output],
+        ["business", [running.child.pid, TRACE_ID], ["ok\n", TRACE_ID]],
+      );
+    },
+  );
 }
 
 test("two copies share their classes, encryption and a job's metadata", async (context) => {

@@ -96,7 +96,7 @@ class Witness {
   }
 }
 
-test(`no edit ends a named wait early or uses a signal twice (seed ${SEED})`, async (context) => {
+test(`no edit ends a named wait early or uses a signal twice (seed ${SEED})`, { full: true }, async (context) => {
   const { client, queue, worker } = fixture(server);
   const programs = Array.from({ length: JOBS }, (_, index) => new Program(Math.imul(SEED * JOBS + index, 2654435761)));
   const witnesses = programs.map(() => new Witness());

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { BusinessError, defineJob, Suspension } from "acta-client";
 import { z } from "zod";
 import { all, api, eventually, fixture, gate, sharedServer, test, unique } from "./support.mjs";
+import { HOUR_MS, inHours } from "./waiting.mjs";
 
 const server = await sharedServer();
 const stepsOf = async (job) => (await api(server, "GET", `/jobs/${job.id}/steps`)).items;
@@ -62,13 +63,17 @@ test("sleeps and waits use the steps of the other clients, and no attempts", asy
   const { client, queue, worker, reaches } = fixture(server);
   const added = await queue.enqueue();
   const working = worker(async (job) => {
-    await Promise.all([job.sleep(100), job.sleep("200ms")]);
-    const late = await job.waitForSignal("late", { timeout: 50 });
+    await Promise.all([job.sleep(HOUR_MS), job.sleep("2h")]);
+    const late = await job.waitForSignal("late", { timeout: HOUR_MS });
     await job.spawn("none", [{ name: "child" }], { queue: unique(), detached: true });
     await job.waitForChildren();
     return [late === undefined, await job.waitForSignal("paid"), job.attempts];
   });
   const run = working.run();
+  for (const state of ["scheduled", "waiting"]) {
+    await reaches(added, state);
+    await api(server, "POST", "/test/clock", { to: await inHours(server, 3) });
+  }
   await eventually(async () => (await stepsOf(added)).some(({ name }) => name === "acta.wait:until:1:paid:"));
   await reaches(added, "waiting");
   await client.signal(added, "paid", { cents: 5 });

@@ -137,7 +137,7 @@ test("a schedule's payload is encrypted, and reaches an on-failure handler", asy
   assertSecretIsNotStored("hourly");
 });
 
-test("a schedule without a payload is not run by a worker without the key", async () => {
+test("a schedule without a payload is not run by a worker without the key", { full: true }, async () => {
   const { queue } = keyed();
   await queue.schedule("empty", { schedule: "@every 1h" });
   const worker = keyless.worker(queue.name).handle(() => "plain");

@@ -29,44 +29,52 @@ async function writeRecipe(context) {
   return pathToFileURL(join(folder, "recipe.mjs")).href;
 }
 
-test("under OpenTelemetry, jobs continue the request's trace, and polls begin none", async (context) => {
-  const spans = await run(context, "opentelemetry");
-  const { trace } = spans.find(({ name }) => name === "request");
-  for (const library of ["http", "pg", "mysql2"])
-    assert.ok(
-      spans.some(({ scope }) => scope.endsWith(library)),
-      library,
+test(
+  "under OpenTelemetry, jobs continue the request's trace, and polls begin none",
+  { full: true },
+  async (context) => {
+    const spans = await run(context, "opentelemetry");
+    const { trace } = spans.find(({ name }) => name === "request");
+    for (const library of ["http", "pg", "mysql2"])
+      assert.ok(
+        spans.some(({ scope }) => scope.endsWith(library)),
+        library,
+      );
+    const outside = spans.filter((span) => span.trace !== trace);
+    assert.deepEqual(
+      outside.map(({ name, links }) => [name, links]),
+      [["process row", [trace, trace]]],
     );
-  const outside = spans.filter((span) => span.trace !== trace);
-  assert.deepEqual(
-    outside.map(({ name, links }) => [name, links]),
-    [["process row", [trace, trace]]],
-  );
-  const ours = spans.filter(({ scope }) => scope === "acta-client");
-  assert.deepEqual(
-    ours
-      .filter(({ hasFailed }) => hasFailed)
-      .map(({ name }) => name)
-      .sort(),
-    ["process fail", "process row"],
-  );
-  assert.equal(ours.length, 5);
-});
+    const ours = spans.filter(({ scope }) => scope === "acta-client");
+    assert.deepEqual(
+      ours
+        .filter(({ hasFailed }) => hasFailed)
+        .map(({ name }) => name)
+        .sort(),
+      ["process fail", "process row"],
+    );
+    assert.equal(ours.length, 5);
+  },
+);
 
 for (const withOpenTelemetry of [false, true]) {
-  test(`the guide's Sentry recipe reports failures but no waits, ${withOpenTelemetry ? "with" : "without"} OpenTelemetry`, async (context) => {
-    const env = { RECIPE: await writeRecipe(context), WITH_OPENTELEMETRY: String(withOpenTelemetry) };
-    const { errors, spans } = await run(context, "sentry", env);
-    assert.deepEqual(errors.sort(), [
-      ["in a batch", { job: "row" }],
-      ["single", { job: "fail", tenant: "north" }],
-    ]);
-    const origins = spans.map(({ attributes }) => attributes["sentry.origin"].value).join();
-    for (const library of [/http/, /postgres/, /mysql/]) assert.match(origins, library);
-    assert.doesNotMatch(JSON.stringify(spans), /\/(claim|heartbeat|settle)\b/);
-    const traceOf = (name) => spans.find((span) => span.name === name).trace_id;
-    if (withOpenTelemetry) assert.equal(traceOf("process copy"), traceOf("request"));
-  });
+  test(
+    `the guide's Sentry recipe reports failures but no waits, ${withOpenTelemetry ? "with" : "without"} OpenTelemetry`,
+    { full: true },
+    async (context) => {
+      const env = { RECIPE: await writeRecipe(context), WITH_OPENTELEMETRY: String(withOpenTelemetry) };
+      const { errors, spans } = await run(context, "sentry", env);
+      assert.deepEqual(errors.sort(), [
+        ["in a batch", { job: "row" }],
+        ["single", { job: "fail", tenant: "north" }],
+      ]);
+      const origins = spans.map(({ attributes }) => attributes["sentry.origin"].value).join();
+      for (const library of [/http/, /postgres/, /mysql/]) assert.match(origins, library);
+      assert.doesNotMatch(JSON.stringify(spans), /\/(claim|heartbeat|settle)\b/);
+      const traceOf = (name) => spans.find((span) => span.name === name).trace_id;
+      if (withOpenTelemetry) assert.equal(traceOf("process copy"), traceOf("request"));
+    },
+  );
 }
 
 test("with isolation, Sentry gets final failures, and an uncaught error still ends the child", async (context) => {

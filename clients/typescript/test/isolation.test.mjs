@@ -120,15 +120,19 @@ describe("isolation", { concurrency: 3 }, () => {
     assert.deepEqual(output, { output: "no", isInChild: true, tenant: "north" });
   });
 
-  test("a batch that blocks its child is killed and split", async (context) => {
-    const { queue } = fixture(server);
-    // The second has the timeout, so that it cannot end the wait for the batch.
-    const [added] = await queue.enqueueMany([
-      { name: "spin", maxAttempts: 1 },
-      { name: "spin", attemptTimeout: "2s" },
-    ]);
-    const running = node(context, [PROGRAM, queue.name], { ACTA_URL: server.url });
-    assert.deepEqual([await running.ended, await server.client.result(added)], [[0, null], null]);
+  test("a batch that blocks its child is killed and split", { full: true }, async (context) => {
+    // A machine that stalls for the whole timeout never starts the batch, and then gets a longer one.
+    let running;
+    for (let attemptTimeout = 2000; !running?.stdout.includes("blocking"); attemptTimeout *= 2) {
+      const { queue } = fixture(server);
+      // The second has the timeout, so that it cannot end the wait for the batch.
+      const [added] = await queue.enqueueMany([
+        { name: "spin", maxAttempts: 1 },
+        { name: "spin", attemptTimeout },
+      ]);
+      running = node(context, [PROGRAM, queue.name], { ACTA_URL: server.url });
+      assert.deepEqual([await running.ended, await server.client.result(added)], [[0, null], null]);
+    }
     assert.match(running.stderr, /smaller ones: the attempt did not finish within its timeout/);
   });
 

@@ -189,7 +189,7 @@ test("the kit and a running worker ignore the fake timers of node:test", async (
   assert.deepEqual(await client.result(sleeper), [null, 0]);
 });
 
-test("they also ignore those of vitest", async (context) => {
+test("they also ignore those of vitest", { full: true }, async (context) => {
   const vitest = node(context, ["node_modules/vitest/vitest.mjs", "run", "--dir", "test/vitest", "--no-cache"], {
     ACTA_ORCHESTRATOR: BINARY,
     NO_COLOR: "1",

@@ -101,6 +101,7 @@ test("after heartbeats have failed for a whole lease, no step starts without the
   const handler = async (job) => {
     cut = true;
     await eventually(() => api(server, "POST", `/queues/${queue.name}/claim`, { robot: "rival" }));
+    await eventually(() => warnings.join().includes("a heartbeat failed"));
     // The local estimate of the lease ends a little after the real one.
     await new Promise((resolve) => setTimeout(resolve, 1000));
     const step = job.step("charge", () => assert.fail());

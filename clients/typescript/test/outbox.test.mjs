@@ -45,7 +45,8 @@ const DATABASES = {
 };
 
 for (const [dialect, open] of Object.entries(DATABASES)) {
-  test(`${dialect}: committed jobs arrive in order, with their options`, async (context) => {
+  const full = dialect === "mysql";
+  test(`${dialect}: committed jobs arrive in order, with their options`, { full }, async (context) => {
     const { url, run, connections } = await open(context);
     await run(await ddl(dialect));
     for (const connection of connections) {
@@ -97,7 +98,7 @@ for (const [dialect, open] of Object.entries(DATABASES)) {
     }
   });
 
-  test(`${dialect}: a missing table is explained, and a named one takes a large batch`, async (context) => {
+  test(`${dialect}: a missing table is explained, and a named one takes a large batch`, { full }, async (context) => {
     const { run, connections } = await open(context);
     const { queue } = fixture(server, { outbox: "order" });
     for (const connection of connections) {

@@ -47,7 +47,7 @@ test("a database test fails without its server, and names the variable", async (
   }
 });
 
-test("the examples compile, and print what they say", async (context) => {
+test("the examples compile, and print what they say", { full: true }, async (context) => {
   const manual = [
     read("../../docs/reference/typescript.md"),
     docComments("middleware.ts"),

@@ -34,7 +34,7 @@ async function beginDownload({ outgoing, forward }) {
   return buffer(response);
 }
 
-test("files of 100 MiB are streamed in both directions", async (context) => {
+test("files of 100 MiB are streamed in both directions", { full: true }, async (context) => {
   const folder = temporaryFolder(context);
   writeFileSync(join(folder, "large"), "");
   truncateSync(join(folder, "large"), 100 * 1024 * 1024);

@@ -4,6 +4,7 @@ import { ActaError, BusinessError, defineJob, SystemError } from "acta-client";
 import { frequentHeartbeats } from "./heartbeats.mjs";
 import { startProxy } from "./proxy.mjs";
 import { aborted, all, api, eventually, fixture, gate, sharedServer, test } from "./support.mjs";
+import { skippableTimeouts } from "./timeouts.mjs";
 
 const server = await sharedServer();
 const items = (count, options) => Array.from({ length: count }, (_, payload) => ({ payload, ...options }));
@@ -177,7 +178,8 @@ const INTERRUPTIONS = {
     expected: { state: "cancelled" },
   },
   AttemptTimeoutError: {
-    options: { attemptTimeout: "1s", maxAttempts: 1 },
+    options: { attemptTimeout: "1h", maxAttempts: 1 },
+    interrupt: ({ added, skip }) => skip(added, 3_600_000),
     expected: { state: "failed", code: "timeout" },
   },
   ShutdownError: { interrupt: ({ working }) => working.stop(), expected: { state: "ready", attempts: 0 } },
@@ -186,6 +188,7 @@ const INTERRUPTIONS = {
 for (const [reason, { options, interrupt, expected }] of Object.entries(INTERRUPTIONS)) {
   test(`the signal is aborted with ${reason}, whatever the handler then throws`, async (context) => {
     frequentHeartbeats(context);
+    const skip = skippableTimeouts(context);
     const check = async (react) => {
       const { client, queue, worker } = fixture(server);
       const added = await queue.enqueue(null, options);
@@ -193,7 +196,7 @@ for (const [reason, { options, interrupt, expected }] of Object.entries(INTERRUP
       const working = worker((job) => (started.open(job), react(job)), { grace: 0 });
       const run = working.run({ untilIdle: true });
       const job = await started.opened;
-      await interrupt?.({ client, added, working });
+      await interrupt({ client, added, working, skip });
       await run;
       const { state, attempts, failure } = await client.job(added);
       assert.equal(job.signal.reason.name, reason);

@@ -1,6 +1,7 @@
 // An isolated worker of two queues, with middleware, batches and an on-failure handler. It prints its final failures.
 
 import { once } from "node:events";
+import { writeSync } from "node:fs";
 import { BusinessError, Client } from "acta-client";
 import { frequentHeartbeats } from "../heartbeats.mjs";
 
@@ -16,7 +17,9 @@ const worker = client.worker(process.argv.slice(2), { isolation: { module: impor
 
 worker.handleBatch("crash", { size: 3 }, (jobs) => jobs.map(({ payload }) => payload || process.exit(3)));
 worker.handleBatch("spin", { size: 2 }, (jobs) => {
-  if (jobs.length > 1) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+  if (jobs.length === 1) return;
+  writeSync(1, "blocking\n");
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
 });
 worker.handleBatch("cancel", { size: 2 }, async ([one], { signal }) => {
   await Promise.all([once(one.signal, "abort"), client.cancel(one)]);
