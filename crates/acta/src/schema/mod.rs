@@ -1,17 +1,19 @@
 //! A queue's JSON Schema.
 
+mod budget;
 mod enforcing;
 
 use std::sync::Arc;
 
 use acta_core::internal::envelope::{MEMBER, is_encrypted};
 use acta_core::{Error, Json, Result};
+use jsonschema::ValidationError;
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::json::JsonText;
-use jsonschema::{ValidationError, Validator};
 use serde_json::Value;
 
 use crate::internal::text::TextExt;
+use budget::{Budgeted, Validator, first_errors, is_valid};
 pub(crate) use enforcing::Schemas;
 
 /// Every write to a queue reads its settings.
@@ -22,7 +24,7 @@ const MAX_LISTED: usize = 5;
 #[derive(Clone, Debug)]
 pub struct Schema {
     document: Arc<Value>,
-    validator: Arc<Validator<JsonText>>,
+    validator: Arc<Validator>,
 }
 
 impl Schema {
@@ -33,7 +35,7 @@ impl Schema {
         if !document.is_object() || text.len() > MAX_BYTES || text.replace(r"\\", "").contains(r"\u0000") {
             return Err(refused(format!("must be a JSON object of at most {MAX_BYTES} bytes, without NUL")));
         }
-        let options = jsonschema::options_for::<JsonText>().offline().should_validate_formats(true);
+        let options = jsonschema::options_for::<Budgeted<JsonText>>().offline().should_validate_formats(true);
         let validator = options.build(&document).map_err(|error| match error.kind() {
             ValidationErrorKind::Referencing(_) => refused(format!("may refer only to its own parts: {error}")),
             _ => {
@@ -57,13 +59,17 @@ impl Schema {
                 "is encrypted, so the queue's schema cannot check it; use a schema that requires {MEMBER:?} and describes the readable members"
             ));
         }
-        let faults = match JsonText::parse(payload.as_str().as_bytes()) {
-            Ok(parsed) if self.validator.is_valid(parsed.root()) => return None,
+        let text = payload.as_str().as_bytes();
+        let faults = match JsonText::parse(text) {
+            Ok(parsed) if is_valid(&self.validator, parsed.root()) => return None,
             Ok(parsed) => {
-                self.validator.iter_errors(parsed.root()).take(MAX_LISTED).map(|error| describe(&error)).collect()
+                first_errors(&self.validator, parsed.root(), text.len()).iter().take(MAX_LISTED).map(describe).collect()
             }
             Err(error) => vec![error.to_string()],
         };
+        if faults.is_empty() {
+            return Some("does not fit the queue's schema, and is too large to search for the place".into());
+        }
         Some(format!("does not fit the queue's schema: {}", faults.join("; ")))
     }
 
@@ -71,10 +77,11 @@ impl Schema {
         self.misfit(payload).map_or(Ok(()), |why| Err(Error::invalid("payload", payload.as_str(), why)))
     }
 
-    /// The top-level members of a payload that break a rule.
+    /// The top-level members of a payload that have its first faults.
     pub(crate) fn wrong_members(&self, payload: &Json) -> Vec<String> {
         let Ok(parsed) = JsonText::parse(payload.as_str().as_bytes()) else { return Vec::new() };
-        self.validator.iter_errors(parsed.root()).filter_map(|error| path(&error).into_iter().next()).collect()
+        let errors = first_errors(&self.validator, parsed.root(), payload.as_str().len());
+        errors.iter().filter_map(|error| path(error).into_iter().next()).collect()
     }
 }
 
@@ -84,7 +91,11 @@ fn path(error: &ValidationError<'_>) -> Vec<String> {
 
 fn describe(error: &ValidationError<'_>) -> String {
     let (path, rule) = (path(error).join("."), error.kind().keyword());
-    let message = error.masked_with(error.instance().to_string().excerpt()).to_string();
+    let value = match error.instance().as_ref() {
+        Value::Object(_) | Value::Array(_) => "the value".into(),
+        scalar => scalar.to_string(),
+    };
+    let message = error.masked_with(value).to_string();
     let place = if path.is_empty() { "it".into() } else { format!("{:?}", path.excerpt()) };
     format!("{place} breaks the rule {rule} ({})", message.excerpt())
 }

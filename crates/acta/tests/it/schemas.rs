@@ -80,3 +80,22 @@ fn a_schema_that_is_invalid_or_would_fail_queued_jobs_is_refused() {
         set_schema(&bench.direct, up_to(9)).await.unwrap();
     });
 }
+
+#[test]
+fn a_refusal_names_only_real_faults_and_leaves_the_next_verdict_alone() {
+    memory(|bench| async move {
+        let numbers = json!({ "anyOf": [{ "items": { "type": "number" } }, { "type": "null" }] });
+        let members =
+            json!({ "a": { "maximum": 1 }, "b": numbers, "c": { "type": "array", "contains": { "const": 1 } } });
+        let parts = ["a", "b", "c"].map(|name| json!({ "properties": { name: members[name] } }));
+        set_schema(&bench.direct, json!({ "allOf": parts, "not": { "required": ["d"] } })).await.unwrap();
+        let schema = bench.direct.queue(Order::QUEUE).unwrap().schema().await.unwrap().unwrap();
+        let misfit = |payload: Value| schema.misfit(&Json::new(payload.to_string()).unwrap());
+
+        let why = misfit(json!({ "a": 2, "b": vec!["x"; 5_000], "c": [1] })).unwrap();
+        assert!(why.contains(r#""a" breaks the rule maximum (2 is"#) && why.contains(r#""b" breaks"#), "{why}");
+        assert_eq!(why.matches("breaks the rule").count(), 2, "{why}");
+        assert_eq!(misfit(json!({ "b": vec![1; 5_000], "c": [1] })), None);
+        assert!(misfit(json!({ "c": [2] })).unwrap().contains(r#""c" breaks the rule contains"#));
+    });
+}

@@ -1,7 +1,9 @@
-//! A request that is past a limit is refused while it is parsed.
+//! Refusing a request takes little memory.
+
+use serde_json::{Value, json};
 
 use super::Served;
-use crate::common::Fixture;
+use crate::common::{Fixture, until};
 
 /// The most memory that the server has had, in MiB.
 fn peak(server: &Served) -> usize {
@@ -16,6 +18,7 @@ fn repeated(value: &str, count: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn a_long_list_is_refused_before_it_is_in_memory() {
     const MANY: usize = 4_000_000;
     const ITEMS: &str = "POST Q/items";
@@ -57,4 +60,51 @@ fn a_long_list_is_refused_before_it_is_in_memory() {
         // A body has 16 MiB. Parsed whole, each took 150 MiB or more.
         assert!(peak(&server) < before + 120, "{line}, {expected}: {before} MiB, then {}", peak(&server));
     }
+}
+
+/// A schema with a list of rows, a map of rows, and a filter of `and`, `or` and `not` as pydantic describes it.
+fn rows_and_filters() -> Value {
+    let node = json!({"anyOf": (["and", "or", "not", "leaf"].map(|name| json!({"$ref": format!("#/$defs/{name}")})))});
+    let operator = |name: &str| json!({"type": "object", "required": ["of"], "properties": {"op": {"const": name}, "of": {"items": node}}});
+    let row = json!({"required": (0..200).map(|number| format!("m{number}")).collect::<Value>()});
+    let short_row = json!({"required": (0..10).map(|number| format!("m{number}")).collect::<Value>()});
+    json!({
+        "properties": {
+            "rows": {"items": short_row},
+            "optional": {"anyOf": [{"items": short_row}, {"type": "null"}]},
+            "map": {"additionalProperties": row},
+            "text": {"type": "string"},
+            "filter": node,
+        },
+        "$defs": {"and": operator("and"), "or": operator("or"), "not": operator("not"), "leaf": {"type": "string"}},
+    })
+}
+
+#[test]
+fn a_payload_with_countless_faults_is_refused_cheaply_at_an_add_and_at_a_claim() {
+    let fixture = Fixture::on("sqlite");
+    let server = Served::start(&fixture, &[]);
+    server.ok("PUT Q", &json!({"schema": rows_and_filters()}).to_string());
+    let rows = repeated("{}", 300_000);
+    let tree = |depth, leaf: &str| r#"{"op": "not", "of": ["#.repeat(depth) + leaf + &"]}".repeat(depth);
+    let add = |payload: &str| server.send("POST Q/items", &[], &format!(r#"{{"items": [{{"payload": {payload}}}]}}"#));
+    let before = peak(&server);
+    for (member, value, expected) in [
+        ("rows", format!("[{rows}]"), r#""rows.0" breaks the rule required ("m0""#),
+        ("optional", format!("[{rows}]"), r#""optional" breaks the rule anyOf"#),
+        ("text", format!("[{}]", repeated(r#"{"a":1}"#, 120_000)), r#""text" breaks the rule type (the value"#),
+        ("map", format!(r#"{{"{}": {{}}}}"#, "k".repeat(900_000)), "does not fit the queue's schema"),
+        ("filter", tree(13, "1"), r#""filter" breaks the rule anyOf"#),
+        ("filter", tree(60, "1"), r#""filter" breaks the rule anyOf"#),
+    ] {
+        let payload = format!(r#"{{"{member}": {value}}}"#);
+        let answer = add(&payload);
+        assert!(answer.status == 400 && answer.json["detail"].as_str().unwrap().contains(expected), "{answer:?}");
+
+        let unchecked = fixture.put("transactions/t", &payload);
+        assert_eq!(server.ok("POST Q/claim", r#"{"robot": "r"}"#)["items"][0], Value::Null);
+        until("it fails", || server.ok(&format!("GET /jobs/{unchecked}"), "")["exception"]["code"] == "schema");
+        assert!(peak(&server) < before + 100, "{member}: {before} MiB, then {}", peak(&server));
+    }
+    assert_eq!(add(&format!(r#"{{"filter": {}}}"#, tree(60, r#""a""#))).status, 200);
 }
