@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use acta::ops::JobQuery;
+use acta_core::internal::{MAX_TIME_BYTES, check_length};
 use acta_core::{Error, Json, Name, Result, Timestamp};
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -17,41 +18,54 @@ use crate::items::{label, timestamp};
 pub struct Filter {
     /// `transactions/NAME`, `jobs/NAME` or `plain/NAME`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 113)]
     pub queue: Option<String>,
     /// A status such as `pending`, or a state such as `blocked`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 100)]
     pub status: Option<String>,
     /// The business key.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 512)]
     pub key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 512)]
     pub lane: Option<String>,
     /// The job name.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 100)]
     pub name: Option<String>,
     /// Created at or after: RFC 3339, a duration before now, or a date, which means its start.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 100)]
     pub since: Option<String>,
     /// Created before.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 100)]
     pub until: Option<String>,
     /// Part of a key, payload, output or error, in any letter case; or `field=value` in the payload.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 1_024)]
     pub q: Option<String>,
     /// Finished at or after.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 100)]
     pub finished_since: Option<String>,
     /// Finished before.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 100)]
     pub finished_until: Option<String>,
     /// The code of the latest exception.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 1_024)]
     pub code: Option<String>,
     /// The id of a failure group, or of one of its variants.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 100)]
     pub group: Option<String>,
     /// The id of the import that added the jobs.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 1_024)]
     pub import: Option<String>,
     /// Only failures that are marked as handled, or only other jobs.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,6 +75,7 @@ pub struct Filter {
     pub cancelled: Option<bool>,
     /// The IANA time zone of dates and of times without one. UTC by default.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 100)]
     pub timezone: Option<String>,
 }
 
@@ -118,6 +133,7 @@ impl Filter {
 
 /// Parses RFC 3339, a duration before `now`, or a date with an optional time in `zone`.
 fn moment(what: &'static str, text: &str, now: Timestamp, zone: &TimeZone) -> Result<Timestamp> {
+    check_length(what, text, MAX_TIME_BYTES)?;
     let local = || {
         // The parser would ignore an offset that it does not expect.
         let has_zone = text.get(10..).is_some_and(|time| time.contains(['+', '-', '[', 'Z', 'z']));

@@ -68,7 +68,7 @@ pub struct NewItem {
     pub max_delay: Option<String>,
     /// The jobs that must finish first: their ids, or the `ref` of earlier items of the same request.
     #[serde(default, deserialize_with = "bounded::optional_list::<MAX_EDGES, _, _>")]
-    #[schema(value_type = Option<Vec<JobId>>)]
+    #[schema(value_type = Option<Vec<JobId>>, max_items = 100_000)]
     pub after: Option<Vec<String>>,
     /// With `after`: run even if one of them has not succeeded. Otherwise the item is then cancelled.
     pub always: Option<bool>,
@@ -78,6 +78,7 @@ pub struct NewItem {
     pub reference: Option<String>,
     /// The ids of up to 100 uploads, which become its input files.
     #[serde(default, deserialize_with = "bounded::optional_list::<{ Attachment::MAX_COUNT }, _, _>")]
+    #[schema(max_items = 100)]
     pub attachments: Option<Vec<AttachmentId>>,
     /// Context such as a request id or a tenant, which the job's children inherit: up to 32 entries and 4,096 bytes.
     #[serde(default, deserialize_with = "metadata")]

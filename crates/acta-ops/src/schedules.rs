@@ -70,11 +70,14 @@ pub async fn list(ledger: &Ledger) -> Result<Vec<ScheduleView>> {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ScheduleRequest {
     /// Cron with optional seconds, a nickname such as `@daily`, or `@every 5m`.
+    #[schema(max_length = 1_024)]
     schedule: String,
     /// An IANA time zone; UTC by default.
+    #[schema(max_length = 100)]
     timezone: Option<String>,
     /// Up to 1,000 days on which it does not fire: `2027-03-26`, or `12-25` for every year.
     #[serde(default, deserialize_with = "acta_core::internal::bounded::optional_list::<1_000, _, _>")]
+    #[schema(max_items = 1_000, max_length = 13)]
     holidays: Option<Vec<String>>,
     business_day: Option<BusinessDay>,
     missed: Option<Missed>,

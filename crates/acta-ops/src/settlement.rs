@@ -30,7 +30,11 @@ pub struct SettlementInput {
     output: Option<Json>,
     /// The kind of a failure; `system` by default.
     kind: Option<FailureKind>,
+    /// A longer one is cut.
+    #[schema(max_length = 65_536)]
     message: Option<String>,
+    /// A longer one is cut.
+    #[schema(max_length = 1_024)]
     code: Option<String>,
     details: Option<Json>,
     /// Replaces the back-off of a failure.

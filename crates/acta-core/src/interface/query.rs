@@ -25,6 +25,8 @@ pub struct JobQuery {
     /// Only the jobs with these row numbers, unless the list is empty.
     pub rows: Vec<u64>,
     pub(crate) scan: Scan,
+    /// A listing ignores a blank search text, but an action must refuse it.
+    pub(crate) has_blank_search: bool,
 }
 
 impl JobQuery {

@@ -2,9 +2,9 @@
 
 use super::{JobQuery, OpenFailure};
 use crate::model::grouping::Signature;
-use crate::model::search::Search;
+use crate::model::search::{MAX_BYTES, Search};
 use crate::model::{Job, grouping};
-use crate::value::{Result, State, Timestamp};
+use crate::value::{Error, Label, Result, State, Timestamp, check_length};
 
 /// A job can appear to end this long before its creation, because the clocks of two machines differ.
 const SKEW_MS: i64 = 3_600_000;
@@ -57,6 +57,8 @@ impl Scan {
 
     pub(super) fn check(&self) -> Result<()> {
         self.text.iter().try_for_each(Search::check)?;
+        check_length("code", self.code.as_deref().unwrap_or_default(), MAX_BYTES)?;
+        check_length("import", self.import().unwrap_or_default(), MAX_BYTES)?;
         self.group.as_deref().map_or(Ok(()), grouping::check_id)
     }
 }
@@ -65,8 +67,11 @@ impl Scan {
 impl JobQuery {
     /// Only jobs with this text in their key, payload, output or error, ignoring case. `field=value` also finds the
     /// payloads in which a member of that name, or of that path such as `customer.name`, has that value.
+    ///
+    /// A listing ignores a blank text, and an action refuses it.
     pub fn search(mut self, text: &str) -> Self {
         self.scan.text = Search::new(text);
+        self.has_blank_search = self.scan.text.is_none();
         self
     }
 
@@ -116,6 +121,25 @@ impl JobQuery {
     pub fn cancelled(mut self, is_cancelled: bool) -> Self {
         self.scan.is_cancelled = Some(is_cancelled);
         self
+    }
+
+    /// Refuses a condition that is given but blank, as an empty variable in a script leaves it. An action would change
+    /// other jobs than those that were meant. [`JobQuery::check`] already refuses a blank status, name or group.
+    #[doc(hidden)]
+    pub fn check_for_action(&self) -> Result<()> {
+        let conditions = [
+            ("search", self.has_blank_search.then_some("")),
+            ("key", self.filter.key.as_ref().map(Label::as_str)),
+            ("lane", self.filter.lane.as_ref().map(Label::as_str)),
+            ("code", self.scan.code.as_deref()),
+            ("import", self.scan.import()),
+        ];
+        for (what, text) in conditions {
+            if let Some(blank) = text.filter(|text| text.trim().is_empty()) {
+                return Err(Error::invalid(what, blank, "is blank, so no job was changed; give it a value"));
+            }
+        }
+        self.scan.text.iter().try_for_each(Search::check_has_value)
     }
 
     /// Whether the store must read payloads and outputs.

@@ -120,6 +120,7 @@ impl FromStr for Span {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
+        crate::value::check_length("duration", text, crate::value::MAX_TIME_BYTES)?;
         let fault =
             || Error::invalid("duration", text, "is not a number with a unit, like 90s, 10m, 1h30m, 7d or 250ms");
         let (mut rest, mut total) = (text, 0_i64);

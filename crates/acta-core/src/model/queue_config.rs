@@ -74,6 +74,7 @@ pub struct QueueConfig {
     pub on_lane_failure: Option<OnLaneFailure>,
     /// A JSON pointer to the tenant in a payload. Tenants with ready jobs then take turns within each priority.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(max_length = 200))]
     pub fair_by: Option<String>,
     /// How many jobs these tenants start in a turn, from 1 to 1,000. The others start one.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "bounded::map::<MAX_WEIGHTS, _, _, _>")]
@@ -101,7 +102,7 @@ pub struct QueueConfig {
     /// The job names whose final failures add a job to the queue `NAME.on-failure`; `*` stands for all. Workers with
     /// on-failure handlers set it.
     #[serde(skip_serializing_if = "BTreeSet::is_empty", deserialize_with = "job_names")]
-    #[cfg_attr(feature = "openapi", schema(nullable))]
+    #[cfg_attr(feature = "openapi", schema(nullable, max_items = 1_000, max_length = 100))]
     pub on_failure: BTreeSet<String>,
     /// A JSON Schema that every payload must fit, of up to 32 KiB. It also gives the types of an imported table's columns.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -37,6 +37,7 @@ impl FromStr for Rate {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
+        crate::value::check_length("rate", text, crate::value::MAX_TIME_BYTES)?;
         let rate = text.split_once('/').and_then(|(count, period)| {
             Some(Self {
                 count: count.parse().ok()?,

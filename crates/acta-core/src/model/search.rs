@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use crate::model::Job;
 use crate::value::{Error, Json, Result};
 
-const MAX_BYTES: usize = 1_024;
+pub(crate) const MAX_BYTES: usize = 1_024;
 
 /// A search text, case-folded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +35,17 @@ impl Search {
             return Ok(());
         }
         Err(Error::invalid("q", &self.text, format!("is longer than {MAX_BYTES} bytes; search for a part of it")))
+    }
+
+    /// Refuses `field=`, which is what `field=$VALUE` becomes if the variable is empty.
+    pub(crate) fn check_has_value(&self) -> Result<()> {
+        match self.text.split_once('=') {
+            Some((_, "")) => {
+                let why = r#"has no value after the "="; write field="" for an empty value, or leave out the "=""#;
+                Err(Error::invalid("search", &self.text, why))
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn matches(&self, job: &Job) -> bool {

@@ -221,13 +221,7 @@ fn impossible(id: &JobId, job_state: &JobState) -> Error {
 /// Validates the reason given for an operator action.
 pub(super) fn check_reason(reason: Option<&str>) -> Result<()> {
     const MAX_REASON: usize = 4 * 1024;
-    match reason {
-        Some(reason) if reason.len() > MAX_REASON => {
-            let why = format!("has {} bytes, more than the {MAX_REASON} allowed", reason.len());
-            Err(Error::invalid("reason", reason, why))
-        }
-        _ => Ok(()),
-    }
+    crate::value::check_length("reason", reason.unwrap_or_default(), MAX_REASON)
 }
 
 pub(super) fn refused(id: &JobId, job_state: &JobState, why: &str) -> Error {

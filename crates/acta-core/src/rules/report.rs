@@ -106,12 +106,7 @@ impl JobUpdate {
     pub fn check(&self) -> Result<()> {
         match self {
             Self::Started => {}
-            Self::Progress(text) => {
-                if text.len() > MAX_PROGRESS {
-                    let why = format!("has {} bytes, more than the {MAX_PROGRESS} allowed", text.len());
-                    return Err(Error::invalid("progress", text, why));
-                }
-            }
+            Self::Progress(text) => crate::value::check_length("progress", text, MAX_PROGRESS)?,
             Self::Step { name, .. } => {
                 let is_reserved = name.starts_with(LOG_PREFIX) || name.starts_with(crate::model::SPAWN_PREFIX);
                 if name.is_empty() || name.len() > 200 || name.contains('\0') || is_reserved {

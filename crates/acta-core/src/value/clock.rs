@@ -82,6 +82,7 @@ impl FromStr for Timestamp {
 
     /// Parses RFC 3339. The offset is required, because local time differs between machines.
     fn from_str(text: &str) -> Result<Self, Error> {
+        crate::value::check_length("instant", text, crate::value::MAX_TIME_BYTES)?;
         let parsed: jiff::Timestamp = text.parse().map_err(|_| {
             Error::invalid("instant", text, "is not RFC 3339 with a zone, like 2026-10-03T09:12:00.000Z")
         })?;

@@ -352,6 +352,17 @@ pub fn check_size(what: &'static str, size: usize, most: usize) -> Result<()> {
     Err(Error::invalid(what, &size.to_string(), format!("is more than the {most} allowed")))
 }
 
+/// The longest text of a time, a duration or a rate. Leading zeros and annotations could make one endless.
+pub const MAX_TIME_BYTES: usize = 100;
+
+/// Refuses a text of more than `most` bytes.
+pub fn check_length(what: &'static str, text: &str, most: usize) -> Result<()> {
+    if text.len() <= most {
+        return Ok(());
+    }
+    Err(Error::invalid(what, text, format!("has {} bytes, more than the {most} allowed", text.len())))
+}
+
 /// The store's result, or the default value if the store lacks the method. Use it only for data that is displayed,
 /// never for data that is copied or that a decision depends on.
 pub fn if_supported<T: Default>(answer: Result<T>) -> Result<T> {

@@ -241,7 +241,18 @@ impl Wire for Identity {
 /// Without the conditions that need a scan, which the caller checks.
 impl Wire for JobQuery {
     fn encode(&self, out: &mut String) {
-        let Self { filter, within, name, until, oldest_first, without_payloads, needs_exception, rows, scan: _ } = self;
+        let Self {
+            filter,
+            within,
+            name,
+            until,
+            oldest_first,
+            without_payloads,
+            needs_exception,
+            rows,
+            scan: _,
+            has_blank_search: _,
+        } = self;
         Object::new(out)
             .field("filter", filter)
             .field("within", within)

@@ -55,6 +55,7 @@ struct Named {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct ActionRequest {
     /// Recorded in the job's history. For `handle`, it is the note.
+    #[schema(max_length = 4_096)]
     reason: Option<String>,
     /// For `cancel`: end a running job now instead of asking its robot to stop.
     #[serde(default)]
@@ -79,8 +80,10 @@ struct ActionRequest {
     filter: Option<Filter>,
     /// In bulk, instead of a filter: up to 1,000 jobs.
     #[serde(default, deserialize_with = "acta_core::internal::bounded::list::<MAX_IDS, _, _>")]
+    #[schema(max_items = 1_000)]
     ids: Vec<JobId>,
     /// The earlier name of `filter.group`.
+    #[schema(max_length = 100)]
     failure_group: Option<String>,
     /// In bulk: only count the matches.
     #[serde(default)]
@@ -191,6 +194,7 @@ struct EditRequest {
     /// Refuse unless the job still has this fence, and so has not run since it was read.
     fence: Option<u64>,
     /// Recorded in the job's history, with the old payload.
+    #[schema(max_length = 4_096)]
     reason: Option<String>,
 }
 

@@ -64,6 +64,7 @@ pub(super) fn routes() -> Vec<Route> {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct NewItems {
     #[serde(deserialize_with = "NewItem::list::<MAX_ENQUEUED, _>")]
+    #[schema(max_items = 250_000)]
     items: Vec<NewItem>,
 }
 

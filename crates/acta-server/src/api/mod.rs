@@ -73,5 +73,6 @@ fn list<T>(items: impl IntoIterator<Item = T>) -> Json<List<T>> {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct WithReason {
     /// Recorded with the action.
+    #[schema(max_length = 4_096)]
     reason: Option<String>,
 }

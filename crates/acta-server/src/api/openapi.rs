@@ -23,6 +23,7 @@ pub(crate) static OPENAPI: LazyLock<Value> = LazyLock::new(|| {
         }
     }
     complete_item(&mut document["components"]["schemas"]);
+    complete_limits(&mut document["components"]["schemas"]);
     remove_impossible_nulls(&mut document);
     document
 });
@@ -48,6 +49,20 @@ fn complete_item(schemas: &mut Value) {
         remove_null(&mut claimed["properties"][name]);
     }
     schemas["ClaimedItem"] = claimed;
+}
+
+/// Adds the limits that `#[schema]` cannot express.
+fn complete_limits(schemas: &mut Value) {
+    schemas["Names"]["maxItems"] = super::robots::MAX_NAMES.into();
+    for owner in ["NewItem", "ScheduleRequest"] {
+        let metadata = &mut schemas[owner]["properties"]["metadata"];
+        metadata["maxProperties"] = acta_core::internal::MAX_METADATA.into();
+        metadata["propertyNames"]["maxLength"] = 4_096.into();
+        metadata["additionalProperties"]["maxLength"] = 4_096.into();
+    }
+    let weights = &mut schemas["QueueConfig"]["properties"]["fairWeights"];
+    weights["maxProperties"] = 1_000.into();
+    weights["propertyNames"]["maxLength"] = 200.into();
 }
 
 /// A request may give null for an optional field, but a response leaves such a field out.

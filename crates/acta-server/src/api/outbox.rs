@@ -81,7 +81,9 @@ async fn quarantine(
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct RowIds {
     #[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_ROWS, _, _>")]
+    #[schema(max_items = 100)]
     ids: Vec<i64>,
+    #[schema(max_length = 4_096)]
     reason: Option<String>,
     /// To requeue one row with a corrected payload.
     #[serde(default, deserialize_with = "crate::extract::present")]
@@ -105,7 +107,7 @@ async fn release<const DISCARD: bool>(
     if body.payload.is_some() && (DISCARD || body.ids.len() != 1) {
         return Err(Problem::invalid("payload", "a payload belongs to the requeue of one row"));
     }
-    let (source, ledger) = (source(&app, &name)?, caller.acting(&app, body.reason.as_deref())?);
+    let (ledger, source) = (caller.acting(&app, body.reason.as_deref())?, source(&app, &name)?);
     let rows = source
         .quarantined(&QuarantineFilter { ids: Some(body.ids), limit: MAX_ROWS, ..QuarantineFilter::default() })
         .await?;

@@ -53,6 +53,8 @@ struct Start {
 struct TextReport {
     robot: Label,
     fence: u64,
+    /// A progress text may have 4 KiB. A log keeps its first 16 MiB.
+    #[schema(max_length = 16_777_216)]
     text: String,
 }
 

@@ -24,7 +24,7 @@ use crate::polls;
 use crate::problem::{Problem, Reply};
 
 pub(super) const ROBOT: Access = Access::Queue(Right::Consume);
-const MAX_NAMES: usize = 1_000;
+pub(super) const MAX_NAMES: usize = 1_000;
 const MAX_QUEUES: usize = 100;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -226,6 +226,7 @@ async fn on_failure(
 struct SettleRequest {
     robot: Label,
     #[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_PER_CALL, _, _>")]
+    #[schema(max_items = 10_000)]
     settlements: Vec<SettlementInput>,
     #[schema(value_type = Option<NextClaim>)]
     claim: Option<ClaimRequest>,
@@ -328,6 +329,7 @@ async fn settle(
 struct HeartbeatRequest {
     robot: Label,
     #[serde(default, deserialize_with = "acta_core::internal::bounded::list::<MAX_PER_CALL, _, _>")]
+    #[schema(max_items = 10_000)]
     items: Vec<Lease>,
     /// From now. A heartbeat never shortens a lease.
     lease: Option<Span>,

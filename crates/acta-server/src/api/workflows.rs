@@ -70,6 +70,7 @@ struct SpawnRequest {
     robot: Label,
     fence: u64,
     /// A name that is unique among the job's spawns. Repeating it adds nothing, and gives the first result.
+    #[schema(max_length = 512)]
     step: String,
     /// The children's queue, such as `transactions/invoices`, on which the token needs the right to add. The parent's by default.
     #[schema(value_type = Option<Namespace>)]
@@ -78,6 +79,7 @@ struct SpawnRequest {
     #[serde(default)]
     detached: bool,
     #[serde(deserialize_with = "NewItem::list::<MAX_SPAWNED, _>")]
+    #[schema(max_items = 5_000)]
     items: Vec<NewItem>,
 }
 

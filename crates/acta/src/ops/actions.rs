@@ -213,12 +213,14 @@ impl Jobs {
     }
 
     /// Selects the matching jobs that allow `action` and that `keep` accepts. This changes nothing, so it is a dry run.
+    /// It refuses a query with a blank condition.
     pub async fn select(
         &self,
         query: JobQuery,
         action: impl Into<JobAction>,
         keep: impl Fn(&JobView) -> bool,
     ) -> Result<Selection> {
+        query.check_for_action()?;
         let (action, mut targets) = (action.into(), Vec::new());
         let visit = |job: JobView| {
             targets.extend((action.applies_to(&job.job) && keep(&job)).then(|| Target::from(&job)));

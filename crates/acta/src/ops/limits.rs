@@ -26,8 +26,10 @@ pub struct LimitRequest {
     /// Only for jobs with this name.
     pub job: Option<Name>,
     /// A JSON pointer into the payload, such as `/tenant`.
+    #[cfg_attr(feature = "openapi", schema(max_length = 200))]
     pub by: Option<String>,
     /// Set the numbers of this partition of an existing limit only.
+    #[cfg_attr(feature = "openapi", schema(max_length = 200))]
     pub partition: Option<String>,
     /// How many jobs may be claimed at once.
     pub concurrency: Option<u32>,
@@ -39,6 +41,7 @@ pub struct LimitRequest {
     pub windows: Option<Windows>,
     /// Further queues whose jobs count against the same quota. One leaves when the limit is removed from it.
     #[serde(default, deserialize_with = "bounded::optional_list::<MAX_SHARERS, _, _>")]
+    #[cfg_attr(feature = "openapi", schema(max_items = 20))]
     pub shared_with: Option<Vec<Namespace>>,
 }
 

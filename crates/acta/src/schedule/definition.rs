@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::{CALENDARS, SCHEDULE_PREFIX};
+use acta_core::internal::{CALENDARS, SCHEDULE_PREFIX, check_length};
 use acta_core::store::{Dedup, JobBatch, JobSpec};
 use acta_core::{Definition, Error, Json, Label, Name, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -11,6 +11,9 @@ use super::timetable::Timetable;
 use super::{BusinessDay, Calendar};
 use crate::job::{Job, definition_of, namespace_of};
 use crate::ledger::unwritable;
+
+/// Schedulers parse the expression every second. One that lists every value of every field is about half as long.
+const MAX_EXPRESSION_BYTES: usize = 1_024;
 
 /// What to do about ticks that no scheduler saw within a minute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,7 +99,8 @@ impl Schedule {
         .checked()
     }
 
-    fn checked(self) -> Result<Self> {
+    pub(super) fn checked(self) -> Result<Self> {
+        check_length("schedule", &self.expression, MAX_EXPRESSION_BYTES)?;
         self.calendar.check()?;
         if self.timetable()?.after(Timestamp::MIN).is_none() {
             let causes = if self.calendar.is_empty() { "the day and the month" } else { "the holidays" };

@@ -24,7 +24,8 @@ impl Ledger {
     ///
     /// Repeating the call changes nothing, and a paused schedule stays paused. The options of its definition apply only
     /// to its own jobs. It cannot replace a scheduler's own schedule, or one of another queue.
-    pub async fn store_schedule(&self, mut schedule: Schedule) -> Result<ScheduleStatus> {
+    pub async fn store_schedule(&self, schedule: Schedule) -> Result<ScheduleStatus> {
+        let mut schedule = schedule.checked()?;
         self.encryption().encrypt_payload(&mut schedule.payload)?;
         check(&schedule)?;
         self.require(Some(STORED_SCHEDULES)).await?;

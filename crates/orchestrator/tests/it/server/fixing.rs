@@ -23,6 +23,7 @@ pub(super) fn reject(server: &Served, queue: &str, count: i64) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn failures_are_found_corrected_and_handled_on_every_provider() {
     for fixture in PROVIDERS.map(Fixture::on) {
         let server = Served::start(&fixture, &[]);
@@ -78,6 +79,7 @@ fn failures_are_found_corrected_and_handled_on_every_provider() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_copy_keeps_corrections_and_handled_marks() {
     let (fixture, postgres) = (Fixture::on("sqlite"), Fixture::on("postgres"));
     let ids = reject(&Served::start(&fixture, &[]), "Q", 3);
@@ -176,8 +178,40 @@ fn a_failing_schedule_raises_an_alert_and_so_does_one_without_a_scheduler() {
 }
 
 #[test]
+#[ignore = "needs promtool; runs in ./test full"]
 fn the_shipped_rules_fire_on_failures_and_retries() {
     let mut command = std::process::Command::new("promtool");
     let checked = ended(command.args(["test", "rules"]).arg(repository("tests/alerts/rules.yml")).output().unwrap());
     assert_eq!(checked.code, Some(0), "{checked:?}");
+}
+
+#[test]
+fn an_action_refuses_every_blank_condition() {
+    let fixture = Fixture::on("sqlite");
+    let server = Served::start(&fixture, &[]);
+    reject(&server, "Q", 2);
+    let document = server.ok("GET /openapi.json", "");
+    let conditions = document["components"]["schemas"]["Filter"]["properties"].as_object().unwrap();
+    let blanks = conditions.keys().flat_map(|name| ["", " \u{a0}"].map(|blank| (name.as_str(), blank)));
+    for (name, blank) in blanks.chain([("q", "customer="), ("q", "customer= ")]) {
+        for action in ["erase", "restart", "handle", "cancel"] {
+            let mut filter = json!({"queue": "transactions/t", "status": "failed"});
+            filter[name] = blank.into();
+            let answer = server.send(&format!("POST /jobs/bulk/{action}"), &[], &json!({"filter": filter}).to_string());
+            assert_eq!(answer.status, 400, "{action} {filter}: {answer:?}");
+        }
+        let flag = match name {
+            "q" => "--search".into(),
+            "name" => "--job-name".into(),
+            _ => format!("--{}", name.replace("finished", "finished-").to_lowercase()),
+        };
+        let other = if name == "queue" { "--status=failed" } else { "--queue=transactions/t" };
+        for route in [&[][..], &["--server", &server.url]] {
+            let ended = fixture.run(&[&["jobs", "erase", "--yes", other, &flag, blank], route].concat());
+            assert!(ended.code == Some(2) && !ended.err.contains("unexpected"), "{flag} {blank:?}: {ended:?}");
+        }
+    }
+    assert_eq!(fixture.run(&["jobs", "erase", "", "--queue=transactions/t", "--yes"]).code, Some(2));
+    fixture.ok(r#"jobs erase --search customer="" --yes"#);
+    assert_eq!(fixture.json("jobs list --status failed --handled false --search=").len(), 2);
 }

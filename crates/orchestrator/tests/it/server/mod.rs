@@ -17,6 +17,7 @@ mod growth;
 mod health;
 mod idempotency;
 mod imports;
+mod lengths;
 mod limits;
 mod operations;
 mod quotas;
