@@ -16,7 +16,6 @@ def build(target: Target) -> Path:
     arguments = ["--release", "--locked", "--package", "orchestrator", "--target-dir", str(_FOLDER)]
     env = {
         "CARGO_ENCODED_RUSTFLAGS": "\x1f".join(_compiler_flags(target)),
-        "CARGO_PROFILE_RELEASE_STRIP": "symbols",
         "MACOSX_DEPLOYMENT_TARGET": OLDEST_MACOS,
     }
     if target.os == "linux":

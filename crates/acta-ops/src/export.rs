@@ -89,18 +89,20 @@ pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> R
         columns.extend(SAMPLES.map(|(column, _)| column.into()));
     }
     columns.extend(needs_types.then(|| TYPES.into()));
-    let write = move || {
-        let header = columns.iter().map(|column| Cell { text: column.clone(), is_number: false }).collect();
-        let rows = std::iter::once(Ok(header)).chain(BufReader::new(spool).lines().map(|line| {
-            let mut row: Row = serde_json::from_str(&line.map_err(io)?).map_err(io)?;
-            Ok(columns.iter().map(|column| row.swap_remove(column).unwrap_or_default()).collect())
-        }));
-        let mut file = tempfile::tempfile().map_err(io)?;
-        if format == Format::Xlsx { write_xlsx(&mut file, rows) } else { write_csv(&mut file, rows) }?;
-        file.rewind().map_err(io)?;
-        Ok(file)
-    };
-    tokio::task::spawn_blocking(write).await.map_err(io)?
+    tokio::task::spawn_blocking(move || write_table(spool, &columns, format)).await.map_err(io)?
+}
+
+/// Writes the spooled rows to a new temporary file.
+fn write_table(spool: File, columns: &IndexSet<String>, format: Format) -> Result<File> {
+    let header = columns.iter().map(|column| Cell { text: column.clone(), is_number: false }).collect();
+    let rows = std::iter::once(Ok(header)).chain(BufReader::new(spool).lines().map(|line| {
+        let mut row: Row = serde_json::from_str(&line.map_err(io)?).map_err(io)?;
+        Ok(columns.iter().map(|column| row.swap_remove(column).unwrap_or_default()).collect())
+    }));
+    let mut file = tempfile::tempfile().map_err(io)?;
+    if format == Format::Xlsx { write_xlsx(&mut file, rows) } else { write_csv(&mut file, rows) }?;
+    file.rewind().map_err(io)?;
+    Ok(file)
 }
 
 /// Whether a payload's cell could change beyond recognition if a spreadsheet reads it from CSV.

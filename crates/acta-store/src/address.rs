@@ -40,6 +40,8 @@ pub enum Opened {
 
 impl Opened {
     /// The ledger as a generic store.
+    // If this were inlined, each calling crate would compile the whole file store again.
+    #[inline(never)]
     pub fn store(&self) -> Arc<dyn Store> {
         match self {
             #[cfg(feature = "sqlite")]

@@ -17,6 +17,8 @@ mod caller;
 mod certificate;
 #[cfg(feature = "rusqlite")]
 mod compat;
+#[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
+mod erased;
 pub mod failpoint;
 #[cfg(feature = "file")]
 pub mod file;

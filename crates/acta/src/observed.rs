@@ -81,12 +81,20 @@ async fn call<T>(
     namespace: Option<&Namespace>,
     call: impl Future<Output = Result<T>> + Send,
 ) -> Result<T> {
-    let span = tracing::debug_span!("acta", verb, namespace = namespace.map(tracing::field::display));
-    let start = Instant::now();
+    let (span, start) = (span_of(verb, namespace), Instant::now());
     let answer = call.instrument(span.clone()).await;
+    record(verb, &span, start, answer.as_ref().err());
+    answer
+}
+
+fn span_of(verb: &'static str, namespace: Option<&Namespace>) -> tracing::Span {
+    tracing::debug_span!("acta", verb, namespace = namespace.map(tracing::field::display))
+}
+
+fn record(verb: &'static str, span: &tracing::Span, start: Instant, fault: Option<&Error>) {
     metrics::counter!("acta_calls_total", "verb" => verb).increment(1);
     metrics::histogram!("acta_call_seconds", "verb" => verb).record(start.elapsed());
-    if let Err(fault) = &answer {
+    if let Some(fault) = fault {
         // Workers poll their queue before its first job creates it.
         if !matches!((verb, fault), ("recover" | "heartbeat", Error::NotFound { what: "queue", .. })) {
             metrics::counter!("acta_call_errors_total", "verb" => verb).increment(1);
@@ -96,7 +104,6 @@ async fn call<T>(
         }
         span.in_scope(|| tracing::debug!(%fault, "refused or failed"));
     }
-    answer
 }
 
 /// The labels of a queue. `queue` is included because Kubernetes scrapes overwrite `namespace`.

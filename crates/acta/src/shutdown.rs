@@ -1,5 +1,31 @@
 //! Shutdown signals.
 
+use acta_core::Result;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use tokio::sync::oneshot;
+
+/// Resolves when the application's shutdown future has.
+pub(crate) type Shutdown = BoxFuture<'static, ()>;
+
+/// Runs a loop to its end, and passes the application's `shutdown` on to it.
+///
+/// A loop that took that future itself would be compiled in the application, once for each place that runs it.
+pub(crate) async fn run_with_shutdown(
+    shutdown: impl Future<Output = ()>,
+    start: impl FnOnce(Shutdown) -> BoxFuture<'static, Result<()>>,
+) -> Result<()> {
+    let (sender, receiver) = oneshot::channel::<()>();
+    let mut running = start(Box::pin(receiver.map(drop)));
+    let shutdown = std::pin::pin!(shutdown);
+    tokio::select! {
+        biased;
+        () = shutdown => drop(sender),
+        result = &mut running => return result,
+    }
+    running.await
+}
+
 /// Resolves on SIGTERM or Ctrl-C.
 ///
 /// From the first poll on, the signals no longer end the process by themselves.

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta_core::internal::if_supported;
-use acta_core::snapshot::MemoryStore;
 use acta_core::store::{Claim, ClaimOutcome, Claimant, JobQuery, Outcome};
 use acta_core::worker::Ticket;
-use acta_core::{Clock, Item, JobId, Label, ManualClock, Result, Seeded, Span, State, Store, Timestamp};
+use acta_core::{Clock, Item, JobId, Label, ManualClock, Result, Span, State, Timestamp};
+use acta_store::internal::memory_store;
 
 use crate::batch::is_spared;
 use crate::encryption::Stall;
@@ -44,8 +44,7 @@ impl TestLedger {
     /// An empty ledger.
     pub fn new() -> Self {
         let clock = Arc::new(ManualClock::new(Timestamp::from_millis(START_MS)));
-        let store = MemoryStore::new(Arc::clone(&clock) as Arc<dyn Clock>, Box::new(Seeded::new(1)));
-        let store: Arc<dyn Store> = Arc::new(store);
+        let store = memory_store(Arc::clone(&clock) as Arc<dyn Clock>);
         let ledger = Ledger::by_clock(store, Arc::clone(&clock) as Arc<dyn Clock>);
         Self { ledger, clock }
     }

@@ -10,6 +10,7 @@ use acta_core::store::Outcome;
 use acta_core::worker::{Note, Settings};
 use acta_core::{Definition, Error, Label, Namespace, Result};
 use acta_store::internal::health::Health;
+use futures_util::future::BoxFuture;
 use serde::Serialize;
 
 use crate::batch::{self, Batching};
@@ -22,6 +23,7 @@ use crate::ledger::Ledger;
 use crate::middleware::Middleware;
 use crate::probe::HealthProbe;
 use crate::served::Served;
+use crate::shutdown::{Shutdown, run_with_shutdown};
 use crate::worker_loop::{Listener, WorkerLoop};
 
 /// Claims jobs from one or more queues, runs a handler for each and settles them.
@@ -291,13 +293,21 @@ impl Worker {
     /// It also shuts down if more than its concurrency plus 20 handlers block their threads past their timeouts. Then
     /// call [`std::process::exit`], because dropping the runtime would wait for them.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<()> {
+        run_with_shutdown(shutdown, |shutdown| self.start(shutdown)).await
+    }
+
+    #[inline(never)]
+    fn start(self, shutdown: Shutdown) -> BoxFuture<'static, Result<()>> {
+        Box::pin(self.run_until(shutdown))
+    }
+
+    async fn run_until(self, mut shutdown: Shutdown) -> Result<()> {
         let queues = self.set_up(&self.ledger)?;
         let robot = match &self.robot {
             Some(robot) => Label::new("robot", robot)?,
             None => default_robot()?,
         };
         let version = Label::new("version", self.version.as_deref().unwrap_or(env!("CARGO_PKG_VERSION")))?;
-        let mut shutdown = std::pin::pin!(shutdown);
         tokio::select! {
             biased;
             subscribed = Box::pin(subscribe(&queues)) => subscribed?,

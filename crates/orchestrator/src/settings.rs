@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use acta::{Encryption, Ledger, Observed};
-use acta_core::snapshot::MemoryStore;
-use acta_core::{Clock, Family, Label, Namespace, Seeded, Store, SystemClock, Timestamp};
+use acta_core::{Clock, Family, Label, Namespace, Store, SystemClock, Timestamp};
 use acta_store::Address;
+use acta_store::internal::memory_store;
 use anyhow::Result;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -277,7 +277,7 @@ impl Settings {
     }
 
     fn empty(&self) -> Ledger {
-        self.ledger(Arc::new(MemoryStore::new(Arc::clone(&self.clock), Box::new(Seeded::new(0)))))
+        self.ledger(memory_store(Arc::clone(&self.clock)))
     }
 
     /// Opens a ledger together with the log files that release 0.1.0 kept in its data folder.

@@ -34,6 +34,15 @@ pub(super) fn route<H: Handler<T, Arc<App>>, T: 'static>(
     handler: H,
     summary: &str,
 ) -> Route {
+    declare(line, access, &|method| routing::on(method, handler.clone()), summary)
+}
+
+fn declare(
+    line: &str,
+    access: Access,
+    on: &dyn Fn(routing::MethodFilter) -> MethodRouter<Arc<App>>,
+    summary: &str,
+) -> Route {
     let [method, path, id] = line.split(' ').collect::<Vec<_>>()[..] else {
         unreachable!("the route {line:?} needs a method, a path and an operation id")
     };
@@ -45,7 +54,7 @@ pub(super) fn route<H: Handler<T, Arc<App>>, T: 'static>(
         "POST" => routing::MethodFilter::POST,
         _ => unreachable!("the route {line:?} has an unknown method"),
     };
-    let mut route = Route::new(method, path, access, routing::on(filter, handler), summary);
+    let mut route = Route::new(method, path, access, on(filter), summary);
     route.operation["operationId"] = id.into();
     route
 }

@@ -31,6 +31,7 @@ use tokio::sync::oneshot;
 
 pub use backend::{Files, Traffic};
 
+use crate::erased::Erased;
 use crate::filesystem;
 use crate::migration::{MigrateOptions, warn_of_first_workers};
 
@@ -49,6 +50,7 @@ impl Default for Options {
 }
 
 type Work = Box<dyn FnOnce(&mut SnapshotStore<Files>) + Send>;
+type Operation = Box<dyn FnOnce(&mut SnapshotStore<Files>) -> Result<Erased> + Send>;
 
 /// How long the lock is kept after a call, so that an immediately following call need not reread the file.
 const LINGER: Duration = Duration::from_millis(2);
@@ -132,6 +134,27 @@ impl FileStore {
         self.run(Access::Look, |store| Ok(store.keeper.traffic)).await
     }
 
+    /// Runs an operation on the store's thread.
+    async fn call(&self, access: Access, operation: Operation) -> Result<Erased> {
+        let (sender, receiver) = oneshot::channel();
+        let asked_at = Instant::now();
+        let work = move |store: &mut SnapshotStore<Files>| {
+            // Readers need no lock, because files are replaced atomically.
+            let is_ready = if access == Access::Change { store.keeper.lock(asked_at) } else { Ok(()) };
+            if sender.is_closed() {
+                return;
+            }
+            let mut result = is_ready.and_then(|()| operation(store));
+            if access == Access::Change {
+                result = result.and_then(|answer| store.keeper.sync_read().map(|()| answer));
+            }
+            // The caller may have stopped waiting.
+            let _ = sender.send(result);
+        };
+        self.sender.send(Box::new(work)).map_err(|_| self.thread_ended())?;
+        receiver.await.map_err(|_| self.thread_ended())?
+    }
+
     fn thread_ended(&self) -> Error {
         disk::unavailable(&self.root, "the store's thread has stopped")
     }
@@ -182,23 +205,7 @@ impl Shared for FileStore {
         access: Access,
         operation: impl FnOnce(&mut SnapshotStore<Files>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (sender, receiver) = oneshot::channel();
-        let asked_at = Instant::now();
-        let work = move |store: &mut SnapshotStore<Files>| {
-            // Readers need no lock, because files are replaced atomically.
-            let is_ready = if access == Access::Change { store.keeper.lock(asked_at) } else { Ok(()) };
-            if sender.is_closed() {
-                return;
-            }
-            let mut result = is_ready.and_then(|()| operation(store));
-            if access == Access::Change {
-                result = result.and_then(|answer| store.keeper.sync_read().map(|()| answer));
-            }
-            // The caller may have stopped waiting.
-            let _ = sender.send(result);
-        };
-        self.sender.send(Box::new(work)).map_err(|_| self.thread_ended())?;
-        receiver.await.map_err(|_| self.thread_ended())?
+        self.call(access, Box::new(move |store| operation(store).map(Erased::new))).await.map(Erased::restore)
     }
 
     async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64> {

@@ -3,6 +3,19 @@
 pub mod batcher;
 pub mod health;
 
+use std::sync::Arc;
+
+use acta_core::snapshot::MemoryStore;
+use acta_core::{Clock, Seeded, Store};
+
 #[cfg(feature = "postgres")]
 pub use crate::certificate::https_config;
 pub use crate::platform::host_name;
+
+/// An empty store in memory, with repeatable ids.
+///
+/// Every crate that turns a `MemoryStore` into a `dyn Store` compiles all rules. This one has them for the files anyway.
+#[inline(never)]
+pub fn memory_store(clock: Arc<dyn Clock>) -> Arc<dyn Store> {
+    Arc::new(MemoryStore::new(clock, Box::new(Seeded::new(1))))
+}

@@ -19,6 +19,9 @@ use super::{
     Dialect, Holder, Maintenance, Polled, RELEASE_BATCH, SWEEP_BATCH, TableName, held, lanes, lanes_to_unpark,
     unpark_limit,
 };
+use crate::erased::Erased;
+
+type Work = Box<dyn FnOnce(&mut Connection, &Queries, &mut Maintenance) -> rusqlite::Result<Erased> + Send>;
 
 /// How long to wait for the application's write lock.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,10 +61,14 @@ impl SqliteOutbox {
         &self,
         work: impl FnOnce(&mut Connection, &Queries, &mut Maintenance) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<T> {
+        let work: Work = Box::new(move |db, queries, maintenance| work(db, queries, maintenance).map(Erased::new));
+        self.call(work).await.map(Erased::restore)
+    }
+
+    async fn call(&self, work: Work) -> Result<Erased> {
         let inner = Arc::clone(&self.inner);
-        let gone = |error: tokio::task::JoinError| inner.unavailable(&error.to_string());
-        let inner_too = Arc::clone(&inner);
-        tokio::task::spawn_blocking(move || inner_too.work(work)).await.map_err(gone)?
+        let gone = |error: tokio::task::JoinError| self.inner.unavailable(&error.to_string());
+        tokio::task::spawn_blocking(move || inner.work(work)).await.map_err(gone)?
     }
 
     async fn listed<T: Send + 'static>(

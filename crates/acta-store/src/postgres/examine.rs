@@ -138,6 +138,7 @@ mod tests {
     use crate::postgres::Options;
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs PostgreSQL"]
     async fn the_expected_schema_is_that_of_a_new_ledger() {
         let database = Database::new(Server::shared_url(), None);
         let store = PostgresStore::new(&database.url().parse().unwrap(), Options::default()).unwrap();

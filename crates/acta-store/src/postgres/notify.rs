@@ -182,6 +182,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs PostgreSQL"]
     async fn an_acknowledged_job_survives_a_crash() {
         // Delay the WAL writer, so that only commits flush the log.
         let server = Server::start(&["wal_writer_delay=10s"]);
@@ -206,6 +207,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs PostgreSQL"]
     async fn another_process_is_woken_once_it_can_see_the_job() {
         let database = Database::new(Server::shared_url(), None);
         let open = || PostgresStore::new(&database.url().parse().unwrap(), Options::default()).unwrap();
@@ -230,6 +232,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs PostgreSQL"]
     async fn a_busy_process_prepares_its_statements() {
         let database = Database::new(Server::shared_url(), None);
         let options = Options { connections: 1, ..Options::default() };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use acta_core::{Clock, Error, Namespace, Result, Rules, Seeded, Timestamp};
+use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 
 use super::PostgresStore;
@@ -10,6 +11,7 @@ use super::capacity::Call;
 use super::connection::Client;
 use super::rows::PgRows;
 use super::session::Session;
+use crate::erased::Erased;
 
 /// The idle timeout releases the transaction's locks if this process freezes.
 pub(super) const BEGIN_WRITE: &str =
@@ -27,6 +29,9 @@ const BEGIN_READ: &str =
 const COMMIT: &str = "COMMIT";
 /// Waits for standbys, because a write that finds its work already done must be as durable as the write that did it.
 const COMMIT_WRITE: &str = "SELECT acta._await_standbys(); COMMIT";
+
+type Work = Box<dyn FnOnce(&Session) -> Result<Erased> + Send>;
+type RepeatableWork = Arc<dyn Fn(&Session) -> Result<Erased> + Send + Sync>;
 
 /// The operation's time, from the injected clock or else the database.
 pub(super) fn now(session: &Session, clock: Option<&dyn Clock>) -> Result<Timestamp> {
@@ -61,18 +66,22 @@ impl PostgresStore {
     /// Runs `work` in a transaction of its own, begun by `begin`, on a thread that may block.
     pub(super) async fn transaction<T: Send + 'static>(
         &self,
-        begin: &'static str,
+        begin: &str,
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        self.transaction_on(self.db.get().await?, (begin.into(), COMMIT), work).await
+        self.run_once(begin, Box::new(move |session| work(session).map(Erased::new))).await.map(Erased::restore)
     }
 
-    async fn transaction_on<T: Send + 'static>(
+    fn run_once<'s>(&'s self, begin: &'s str, work: Work) -> BoxFuture<'s, Result<Erased>> {
+        Box::pin(async move { self.transaction_on(self.db.get().await?, (begin.into(), COMMIT), work).await })
+    }
+
+    async fn transaction_on(
         &self,
         client: Client,
         (begin, commit): (String, &'static str),
-        work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
-    ) -> Result<T> {
+        work: Work,
+    ) -> Result<Erased> {
         let session = Session::new(Handle::current(), client.clone(), self.db.place());
         let run = move || {
             session.command(&begin)?;
@@ -105,13 +114,17 @@ impl PostgresStore {
         call: Call,
         work: impl Fn(&Session) -> Result<T> + Send + Sync + 'static,
     ) -> Result<T> {
-        let (work, format) = (Arc::new(work), call.declared_format());
-        let attempt = |client, lock_timeout| {
+        self.run_with_retries(call, Arc::new(move |session| work(session).map(Erased::new))).await.map(Erased::restore)
+    }
+
+    fn run_with_retries(&self, call: Call, work: RepeatableWork) -> BoxFuture<'_, Result<Erased>> {
+        let format = call.declared_format();
+        let attempt = move |client, lock_timeout| {
             let settings = format!("SET LOCAL lock_timeout = {lock_timeout}; SET LOCAL acta.format = '{format}'");
             let (work, begin) = (Arc::clone(&work), format!("{BEGIN_WRITE}; {NO_SCANS}; {settings}"));
-            self.transaction_on(client, (begin, COMMIT_WRITE), move |session| work(session))
+            self.transaction_on(client, (begin, COMMIT_WRITE), Box::new(move |session| work(session)))
         };
-        self.db.bounded(call, attempt).await
+        Box::pin(self.db.bounded(call, attempt))
     }
 
     /// Like [`PostgresStore::read`], for lookups that must use their indexes.
@@ -119,8 +132,7 @@ impl PostgresStore {
         &self,
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let begin = format!("{BEGIN_READ}; {NO_SCANS}; {ROW_BY_ROW}");
-        self.transaction_on(self.db.get().await?, (begin, COMMIT), work).await
+        self.transaction(&format!("{BEGIN_READ}; {NO_SCANS}; {ROW_BY_ROW}"), work).await
     }
 
     /// Like [`PostgresStore::read`], for searches.
@@ -128,8 +140,7 @@ impl PostgresStore {
         &self,
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let begin = format!("{BEGIN_READ}; {NO_SCANS}; {IN_INDEX_ORDER}");
-        self.transaction_on(self.db.get().await?, (begin, COMMIT), work).await
+        self.transaction(&format!("{BEGIN_READ}; {NO_SCANS}; {IN_INDEX_ORDER}"), work).await
     }
 
     /// A read-only transaction on one snapshot.

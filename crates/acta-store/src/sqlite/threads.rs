@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use super::connection::{Db, Synchronous};
 use super::session::{Environment, Memory, Session};
 use super::wal::{self, Wal};
+use crate::erased::Erased;
 use crate::failpoint::failpoint;
 use crate::turnstile::Turnstile;
 
@@ -36,17 +37,15 @@ trait Work: Send {
     fn answer(self: Box<Self>, committed: Result<()>);
 }
 
-struct Call<F, T> {
-    operation: Option<F>,
-    answer: Option<Result<T>>,
-    sender: oneshot::Sender<Result<T>>,
+type Operation = Box<dyn FnOnce(&mut Session<'_>) -> Result<Erased> + Send>;
+
+struct Call {
+    operation: Option<Operation>,
+    answer: Option<Result<Erased>>,
+    sender: oneshot::Sender<Result<Erased>>,
 }
 
-impl<F, T> Work for Call<F, T>
-where
-    F: FnOnce(&mut Session<'_>) -> Result<T> + Send,
-    T: Send,
-{
+impl Work for Call {
     fn run(&mut self, session: &mut Session<'_>) -> Result<()> {
         if let Some(operation) = self.operation.take().filter(|_| !self.sender.is_closed()) {
             self.answer = Some(session.operation(operation)?);
@@ -153,6 +152,10 @@ impl ConnectionThread {
         &self,
         operation: impl FnOnce(&mut Session<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
+        self.call(Box::new(move |session| operation(session).map(Erased::new))).await.map(Erased::restore)
+    }
+
+    async fn call(&self, operation: Operation) -> Result<Erased> {
         let (sender, receiver) = oneshot::channel();
         let call = Call { operation: Some(operation), answer: None, sender };
         let gone = || Error::Unavailable { place: self.place.clone(), why: "the store's thread has stopped".into() };

@@ -8,6 +8,7 @@ use acta_core::relay::{HOLD, IDLE, Pace, PollOutcome, Source, check_relay_lease}
 use acta_core::{Result, Span};
 use acta_store::internal::health::Health;
 use acta_store::random::system_random;
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -15,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::source_relay::SourceRelay;
 use crate::internal::admission::Role;
 use crate::ledger::Ledger;
+use crate::shutdown::{Shutdown, run_with_shutdown};
 
 /// How long rows may stay undelivered, or a call may hang, before that is logged.
 const STALL: Duration = Duration::from_secs(5);
@@ -78,6 +80,15 @@ impl Relay {
     /// # Panics
     /// If the task of a source panics, stops the other sources gracefully and then resumes the panic.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<()> {
+        run_with_shutdown(shutdown, |shutdown| self.start(shutdown)).await
+    }
+
+    #[inline(never)]
+    fn start(self, shutdown: Shutdown) -> BoxFuture<'static, Result<()>> {
+        Box::pin(self.run_until(shutdown))
+    }
+
+    async fn run_until(self, shutdown: Shutdown) -> Result<()> {
         check_relay_lease(self.hold)?;
         let role = Role::new(&self.ledger, "relay");
         let shutdown = role.refused_or(shutdown);

@@ -12,12 +12,13 @@ use std::time::Duration;
 
 use acta_core::{Error, Result, Timestamp};
 use acta_store::internal::health::Health;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::Ledger;
 use crate::internal::admission::Role;
+use crate::shutdown::{Shutdown, run_with_shutdown};
 use clock::LedgerClock;
 
 pub use calendar::{BusinessDay, Calendar};
@@ -69,6 +70,15 @@ impl Scheduler {
     /// Fires schedules until `shutdown` resolves. Errors of the ledger are logged and retried, unless it
     /// [stops admitting](Error::is_not_admitted) this release.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<()> {
+        run_with_shutdown(shutdown, |shutdown| self.start(shutdown)).await
+    }
+
+    #[inline(never)]
+    fn start(self, shutdown: Shutdown) -> BoxFuture<'static, Result<()>> {
+        Box::pin(self.run_until(shutdown))
+    }
+
+    async fn run_until(self, shutdown: Shutdown) -> Result<()> {
         for (index, (schedule, _)) in self.schedules.iter().enumerate() {
             if self.schedules[..index].iter().any(|(other, _)| other.name == schedule.name) {
                 return Err(Error::invalid("schedule", schedule.name.as_str(), "is defined twice; rename one"));

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
-use acta_core::snapshot::MemoryStore;
 use acta_core::store::{Action, Define, JobBatch, JobQuery, JobSpec, Operation};
 use acta_core::{
     Backoff, Clock, Definition, Error, Job, JobId, Json, Label, ManualClock, Name, Namespace, QueueSettings, Result,
-    Seeded, Span, State, Store, Timestamp,
+    Span, State, Store, Timestamp,
 };
+use acta_store::internal::memory_store;
 
 use super::moves::{JobMove, Move};
 use super::scan::Scan;
@@ -52,7 +52,7 @@ pub(super) struct Event {
 impl Sandbox {
     pub(super) async fn new(tour: &Tour) -> Result<Self> {
         let clock = Arc::new(ManualClock::new(Timestamp::MIN));
-        let store = MemoryStore::new(clock.clone(), Box::new(Seeded::new(1)));
+        let store = memory_store(clock.clone());
         let queue = Namespace::plain(QUEUE)?;
         let settings = QueueSettings { lease: Some(Span::of(LEASE)), retention: None };
         store.define(Define::Queue(queue.clone(), settings)).await?;
@@ -66,7 +66,7 @@ impl Sandbox {
             store.define(Define::Job(definition)).await?;
         }
         let sandbox = Self {
-            ledger: Ledger::by_clock(Arc::new(store), clock.clone()),
+            ledger: Ledger::by_clock(store, clock.clone()),
             queue,
             clock,
             jobs: Vec::new(),

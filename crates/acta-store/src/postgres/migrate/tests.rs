@@ -19,6 +19,7 @@ use crate::migration::{MigrateOptions, Migration};
 const NOW: u32 = Format::CURRENT;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn this_release_works_through_concurrent_migrations_to_the_next() {
     let stage = Stage::new().await;
     let migrations = join_all((0..4).map(|_| stage.migrate(&NEXT)));
@@ -38,6 +39,7 @@ async fn this_release_works_through_concurrent_migrations_to_the_next() {
 
 /// A waiting call is inside a function whose row variables were declared for the narrower table.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 async fn calls_that_wait_while_the_tables_are_widened_succeed() {
     let stage = Stage::new().await;
     let link = Link::open(&stage.owner.db, "").await.unwrap();
@@ -58,6 +60,7 @@ async fn calls_that_wait_while_the_tables_are_widened_succeed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 async fn a_migration_waits_for_a_long_transaction_and_nothing_waits_for_the_migration() {
     for long in ["SELECT acta.enqueue('q', '1')", "SELECT count(*) FROM acta.standing"] {
         let stage = Stage::new().await;
@@ -80,6 +83,7 @@ async fn a_migration_waits_for_a_long_transaction_and_nothing_waits_for_the_migr
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 async fn a_migration_resumes_after_each_part_of_its_script() {
     for parts in 1.. {
         let stage = Stage::new().await;
@@ -106,6 +110,7 @@ async fn a_migration_resumes_after_each_part_of_its_script() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn the_steps_of_an_overtaken_migration_change_nothing() {
     let stage = Stage::new().await;
     let plan = stage.plan(&NEXT).await;
@@ -127,6 +132,7 @@ async fn the_steps_of_an_overtaken_migration_change_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 async fn a_migration_that_is_cut_off_again_and_again_finishes() {
     let stage = Stage::new().await;
     let cut_off = async {
@@ -146,6 +152,7 @@ async fn a_migration_that_is_cut_off_again_and_again_finishes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 async fn an_interrupted_index_build_is_awaited_or_repeated_despite_timeouts() {
     for is_session_ended in [false, true] {
         let stage = Stage::new().await;
@@ -175,6 +182,7 @@ async fn an_interrupted_index_build_is_awaited_or_repeated_despite_timeouts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn the_release_after_the_next_names_this_one_and_then_removes_its_functions() {
     let stage = Stage::new().await;
     stage.migrate(&NEXT).await.unwrap();
@@ -200,6 +208,7 @@ async fn the_release_after_the_next_names_this_one_and_then_removes_its_function
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn skipping_a_release_takes_one_transaction_and_turns_every_feature_on() {
     let stage = Stage::new().await;
     assert!(!stage.plan(&AFTER_NEXT).await.is_online());

@@ -6,6 +6,7 @@ use std::time::Duration;
 use acta_core::internal::wire::{Wire, malformed};
 #[allow(clippy::wildcard_imports, reason = "the calls use most types of the store's interface")]
 use acta_core::{explain::*, history::Entry, limit::LimitUsage, store::*, trend::Trend, workflow::*, *};
+use futures_util::future::BoxFuture;
 use serde_json::value::RawValue;
 
 use super::Performer;

@@ -74,6 +74,13 @@ impl Remote {
 
     /// Returns the response, and the chunk that follows it.
     pub(super) async fn send<T: Wire>(&self, request: Request) -> Result<(T, Vec<u8>)> {
+        let answer = self.exchange_messages(request).await?;
+        let (result, chunk) = unframe::<Result<T>>(&answer)
+            .map_err(|error| Error::misconfigured(self.transport.place(), format!("its {error}")))?;
+        Ok((result?, chunk.to_vec()))
+    }
+
+    async fn exchange_messages(&self, request: Request) -> Result<Vec<u8>> {
         let (is_repeatable, timeout) = (request.call.is_repeatable(), request.call.timeout());
         let is_impatient = self.worker.is_some() && request.call.is_of_worker_loop();
         let message: Arc<[u8]> = request.encode().into();
@@ -83,10 +90,7 @@ impl Remote {
         }
         let timeout = timeout + PER_BYTE * u32::try_from(message.len()).unwrap_or(u32::MAX);
         let patience = if is_impatient { Duration::ZERO } else { self.patience };
-        let answer = self.deliver(message, timeout, patience, is_repeatable).await?;
-        let (result, chunk) = unframe::<Result<T>>(&answer)
-            .map_err(|error| Error::misconfigured(self.transport.place(), format!("its {error}")))?;
-        Ok((result?, chunk.to_vec()))
+        self.deliver(message, timeout, patience, is_repeatable).await
     }
 
     async fn deliver(

@@ -17,11 +17,12 @@ macro_rules! calls {
 
         wire_enums!(Call { $($operation { $($given),* },)+ $($read { $($asked),* },)+ $($other { $($field),* },)+ });
 
-        impl Performer<'_> {
-            $(pub(crate) async fn $perform(self, $($given: $given_type),*) -> Result<$result> {
+        // These return boxes, because an `async fn` is compiled again in every crate that awaits it.
+        impl<'l> Performer<'l> {
+            $(pub(crate) fn $perform(self, $($given: $given_type),*) -> BoxFuture<'l, Result<$result>> {
                 match self.remote {
-                    Some(remote) => remote.act(self.ledger, Call::$operation { $($given),* }).await,
-                    None => Box::pin(self.session().$perform($($given),*)).await,
+                    Some(remote) => Box::pin(remote.act(self.ledger, Call::$operation { $($given),* })),
+                    None => Box::pin(async move { self.session().$perform($($given),*).await }),
                 }
             })+
         }
@@ -37,7 +38,7 @@ macro_rules! calls {
 
         impl Session<'_> {
             /// Answers an operation or a read.
-            pub(super) fn answer(&self, call: Call) -> futures_util::future::BoxFuture<'_, Result<Vec<u8>>> {
+            pub(super) fn answer(&self, call: Call) -> BoxFuture<'_, Result<Vec<u8>>> {
                 let $session = self;
                 match call {
                     $(Call::$operation { $($given),* } => Box::pin(async move {
