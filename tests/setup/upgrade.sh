@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The rehearsal of an upgrade in tests/upgrade. Both functions need ensure_python_client.
 
-# Usage: test_upgrade BINARY [PYTEST ARGUMENTS]. Needs an installed PostgreSQL, and prepare_clients for test_clients.py.
+# Usage: test_upgrade BINARY [PYTEST ARGUMENTS]. Needs an installed PostgreSQL, and prepare for test_clients.py.
 test_upgrade() {
     local previous next
     require "git and Perl" "git perl" sh -c 'command -v git && command -v perl'
@@ -11,11 +11,8 @@ test_upgrade() {
         "${python_client:?}/bin/python" -m pytest --quiet tests/upgrade "${@:2}"
 }
 
-# Usage: test_previous_clients BINARY. Needs prepare_clients.
+# Usage: test_previous_clients BINARY. Needs prepare.
 test_previous_clients() {
-    local previous
     require git git command -v git
-    previous=$(tests/upgrade/build previous)
-    ACTA_TEST_PREVIOUS=$previous ACTA_TEST_CURRENT=$(realpath "$1") \
-        "$python_client/bin/python" -m pytest --quiet tests/upgrade/test_clients.py
+    ACTA_TEST_CURRENT=$(realpath "$1") "$python_client/bin/python" -m pytest --quiet tests/upgrade/test_clients.py
 }

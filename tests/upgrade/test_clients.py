@@ -21,27 +21,6 @@ PRIVATE_TYPESCRIPT_FILES = ["json.test.mjs"]
 OBSOLETE_TYPESCRIPT_TESTS = [
     # It compares a generated file with the server's description, which may grow.
     "the wire types are those that the server describes",
-    # It expects the warning that such a settle cannot be confirmed. The server now confirms it.
-    "a repeated settle that finds its job claimed again does not report it as lost",
-]
-# Tests that hold for the old clients, and look at what the new ones do differently.
-CHANGED_PYTHON_TESTS = [
-    # It replaces the clock of a private module.
-    "tests/test_transfers.py::test_only_an_explicit_timeout_cuts_a_transfer",
-    # They expect a Robocorp task to pass although its input queue does not exist. It now fails.
-    "tests/test_queue_names.py::test_a_missing_queue_alone_is_no_warning[robocorp]",
-    "tests/test_queue_names.py::test_a_run_on_the_wrong_kind_names_the_others[robocorp]",
-    "tests/test_remainder.py::test_a_finished_queue_is_no_warning[robocorp-0-no-such-queue]",
-    "tests/test_robocorp_files.py::test_the_guides_jobdefs_run_under_a_worker",
-]
-CHANGED_TYPESCRIPT_TESTS = [
-    # They count a job's steps, which now include the notes of waits.
-    "sleeps and waits use the steps of the other clients, and no attempts",
-    "the steps of other branches run before a wait, and their failure is not lost in it",
-    # Such a job now waits for the signal that it asks for.
-    "waits that change their order fail the job",
-    # It fakes the client's timers, which a test's fakes no longer reach.
-    "the default timeout spares a transfer that moves, and a call's own does not",
 ]
 
 
@@ -66,11 +45,11 @@ def build_typescript(package):
     run("npm", "run", "build", "--", "--noCheck", cwd=package)
 
 
-def run_typescript_tests(package, left_out=(), changed=()):
+def run_typescript_tests(package, left_out=()):
     build_typescript(package)
     files = [path for path in sorted(package.glob("test/*.test.mjs")) if path.name not in left_out]
     # Node.js 20 has no pattern for skipping. It runs a test if its name or an ancestor's matches, even the root's.
-    obsolete = "|".join(map(re.escape, ["<root>", *OBSOLETE_TYPESCRIPT_TESTS, *changed]))
+    obsolete = "|".join(map(re.escape, ["<root>", *OBSOLETE_TYPESCRIPT_TESTS]))
     options = ["--test-concurrency=3", "--test-reporter=spec", f"--test-name-pattern=^(?!{obsolete})"]
     assert files
     run_suite("node", "--test", *options, *files, cwd=package)
@@ -87,7 +66,6 @@ def test_the_new_python_client_passes_the_old_tests(release):
     # This interpreter has the new client. Without the old source, no test can import that by accident.
     shutil.rmtree(release / "clients/python/src")
     ignored = [f"--ignore=tests/{name}" for name in PRIVATE_PYTHON_FILES]
-    ignored += [f"--deselect={name}" for name in CHANGED_PYTHON_TESTS]
     plugins = Path(__file__).with_name("plugins")
     run_python_tests(release, sys.executable, "-p", "public_api", *ignored, PYTHONPATH=str(plugins))
 
@@ -108,11 +86,12 @@ def with_new_typescript_source(release):
 
 def test_the_new_typescript_client_passes_the_old_tests(release):
     package = with_new_typescript_source(release)
-    run_typescript_tests(package, left_out=PRIVATE_TYPESCRIPT_FILES, changed=CHANGED_TYPESCRIPT_TESTS)
+    run_typescript_tests(package, left_out=PRIVATE_TYPESCRIPT_FILES)
 
 
-def test_the_new_typescript_client_names_the_features_that_the_old_server_lacks(release):
+def test_the_new_typescript_client_names_the_features_that_the_server_of_0_2_lacks(release):
     package = with_new_typescript_source(release)
     build_typescript(package)
     program = shutil.copy(REPOSITORY / "clients/typescript/test/programs/older-server.mjs", package)
-    run("node", program, *binaries("PREVIOUS"))
+    server = subprocess.check_output([Path(__file__).with_name("build"), "1e9f768"], text=True).strip()
+    run("node", program, server)

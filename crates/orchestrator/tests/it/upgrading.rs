@@ -10,7 +10,8 @@ use serde_json::Value;
 use crate::common::{Fixture, PROVIDERS, repository, until, wait};
 use crate::server::Served;
 
-const RELEASES: [&str; 3] = ["tests/releases/2d09d3a", "tests/releases/9c48f7e", "tests/releases/1e9f768"];
+const RELEASES: [&str; 4] = ["tests/releases/2d09d3a", "tests/releases/9c48f7e", "tests/releases/1e9f768", PREVIOUS];
+const PREVIOUS: &str = "tests/releases/b9f4055";
 
 /// A copy of the first release's ledger.
 pub(crate) fn released(provider: &'static str) -> Fixture {
@@ -25,17 +26,17 @@ fn ledger_of(release: &str, provider: &'static str) -> Fixture {
         _ => r#"mkdir root && tar -xzf "$0.tar.gz" -C root --strip-components 1"#,
     };
     let mut shell = Command::new("sh");
-    shell
-        .args(["-c", script])
-        .arg(repository(release).join(provider))
-        .arg(program("psql"))
-        .args(fixture.database_url());
+    shell.args(["-c", script]).arg(repository(release).join(provider));
+    if let Some(url) = fixture.database_url() {
+        shell.arg(program("psql")).arg(url);
+    }
     let output = shell.current_dir(fixture.path()).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     fixture
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn released_ledgers_open_unchanged_and_their_jobs_finish() {
     for (release, provider) in RELEASES.into_iter().flat_map(|release| PROVIDERS.map(|provider| (release, provider))) {
         let fixture = ledger_of(release, provider);
@@ -67,6 +68,7 @@ fn released_ledgers_open_unchanged_and_their_jobs_finish() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn released_tokens_schedules_logs_and_limits_are_kept() {
     for (release, provider) in RELEASES[1..].iter().flat_map(|release| PROVIDERS.map(|provider| (release, provider))) {
         let fixture = ledger_of(release, provider);
@@ -81,11 +83,13 @@ fn released_tokens_schedules_logs_and_limits_are_kept() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn released_attachments_dependencies_debounces_and_waits_go_on() {
-    for provider in PROVIDERS {
-        let fixture = ledger_of(RELEASES[2], provider);
+    for (release, provider) in RELEASES[2..].iter().flat_map(|release| PROVIDERS.map(|provider| (release, provider))) {
+        let fixture = ledger_of(release, provider);
         fixture.ok("migrate");
-        let jobs = fixture.json("jobs list");
+        let mut jobs = fixture.json("jobs list");
+        jobs.retain(|job| job["namespace"] != "named");
         let find = |member: &str| jobs.iter().find(|job| !job[member].is_null()).unwrap();
         let id = |member: &str| find(member)["id"].as_str().unwrap();
         let claim = |queue: &str| fixture.json(&format!("buildout claim --queue {queue} --robot r --count 9"));
@@ -113,6 +117,49 @@ fn released_attachments_dependencies_debounces_and_waits_go_on() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
+fn released_shared_limits_schemas_imports_and_on_failure_jobs_go_on() {
+    for provider in PROVIDERS {
+        let fixture = ledger_of(PREVIOUS, provider);
+        fixture.ok("migrate");
+        let claim = |queue: &str| fixture.run(&["buildout", "claim", "--queue", queue, "--robot=r", "--json"]).out;
+
+        let contact: Value = serde_json::from_str(&claim("jobs/contacts")).unwrap();
+        assert_eq!(claim("jobs/deals"), "", "{provider}: the two queues have one slot");
+        fixture.ok(&format!("buildout complete {} --robot r", contact["id"].as_str().unwrap()));
+        assert_ne!(claim("jobs/deals"), "", "{provider}");
+
+        let refused = fixture.run(&["jobs", "add", "--queue=plain/pay", r#"--payload={"cents": "many"}"#]);
+        assert!(refused.err.contains("does not fit the queue's schema"), "{refused:?}");
+        assert!(block_on(fixture.store().config("plain/pay".parse().unwrap())).unwrap().breaker.is_some());
+        let failed = fixture.json("jobs list --queue plain/pay").remove(0);
+        assert_eq!(fixture.json("imports list --queue plain/pay")[0]["id"], failed["import"]);
+        let handler: Value = serde_json::from_str(&claim("plain/pay.on-failure")).unwrap();
+        assert_eq!((&handler["failure"]["id"], &handler["payload"]), (&failed["id"], &failed["payload"]));
+        fixture.ok("doctor");
+    }
+}
+
+#[test]
+#[ignore = "slow, and needs PostgreSQL and Python; runs in ./test full"]
+fn released_python_handlers_finish_their_waiting_jobs() {
+    let python = std::env::var("ACTA_TEST_PYTHON").expect("./test full sets ACTA_TEST_PYTHON");
+    for (release, program) in [(RELEASES[2], "trial.py"), (PREVIOUS, "trial.py"), (PREVIOUS, "named.py")] {
+        for provider in PROVIDERS {
+            let fixture = ledger_of(release, provider);
+            fixture.ok("migrate");
+            let token = fixture.ok("tokens create resuming --role operator");
+            let server = Served::start(&fixture, &[]);
+            let mut handler = Command::new(&python);
+            handler.arg(repository("tests/releases").join(program)).arg("resume");
+            let output = handler.env("ACTA_URL", &server.url).env("ACTA_TOKEN", token.trim()).output().unwrap();
+            assert!(output.status.success(), "{program} on {release}, {provider}: {output:?}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn migrating_gives_no_role_more_than_it_had() {
     for release in RELEASES {
         roles_keep_their_privileges(&ledger_of(release, "postgres"));
@@ -132,7 +179,8 @@ fn roles_keep_their_privileges(fixture: &Fixture) {
         ),
     )
     .unwrap();
-    assert!(fixture.ok("migrate").contains("applied"));
+    let is_current = fixture.ok("migrate --dry-run").contains("is current");
+    assert_eq!(fixture.ok("migrate").contains("applied"), !is_current);
     let privileges = |role: &str| {
         sql(
             &url,
@@ -172,6 +220,7 @@ fn roles_keep_their_privileges(fixture: &Fixture) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_sql_worker_keeps_running_through_a_migration() {
     for release in RELEASES {
         work_through_the_migration(&ledger_of(release, "postgres"));
@@ -214,14 +263,15 @@ fn address(fixture: &Fixture) -> String {
 fn assert_is_whole(fixture: &Fixture, release: &str) {
     let expected = repository(&format!("{release}/{}.expected.jsonl", fixture.provider()));
     assert_eq!(fixture.ok("jobs list --json"), std::fs::read_to_string(expected).unwrap());
-    if release == RELEASES[2] {
-        assert_eq!(block_on(fixture.store().format()), Ok(Format::RELEASE), "that release may go on");
+    if let Some((_, format)) = [(RELEASES[2], 8), (PREVIOUS, 13)].into_iter().find(|(name, _)| *name == release) {
+        assert_eq!(block_on(fixture.store().format()), Ok(Format::of(Format::CURRENT, format)), "{release} may go on");
         fixture.ok("migrate --finalize --force");
     }
     assert_eq!(block_on(fixture.store().format()), Ok(Format::default()), "after a stop, every feature is on");
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn servers_and_applications_that_start_together_all_migrate() {
     for (release, provider) in RELEASES.into_iter().flat_map(|release| PROVIDERS.map(|provider| (release, provider))) {
         let fixture = ledger_of(release, provider);
@@ -251,7 +301,7 @@ fn a_server_that_waits_to_migrate_can_be_stopped_and_a_current_ledger_needs_no_l
         std::fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name.starts_with("acta-migration"))
     };
     until("it waits", || threads().any(is_migration));
-    assert!(Command::new("kill").arg(server.id().to_string()).status().unwrap().success());
+    assert!(acta_testkit::process::kill("-TERM", &[server.id()]));
     assert_eq!(wait(server).code, Some(130));
     holder.execute_batch("ROLLBACK").unwrap();
     fixture.ok("migrate");
@@ -274,6 +324,7 @@ fn an_unreadable_log_file_hides_only_itself_but_prevents_a_copy() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn a_killed_migration_leaves_the_released_ledger_or_the_new_one() {
     for provider in ["sqlite", "postgres"] {
         let fixture = ledger_of(RELEASES[0], provider);
@@ -294,6 +345,7 @@ fn a_killed_migration_leaves_the_released_ledger_or_the_new_one() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn migrating_names_the_transaction_in_its_way_and_the_live_workers_of_0_1() {
     let fixture = ledger_of(RELEASES[1], "postgres");
     let url = fixture.database_url().unwrap();
@@ -350,6 +402,7 @@ fn a_migrated_file_ledger_has_a_write_mode_that_0_1_cannot_read() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn log_files_of_the_first_release_are_served_and_copied() {
     for (provider, target) in [
         ("sqlite", "--provider file --root root"),
