@@ -36,13 +36,13 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
-      # ./test fetches actionlint, shellcheck, cargo-deny, mdBook and lychee with it.
+      # ./test full fetches actionlint, shellcheck, cargo-deny, mdBook and lychee with it.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
-      - run: ./test
+      - run: ./test full
 
   macos:
     runs-on: macos-15

@@ -12,11 +12,7 @@ ensure_typescript_client() {
     fi
 }
 
-# Needs the debug binary, PostgreSQL and MariaDB.
-test_typescript_client() {
-    npm run --prefix clients/typescript --silent lint &&
-        npm test --prefix clients/typescript --silent
-}
+run_typescript_script() { npm run --prefix clients/typescript --silent "$1"; }
 
 # Needs both clients, the debug binary and PostgreSQL.
 test_both_clients() {

@@ -30,7 +30,8 @@ long_part() {
         ;;
     silence)
         prepare
-        run_nextest --run-ignored only -E "$other_tests and $silence_tests"
+        sort_ignored_tests
+        run_nextest -E "$other_tests and $silence_tests" -- "${long_tests[@]:?}"
         ;;
     system)
         ensure_postgres
@@ -45,14 +46,14 @@ long_part() {
         test_failover "$binary"
         ;;
     bad-jobs)
-        prepare_clients
+        prepare
         build_workspace --release
         npm run --prefix clients/typescript --silent build -- --noCheck
         ACTA_LONG=1 ACTA_TEST_ORCHESTRATOR=$binary "$python_client/bin/python" -m pytest --quiet \
             tests/clients/test_neighbours.py tests/clients/test_bad_robots.py
         ;;
     client-packages)
-        prepare_clients
+        prepare
         build_workspace --release
         ACTA_TEST_ORCHESTRATOR=$binary test_client_packages
         ;;
@@ -70,7 +71,7 @@ long_part() {
         test_upgrade "$binary" --ignore tests/upgrade/test_clients.py
         ;;
     previous-clients)
-        prepare_clients
+        prepare
         build_workspace --release
         test_previous_clients "$binary"
         ;;
@@ -85,13 +86,20 @@ long_part() {
 
 run_nextest() {
     ensure_cargo_tool nextest
-    cargo nextest run --workspace --all-features --profile long "$@"
+    cargo nextest run --workspace --all-features --profile long --run-ignored all "$@"
 }
 
-# Usage: run_long_tests default|only|all FILTER. The first argument says whether ignored tests run.
+# Usage: run_long_tests default|only|all FILTER. The first argument says whether the tests of the long tier run.
 run_long_tests() {
+    local -x ACTA_LONG=1
+    local names=()
     prepare
-    ACTA_LONG=1 run_nextest --release --run-ignored "$1" -E "$2"
+    sort_ignored_tests
+    case $1 in
+    default) names=("${without_long_tests[@]:?}") ;;
+    only) names=("${long_tests[@]}") ;;
+    esac
+    run_nextest --release -E "$2" -- "${names[@]}"
 }
 
 check_each_feature() {

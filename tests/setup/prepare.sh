@@ -1,41 +1,44 @@
 # shellcheck shell=bash
 # The tools and servers that several kinds of test share.
 
-ensure_rust_test_tools() {
+# What the stages of ./test need. They must not install packages themselves, because they run side by side.
+ensure_quick_tools() {
     ensure_postgres
-    ensure_pgbouncer
-    ensure_mariadb
-    ensure_languages
     require "curl, jq and openssl" "curl jq openssl" sh -c 'command -v curl && command -v jq && command -v openssl'
-    require "promtool" prometheus command -v promtool
     require "prlimit" util-linux command -v prlimit
+    ensure_python_extras test
+    ensure_typescript_client
+    # The documentation's examples use the database drivers of the clients' tests.
+    export ACTA_TEST_PYTHON=${python_client:?}/bin/python ACTA_TEST_NODE=$PWD/clients/typescript/node_modules
 }
 
-# Everything that the stages of ./test need. They must not install packages themselves, because they run side by side.
+ensure_rust_test_tools() {
+    ensure_quick_tools
+    ensure_python_client
+    ensure_pgbouncer
+    ensure_mariadb
+    require "promtool" prometheus command -v promtool
+}
+
+# What the stages of ./test full need.
 ensure_tools() {
     ensure_rust_test_tools
     ensure_browser
-    ensure_python_client
-    ensure_typescript_client
     ensure_binutils
     ensure_libreoffice
     ensure_manual_tools
 }
 
-# They stop when the calling shell exits.
+# Usage: start_databases postgres [mariadb]. They stop when the calling shell exits.
 start_databases() {
+    local kind
     trap 'stop_postgres; stop_mariadb' EXIT
-    start_postgres
-    start_mariadb
+    for kind in "$@"; do
+        "start_$kind"
+    done
 }
 
 prepare() {
     ensure_rust_test_tools
-    start_databases
-}
-
-prepare_clients() {
-    ensure_python_client
-    ensure_typescript_client
-    prepare
+    start_databases postgres mariadb
 }

@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # The checks of the Python client, and their virtual environment under the target folder.
 
-ensure_python_client() {
+# Usage: ensure_python_extras test|dev. The second has the linters and everything else.
+ensure_python_extras() {
     local wanted
     python_client=${target:?}/tools/python-client
     export ACTA_TEST_ORCHESTRATOR=$target/debug/orchestrator
@@ -11,20 +12,26 @@ ensure_python_client() {
     if [ "$(cat "$python_client/installed" 2>/dev/null)" != "$wanted" ] || ! "$python_client/bin/python" -c '' 2>/dev/null; then
         require "Python, version 3.10 or later" python3-venv \
             python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 10))'
+        python3 -m venv --clear "$python_client"
+        echo "$wanted" >"$python_client/installed"
+    fi
+    if [ ! -e "$python_client/installed-$1" ]; then
         say "preparing the Python client"
-        python3 -m venv --clear "$python_client" &&
-            "$python_client/bin/python" -m pip install --quiet --disable-pip-version-check \
-                --editable './clients/python[robocorp,dev]' &&
-            echo "$wanted" >"$python_client/installed"
+        "$python_client/bin/python" -m pip install --quiet --disable-pip-version-check \
+            --editable "./clients/python[robocorp,$1]"
+        touch "$python_client/installed-$1"
     fi
 }
 
-# Needs ensure_python_client, the debug binary, PostgreSQL and MariaDB.
-test_python_client() {
+ensure_python_client() { ensure_python_extras dev; }
+
+lint_python() {
     local python=$python_client/bin/python config=clients/python/pyproject.toml
     local ruff=(--no-cache --config "$config" --config 'extend-exclude = ["target", "*.md"]')
     "$python" -m ruff check "${ruff[@]}" . &&
         "$python" -m ruff format --check "${ruff[@]}" . &&
-        "$python" -m mypy --config-file "$config" --cache-dir "$python_client/mypy-cache" clients/python/src &&
-        "$python" -m pytest --quiet clients/python
+        "$python" -m mypy --config-file "$config" --cache-dir "$python_client/mypy-cache" clients/python/src
 }
+
+# Usage: test_python_client MARKERS. Needs the debug binary and PostgreSQL, and MariaDB for the marker `full`.
+test_python_client() { "$python_client/bin/python" -m pytest --quiet -m "$1 and not long" clients/python; }

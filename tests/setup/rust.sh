@@ -1,16 +1,8 @@
 # shellcheck shell=bash
-# Builds and tests the workspace. Always all of it with all features, so that nothing is built twice.
+# Builds and checks the workspace. Always all of it with all features, so that nothing is built twice.
 
 # Arguments go to cargo. The examples bring in the features of the dev-dependencies, as the tests do.
 build_workspace() { cargo build --workspace --all-features --bins --examples "$@"; }
-
-run_tests() {
-    if cargo nextest --version >/dev/null 2>&1; then
-        cargo nextest run --workspace --all-features ${ACTA_LONG:+--release --profile long} -- "$@"
-    else
-        cargo test --workspace --all-features --tests ${ACTA_LONG:+--release} -- "$@"
-    fi
-}
 
 # Usage: require_component SUBCOMMAND COMPONENT
 require_component() {
@@ -34,4 +26,5 @@ check_compatibility() {
     "${check[@]}" --baseline-rev 2d09d3a
     "${check[@]}" --baseline-rev 9c48f7e -p acta-ops -p acta-server
     "${check[@]}" --baseline-rev 1e9f768 -p acta-ops -p acta-server
+    "${check[@]}" --baseline-rev b9f4055 -p acta-ops -p acta-server
 }

@@ -1,10 +1,12 @@
 # shellcheck shell=bash
-# The stages of ./test.
+# The stages of ./test and ./test full.
 
-# These need the tools, the debug binary and the database servers.
-test_stages="rust robots browser python typescript scenarios manual packages system office"
+# These need the debug binary, PostgreSQL and the clients.
+quick_stages="rust-plain rust python typescript"
+# These need all tools and both database servers.
+rest_stages="rust-rest robots python-rest typescript-rest browser scenarios manual packages system office"
 # shellcheck disable=SC2034 # ./test lists them.
-all_stages="format lints build tools dependencies scripts docs $test_stages"
+all_stages="build quick-tools $quick_stages format lints tools dependencies scripts docs $rest_stages"
 
 stage() {
     case $1 in
@@ -17,6 +19,7 @@ stage() {
         cargo clippy --workspace --all-targets --all-features -- -D warnings
         ;;
     build) build_workspace --tests ;;
+    quick-tools) ensure_quick_tools ;;
     tools) ensure_tools ;;
     dependencies) check_dependencies ;;
     scripts) check_scripts ;;
@@ -25,7 +28,9 @@ stage() {
         nice cargo test --workspace --all-features --doc
         RUSTDOCFLAGS="-D warnings" nice cargo doc --workspace --all-features --no-deps --quiet
         ;;
-    rust) run_tests ;;
+    rust-plain) test_plain_rust ;;
+    rust) test_rust_with_tools ;;
+    rust-rest) test_remaining_rust ;;
     robots)
         # The tests of the worker's state machine use no provider.
         local skipped=(--skip worker::tests --skip worker::properties)
@@ -37,8 +42,16 @@ stage() {
         ACTA_TEST_PROVIDER=server run_tests worker:: importing:: attaching:: "${skipped[@]}"
         ;;
     browser) test_browser ;;
-    python) test_python_client ;;
-    typescript) test_typescript_client ;;
+    python) test_python_client 'not full' ;;
+    python-rest)
+        lint_python
+        test_python_client full
+        ;;
+    typescript) run_typescript_script test:quick ;;
+    typescript-rest)
+        run_typescript_script lint
+        run_typescript_script test:rest
+        ;;
     scenarios) test_both_clients ;;
     manual) test_manual ;;
     packages) test_packages "${target:?}/debug/orchestrator" ;;
@@ -49,28 +62,46 @@ stage() {
     esac
 }
 
-run_all_stages() {
-    run_side_by_side stage "format lints build" "tools dependencies scripts"
+run_quick_stages() {
+    run_side_by_side stage build quick-tools
     if has_failed; then return; fi
     # Everything is installed by now. This exports the tools' paths, which a stage cannot do.
-    ensure_tools
-    start_databases
+    ensure_quick_tools
+    start_databases postgres
     # Alone, because these tests fill both cores, and some measure the shared PostgreSQL server.
-    run_in_turn stage rust
-    # `typescript`, `scenarios` and `manual` all rebuild the client's dist/.
+    run_in_turn stage rust-plain rust
+    run_side_by_side stage python typescript
+}
+
+run_rest_stages() {
+    run_side_by_side stage "format lints build" "tools dependencies scripts"
+    if has_failed; then return; fi
+    ensure_tools
+    start_databases postgres mariadb
+    run_in_turn stage rust-rest
+    # `typescript-rest`, `scenarios` and `manual` all rebuild the client's dist/.
     # The busiest stages share a list, so they never overlap.
-    run_side_by_side stage "browser packages docs" "python system office" "robots typescript scenarios manual"
+    run_side_by_side stage "browser packages docs" "python-rest system office" "robots typescript-rest scenarios manual"
+}
+
+# Usage: has_any "KNOWN..." NAME...
+has_any() {
+    local name
+    for name in "${@:2}"; do
+        [[ " $1 " != *" $name "* ]] || return 0
+    done
+    return 1
 }
 
 run_chosen_stages() {
-    local name
-    for name in "$@"; do
-        if [[ " $test_stages " == *" $name "* ]]; then
-            ensure_tools
-            build_workspace
-            start_databases
-            break
-        fi
-    done
+    if has_any "$rest_stages" "$@"; then
+        ensure_tools
+        build_workspace
+        start_databases postgres mariadb
+    elif has_any "$quick_stages" "$@"; then
+        ensure_quick_tools
+        build_workspace
+        start_databases postgres
+    fi
     run_in_turn stage "$@"
 }

@@ -13,6 +13,7 @@ pub mod invariants;
 pub mod mariadb;
 pub mod model;
 pub mod postgres;
+pub mod process;
 pub mod proxy;
 pub mod work;
 pub mod workflows;
@@ -24,9 +25,14 @@ pub fn scaled<T>(short: T, long: T) -> T {
     if std::env::var_os("ACTA_LONG").is_some() { long } else { short }
 }
 
-/// This run's share of a test's random cases, which `ACTA_SHARES` runs divide among them.
+/// This run's share of a test's random cases, which `ACTA_SHARES` runs divide among them. By default it is a twentieth.
 pub fn share_of(cases: u32) -> u32 {
-    cases.div_ceil(std::env::var("ACTA_SHARES").map_or(1, |shares| shares.parse().expect("ACTA_SHARES is a number")))
+    cases.div_ceil(std::env::var("ACTA_SHARES").map_or(20, |shares| shares.parse().expect("ACTA_SHARES is a number")))
+}
+
+/// Fails a test that uses a server in the run that stands for plain `cargo test`.
+fn require_server(name: &str) {
+    assert!(std::env::var_os("ACTA_TEST_WITHOUT_SERVERS").is_none(), "this test needs {name}; say so in #[ignore]");
 }
 
 /// The seed of a random test: `ACTA_SEED`, or a new one. It is printed.

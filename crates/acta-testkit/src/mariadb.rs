@@ -208,6 +208,7 @@ fn first(row: Row) -> String {
 
 /// Locates a MariaDB program. The `mysql*` aliases are not tried, because they may belong to MySQL.
 fn program(name: &str) -> PathBuf {
+    crate::require_server("MariaDB");
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut folders =
         std::env::split_paths(&path).chain(["/usr/sbin", "/usr/libexec", "/usr/local/sbin"].map(PathBuf::from));

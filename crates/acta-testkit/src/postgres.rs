@@ -420,6 +420,7 @@ fn user() -> &'static str {
 
 /// The directory of the server binaries: the newest Debian package, or else from `PATH`.
 fn binaries() -> Result<PathBuf, String> {
+    crate::require_server("PostgreSQL");
     let mut versions: Vec<(u32, PathBuf)> = Vec::new();
     for entry in fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten() {
         let version = entry.file_name().to_string_lossy().parse().unwrap_or(0);

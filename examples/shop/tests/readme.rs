@@ -40,7 +40,7 @@ fn readme_commands_produce_the_documented_output() {
     let lines: Vec<String> =
         BufReader::new(worker.stdout.take().unwrap()).lines().take(2).map(Result::unwrap).collect();
     assert_eq!(lines.join("\n"), blocks("text")[0]);
-    let asked = Command::new("kill").arg(worker.id().to_string()).status().unwrap();
+    let asked = Command::new("sh").args(["-c", &format!("kill {}", worker.id())]).status().unwrap();
     assert!(asked.success());
     assert!(worker.wait().unwrap().success(), "the worker should exit cleanly on SIGTERM");
 }

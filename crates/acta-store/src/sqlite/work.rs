@@ -76,4 +76,4 @@ fn rig() -> Rig {
     Rig::new(fixture, StepMeter(store, counts))
 }
 
-acta_testkit::work_guards!(rig);
+acta_testkit::work_guards!(rig, "slow; runs in ./test full");

@@ -65,6 +65,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 async fn blocked_enqueues_give_up_and_hold_up_no_other_call() {
     let fixture = Fixture::new().await;
     fixture
@@ -83,6 +84,7 @@ async fn blocked_enqueues_give_up_and_hold_up_no_other_call() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn blocked_enqueues_succeed_when_the_lock_is_freed() {
     let fixture = Fixture::new().await;
     fixture.application.run("BEGIN; SELECT acta.enqueue('a', '1', dedup_key => 'k')").await;
@@ -97,6 +99,7 @@ async fn blocked_enqueues_succeed_when_the_lock_is_freed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn slow_statements_leave_room_for_heartbeats_and_are_cancelled_when_abandoned() {
     let fixture = Fixture::new().await;
     let beats = fixture.claim("b").await;
@@ -114,6 +117,7 @@ async fn slow_statements_leave_room_for_heartbeats_and_are_cancelled_when_abando
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_limit_change_that_waits_lets_heartbeats_through() {
     let fixture = Fixture::new().await;
     let beats = fixture.claim("b").await;
@@ -136,6 +140,7 @@ async fn queued_writes_give_up_together(store: &dyn Store, lock: impl Sized) {
 }
 
 #[tokio::test]
+#[ignore = "slow; runs in ./test full"]
 async fn lock_waits_do_not_add_up_on_sqlite_and_files() {
     let folder = tempfile::tempdir().unwrap();
     let database = SqliteStore::open(folder.path().join("acta.db"), sqlite::Options::default()).unwrap();
@@ -148,6 +153,7 @@ async fn lock_waits_do_not_add_up_on_sqlite_and_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn an_open_replacement_holds_up_only_its_own_lane() {
     let fixture = Fixture::new().await;
     let replace = "SELECT acta.enqueue('c', '1', lane => 'busy', dedup_key => 'k', on_duplicate => 'replace', max_delay => '1 minute')";

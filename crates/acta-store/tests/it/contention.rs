@@ -143,6 +143,7 @@ async fn run_maintenance(client: Client) -> Result<(), Error> {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn concurrent_operations_cause_no_deadlock_or_stranded_lane() {
     let server = Server::shared_url();
     let version: u32 = sql(server, "SHOW server_version_num").unwrap()[0].parse().unwrap();

@@ -33,6 +33,7 @@ async fn findings(store: &PostgresStore) -> String {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn writes_skip_a_frozen_host_and_leave_a_demoted_primary() {
     let (frozen, old) = (std::net::TcpListener::bind("127.0.0.1:0").unwrap(), Server::start(&[]));
     block_on(async {
@@ -59,6 +60,7 @@ fn writes_skip_a_frozen_host_and_leave_a_demoted_primary() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_connection_lost_during_commit_reports_an_unknown_outcome() {
     let server = Server::start(&["synchronous_standby_names=absent", "synchronous_commit=local"]);
     let url = server.url("postgres");
@@ -74,6 +76,7 @@ fn a_connection_lost_during_commit_reports_an_unknown_outcome() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_ledger_works_with_repeatable_read_in_a_schema_created_for_it() {
     let database = Database::new(Server::shared_url(), None);
     let url = database.url();
@@ -90,6 +93,7 @@ fn a_ledger_works_with_repeatable_read_in_a_schema_created_for_it() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_capital_i_works_in_a_turkish_database() {
     let database = Database::speaking(Server::shared_url(), "LOCALE_PROVIDER icu ICU_LOCALE 'tr-TR'");
     block_on(async {
@@ -103,6 +107,7 @@ fn a_capital_i_works_in_a_turkish_database() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn doctor_finds_the_damage_of_a_cutover_and_a_dropped_index() {
     let database = Database::new(Server::shared_url(), None);
     let run = |script: &str| sql(&database.url(), script).unwrap().concat();
@@ -128,6 +133,7 @@ fn doctor_finds_the_damage_of_a_cutover_and_a_dropped_index() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn doctor_reports_that_autovacuum_does_not_run() {
     for setting in ["autovacuum=off", "track_counts=off"] {
         let server = Server::start(&[setting]);

@@ -33,6 +33,7 @@ fn is_encrypted(server: &Server, name: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn url_options_control_tls_and_certificate_verification() {
     let (server, authority) = encrypted();
     let folder = tempfile::tempdir().unwrap();
@@ -82,6 +83,7 @@ fn url_options_control_tls_and_certificate_verification() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn required_tls_never_falls_back_to_plaintext() {
     let database = Database::new(Server::shared_url(), None);
     acta_testkit::block_on(async {
@@ -93,6 +95,7 @@ fn required_tls_never_falls_back_to_plaintext() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL and openssl; runs in ./test full"]
 fn connections_succeed_and_fail_as_they_do_with_psql() {
     let folder = tempfile::tempdir().unwrap();
     let shell = |script: &str| {
@@ -153,6 +156,7 @@ fn admit_robot(server: &Server, rule: &str) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn preferred_tls_falls_back_where_the_server_admits_only_plaintext() {
     let (server, _) = encrypted();
     admit_robot(&server, "hostnossl all robot all trust");
@@ -164,6 +168,7 @@ fn preferred_tls_falls_back_where_the_server_admits_only_plaintext() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn new_connections_use_a_rotated_password_and_authority() {
     let (server, authority) = encrypted();
     admit_robot(&server, "hostssl all robot all scram-sha-256");

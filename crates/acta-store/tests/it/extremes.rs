@@ -41,6 +41,7 @@ async fn claimed<const N: usize>(fixture: &Fixture) -> Vec<Job> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 async fn steps_and_spawns_share_one_limit_and_can_be_repeated_at_it() {
     for open in [on_sqlite, on_postgres] {
         let (fixture, edit) = open();
@@ -68,6 +69,7 @@ async fn steps_and_spawns_share_one_limit_and_can_be_repeated_at_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 async fn awaited_children_are_limited_and_detached_ones_are_not() {
     for open in [on_sqlite, on_postgres] {
         let (fixture, edit) = open();

@@ -12,12 +12,14 @@ fn random_operations_leave_the_same_ledger_as_the_specification() {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn waves_under_limits_match_the_model() {
     acta_testkit::model::compare_waves(&[common::files], acta_testkit::scaled(1, 30), 6);
     acta_testkit::model::compare_waves(&[common::files], acta_testkit::scaled(1, 10), 200);
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn random_operations_with_job_controls_agree_with_the_model() {
     acta_testkit::model::compare_controls(&[common::files], acta_testkit::scaled(30, 300), 60);
 }

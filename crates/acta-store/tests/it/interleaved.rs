@@ -23,6 +23,7 @@ async fn until_blocked(session: &Session) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_job_is_claimable_after_a_concurrent_definition() {
     let database = ledger();
     let (store, session, other) =
@@ -44,6 +45,7 @@ async fn a_job_is_claimable_after_a_concurrent_definition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_blocked_claim_sees_a_concurrent_queue_pause() {
     let database = ledger();
     let (store, session, other) =
@@ -73,6 +75,7 @@ async fn a_blocked_claim_sees_a_concurrent_queue_pause() {
 
 /// A claim waits for the lanes of pending jobs, and on a queue that takes turns, for other claims.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_claim_takes_nothing_from_a_queue_that_was_paused_while_it_waited() {
     for obstacle in ["lane", "claim"] {
         let database = ledger();
@@ -107,6 +110,7 @@ async fn a_claim_takes_nothing_from_a_queue_that_was_paused_while_it_waited() {
 
 /// A session that has locked the first row can also lock the second, while a batch that lists them in reverse waits.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_batch_locks_jobs_in_the_global_order() {
     let database = ledger();
     let (store, session, other) =
@@ -129,6 +133,7 @@ async fn a_batch_locks_jobs_in_the_global_order() {
 
 /// An English collation puts "a" before "B". Calls that mixed it with byte order would deadlock.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn lanes_are_locked_in_byte_order_whatever_the_collation() {
     let server = Server::shared_url();
     let version: u32 = sql(server, "SHOW server_version_num").unwrap()[0].parse().unwrap();
@@ -148,6 +153,7 @@ async fn lanes_are_locked_in_byte_order_whatever_the_collation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_replacement_waits_for_a_new_name_before_it_locks_a_lane() {
     let database = ledger();
     let (store, session, other) =
@@ -165,6 +171,7 @@ async fn a_replacement_waits_for_a_new_name_before_it_locks_a_lane() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_name_that_is_registered_meanwhile_in_another_case_is_reported_at_its_place_in_the_batch() {
     let database = ledger();
     let (store, session, other) =
@@ -182,6 +189,7 @@ async fn a_name_that_is_registered_meanwhile_in_another_case_is_reported_at_its_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn pending_jobs_are_left_to_the_session_that_locked_their_lane() {
     let database = ledger();
     let (session, other) = (Session::open(&database.url()).await, Session::open(&database.url()).await);
@@ -201,6 +209,7 @@ async fn pending_jobs_are_left_to_the_session_that_locked_their_lane() {
 
 /// Otherwise one unencodable string would fail its whole batch.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_database_without_utf8_is_rejected() {
     let database = Database::speaking(Server::shared_url(), "ENCODING 'LATIN1' LC_COLLATE 'C' LC_CTYPE 'C'");
     let refused = open(&database).create_or_accept().await.unwrap_err();
@@ -209,6 +218,7 @@ async fn a_database_without_utf8_is_rejected() {
 
 /// A locked job delays neither the rest of its batch nor later batches.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn pruning_skips_a_locked_job() {
     let database = ledger();
     let (store, session, other) =

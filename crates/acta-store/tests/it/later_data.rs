@@ -191,6 +191,7 @@ fn sqlite_keeps_unknown_settings() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn postgres_keeps_unknown_settings() {
     let database = crate::common::session::ledger();
     let address: acta_store::Address = database.url().parse().unwrap();

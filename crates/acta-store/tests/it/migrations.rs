@@ -44,6 +44,7 @@ fn claimed(outcome: ClaimOutcome) -> Vec<Job> {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn migration_preserves_a_postgres_ledger() {
     let database = Database::new(Server::shared_url(), None);
     let role = format!("acta_migrated_{}", std::process::id());

@@ -53,6 +53,7 @@ async fn maintain_after(fixture: &Fixture, seconds: i64) {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn the_cost_of_a_job_does_not_grow_under_an_old_snapshot() {
     let url = RefCell::new(String::new());
     let open = || {
@@ -84,6 +85,7 @@ fn the_cost_of_a_job_does_not_grow_under_an_old_snapshot() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn generations_wait_for_open_transactions_and_for_unclaimed_jobs() {
     let (Rig { fixture, .. }, url) = rig_and_url();
     let generation = || sql(&url, "SELECT generation::text FROM acta.namespaces").unwrap()[0].parse::<u64>().unwrap();
@@ -109,6 +111,7 @@ fn generations_wait_for_open_transactions_and_for_unclaimed_jobs() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn due_times_are_found_after_a_long_transaction_and_in_the_past() {
     let (Rig { fixture, .. }, url) = rig_and_url();
     block_on(async {
@@ -133,6 +136,7 @@ fn due_times_are_found_after_a_long_transaction_and_in_the_past() {
 
 /// Claims merge the generations, and jobs that an operator has put back belong to none.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn promoted_jobs_keep_their_order_across_generations() {
     let (Rig { fixture, .. }, _) = rig_and_url();
     block_on(async {
@@ -153,6 +157,7 @@ fn promoted_jobs_keep_their_order_across_generations() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn empty_lanes_are_invisible_and_soon_deleted() {
     let (Rig { fixture, .. }, url) = rig_and_url();
     let stored = |table: &str| sql(&url, &format!("SELECT count(*)::text FROM acta.{table}")).unwrap().concat();
@@ -188,6 +193,7 @@ fn empty_lanes_are_invisible_and_soon_deleted() {
 
 /// A concurrent restart could otherwise create the lane, and the action would then change it without its lock.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn an_action_locks_a_missing_lane_and_leaves_none_behind() {
     let (Rig { fixture, .. }, url) = rig_and_url();
     block_on(async {

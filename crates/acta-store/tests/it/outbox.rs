@@ -133,6 +133,7 @@ fn stage_stuck_rows(shop: &Shop, count: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn poll_does_not_scan_stuck_rows() {
     let shop = Shop::postgres();
     stage_stuck_rows(&shop, 60_000);
@@ -149,6 +150,7 @@ async fn poll_does_not_scan_stuck_rows() {
 
 /// The cost of a poll depends on the rows returned, not on the backlog.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn poll_cost_is_bounded_with_stale_statistics() {
     // The table is analysed either while empty or while it contains only stuck rows.
     for (has_stuck_rows, analyse) in [(false, ""), (true, "DELETE FROM acta_outbox WHERE status = 0; VACUUM ANALYZE")] {
@@ -169,6 +171,7 @@ async fn poll_cost_is_bounded_with_stale_statistics() {
 
 /// A new ledger has no planner statistics, but delivery and job keys must still be looked up by index.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn key_lookups_use_the_index_without_statistics() {
     let database = Database::new(Server::shared_url(), None);
     let store = PostgresStore::new(&database.url().parse().unwrap(), Options::default()).unwrap();
@@ -237,6 +240,7 @@ async fn an_idle_relay_writes_nothing() {
 
 /// A relay can crash before unparking rows. All of them must be recovered, however many lanes there are.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn sweep_recovers_stranded_lanes() {
     for shop in Shop::all() {
         shop.stage("lane, status", "'lane ' || (n % 1200), 2", 2_400);
@@ -256,6 +260,7 @@ async fn sweep_recovers_stranded_lanes() {
 
 /// An open application transaction delays only the deletion of the rows that it has locked.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn locked_row_is_removed_later() {
     let shop = Shop::postgres();
     shop.stage("lane", "'lane ' || (n % 3)", 9);
@@ -274,6 +279,7 @@ async fn locked_row_is_removed_later() {
 
 /// The lease lasts while it is renewed, and a new holder inherits the earliest possible delivery time.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn relay_lease_is_exclusive() {
     for shop in Shop::all() {
         let [source, other] = [shop.source(), shop.source()];
@@ -307,6 +313,7 @@ async fn relay_lease_is_exclusive() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn row_with_a_reused_id_is_not_removed() {
     for shop in Shop::all() {
         shop.stage("lane", "'a'", 2);
@@ -320,6 +327,7 @@ async fn row_with_a_reused_id_is_not_removed() {
 
 /// A requeued row has a new message id, so updates based on the old one have no effect.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn requeued_row_ignores_stale_updates() {
     for shop in Shop::all() {
         shop.stage("lane", "'a'", 1);
@@ -339,6 +347,7 @@ async fn requeued_row_ignores_stale_updates() {
 
 /// Rows behind a deferred row are read once and parked until that row is removed.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn removing_a_row_unparks_its_successors() {
     for shop in Shop::all() {
         shop.stage("lane", "'a'", 3);
@@ -359,6 +368,7 @@ async fn removing_a_row_unparks_its_successors() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn poll_skips_only_rows_in_flight() {
     for shop in Shop::all() {
         shop.stage("lane", "'lane ' || (n % 3)", 50);
@@ -374,6 +384,7 @@ async fn poll_skips_only_rows_in_flight() {
 
 /// Rows of skipped queues do not count towards the limit, and are returned once the queue is no longer skipped.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn skipped_queue_does_not_hide_others() {
     for shop in Shop::all() {
         shop.stage("lane", "'lane'", 30);
@@ -402,6 +413,7 @@ async fn blob_payload_is_read_as_text() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_deferred_row_holds_back_its_lane_in_every_spelling() {
     for shop in Shop::all() {
         crate::common::lane_spellings::check(&*shop.source(), |script| shop.run(script)).await;

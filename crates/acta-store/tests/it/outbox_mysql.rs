@@ -24,6 +24,7 @@ fn rows_read(shop: &Database) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 async fn poll_does_not_scan_stuck_rows() {
     let server = Server::start(&[]);
     let (shop, source) = shop(&server);
@@ -61,6 +62,7 @@ async fn poll_does_not_scan_stuck_rows() {
 
 /// The rows are unparked immediately, without waiting for a sweep.
 #[tokio::test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 async fn removing_a_row_unparks_its_successors() {
     let shop = Database::new(Server::shared_url());
     sql(&shop.url(), &Dialect::Mysql.ddl(&TableName::default())).unwrap();
@@ -84,6 +86,7 @@ async fn removing_a_row_unparks_its_successors() {
 
 /// The relay skips a row that the application has locked instead of waiting for it.
 #[tokio::test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 async fn locked_row_is_removed_later() {
     let server = Server::start(&[]);
     let (shop, source) = shop(&server);
@@ -109,6 +112,7 @@ async fn locked_row_is_removed_later() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 async fn relay_lease_is_exclusive() {
     let shop = Database::new(Server::shared_url());
     sql(&shop.url(), &Dialect::Mysql.ddl(&TableName::default())).unwrap();
@@ -134,6 +138,7 @@ async fn relay_lease_is_exclusive() {
 
 /// A poll skips rows in flight, and a row with a reused id is not removed.
 #[tokio::test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 async fn rows_are_identified_by_id_and_message() {
     let shop = Database::new(Server::shared_url());
     sql(&shop.url(), &Dialect::Mysql.ddl(&TableName::default())).unwrap();
@@ -156,6 +161,7 @@ async fn rows_are_identified_by_id_and_message() {
 
 /// Includes rows that are staged by a single statement.
 #[tokio::test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 async fn message_ids_are_unique() {
     let shop = Database::new(Server::shared_url());
     sql(&shop.url(), &Dialect::Mysql.ddl(&TableName::new("our_outbox").unwrap())).unwrap();
@@ -175,6 +181,7 @@ async fn message_ids_are_unique() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 async fn url_options_enable_tls() {
     let signed = rcgen::generate_simple_self_signed(vec!["localhost".into()]).unwrap();
     let settings = ["ssl-cert={folder}/server.crt", "ssl-key={folder}/server.key"];
@@ -218,6 +225,7 @@ fn invalid_url_error_omits_the_password() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 async fn a_deferred_row_holds_back_its_lane_in_every_spelling() {
     let shop = Database::new(Server::shared_url());
     sql(&shop.url(), &Dialect::Mysql.ddl(&TableName::default())).unwrap();

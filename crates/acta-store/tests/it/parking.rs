@@ -24,6 +24,7 @@ fn add(count: usize, payload: &str) -> String {
 
 /// A job that stayed parked under the earlier limit would start regardless of the new one.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_change_of_partitions_waits_for_jobs_that_were_parked_under_the_old_ones() {
     let database = ledger();
     let store = Arc::new(PostgresStore::new(&database.url().parse().unwrap(), postgres::Options::default()).unwrap());
@@ -49,6 +50,7 @@ async fn a_change_of_partitions_waits_for_jobs_that_were_parked_under_the_old_on
 
 /// Each partition with parked jobs costs every claim a little.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn many_small_partitions_are_not_parked() {
     let database = ledger();
     let store = PostgresStore::new(&database.url().parse().unwrap(), postgres::Options::default()).unwrap();

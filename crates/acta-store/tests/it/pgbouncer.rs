@@ -97,6 +97,7 @@ async fn work(store: Arc<PostgresStore>, task: usize) -> usize {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and PgBouncer; runs in ./test full"]
 fn sixteen_tasks_share_four_client_and_two_server_connections() {
     let bouncer = Bouncer::start();
     let database = ledger();

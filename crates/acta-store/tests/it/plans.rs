@@ -129,6 +129,7 @@ fn hot_verbs_after(script: &str) -> (Vec<Verb>, Vec<String>) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn no_hot_path_scans_a_table() {
     let (verbs, version) = hot_verbs_after("ANALYZE");
     assert_eq!(wrong_in(&verbs), Vec::<String>::new());
@@ -142,6 +143,7 @@ fn no_hot_path_scans_a_table() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn a_ledger_that_was_never_analysed_is_not_scanned_either() {
     let (verbs, _) = hot_verbs_after("SELECT 1");
     assert_eq!(wrong_before_analyse(&verbs), Vec::<String>::new());
@@ -149,6 +151,7 @@ fn a_ledger_that_was_never_analysed_is_not_scanned_either() {
 
 /// Autovacuum often finds a queue's tables empty, and a connection keeps the plans that it made then.
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn a_ledger_that_was_analysed_while_empty_is_not_scanned_either() {
     let _alone = capture::alone();
     let verbs = acta_testkit::block_on(Stage::empty().hot_verbs());
@@ -157,6 +160,7 @@ fn a_ledger_that_was_analysed_while_empty_is_not_scanned_either() {
 
 /// The negative control.
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn a_missing_index_is_detected() {
     for index in ["standing_fresh", "standing_due", "standing_prune", "standing_next", "events_job"] {
         let (verbs, _) = hot_verbs_after(&format!("DROP INDEX acta.{index}; ANALYZE"));

@@ -50,6 +50,7 @@ fn power_failure_keeps_acknowledged_writes_on_sqlite() {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn power_failure_keeps_acknowledged_writes_on_files() {
     fail_power("files", Kind::Files, |losses| losses == 0);
 }
@@ -57,6 +58,7 @@ fn power_failure_keeps_acknowledged_writes_on_files() {
 /// The negative control: without a sync per commit, the checker must detect losses. The ledger must still be consistent
 /// and lack only the latest commits.
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn power_failure_loses_unsynced_commits() {
     fail_power("normal", Kind::Sqlite(Synchronous::Normal), |losses| losses > 0);
 }
@@ -70,6 +72,7 @@ fn full_disk_fails_whole_commit_groups_and_recovers() {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn full_disk_leaves_files_intact_and_recovers() {
     fill_disk("fill files", Kind::Files, 1_000_000);
 }

@@ -206,6 +206,7 @@ fn concurrent_processes_claim_each_job_once_on_sqlite() {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn concurrent_processes_claim_each_job_once_on_files() {
     eight_processes_claim_each_job_once(FILES);
 }
@@ -261,11 +262,13 @@ fn kills_lose_nothing(kind: &str, rounds: usize) {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn kills_lose_no_acknowledged_write_on_sqlite() {
     kills_lose_nothing(SQLITE, 10);
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn kills_lose_no_acknowledged_write_on_files() {
     kills_lose_nothing(FILES, acta_testkit::scaled(1, 10));
 }
@@ -311,7 +314,6 @@ fn stale_lock_does_not_block_files() {
 }
 
 /// After a crash at any failpoint, the store opens and contains all acknowledged writes.
-#[cfg(feature = "failpoints")]
 fn writes_are_atomic_at_failpoints(kind: &str, points: &[&str], limit: usize) {
     for point in points {
         for count in 1..=limit {
@@ -329,15 +331,14 @@ fn writes_are_atomic_at_failpoints(kind: &str, points: &[&str], limit: usize) {
     }
 }
 
-#[cfg(feature = "failpoints")]
 #[test]
 fn crash_during_a_write_is_atomic_on_files() {
     let points = ["write", "fsync", "rename", "folder"];
     writes_are_atomic_at_failpoints(FILES, &points, 60);
 }
 
-#[cfg(feature = "failpoints")]
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn crash_during_a_write_is_atomic_on_sqlite() {
     let points = [
         "migrate",

@@ -14,6 +14,7 @@ async fn with_four_jobs(url: &str) -> Session {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_taken_job_is_no_candidate_until_its_claim_is_rolled_back() {
     let database = ledger();
     block_on(async {
@@ -29,6 +30,7 @@ fn a_taken_job_is_no_candidate_until_its_claim_is_rolled_back() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn own_locks_and_released_locks_hide_no_job() {
     let database = ledger();
     let lock = |job: u32| format!("SELECT FROM acta.standing WHERE job = {job} FOR UPDATE");
@@ -44,6 +46,7 @@ fn own_locks_and_released_locks_hide_no_job() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn many_savepoints_do_not_make_many_rivals() {
     let database = ledger();
     block_on(async {

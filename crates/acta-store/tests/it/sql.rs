@@ -34,6 +34,7 @@ async fn reclaimed(session: &Session, queue: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn every_function_is_documented_and_runs_as_its_caller() {
     with_ledger(|_url, session| async move {
         let odd = "SELECT p.oid::regprocedure FROM pg_proc p WHERE pronamespace = 'acta'::regnamespace \
@@ -69,6 +70,7 @@ fn every_function_is_documented_and_runs_as_its_caller() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_payload_keeps_every_byte() {
     with_ledger(|url, session| async move {
         let payloads = [
@@ -101,6 +103,7 @@ fn a_payload_keeps_every_byte() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn enqueue_accepts_every_job_option() {
     with_ledger(|_url, session| async move {
         let shown = "SELECT queue, state, name, lane, priority, payload, max_attempts, retryable, key, dedup_key, run_at, \
@@ -128,6 +131,7 @@ fn enqueue_accepts_every_job_option() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_duplicate_key_returns_the_existing_job() {
     with_ledger(|_url, session| async move {
         let add = |payload: &str| {
@@ -146,6 +150,7 @@ fn a_duplicate_key_returns_the_existing_job() {
 
 /// Invalid calls and their error messages.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_bad_argument_is_named() {
     let long = "x".repeat(513);
     let deep = format!("{}{}", "[".repeat(129), "]".repeat(129));
@@ -220,6 +225,7 @@ fn a_bad_argument_is_named() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn enqueued_jobs_become_visible_at_commit() {
     with_ledger(|url, session| async move {
         let shop = Session::open(&url).await;
@@ -238,6 +244,7 @@ fn enqueued_jobs_become_visible_at_commit() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn an_open_transaction_does_not_block_its_lane() {
     with_ledger(|url, session| async move {
         let slow = Session::open(&url).await;
@@ -268,6 +275,7 @@ fn an_open_transaction_does_not_block_its_lane() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn one_claim_gets_past_any_backlog_because_its_caller_may_roll_back() {
     with_ledger(|url, session| async move {
         let jobs = "SELECT json_agg(json_build_object('payload', json_build_object('t', n / 9000))) FROM generate_series(1, 9000) n";
@@ -284,6 +292,7 @@ fn one_claim_gets_past_any_backlog_because_its_caller_may_roll_back() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_claim_does_not_wait_for_a_locked_lane() {
     with_ledger(|url, session| async move {
         let (one, other) = (Session::open(&url).await, Session::open(&url).await);
@@ -318,6 +327,7 @@ fn a_claim_does_not_wait_for_a_locked_lane() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_stale_claim_rolls_back_its_transaction() {
     with_ledger(|_url, session| async move {
         session.run("CREATE TABLE shipped (n int); SELECT acta.enqueue('q', '1')").await;
@@ -335,6 +345,7 @@ fn a_stale_claim_rolls_back_its_transaction() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn an_expired_lease_is_valid_until_reclaimed() {
     with_ledger(|_url, session| async move {
         session.run("SELECT acta.enqueue('q', '1')").await;
@@ -345,6 +356,7 @@ fn an_expired_lease_is_valid_until_reclaimed() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn each_error_has_its_sqlstate() {
     with_ledger(|_url, session| async move {
         let id = session.one("SELECT id FROM acta.enqueue('q', '1')").await;
@@ -391,6 +403,7 @@ fn each_error_has_its_sqlstate() {
 /// Change data capture tools create publications. PostgreSQL then rejects updates and deletes on tables without a
 /// replica identity.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_ledger_can_be_published() {
     with_ledger(|_url, session| async move {
         session.lines("CREATE PUBLICATION everything FOR ALL TABLES").await;
@@ -405,6 +418,7 @@ fn a_ledger_can_be_published() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_batch_says_which_jobs_it_has_replaced() {
     with_ledger(async |_, session| {
         let item = r#"{"payload": 1, "dedupKey": "k", "onDuplicate": "replace"}"#;

@@ -58,6 +58,7 @@ fn shipped(database: &Database) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_examples_in_sql_do_what_the_page_says() {
     let database = shop();
     let mut printed = Vec::new();
@@ -89,6 +90,7 @@ fn the_examples_in_sql_do_what_the_page_says() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_documented_grant_allows_enqueueing() {
     let database = shop();
     let script = &blocks(SET_UP, "sql roles")[0];
@@ -104,6 +106,7 @@ fn the_documented_grant_allows_enqueueing() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and Python"]
 fn the_example_in_python_ships_each_order_once() {
     let database = shop();
     let script = &read("examples/sql/worker.py");
@@ -115,6 +118,7 @@ fn the_example_in_python_ships_each_order_once() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and Node.js"]
 fn the_example_in_node_js_ships_each_order_once() {
     let database = shop();
     // Node.js resolves modules from the program's directory and its ancestors.
@@ -129,6 +133,7 @@ fn the_example_in_node_js_ships_each_order_once() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn every_function_and_every_argument_is_on_the_page() {
     let database = shop();
     let all = "SELECT '`acta.' || proname || '`' || E'\\n' || coalesce(array_to_string(proargnames, E'\\n'), '') FROM pg_proc \

@@ -7,6 +7,7 @@ use acta_testkit::block_on;
 use crate::common::session::{Session, ledger};
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn every_function_accepts_every_spelling() {
     let database = ledger();
     block_on(async {
@@ -52,6 +53,7 @@ fn every_function_accepts_every_spelling() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_claim_on_a_missing_queue_names_its_namesakes() {
     let database = ledger();
     block_on(async {
@@ -65,6 +67,7 @@ fn a_claim_on_a_missing_queue_names_its_namesakes() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn attributes_are_validated_and_read_back_by_rust() {
     let database = ledger();
     block_on(async {

@@ -89,6 +89,7 @@ async fn settled(store: &PostgresStore, id: &str, outcome: Outcome) -> String {
 
 /// Whether SQL or Rust settles first, the other's repeat is recognised and the stored data is the same.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn settling_is_idempotent_across_sql_and_rust() {
     with_ledger(|url, session| async move {
         let store = store(&url);
@@ -119,6 +120,7 @@ fn settling_is_idempotent_across_sql_and_rust() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn sql_and_rust_claim_jobs_enqueued_by_each_other() {
     with_ledger(|url, session| async move {
         let store = store(&url);
@@ -146,6 +148,7 @@ fn sql_and_rust_claim_jobs_enqueued_by_each_other() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn each_settlement_in_a_batch_is_checked_separately() {
     with_ledger(|url, session| async move {
         let store = store(&url);
@@ -187,6 +190,7 @@ fn each_settlement_in_a_batch_is_checked_separately() {
 
 /// Waiting for it could deadlock, because that transaction may need a row of the application that this one has.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_settlement_does_not_wait_for_a_transaction_that_has_changed_the_gate() {
     with_ledger(|url, session| async move {
         let store = store(&url);
@@ -205,6 +209,7 @@ fn a_settlement_does_not_wait_for_a_transaction_that_has_changed_the_gate() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_heartbeat_extends_leases_and_reports_their_status() {
     with_ledger(|url, session| async move {
         let store = store(&url);
@@ -247,6 +252,7 @@ fn a_heartbeat_extends_leases_and_reports_their_status() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_granted_role_can_use_but_not_administer_the_ledger() {
     with_ledger(|_url, session| async move {
         let role = format!("acta_user_{}", std::process::id());
@@ -282,6 +288,7 @@ fn a_granted_role_can_use_but_not_administer_the_ledger() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_notification_is_sent_at_commit() {
     with_ledger(|url, mut session| async move {
         session.run("LISTEN acta").await;

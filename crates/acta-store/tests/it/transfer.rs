@@ -183,6 +183,7 @@ fn file_to_sqlite_round_trip_is_byte_identical() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn attributes_are_copied() {
     let providers = [common::files, common::sqlite, common::postgres];
     for (from, to) in [(0, 1), (1, 2), (2, 0)] {
@@ -199,6 +200,7 @@ fn attributes_are_copied() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn workers_and_throughput_are_not_copied() {
     let providers = [common::files, common::sqlite, common::postgres];
     for (from, to) in [(0, 1), (1, 2), (2, 0)] {

@@ -7,6 +7,7 @@ use acta_testkit::fixture::{json, namespace};
 
 /// Each writer begins while the other one checkpoints, so SQLite alone would never start the log over.
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn the_log_stays_small_while_two_writers_never_pause() {
     let folder = tempfile::tempdir().unwrap();
     let log = folder.path().join("acta.db-wal");

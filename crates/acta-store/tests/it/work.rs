@@ -29,10 +29,11 @@ fn rig() -> Rig {
     rig_and_url().0
 }
 
-acta_testkit::work_guards!(rig);
+acta_testkit::work_guards!(rig, "slow, and needs PostgreSQL; runs in ./test full");
 
 /// Jobs that an application's transaction has added wait to join their lanes.
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn pending_jobs_join_their_lanes_in_rounds() {
     let url = RefCell::new(String::new());
     let open = || {

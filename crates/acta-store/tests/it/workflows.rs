@@ -39,6 +39,7 @@ async fn claim(session: &Session, queue: &str) -> Vec<String> {
 
 /// Each transaction goes on to claim in the waiter's queue, while it still sees the other's job as unfinished.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn the_last_two_jobs_finish_together_and_wake_their_waiter_once() {
     for (are_children, first_commits_first) in [(false, false), (false, true), (true, false), (true, true)] {
         let database = ledger();
@@ -71,6 +72,7 @@ async fn the_last_two_jobs_finish_together_and_wake_their_waiter_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_dependency_may_end_while_its_waiter_is_being_added() {
     for (settle, status) in
         [("complete('q', 'ID', 1)", "claimed"), ("fail('q', 'ID', 1, 'no', 'business')", "cancelled")]
@@ -96,6 +98,7 @@ async fn a_dependency_may_end_while_its_waiter_is_being_added() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_dependency_is_not_pruned_under_an_open_transaction() {
     let database = ledger();
     let ([adder, _, worker], store) = (sessions(&database).await, open(&database));
@@ -115,6 +118,7 @@ async fn a_dependency_is_not_pruned_under_an_open_transaction() {
 
 /// The transaction's jobs are older than the waiters, but join their lanes later.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn jobs_from_a_late_transaction_do_not_deadlock_two_lanes() {
     let database = ledger();
     let ([adder, _, worker], store) = (sessions(&database).await, open(&database));
@@ -141,6 +145,7 @@ async fn jobs_from_a_late_transaction_do_not_deadlock_two_lanes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_spawn_in_sql_is_fenced_replayed_and_rolled_back_with_its_transaction() {
     let database = ledger();
     let session = Session::open(&database.url()).await;
@@ -183,6 +188,7 @@ async fn finish(fixture: &Fixture, [child, parent, last, doomed]: &[JobId; 4]) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_workflow_goes_on_after_a_copy_between_any_providers() {
     for (from, to) in PROVIDERS.into_iter().flat_map(|from| PROVIDERS.map(|to| (from, to))) {
         let (from, to) = (Fixture::open(from), Fixture::open(to));
@@ -240,6 +246,7 @@ fn a_stranded_waiter_is_found_and_repaired_on_sqlite() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_stranded_waiter_is_found_and_repaired_on_postgres() {
     let database = ledger();
     let fixture = Fixture::open(|_| (Arc::new(open(&database)), Box::new(())));
@@ -287,6 +294,7 @@ fn a_job_that_was_edited_to_wait_for_one_behind_it_in_its_lane_is_found() {
 
 /// Admitting the late job gives the jobs behind it new positions.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_waiter_that_is_restarted_after_a_late_commit_stays_behind_its_dependency() {
     let database = ledger();
     let ([adder, _, worker], fixture) =
@@ -307,6 +315,7 @@ async fn a_waiter_that_is_restarted_after_a_late_commit_stays_behind_its_depende
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn the_notices_of_a_locked_dependency_hide_no_others() {
     let database = ledger();
     let ([ender, _, worker], fixture) =
@@ -323,6 +332,7 @@ async fn the_notices_of_a_locked_dependency_hide_no_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_cancel_waits_for_a_transaction_that_spawns_and_then_waits() {
     let database = ledger();
     let ([spawner, _, other], fixture) =

@@ -30,11 +30,12 @@ pub mod suspending;
 pub mod waking;
 pub mod watching;
 
-/// Generates one test per rule for a provider: `conformance!(my_provider);`
+/// Generates one test per rule for a provider: `conformance!(my_provider);`. Attributes before the provider apply to
+/// every test.
 #[macro_export]
 macro_rules! conformance {
-    ($provider:path) => {
-        $crate::each_rule! { $provider,
+    ($(#[$attribute:meta])* $provider:path) => {
+        $crate::each_rule! { [$(#[$attribute])*] $provider,
             administering: [
                 a_policy_applies_to_every_new_job,
                 a_deleted_queue_starts_empty_and_others_stay,
@@ -354,13 +355,17 @@ macro_rules! conformance {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! each_rule {
-    ($provider:path, $($theme:ident: [$($rule:ident,)*],)*) => {
+    (@test [$(#[$attribute:meta])*] $provider:path, $theme:ident, $rule:ident) => {
+        #[test]
+        $(#[$attribute])*
+        fn $rule() {
+            let fixture = $crate::Fixture::open($provider);
+            $crate::block_on($crate::conformance::$theme::$rule(fixture));
+        }
+    };
+    ($attributes:tt $provider:path, $($theme:ident: [$($rule:ident,)*],)*) => {
         $(mod $theme {
-            $(#[test]
-            fn $rule() {
-                let fixture = $crate::Fixture::open($provider);
-                $crate::block_on($crate::conformance::$theme::$rule(fixture));
-            })*
+            $($crate::each_rule!(@test $attributes $provider, $theme, $rule);)*
         })*
     };
 }

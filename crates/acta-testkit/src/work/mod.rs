@@ -83,21 +83,23 @@ pub fn is_flat(small: u64, large: u64) -> bool {
     large <= 3 * small + 100
 }
 
-/// Generates the tests that every indexed store must pass: `work_guards!(function_that_opens_a_rig);`
+/// Generates the tests that every indexed store must pass: `work_guards!(function_that_opens_a_rig, "reason");`.
+/// They are ignored for that reason.
 #[macro_export]
 macro_rules! work_guards {
-    ($open:path) => {
-        $crate::work_guards!($open, [$crate::work::SMALL, 10 * $crate::work::SMALL], |small, large| {
+    ($open:path, $reason:literal) => {
+        $crate::work_guards!($open, $reason, [$crate::work::SMALL, 10 * $crate::work::SMALL], |small, large| {
             $crate::work::is_flat(small.largest, large.largest)
         }, held_back_jobs_are_parked_and_unparked_in_rounds, expired_jobs_are_ended_in_rounds, a_queue_is_deleted_in_rounds);
-        $crate::work_guards!($open, [$crate::work::SMALL, 10 * $crate::work::SMALL], |small, large| {
+        $crate::work_guards!($open, $reason, [$crate::work::SMALL, 10 * $crate::work::SMALL], |small, large| {
             $crate::work::is_flat(small.total, large.total)
         }, nothing_reads_the_history_or_the_backlog, a_held_back_backlog_delays_no_other_job);
-        $crate::work_guards!($open, [100, 1_000_000], |small, large| large.bytes < small.bytes + 500_000,
+        $crate::work_guards!($open, $reason, [100, 1_000_000], |small, large| large.bytes < small.bytes + 500_000,
             counts_and_explanations_read_no_payloads, saving_a_step_reads_no_other_value);
     };
-    ($open:path, $sizes:expr, $is_flat:expr, $($scenario:ident),*) => {
+    ($open:path, $reason:literal, $sizes:expr, $is_flat:expr, $($scenario:ident),*) => {
         $(#[test]
+        #[ignore = $reason]
         fn $scenario() {
             $crate::work::compare($open, $sizes, &$crate::work::scenarios::$scenario, $is_flat);
         })*

@@ -184,6 +184,7 @@ async fn stuck_handlers_lose_their_slots_and_are_reported_until_they_return() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[expect(clippy::await_holding_lock, reason = "it blocks the handlers on purpose")]
+#[ignore = "slow; runs in ./test full"]
 async fn a_worker_with_too_many_stuck_handlers_stops() {
     let (folder, lock) = (tempfile::tempdir().unwrap(), Arc::<RwLock<()>>::default());
     let (_, ledger, queue) = open(&folder, r#"{"maxAttempts": 1}"#).await;

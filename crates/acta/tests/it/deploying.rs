@@ -443,6 +443,7 @@ async fn a_patch_is_on_for_a_new_job_beside_another_branch() {
 }
 
 #[tokio::test]
+#[ignore = "slow; runs in ./test full"]
 async fn random_edits_end_no_named_wait_early_and_use_no_signal_twice() {
     let lines = [
         Step("s"),

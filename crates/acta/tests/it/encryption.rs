@@ -153,7 +153,6 @@ async fn schedules_and_batches_are_encrypted() {
     assert_hidden(ledger).await;
 }
 
-#[cfg(feature = "rusqlite")]
 #[tokio::test]
 async fn a_transaction_enqueues_and_completes_encrypted() {
     let folder = tempfile::tempdir().unwrap();

@@ -47,6 +47,7 @@ fn runtime() -> tokio::runtime::Runtime {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn two_hundred_running_jobs_need_no_more_than_four_connections() {
     const JOBS: usize = 200;
     let database = Database::new(Server::shared_url(), None);

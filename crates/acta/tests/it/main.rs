@@ -28,17 +28,8 @@ mod scheduling;
 mod schemas;
 mod serving;
 mod shutting_down;
-#[cfg(all(
-    feature = "mysql-async",
-    feature = "rusqlite",
-    feature = "sqlx-mysql",
-    feature = "sqlx-postgres",
-    feature = "sqlx-sqlite",
-    feature = "tokio-postgres"
-))]
 mod staging;
 mod test_ledger;
-#[cfg(all(feature = "rusqlite", feature = "sqlx-postgres", feature = "sqlx-sqlite", feature = "tokio-postgres"))]
 mod transactions;
 mod waiting;
 mod workflows;

@@ -32,11 +32,13 @@ enum Recovery {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn partitioned_worker_is_fenced_when_connections_resume() {
     run(Recovery::Alive);
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn partitioned_worker_is_fenced_after_reconnecting() {
     run(Recovery::Reset);
 }

@@ -29,6 +29,7 @@ fn load() -> Workload {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn killed_workers_preserve_jobs_and_order_on_postgres() {
     let database = Database::new(Server::shared_url(), None);
     let mut fleet = Fleet::new(&database.url(), load());
@@ -50,6 +51,7 @@ fn killed_workers_preserve_jobs_and_order_on_sqlite() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn workers_survive_database_restarts() {
     let server = Server::start(&[]);
     let url = server.url("postgres");
@@ -69,6 +71,7 @@ fn workers_survive_database_restarts() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn workers_shut_down_cleanly_under_load() {
     let database = Database::new(Server::shared_url(), None);
     let mut fleet = Fleet::new(&database.url(), load());

@@ -85,6 +85,7 @@ fn random_promises_hold_on_files() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn random_promises_hold_on_postgres() {
     keep_promises(on_postgres, scaled(6, 300));
 }

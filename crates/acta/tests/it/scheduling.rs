@@ -162,6 +162,7 @@ async fn a_late_job_knows_its_tick_and_a_removed_schedule_returns_only_with_a_ne
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn on_postgres_a_machine_with_a_wrong_clock_does_not_move_the_schedule() {
     use acta_testkit::postgres::{Database, Server};
     let database = Database::new(Server::shared_url(), None);

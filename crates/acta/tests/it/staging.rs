@@ -117,6 +117,7 @@ async fn stages_with_sqlx_on_sqlite() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn stages_with_sqlx_on_postgres() {
     let folder = tempfile::tempdir().unwrap();
     let shop = postgres_shop();
@@ -133,6 +134,7 @@ async fn stages_with_sqlx_on_postgres() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn stages_with_tokio_postgres() {
     let folder = tempfile::tempdir().unwrap();
     let shop = postgres_shop();
@@ -149,6 +151,7 @@ async fn stages_with_tokio_postgres() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 async fn stages_with_sqlx_on_mysql() {
     let folder = tempfile::tempdir().unwrap();
     let shop = mysql_shop();
@@ -165,6 +168,7 @@ async fn stages_with_sqlx_on_mysql() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 async fn stages_with_mysql_async() {
     use mysql_async::prelude::Queryable as _;
     let folder = tempfile::tempdir().unwrap();

@@ -287,8 +287,16 @@ macro_rules! with_every_driver {
     ($($scenario:ident),* $(,)?) => {
         mod sqlx_sqlite { $(#[test] fn $scenario() { super::shop::on_sqlite(super::$scenario::<super::sqlite::Sqlx>); })* }
         mod rusqlite { $(#[test] fn $scenario() { super::shop::on_sqlite(super::$scenario::<super::sqlite::Rusqlite>); })* }
-        mod sqlx_postgres { $(#[test] fn $scenario() { super::shop::on_postgres(super::$scenario::<super::postgres::Sqlx>); })* }
-        mod tokio_postgres { $(#[test] fn $scenario() { super::shop::on_postgres(super::$scenario::<super::postgres::Tokio>); })* }
+        mod sqlx_postgres {
+            $(#[test]
+            #[ignore = "needs PostgreSQL"]
+            fn $scenario() { super::shop::on_postgres(super::$scenario::<super::postgres::Sqlx>); })*
+        }
+        mod tokio_postgres {
+            $(#[test]
+            #[ignore = "needs PostgreSQL"]
+            fn $scenario() { super::shop::on_postgres(super::$scenario::<super::postgres::Tokio>); })*
+        }
     };
 }
 

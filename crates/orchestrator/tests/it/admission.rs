@@ -42,6 +42,7 @@ fn roles(fixture: &Fixture) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_ledger_of_a_later_release_works_while_it_admits_this_one() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
@@ -68,6 +69,7 @@ fn a_ledger_of_a_later_release_works_while_it_admits_this_one() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn processes_that_are_no_longer_admitted_finish_their_jobs_and_exit_with_7() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
@@ -117,6 +119,7 @@ fn processes_that_are_no_longer_admitted_finish_their_jobs_and_exit_with_7() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn finalizing_names_the_older_processes_unless_it_is_forced() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
@@ -146,6 +149,7 @@ fn finalizing_names_the_older_processes_unless_it_is_forced() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_library_finalizes_once_and_audits_it() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
@@ -172,6 +176,7 @@ fn a_file_ledger_whose_shape_has_changed_asks_for_a_newer_release() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn job_controls_and_workflows_wait_until_older_releases_are_shut_out() {
     for fixture in PROVIDERS.map(Fixture::on) {
         let after = format!("buildout add --queue q --after {}", fixture.put("q", "1"));

@@ -116,6 +116,7 @@ fn a_jobdef_sets_and_passes_on_the_variables_that_the_robot_does_not_set() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn files_are_copied_between_all_providers_and_backed_up() {
     let (fixture, postgres) = (Fixture::on("sqlite"), Fixture::on("postgres"));
     std::fs::write(fixture.path().join("in.pdf"), document()).unwrap();

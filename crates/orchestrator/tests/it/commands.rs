@@ -73,6 +73,7 @@ fn acta_item(found: &acta_core::store::Found) -> acta_core::Item {
 const HOSTILE: &str = r#"{"hostile": "\u001b[2J", "raw": "\u202e"}"#;
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn items_are_added_claimed_and_settled() {
     let mut all = All::new();
     let inv = ["--queue", "inv"];
@@ -138,6 +139,7 @@ fn items_are_added_claimed_and_settled() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn operators_inspect_and_manage_jobs_lanes_and_queues() {
     let mut all = All::new();
     all.write("rows.csv", "id,amount,lane,key,runAt\n1,\"1,50\",a,K1,\n2,,a,K2,\n3,7,b,,2h\n");
@@ -191,6 +193,7 @@ fn operators_inspect_and_manage_jobs_lanes_and_queues() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn settings_limits_failures_and_workflows_are_alike_everywhere() {
     let mut all = All::new();
     for (code, line) in [
@@ -239,6 +242,7 @@ fn settings_limits_failures_and_workflows_are_alike_everywhere() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn bad_items_are_named_by_line_and_column_and_add_nothing() {
     let mut all = All::new();
     for (name, text) in [
@@ -411,6 +415,7 @@ fn a_narrow_terminal_gets_one_block_per_row() {
 
 /// The command is killed while adding 100,000 items.
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn a_killed_import_adds_all_items_or_none() {
     let total: usize = acta_testkit::scaled(8_000, 100_000);
     let mut rows = String::new();

@@ -5,6 +5,7 @@ use acta_testkit::mariadb;
 use crate::common::{Fixture, ended};
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_request_for_tls_is_never_ignored() {
     let fixture = Fixture::on("postgres");
     let url = fixture.database_url().unwrap();
@@ -32,6 +33,7 @@ fn a_request_for_tls_is_never_ignored() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn no_output_contains_part_of_a_password() {
     let fixture = Fixture::on("postgres");
     let url = fixture.database_url().unwrap();
@@ -64,6 +66,7 @@ fn no_output_contains_part_of_a_password() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn an_ignored_database_url_gets_a_warning() {
     let fixture = Fixture::on("postgres");
     let run = |arguments: &[&str]| ended(fixture.command(arguments).env_remove("TS_QUEUE_PROVIDER").output().unwrap());

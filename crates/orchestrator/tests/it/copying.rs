@@ -3,6 +3,7 @@
 use crate::common::Fixture;
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn a_queue_of_several_parts_is_copied_through_every_provider() {
     let (sqlite, postgres, second, file) =
         (Fixture::on("sqlite"), Fixture::on("postgres"), Fixture::on("sqlite"), Fixture::on("file"));

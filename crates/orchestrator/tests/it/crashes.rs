@@ -38,6 +38,7 @@ fn a_hangup_is_ignored_under_nohup() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_first_concurrent_run_succeeds_and_with_wait_all_do() {
     let fixture = Fixture::on("postgres");
     fixture.shell("true", "");
@@ -67,6 +68,7 @@ fn the_hint_after_a_killed_run_unblocks_the_queue() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn explain_gives_every_cause() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);

@@ -36,6 +36,7 @@ fn check_page(page: &str, folder: &Path, variables: &[(&str, &str)]) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_readme_command_runs_a_job() {
     let script = blocks("README.md", "sh");
     let arguments: Vec<&str> =
@@ -77,21 +78,25 @@ fn check_guides(provider: &'static str) {
 }
 
 #[test]
+#[ignore = "slow, and needs Python and jq; runs in ./test full"]
 fn the_guides_run_on_sqlite() {
     check_guides("sqlite");
 }
 
 #[test]
+#[ignore = "slow, and needs Python and jq; runs in ./test full"]
 fn the_guides_run_on_files() {
     check_guides("file");
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL, Python and jq; runs in ./test full"]
 fn the_guides_run_on_postgres() {
     check_guides("postgres");
 }
 
 #[test]
+#[ignore = "needs jq"]
 fn the_other_pages_run_in_an_empty_folder() {
     for page in pages(&["operations", "reference"], "sh").iter().filter(|page| !page.ends_with("/server.md")) {
         check_page(page, tempfile::tempdir().unwrap().path(), &[]);
@@ -99,6 +104,7 @@ fn the_other_pages_run_in_an_empty_folder() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_invoice_example_prints_what_its_readme_shows() {
     for fixture in PROVIDERS.map(Fixture::on) {
         let (examples, url) = (fixture.path().join("examples"), fixture.database_url().unwrap_or_default());
@@ -115,6 +121,7 @@ fn the_invoice_example_prints_what_its_readme_shows() {
 }
 
 #[test]
+#[ignore = "needs curl and jq"]
 fn the_server_guide_runs() {
     let fixture = Fixture::on("sqlite");
     let server = Served::start(&fixture, &["--json"]);

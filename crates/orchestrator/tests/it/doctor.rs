@@ -14,6 +14,7 @@ fn findings(fixture: &Fixture) -> String {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn it_finds_missing_links_and_the_repair_restores_them() {
     for provider in ["sqlite", "postgres"] {
         let fixture = Fixture::on(provider);
@@ -38,6 +39,7 @@ fn it_finds_missing_links_and_the_repair_restores_them() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn it_finds_a_damaged_attachment() {
     for fixture in PROVIDERS.map(Fixture::on) {
         fixture.write("in.txt", "text");
@@ -49,6 +51,7 @@ fn it_finds_a_damaged_attachment() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn it_finds_the_long_transaction_of_another_role() {
     let fixture = Fixture::on("postgres");
     let (url, role) = (fixture.database_url().unwrap(), format!("doctor_{}", std::process::id()));
@@ -69,6 +72,7 @@ fn it_finds_the_long_transaction_of_another_role() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_transaction_that_completes_a_dependency_can_be_prepared() {
     let server = Server::start(&["max_prepared_transactions=2"]);
     let fixture = Fixture::on_server(&server.url("postgres"));

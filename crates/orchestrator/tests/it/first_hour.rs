@@ -55,6 +55,7 @@ fn init_finds_the_packages_and_overwrites_nothing() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_row_is_imported_run_and_found_by_its_key() {
     for fixture in everywhere() {
         fixture.shell("echo done", r#", "queue": "inv""#);
@@ -86,6 +87,7 @@ fn a_row_is_imported_run_and_found_by_its_key() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_queue_is_named_by_position_and_its_namesake_is_pointed_out() {
     for fixture in everywhere() {
         fixture.ok("queues create transactions/inv --max-attempts 4");

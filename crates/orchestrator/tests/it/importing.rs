@@ -72,6 +72,7 @@ fn ambiguous_and_damaged_files_name_the_line_and_the_fix() {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn input_past_the_limits_is_refused_in_bounded_memory() {
     let fixture = Fixture::new();
     let line = r"head -c 2000000000 /dev/zero | tr '\0' x";

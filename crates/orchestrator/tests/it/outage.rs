@@ -54,6 +54,7 @@ fn start_on_nearly_full_disk(library: &Path) -> (Fixture, Child) {
 
 /// The job neither runs twice nor stays claimed.
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn settle_is_retried_until_the_ledger_is_writable() {
     let folder = tempfile::tempdir().unwrap();
     let (fixture, mut child) = start_on_nearly_full_disk(&disk(folder.path()));

@@ -23,8 +23,8 @@ use shop::{KINDS, Shop};
 
 /// Relays repeatedly crash between the ledger's commit and the outbox delete. No job is duplicated, even one that was
 /// pruned in the meantime.
-#[cfg(feature = "failpoints")]
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn crash_between_commit_and_delete_creates_no_duplicates() {
     let crashes: usize = acta_testkit::scaled(36, 200);
     for kind in KINDS {
@@ -51,7 +51,6 @@ fn crash_between_commit_and_delete_creates_no_duplicates() {
 }
 
 /// Cancels and prunes all jobs, and returns their orders.
-#[cfg(feature = "failpoints")]
 fn cancel_and_prune(fixture: &Fixture) -> Vec<(usize, String)> {
     use acta_core::store::{Action, JobQuery, Operation};
     let done = arrived(fixture);
@@ -107,17 +106,20 @@ fn late_commit_is_delivered(kind: &str, set_lock_timeout: &str) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn late_commit_is_delivered_on_postgres() {
     late_commit_is_delivered("postgres", "SET lock_timeout = '1s'");
 }
 
 #[test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 fn late_commit_is_delivered_on_mysql() {
     late_commit_is_delivered("mysql", "SET innodb_lock_wait_timeout = 1");
 }
 
 /// A row that the application has locked is deleted once the lock is released.
 #[test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 fn locked_row_does_not_block_others() {
     let fixture = Fixture::on("sqlite");
     let shop = Shop::new(&fixture, "mysql");
@@ -139,6 +141,7 @@ fn locked_row_does_not_block_others() {
 /// A transactional enqueue locks its key until the transaction ends. An outbox row with that key blocks its own queue,
 /// but no other queue, however large the backlog.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn locked_ledger_key_blocks_only_its_queue() {
     let fixture = Fixture::on("postgres");
     let (shop, ledger) = (Shop::new(&fixture, "sqlite"), fixture.database_url().unwrap());
@@ -163,6 +166,7 @@ fn locked_ledger_key_blocks_only_its_queue() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_quarantined_row_is_requeued_with_a_new_payload() {
     for kind in KINDS {
         let fixture = Fixture::on("sqlite");
@@ -182,6 +186,7 @@ fn a_quarantined_row_is_requeued_with_a_new_payload() {
 
 /// A malformed row is quarantined with a reason and does not block its lane. An operator can requeue or discard it.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn malformed_row_is_quarantined_then_requeued_or_discarded() {
     for kind in KINDS {
         let fixture = Fixture::on("sqlite");
@@ -224,6 +229,7 @@ fn malformed_row_is_quarantined_then_requeued_or_discarded() {
 
 /// The lane resumes once the row is corrected.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn rejected_row_blocks_only_its_lane() {
     for kind in KINDS {
         let fixture = Fixture::on("sqlite");
@@ -279,6 +285,7 @@ fn prefetched_row_does_not_overtake_a_rejected_row() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn manually_deleted_head_does_not_strand_its_lane() {
     for kind in KINDS {
         let fixture = Fixture::on("sqlite");
@@ -297,6 +304,7 @@ fn manually_deleted_head_does_not_strand_its_lane() {
 
 /// During a ledger outage the relay uses little CPU and counts no rejections against rows.
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn relay_waits_out_a_ledger_outage() {
     use acta_testkit::postgres::Stop;
     let server = Server::start(&[]);
@@ -336,6 +344,7 @@ fn cpu_ms(child: &Child) -> u64 {
 
 /// Rows whose queue name differs from an existing one only by case are rejected individually.
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn miscased_queue_name_does_not_block_other_queues() {
     let start = |kind| {
         let fixture = Fixture::on("sqlite");

@@ -6,6 +6,7 @@ use crate::common::Fixture;
 use crate::upgrading::released;
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_migration_script_runs_as_printed_and_takes_the_locks() {
     for fixture in [Fixture::on("sqlite"), released("sqlite"), Fixture::on("postgres"), released("postgres")] {
         let script = fixture.ok("migrate --sql");

@@ -45,7 +45,6 @@ mod enqueue {
     }
 }
 
-#[cfg(feature = "sqlx-sqlite")]
 mod complete {
     include!("complete.rs");
 

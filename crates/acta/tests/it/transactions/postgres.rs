@@ -139,6 +139,7 @@ fn open_duration() -> Duration {
 /// While two transactions with jobs in a lane stay open, other jobs in that lane run normally. The committed job joins
 /// the end of the lane, and the rolled-back job never appears.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn open_transaction_does_not_block_its_lane() {
     // An order's number is its deduplication key, so the loop below must never reach these.
     const COMMITTED: u32 = 1_000_000_000;
@@ -186,6 +187,7 @@ fn open_transaction_does_not_block_its_lane() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn tokio_postgres_and_deadpool_transactions_are_accepted() {
     on_postgres(async |db: TestDb| {
         let ledger = db.ledger().await;
@@ -207,6 +209,7 @@ fn tokio_postgres_and_deadpool_transactions_are_accepted() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn payload_and_options_are_preserved() {
     on_postgres(async |db: TestDb| {
         let (ledger, mut client) = (db.ledger().await, connect(&db).await);
@@ -226,6 +229,7 @@ fn payload_and_options_are_preserved() {
 
 /// Registering the definition would otherwise wait forever for the caller's own transaction.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn name_introduced_by_the_same_transaction_reports_an_error() {
     on_postgres(async |db: TestDb| {
         let (ledger, mut shop) = (db.ledger().await, Tokio::open(&db).await);
@@ -243,6 +247,7 @@ fn name_introduced_by_the_same_transaction_reports_an_error() {
 
 /// A committed job that is not yet attached to its lane passes the audit and is copied.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn copy_includes_unattached_lane_jobs() {
     on_postgres(async |db: TestDb| {
         let (ledger, mut client) = (db.ledger().await, connect(&db).await);

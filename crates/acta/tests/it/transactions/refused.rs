@@ -52,6 +52,7 @@ fn a_later_ledger_is_accepted_until_it_no_longer_admits_this_release() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn connection_to_another_database_type_is_rejected() {
     on_postgres(async |db: TestDb| {
         let files = TestDb::sqlite();
@@ -87,6 +88,7 @@ fn file_and_custom_stores_reject_transactional_enqueue() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn missing_schema_error_names_the_ledger_database() {
     on_postgres(async |db: TestDb| {
         let ledger = db.ledger().await;
@@ -108,6 +110,7 @@ fn missing_schema_error_names_the_ledger_database() {
 
 /// A ledger that is being copied rejects writes from every driver.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn closed_ledger_rejects_transactional_enqueue() {
     on_postgres(async |db: TestDb| {
         let files = TestDb::sqlite();
@@ -135,6 +138,7 @@ async fn refusal(shop: &mut impl Shop, ledger: &Ledger) -> acta::Error {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_stricter_isolation_is_refused() {
     on_postgres(async |db: TestDb| {
         let (ledger, shop) = (db.ledger().await, postgres::Sqlx::open(&db).await);

@@ -39,12 +39,14 @@ fn check(command: &mut Command, order: usize) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and Python"]
 fn the_example_in_python_stages_an_order() {
     let script = block("python");
     check(Command::new(prepared("ACTA_TEST_PYTHON", "Python with psycopg")).args(["-c", &script]), 4001);
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and Node.js"]
 fn the_example_in_node_js_stages_an_order() {
     // Node.js resolves modules from the program's directory and its ancestors.
     let tools = PathBuf::from(prepared("ACTA_TEST_NODE", "Node.js with pg"));

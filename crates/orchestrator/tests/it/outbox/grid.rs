@@ -154,41 +154,49 @@ fn orders_arrive_from_sqlite_in_sqlite() {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn orders_arrive_from_sqlite_in_files() {
     orders_arrive("sqlite", "file");
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn orders_arrive_from_sqlite_in_postgres() {
     orders_arrive("sqlite", "postgres");
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn orders_arrive_from_postgres_in_sqlite() {
     orders_arrive("postgres", "sqlite");
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn orders_arrive_from_postgres_in_files() {
     orders_arrive("postgres", "file");
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn orders_arrive_from_postgres_in_postgres() {
     orders_arrive("postgres", "postgres");
 }
 
 #[test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 fn orders_arrive_from_mysql_in_sqlite() {
     orders_arrive("mysql", "sqlite");
 }
 
 #[test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 fn orders_arrive_from_mysql_in_files() {
     orders_arrive("mysql", "file");
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and MariaDB; runs in ./test full"]
 fn orders_arrive_from_mysql_in_postgres() {
     orders_arrive("mysql", "postgres");
 }

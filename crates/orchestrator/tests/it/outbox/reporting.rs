@@ -22,6 +22,7 @@ fn fails_with(fixture: &Fixture, source: &str, message: &str) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_ddl_runs_for_every_accepted_table_name() {
     for kind in KINDS {
         let fixture = Fixture::new();
@@ -41,6 +42,7 @@ fn the_ddl_runs_for_every_accepted_table_name() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_published_outbox_works_and_a_released_one_can_be_upgraded() {
     let fixture = Fixture::new();
     let shop = Shop::new(&fixture, "postgres");
@@ -59,6 +61,7 @@ fn a_published_outbox_works_and_a_released_one_can_be_upgraded() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_missing_privilege_ends_a_relay_that_runs_until_idle() {
     let fixture = Fixture::new();
     let shop = Shop::new(&fixture, "postgres");
@@ -70,6 +73,7 @@ fn a_missing_privilege_ends_a_relay_that_runs_until_idle() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn an_outage_a_stall_and_each_recovery_are_logged() {
     let server = Server::start(&[]);
     let fixture = Fixture::on_server(&server.url("postgres"));

@@ -54,11 +54,13 @@ fn stalled_relay_delivers_no_stale_rows_from_sqlite() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn stalled_relay_delivers_no_stale_rows_from_postgres() {
     stalled_relay_delivers_no_stale_rows("postgres");
 }
 
 #[test]
+#[ignore = "needs MariaDB; runs in ./test full"]
 fn stalled_relay_delivers_no_stale_rows_from_mysql() {
     stalled_relay_delivers_no_stale_rows("mysql");
 }

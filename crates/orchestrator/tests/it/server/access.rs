@@ -120,6 +120,7 @@ fn without_tokens_only_local_requests_are_served() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn https_is_served_from_a_certificate_and_a_key() {
     let fixture = Fixture::new();
     let identity = rcgen::generate_simple_self_signed(["127.0.0.1".into()]).unwrap();
@@ -132,6 +133,7 @@ fn https_is_served_from_a_certificate_and_a_key() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_copy_takes_tokens_settings_and_logs_along() {
     let (fixture, postgres) = (Fixture::on("sqlite"), Fixture::on("postgres"));
     token(&fixture, "kept --role reader");
@@ -149,6 +151,7 @@ fn a_copy_takes_tokens_settings_and_logs_along() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_ledger_that_has_had_tokens_stays_closed() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);

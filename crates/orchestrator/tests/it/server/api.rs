@@ -6,6 +6,7 @@ use super::Served;
 use crate::common::{Fixture, PROVIDERS};
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn an_item_is_added_worked_cancelled_and_restarted() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);

@@ -26,6 +26,7 @@ fn until_blocked(fixture: &Fixture) {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn blocked_requests_get_503_while_others_are_served() {
     let fixture = Fixture::on("postgres");
     let server = Served::start(&fixture, &[]);
@@ -44,6 +45,7 @@ fn blocked_requests_get_503_while_others_are_served() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn jobs_keep_their_leases_and_are_settled_behind_an_open_claim() {
     let fixture = Fixture::on("postgres");
     fixture.shell("echo >>runs; until [ -e go ]; do sleep 0.05; done; sleep 6", r#", "queue": "t", "lease": "5s""#);

@@ -42,6 +42,7 @@ fn a_client_that_sends_a_whole_refused_upload_gets_the_refusal() {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn a_client_that_stops_reading_is_dropped() {
     let fixture = Fixture::on("sqlite");
     let server = Served::start(&fixture, &[]);
@@ -58,6 +59,7 @@ fn a_client_that_stops_reading_is_dropped() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_rotated_certificate_is_served_once_its_key_matches() {
     let fixture = Fixture::new();
     let [old, new] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".into()]).unwrap());

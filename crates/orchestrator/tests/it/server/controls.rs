@@ -7,6 +7,7 @@ use super::fixing::reject;
 use crate::common::{Fixture, PROVIDERS};
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_controls_work_over_http_on_every_provider() {
     for fixture in PROVIDERS.map(Fixture::on) {
         let server = Served::start(&fixture, &[]);

@@ -14,6 +14,7 @@ pub(super) fn finished(server: &Served, drain: &Value) -> Value {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL, curl and jq; runs in ./test full"]
 fn a_thousand_transactions_are_worked_and_the_counts_agree() {
     let rows: Vec<_> =
         (0..1_000).map(|n| format!("INV-{n},{},{}", n % 10 - 1, if n % 20 == 1 { "yes" } else { "no" })).collect();
@@ -87,6 +88,7 @@ fn an_unanswered_item_fails_and_a_missing_program_costs_no_attempt() {
 }
 
 #[test]
+#[ignore = "needs jq"]
 fn answers_are_settled_while_the_wave_runs_and_a_forced_cancel_spares_the_rest() {
     let fixture = Fixture::new();
     let script = r#"echo >>starts; jq -c '{id, status, outcome: "succeeded"}' >all; head -1 all; until [ -e go ]; do sleep 0.05; done; sleep 0.5; tail -2 all"#;
@@ -124,6 +126,7 @@ fn a_drain_refuses_items_that_do_not_fit_its_processor() {
 }
 
 #[test]
+#[ignore = "needs jq"]
 fn an_item_that_crashes_the_processor_fails_alone() {
     let fixture = Fixture::new();
     fixture.shell(r#"jq -nc 'inputs | if .payload == 1 then error("crash") else {id, outcome: "succeeded"} end'"#, "");

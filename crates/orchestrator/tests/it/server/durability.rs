@@ -18,6 +18,7 @@ fn impatiently(server: &Served, line: &str, key: &str, body: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn no_repeat_is_acknowledged_while_the_synchronous_standby_is_away() {
     let primary = Server::start(&[]);
     let require_standby = |names: &str| {

@@ -12,6 +12,7 @@ const JOBS: usize = 600;
 const LANES: usize = 12;
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn a_promotion_loses_nothing_and_needs_no_restart() {
     let primary = Server::start(&[]);
     let standby = primary.standby();

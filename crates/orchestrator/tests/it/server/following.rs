@@ -8,6 +8,7 @@ use super::remote::Desktop;
 use crate::common::{Fixture, PROVIDERS};
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_long_poll_ends_with_a_change_on_another_server() {
     for fixture in PROVIDERS.map(Fixture::on) {
         let (watched, other) = (Served::start(&fixture, &[]), Served::start(&fixture, &[]));
@@ -29,6 +30,7 @@ fn a_long_poll_ends_with_a_change_on_another_server() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_token_follows_only_the_jobs_that_it_has_added() {
     for fixture in PROVIDERS.map(Fixture::on) {
         let both = "--grant add=transactions/t --grant follow=transactions/t";

@@ -39,6 +39,7 @@ impl Metered {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn overviews_and_maintenance_send_no_statement_per_queue() {
     let postgres = PostgresMeter::server();
     let fixture = Fixture::on_server(&postgres.url("postgres"));
@@ -60,6 +61,7 @@ fn overviews_and_maintenance_send_no_statement_per_queue() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn adds_send_no_statement_per_item() {
     let server = Metered::start();
     let statements = |items: usize, is_unique: bool, is_idempotent: bool| {
@@ -80,6 +82,7 @@ fn adds_send_no_statement_per_item() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn previews_and_selections_send_no_statement_per_job() {
     let server = Metered::start();
     let item = |nth: usize| json!({ "payload": 1, "key": nth.to_string(), "unique": true });
@@ -120,6 +123,7 @@ fn previews_and_selections_send_no_statement_per_job() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn one_round_of_maintenance_prunes_everything_and_finishes_a_deletion() {
     for provider in ["sqlite", "postgres"] {
         let fixture = Fixture::on(provider);
@@ -151,6 +155,7 @@ fn one_round_of_maintenance_prunes_everything_and_finishes_a_deletion() {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn commands_list_every_large_job_although_pages_are_short() {
     let fixture = Fixture::on("sqlite");
     fixture.write("rows.jsonl", &format!("{}\n", json!({ "lane": "a", "payload": "x".repeat(1_000_000) })).repeat(20));
@@ -165,6 +170,7 @@ fn commands_list_every_large_job_although_pages_are_short() {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn successes_and_keys_are_set_apart_from_the_retention() {
     let fixture = Fixture::on("sqlite");
     let server = Served::start(&fixture, &[]);

@@ -53,6 +53,7 @@ fn a_ledger_that_was_copied_away_is_not_ready() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_full_postgres_is_not_ready_and_is_not_logged_for_every_request() {
     let fixture = Fixture::on("postgres");
     let server = Served::logged(&fixture, &[]);
@@ -85,6 +86,7 @@ fn an_idle_server_counts_no_errors() {
 }
 
 #[test]
+#[ignore = "needs promtool; runs in ./test full"]
 fn promtool_accepts_the_metrics_and_the_alert_rules() {
     let fixture = Fixture::new();
     fixture.shell("true", "");

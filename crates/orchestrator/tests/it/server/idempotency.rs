@@ -11,6 +11,7 @@ fn claims(answer: &Value) -> Vec<(u64, u64)> {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_repeated_claim_gets_the_same_items_from_any_server() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
@@ -59,6 +60,7 @@ fn a_repeated_claim_renews_its_lease_and_does_not_wait_behind_other_polls() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn an_idempotent_add_reports_a_different_payload() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
@@ -77,6 +79,7 @@ fn an_idempotent_add_reports_a_different_payload() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_refused_add_leaves_its_key_free() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);

@@ -14,6 +14,7 @@ fn run(fixture: &Fixture, line: &str) -> crate::common::Ended {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn rows_without_a_name_run_whether_the_robot_or_the_file_comes_first() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
@@ -57,6 +58,7 @@ fn an_upload_is_recorded_once_with_its_sender() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_job_that_bypasses_the_schema_fails_at_its_claim_and_is_corrected_in_a_report() {
     for provider in PROVIDERS.into_iter().chain(["server"]) {
         let fixture = Fixture::on(provider);
@@ -160,6 +162,7 @@ fn a_report_from_a_text_editor_can_remove_a_separator_but_no_required_text() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_worker_that_runs_imported_rows_leaves_other_items_without_a_name() {
     for provider in PROVIDERS.into_iter().chain(["server"]) {
         let fixture = Fixture::on(provider);

@@ -9,6 +9,7 @@ use super::Served;
 use crate::common::{Fixture, PROVIDERS, Running, until};
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn every_claimer_obeys_a_limit_and_learns_its_name() {
     for fixture in PROVIDERS.map(Fixture::on) {
         fixture.ok("limits set tenants --transactions t --by /a~1b/0 --concurrency 1");
@@ -65,6 +66,7 @@ fn a_bad_limit_is_refused_with_the_expected_form() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn killed_workers_neither_exceed_a_limit_nor_leak_a_slot() {
     for fixture in PROVIDERS.map(Fixture::on) {
         fixture.shell("sleep 0.05", r#", "queue": "q", "lease": "1s""#);

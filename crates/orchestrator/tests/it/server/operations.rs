@@ -10,6 +10,7 @@ fn each<'v>(list: &'v Value, field: &str) -> Vec<&'v str> {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn concurrent_changes_of_different_settings_are_all_kept() {
     for fixture in PROVIDERS.map(Fixture::on) {
         let server = Served::start(&fixture, &[]);
@@ -47,6 +48,7 @@ fn a_patch_changes_only_what_it_names() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn both_interfaces_write_the_same_audit_log() {
     for fixture in PROVIDERS.map(Fixture::on) {
         let server = Served::start(&fixture, &[]);
@@ -80,6 +82,7 @@ fn both_interfaces_write_the_same_audit_log() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_job_behind_a_full_limit_is_explained_as_limited() {
     for fixture in PROVIDERS.map(Fixture::on) {
         let server = Served::start(&fixture, &[]);
@@ -152,6 +155,7 @@ fn a_robot_learns_of_the_namesakes_that_its_token_may_use() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn an_attribute_reaches_the_robot_from_every_way_to_add() {
     const TICK: &str = "2031-03-04T09:00:00.000Z";
     for fixture in PROVIDERS.map(Fixture::on) {

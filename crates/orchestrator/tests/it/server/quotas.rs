@@ -64,6 +64,7 @@ fn only_the_holder_of_a_job_holds_its_limit_and_an_operator_ends_that() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_full_queue_can_be_retried_and_its_outbox_rows_wait() {
     let fixture = Fixture::on("postgres");
     fixture.ok("queues set --transactions t --max-backlog 1");

@@ -116,6 +116,7 @@ fn a_robot_with_a_least_token_processes_a_document_over_tls_through_a_server_kil
 }
 
 #[test]
+#[ignore = "slow, and needs openssl; runs in ./test full"]
 fn the_certificate_that_openssl_makes_for_a_server_can_be_trusted_as_it_is() {
     let office = Fixture::new();
     let make = |name: &str| {
@@ -268,6 +269,7 @@ fn behind_a_proxy_that_loses_answers_nothing_happens_twice() {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn results_that_pile_up_during_a_restart_may_exceed_one_request() {
     const JOBS: usize = 20;
     let (office, address) = (Fixture::new(), format!("127.0.0.1:{}", free_port()));

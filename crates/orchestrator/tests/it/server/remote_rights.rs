@@ -44,6 +44,7 @@ impl Office {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn an_upload_needs_a_claim_and_counts_against_a_quota() {
     let (office, begin) = (Office::new(Fixture::on("sqlite")), json!({ "is": "Begin", "name": "f" }));
     assert!(office.upload(0, &begin, "").contains("lacks the add right"));
@@ -84,6 +85,7 @@ fn a_result_is_accepted_after_its_claim_has_settled() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_server_checks_the_digest_of_an_upload() {
     for office in PROVIDERS.map(Fixture::on).map(Office::new) {
         office.claim();
@@ -109,6 +111,7 @@ fn an_earlier_claim_cannot_append_to_the_log() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn its_jobdef_applies_to_its_own_queue_where_that_has_no_setting() {
     for Office { robot, fixture, server: _server, .. } in PROVIDERS.map(Fixture::on).map(Office::new) {
         let worker = "worker --queue work --jobdefs job.json --robots 1 --once";

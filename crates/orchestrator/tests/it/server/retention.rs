@@ -4,6 +4,7 @@ use super::Served;
 use crate::common::{Fixture, PROVIDERS, until};
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_shorter_retention_reaches_finished_jobs_on_request() {
     for (provider, by_http) in PROVIDERS.into_iter().zip([false, true, true]) {
         let fixture = Fixture::on(provider);

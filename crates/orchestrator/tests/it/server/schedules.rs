@@ -24,6 +24,7 @@ fn a_job_gets_its_tick_and_its_schedule_can_be_removed() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn two_servers_fire_a_stored_schedule_once_for_each_tick_and_through_a_kill() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);

@@ -26,6 +26,7 @@ fn set_keys(fixture: &Fixture) {
 }
 
 #[test]
+#[ignore = "needs jq"]
 fn commands_with_the_key_store_no_plain_text() {
     for provider in ["sqlite", "server"] {
         let fixture = Fixture::on(provider);
@@ -105,6 +106,7 @@ fn a_process_without_the_key_neither_runs_an_encrypted_job_nor_imports_beside_it
 }
 
 #[test]
+#[ignore = "needs jq"]
 fn a_secret_reaches_its_program_but_not_the_ledger() {
     let fixture = Fixture::new();
     let secrets = r#", "secrets": {"ONE": {"env": "PASSWORD"}, "TWO": {"file": "password"}}"#;
@@ -138,6 +140,7 @@ fn a_secret_reaches_its_program_but_not_the_ledger() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn erasing_a_job_takes_its_log_its_files_and_its_on_failure_job() {
     for provider in PROVIDERS.into_iter().chain(["server"]) {
         let fixture = Fixture::on(provider);
@@ -182,6 +185,7 @@ fn a_failed_workflow_is_erased_in_one_command_with_the_breakers_message() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_job_that_cannot_be_erased_keeps_its_on_failure_job() {
     for fixture in PROVIDERS.map(Fixture::on) {
         fixture.shell("exit 65", "");

@@ -30,6 +30,7 @@ fn a_claim_takes_from_the_first_queue_that_has_jobs() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_right_to_consume_a_queue_is_enough_to_handle_its_failures() {
     for fixture in PROVIDERS.map(Fixture::on) {
         let (token, server) = (

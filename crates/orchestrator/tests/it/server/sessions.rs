@@ -28,6 +28,7 @@ fn sign_in(fixture: &Fixture, group: &str, length: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn on_every_route_a_session_has_the_rights_of_a_token_with_its_grants() {
     let fixture = Fixture::new();
     fixture.write("orchestrator.toml", SETTINGS);
@@ -77,6 +78,7 @@ fn on_every_route_a_session_has_the_rights_of_a_token_with_its_grants() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_session_works_on_every_server_and_the_audit_log_names_its_person() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);

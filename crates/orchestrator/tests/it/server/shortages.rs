@@ -48,6 +48,7 @@ fn a_result_is_read_after_the_shortage() {
 }
 
 #[test]
+#[ignore = "needs jq"]
 fn a_stored_drain_waits_for_the_shortage_to_end() {
     for request in [r#"{"processor": "work"}"#, r#"{"processor": "work", "waveSize": 5}"#] {
         let fixture = Fixture::on("sqlite");

@@ -9,6 +9,7 @@ use super::{Q, Served};
 use crate::common::{Fixture, PROVIDERS, until};
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn two_servers_fire_each_tick_once_while_one_is_killed_repeatedly() {
     let fixture = Fixture::on("postgres");
     fixture.shell("true", r#", "schedule": "* * * * * *""#);
@@ -25,6 +26,7 @@ fn two_servers_fire_each_tick_once_while_one_is_killed_repeatedly() {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn a_kill_under_load_loses_no_acknowledged_write() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
@@ -70,6 +72,7 @@ fn sigterm_ends_long_polls_and_lets_running_work_finish() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_long_poll_whose_client_has_gone_claims_nothing() {
     let fixture = Fixture::new();
     let server = Served::start(&fixture, &[]);

@@ -11,6 +11,7 @@ fn add(server: &Served, count: usize) {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn a_broken_robot_of_a_drain_fails_at_most_five_rows() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
@@ -89,6 +90,7 @@ fn a_remote_robot_learns_of_its_pause_and_cannot_end_it() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn only_the_robot_of_an_attempt_that_has_timed_out_adds_its_files_late() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);

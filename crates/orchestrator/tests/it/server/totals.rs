@@ -14,6 +14,7 @@ fn add(fixture: &Fixture, count: usize, flags: &str) {
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn a_drain_under_a_rate_works_every_item() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
@@ -29,6 +30,7 @@ fn a_drain_under_a_rate_works_every_item() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn an_empty_claim_under_a_rate_never_says_held() {
     let fixture = Fixture::on("postgres");
     fixture.ok("limits set all --transactions t --rate 10/1s");
@@ -48,6 +50,7 @@ fn an_empty_claim_under_a_rate_never_says_held() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn items_that_expire_or_end_elsewhere_count_even_when_they_are_pruned() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);

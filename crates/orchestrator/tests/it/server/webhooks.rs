@@ -101,16 +101,19 @@ fn two_servers_send_one_start_and_one_end(provider: &'static str) {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn two_servers_send_one_start_and_one_end_on_sqlite() {
     two_servers_send_one_start_and_one_end("sqlite");
 }
 
 #[test]
+#[ignore = "slow, and needs openssl; runs in ./test full"]
 fn two_servers_send_one_start_and_one_end_on_files() {
     two_servers_send_one_start_and_one_end("file");
 }
 
 #[test]
+#[ignore = "slow, and needs PostgreSQL and openssl; runs in ./test full"]
 fn two_servers_send_one_start_and_one_end_on_postgres() {
     two_servers_send_one_start_and_one_end("postgres");
 }
@@ -128,6 +131,7 @@ fn an_event_that_no_server_wrote_is_not_signed() {
 }
 
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn an_event_written_while_the_secret_is_replaced_is_sent_under_either_secret() {
     const NEW: &str = "whsec_AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
     for remaining in [SECRET, NEW] {
@@ -169,6 +173,7 @@ fn a_wrong_webhook_stops_the_server_without_showing_its_secrets() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_chat_tool_gets_only_the_text_with_the_credentials_and_headers_of_the_settings() {
     let (fixture, (url, requests)) = (Fixture::new(), receiver(&[]));
     configure(&fixture, &url.replace("://", "://ops%40corp:p%3Ass@"));

@@ -11,6 +11,7 @@ fn ids(page: &Value) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_workflow_runs_and_is_retried_over_http_on_every_provider() {
     for fixture in PROVIDERS.map(Fixture::on) {
         let server = Served::start(&fixture, &[]);
@@ -170,8 +171,8 @@ fn lines_are_spawned_by_queue_and_may_not_change_once_they_are() {
 }
 
 /// On files, a spawn into another queue takes several writes.
-#[cfg(feature = "failpoints")]
 #[test]
+#[ignore = "slow; runs in ./test full"]
 fn a_crash_at_any_write_of_a_spawn_neither_loses_nor_repeats_a_child() {
     for write in 1.. {
         let fixture = Fixture::on("file");
@@ -195,6 +196,7 @@ fn a_crash_at_any_write_of_a_spawn_neither_loses_nor_repeats_a_child() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_correction_offers_the_retry_of_the_dependents_which_need_attention_until_then() {
     for fixture in PROVIDERS.map(Fixture::on) {
         let server = Served::start(&fixture, &[]);
