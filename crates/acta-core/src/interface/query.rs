@@ -7,6 +7,7 @@ use crate::value::{Error, Family, Label, Name, Namespace, Result, State, Timesta
 /// Which jobs to list or act on. All conditions must hold. Start from `JobQuery::new()`, which matches every job.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent options")]
 pub struct JobQuery {
     /// The basic conditions, the cursor and the page size.
     pub filter: JobFilter,

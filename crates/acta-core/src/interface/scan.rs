@@ -127,8 +127,10 @@ impl JobQuery {
     /// other jobs than those that were meant. [`JobQuery::check`] already refuses a blank status, name or group.
     #[doc(hidden)]
     pub fn check_for_action(&self) -> Result<()> {
+        if self.has_blank_search {
+            return Err(Error::invalid("q", "", "(the search text) is blank, so no job was changed; give it a value"));
+        }
         let conditions = [
-            ("search", self.has_blank_search.then_some("")),
             ("key", self.filter.key.as_ref().map(Label::as_str)),
             ("lane", self.filter.lane.as_ref().map(Label::as_str)),
             ("code", self.scan.code.as_deref()),

@@ -42,7 +42,7 @@ impl Search {
         match self.text.split_once('=') {
             Some((_, "")) => {
                 let why = r#"has no value after the "="; write field="" for an empty value, or leave out the "=""#;
-                Err(Error::invalid("search", &self.text, why))
+                Err(Error::invalid("q", &self.text, why))
             }
             _ => Ok(()),
         }

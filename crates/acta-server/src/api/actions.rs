@@ -79,9 +79,9 @@ struct ActionRequest {
     /// In bulk: at least one condition.
     filter: Option<Filter>,
     /// In bulk, instead of a filter: up to 1,000 jobs.
-    #[serde(default, deserialize_with = "acta_core::internal::bounded::list::<MAX_IDS, _, _>")]
+    #[serde(default, deserialize_with = "acta_core::internal::bounded::optional_list::<MAX_IDS, _, _>")]
     #[schema(max_items = 1_000)]
-    ids: Vec<JobId>,
+    ids: Option<Vec<JobId>>,
     /// The earlier name of `filter.group`.
     #[schema(max_length = 100)]
     failure_group: Option<String>,
@@ -145,15 +145,19 @@ impl ActionRequest {
     async fn select(&self, app: &App, caller: &Caller, jobs: &Jobs, action: &JobAction) -> Result<Selection, Problem> {
         let mut filter = self.filter.clone().unwrap_or_default();
         filter.group = filter.group.or(self.failure_group.clone());
-        match (self.ids.is_empty(), filter.selects()) {
-            (true, true) => {
+        match (self.ids.as_deref(), filter.selects()) {
+            (None, true) => {
                 Ok(jobs.select(caller.query(app, &filter, 1)?.without_payloads(), action, |_| true).await?)
             }
-            (true, false) => Err(Problem::invalid("filter", "give a filter with at least one condition, or ids")),
-            (false, _) if filter != Filter::default() => Err(Problem::invalid("ids", "give a filter or ids, not both")),
-            (false, _) => {
+            (None | Some([]), false) => {
+                Err(Problem::invalid("filter", "give a filter with at least one condition, or ids"))
+            }
+            (Some(_), _) if filter != Filter::default() => {
+                Err(Problem::invalid("ids", "give a filter or ids, not both"))
+            }
+            (Some(ids), _) => {
                 let may_operate = |queue: &_| caller.may(Right::Operate, Scope::Queue(queue));
-                Ok(jobs.select_ids(&self.ids, action, |job| may_operate(&job.namespace)).await?)
+                Ok(jobs.select_ids(ids, action, |job| may_operate(&job.namespace)).await?)
             }
         }
     }
@@ -170,7 +174,8 @@ async fn one(
     if named.action != "signal" {
         caller.require(Right::Operate, Scope::Queue(&found.namespace))?;
     }
-    if request.dry_run || request.filter.is_some() || request.failure_group.is_some() || !request.ids.is_empty() {
+    let has_ids = request.ids.as_ref().is_some_and(|ids| !ids.is_empty());
+    if request.dry_run || request.filter.is_some() || request.failure_group.is_some() || has_ids {
         return Err(Problem::invalid("body", "dryRun, filter, ids and failureGroup belong to /jobs/bulk"));
     }
     // Clients write null for a field that they do not use.

@@ -34,7 +34,7 @@ pub(super) fn route<H: Handler<T, Arc<App>>, T: 'static>(
     handler: H,
     summary: &str,
 ) -> Route {
-    declare(line, access, &|method| routing::on(method, handler.clone()), summary)
+    declare(line, access, &move |method| routing::on(method, handler.clone()), summary)
 }
 
 fn declare(

@@ -29,7 +29,7 @@ impl Bouncer {
     fn start() -> Self {
         let program =
             std::env::var_os("ACTA_TEST_PGBOUNCER").map_or_else(|| "/usr/sbin/pgbouncer".into(), PathBuf::from);
-        assert!(program.exists(), "PgBouncer is not installed; ./test installs it, or set ACTA_TEST_PGBOUNCER");
+        assert!(program.exists(), "PgBouncer is not installed; ./test full installs it, or set ACTA_TEST_PGBOUNCER");
         let folder = tempfile::tempdir().unwrap();
         let port = free_port();
         let server = Server::shared_url().rsplit_once('/').unwrap().0.rsplit_once(':').unwrap().1;

@@ -12,9 +12,8 @@ use jsonschema::json::{Array, Json, JsonText, JsonTextNode, Node, NodeIdentity, 
 use jsonschema::{JsonType, ValidationError};
 use serde_json::{Number, Value};
 
-use crate::internal::text::TextExt;
-
-const MAX_ERRORS: usize = 1_000;
+const MAX_QUOTED_CHARS: usize = 80;
+const MAX_ERRORS: usize = 300;
 /// An error can be as large as its payload, so a large payload gets fewer errors.
 const MAX_ERROR_BYTES: usize = 8 << 20;
 /// A longer member name ends the search, because every error below it would copy it.
@@ -24,12 +23,16 @@ thread_local! {
     /// How many more errors the validator may build; `None` while it only gives a verdict. The nodes cannot carry
     /// this, because the validator makes some of them itself.
     static REMAINING: Cell<Option<usize>> = const { Cell::new(None) };
+    /// How many more members and elements it may read, once it has built an error. Each branch reads them again.
+    static READS: Cell<usize> = const { Cell::new(0) };
+    static HAS_ERROR: Cell<bool> = const { Cell::new(false) };
 }
 
 pub(super) type Validator = jsonschema::Validator<Budgeted<JsonText>>;
 
 pub(super) fn is_valid(validator: &Validator, payload: JsonTextNode<'_>) -> bool {
     REMAINING.set(None);
+    HAS_ERROR.set(false);
     validator.is_valid(Budgeted(payload))
 }
 
@@ -40,6 +43,8 @@ pub(super) fn first_errors<'p>(
     payload_bytes: usize,
 ) -> Vec<ValidationError<'p>> {
     REMAINING.set(Some((MAX_ERROR_BYTES / payload_bytes.max(1)).clamp(1, MAX_ERRORS)));
+    READS.set(payload_bytes + MAX_ERRORS);
+    HAS_ERROR.set(false);
     let mut errors: Vec<_> = validator.iter_errors(Budgeted(payload)).collect();
     errors.retain(is_real);
     errors
@@ -51,7 +56,7 @@ fn hidden() -> Value {
 }
 
 /// Whether the fault was found while the whole payload was visible.
-fn is_real(error: &ValidationError<'_>) -> bool {
+pub(super) fn is_real(error: &ValidationError<'_>) -> bool {
     match error.kind() {
         _ if **error.instance() != hidden() => true,
         // Such an error is built after those of its branches, but the fault was found before them.
@@ -64,6 +69,16 @@ fn is_real(error: &ValidationError<'_>) -> bool {
 
 fn is_spent() -> bool {
     REMAINING.get() == Some(0)
+}
+
+fn may_read() -> bool {
+    if HAS_ERROR.get() {
+        match READS.get() {
+            0 => REMAINING.set(Some(0)),
+            reads => READS.set(reads - 1),
+        }
+    }
+    !is_spent()
 }
 
 /// `JsonText` or one of its parts, which shows no more members or elements once the budget is spent.
@@ -99,10 +114,15 @@ impl<'a> Node<'a, Budgeted<JsonText>> for Budgeted<JsonTextNode<'a>> {
             Some(0) => return Cow::Owned(hidden()),
             Some(remaining) => REMAINING.set(Some(remaining - 1)),
         }
+        HAS_ERROR.set(true);
         match self.json_type() {
             JsonType::Object => Cow::Owned(Value::Object(serde_json::Map::new())),
             JsonType::Array => Cow::Owned(Value::Array(Vec::new())),
-            JsonType::String => Cow::Owned(self.as_string().unwrap_or_default().excerpt().into()),
+            JsonType::String => {
+                let text = self.as_string().unwrap_or_default();
+                let cut = text.char_indices().nth(MAX_QUOTED_CHARS).map(|(end, _)| format!("{}…", &text[..end]));
+                Cow::Owned(cut.unwrap_or_else(|| text.into_owned()).into())
+            }
             _ => self.0.to_value(),
         }
     }
@@ -169,7 +189,7 @@ impl<'a, O: Object<'a, JsonText, Node = JsonTextNode<'a>>> Object<'a, Budgeted<J
             if name.as_ref().len() > MAX_NAME_BYTES && REMAINING.get().is_some() {
                 REMAINING.set(Some(0));
             }
-            (!is_spent()).then_some((name, Budgeted(value)))
+            may_read().then_some((name, Budgeted(value)))
         })
     }
 }
@@ -183,7 +203,7 @@ impl<'a, A: Array<'a, JsonText, Node = JsonTextNode<'a>>> Array<'a, Budgeted<Jso
     }
 
     fn elements(&self) -> Self::ElementsIter {
-        self.0.elements().map_while(|element| (!is_spent()).then_some(Budgeted(element)))
+        self.0.elements().map_while(|element| may_read().then_some(Budgeted(element)))
     }
 
     fn is_unique(&self) -> bool {

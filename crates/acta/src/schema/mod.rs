@@ -3,6 +3,7 @@
 mod budget;
 mod enforcing;
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use acta_core::internal::envelope::{MEMBER, is_encrypted};
@@ -13,7 +14,7 @@ use jsonschema::json::JsonText;
 use serde_json::Value;
 
 use crate::internal::text::TextExt;
-use budget::{Budgeted, Validator, first_errors, is_valid};
+use budget::{Budgeted, Validator, first_errors, is_real, is_valid};
 pub(crate) use enforcing::Schemas;
 
 /// Every write to a queue reads its settings.
@@ -89,13 +90,30 @@ fn path(error: &ValidationError<'_>) -> Vec<String> {
     error.instance_path().as_str().split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")).collect()
 }
 
+/// For a value that fits no alternative: the deepest fault, and of those the one whose alternative has the fewest.
+fn deepest_cause<'e>(error: &'e ValidationError<'_>) -> Option<&'e ValidationError<'static>> {
+    let (ValidationErrorKind::AnyOf { context } | ValidationErrorKind::OneOfNotValid { context }) = error.kind() else {
+        return None;
+    };
+    let causes = context.iter().flat_map(|faults| {
+        faults.iter().filter(|fault| is_real(fault)).map(|fault| (deepest_cause(fault).unwrap_or(fault), faults.len()))
+    });
+    let depth = |cause: &ValidationError<'_>| cause.instance_path().as_str().matches('/').count();
+    causes.min_by_key(|(cause, count)| (Reverse(depth(cause)), *count)).map(|(cause, _)| cause)
+}
+
 fn describe(error: &ValidationError<'_>) -> String {
     let (path, rule) = (path(error).join("."), error.kind().keyword());
     let value = match error.instance().as_ref() {
         Value::Object(_) | Value::Array(_) => "the value".into(),
         scalar => scalar.to_string(),
     };
-    let message = error.masked_with(value).to_string();
+    let message = match (error.kind(), deepest_cause(error)) {
+        (_, Some(cause)) => format!("in the closest alternative, {}", describe(cause)),
+        (ValidationErrorKind::AdditionalItems { limit }, _) => format!("at most {limit} items are allowed"),
+        (ValidationErrorKind::PropertyNames { error }, _) => error.to_string().excerpt(),
+        _ => error.masked_with(value).to_string().excerpt(),
+    };
     let place = if path.is_empty() { "it".into() } else { format!("{:?}", path.excerpt()) };
-    format!("{place} breaks the rule {rule} ({})", message.excerpt())
+    format!("{place} breaks the rule {rule} ({message})")
 }

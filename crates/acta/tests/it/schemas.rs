@@ -94,8 +94,27 @@ fn a_refusal_names_only_real_faults_and_leaves_the_next_verdict_alone() {
 
         let why = misfit(json!({ "a": 2, "b": vec!["x"; 5_000], "c": [1] })).unwrap();
         assert!(why.contains(r#""a" breaks the rule maximum (2 is"#) && why.contains(r#""b" breaks"#), "{why}");
-        assert_eq!(why.matches("breaks the rule").count(), 2, "{why}");
+        assert_eq!(why.split("; ").count(), 2, "{why}");
         assert_eq!(misfit(json!({ "b": vec![1; 5_000], "c": [1] })), None);
         assert!(misfit(json!({ "c": [2] })).unwrap().contains(r#""c" breaks the rule contains"#));
     });
+}
+
+#[test]
+fn a_refusal_names_the_place_and_the_cause() {
+    let address = json!({ "properties": { "zip": { "type": "string" } }, "required": ["zip"] });
+    let optional = json!({ "properties": { "a": { "anyOf": [address, { "type": "null" }] } } });
+    let pair =
+        json!({ "$schema": "http://json-schema.org/draft-07/schema#", "items": [{}, {}], "additionalItems": false });
+    for (schema, payload, expected) in [
+        (optional.clone(), json!({ "a": { "zip": 1 } }), r#""a.zip" breaks the rule type (1 is"#),
+        (optional, json!({ "a": {} }), r#""a" breaks the rule required ("zip""#),
+        (pair, json!([1, 2, 3]), "at most 2 items"),
+        (json!({ "propertyNames": { "maxLength": 3 } }), json!({ "abcdef": 1 }), r#""abcdef" is longer than 3"#),
+        (json!({ "maxLength": 5 }), json!("x".repeat(500)), "is longer than 5"),
+    ] {
+        let schema = acta::internal::Schema::new(Arc::new(schema)).unwrap();
+        let why = schema.misfit(&Json::new(payload.to_string()).unwrap()).unwrap();
+        assert!(why.contains(expected), "{why}");
+    }
 }

@@ -211,6 +211,8 @@ fn an_action_refuses_every_blank_condition() {
             assert!(ended.code == Some(2) && !ended.err.contains("unexpected"), "{flag} {blank:?}: {ended:?}");
         }
     }
+    let no_ids = r#"{"ids": [], "filter": {"queue": "transactions/t"}}"#;
+    assert_eq!(server.send("POST /jobs/bulk/erase", &[], no_ids).status, 400);
     assert_eq!(fixture.run(&["jobs", "erase", "", "--queue=transactions/t", "--yes"]).code, Some(2));
     fixture.ok(r#"jobs erase --search customer="" --yes"#);
     assert_eq!(fixture.json("jobs list --status failed --handled false --search=").len(), 2);
