@@ -28,15 +28,16 @@ sort_ignored_tests() {
     listed=$(list_tests --ignored)
     mapfile -t names <<<"$listed"
     # A listing has no reasons. A run prints them, and skips these tests.
-    listed=$(cargo_test --color never --exact "${names[@]}" 2>/dev/null)
+    listed=$(cargo_test --color never --exact "${names[@]}" 2>&1) || { echo "$listed" >&2 && return 1; }
     quick_tests=() full_tests=() long_tests=()
     while read -r name reason; do
         case $reason in
         *"runs in ./test long") long_tests+=("$name") ;;
         *"runs in ./test full") full_tests+=("$name") ;;
         "needs "*) quick_tests+=("$name") ;;
+        *) echo "$name is ignored for the reason '$reason'" >&2 ;;
         esac
-    done < <(sed -n 's/^test \([^ ]*\) .*\.\.\. ignored, /\1 /p' <<<"$listed")
+    done < <(sed -n 's/^test \([^ ]*\) .*\.\.\. ignored,\?/\1 /p' <<<"$listed")
     if [ $((${#quick_tests[@]} + ${#full_tests[@]} + ${#long_tests[@]})) -ne ${#names[@]} ]; then
         echo 'error: an ignored test is in no tier; give it a reason, as in #[ignore = "needs PostgreSQL"]' >&2
         return 1
