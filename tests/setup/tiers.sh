@@ -89,5 +89,6 @@ test_remaining_rust() {
     sort_ignored_tests
     random=$(list_tests "${random_tests[@]}")
     mapfile -t names < <(printf '%s\n' "${full_tests[@]}" "$random" | sort -u)
-    run_each "${names[@]}"
+    # Most of these fill a core, so fewer run at once.
+    NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-3} run_each "${names[@]}"
 }

@@ -112,7 +112,13 @@ fn orders_arrive(kind: &str, ledger: &'static str) {
         let killer = scope.spawn(move || {
             let mut next = 0;
             while !done.load(Ordering::SeqCst) {
+                // On a busy machine, a relay can need longer than this to start. So once all orders are staged and the
+                // servers stay up, each kill also waits for a delivery.
+                let left = (staged.load(Ordering::SeqCst) == total).then(|| shop.left());
                 std::thread::park_timeout(Duration::from_millis(500));
+                while left.is_some_and(|left| shop.left() == left) && !done.load(Ordering::SeqCst) {
+                    std::thread::park_timeout(Duration::from_millis(200));
+                }
                 relays[next % 2].kill();
                 relays[next % 2] = Relay::start(fixture, shop);
                 next += 1;
