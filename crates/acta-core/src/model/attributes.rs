@@ -1,7 +1,7 @@
 //! The optional attributes of a job.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 
@@ -203,7 +203,9 @@ impl Attributes {
 
     /// Whether no attribute is set.
     pub fn is_empty(&self) -> bool {
-        *self == Self::default()
+        // Each enqueue asks this for every job, and a new default would have to be dropped again.
+        static NONE: LazyLock<Attributes> = LazyLock::new(Attributes::default);
+        *self == *NONE
     }
 }
 
