@@ -21,6 +21,7 @@ worker = acta.Worker(
     concurrency=options.get("concurrency", 4),
     prefetch=options.get("prefetch", 0),
     grace=options.get("grace", 60),
+    lease=options.get("lease"),
     health=options.get("health"),
     robot=options.get("robot"),
     isolation=limits is not None and acta.Isolation(max_jobs=limits.get("maxJobs"), max_memory=limits.get("maxMemory")),
@@ -108,6 +109,22 @@ def linger(_):
         time.sleep(0.01)
 
 
+@worker.handler("report")
+def report(item):
+    linger(item)
+    item.progress("nearly done")
+
+
+@worker.handler("detach")
+def detach(item):
+    """Leaves a child without its environment, and an orphan. Each has a session of its own."""
+    child = subprocess.Popen(["sleep", "600"], start_new_session=True, env={})
+    orphan = subprocess.check_output(["sh", "-c", "setsid sleep 600 > /dev/null 2>&1 & echo $!"])
+    Path(f"{item.lane}.pids").write_text(f"{child.pid} {int(orphan)}")
+    record("left")
+    threading.Event().wait()
+
+
 @worker.handler("spin")
 def spin(item):
     leave_child(item)
@@ -163,6 +180,13 @@ def run(item):
     subprocess.run(
         ["sh", "-c", f"echo {os.getpid()} $$ > {item.lane}.pids; echo left >> events; exec sleep 600"], check=True
     )
+
+
+@worker.handler("sleep-and-run")
+def sleep_and_run(item):
+    for _ in range(6):
+        item.sleep(0.2)
+    run(item)
 
 
 @worker.handler("signal")
