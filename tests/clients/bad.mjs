@@ -1,7 +1,7 @@
 // The TypeScript worker of the scenarios with bad jobs and robots, which bad-main.mjs runs. bad.py has the same jobs.
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { execFile, spawn } from "node:child_process";
+import { execFile, execSync, spawn } from "node:child_process";
 import { appendFileSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -15,6 +15,7 @@ export const worker = new Client().worker("plain/q", {
   concurrency: options.concurrency ?? 4,
   prefetch: options.prefetch,
   grace: (options.grace ?? 60) * 1000,
+  lease: options.lease && options.lease * 1000,
   health: options.health,
   robot: options.robot,
   isolation: options.isolation && { module: import.meta.url, ...options.isolation },
@@ -82,9 +83,24 @@ worker.handle("block", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4
 
 worker.handle("hang", () => new Promise(() => record("hanging")));
 
-worker.handle("linger", async () => {
+async function linger() {
   record("lingering");
   while (!existsSync("go")) await sleep(10);
+}
+
+worker.handle("linger", linger);
+
+worker.handle("report", async (job) => {
+  await linger();
+  await job.progress("nearly done");
+});
+
+// Leaves a child without its environment, and an orphan. Each has a session of its own.
+worker.handle("detach", (job) => {
+  const child = spawn("sleep", ["600"], { detached: true, stdio: "ignore", env: {} });
+  const orphan = execSync("setsid sleep 600 > /dev/null 2>&1 & echo $!");
+  writeFileSync(`${job.lane}.pids`, `${child.pid} ${Number(orphan)}`);
+  return new Promise(() => record("left"));
 });
 
 worker.handle("spin", (job) => {
@@ -120,9 +136,15 @@ worker.handle("grow", () => {
   return { pid: process.pid };
 });
 
-worker.handle("run", ({ lane }) =>
-  promisify(execFile)("sh", ["-c", `echo ${process.pid} $$ > ${lane}.pids; echo left >> events; exec sleep 600`]),
-);
+const run = ({ lane }) =>
+  promisify(execFile)("sh", ["-c", `echo ${process.pid} $$ > ${lane}.pids; echo left >> events; exec sleep 600`]);
+
+worker.handle("run", run);
+
+worker.handle("sleep-and-run", async (job) => {
+  for (let count = 0; count < 6; count++) await job.sleep(200);
+  await run(job);
+});
 
 worker.handle("signal", () => promisify(execFile)("sh", ["-c", "kill 0"]));
 

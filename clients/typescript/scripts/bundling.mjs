@@ -19,12 +19,15 @@ export function guardBuiltins() {
   }
 }
 
+function sourceOf(entry, define) {
+  const options = { bundle: true, minify: true, platform: "node", target: "node20", write: false };
+  const [{ text }] = buildSync({ entryPoints: [entry], define, ...options }).outputFiles;
+  return JSON.stringify(`(() => {${text}})()`);
+}
+
 /** Writes the module that src/worker/programs.d.ts describes. */
 export function embedPrograms() {
-  const options = { bundle: true, minify: true, platform: "node", target: "node20", write: false };
-  const lines = Object.entries(PROGRAMS).map(([name, entry]) => {
-    const [{ text }] = buildSync({ entryPoints: [entry], ...options }).outputFiles;
-    return `exports.${name} = ${JSON.stringify(`(() => {${text}})()`)};\n`;
-  });
+  const define = { ORPHAN_THREAD: sourceOf("src/worker/isolation/orphan-thread.ts") };
+  const lines = Object.entries(PROGRAMS).map(([name, entry]) => `exports.${name} = ${sourceOf(entry, define)};\n`);
   writeFileSync("dist/worker/programs.js", lines.join(""));
 }

@@ -21,6 +21,8 @@ export interface Scope {
   readonly signal: AbortSignal;
   /** Why the call has not finished yet, for the message of its timeout. */
   obstacle?: string | undefined;
+  /** Set while the call waits for the server. It becomes the cause of its timeout. */
+  outage?: Error | undefined;
   /** The call's timer, unless the caller has set a `timeout`. A transfer restarts it as it moves. */
   readonly defaultTimer?: Countdown | undefined;
 }
@@ -81,7 +83,8 @@ export function bounded<T>(
 
     const controller = new AbortController();
     const timer = new Countdown(timeoutMs, () => {
-      abort(new TimeoutError(`timed out after ${timeoutMs} ms: ${scope.obstacle ?? "there was no complete answer"}`));
+      const message = `timed out after ${timeoutMs} ms: ${scope.obstacle ?? "there was no complete answer"}`;
+      abort(new TimeoutError(message, scope.outage && { cause: scope.outage }));
     });
     const scope: Scope = { signal: controller.signal, defaultTimer: timeout === undefined ? timer : undefined };
     const running = work(scope);

@@ -5,6 +5,7 @@ import { Cipher } from "./encryption/cipher.js";
 import { ActaError, ApiError, LeaseLostError, QueueFullError, UnavailableError } from "./errors.js";
 import { decode } from "./json.js";
 import type { Logger } from "./logger.js";
+import { startTimer } from "./time.js";
 import { type Address, type Exchange, type RawResponse, type Transport, TRY_MS } from "./transport.js";
 import type { Wire } from "./wire.js";
 
@@ -13,6 +14,8 @@ export interface Request extends Exchange {
   retry?: ((error: ActaError, tries: number) => boolean) | undefined;
   /** Sees the error of each try first. It may throw, to end the request, or prepare the next try. */
   onError?: ((error: ActaError) => void) | undefined;
+  /** Hears that the request has to wait for the server. */
+  onOutage?: (() => void) | undefined;
 }
 
 export interface Reply<Body> {
@@ -28,10 +31,14 @@ export type Send = <Body>(request: Request, scope: Scope) => Promise<Reply<Body>
 export const batchTryMs = (count: number): number => TRY_MS + count * 10;
 
 const TRANSIENT = new Set([408, 429, 502, 503, 504]);
+// A server that is frozen or cut off causes no error at first.
+const SILENCE_MS = 2000;
 const FIRST_PAUSE_MS = 50;
 const MAX_PAUSE_MS = 2000;
 
 export class Http {
+  /** They hear of each outage that a request without an `onOutage` meets. */
+  readonly outageListeners = new Set<() => void>();
   readonly #transport: Transport;
   #inOutage = false;
 
@@ -57,11 +64,12 @@ export class Http {
       let unsent = false;
       let retryAfterMs = 0;
       try {
-        const result = await this.#transport.exchange(request, scope.signal);
+        const result = await this.#exchange(request, scope);
         if ("status" in result) {
           retryAfterMs = Number(result.headers["retry-after"]?.[0]) * 1000 || 0;
           const body = this.#read(result) as Body;
           this.#inOutage = false;
+          scope.outage = undefined;
           return { body, headers: result.headers, repeated };
         }
         // This ends, because each such try uses up one kept-alive socket.
@@ -78,6 +86,7 @@ export class Http {
       if (!this.#inOutage) this.logger.warn(`${error.message}; retrying`);
       this.#inOutage = true;
       scope.obstacle = error.message;
+      this.#noteOutage(request, scope, error);
       const backoffMs = Math.min(FIRST_PAUSE_MS * 2 ** (tries++ - 1), MAX_PAUSE_MS);
       await pause(Math.min(retryAfterMs, MAX_PAUSE_MS) + backoffMs * (0.5 + Math.random() / 2), scope.signal);
     }
@@ -89,6 +98,22 @@ export class Http {
 
   closeIdle(): void {
     this.#transport.closeIdle();
+  }
+
+  #exchange(request: Request, scope: Scope): ReturnType<Transport["exchange"]> {
+    const answer = this.#transport.exchange(request, scope.signal);
+    // A file or a large batch takes its time.
+    if (request.upload || request.receive) return answer;
+    const expectedMs = (request.heldMs ?? 0) + Math.max((request.tryMs ?? 0) - TRY_MS, 0);
+    const cancel = startTimer(expectedMs + SILENCE_MS, () =>
+      this.#noteOutage(request, scope, new UnavailableError(`${this.#transport.host} does not answer`)),
+    );
+    return answer.finally(cancel);
+  }
+
+  #noteOutage({ onOutage }: Request, scope: Scope, error: ActaError): void {
+    scope.outage = error;
+    for (const listener of onOutage ? [onOutage] : this.outageListeners) listener();
   }
 
   #read({ status, headers, text }: RawResponse): unknown {

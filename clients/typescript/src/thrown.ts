@@ -36,6 +36,15 @@ export function traceOf(error: unknown): string {
   return stacks.join(CAUSED_BY);
 }
 
+/** Whether the error or one of its causes is of this class. */
+export function hasCause(error: unknown, type: new () => Error, depth = MAX_CAUSES): boolean {
+  try {
+    return error instanceof type || (depth > 1 && hasCause((error as Error | undefined)?.cause, type, depth - 1));
+  } catch {
+    return false;
+  }
+}
+
 /** What is safe to print of an error, and to send to another process. */
 export type Summary = Record<"name" | "message" | "stack", string>;
 

@@ -3,7 +3,7 @@ import { BusinessError, defineJob, SystemError } from "acta-client";
 import { z } from "zod";
 import { frequentHeartbeats } from "./heartbeats.mjs";
 import { startProxy } from "./proxy.mjs";
-import { aborted, api, eventually, fixture, gate, numbered, sharedServer, test } from "./support.mjs";
+import { aborted, api, endsOf, eventually, fixture, gate, numbered, sharedServer, test } from "./support.mjs";
 import { skippableTimeouts } from "./timeouts.mjs";
 
 const server = await sharedServer();
@@ -82,6 +82,7 @@ for (const [what, misbehave, message] of [
     );
     assert.deepEqual(summary(await jobs()), ["failed 1", ...Array(15).fill("succeeded 1")]);
     assert.match((await jobs())[0].failure.message, message);
+    assert.deepEqual(await endsOf(server, (await jobs())[1]), ["batch-failed", "batch-failed"]);
     assert.match(warnings[0], /and 15 more failed, so its jobs will run in smaller ones/);
   });
 }
@@ -105,7 +106,7 @@ test("a batch stops waiting when its claim brings a job that cannot join it", as
     item: { priority: 0 },
   });
   await api(server, "POST", `/queues/${queue.name}/claim`, { robot: "r" });
-  const settlements = [{ id: added[0].id, fence: 1, outcome: "release" }];
+  const settlements = [{ id: added[0].id, fence: 1, outcome: "release", reason: "batch-failed" }];
   await api(server, "POST", `/queues/${queue.name}/settle`, { robot: "r", settlements });
   await queue.enqueue(1, { name: "row", priority: 100 });
   await worker.run(IDLE);
@@ -198,6 +199,25 @@ test("a hold applies to every job of the call, and a wait only to its own", asyn
   await slept.worker.run(IDLE);
   assert.deepEqual(summary(await slept.jobs()), ["scheduled 0", "succeeded 1"]);
 });
+
+for (const [how, run] of Object.entries({
+  "a worker": (worker) => worker.run(IDLE),
+  "the test kit": (worker) => server.runDue(worker),
+})) {
+  test(`holds do not shrink the batches of ${how}`, async () => {
+    const handler = ([job]) => (calls.length <= 3 ? job.holdLimit("1h") : undefined);
+    const { worker, calls, added } = await batches(20, { size: 20 }, handler);
+    for (let round = 0; round < 4; round++) {
+      await run(worker);
+      await server.skip("2h", []);
+    }
+    assert.deepEqual(
+      calls.map(({ length }) => length),
+      [20, 20, 20, 20],
+    );
+    assert.deepEqual(await endsOf(server, added[19]), ["held", "held", "held"]);
+  });
+}
 
 test("a hold that the handler returns as the error of other jobs holds those too", async () => {
   const seen = [];

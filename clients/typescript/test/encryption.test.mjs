@@ -8,7 +8,19 @@ import Sqlite from "better-sqlite3";
 import * as v from "valibot";
 import { decode } from "../dist/json.js";
 import { connect, ddl, migrate, postgresDatabase } from "./databases.mjs";
-import { all, api, fixture, node, orchestrator, PACKAGE, sharedServer, start, test, unique } from "./support.mjs";
+import {
+  all,
+  api,
+  endsOf,
+  fixture,
+  node,
+  orchestrator,
+  PACKAGE,
+  sharedServer,
+  start,
+  test,
+  unique,
+} from "./support.mjs";
 
 const MEMBER = "acta.encrypted";
 const VECTORS = JSON.parse(readFileSync(join(PACKAGE, "../../tests/inputs/envelopes.json"), "utf8"));
@@ -199,23 +211,33 @@ test("after a rotation, old and plain jobs run, and nothing is encrypted twice",
   await assert.rejects(old.client.result(added[2]), { reason: "missing-key" });
 });
 
-/** Stands for a large backlog: each settle seems to take five seconds, and its snoozes have ended by then. */
-function slowDownSettles(context, { http }) {
-  const [now, send] = [performance.now.bind(performance), http.send.bind(http)];
-  let skippedMs = 0;
-  context.mock.method(performance, "now", () => now() + skippedMs);
+/** Stands for a large backlog: without their reason, the jobs that a worker gives back are due again at once. */
+function removeDelays(context, { http }) {
+  const send = http.send.bind(http);
   context.mock.method(http, "send", (request, scope) => {
-    if (!request.path.endsWith("/settle")) return send(request, scope);
-    skippedMs += 5000;
-    const body = request.body.replaceAll(/"until":"[^"]+"/g, '"until":"2020-01-01T00:00:00Z"');
+    const body = request.body?.replaceAll(/,"reason":"missing-key","message":"[^"]+"/g, "");
     return send({ ...request, body }, scope);
   });
 }
 
-/** Stands for a large backlog: only what a stall adds is left of each snooze. */
-function shortenSnoozes(context) {
-  context.mock.method(Math, "random", () => -1);
-}
+test("jobs without their key that keep coming back do not keep a worker from its next queue", async (context) => {
+  const [{ client, queue }, next] = [fixture(server), fixture(server).queue];
+  await queue.enqueue(FOREIGN);
+  await server.runDue(client.worker(queue).handle(assert.fail));
+  await server.skip("1m", []);
+  const own = await next.enqueue();
+  removeDelays(context, client);
+  const worker = client.worker([queue, next]).handle(() => void worker.stop());
+  await worker.run({ untilIdle: true });
+  assert.equal((await client.job(own)).state, "succeeded");
+});
+
+test("a hold on an encrypted job is not taken for a missing key", async () => {
+  const { queue, worker } = keyed();
+  const added = await queue.enqueue(SECRET);
+  await server.runDue(worker((job) => job.holdLimit("1h")));
+  assert.deepEqual(await endsOf(server, added), ["held"]);
+});
 
 const ECHOES = {
   "a handler": (worker) => worker.handle("echo", (job) => job.payload),
@@ -234,16 +256,16 @@ for (const [handler, echo] of Object.entries(ECHOES)) {
       const [warning, ...more] = warnings.filter((line) => line.includes(VECTORS.keyId));
       assert.match(warning, new RegExp(`^${left.id} is left for another worker.*add it to encryption`));
       assert.deepEqual(more, []);
+      assert.equal((await endsOf(server, left))[0], "missing-key");
       await server.skipUntilFinished(left, echo(server.client.worker(queue)));
       assert.equal(await server.client.result(left), SECRET);
     });
   }
 
-  test(`${handler} gets past jobs without their key that keep coming back`, async (context) => {
+  test(`${handler} gets past jobs without their key that keep coming back`, async () => {
     const { client, queue } = fixture(server);
     await queue.enqueueMany(Array(100).fill({ name: "echo", payload: FOREIGN }));
     const own = await queue.enqueue("own", { name: "echo" });
-    shortenSnoozes(context);
     const stop = new AbortController();
     const run = echo(client.worker(queue, { concurrency: 2 })).run({ signal: stop.signal });
     const output = await client.result(own, { timeout: "30s" }).finally(() => stop.abort());
@@ -255,7 +277,7 @@ for (const [handler, echo] of Object.entries(ECHOES)) {
     const { client, queue } = fixture(server);
     const own = { name: "echo", payload: "own" };
     await queue.enqueueMany([own, ...Array(40).fill({ name: "echo", payload: FOREIGN })]);
-    slowDownSettles(context, client);
+    removeDelays(context, client);
     const worker = echo(client.worker(queue, { concurrency: 2 }));
     const remainder = await worker.run({ untilIdle: true, signal: AbortSignal.timeout(30_000) });
     assert.deepEqual([remainder?.reason, remainder?.unfinished, remainder?.states.succeeded], ["undecryptable", 40, 1]);

@@ -97,6 +97,21 @@ test("a job that has lost two leases keeps the worker from its other queues", as
   assert.equal((await worker.run({ untilIdle: true })).states.succeeded, 2);
 });
 
+test("a suspect that runs well lets its worker go back to the other queues", { full: true }, async () => {
+  const [a, b] = await filled(1, 1);
+  for (let lost = 0; lost < 2; lost++) {
+    await api(server, "POST", `/queues/${a.name}/claim`, { robot: unique(), lease: "1s" });
+    await server.skip("1h", []);
+  }
+  await server.skip("1h", []);
+  const other = gate();
+  const worker = fixture(server).client.worker([a, b], { concurrency: 2 });
+  worker.handle("a", ({ raw }) => other.opened.then(() => raw.aloneUntil)).handle("b", () => other.open());
+  await worker.run({ untilIdle: true });
+  const [{ output }] = await server.assertEnqueued(a, { state: "succeeded" });
+  assert.ok((await server.now()) >= new Date(output));
+});
+
 test("a hold stops the other jobs under the limit, and uses no attempt", async () => {
   const { queue, worker, read } = fixture(server);
   const added = await queue.enqueueMany(numbered(2, { maxAttempts: 1 }));

@@ -19,7 +19,7 @@ async function startWorker(context, { options = {}, prelude = "" } = {}) {
   await eventually(() => worker.stdout.includes("started"));
   const stateOf = async (job) => (await client.job(job)).state;
   const signal = (name) => worker.child.kill(name) && eventually(async () => (await stateOf(prefetched)) === "ready");
-  return { worker, signal, state: () => stateOf(running) };
+  return { worker, signal, state: () => stateOf(running), job: () => client.job(running) };
 }
 
 describe("signals", { concurrency: true }, () => {
@@ -49,12 +49,12 @@ describe("signals", { concurrency: true }, () => {
     );
   });
 
-  test("a handler that ignores its signal is left to its lease", async (context) => {
-    const { worker, signal, state } = await startWorker(context, { options: { grace: 0 } });
+  test("a handler that ignores its signal has its job given back, and ends with the process", async (context) => {
+    const { worker, signal, job } = await startWorker(context, { options: { grace: 0 } });
     await signal("SIGTERM");
-    await eventually(() => worker.stdout.includes("stopped"));
-    assert.equal(await state(), "claimed");
-    await eventually(() => worker.stderr.includes("1 unsettled jobs"));
+    assert.deepEqual([await worker.ended, worker.stdout, worker.stderr], [[null, "SIGTERM"], "started\nstopped\n", ""]);
+    const { attempts, raw } = await job();
+    assert.deepEqual([attempts, raw.interruptions], [0, { "shut-down": 1 }]);
   });
 
   test("handleSignals: false leaves signals alone", async (context) => {

@@ -109,6 +109,12 @@ export async function api(server, method, path, body) {
   return response.status === 204 ? undefined : response.json();
 }
 
+/** Why each claim of a job has ended, apart from a success. */
+export async function endsOf(server, { id }) {
+  const { items } = await api(server, "GET", `/jobs/${id}/history`);
+  return items.flatMap(({ ended }) => ended ?? []);
+}
+
 export async function eventually(condition) {
   for (const deadline = performance.now() + TIMEOUT_MS; ; await delay(20)) {
     const value = await condition();

@@ -68,6 +68,7 @@ export interface components {
             count?: number | null;
             lease?: components["schemas"]["Span"] | null;
             names?: components["schemas"]["Names"] | null;
+            reportsTimeouts?: boolean | null;
             robot: components["schemas"]["Label"];
             wait?: components["schemas"]["Span"] | null;
         };
@@ -77,6 +78,7 @@ export interface components {
         };
         ClaimedItem: {
             after?: components["schemas"]["JobId"][];
+            aloneUntil?: string;
             always?: boolean;
             attachments?: components["schemas"]["AttachmentId"][];
             attempts: number;
@@ -100,6 +102,9 @@ export interface components {
             holdsLane?: boolean;
             id: components["schemas"]["JobId"];
             import?: string;
+            interruptions?: {
+                [key: string]: number;
+            };
             key?: components["schemas"]["Label"];
             lane?: components["schemas"]["Label"];
             lease?: components["schemas"]["Span"];
@@ -142,6 +147,7 @@ export interface components {
             state: components["schemas"]["State"];
             until?: components["schemas"]["Timestamp"];
         };
+        EndReason: "failed" | "timed-out" | "worker-lost" | "waited" | "released" | "cancelled" | "shut-down" | "outage" | "interrupted" | "batch-failed" | "held" | "missing-key" | "not-started";
         Exception: {
             code?: string;
             details?: components["schemas"]["Json"];
@@ -218,6 +224,7 @@ export interface components {
         };
         Item: {
             after?: components["schemas"]["JobId"][];
+            aloneUntil?: string;
             always?: boolean;
             attachments?: components["schemas"]["AttachmentId"][];
             attempts: number;
@@ -241,6 +248,9 @@ export interface components {
             holdsLane?: boolean;
             id: components["schemas"]["JobId"];
             import?: string;
+            interruptions?: {
+                [key: string]: number;
+            };
             key?: components["schemas"]["Label"];
             lane?: components["schemas"]["Label"];
             lease?: components["schemas"]["Span"];
@@ -409,6 +419,7 @@ export interface components {
         QueuesClaimRequest: {
             lease?: components["schemas"]["Span"] | null;
             queues: components["schemas"]["QueueClaim"][];
+            reportsTimeouts?: boolean | null;
             robot: components["schemas"]["Label"];
             wait?: components["schemas"]["Span"] | null;
         };
@@ -483,6 +494,7 @@ export interface components {
             message?: string | null;
             outcome: components["schemas"]["OutcomeName"];
             output?: components["schemas"]["Json"];
+            reason?: components["schemas"]["EndReason"] | null;
             retryAfter?: components["schemas"]["Span"] | null;
             signal?: components["schemas"]["Name"] | null;
             until?: components["schemas"]["Timestamp"] | null;

@@ -149,9 +149,12 @@ export class Driver {
         `jobs are still due after ${MAX_RUNS} runs, such as ${call.first.id}; does a handler add jobs without end?`,
       );
     }
-    await execute(call);
+    await new Promise<void>((resolve) => {
+      const cancel = call.enforceTimeout(resolve);
+      void execute(call).then(cancel).then(resolve);
+    });
     await session.settle(attempts, 0, ONE_TRY);
-    const runs = attempts.map((attempt) => toTestRun(attempt, call));
+    const runs = attempts.map(toTestRun);
     this.#runs.push(...runs);
     const failed = runs.find(({ error }) => error !== undefined);
     if (failed && !this.#recordsFailures) throw failed.error;
@@ -196,11 +199,15 @@ function nextAtMs({ emptyClaim }: Session): number {
   return time ? Date.parse(time) : Infinity;
 }
 
-function toTestRun({ id, raw, outcome, error: thrown }: Attempt, { isShared }: Call): TestRun {
+function toTestRun({ id, raw, outcome, error: thrown }: Attempt): TestRun {
   const run = { id, name: raw.name ?? undefined, at: new Date(raw.claimedAt ?? NaN) };
   // A result that cannot be saved fails the job without an error.
   if (outcome?.failure) return { ...run, outcome: "failed", error: thrown ?? new ActaError(outcome.failure.message) };
   const name = outcome?.name;
   if (name === "succeeded" || name === "cancelled") return { ...run, outcome: name, error: undefined };
-  return { ...run, outcome: "waiting", error: isShared && !(thrown instanceof Suspension) ? thrown : undefined };
+  return {
+    ...run,
+    outcome: "waiting",
+    error: outcome?.interruption && !(thrown instanceof Suspension) ? thrown : undefined,
+  };
 }

@@ -108,10 +108,12 @@ export class ActiveJob<Payload = unknown> {
    * Aborted when work should stop. Pass it to whatever the handler waits for. `check`, `progress`, `step` and `spawn`
    * reject with its reason.
    *
-   * A handler that ignores it may still succeed. If the handler throws any error instead, the reason decides:
+   * A handler that ignores it may still succeed, but after a timeout only for half a second. If the handler throws any
+   * error instead, the reason decides:
    *
    * - After a `CancelledError`, the job is cancelled. The worker notices a cancellation at its next heartbeat.
-   * - After an `AttemptTimeoutError`, the job has a system failure with the code `timeout`.
+   * - After an `AttemptTimeoutError`, the job has a system failure with the code `timeout`. If it has lost its time
+   *   to an outage of the server or to a blocked event loop, it runs again without using an attempt.
    * - After a `ShutdownError`, the job is released without using an attempt.
    * - After a `LeaseLostError`, the job is unchanged, because it no longer belongs to this worker.
    */

@@ -3,23 +3,33 @@
 import { type ActaError, AttemptTimeoutError, CancelledError } from "../errors.js";
 import { formatMoment, startTimer } from "../time.js";
 import { traceOf } from "../thrown.js";
+import { clearTimeout, setTimeout } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Route } from "./handlers.js";
-import { type Outcome, plain, RELEASE, stopped } from "./outcome.js";
+import { excused, type Outcome, stopped, TIMED_OUT } from "./outcome.js";
 import type { Session } from "./session.js";
 
-// The parts of the earliest timeout at which a shared call is stopped and given up. Its jobs must be released before the
-// ledger times them out, which would use an attempt of each.
+// The parts of the earliest timeout at which a shared call is stopped and given up.
 const STOP_AT = 0.9;
 const GIVE_UP_AT = 0.95;
+// How long a handler has to react to its timeout before that is recorded, and its lane and limits pass on.
+const REACTION_MS = 500;
+/** How long a handler that does not react keeps its slot. */
+export const PATIENCE_MS = 5000;
+const MAX_SERIAL = 2 ** 31 - 1;
+
+let calls = 0;
 
 export class Call {
+  /** Names it in shared memory. */
+  readonly serial = (calls++ % MAX_SERIAL) + 1;
   /** Whether it has several jobs, so that a failure of the call is no one job's. */
   readonly isShared: boolean;
   /** Hears every reason to stop the whole call, also those after the first. */
   onStop: ((reason: ActaError) => void) | undefined;
   /** Hears that one job of a shared call should stop. */
   onJobStop: ((attempt: Attempt, reason: ActaError) => void) | undefined;
+  onOutage: (() => void) | undefined;
   /** Ends the innermost `leavable` work with this error. */
   leave: ((error: Error) => void) | undefined;
   readonly #controller: AbortController | undefined;
@@ -56,12 +66,45 @@ export class Call {
     return this.isShared ? this.#untilPartOfTimeoutMs(GIVE_UP_AT) : Infinity;
   }
 
+  /** The time until its earliest timeout, or `Infinity`. */
+  get leftMs(): number {
+    return this.#untilPartOfTimeoutMs(1);
+  }
+
+  /** Notes that the handler has to wait for the server. */
+  readonly noteOutage = (): void => {
+    for (const attempt of this.attempts) attempt.noteOutage();
+    this.onOutage?.();
+  };
+
   /** Stops the call when it has run out of time. Returns a function that cancels this. */
   watchTimeout(): (() => void) | undefined {
     const leftMs = this.#untilPartOfTimeoutMs(this.isShared ? STOP_AT : 1);
-    if (leftMs === Infinity) return undefined;
-    if (!this.isShared) return startTimer(leftMs, () => this.first.timeOut());
-    return startTimer(leftMs, () => this.stop(new AttemptTimeoutError(`the batch of ${this.label} has timed out`)));
+    return leftMs === Infinity ? undefined : startTimer(leftMs, () => this.#timeOut());
+  }
+
+  /** Ends the call if its handler does not react to a timeout, and then calls `onEnd`. Returns a function that cancels this. */
+  enforceTimeout(onEnd: () => void): () => void {
+    let timer: NodeJS.Timeout | undefined;
+    const end = () => {
+      this.end(TIMED_OUT);
+      onEnd();
+    };
+    this.onStop = (reason) => {
+      if (!(reason instanceof AttemptTimeoutError)) return;
+      timer ??= setTimeout(end, Math.max(Math.min(this.isShared ? PATIENCE_MS : REACTION_MS, this.giveUpInMs), 0));
+    };
+    return () => {
+      this.onStop = undefined;
+      clearTimeout(timer);
+    };
+  }
+
+  /** For a handler that has blocked the event loop, and may return before any timer fires. */
+  endIfOverdue(): void {
+    if (this.leftMs > 0 || this.first.excuse) return;
+    this.#timeOut();
+    this.end(TIMED_OUT);
   }
 
   stop(reason: ActaError): void {
@@ -88,20 +131,26 @@ export class Call {
     for (const attempt of this.attempts) attempt.conclude(this.shareOf(attempt, outcome), error);
   }
 
-  /** A released job comes back in a smaller batch, and so the bad one ends up alone. */
+  /** After a failure, a job comes back in a smaller batch, and so the bad one ends up alone. */
   shareOf(attempt: Attempt, outcome: Outcome): Outcome {
     const { raw, stopReason } = attempt;
     if (!this.isShared) return outcome;
     if (stopReason instanceof CancelledError) return stopped(stopReason);
     if (outcome.failure && !raw.retryable) return outcome;
     const delayMs = outcome.failure?.retryAfterMs;
-    return delayMs ? plain({ outcome: "snooze", until: formatMoment(delayMs, attempt.nowMs()) }) : RELEASE;
+    return excused(outcome, "batch-failed", delayMs ? formatMoment(delayMs, attempt.nowMs()) : undefined);
   }
 
-  warnOfSplit({ failure }: Outcome, error: unknown): void {
+  warnOfSplit({ failure, isTimeout }: Outcome, error: unknown): void {
+    if (isTimeout && this.first.excuse) return;
     if (!this.isShared || !failure || this.attempts.every(({ outcome, raw }) => outcome || !raw.retryable)) return;
     const why = error === undefined ? failure.message : traceOf(error);
     this.session.link.logger.warn(`the batch of ${this.label} failed, so its jobs will run in smaller ones: ${why}`);
+  }
+
+  #timeOut(): void {
+    if (this.isShared) this.stop(new AttemptTimeoutError(`the batch of ${this.label} has timed out`));
+    else this.first.timeOut();
   }
 
   #untilPartOfTimeoutMs(part: number): number {

@@ -13,10 +13,12 @@ import type { Handler } from "./worker.js";
 /** Resolves when each of the call's attempts has its outcome. It never rejects. */
 export function execute(call: Call): Promise<void> {
   const cancelTimer = call.watchTimeout();
+  // Any handler may be the one that has made the client's call.
+  const forget = cancelTimer && call.session.link.onClientOutage(call.noteOutage);
   const ended = call.route.batch
     ? withMetadata(undefined, () => executeBatch(call))
     : withMetadata(call.first.raw.metadata, () => executeOne(call));
-  return cancelTimer ? ended.then(cancelTimer) : ended;
+  return cancelTimer ? ended.then(cancelTimer).then(forget) : ended;
 }
 
 async function executeOne(call: Call): Promise<void> {

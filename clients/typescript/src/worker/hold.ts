@@ -33,5 +33,5 @@ export async function holdLimit(journal: Journal, time: Time, options: HoldOptio
     run.session.link.logger.warn(`${run.attempt.id} waits without holding a limit: ${error.message}`);
     hold.isGranted = false;
   }
-  return run.suspendNow(plain({ outcome: "snooze", until }), hold);
+  return run.suspendNow(plain({ outcome: "snooze", until, reason: "held" }), hold);
 }

@@ -1,15 +1,14 @@
 // Runs handlers on the worker's own event loop, and gives up on those that do not stop.
 
 import { AsyncResource } from "node:async_hooks";
-import { ActaError, AttemptTimeoutError } from "../errors.js";
+import { ActaError } from "../errors.js";
 import { clearTimeout, setTimeout } from "../timers.js";
-import type { Call } from "./call.js";
+import { runAs } from "./blocks.js";
+import { type Call, PATIENCE_MS } from "./call.js";
 import { execute } from "./execute.js";
-import { TIMED_OUT } from "./outcome.js";
 import type { Pool, Runner } from "./pool.js";
+import type { Standby } from "./standby.js";
 
-// How long a handler keeps its slot after its job has timed out.
-const PATIENCE_MS = 5000;
 // How many more abandoned handlers than slots a process may have. One outage can hang every slot at once.
 const SPARE_ABANDONED = 20;
 
@@ -26,22 +25,25 @@ export class InProcess implements Runner {
   constructor(
     private readonly pool: Pool,
     private readonly concurrency: number,
+    private readonly standby: Standby,
   ) {}
 
   execute(call: Call): void {
     let timer: NodeJS.Timeout | undefined;
-    call.onStop = (reason) => {
-      if (!(reason instanceof AttemptTimeoutError)) return;
-      const patienceMs = Math.max(Math.min(PATIENCE_MS, call.giveUpInMs), 0);
-      this.#inFreshScope(() => (timer ??= setTimeout(() => this.#abandon(call), patienceMs).unref()));
+    const onTimeout = () => {
+      if (call.isShared) return this.#abandon(call);
+      this.pool.settleEarly(call);
+      timer = setTimeout(() => this.#abandon(call), PATIENCE_MS).unref();
     };
+    const cancel = call.enforceTimeout(() => this.#inFreshScope(onTimeout));
     const done = () => {
+      cancel();
       clearTimeout(timer);
-      call.onStop = undefined;
       if (this.#abandoned.delete(call)) call.session.link.worker.stuckHandlers--;
       else this.#inFreshScope(() => this.pool.finish(call));
     };
-    this.#inFreshScope(() => void execute(call).then(done));
+    this.standby.watch(call);
+    this.#inFreshScope(() => void runAs(call, () => execute(call)).then(done));
   }
 
   #abandon(call: Call): void {
@@ -55,7 +57,6 @@ export class InProcess implements Runner {
       const advice = "restart it, and give the worker `isolation`, which can kill a handler";
       this.pool.fail(new ActaError(`the worker has stopped, because ${count} handlers hang; ${advice}`));
     }
-    call.end(TIMED_OUT);
     this.pool.finish(call);
   }
 }

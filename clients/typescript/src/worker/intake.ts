@@ -8,7 +8,7 @@ import type { Group } from "./batches/group.js";
 import type { Manner } from "./claims.js";
 import { addUp, describe, mayBeHeldBack, readRemainder, type Remainder } from "./remainder.js";
 import type { Delivery, Sessions } from "./sessions.js";
-import { Stall, Undecryptable } from "./undecryptable.js";
+import { Undecryptable } from "./undecryptable.js";
 
 // A stopping worker lets its poll return, because the server may be claiming for it just then. So polls are short.
 const LONG_POLL_MS = 2000;
@@ -34,7 +34,6 @@ export class Intake {
   readonly #controller = new AbortController();
   readonly #scope: Scope = { signal: this.#controller.signal };
   readonly #undecryptable = new Undecryptable();
-  readonly #stall = new Stall();
   #stopped = false;
   #overdue: NodeJS.Timeout | undefined;
   #surveyAtMs = 0;
@@ -52,11 +51,10 @@ export class Intake {
 
   /** Whether a run until idle should claim no more, because it only gets back jobs that it cannot decrypt. */
   get isFutile(): boolean {
-    return this.#undecryptable.hasRepeatedFor(this.idleMs);
+    return this.#undecryptable.isAllThatIsLeft;
   }
 
   beforeSettling(wave: readonly Attempt[]): void {
-    for (const attempt of wave) this.#stall.apply(attempt);
     if (this.idleMs === Infinity) return;
     for (const attempt of wave) this.#undecryptable.note(attempt);
   }
@@ -143,10 +141,8 @@ export class Intake {
   ): Promise<Delivery | undefined> {
     const earliestEndMs = performance.now() + Math.min(waitMs, MIN_POLL_MS);
     try {
-      // Only a claim that does not wait tells a backlog from a trickle.
-      const pollMs = this.#stall.isOngoing ? 0 : Math.min(waitMs, LONG_POLL_MS);
+      const pollMs = Math.min(waitMs, LONG_POLL_MS);
       const delivery = this.isFutile ? undefined : await claim(pollMs, this.#retryFor(waitMs + outageMs));
-      if (!delivery || pollMs > 0) this.#stall.isOngoing = false;
       if (delivery) return delivery;
       const earlyMs = earliestEndMs - performance.now();
       if (earlyMs > 0) await pause(earlyMs, this.#scope.signal);

@@ -198,7 +198,7 @@ export class Journal {
   readonly send = async <Body>(request: Request, scope?: Scope): Promise<Reply<Body>> => {
     const { attempt, session } = this.run;
     try {
-      return await session.link.send<Body>(request, scope);
+      return await session.link.send<Body>({ ...request, onOutage: this.run.call.noteOutage }, scope);
     } catch (error) {
       if (error instanceof LeaseLostError) {
         session.leases.lose(attempt, error.message);

@@ -51,8 +51,9 @@ export class Leases {
     this.#schedule(performance.now());
   }
 
+  /** Whether it holds a job that must still run alone. */
   get hasSuspect(): boolean {
-    return this.#suspects.size > 0;
+    return [...this.#suspects].some(({ mustBeAlone }) => mustBeAlone);
   }
 
   hold(attempts: readonly Attempt[]): void {
@@ -80,7 +81,7 @@ export class Leases {
   /** Sends one heartbeat, and stops the attempts that were lost or cancelled. */
   async renew(
     attempts: readonly Attempt[],
-    options: Pick<Request, "retry" | "tryMs"> = {},
+    options: Pick<Request, "retry" | "tryMs" | "onOutage"> = {},
     scope?: Scope,
   ): Promise<void> {
     const { queue, robot, closed } = this.#link;

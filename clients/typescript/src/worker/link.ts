@@ -60,9 +60,15 @@ export class Link {
     return reply;
   }
 
-  /** For the worker's own requests, which belong to no job's trace. */
+  /** For the worker's own requests, which belong to no job's trace and hold up no handler. */
   sendUntraced<Body>(request: Request, scope?: Scope): Promise<Reply<Body>> {
-    return untraced(() => this.send<Body>(request, scope));
+    return untraced(() => this.send<Body>({ onOutage: () => undefined, ...request }, scope));
+  }
+
+  /** Hears when a call of the worker's client waits for the server. Returns a function that ends this. */
+  onClientOutage(listener: () => void): () => void {
+    this.#http.outageListeners.add(listener);
+    return () => void this.#http.outageListeners.delete(listener);
   }
 
   /** A wrong URL or CA is an error at the start. Later, the same symptoms come from a proxy or a deployment, and pass. */

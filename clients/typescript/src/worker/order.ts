@@ -36,6 +36,8 @@ export class Order<Member> {
   readonly #strides = new Map<Member, { weight: number; pass: number }>();
   /** When each failure queue is next first. Until then it is last. */
   readonly #dueAtMs = new Map<Member, number>();
+  /** The queues that come after all others for now, in that order. */
+  readonly #postponed = new Set<Member>();
 
   constructor(private readonly failureIntervalMs: number) {}
 
@@ -51,7 +53,17 @@ export class Order<Member> {
       if (dueAtMs <= performance.now()) order.unshift(member);
       else order.push(member);
     }
-    return order;
+    return [...order.filter((member) => !this.#postponed.has(member)), ...this.#postponed];
+  }
+
+  /** Makes a queue the last, until `resume`. */
+  postpone(member: Member): void {
+    this.#postponed.delete(member);
+    this.#postponed.add(member);
+  }
+
+  resume(): void {
+    if (this.#postponed.size > 0) this.#postponed.clear();
   }
 
   /** Notes a claim that has tried these queues in order, and has got `count` jobs from `source`, if it has got any. */

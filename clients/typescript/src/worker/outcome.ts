@@ -2,9 +2,17 @@
 
 import { inspect } from "node:util";
 import type { Cipher } from "../encryption/cipher.js";
-import { type ActaError, AttemptTimeoutError, BusinessError, CancelledError, SystemError } from "../errors.js";
+import {
+  type ActaError,
+  AttemptTimeoutError,
+  BusinessError,
+  CancelledError,
+  ShutdownError,
+  SystemError,
+  UnavailableError,
+} from "../errors.js";
 import { clip, encode, withMember } from "../json.js";
-import { messageOf, nameOf, traceOf } from "../thrown.js";
+import { hasCause, messageOf, nameOf, traceOf } from "../thrown.js";
 import type { Wire } from "../wire.js";
 
 export interface Outcome {
@@ -12,8 +20,18 @@ export interface Outcome {
   /** A settlement without its id and fence. It is serialized at once, so that later changes to an output do not count. */
   readonly json: string;
   readonly failure?: Failure;
-  /** Says which key the worker lacks, if that is why it gives the job back. */
-  readonly missingKey?: string;
+  readonly interruption?: Interruption;
+  /** Whether the worker has ended the call for its timeout. */
+  readonly isTimeout?: boolean;
+}
+
+export type Reason = Wire<"EndReason">;
+
+/** Why a job is given back. The ledger counts these, and makes a failure of one that is no longer free. */
+export interface Interruption {
+  reason: Reason;
+  message: string;
+  code?: string | undefined;
 }
 
 interface Failure {
@@ -27,23 +45,43 @@ interface Failure {
 const MAX_TEXT_BYTES = 64 * 1024;
 const MAX_CODE_BYTES = 200;
 
-export function plain(fields: Pick<Wire<"SettlementInput">, "outcome" | "until" | "signal">): Outcome {
+export function plain(fields: Pick<Wire<"SettlementInput">, "outcome" | "until" | "signal" | "reason">): Outcome {
   return { name: fields.outcome, json: JSON.stringify(fields) };
 }
 
 export const RELEASE = plain({ outcome: "release" });
 const CANCELLED = plain({ outcome: "cancelled" });
 const EMPTY_SUCCESS = plain({ outcome: "succeeded" });
-/** The ledger writes the same failure, so whichever comes second is a repeat. */
-export const TIMED_OUT = failed({
-  kind: "system",
-  message: "the attempt did not finish within its timeout",
-  code: "timeout",
-});
+export const TIMED_OUT: Outcome = {
+  ...failed({ kind: "system", message: "the attempt did not finish within its timeout", code: "timeout" }),
+  isTimeout: true,
+};
+export const SHUT_DOWN: Interruption = { reason: "shut-down", message: "the worker shut down during the attempt" };
+
+export function givenBack(interruption: Interruption, until?: string): Outcome {
+  const name = until ? "snooze" : "release";
+  const json = JSON.stringify({ outcome: name, until, reason: interruption.reason, ...clipped(interruption) });
+  return { name, json, interruption };
+}
+
+/** Gives a job back instead of failing it. Any other outcome stays. */
+export function excused(outcome: Outcome, reason: Reason, until?: string): Outcome {
+  if (!outcome.failure) return outcome;
+  const { message, code } = outcome.failure;
+  return { ...givenBack({ reason, message, code }, until), isTimeout: outcome.isTimeout };
+}
+
+function clipped({ message, code }: Failure | Interruption) {
+  return {
+    message: clip(message, MAX_TEXT_BYTES),
+    code: code === undefined ? code : clip(messageOf(code), MAX_CODE_BYTES),
+  };
+}
 
 /** The outcome of a handler that has stopped, or was stopped, for this reason. */
 export function stopped(reason: ActaError): Outcome {
   if (reason instanceof AttemptTimeoutError) return TIMED_OUT;
+  if (reason instanceof ShutdownError) return givenBack(SHUT_DOWN);
   return reason instanceof CancelledError ? CANCELLED : RELEASE;
 }
 
@@ -64,17 +102,18 @@ function unsavable(message: string): Outcome {
 
 /** What to send instead of an outcome that the server has refused. */
 export function replacement(refused: Outcome, why: string): Outcome {
+  // The job is not at fault if an older server knows no reasons.
+  if (why.includes("unknown field `reason`")) return RELEASE;
   const kind = refused.name === "succeeded" ? "business" : (refused.failure?.kind ?? "system");
   return failed({ kind, message: `the server refused the outcome: ${why}`, code: "invalid-outcome" });
 }
 
 export function failed(failure: Failure): Outcome {
-  const { kind, message, code, details, retryAfterMs } = failure;
+  const { kind, details, retryAfterMs } = failure;
   const fields: Omit<Wire<"SettlementInput">, "id" | "fence"> = {
     outcome: "failed",
     kind,
-    message: clip(message, MAX_TEXT_BYTES),
-    code: code === undefined ? code : clip(messageOf(code), MAX_CODE_BYTES),
+    ...clipped(failure),
     retryAfter: retryAfterMs === undefined ? undefined : `${retryAfterMs}ms`,
   };
   const json = details === undefined ? JSON.stringify(fields) : withMember(fields, "details", encodeDetails(details));
@@ -90,6 +129,11 @@ function encodeDetails(details: unknown): string {
 }
 
 export function fromError(error: unknown): Outcome {
+  const outcome = failureOf(error);
+  return outcome.failure?.kind === "system" && hasCause(error, UnavailableError) ? excused(outcome, "outage") : outcome;
+}
+
+function failureOf(error: unknown): Outcome {
   try {
     if (error instanceof BusinessError) {
       return failed({

@@ -4,22 +4,26 @@
 // request. The poller long-polls for the slots that stayed empty, so a result never waits behind a poll.
 
 import { ShutdownError } from "../errors.js";
-import { startTimer } from "../time.js";
+import { formatMoment, startTimer } from "../time.js";
 import { clearImmediate, performance, setImmediate } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import { Collector } from "./batches/collector.js";
 import type { Group } from "./batches/group.js";
+import { unwatchBlocks, watchBlocks } from "./blocks.js";
 import { Call } from "./call.js";
 import type { Intake } from "./intake.js";
-import { RELEASE, stopped } from "./outcome.js";
+import { givenBack, RELEASE, SHUT_DOWN, stopped } from "./outcome.js";
 import type { Session } from "./session.js";
 import type { Delivery, Sessions } from "./sessions.js";
 import { Settler } from "./settler.js";
+import { EXIT_MS } from "./signals.js";
 
 // How long prefetched jobs follow each other before the event loop gets a turn.
 const SLICE_MS = 20;
 // How long handlers get to react to their signal after the grace period.
-const ABORT_MS = 5000;
+const ABORT_MS = 4000;
+/** How long a stop takes at most after the grace period. It leaves a margin to the documented 8 seconds. */
+export const STOP_MS = 7750;
 // How often a worker that ends when idle checks whether it is.
 const IDLE_CHECK_MS = 250;
 
@@ -49,6 +53,8 @@ export class Pool {
   readonly #settlers = new Map<Call["session"], Settler>();
   readonly #ready: Work[] = [];
   readonly #running = new Set<Call>();
+  /** The running calls whose jobs have gone to the settler. */
+  readonly #settled = new Set<Call>();
   #slots: number;
   #occupied = 0;
   /** The free slots that the current poll may fill. */
@@ -101,8 +107,8 @@ export class Pool {
     }
     for (const settler of this.#settlers.values()) settler.close();
     this.#intake.close();
-    await this.#runner.close?.();
-    await this.#sessions.close();
+    this.#giveBackRunning();
+    await Promise.all([this.#runner.close?.(), this.#sessions.close()]);
     if (this.#failure) throw this.#failure.error;
   }
 
@@ -123,12 +129,21 @@ export class Pool {
 
   finish(call: Call): void {
     this.#running.delete(call);
+    unwatchBlocks(call);
+    if (this.#settled.delete(call)) return this.#refill(1, undefined);
     this.#settlers.get(call.session)?.add(call.attempts, true);
     if (this.#ready.length > 0) {
       // Handlers that never wait for I/O would otherwise run the whole prefetch without a heartbeat or a settle.
       if (performance.now() - this.#sliceStartMs < SLICE_MS) this.#startReady();
       else this.#nextSlice ??= setImmediate(() => this.#beginSlice());
     }
+    this.#gather();
+  }
+
+  /** Settles the jobs of a call that keeps its slot until `finish`. */
+  settleEarly(call: Call): void {
+    this.#settled.add(call);
+    this.#settlers.get(call.session)?.add(call.attempts, false);
     this.#gather();
   }
 
@@ -149,6 +164,14 @@ export class Pool {
 
   get #hasSlotlessWork(): boolean {
     return this.#collector.isBusy || [...this.#settlers.values()].some(({ isIdle }) => !isIdle);
+  }
+
+  /** Their handlers end only with the process, so the jobs are not due before that. */
+  #giveBackRunning(): void {
+    for (const call of this.#running) {
+      call.end(givenBack(SHUT_DOWN, formatMoment(EXIT_MS, call.first.nowMs())));
+      unwatchBlocks(call);
+    }
   }
 
   #until(condition: () => boolean, timeoutMs: number): Promise<boolean> {
@@ -229,12 +252,13 @@ export class Pool {
   }
 
   #start({ session, route, attempts }: Work): void {
-    const live = attempts.filter(({ stopReason }) => !stopReason);
+    const live = attempts.filter(({ stopReason, isStale }) => !stopReason && !isStale);
     if (live.length < attempts.length)
-      this.#release({ session, attempts: attempts.filter(({ stopReason }) => stopReason) }, live.length === 0);
+      this.#release({ session, attempts: attempts.filter((each) => !live.includes(each)) }, live.length === 0);
     if (live.length === 0) return;
     const call = new Call(session, route, live);
     this.#running.add(call);
+    if (call.leftMs !== Infinity) watchBlocks(call);
     this.#runner.execute(call);
   }
 

@@ -6,16 +6,14 @@ import { isEnvelope } from "../encryption/cipher.js";
 import { ActaError, BusinessError, DecryptionError, Suspension, SystemError, ValidationError } from "../errors.js";
 import { type Schema, validate } from "../schema.js";
 import { messageOf } from "../thrown.js";
-import { formatMoment } from "../time.js";
 import { setImmediate } from "../timers.js";
 import { ActiveJob } from "./active-job.js";
 import type { Attempt } from "./attempt.js";
 import { Branches } from "./branches.js";
 import type { Call } from "./call.js";
-import { fromError, type Outcome, plain, RELEASE, stopped, succeeded } from "./outcome.js";
+import { excused, fromError, givenBack, type Outcome, stopped, succeeded } from "./outcome.js";
 import { isTermination, sharesSignal } from "./signals.js";
 import { isInStepOf } from "./step-context.js";
-import { MAX_KEY_SNOOZE_MS } from "./undecryptable.js";
 
 /** An outcome that stands whatever the handler does next, and the error that tells it so. */
 interface Verdict {
@@ -62,7 +60,7 @@ export class Run {
 
   /** Throws if work should stop. It makes no request, unless heartbeats have failed for a whole lease. */
   async check(): Promise<void> {
-    if (this.attempt.isInDoubt) await this.session.leases.renew([this.attempt]);
+    if (this.attempt.isInDoubt) await this.session.leases.renew([this.attempt], { onOutage: this.call.noteOutage });
     this.attempt.throwIfStopped();
   }
 
@@ -151,9 +149,7 @@ export class Run {
     } catch (error) {
       if (!(error instanceof DecryptionError)) throw error;
       if (error.reason === "damaged") return this.#fail(new BusinessError(error.message, { code: "undecryptable" }));
-      const longestMs = Math.min(1000 * 2 ** (this.attempt.fence - 1), MAX_KEY_SNOOZE_MS);
-      const until = formatMoment(longestMs * (0.5 + Math.random() / 2), this.attempt.nowMs());
-      return this.suspendNow({ ...plain({ outcome: "snooze", until }), missingKey: error.message });
+      return this.suspendNow(givenBack({ reason: "missing-key", message: error.message }));
     }
   }
 
@@ -192,7 +188,8 @@ export class Run {
     // Libraries wrap or replace an abort's reason, so any error counts as that reason once the handler can have seen it.
     const outcome = attempt.noticedReason ? stopped(attempt.noticedReason) : fromError(error);
     attempt.isTerminated = outcome.failure !== undefined && isTermination(error);
-    return this.end(attempt.isTerminated && (await sharesSignal(attempt)) ? RELEASE : outcome, error);
+    const isShared = attempt.isTerminated && (await sharesSignal());
+    return this.end(isShared ? excused(outcome, "interrupted") : outcome, error);
   }
 
   /** With `isOfCall`, the outcome is that of a whole batch, and the job gets its share. */

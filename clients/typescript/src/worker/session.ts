@@ -1,3 +1,4 @@
+import { explainOlderServer } from "../errors.js";
 import { messageOf, revive, traceOf } from "../thrown.js";
 import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
@@ -6,7 +7,7 @@ import { Claim, Claims, type Manner } from "./claims.js";
 import type { Handlers, Route } from "./handlers.js";
 import { Leases, type Terms } from "./leases.js";
 import { isRefusedBody, type Link } from "./link.js";
-import { RELEASE, replacement } from "./outcome.js";
+import { failed, RELEASE, replacement } from "./outcome.js";
 import type { Standby } from "./standby.js";
 
 interface Wanted {
@@ -29,8 +30,8 @@ export class Session {
   #warnedOfOtherQueues = false;
   readonly #terms: Terms;
   readonly #claims: Claims<Wanted>;
-  /** Whether the next jobs are likely to be on their first claim, and so to fit into whole batches. */
-  #expectsNewJobs = false;
+  /** Whether the next jobs are likely to fit into whole batches. */
+  #expectsWholeBatches = false;
 
   constructor(
     readonly link: Link,
@@ -62,7 +63,7 @@ export class Session {
   wanted(slots: number): Wanted {
     const { names } = this.#terms;
     const size = names?.length === 1 && this.handlers.find(this.link.queue, names[0]).batch?.size;
-    if (!size || !this.#expectsNewJobs) return { count: slots, names };
+    if (!size || !this.#expectsWholeBatches) return { count: slots, names };
     return { count: Math.min(slots, Math.floor(MAX_BATCHED_PER_CLAIM / size)) * size, names };
   }
 
@@ -73,17 +74,20 @@ export class Session {
 
   /** Takes charge of claimed jobs. */
   receive(attempts: readonly Attempt[]): void {
-    this.#expectsNewJobs = attempts.length > 0 && attempts.every(({ fence }) => fence === 1);
+    this.#expectsWholeBatches =
+      attempts.length > 0 && attempts.every((each) => !each.isSuspect && each.count("batch-failed") === 0);
     this.leases.hold(attempts);
   }
 
   /** Sends the attempts' outcomes, and claims for this many slots in the same write. */
   async settle(wave: readonly Attempt[], slots: number, manner: Manner = {}): Promise<Attempt[]> {
-    if (wave.some(({ outcome }) => outcome?.name === "release")) this.#expectsNewJobs = false;
+    if (wave.some(({ outcome }) => outcome?.name === "release")) this.#expectsWholeBatches = false;
     try {
       return await this.#settle(wave, slots, manner, true);
     } catch (error) {
       if (!isRefusedBody(error)) throw error;
+      // An older server refuses the claim, which the next poll reports.
+      if (slots > 0) return this.settle(wave, 0, manner);
       // One invalid outcome makes the server refuse the whole wave, and a proxy may refuse a large one.
       if (wave.length > 1) {
         const half = wave.length >> 1;
@@ -118,7 +122,9 @@ export class Session {
       ...this.#claimFields(claim),
       wait: `${Math.ceil(waitMs)}ms`,
     };
-    const reply = await this.#claims.post(`/queues/${this.link.queue}/claim`, JSON.stringify(body), claim, manner);
+    const reply = await this.#claims
+      .post(`/queues/${this.link.queue}/claim`, JSON.stringify(body), claim, manner)
+      .catch(explainOlderServer("this worker"));
     if (!reply.body) this.#noteEmptyClaim(reply.headers);
     this.receive(reply.attempts);
     return reply.attempts;
@@ -138,9 +144,7 @@ export class Session {
 
   async #settle(wave: readonly Attempt[], slots: number, manner: Manner, mayReplace: boolean): Promise<Attempt[]> {
     const claim = slots > 0 ? new Claim(this.wanted(slots)) : undefined;
-    const settlements = wave.map(
-      ({ id, fence, outcome = RELEASE }) => `{"id":${JSON.stringify(id)},"fence":${fence},${outcome.json.slice(1)}`,
-    );
+    const settlements = wave.map((attempt) => attempt.settlement());
     const next = claim ? `,"claim":${JSON.stringify(this.#claimFields(claim))}` : "";
     const body = `{"robot":${JSON.stringify(this.link.robot)},"settlements":[${settlements.join()}]${next}}`;
     const reply = await this.#claims.post<Wire<"Settled">>(`/queues/${this.link.queue}/settle`, body, claim, manner);
@@ -149,7 +153,10 @@ export class Session {
     const invalid: Attempt[] = [];
     wave.forEach((attempt, index) => {
       const { fault, detail, state } = reply.body.results[index] ?? {};
-      this.#logFailure(attempt, !fault && state === "failed");
+      const isFinal = !fault && state === "failed";
+      const interruption = attempt.outcome?.interruption;
+      if (isFinal && interruption) attempt.outcome = failed({ kind: "system", ...interruption });
+      this.#logFailure(attempt, isFinal);
       this.#logMissingKey(attempt);
       if (!fault) {
         this.leases.drop(attempt);
@@ -186,14 +193,14 @@ export class Session {
   }
 
   #logMissingKey({ id, outcome }: Attempt): void {
-    if (!outcome?.missingKey) return;
+    if (outcome?.interruption?.reason !== "missing-key") return;
     const { worker, logger } = this.link;
     if (performance.now() - (worker.keyWarningAtMs ?? -Infinity) < KEY_WARNING_INTERVAL_MS) return;
     worker.keyWarningAtMs = performance.now();
-    logger.warn(`${id} is left for another worker: ${outcome.missingKey}`);
+    logger.warn(`${id} is left for another worker: ${outcome.interruption.message}`);
   }
 
   #claimFields({ fields: { count, names } }: Claim<Wanted>): Omit<Wire<"ClaimRequest">, "robot" | "wait"> {
-    return { count, lease: this.#terms.lease, names };
+    return { count, lease: this.#terms.lease, names, reportsTimeouts: true };
   }
 }

@@ -30,8 +30,13 @@ export interface SessionsOptions {
 
 type Entries = Wire<"QueueClaim">[];
 
-const SIGN_OFF_MS = 5000;
+const SIGN_OFF_MS = 3500;
 const FAILURE_INTERVAL_MS = 1000;
+
+/** A backlog of such jobs must not keep the worker from its other queues. */
+function isStillUnreadable(attempt: Attempt): boolean {
+  return attempt.outcome?.interruption?.reason === "missing-key" && attempt.count("missing-key") > 0;
+}
 
 export class Sessions {
   readonly all: Session[] = [];
@@ -102,6 +107,8 @@ export class Sessions {
 
   /** Settles a wave. If its queue is first in the order, the same request claims for this many slots. */
   async settle(session: Session, wave: readonly Attempt[], slots: number): Promise<Delivery | undefined> {
+    if (wave.every(isStillUnreadable)) this.#order.postpone(session);
+    else this.#order.resume();
     const claims = slots > 0 && this.#order.current()[0] === session && this.mayClaim(session);
     const attempts = await session.settle(wave, claims ? slots : 0);
     return claims ? this.#note([session], session, attempts) : undefined;
@@ -114,7 +121,7 @@ export class Sessions {
     this.#options.standby?.close();
   }
 
-  /** Tries once to send what is pending. A job whose handler still runs is not released. */
+  /** Tries once to send what is pending. */
   async close(): Promise<void> {
     const { logger, queue } = this.link;
     this.abandon();
@@ -147,12 +154,13 @@ export class Sessions {
     const fields: Wire<"QueuesClaimRequest"> = {
       robot,
       queues: claim.fields,
+      reportsTimeouts: true,
       lease: this.#options.lease,
       wait: `${Math.ceil(waitMs)}ms`,
     };
     const { body, attempts } = await this.#claims
       .post<Wire<"ClaimedFromQueue"> | undefined>("/claim", JSON.stringify(fields), claim, manner)
-      .catch(explainOlderServer("a worker of several queues"));
+      .catch(explainOlderServer("this worker"));
     const session = this.all.find(({ link }) => link.queue === body?.queue);
     if (body && !session)
       throw new ActaError(`the server sent jobs of ${body.queue}, which this worker does not serve`);

@@ -1,21 +1,19 @@
 // Turns the first termination signal into a graceful stop of all running workers.
 
+import { constants } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import { shared } from "../copies.js";
 import { performance, setTimeout } from "../timers.js";
-import type { Attempt } from "./attempt.js";
 
 const SIGNALS: NodeJS.Signals[] =
   process.platform === "win32" ? ["SIGINT", "SIGTERM", "SIGBREAK"] : ["SIGINT", "SIGTERM"];
 // Under `npm start`, Ctrl+C arrives twice: from the terminal and from npm.
 const ECHO_MS = 500;
 // How long a program gets for its own clean-up after its workers have stopped.
-const EXIT_MS = 5000;
+export const EXIT_MS = 5000;
 
 // How much later than its child this process may get a signal that was sent to both.
 const SPREAD_MS = 2000;
-// A job that sends the signal itself must not run for ever.
-const MAX_RELEASES = 5;
 // The exit codes of a shell or a JVM after SIGINT and SIGTERM.
 const SIGNAL_CODES: unknown[] = [130, 143];
 
@@ -29,8 +27,11 @@ interface State {
 const state = shared<State>("signals", () => ({ stops: new Set(), onSignal }));
 const { stops } = state;
 
-/** Calls `stop` at a signal. Returns a function to call when the worker has stopped. */
-export function stopOnSignal(stop: () => void): () => void {
+/**
+ * Calls `stop` at a signal, after which the process has `limitMs` to end. Returns a function to call when the worker has
+ * stopped.
+ */
+export function stopOnSignal(stop: () => void, limitMs: number): () => void {
   // First in line, to count the program's listeners before those added with `once` are gone.
   if (stops.size === 0) for (const signal of SIGNALS) process.prependListener(signal, state.onSignal);
   stops.add(stop);
@@ -41,7 +42,10 @@ export function stopOnSignal(stop: () => void): () => void {
     unlisten();
     // Listening has kept the signal from ending the process. If something else keeps that alive, such as a web server, and
     // the program has no listener of its own, the signal must still end it.
-    if (state.received?.isOursAlone) setTimeout(raise, EXIT_MS, state.received.signal).unref();
+    if (state.received?.isOursAlone) {
+      const leftMs = Math.max(state.received.atMs + limitMs - performance.now(), 0);
+      setTimeout(raise, Math.min(EXIT_MS, leftMs), state.received.signal).unref();
+    }
     state.received = undefined;
   };
 }
@@ -58,8 +62,8 @@ export function isTermination(error: unknown): boolean {
 }
 
 /** Whether this worker gets the signal that has ended a job's program too, as under systemd. */
-export async function sharesSignal({ fence, raw }: Attempt): Promise<boolean> {
-  if (stops.size === 0 || fence - raw.attempts >= MAX_RELEASES) return false;
+export async function sharesSignal(): Promise<boolean> {
+  if (stops.size === 0) return false;
   for (const endMs = performance.now() + SPREAD_MS; !state.received && performance.now() < endMs;) await delay(10);
   return state.received !== undefined;
 }
@@ -85,6 +89,8 @@ function unlisten(): void {
 }
 
 function raise(signal: NodeJS.Signals): void {
+  // The first process of a container ignores a signal for which it has no listener.
+  if (process.pid === 1) process.exit(128 + constants.signals[signal]);
   // Windows can listen for SIGBREAK, but not send it.
   process.kill(process.pid, signal === "SIGBREAK" ? "SIGTERM" : signal);
 }

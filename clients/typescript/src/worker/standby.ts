@@ -1,4 +1,4 @@
-// A thread that renews a worker's leases while a handler blocks its event loop.
+// A thread that renews a worker's leases while a handler blocks its event loop, and reports that handler's timeout.
 
 import type { Worker as Thread } from "node:worker_threads";
 import type { Logger } from "../logger.js";
@@ -6,7 +6,10 @@ import { messageOf } from "../thrown.js";
 import { clearInterval, setInterval } from "../timers.js";
 import type { Address } from "../transport.js";
 import type { Attempt } from "./attempt.js";
+import { type Blame, blame, noteProgress, sharedInteger } from "./blocks.js";
+import type { Call } from "./call.js";
 import type { Link } from "./link.js";
+import { TIMED_OUT } from "./outcome.js";
 import { STANDBY_THREAD } from "./programs.js";
 import { startThread } from "./threads.js";
 
@@ -18,6 +21,7 @@ export interface StandbySetUp {
   /** Counts the worker's ticks. It stands still while the event loop is blocked. */
   ticks: Int32Array;
   tickMs: number;
+  blame: Blame;
 }
 
 /** A change to the jobs that the worker holds. */
@@ -26,6 +30,17 @@ export interface Change {
   added: [id: string, fence: number, queue: string][];
   /** How often the added ones need a heartbeat. */
   intervalMs: number;
+}
+
+/** What to send if a call blocks the event loop past its timeout. */
+export interface Deadline {
+  /** Its first job. */
+  id: string;
+  fence: number;
+  serial: number;
+  /** By `process.hrtime`, which all threads share. */
+  atNs: number;
+  settlements: string;
 }
 
 const TICK_MS = 100;
@@ -37,7 +52,7 @@ export class Standby {
   #started: { thread: Thread | undefined; ticker: NodeJS.Timeout } | undefined;
 
   constructor({ queue, robot, logger }: Link, address: Address, lease: string | undefined) {
-    this.#setUp = { address, queue, robot, lease, ticks: new Int32Array(new SharedArrayBuffer(4)), tickMs: TICK_MS };
+    this.#setUp = { address, queue, robot, lease, ticks: sharedInteger(), tickMs: TICK_MS, blame };
     this.#logger = logger;
   }
 
@@ -48,6 +63,18 @@ export class Standby {
       attempts.map(({ id, fence }) => [id, fence, queue]),
       intervalMs,
     );
+  }
+
+  watch(call: Call): void {
+    const { first, attempts, serial, leftMs } = call;
+    if (leftMs === Infinity) return;
+    this.#started?.thread?.postMessage({
+      id: first.id,
+      fence: first.fence,
+      serial,
+      atNs: Number(process.hrtime.bigint()) + leftMs * 1e6,
+      settlements: attempts.map((attempt) => attempt.settlement(call.shareOf(attempt, TIMED_OUT))).join(),
+    } satisfies Deadline);
   }
 
   /** The thread learns of it with the next change or tick. */
@@ -62,6 +89,7 @@ export class Standby {
 
   #tick(): void {
     Atomics.add(this.#setUp.ticks, 0, 1);
+    noteProgress();
     if (this.#removed.length > 0) this.#post([], Infinity);
   }
 

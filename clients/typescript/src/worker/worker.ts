@@ -22,7 +22,7 @@ import { type CheckedIsolation, checkIsolation, type Isolation } from "./isolati
 import { program } from "./isolation/program.js";
 import { Link } from "./link.js";
 import { checkQueues, type Weights, type WorkerQueues } from "./order.js";
-import { Pool, type Runner } from "./pool.js";
+import { Pool, type Runner, STOP_MS } from "./pool.js";
 import type { Remainder } from "./remainder.js";
 import { Sessions } from "./sessions.js";
 import { stopOnSignal } from "./signals.js";
@@ -80,13 +80,16 @@ export interface WorkerOptions {
   lease?: Duration | undefined;
   /** How long running jobs get to finish after a stop; 25 seconds by default. */
   grace?: Duration | undefined;
-  /** The worker's name in the ledger; `HOST-PID` by default. */
+  /**
+   * The worker's name in the ledger; `HOST~PID` by default. Pauses and the breaker apply to the part before the last `~`,
+   * so they outlast a restart.
+   */
   robot?: string | undefined;
   /**
    * Whether SIGINT and SIGTERM stop the worker; true by default.
    *
    * If your program has no listener of its own for the signal, a second one ends the process at once. So does the
-   * first, if the process is still alive 5 seconds after its workers have stopped.
+   * first, if the process is still alive 5 seconds after its workers have stopped, or 8 seconds after `grace`.
    *
    * The signal may also end a program that a job runs, as under systemd. The error of `exec` or `execFile` for that
    * program then releases the job.
@@ -105,7 +108,7 @@ export interface WorkerRunOptions {
    * End when there is nothing to do, or has been nothing for this long. A pause or a suspension counts as nothing to
    * do. The breaker's trials are up to 60 seconds apart, so a longer time outlasts an outage.
    *
-   * The run also ends after a minute, or this time if it is longer, of only getting back jobs that it cannot decrypt.
+   * The run also ends when it has given back one job 13 times for a missing key, and has run none in between.
    * It rejects if its claims fail for the client's `timeout`.
    */
   untilIdle?: boolean | Duration | undefined;
@@ -166,7 +169,7 @@ export class Worker {
       prefetch = 0,
       lease,
       grace = "25s",
-      robot = `${hostname()}-${process.pid}`,
+      robot = `${hostname()}~${process.pid}`,
       handleSignals = true,
       isolation,
       health,
@@ -257,9 +260,9 @@ export class Worker {
       concurrency,
       prefetch: this.#prefetch,
       graceMs: this.#graceMs,
-      runner: (pool) => this.#runner(pool),
+      runner: (pool) => this.#runner(pool, standby),
     });
-    const forgetSignals = this.#handleSignals ? stopOnSignal(() => pool.stop()) : undefined;
+    const forgetSignals = this.#handleSignals ? stopOnSignal(() => pool.stop(), this.#graceMs + STOP_MS) : undefined;
     const forgetAbort = signal && onAbort(signal, () => pool.stop());
     const ended = this.#runPool(pool, link).finally(() => {
       this.#current = undefined;
@@ -276,7 +279,8 @@ export class Worker {
    * it.
    *
    * Prefetched jobs are released, and running ones get the worker's `grace`. Then their signals are aborted, and `run`
-   * resolves at most 10 seconds later. The leases of jobs that are still running are left to expire.
+   * resolves at most 8 seconds later. The jobs of handlers that are still running are given back, and are due 5 seconds
+   * after that, so end the process by then.
    *
    * An idle worker waits for its long poll of 2 seconds. If that has no answer, it repeats the claim once and releases
    * the jobs.
@@ -315,9 +319,9 @@ export class Worker {
     await pool.run().finally(() => probe.close());
   }
 
-  #runner(pool: Pool): Runner {
+  #runner(pool: Pool, standby: Standby): Runner {
     const isolation = this.#isolation;
-    if (!isolation) return new InProcess(pool, this.#concurrency);
+    if (!isolation) return new InProcess(pool, this.#concurrency, standby);
     const load: Load = {
       kind: "load",
       module: isolation.module,

@@ -1,6 +1,6 @@
 // Collects claimed jobs into batches, and fills those with further claims.
 //
-// A claim can bring more batches than there are slots, because a job that has been claimed before needs a smaller batch.
+// A claim can bring more batches than there are slots, because a job whose batch has failed needs a smaller one.
 // Those wait here, and get the next free slots.
 
 import { startTimer } from "../../time.js";

@@ -36,9 +36,9 @@ export class Group {
   }
 }
 
-/** A quarter with each further claim, so that a job which breaks its batches is soon alone. */
-function capacityOf({ fence, isSuspect }: Attempt, size: number): number {
-  return isSuspect ? 1 : Math.max(Math.floor(size / 4 ** (fence - 1)), 1);
+/** A quarter with each failed call, so that a job which breaks its batches is soon alone. */
+function capacityOf(attempt: Attempt, size: number): number {
+  return attempt.isSuspect ? 1 : Math.max(Math.floor(size / 4 ** attempt.count("batch-failed")), 1);
 }
 
 /** Puts a job into the first of the groups that takes it, or else into a new one at their end. Returns its group. */

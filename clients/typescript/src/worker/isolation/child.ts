@@ -1,25 +1,28 @@
 // A child process, as its parent sees it.
 
 import { type ChildProcess, spawn } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { ActaError } from "../../errors.js";
 import { messageOf, revive } from "../../thrown.js";
 import { startTimer } from "../../time.js";
 import { setImmediate } from "../../timers.js";
 import type { Attempt } from "../attempt.js";
 import type { Call } from "../call.js";
-import { failed, RELEASE, stopped } from "../outcome.js";
+import { excused, failed, stopped } from "../outcome.js";
 import { CHILD_PROCESS } from "../programs.js";
-import { sharesSignal } from "../signals.js";
-import { describeExit, IS_DETACHED, killGroup } from "./group.js";
+import { isTermination, sharesSignal } from "../signals.js";
+import { describeExit, IS_DETACHED, killFamily } from "./group.js";
 import { type Ended, type Load, LOADING_VARIABLE, type Order, type Report } from "./messages.js";
 import type { CheckedIsolation } from "./options.js";
 
 // How long a child has between the request to stop and its kill. A shutdown waits a little longer.
 const NOTICE_MS = 3000;
-// How long before the ledger's deadline a child is killed, so that it has gone when the job's lane and limits pass on.
+// How long before the job's deadline a child is killed, so that it has gone when the job's lane and limits pass on.
 const DEADLINE_MARGIN_MS = 500;
 // How long the channel of a dead child may stay open. A descendant that has left its group can hold it.
 const DRAIN_MS = 200;
+// How long a stopping worker waits for a child. One that is stuck in the kernel outlasts even its kill.
+const EXIT_MS = NOTICE_MS + 500;
 const START_TIMEOUT_MS = 5 * 60_000;
 
 export class Child {
@@ -29,7 +32,10 @@ export class Child {
   readonly exited: Promise<string>;
   readonly #process: ChildProcess;
   readonly #isolation: CheckedIsolation;
+  /** Each child has a variable of its own, so that the children of a nested worker keep this one too. */
+  readonly #marker = `ACTA_CHILD_${randomBytes(8).toString("hex")}`;
   #jobs = 0;
+  #call: Call | undefined;
   #hasAcknowledged = false;
   #cause: string | undefined;
   #onReport: ((report: Report | undefined) => void) | undefined;
@@ -40,13 +46,14 @@ export class Child {
     // The script's place has a file that exists, and that no module takes for itself.
     this.#process = spawn(process.execPath, [...options, process.execPath, ...process.argv.slice(2)], {
       detached: IS_DETACHED,
-      env: { ...process.env, [LOADING_VARIABLE]: "1" },
+      env: { ...process.env, [LOADING_VARIABLE]: this.#marker, [this.#marker]: "1" },
       // A payload may hold a bigint.
       serialization: "advanced",
       stdio: ["ignore", "inherit", "inherit", "ipc"],
     });
     this.#process.on("message", (report: { acta?: Report } | null) => {
       if (report?.acta?.kind === "acknowledged") this.#hasAcknowledged = true;
+      else if (report?.acta?.kind === "outage") this.#call?.noteOutage();
       else if (report?.acta) this.#onReport?.(report.acta);
     });
     this.exited = new Promise((resolve) => {
@@ -79,22 +86,19 @@ export class Child {
     throw new ActaError(`a child process could not load ${order.module}: ${why}`);
   }
 
-  /**
-   * Gives each job of the call its outcome. If the call was asked to stop, nothing of the child is left afterwards.
-   * `mayRelease` is asked if the child dies without acknowledging the call.
-   */
-  async run(call: Call, mayRelease: () => boolean): Promise<void> {
+  /** Gives each job of the call its outcome. If the call was asked to stop, nothing of the child is left afterwards. */
+  async run(call: Call): Promise<void> {
     const report = await this.#supervise(call);
     if (report?.kind === "ended") return this.#conclude(call, report);
     const { stopReason } = call;
     const cause = await this.#killAndWait();
     if (stopReason) return call.end(stopped(stopReason));
-    if (!this.#hasAcknowledged && mayRelease()) {
-      call.session.link.logger.warn(`an idle child process has died (${cause})`);
-      return call.end(RELEASE);
-    }
+    if (!this.#hasAcknowledged) call.session.link.logger.warn(`an idle child process has died (${cause})`);
     const message = `the handler's process has died (${cause})`;
-    call.end(failed({ kind: "system", message, code: cause.replaceAll(" ", "-") }));
+    const death = failed({ kind: "system", message, code: cause.replaceAll(" ", "-") });
+    const { exitCode: code, signalCode: signal } = this.#process;
+    const mayBeInnocent = !this.#hasAcknowledged || (isTermination({ code, signal }) && (await sharesSignal()));
+    call.end(mayBeInnocent ? excused(death, "interrupted") : death);
   }
 
   async #supervise(call: Call): Promise<Report | undefined> {
@@ -116,8 +120,9 @@ export class Child {
       timers.push(startTimer(NOTICE_MS, () => this.kill()));
     };
     this.#hasAcknowledged = false;
+    this.#call = call;
     const report = await this.#ask({ kind: "start", queue: session.link.queue, items, nowMs: first.nowMs() });
-    call.onStop = call.onJobStop = undefined;
+    this.#call = call.onStop = call.onJobStop = undefined;
     for (const cancel of timers) cancel?.();
     return report;
   }
@@ -130,7 +135,8 @@ export class Child {
     if (call.stopReason || hasTimedOut) await this.#killAndWait();
     const ends = jobs.map(async ({ outcome, thrown, isTerminated }, index) => {
       const attempt = call.attempts[index] as Attempt;
-      attempt.conclude(isTerminated && (await sharesSignal(attempt)) ? RELEASE : outcome, thrown && revive(thrown));
+      const isShared = isTerminated && (await sharesSignal());
+      attempt.conclude(isShared ? excused(outcome, "interrupted") : outcome, thrown && revive(thrown));
     });
     await Promise.all(ends);
   }
@@ -142,10 +148,17 @@ export class Child {
     await this.exited.finally(startTimer(NOTICE_MS, () => this.kill()));
   }
 
+  /** Waits for its exit, for a limited time. Afterwards it does not keep this process alive. */
+  async waitOrDisown(): Promise<void> {
+    await new Promise<void>((resolve) => void this.exited.then(startTimer(EXIT_MS, resolve)).then(resolve));
+    this.#process.unref();
+    this.#process.channel?.unref();
+  }
+
   kill(): void {
     this.isSpent = true;
     // After its exit, another process may get its id.
-    if (this.#process.pid !== undefined && this.#cause === undefined) killGroup(this.#process.pid);
+    if (this.#process.pid !== undefined && this.#cause === undefined) killFamily(this.#process.pid, this.#marker);
   }
 
   #killAndWait(): Promise<string> {

@@ -2,26 +2,24 @@
 
 import { spawnSync } from "node:child_process";
 import { constants } from "node:os";
-import { startThread } from "../threads.js";
+import { groupsOfDescendants } from "./descendants.js";
 
 /** Whether a child leads a process group. On Windows, one that does not is killed with its parent by Node.js itself. */
 export const IS_DETACHED = process.platform !== "win32";
 
-export function killGroup(leader: number): void {
+/** The leader's group is last, because the caller may be in it. */
+export function killFamily(leader: number, marker: string): void {
+  for (const group of groupsOfDescendants(leader, marker)) killGroup(group);
+  killGroup(leader);
+}
+
+function killGroup(leader: number): void {
   try {
     if (IS_DETACHED) process.kill(-leader, "SIGKILL");
     else spawnSync("taskkill", ["/T", "/F", "/PID", String(leader)], { windowsHide: true });
   } catch {
     // It has no process left.
   }
-}
-
-/** In the child. It watches on a thread, because a handler may block the event loop. */
-export function dieWithParent(): void {
-  process.on("disconnect", () => killGroup(process.pid));
-  if (!IS_DETACHED) return;
-  const source = `setInterval(() => process.ppid === ${process.ppid} || process.kill(-process.pid, "SIGKILL"), 200)`;
-  startThread(source, undefined, (error) => console.error("acta: cannot watch the parent process:", error));
 }
 
 /** In the words of `orchestrator worker`, so that such failures have the same codes. */

@@ -57,6 +57,9 @@ export class Host {
     const attempts = items.map((raw) => new Attempt(raw, performance.now(), (claimedAtMs) => nowMs - claimedAtMs));
     const call = new Call({ link, leases: new Leases(link, lease) }, handlers.find(queue, items[0]?.name), attempts);
     this.#current = call;
+    call.onOutage = () => {
+      if (call === this.#current) report({ kind: "outage" });
+    };
     // The parent releases a job whose child dies without this, so it must have left before the handler runs.
     report({ kind: "acknowledged" }, (error) => {
       if (!error) this.#inFreshScope(() => void this.#origin.run(nameOf(call), () => this.#run(call)));

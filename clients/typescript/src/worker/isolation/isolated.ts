@@ -3,7 +3,6 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { Logger } from "../../logger.js";
 import { messageOf } from "../../thrown.js";
-import type { Attempt } from "../attempt.js";
 import type { Call } from "../call.js";
 import { RELEASE } from "../outcome.js";
 import type { Pool, Runner } from "../pool.js";
@@ -12,8 +11,6 @@ import type { Load } from "./messages.js";
 import type { CheckedIsolation } from "./options.js";
 
 const RELOAD_PAUSES_S = [1, 2, 4, 8, 15, 30];
-// How often a job is released because its child died before acknowledging it. The job itself may be the cause.
-const MAX_UNACKNOWLEDGED = 5;
 
 // It must not keep the process alive once the worker has stopped.
 const pause = (seconds: number) => delay(seconds * 1000, undefined, { ref: false });
@@ -21,8 +18,6 @@ const pause = (seconds: number) => delay(seconds * 1000, undefined, { ref: false
 export class Isolated implements Runner {
   readonly #children = new Set<Child>();
   readonly #idle: Child[] = [];
-  /** By job id. */
-  readonly #unacknowledged = new Map<string, number>();
   #hasLoaded = false;
 
   constructor(
@@ -40,7 +35,6 @@ export class Isolated implements Runner {
   execute(call: Call): void {
     const child = this.#idle.pop();
     void this.#run(call, child).then(() => {
-      for (const { id, outcome } of call.attempts) if (outcome !== RELEASE) this.#unacknowledged.delete(id);
       if (child?.isSpent) void this.#addChild(child.dismiss());
       else if (child) this.#idle.push(child);
       this.pool.finish(call);
@@ -50,19 +44,12 @@ export class Isolated implements Runner {
   async close(): Promise<void> {
     for (const child of this.#idle.splice(0)) void child.dismiss();
     for (const child of this.#children) if (!child.isSpent) child.kill();
-    await Promise.all(Array.from(this.#children, ({ exited }) => exited));
+    await Promise.all(Array.from(this.#children, (child) => child.waitOrDisown()));
   }
 
   async #run(call: Call, child: Child | undefined): Promise<void> {
     if (!child || call.attempts.some(({ isInDoubt }) => isInDoubt)) call.end(RELEASE);
-    else await child.run(call, () => this.#mayRelease(call.first));
-  }
-
-  /** Counts a child that has died without acknowledging this job. */
-  #mayRelease({ id }: Attempt): boolean {
-    const count = (this.#unacknowledged.get(id) ?? 0) + 1;
-    this.#unacknowledged.set(id, count);
-    return count <= MAX_UNACKNOWLEDGED;
+    else await child.run(call);
   }
 
   /** No job is claimed for a child that is starting, which would use up the job's timeout. */

@@ -3,12 +3,24 @@
 import { hasBrand } from "../../copies.js";
 import { messageOf, traceOf } from "../../thrown.js";
 import { ignoreSignals } from "../signals.js";
+import { startThread } from "../threads.js";
 import type { Worker } from "../worker.js";
-import { dieWithParent } from "./group.js";
+import { IS_DETACHED, killFamily } from "./group.js";
 import { type Load, LOADING_VARIABLE, report } from "./messages.js";
 import { program } from "./program.js";
 
+/** The source of orphan-thread.ts, from scripts/bundling.mjs. */
+declare const ORPHAN_THREAD: string;
+
 let isInJob = () => false;
+
+function dieWithParent(marker: string): void {
+  process.on("disconnect", () => killFamily(process.pid, marker));
+  if (!IS_DETACHED) return;
+  startThread(ORPHAN_THREAD, { parent: process.ppid, marker }, (error) =>
+    console.error("acta: cannot watch the parent process:", error),
+  );
+}
 
 function isWorkerOf(queue: string, value: unknown): value is Worker {
   return hasBrand(value, "Worker") && (value as Worker).queue === queue;
@@ -58,7 +70,7 @@ async function load(order: Load): Promise<void> {
 // This source is the last option. A handler's own processes must not inherit it, and `ps` should not show it.
 process.execArgv.splice(-2);
 if (process.platform !== "win32") process.title = "node (acta child)";
-dieWithParent();
+dieWithParent(process.env[LOADING_VARIABLE] as string);
 ignoreSignals();
 process.once("message", (order: Load) => {
   load(order).catch((error: unknown) => {

@@ -4,7 +4,7 @@ import type { Summary } from "../../thrown.js";
 import type { Wire } from "../../wire.js";
 import type { Outcome } from "../outcome.js";
 
-/** Set in a child until it has loaded its worker. */
+/** Set in a child until it has loaded its worker. It names the variable that marks the child's descendants. */
 export const LOADING_VARIABLE = "ACTA_CHILD_LOADING";
 
 export interface Load {
@@ -52,7 +52,8 @@ export interface Ended {
 
 export type Order = Load | Start | Stop | { kind: "exit" };
 
-export type Report = { kind: "ready" } | { kind: "refused"; why: string } | { kind: "acknowledged" } | Ended;
+export type Report =
+  { kind: "ready" } | { kind: "refused"; why: string } | { kind: "acknowledged" } | { kind: "outage" } | Ended;
 
 /** The wrapper tells it from the application's own messages, such as `ready` for a process manager. */
 export function report(acta: Report, onSent?: (error: Error | null) => void): void {

@@ -1,0 +1,96 @@
+// Measures how long the event loop stands still, and finds the call that blocks it. The other calls have lost that time
+// through no fault of their own. The state is that of the module, because all workers of a thread share its loop.
+
+import { createHook, executionAsyncResource } from "node:async_hooks";
+import { performance } from "../timers.js";
+import type { Call } from "./call.js";
+
+/** A shorter delay is ordinary load. */
+export const MIN_BLOCK_MS = 500;
+
+/** The serial numbers of calls, or 0, in memory that standby threads share. */
+export interface Blame {
+  /** The call that is at fault if the loop is blocked now. */
+  candidate: Int32Array;
+  /** The candidate that a thread has seen blocking. A freeze of the whole process has no such witness. */
+  witnessed: Int32Array;
+}
+
+export const sharedInteger = (): Int32Array => new Int32Array(new SharedArrayBuffer(4));
+export const blame: Blame = { candidate: sharedInteger(), witnessed: sharedInteger() };
+
+/** The calls with a timeout, including those in child processes. */
+const watched = new Set<Call>();
+/** The calls whose handlers run on this loop, including abandoned ones. */
+const unfinished = new Set<Call>();
+/** The call whose code is running, if that is known. */
+let executing: Call | undefined;
+let movedAtMs = 0;
+
+/** The calls that are followed beyond their first `await`. That slows every promise, so a first run is spared it. */
+const traced = new Set<Call>();
+const owners = new WeakMap<object, Call>();
+const outerCalls: (Call | undefined)[] = [];
+const tracer = createHook({
+  init(_id, _type, _trigger, resource) {
+    if (executing) owners.set(resource, executing);
+  },
+  before() {
+    outerCalls.push(executing);
+    switchTo(owners.get(executionAsyncResource()));
+  },
+  after: () => switchTo(outerCalls.pop()),
+});
+
+export function watchBlocks(call: Call): void {
+  noteProgress();
+  watched.add(call);
+}
+
+export function unwatchBlocks(call: Call): void {
+  watched.delete(call);
+  if (!traced.delete(call) || traced.size > 0) return;
+  tracer.disable();
+  outerCalls.length = 0;
+  switchTo(undefined);
+}
+
+/** Runs the call's handler on this loop. `work` must not reject. */
+export async function runAs(call: Call, work: () => Promise<void>): Promise<void> {
+  if (watched.has(call) && call.attempts.some(({ hasEndedBadly }) => hasEndedBadly)) {
+    traced.add(call);
+    tracer.enable();
+  }
+  unfinished.add(call);
+  switchTo(call);
+  const ended = work();
+  switchTo(undefined);
+  await ended;
+  unfinished.delete(call);
+  switchTo(undefined);
+}
+
+/** Notes that the loop moves. If it had stood still, the calls hear of that. */
+export function noteProgress(): void {
+  const blockedMs = performance.now() - movedAtMs;
+  movedAtMs += blockedMs;
+  const witnessed = Atomics.exchange(blame.witnessed, 0, 0);
+  if (blockedMs < MIN_BLOCK_MS) return;
+  for (const call of watched) {
+    if (call === executing || call.serial === witnessed) call.endIfOverdue();
+    else for (const attempt of call.attempts) attempt.noteBlock(blockedMs);
+  }
+  publishCandidate();
+}
+
+function switchTo(call: Call | undefined): void {
+  noteProgress();
+  executing = call;
+  publishCandidate();
+}
+
+function publishCandidate(): void {
+  const [only] = unfinished.size === 1 ? unfinished : [];
+  const call = executing ?? only;
+  Atomics.store(blame.candidate, 0, call && !call.first.excuse ? call.serial : 0);
+}
