@@ -142,8 +142,9 @@ pub(super) fn swap_config(
     }
     if (new.limits != expected.limits && !changes_only_quotas)
         || (&new.fair_by, new.on_lane_failure) != (&expected.fair_by, expected.on_lane_failure)
+        || (new.retention, new.success_retention) != (expected.retention, expected.success_retention)
     {
-        // Wait for writes in progress, which have read the old settings and may park or hold jobs accordingly.
+        // Wait for writes in progress, which have read the old settings and may park, hold or keep jobs accordingly.
         attempts.bound_next(session)?;
         session.all(statement!("lock_out_claims"), &[])?;
     }
