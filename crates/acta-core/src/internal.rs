@@ -2,6 +2,7 @@
 
 pub use crate::interface::claim::{MAX_PARKED, cut_short};
 pub use crate::interface::deliver::check_deliveries;
+pub use crate::interface::interruption::Interruption;
 pub use crate::interface::list::page_bytes;
 pub use crate::interface::receipt;
 pub use crate::interface::scan::Scan;
@@ -14,6 +15,7 @@ pub use crate::model::attributes::{
 pub use crate::model::definition::feature_of_definition;
 pub use crate::model::grouping::Signature;
 pub use crate::model::history::is_known_event;
+pub use crate::model::holder::{is_named, robot_of};
 pub use crate::model::queue_config::{feature_of_config, has_partitions, join_config, split_config};
 pub use crate::model::retention::{SCHEDULE_PREFIX, STALE_STATS_MS, is_request_key, request_key, request_retention};
 pub use crate::model::{bounded, failure_queue, gate, log, successor_lanes, unknown, waits};

@@ -18,6 +18,7 @@ pub mod explain {
 
 /// The append-only history of failures, lost leases, waits and operator actions.
 pub mod history {
+    pub use crate::model::ending::{EndReason, Interruptions};
     pub use crate::model::history::{Entry, EventKind, EventKind as Happening};
 }
 
@@ -65,7 +66,9 @@ pub mod store {
     pub use crate::admin::copy::*;
     pub use crate::compat::jobs::{Deliver, Deliveries, Enqueue, NewJob};
     pub use crate::compat::names::store::*;
-    pub use crate::interface::claim::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
+    pub use crate::interface::claim::{
+        Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace,
+    };
     pub use crate::interface::deliver::Delivered;
     pub use crate::interface::list::{Found, LaneFilter, Overview, Page, QueueFilter};
     pub use crate::interface::{

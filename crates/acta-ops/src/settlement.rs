@@ -1,5 +1,7 @@
 //! Settlements as robots write them, over HTTP or on a wave processor's stdout.
 
+use acta_core::history::EndReason;
+use acta_core::internal::Interruption;
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Error, JobId, Json, Name, Result, Span, Timestamp};
@@ -43,28 +45,48 @@ pub struct SettlementInput {
     until: Option<Timestamp>,
     /// The signal to wait for.
     signal: Option<Name>,
+    /// Why a release or a snooze gives the job back: `shut-down`, `outage`, `interrupted`, `batch-failed`, `held`,
+    /// `missing-key` or `not-started`. It may have a `message` and a `code`.
+    reason: Option<EndReason>,
 }
 
 impl SettlementInput {
+    /// The fields of a wave processor's line.
     pub const FIELDS: [&str; 11] =
         ["id", "fence", "outcome", "output", "kind", "message", "code", "details", "retryAfter", "until", "signal"];
 
     /// The fields that are given but do not apply to the outcome.
     pub fn ignored(&self) -> Vec<&'static str> {
-        use OutcomeName::{Failed, Snooze, Succeeded, Wait};
-        let fields: [(_, _, &[_]); 8] = [
+        use OutcomeName::{Failed, Release, Snooze, Succeeded, Wait};
+        let described: &[_] = if self.reason.is_some() { &[Failed, Release, Snooze] } else { &[Failed] };
+        let fields: [(_, _, &[_]); 9] = [
             ("output", self.output.is_some(), &[Succeeded]),
             ("kind", self.kind.is_some(), &[Failed]),
-            ("message", self.message.is_some(), &[Failed]),
-            ("code", self.code.is_some(), &[Failed]),
+            ("message", self.message.is_some(), described),
+            ("code", self.code.is_some(), described),
             ("details", self.details.is_some(), &[Failed]),
             ("retryAfter", self.retry_after.is_some(), &[Failed]),
             ("until", self.until.is_some(), &[Snooze, Wait]),
             ("signal", self.signal.is_some(), &[Wait]),
+            ("reason", self.reason.is_some(), &[Release, Snooze]),
         ];
         let ignored =
             fields.into_iter().filter(|(_, is_given, outcomes)| *is_given && !outcomes.contains(&self.outcome));
         ignored.map(|(name, ..)| name).collect()
+    }
+
+    fn given_back(self, until: Option<Timestamp>) -> Result<Outcome> {
+        use EndReason::{BatchFailed, Held, Interrupted, MissingKey, NotStarted, Outage, ShutDown};
+        match self.reason {
+            None => Ok(until.map_or(Outcome::Release, Outcome::Snooze)),
+            Some(reason @ (ShutDown | Outage | Interrupted | BatchFailed | Held | MissingKey | NotStarted)) => {
+                let message = self.message.unwrap_or_else(|| reason.word().into());
+                Ok(Interruption { reason, message, code: self.code, until }.into())
+            }
+            Some(other) => {
+                Err(Error::invalid("reason", other.word(), "is one that only the ledger records; leave it out"))
+            }
+        }
     }
 
     pub fn into_outcome(self) -> Result<Outcome> {
@@ -79,9 +101,10 @@ impl SettlementInput {
             }),
             OutcomeName::Wait => Outcome::Wait { until: self.until, signal: self.signal },
             OutcomeName::Snooze => {
-                Outcome::Snooze(self.until.ok_or_else(|| Error::invalid("until", "", "is required for a snooze"))?)
+                let until = self.until.ok_or_else(|| Error::invalid("until", "", "is required for a snooze"))?;
+                self.given_back(Some(until))?
             }
-            OutcomeName::Release => Outcome::Release,
+            OutcomeName::Release => self.given_back(None)?,
             OutcomeName::Cancelled => Outcome::Cancelled,
         };
         outcome.check().map(|()| outcome)

@@ -7,6 +7,8 @@ mod workflows;
 
 use std::fmt::Write;
 
+use acta_core::history::EndReason;
+use acta_core::internal::Interruption;
 use acta_core::internal::failure_queue::Notice;
 use acta_core::internal::gate::Gate;
 use acta_core::job::FailureKind;
@@ -261,7 +263,8 @@ async fn operate(fixture: &Fixture, path: usize, picks: &[Pick], action: u8, num
 async fn claim_twice(store: &dyn Store, claim: Claim, key: &str) -> String {
     use acta_core::internal::receipt::{KIND, Receipt};
     let wave = Wave { namespace: claim.namespace.clone(), settlements: Vec::new() };
-    let first = store.exchange_once(wave.clone(), claim.clone(), key.into()).await;
+    let first =
+        store.exchange_with(None, claim.clone(), acta_core::store::ClaimOptions::new(Some(key.into()), true)).await;
     if first.is_err() {
         return format!("{first:?}");
     }
@@ -391,6 +394,11 @@ fn outcome(shape: OutcomeShape, now: Timestamp) -> Outcome {
             until: (number > 128).then(until),
             signal: (!number.is_multiple_of(8)).then(signal).flatten(),
         },
+        7 | 8 if number % 3 == 1 => {
+            use EndReason::{BatchFailed, Held, Interrupted, MissingKey, Outage};
+            let reason = [BatchFailed, Held, Interrupted, MissingKey, Outage][usize::from(number % 5)];
+            Interruption { until: (number > 128).then(until), ..Interruption::new(reason, "cut short") }.into()
+        }
         7 => Outcome::Snooze(until()),
         8 => Outcome::Release,
         _ => Outcome::Cancelled,
@@ -454,7 +462,8 @@ async fn ledger(store: &dyn Store) -> String {
                 found.job.standing.prune_at,
                 found.job.standing.timeout_at(),
                 found.job.standing.ready_since(),
-                found.job.handled()
+                found.job.handled(),
+                found.job.identity.interruptions()
             )
         );
         // Three more calls for each job of a large ledger would take most of the time.

@@ -1,14 +1,16 @@
 //! Handlers that take several jobs in one call.
 //!
-//! If a call fails as a whole, nobody knows which job is bad. Its jobs are then released, and each further claim of a
-//! job makes its batches smaller, until the bad one fails alone.
+//! If a call fails as a whole, nobody knows which job is bad. Its jobs are then given back, and each such failure
+//! makes their batches smaller, until the bad one fails alone.
 
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use acta_core::history::EndReason;
+use acta_core::internal::Interruption;
 use acta_core::store::Outcome;
-use acta_core::{Error, Result};
+use acta_core::{Error, Result, Timestamp};
 use serde::Serialize;
 
 use crate::handler::{Handler, Run, decode, outcome_of};
@@ -18,7 +20,7 @@ use crate::{Context, Job, JobError, NextBatch};
 
 const MAX_SIZE: usize = 1_000;
 const MAX_WAIT: Duration = Duration::from_hours(24);
-/// Each further claim of a job divides the size of its batches by this.
+/// Each failed call divides the size of its jobs' batches by this.
 const SPLIT: usize = 4;
 
 pub(crate) type RunBatch = Arc<dyn Fn(Vec<Context>) -> NextBatch + Send + Sync>;
@@ -33,8 +35,8 @@ pub(crate) struct Batching {
 impl Batching {
     /// The size of the largest batch that a job may be in.
     pub(crate) fn size_for(self, job: &acta_core::Job) -> usize {
-        let earlier_claims = u32::try_from(job.standing.fence.saturating_sub(1)).unwrap_or(u32::MAX);
-        if is_suspect(job) { 1 } else { (self.size / SPLIT.saturating_pow(earlier_claims)).max(1) }
+        let failed_calls = job.identity.interruptions().count(EndReason::BatchFailed);
+        if is_suspect(job) { 1 } else { (self.size / SPLIT.saturating_pow(failed_calls)).max(1) }
     }
 }
 
@@ -93,6 +95,12 @@ pub(crate) fn is_spared(job: &acta_core::Job, jobs: usize) -> bool {
     jobs > 1 && job.standing.retryable
 }
 
+/// The outcome of a job that [is spared](is_spared) the failure of its `whole` call.
+pub(crate) fn spared(whole: &Outcome, until: Option<Timestamp>) -> Outcome {
+    let Outcome::Failed(failure) = whole else { return whole.clone() };
+    Interruption { until, ..Interruption::instead_of(EndReason::BatchFailed, failure) }.into()
+}
+
 /// Each job's outcome, from the result of their call.
 pub(crate) fn outcomes(contexts: &[Context], result: Result<Vec<Outcome>, Outcome>) -> Vec<Outcome> {
     let jobs = contexts.len();
@@ -100,9 +108,10 @@ pub(crate) fn outcomes(contexts: &[Context], result: Result<Vec<Outcome>, Outcom
         log_failure(jobs, &whole);
         let is_durable_wait = contexts.iter().any(Context::is_waiting);
         let outcome = |context: &Context| match &whole {
-            Outcome::Failed(failure) if is_spared(context.job(), jobs) => {
-                failure.retry_after.map_or(Outcome::Release, |delay| Outcome::Snooze(context.after(delay.to_std())))
-            }
+            Outcome::Failed(failure) if is_spared(context.job(), jobs) => match context.excuse(&whole) {
+                Some(outcome) => outcome,
+                None => spared(&whole, failure.retry_after.map(|delay| context.after(delay.to_std()))),
+            },
             Outcome::Failed(_) => whole.clone(),
             _ if is_durable_wait && !context.is_waiting() => Outcome::Release,
             _ => whole.clone(),
@@ -111,7 +120,7 @@ pub(crate) fn outcomes(contexts: &[Context], result: Result<Vec<Outcome>, Outcom
     })
 }
 
-/// Logs the failure of a whole call, which its released jobs do not record.
+/// Logs the failure of a whole call.
 pub(crate) fn log_failure(jobs: usize, whole: &Outcome) {
     if let (Outcome::Failed(failure), 2..) = (whole, jobs) {
         tracing::warn!(jobs, error = failure.message, "a batch has failed; its jobs run again in smaller ones");

@@ -10,14 +10,19 @@ pub use waits::Wait;
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use acta_core::store::{Claimant, JobUpdate, Outcome, Report};
+use acta_core::history::EndReason;
+use acta_core::internal::Interruption;
+use acta_core::job::FailureKind;
+use acta_core::store::{Claimant, Failure, JobUpdate, Outcome, Report};
 use acta_core::worker::{StopReason, Ticket};
 use acta_core::{Clock, FailedJob, JobId, Json, Name, Namespace, Result, Span, Store, Timestamp, Traceparent};
 use tokio::sync::{OnceCell, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::encryption::{Encryption, undecrypted};
 use crate::error::JobError;
@@ -44,6 +49,13 @@ struct Inner {
     busy: watch::Sender<isize>,
     /// The outcome, whatever the handler returns, once it has met a value that cannot be decrypted.
     undecrypted: OnceLock<Box<Outcome>>,
+    /// The end of the hold that the handler has put on a limit.
+    held_until: OnceLock<Timestamp>,
+    /// Whether a call has had to wait for the ledger, and whether one has given up.
+    has_waited: AtomicBool,
+    was_cut_off: AtomicBool,
+    /// Whether the handler stood still for a while before it timed out.
+    has_frozen: AtomicBool,
     /// The task of the handler.
     task: Option<tokio::task::Id>,
 }
@@ -65,6 +77,8 @@ impl std::fmt::Debug for QueueHandle {
 
 /// The initial and maximum delay before a failed report is retried.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// A ledger that has not answered after this long counts as unreachable.
+const SILENCE: Duration = Duration::from_secs(2);
 
 impl Context {
     pub(crate) fn new(queue: QueueHandle, job: acta_core::Job, stop_signal: Arc<StopSignal>) -> Self {
@@ -78,6 +92,10 @@ impl Context {
                 trail,
                 busy,
                 undecrypted,
+                held_until: OnceLock::new(),
+                has_waited: AtomicBool::new(false),
+                was_cut_off: AtomicBool::new(false),
+                has_frozen: AtomicBool::new(false),
                 task: tokio::task::try_id(),
             }),
         }
@@ -136,6 +154,28 @@ impl Context {
         self.inner.undecrypted.get().map(|outcome| Outcome::clone(outcome))
     }
 
+    pub(crate) fn held_until(&self) -> Option<Timestamp> {
+        self.inner.held_until.get().copied()
+    }
+
+    pub(crate) fn note_freeze(&self, has_frozen: bool) {
+        self.inner.has_frozen.store(has_frozen, Relaxed);
+    }
+
+    /// What replaces a failure that a shutdown, a freeze or an outage of the ledger has caused.
+    pub(crate) fn excuse(&self, outcome: &Outcome) -> Option<Outcome> {
+        let outcome = outcome.without_reason();
+        let Outcome::Failed(failure @ Failure { kind: FailureKind::System, .. }) = &*outcome else { return None };
+        if self.stop_reason() == Some(StopReason::Stop) {
+            return Some(Interruption::shut_down().into());
+        }
+        if self.inner.has_frozen.load(Relaxed) && self.job().standing.retryable {
+            return Some(Interruption::instead_of(EndReason::Interrupted, failure).into());
+        }
+        let outage = if failure.is_timeout() { &self.inner.has_waited } else { &self.inner.was_cut_off };
+        outage.load(Relaxed).then(|| Interruption::instead_of(EndReason::Outage, failure).into())
+    }
+
     /// The job as it was claimed.
     pub fn job(&self) -> &acta_core::Job {
         &self.inner.job
@@ -184,6 +224,7 @@ impl Context {
             Err(error) => tracing::warn!(job = %self.id(), %error, "no limit was held, so only this job waits"),
             Ok(()) => {}
         }
+        self.inner.held_until.get_or_init(|| until);
         JobError::wait(Outcome::Snooze(until))
     }
 
@@ -252,10 +293,23 @@ impl Context {
         let patience = Duration::from_millis(lease.unsigned_abs());
         let (start, mut pause) = (Instant::now(), RETRY_DELAYS.0);
         loop {
-            match call().await {
-                Err(error) if error.is_unavailable() && start.elapsed() < patience => sleep(pause).await,
-                answer => return answer,
+            let mut call = pin!(call());
+            let answer = if let Ok(answer) = timeout(SILENCE, &mut call).await {
+                answer
+            } else {
+                self.inner.has_waited.store(true, Relaxed);
+                call.await
+            };
+            if !answer.as_ref().is_err_and(acta_core::Error::is_unavailable) {
+                return answer;
             }
+            self.inner.has_waited.store(true, Relaxed);
+            if start.elapsed() >= patience {
+                self.inner.was_cut_off.store(true, Relaxed);
+                return answer;
+            }
+            drop(answer);
+            sleep(pause).await;
             pause = (pause * 2).min(RETRY_DELAYS.1);
         }
     }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::store::{Claim, ClaimOutcome, EmptyClaim, EmptyReason, Settlement, Wave};
+use acta_core::history::EndReason;
+use acta_core::store::{Claim, ClaimOptions, ClaimOutcome, EmptyClaim, EmptyReason, Settlement, Wave};
 use acta_core::worker::Exchanged;
-use acta_core::{Label, Name, Result};
+use acta_core::{JobId, Label, Name, Result};
 use acta_store::internal::health::Recurring;
 
-use crate::encryption::Stall;
 use crate::served::Served;
 
 /// One claim that a worker may make.
@@ -29,7 +29,6 @@ pub(crate) struct Exchange {
     pub(crate) settlements: ByQueue<Settlement>,
     pub(crate) asks: Vec<Ask>,
     pub(crate) is_idle: bool,
-    pub(crate) stall: Arc<Stall>,
     /// The time until an empty claim may ask for its reason.
     pub(crate) reason_in: Duration,
 }
@@ -40,6 +39,8 @@ pub(crate) struct Tried {
     pub(crate) asks: Vec<Ask>,
     /// The queues whose claims may have been held back by a pause or a suspension.
     pub(crate) held: Vec<(usize, EmptyClaim)>,
+    /// The first job of each claim whose jobs were all given back, if that was not its first time.
+    pub(crate) unreadable: Vec<JobId>,
 }
 
 /// A list that is split into one call for each queue.
@@ -84,18 +85,14 @@ impl Exchange {
             answers.push((index, unless_deleted(settled, count)?));
         }
         let (mut claimed, mut next_in_ms, mut refusals) = (Vec::new(), None, Vec::new());
-        let mut found_none = true;
         for ask in &self.asks {
             let (settlements, served) = (with_claim.take().unwrap_or_default(), &self.queues[ask.queue]);
             let (queue, settles) = (&served.queue, !settlements.is_empty());
             tried.asks.push(ask.clone());
             queue.ledger.fill_failure_queue(&queue.namespace).await;
             // An exchange gives up sooner at a lock or a backlog, so that the results of running jobs do not wait.
-            let answer = if self.is_idle && !settles {
-                queue.store.claim(self.claim(ask)).await.map(|answer| (Vec::new(), answer))
-            } else {
-                queue.store.exchange(Wave { namespace: queue.namespace.clone(), settlements }, self.claim(ask)).await
-            };
+            let wave = (settles || !self.is_idle).then(|| Wave { namespace: queue.namespace.clone(), settlements });
+            let answer = queue.store.exchange_with(wave, self.claim(ask), ClaimOptions::new(None, true)).await;
             let (settled, answer) = match answer {
                 // One queue that is locked, damaged or forbidden must not keep the worker from the others.
                 Err(error) if !settles && (error.is_busy() || !error.is_unavailable()) => {
@@ -107,13 +104,16 @@ impl Exchange {
             answers.extend(settles.then_some((ask.queue, settled)));
             match answer.outcome {
                 ClaimOutcome::Claimed(jobs) => {
-                    found_none = false;
-                    claimed = served.admit(jobs, &self.stall).await?;
+                    let first = jobs.first().map(|job| &job.identity);
+                    let unreadable = first
+                        .filter(|job| job.interruptions().count(EndReason::MissingKey) > 0)
+                        .map(|job| job.id.clone());
+                    claimed = served.admit(jobs).await?;
                     // The queue is not known to be empty.
                     next_in_ms = if claimed.is_empty() { Some(0) } else { next_in_ms };
-                    if !claimed.is_empty() || !self.stall.has_backlog() {
-                        break;
-                    }
+                    // Jobs that keep coming back must not keep the worker from its other queues.
+                    let Some(job) = unreadable.filter(|_| claimed.is_empty()) else { break };
+                    tried.unreadable.push(job);
                 }
                 ClaimOutcome::Nothing(empty) => {
                     next_in_ms = next_in_ms.into_iter().chain(self.next_in_ms(empty)).min();
@@ -123,9 +123,6 @@ impl Exchange {
                 }
                 ClaimOutcome::Mismatch { .. } => {}
             }
-        }
-        if found_none {
-            self.stall.interrupt();
         }
         for (queue, error) in &refusals {
             if refusals.len() == self.asks.len() {

@@ -4,6 +4,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use acta_core::history::EndReason;
+use acta_core::internal::Interruption;
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::worker::StopReason;
@@ -14,6 +16,7 @@ use crate::batch::{self, Batching, RunBatch};
 use crate::context::{Context, QueueHandle};
 use crate::encryption::misfit;
 use crate::error::JobError;
+use crate::internal::freezes::noticing_freezes;
 use crate::job::{Job, definition_of};
 use crate::middleware::{Middleware as _, Next};
 use crate::stop_signal::StopSignal;
@@ -23,7 +26,7 @@ use crate::stop_signal::StopSignal;
 pub(crate) struct Handler {
     pub(crate) definition: Definition,
     pub(crate) run: Run,
-    /// Whether the handler is only told of its timeout, and may finish.
+    /// Whether the handler enforces its own timeout.
     pub(crate) outlasts_timeout: bool,
 }
 
@@ -76,27 +79,32 @@ impl Handler {
         jobs: Vec<(acta_core::Job, Arc<StopSignal>)>,
         timeout: Option<Duration>,
     ) -> Next<Vec<Outcome>> {
-        let (run, outlasts) = (self.run.clone(), self.outlasts_timeout);
+        let run = self.run.clone();
         Box::pin(async move {
             let contexts: Vec<_> = jobs.into_iter().map(|(job, stop)| Context::new(queue.clone(), job, stop)).collect();
             let stack = &queue.ledger.stack;
             let mut outcomes = match run {
                 Run::One(run) => {
                     let running = stack.handle(&contexts[0], run(contexts[0].clone()));
-                    vec![within(timeout, running, &contexts, outlasts).await.unwrap_or_else(|timed_out| timed_out)]
+                    vec![within(timeout, running, &contexts).await.unwrap_or_else(|timed_out| timed_out)]
                 }
                 Run::Batch(_, run) => {
                     let running = stack.handle_batch(&contexts, run(contexts.clone()));
-                    batch::outcomes(&contexts, within(timeout, running, &contexts, outlasts).await.flatten())
+                    batch::outcomes(&contexts, within(timeout, running, &contexts).await.flatten())
                 }
             };
+            let held = contexts.iter().find_map(Context::held_until);
             for (context, outcome) in contexts.iter().zip(&mut outcomes) {
                 if let Some(success) = context.stop_signal().completion() {
                     *outcome = Box::pin(after_completion(context, success, outcome.clone())).await;
                 } else if let Some(undecrypted) = context.undecrypted() {
                     *outcome = undecrypted;
+                } else if let Some(excused) = context.excuse(outcome) {
+                    *outcome = excused;
                 } else if context.is_waiting() {
                     *outcome = Box::pin(context.with_all_waits(outcome.clone())).await;
+                } else if let Some(until) = held.filter(|until| *outcome == Outcome::Snooze(*until)) {
+                    *outcome = Interruption::new(EndReason::Held, "the handler has held a limit").until(until).into();
                 }
                 stack.encryption.encrypt_outcome(context.id(), outcome);
             }
@@ -105,23 +113,17 @@ impl Handler {
     }
 }
 
-/// Runs a handler. At its timeout, signals a lost lease and drops the handler, unless `outlasts` is set.
-async fn within<T>(
-    timeout: Option<Duration>,
-    mut running: Next<T>,
-    jobs: &[Context],
-    outlasts: bool,
-) -> Result<T, Outcome> {
+/// Runs a handler. At its timeout, signals a lost lease and drops the handler.
+async fn within<T>(timeout: Option<Duration>, mut running: Next<T>, jobs: &[Context]) -> Result<T, Outcome> {
     let Some(timeout) = timeout else { return Ok(running.await) };
-    if let Ok(result) = Box::pin(tokio::time::timeout(timeout, &mut running)).await {
+    let (ended, has_frozen) = Box::pin(noticing_freezes(tokio::time::timeout(timeout, &mut running))).await;
+    if let Ok(result) = ended {
         return Ok(result);
     }
     tracing::warn!(job = %jobs[0].id(), timeout = %acta_core::Span::of(timeout), "the handler has timed out");
     for job in jobs {
         job.stop_signal().tell(StopReason::Lost);
-    }
-    if outlasts {
-        running.await;
+        job.note_freeze(has_frozen);
     }
     Err(acta_core::internal::timed_out())
 }

@@ -13,7 +13,7 @@ use serde::Serialize;
 use tokio::sync::OnceCell;
 
 use crate::context::QueueHandle;
-use crate::encryption::{Encryption, Stall};
+use crate::encryption::Encryption;
 use crate::internal::admission::Admission;
 use crate::job::{Job, definition_of, namespace_of};
 use crate::job_set::JobSet;
@@ -41,8 +41,8 @@ struct Inner {
     admission: Admission,
     followers: Followers,
     schemas: Schemas,
-    /// That of the claims which no [`crate::Worker`] makes.
-    stall: Stall,
+    /// Replaces the system's randomness in a simulation.
+    seed: Option<u64>,
     /// Definitions that this process has registered, or is about to.
     defined: Mutex<HashMap<&'static str, Arc<OnceCell<()>>>>,
     /// The concrete store, for store-specific operations. `None` if the application supplied its own.
@@ -62,7 +62,7 @@ impl Inner {
             admission: Admission::default(),
             followers: Followers::default(),
             schemas: Schemas::default(),
-            stall: Stall::default(),
+            seed: None,
             defined: Mutex::default(),
             #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
             opened: None,
@@ -108,6 +108,12 @@ impl Ledger {
     /// Wraps any store that uses this clock.
     pub fn by_clock(store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
         Self::of(Inner::new(store, clock))
+    }
+
+    /// Like [`Ledger::by_clock`], for one simulated process that must behave alike in every run.
+    #[doc(hidden)]
+    pub fn seeded(store: Arc<dyn Store>, clock: Arc<dyn Clock>, seed: u64) -> Self {
+        Self::of(Inner { seed: Some(seed), ..Inner::new(store, clock) })
     }
 
     pub(crate) fn behind(remote: Arc<Remote>, clock: Arc<dyn Clock>) -> Self {
@@ -169,8 +175,9 @@ impl Ledger {
         &self.stack.encryption
     }
 
-    pub(crate) fn stall(&self) -> &Stall {
-        &self.inner.stall
+    /// A generator for a loop's id and jitter.
+    pub(crate) fn random(&self) -> Result<acta_core::Seeded> {
+        self.inner.seed.map(acta_core::Seeded::new).map_or_else(acta_store::random::system_random, Ok)
     }
 
     pub(crate) fn admission(&self) -> &Admission {

@@ -135,7 +135,7 @@ async fn delivered(
 
 /// The `outcome` label of a settlement.
 fn outcome_label(outcome: &Outcome) -> &'static str {
-    match outcome {
+    match &*outcome.without_reason() {
         Outcome::Succeeded(_) => "succeeded",
         Outcome::Failed(failure) if failure.kind == FailureKind::Business => "business-exception",
         Outcome::Failed(_) => "system-exception",
@@ -235,6 +235,10 @@ macro_rules! observe {
     ($this:ident.exchange_once($wave:ident, $claim:ident, $key:ident)) => {
         exchanged(&$this.durations, outcomes(&$this.durations, &$wave), $this.store.exchange_once($wave, $claim, $key)).await
     };
+    ($this:ident.exchange_with($wave:ident, $claim:ident, $options:ident)) => {{
+        let ended = $wave.as_ref().map_or_else(|| ($claim.namespace.clone(), Vec::new()), |wave| outcomes(&$this.durations, wave));
+        exchanged(&$this.durations, ended, $this.store.exchange_with($wave, $claim, $options)).await
+    }};
     ($this:ident.changed($queue:ident, $seen:ident)) => { $this.store.changed($queue, $seen).await };
     ($this:ident.$method:ident($($argument:ident),*)) => {{
         let queue = None::<&Namespace>$(.or_else(|| queue_in(&$argument)))*.cloned();

@@ -5,14 +5,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use acta_core::internal::failure_queue;
+use acta_core::internal::gate::alone_until;
 use acta_core::policy::APART_AFTER;
 use acta_core::store::Outcome;
 use acta_core::worker::Ticket;
-use acta_core::{Job, Name, Namespace, Result};
+use acta_core::{Job, Name, Namespace, Result, Span};
 use tokio::time::Instant;
 
 use crate::context::QueueHandle;
-use crate::encryption::Stall;
 use crate::handler::Handler;
 
 /// How often a busy worker looks into a failure queue that was empty.
@@ -49,7 +49,7 @@ impl Served {
     }
 
     /// The claimed jobs that this worker may run. It settles the others.
-    pub(crate) async fn admit(&self, mut jobs: Vec<Job>, stall: &Stall) -> Result<Vec<Job>> {
+    pub(crate) async fn admit(&self, mut jobs: Vec<Job>) -> Result<Vec<Job>> {
         let QueueHandle { ledger, namespace, .. } = &self.queue;
         let release_foreign = |job: &mut Job| {
             let is_foreign = job.identity.name.is_none() && job.identity.attributes().import().is_none();
@@ -64,7 +64,7 @@ impl Served {
             is_foreign.then_some(Outcome::Release)
         };
         ledger.withhold(namespace, &mut jobs, release_foreign).await;
-        ledger.runnable(namespace, jobs, stall).await
+        ledger.runnable(namespace, jobs).await
     }
 
     pub(crate) fn handler_of(&self, job: &Job) -> Option<&Handler> {
@@ -111,8 +111,8 @@ pub(crate) struct Rota {
     turns: Vec<Turn>,
     /// The queues of the jobs that are not from the first one.
     homes: HashMap<Ticket, usize>,
-    /// The ledger keeps a suspect apart from the jobs of its own queue only.
-    suspect: Option<Ticket>,
+    /// The ledger keeps a suspect apart from the jobs of its own queue only. With the end of its probation, if it has one.
+    suspect: Option<(Ticket, Option<Instant>)>,
 }
 
 impl Rota {
@@ -127,7 +127,7 @@ impl Rota {
 
     /// The queues to claim from, in order.
     pub(crate) fn order(&self) -> Vec<usize> {
-        if let Some(suspect) = &self.suspect {
+        if let Some(suspect) = self.suspect() {
             return vec![self.home(suspect)];
         }
         let (mut order, now) = ((0..self.turns.len()).collect::<Vec<_>>(), Instant::now());
@@ -160,12 +160,17 @@ impl Rota {
             self.homes.extend(jobs.iter().map(|job| (Ticket::of(job), queue)));
         }
         if let Some(suspect) = jobs.iter().find(|job| is_suspect(job)) {
-            self.suspect = Some(Ticket::of(suspect));
+            let probation = alone_until(&suspect.standing).zip(suspect.standing.claimed_at);
+            let until =
+                probation.map(|(until, from)| Instant::now() + Span::from_millis(until.since_ms(from)).to_std());
+            self.suspect = Some((Ticket::of(suspect), until));
         }
     }
 
-    pub(crate) fn has_suspect(&self) -> bool {
-        self.suspect.is_some()
+    /// The suspect that keeps the worker from its other queues.
+    pub(crate) fn suspect(&self) -> Option<&Ticket> {
+        let (suspect, until) = self.suspect.as_ref()?;
+        until.is_none_or(|until| Instant::now() < until).then_some(suspect)
     }
 
     pub(crate) fn home(&self, ticket: &Ticket) -> usize {
@@ -175,6 +180,6 @@ impl Rota {
     /// Forgets a claim that has ended. Returns whether it kept the worker from its other queues.
     pub(crate) fn forget(&mut self, ticket: &Ticket) -> bool {
         self.homes.remove(ticket);
-        self.suspect.take_if(|suspect| suspect == ticket).is_some()
+        self.suspect.take_if(|(suspect, _)| suspect == ticket).is_some()
     }
 }

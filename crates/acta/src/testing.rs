@@ -12,8 +12,7 @@ use acta_core::worker::Ticket;
 use acta_core::{Clock, Item, JobId, Label, ManualClock, Result, Span, State, Timestamp};
 use acta_store::internal::memory_store;
 
-use crate::batch::is_spared;
-use crate::encryption::Stall;
+use crate::batch::{is_spared, spared};
 use crate::handler::{Handler, panicked};
 use crate::internal::test_clock::catch_up;
 use crate::job::{Job, name_of, namespace_of};
@@ -106,7 +105,7 @@ impl TestLedger {
                 jobs.extend(more);
             }
             let mut claimed = Prefetched::default();
-            for job in served.admit(jobs, &Stall::default()).await? {
+            for job in served.admit(jobs).await? {
                 claimed.push(index, job, batching);
             }
             return Ok(Some(claimed));
@@ -241,7 +240,7 @@ async fn run_call(served: &Served, call: Call) -> Result<Vec<(JobId, Outcome)>> 
     for (index, job) in call.jobs.iter().enumerate() {
         let outcome = match &result {
             Ok(outcomes) => outcomes[index].clone(),
-            Err(_) if is_spared(job, call.jobs.len()) => Outcome::Release,
+            Err(panic) if is_spared(job, call.jobs.len()) => spared(panic, None),
             Err(panic) => panic.clone(),
         };
         let Ticket { id, fence } = Ticket::of(job);
@@ -250,7 +249,7 @@ async fn run_call(served: &Served, call: Call) -> Result<Vec<(JobId, Outcome)>> 
             Outcome::Succeeded(Some(output)) => {
                 (id, Outcome::Succeeded(Some(served.queue.ledger.encryption().decrypt(&output)?)))
             }
-            outcome => (id, outcome),
+            outcome => (id, outcome.without_reason().into_owned()),
         });
     }
     Ok(ran)

@@ -216,7 +216,7 @@ impl Worker {
     }
 
     /// How long handlers have to return after being told to stop; 3 s by default. Handlers still running then are
-    /// aborted; their leases expire, and their jobs are handed out again.
+    /// aborted, and their jobs are given back without using an attempt.
     pub fn notice(mut self, notice: Duration) -> Self {
         self.settings.notice_ms = millis(notice);
         self
@@ -236,7 +236,7 @@ impl Worker {
     }
 
     /// Exits once no job is running or claimable, without waiting for jobs scheduled for later.
-    /// It also exits, with a warning, after an hour of claiming only payloads that it cannot decrypt.
+    /// It also exits, with a warning, if it cannot get past a backlog whose key it lacks.
     pub fn until_idle(mut self) -> Self {
         self.settings.until_idle = true;
         self
@@ -249,7 +249,8 @@ impl Worker {
         self
     }
 
-    /// The name under which the worker claims. Defaults to the host name, process id and worker number.
+    /// The name under which the worker claims. Defaults to `HOST~PID-NUMBER`. Pauses and the breaker bind the part
+    /// before the `~`, which outlasts a restart.
     pub fn named(mut self, robot: &str) -> Self {
         self.robot = Some(robot.to_owned());
         self
@@ -267,8 +268,7 @@ impl Worker {
         self
     }
 
-    /// On a timeout, tells the handler that its lease is lost instead of dropping it. This is for handlers that stop
-    /// their own work when told so.
+    /// Leaves timeouts to the handlers, which must stop their own work and report that.
     #[doc(hidden)]
     pub fn outlasting_timeouts(mut self) -> Self {
         self.outlasts_timeouts = true;
@@ -400,5 +400,5 @@ fn millis(duration: Duration) -> u64 {
 
 fn default_robot() -> Result<Label> {
     let number = LAST_WORKER.fetch_add(1, Ordering::Relaxed) + 1;
-    Label::new("robot", &format!("{}-{}-{number}", crate::presence::host(), std::process::id()))
+    Label::new("robot", &format!("{}~{}-{number}", crate::presence::host(), std::process::id()))
 }

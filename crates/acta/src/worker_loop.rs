@@ -12,16 +12,15 @@ use std::time::Duration;
 use acta_core::policy::WORKER_PAUSE;
 use acta_core::store::Outcome;
 use acta_core::worker::{Action, Event, Note, Settings, StopReason, Ticket, Worker};
-use acta_core::{Error, Label, Random, Result};
+use acta_core::{Error, JobId, Label, Random, Result};
 use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::requests::Watch;
-use crate::batch::{is_spared, log_failure};
+use crate::batch::{is_spared, log_failure, spared};
 use crate::blocking::Spare;
-use crate::encryption::Stall;
 use crate::exchange::{Ask, Tried};
 use crate::handler::{Handler, died, panicked};
 use crate::ledger::Ledger;
@@ -76,7 +75,8 @@ pub(crate) struct WorkerLoop {
     prefetch: usize,
     has_batches: bool,
     until_idle: bool,
-    stall: Arc<Stall>,
+    /// How often each job whose key is missing has come back since a job last started.
+    returns: HashMap<JobId, u32>,
     /// The number of running handlers.
     calls: usize,
     /// The claims that have been answered since the state machine's last step.
@@ -86,7 +86,7 @@ pub(crate) struct WorkerLoop {
     listener: Option<Listener>,
     random: Box<dyn Random>,
     tasks: JoinSet<TaskOutput>,
-    task_kinds: HashMap<Id, TaskKind>,
+    task_kinds: HashMap<Id, (TaskKind, AbortHandle)>,
     /// The stop signals of running handlers.
     stop_signal: HashMap<Ticket, Arc<StopSignal>>,
     /// The handlers that completed their job in a transaction and have returned since the state machine's last step.
@@ -116,7 +116,7 @@ impl WorkerLoop {
         prefetch: usize,
         listener: Option<Listener>,
     ) -> Result<Self> {
-        let mut random: Box<dyn Random> = Box::new(acta_store::random::system_random()?);
+        let mut random: Box<dyn Random> = Box::new(ledger.random()?);
         let register = |served: &Served| {
             let queue = ledger.queue_at(&served.queue.namespace);
             Registration::new(queue, robot.clone(), version.clone(), &served.names(), settings.slots, random.as_mut())
@@ -144,7 +144,7 @@ impl WorkerLoop {
             prefetch,
             has_batches: batch_size.is_some(),
             until_idle: settings.until_idle,
-            stall: Arc::default(),
+            returns: HashMap::new(),
             calls: 0,
             answered: Vec::new(),
             prefetched: Prefetched::default(),
@@ -206,14 +206,7 @@ impl WorkerLoop {
             let alarm = self.worker.alarm_ms().map(|at_ms| self.start + Duration::from_millis(at_ms));
             let alarm = alarm.into_iter().chain(self.prefetched.alarm(self.free_slots(), now)).min();
             tokio::select! {
-                Some(output) = self.tasks.join_next_with_id() => {
-                    self.take(output, &mut events);
-                    self.gather(&mut events).await;
-                }
-                () = sleep_until(alarm.unwrap_or(self.start)), if alarm.is_some() => {
-                    events.push(Event::Tick);
-                    self.gather(&mut events).await;
-                }
+                biased;
                 () = &mut check => {
                     check.as_mut().reset(Instant::now() + CHECK_INTERVAL);
                     if let Some(error) = self.check(&mut events).filter(|_| fault.is_none()) {
@@ -225,6 +218,14 @@ impl WorkerLoop {
                 () = &mut shutdown, if !is_shutting_down => {
                     is_shutting_down = true;
                     self.shut_down(&mut events);
+                }
+                Some(output) = self.tasks.join_next_with_id() => {
+                    self.take(output, &mut events);
+                    self.gather(&mut events).await;
+                }
+                () = sleep_until(alarm.unwrap_or(self.start)), if alarm.is_some() => {
+                    events.push(Event::Tick);
+                    self.gather(&mut events).await;
                 }
             }
         }
@@ -265,7 +266,7 @@ impl WorkerLoop {
     fn check(&mut self, events: &mut Vec<Event>) -> Option<Error> {
         while self.background.try_join_next().is_some() {}
         for task in self.stuck.abandon() {
-            let Some(TaskKind::Handler(jobs)) = self.task_kinds.remove(&task) else { continue };
+            let Some((TaskKind::Handler(jobs), _)) = self.task_kinds.remove(&task) else { continue };
             let (namespace, job) = (&self.queues[self.rota.home(&jobs[0].0)].queue.namespace, &jobs[0].0.id);
             tracing::error!(%namespace, %job, "the handler blocks its thread, so its slot goes to other jobs");
             for (ticket, _) in &jobs {
@@ -303,6 +304,7 @@ impl WorkerLoop {
                 return;
             }
             tokio::select! {
+                biased;
                 Some(output) = self.tasks.join_next_with_id() => self.take(output, events),
                 () = self.beginning.closed() => {}
                 () = sleep_until(over) => {}
@@ -327,9 +329,9 @@ impl WorkerLoop {
             let signal = Arc::clone(self.stop_signal.entry(Ticket::of(&job)).or_default());
             (job, signal)
         };
+        let timeout = timeout.filter(|_| !handler.outlasts_timeout);
         let running = handler.call(served.queue.clone(), call.jobs.into_iter().map(with_signal).collect(), timeout);
         let running = self.spare.guard(running, self.beginning.subscribe());
-        let timeout = timeout.filter(|_| !handler.outlasts_timeout);
         let task = self.spawn(TaskKind::Handler(tickets), async move { TaskOutput::Handled(running.await) });
         self.calls += 1;
         if let Some(timeout) = timeout {
@@ -350,9 +352,18 @@ impl WorkerLoop {
     /// Ends a call that has panicked or is stuck.
     fn fail_call(&mut self, jobs: Vec<(Ticket, bool)>, failure: &Outcome, events: &mut Vec<Event>) {
         log_failure(jobs.len(), failure);
-        let outcomes =
-            jobs.iter().map(|(_, is_spared)| if *is_spared { Outcome::Release } else { failure.clone() }).collect();
+        let outcomes = jobs
+            .iter()
+            .map(|(_, is_spared)| if *is_spared { spared(failure, None) } else { failure.clone() })
+            .collect();
         self.end_call(jobs, outcomes, events);
+    }
+
+    /// Drops the handlers that have not stopped at a shutdown, before their jobs are given back.
+    fn abort_handlers(&mut self) {
+        for (_, (_, task)) in self.task_kinds.extract_if(|_, (kind, _)| matches!(kind, TaskKind::Handler(_))) {
+            task.abort();
+        }
     }
 
     fn now_ms(&self) -> u64 {
@@ -361,7 +372,7 @@ impl WorkerLoop {
 
     fn spawn(&mut self, kind: TaskKind, task: impl Future<Output = TaskOutput> + Send + 'static) -> AbortHandle {
         let task = self.tasks.spawn(task);
-        self.task_kinds.insert(task.id(), kind);
+        self.task_kinds.insert(task.id(), (kind, task.clone()));
         task
     }
 
@@ -371,7 +382,7 @@ impl WorkerLoop {
             Ok((id, _)) => *id,
             Err(task) => task.id(),
         };
-        let kind = self.task_kinds.remove(&id);
+        let kind = self.task_kinds.remove(&id).map(|(kind, _)| kind);
         if self.stuck.end(id) {
             return;
         }
@@ -395,6 +406,7 @@ impl WorkerLoop {
             Action::Exchange { number, settlements, wanted } => self.exchange(number, settlements, wanted),
             Action::Start(job) => {
                 self.postpone_reason();
+                self.returns.clear();
                 let ticket = Ticket::of(&job);
                 let queue = self.rota.home(&ticket);
                 match self.queues[queue].handler_of(&job) {

@@ -1,5 +1,6 @@
 //! Job definitions: JSON files that specify a job's command and policy.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -49,6 +50,14 @@ pub(crate) struct Jobdef {
     overlap: acta::Overlap,
     #[serde(skip)]
     folder: PathBuf,
+    /// The file as it was named, whose folder may be a link to the current release.
+    #[serde(skip)]
+    path: PathBuf,
+}
+
+fn folder_of(path: &Path) -> PathBuf {
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    crate::platform::full_path(folder).unwrap_or_else(|_| folder.to_owned())
 }
 
 fn yes() -> bool {
@@ -92,9 +101,23 @@ impl Jobdef {
             let message = format!("{shown}: line {}, column {}: {why}", error.line(), error.column());
             CliError::new(Exit::Usage, message).hint(format!("{consequence}; fix the file and run it again"))
         })?;
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        jobdef.folder = crate::platform::full_path(folder).unwrap_or_else(|_| folder.to_owned());
+        (jobdef.folder, jobdef.path) = (folder_of(path), path.to_owned());
         Ok(jobdef)
+    }
+
+    /// The jobdef for the next attempt. If a deploy has moved the link to its folder, it is read from the new release.
+    pub(crate) fn current(&self) -> Result<Cow<'_, Self>> {
+        if folder_of(&self.path) == self.folder && !self.is_removed() {
+            return Ok(Cow::Borrowed(self));
+        }
+        let new = Self::read(&self.path, "its jobs were given back")?;
+        anyhow::ensure!(new.name == self.name, "{} no longer defines {}", self.path.display(), self.name);
+        Ok(Cow::Owned(new))
+    }
+
+    /// Whether the folder that it was read from is gone.
+    pub(crate) fn is_removed(&self) -> bool {
+        !self.folder.is_dir()
     }
 
     /// The queue that `run` and the schedule add jobs to. It defaults to the job queue with the jobdef's name.

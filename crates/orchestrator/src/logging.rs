@@ -2,9 +2,11 @@
 
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::prelude::*;
 
 use crate::args::{Args, Command, LogFormat};
+use crate::background;
 use crate::printer::Printer;
 
 /// Installs the subscriber. `RUST_LOG` replaces the default filter.
@@ -21,7 +23,9 @@ pub(crate) fn install(args: &Args, printer: &Printer) {
         Some(Err(error)) => printer.complain(&format!("warning: ignoring RUST_LOG ({error}); try RUST_LOG=acta=debug")),
         None => {}
     }
-    let output = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).log_internal_errors(false);
+    let is_service = matches!(args.command, Command::Worker(_) | Command::Serve(_));
+    let writer = if is_service { BoxMakeWriter::new(|| background::Log) } else { BoxMakeWriter::new(std::io::stderr) };
+    let output = tracing_subscriber::fmt::layer().with_writer(writer).log_internal_errors(false);
     let registry = tracing_subscriber::registry().with(filter);
     match args.log_format {
         LogFormat::Text => registry.with(output.with_target(false)).init(),

@@ -1,6 +1,7 @@
 //! `orchestrator`: job queues on a durable ledger, from the command line.
 
 mod args;
+mod background;
 mod commands;
 mod detached;
 mod exit;
@@ -44,7 +45,7 @@ fn main() -> ExitCode {
     let mut printer = Printer::new(args.json, args.log_format);
     logging::install(&args, &printer);
     let outcome = Settings::of(&args, &matches, &printer).and_then(|settings| run(&settings, args, &mut printer));
-    printer.finish();
+    background::finish();
     match outcome {
         Ok(exit) => exit.into(),
         Err(error) => exit::report(&error, &mut printer).into(),

@@ -2,15 +2,13 @@
 
 use std::borrow::Cow;
 use std::io::{IsTerminal, Write};
-use std::sync::OnceLock;
-use std::sync::mpsc::{SyncSender, sync_channel};
-use std::thread::JoinHandle;
 
 use acta_core::{Clock, SystemClock};
 use anyhow::Result;
 use serde::Serialize;
 
 use crate::args::LogFormat;
+use crate::background::{self, Stream};
 use crate::exit::Exit;
 
 #[derive(Debug)]
@@ -19,38 +17,6 @@ pub(crate) struct Printer {
     log_format: LogFormat,
     to_terminal: bool,
     errors_to_terminal: bool,
-    live: OnceLock<BackgroundWriter>,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Stream {
-    Out,
-    Err,
-}
-
-/// Prints on a separate thread, so that a blocked terminal does not stall jobs.
-#[derive(Debug)]
-struct BackgroundWriter {
-    lines: SyncSender<(Stream, String)>,
-    thread: JoinHandle<()>,
-}
-
-/// Lines beyond this backlog are dropped. The job's log still has its output.
-const MAX_QUEUED_LINES: usize = 4_096;
-
-impl BackgroundWriter {
-    fn start() -> Self {
-        let (lines, receiver) = sync_channel(MAX_QUEUED_LINES);
-        let thread = std::thread::spawn(move || {
-            for (stream, line) in receiver {
-                let _ = match stream {
-                    Stream::Out => writeln!(std::io::stdout().lock(), "{line}"),
-                    Stream::Err => writeln!(std::io::stderr().lock(), "{line}"),
-                };
-            }
-        });
-        Self { lines, thread }
-    }
 }
 
 #[expect(clippy::unused_self, reason = "all output must go through a Printer")]
@@ -62,7 +28,6 @@ impl Printer {
             log_format,
             to_terminal: std::io::stdout().is_terminal(),
             errors_to_terminal: std::io::stderr().is_terminal(),
-            live: OnceLock::new(),
         }
     }
 
@@ -169,17 +134,17 @@ impl Printer {
     /// Echoes a running job's output to stderr.
     pub(crate) fn live(&self, line: &str) {
         let line = if self.errors_to_terminal { safe(line) } else { Cow::Borrowed(line) };
-        self.queue_line(Stream::Err, self.message(&line));
+        background::print(Stream::Err, self.message(&line));
     }
 
     /// Prints a status message to stderr without blocking.
     pub(crate) fn news(&self, text: &str) {
-        self.queue_line(Stream::Err, self.message(&safe(text)));
+        background::print(Stream::Err, self.message(&safe(text)));
     }
 
     /// Prints a JSON event to stdout without blocking.
     pub(crate) fn json_news(&self, value: &impl Serialize) -> Result<()> {
-        self.queue_line(Stream::Out, self.json_line(value)?);
+        background::print(Stream::Out, self.json_line(value)?);
         Ok(())
     }
 
@@ -194,18 +159,6 @@ impl Printer {
             _ => ("INFO", text),
         };
         serde_json::json!({ "timestamp": SystemClock.now(), "level": level, "message": message, "target": "orchestrator" }).to_string()
-    }
-
-    fn queue_line(&self, stream: Stream, line: String) {
-        let _ = self.live.get_or_init(BackgroundWriter::start).lines.try_send((stream, line));
-    }
-
-    /// Waits until everything is printed.
-    pub(crate) fn finish(&mut self) {
-        if let Some(BackgroundWriter { lines, thread }) = self.live.take() {
-            drop(lines);
-            let _ = thread.join();
-        }
     }
 
     /// Prints a notice, warning or error to stderr.

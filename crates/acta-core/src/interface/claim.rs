@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::Wave;
 use crate::model::{Job, Span};
 use crate::value::{JobId, Label, Name, Namespace, State, Timestamp};
 
@@ -30,6 +31,29 @@ impl Claim {
     /// A claim for one job of any name, with the default lease.
     pub fn one(namespace: Namespace, robot: Label) -> Self {
         Self { namespace, robot, count: 1, lease: None, names: None, expect: None, why: false, trace: false }
+    }
+
+    /// A wave of the same queue that settles nothing.
+    #[doc(hidden)]
+    pub fn empty_wave(&self) -> Wave {
+        Wave { namespace: self.namespace.clone(), settlements: Vec::new() }
+    }
+}
+
+/// What a claim may have beside its [`Claim`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ClaimOptions {
+    /// The key under which the claimed jobs are recorded; see [`Store::exchange_once`](crate::Store::exchange_once).
+    pub receipt: Option<String>,
+    /// The claimer settles the attempts that time out. An expired lease is then always a lost one.
+    pub reports_timeouts: bool,
+}
+
+impl ClaimOptions {
+    /// Options with both values.
+    pub fn new(receipt: Option<String>, reports_timeouts: bool) -> Self {
+        Self { receipt, reports_timeouts }
     }
 }
 

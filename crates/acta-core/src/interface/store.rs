@@ -86,6 +86,21 @@ forwardable!(
             receipt::exchange_then_record(self, wave, claim, key).await
         }
 
+        /// Like [`Store::exchange`] or, without a wave, [`Store::claim`]. With the default, the ledger times out
+        /// every attempt itself, also that of a worker which has died.
+        async fn exchange_with(
+            &self,
+            wave: Option<Wave>,
+            claim: Claim,
+            options: ClaimOptions,
+        ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+            match (wave, options.receipt) {
+                (None, None) => Ok((Vec::new(), self.claim(claim).await?)),
+                (Some(wave), None) => self.exchange(wave, claim).await,
+                (wave, Some(key)) => self.exchange_once(wave.unwrap_or_else(|| claim.empty_wave()), claim, key).await,
+            }
+        }
+
         /// Extends leases, and registers or deregisters the worker. Returns one result per lease, in order.
         async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>>;
 

@@ -266,6 +266,12 @@ impl Rows for MemoryQueue {
         Ok(candidates.into_iter().take(limit).map(whole).collect())
     }
 
+    fn newest_candidates(&mut self, now: Timestamp, name: &Name, limit: usize) -> Result<Vec<u64>> {
+        let named = self.contents.jobs.values().rev().filter(|job| is_named(job, Some(std::slice::from_ref(name))));
+        let ready = named.filter(|job| job.standing.is_candidate() && !job.standing.is_expired(now));
+        Ok(ready.take(limit).map(|job| job.row).collect())
+    }
+
     fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
         let holds = |job: &JobState| job.lease_expires_at > Some(now) && job.claimed_by.as_ref() == Some(robot);
         Ok(self.live().any(|job| holds(&job.standing)))

@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{FailedJob, Identity, Job, MAX_EDGES, Span, bounded, check_quantity, check_timeout};
+use crate::model::{FailedJob, Identity, Interruptions, Job, MAX_EDGES, Span, bounded, check_quantity, check_timeout};
 use crate::value::{Attachment, AttachmentId, Error, Format, JobId, Label, Name, Result, State, Timestamp};
 
 /// The most entries in a job's metadata.
@@ -75,7 +75,11 @@ pub struct Attributes {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) follower: Option<Box<Name>>,
-    /// The only one that changes later. See [`Job::handled`].
+    /// See [`Identity::interruptions`]. Only this and the next change later.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub(crate) interruptions: Option<Box<Interruptions>>,
+    /// See [`Job::handled`].
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) handled: Option<Box<Handled>>,
@@ -239,6 +243,7 @@ pub fn initial_attributes(job: &Identity) -> Attributes {
     Attributes {
         scheduled_at: job.scheduled_at(),
         handled: None,
+        interruptions: None,
         parent: None,
         depth: None,
         follower: None,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Entry;
+use crate::model::{Entry, is_named};
 use crate::value::{JobId, Label, Name, State, Timestamp};
 
 /// The reason for a job's current state, with its time range and advice for the operator.
@@ -78,7 +78,7 @@ pub enum CauseCode {
     WaitingForDependencies,
     /// It waits for its children to finish.
     WaitingForChildren,
-    /// The breaker has suspended its name or a robot, or a robot is paused.
+    /// The breaker has suspended its name or a robot, a robot is paused, or a worker runs another job alone.
     Suspended,
 }
 
@@ -226,7 +226,7 @@ impl Suspension {
 
     /// Whether this applies to `robot` when it claims these job names. `None` means any name.
     pub fn binds(&self, robot: &Label, names: Option<&[Name]>) -> bool {
-        self.robot.as_ref().is_none_or(|own| own == robot)
+        self.robot.as_ref().is_none_or(|own| is_named(robot, own))
             && names.is_none_or(|names| names.iter().any(|name| self.covers(Some(name))))
     }
 

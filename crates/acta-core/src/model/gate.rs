@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Pause, Suspension};
+use crate::model::{APART_AFTER, JobState, MAX_LOST_LEASES, Pause, Suspension, is_named, robot_of};
 use crate::value::{JobId, Label, Name, Timestamp};
 
 /// The wait before the first trial. It doubles with each failed trial.
@@ -16,10 +16,10 @@ const FIRST_INTERVAL_MS: i64 = 1_000;
 const MAX_INTERVAL_MS: i64 = 60_000;
 /// The delay before the next trial if a trial hangs or loses its lease, or if a job that is not retryable fails.
 const TRIAL_MS: i64 = 300_000;
-/// How long a circuit lasts without a failure or a trial, and the longest that a job stays set aside.
-pub(crate) const MEMORY_MS: i64 = 3_600_000;
-/// A job that fails more often than this in a row uses up its attempts again, because it may be the only problem.
-const MAX_REPEATS: u32 = 20;
+/// How long a circuit lasts without a failure or a trial.
+const MEMORY_MS: i64 = 3_600_000;
+/// The probation of a job that has lost two leases. Each further loss makes it six times as long.
+const PROBATION_MS: i64 = 5_000;
 const MAX_CIRCUITS: usize = 200;
 const MAX_ERROR_CHARS: usize = 200;
 /// Stands for all job names in the key of a circuit. An empty robot stands for all robots.
@@ -32,37 +32,67 @@ pub struct Gate {
     /// The robots that an operator has paused.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub paused: BTreeMap<Label, Pause>,
+    /// The processes that run a suspect.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) apart: BTreeMap<Label, Apart>,
+    pub apart: BTreeMap<Label, Apart>,
     /// Keyed by `<name> <robot>`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     circuits: BTreeMap<String, Circuit>,
     /// For each job name, when a success last ended its run of failures.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     cleared: BTreeMap<String, i64>,
-    /// The jobs that are set aside, oldest first.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) aside: Vec<Aside>,
+    /// For each reason that needs another worker, the latest job that workers keep giving back.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unstarted: BTreeMap<String, Unstarted>,
 }
 
-/// A robot that is running one job alone, or is finishing its other jobs before it does so.
+/// A process that runs a suspect, or is finishing its other jobs before it does so.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Apart {
-    pub(crate) job: JobId,
+pub struct Apart {
+    /// The suspect, or the first of several.
+    pub job: JobId,
     /// The job's fence before that claim.
-    pub(crate) fence: u64,
-    /// When the robot stops waiting for its other jobs.
-    pub(crate) until: i64,
+    pub fence: u64,
+    /// The number of lost leases that decides the probation.
+    #[serde(default)]
+    pub losses: u32,
+    /// When the process began the first of its probations in a row.
+    pub(crate) since: Option<i64>,
+    /// When the process stops waiting for its other jobs, or when the probation ends.
+    pub until: i64,
 }
 
-/// A job that has failed a trial and is postponed, so that the next trial uses a different job.
+impl Apart {
+    /// Says why the process gets no other job.
+    pub fn describe(&self, claimer: &Label) -> String {
+        let Self { job, losses, until, .. } = self;
+        let until = Some(Timestamp::from_millis(*until)).filter(|until| *until < Timestamp::MAX);
+        let until = until.map_or_else(|| "that job ends".into(), |until| until.to_string());
+        format!("{job} has lost {losses} leases and runs apart, so {claimer} takes no other job until {until}")
+    }
+}
+
+/// How long a suspect that has lost this many leases runs alone, unless it does so to its end.
+pub(crate) fn probation_ms(losses: u32, max_lost: u32) -> Option<i64> {
+    (APART_AFTER..max_lost.min(MAX_LOST_LEASES))
+        .contains(&losses)
+        .then(|| PROBATION_MS * 6_i64.pow(losses - APART_AFTER))
+}
+
+/// Until when the worker of a suspect leaves its other queues alone, unless it does so to the job's end.
+pub fn alone_until(job: &JobState) -> Option<Timestamp> {
+    let claimed_at = job.claimed_at.filter(|_| job.state.is_held())?;
+    Some(claimed_at.plus_ms(probation_ms(job.lost_leases, MAX_LOST_LEASES)?))
+}
+
+/// A job that its workers could not run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Aside {
-    pub(crate) job: JobId,
-    pub(crate) name: String,
-    /// When the job would have been retried.
-    pub(crate) due: i64,
-    /// The time to which the job is postponed.
+pub struct Unstarted {
+    /// Its history has the cause.
+    pub job: JobId,
+    /// Since when the queue has had other jobs ready each time that such a job was given back.
+    pub(crate) busy_since: i64,
+    /// When the gate forgets it, unless it is given back again.
     pub(crate) until: i64,
 }
 
@@ -76,11 +106,10 @@ struct Circuit {
     began: i64,
     /// Whether more than one robot has failed.
     shared: bool,
-    /// The job, robot and message of the latest failure, and how many times in a row that job has failed.
+    /// The job, robot and message of the latest failure.
     job: Option<JobId>,
     robot: Option<Label>,
     error: String,
-    repeats: u32,
     /// The time of the latest failure or trial.
     at: i64,
     /// When the circuit first opened. If another robot's success has closed it, the next failure reopens it.
@@ -95,20 +124,11 @@ struct Circuit {
 pub(crate) struct Attempt<'a> {
     pub(crate) job: &'a JobId,
     pub(crate) name: &'a str,
-    pub(crate) robot: &'a Label,
+    pub(crate) claimer: &'a Label,
     pub(crate) claimed_at: i64,
     /// Whether the job had used an attempt before.
     pub(crate) is_retry: bool,
     pub(crate) is_retryable: bool,
-}
-
-/// What a system failure costs its job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cost {
-    Attempt,
-    Nothing,
-    /// No attempt is used, but the job is set aside.
-    Turn,
 }
 
 fn key(name: &str, robot: &str) -> String {
@@ -122,7 +142,8 @@ fn scope(key: &str) -> (&str, &str) {
 impl Attempt<'_> {
     /// The keys of the attempt's circuits: for the queue, the robot, the job name, and the robot and name together.
     fn keys(&self) -> [String; 4] {
-        let robot = self.robot.as_str();
+        let robot = robot_of(self.claimer);
+        let robot = robot.as_str();
         [key(ANY_NAME, ""), key(ANY_NAME, robot), key(self.name, ""), key(self.name, robot)]
     }
 }
@@ -135,9 +156,9 @@ impl Circuit {
         if self.jobs.len() < threshold && !self.jobs.contains(attempt.job) {
             self.jobs.push(attempt.job.clone());
         }
-        self.shared |= self.robot.replace(attempt.robot.clone()).is_some_and(|last| last != *attempt.robot);
-        let is_repeat = self.job.replace(attempt.job.clone()).as_ref() == Some(attempt.job);
-        self.repeats = if is_repeat { self.repeats.saturating_add(1) } else { 1 };
+        let robot = robot_of(attempt.claimer);
+        self.shared |= self.robot.replace(robot.clone()).is_some_and(|last| last != robot);
+        self.job = Some(attempt.job.clone());
         self.error = message.replace('\0', "\u{fffd}").chars().take(MAX_ERROR_CHARS).collect();
         self.at = now;
     }
@@ -168,22 +189,21 @@ impl Gate {
         !self.circuits.is_empty()
     }
 
-    /// Whether a job of this name has failed, and none has succeeded since.
-    pub(crate) fn is_failing(&self, name: &str) -> bool {
-        self.circuits.contains_key(&key(name, ""))
+    pub(crate) fn is_paused(&self, claimer: &Label) -> bool {
+        self.paused.keys().any(|name| is_named(claimer, name))
     }
 
-    /// Counts a system failure.
+    /// Counts a system failure, and returns whether it happened during a suspension.
     ///
     /// A robot is suspended for a name as soon as any of the four circuits reaches the threshold, so that a second
     /// robot or name does not have to fail as many jobs again. The name is suspended once a second robot has failed.
-    pub(crate) fn fail(&mut self, attempt: &Attempt<'_>, message: &str, threshold: u32, now: i64) -> Cost {
+    pub(crate) fn fail(&mut self, attempt: &Attempt<'_>, message: &str, threshold: u32, now: i64) -> bool {
         // Retries of bad jobs run back to back once the good jobs are done, which would look like an outage.
         let is_known = attempt.is_retry && self.cleared.contains_key(attempt.name);
-        if is_known && !self.suspended_names(attempt.robot).contains_key(attempt.name) {
-            return Cost::Attempt;
+        if is_known && !self.suspended_names(attempt.claimer).contains_key(attempt.name) {
+            return false;
         }
-        let (keys, was_failing) = (attempt.keys(), self.is_failing(attempt.name));
+        let keys = attempt.keys();
         let mut circuits = keys.each_ref().map(|key| self.circuits.remove(key).unwrap_or_default());
         let [of_queue, of_robot, of_name, own] = &mut circuits;
         let (threshold, was_suspended) = (threshold as usize, own.since.is_some());
@@ -196,24 +216,18 @@ impl Gate {
         let all_fail = is_long(of_queue, for_all) | is_long(of_name, for_all);
         let robot_fails = is_long(of_robot, threshold) | is_long(own, threshold);
         let was_shared_trial = of_name.plan(attempt.job, all_fail && of_name.shared, now);
-        let was_own_trial = own.plan(attempt.job, all_fail || robot_fails || was_suspended || was_shared_trial, now);
+        own.plan(attempt.job, all_fail || robot_fails || was_suspended || was_shared_trial, now);
         if let Some(next) = of_name.trial_at.filter(|_| was_shared_trial) {
             // Give another robot the first chance at the next trial.
             own.delay_trial(next + (next - now));
         }
-        let cost = if !attempt.is_retryable {
+        if !attempt.is_retryable {
             of_name.delay_trial(now + TRIAL_MS);
             own.delay_trial(now + TRIAL_MS);
-            Cost::Attempt
-        } else if of_name.trial_at.or(own.trial_at).is_none() || of_name.repeats > MAX_REPEATS {
-            Cost::Attempt
-        } else if (was_shared_trial || was_own_trial) && was_failing {
-            Cost::Turn
-        } else {
-            Cost::Nothing
-        };
+        }
+        let is_suspended = of_name.trial_at.or(own.trial_at).is_some();
         self.circuits.extend(keys.into_iter().zip(circuits));
-        cost
+        is_suspended
     }
 
     /// Records a success, which ends earlier runs of failures. If the name was suspended, all robots may run it again.
@@ -259,24 +273,31 @@ impl Gate {
     /// Ends the suspensions of one robot, or all of them.
     pub fn close_circuits(&mut self, robot: Option<&Label>) {
         self.cleared.retain(|_, _| robot.is_some());
-        self.circuits.retain(|key, _| robot.is_some_and(|robot| scope(key).1 != robot.as_str()));
+        self.circuits.retain(|key, _| robot.is_some_and(|robot| !is_named(&Label::trusted(scope(key).1), robot)));
     }
 
     /// The job names that are suspended for a robot, each with the time of its next trial.
-    pub(crate) fn suspended_names(&self, robot: &Label) -> BTreeMap<&str, i64> {
+    pub(crate) fn suspended_names(&self, claimer: &Label) -> BTreeMap<&str, i64> {
         let mut names = BTreeMap::new();
         for (key, circuit) in &self.circuits {
             let (name, of) = scope(key);
-            if let Some(trial_at) = circuit.trial_at.filter(|_| of.is_empty() || of == robot.as_str()) {
+            if let Some(trial_at) = circuit.trial_at.filter(|_| of.is_empty() || of == robot_of(claimer).as_str()) {
                 names.entry(name).and_modify(|at| *at = trial_at.max(*at)).or_insert(trial_at);
             }
         }
         names
     }
 
+    /// How many trials have failed, if this name is suspended for the claimer's robot.
+    pub(crate) fn failed_trials(&self, name: &str, claimer: &Label) -> Option<u32> {
+        let keys = [key(name, ""), key(name, robot_of(claimer).as_str())];
+        let open = keys.iter().filter_map(|key| self.circuits.get(key)).find(|circuit| circuit.trial_at.is_some());
+        open.map(|circuit| circuit.failed_trials)
+    }
+
     /// Records the job as the current trial of the open circuits for its name and robot.
-    pub(crate) fn begin_trial(&mut self, job: &JobId, name: &str, robot: &Label, now: i64) {
-        for key in [key(name, ""), key(name, robot.as_str())] {
+    pub(crate) fn begin_trial(&mut self, job: &JobId, name: &str, claimer: &Label, now: i64) {
+        for key in [key(name, ""), key(name, robot_of(claimer).as_str())] {
             if let Some(circuit) = self.circuits.get_mut(&key).filter(|circuit| circuit.trial_at.is_some()) {
                 (circuit.trial, circuit.trial_at, circuit.at) = (Some(job.clone()), Some(now + TRIAL_MS), now);
             }

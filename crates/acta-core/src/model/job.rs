@@ -112,7 +112,7 @@ pub struct JobState {
     pub prune_at: Option<Timestamp>,
     /// Whether the job's failure was a business exception.
     pub business: bool,
-    /// The result of the last settle. Cleared by the next claim.
+    /// The result of the last settle. Cleared by the next claim, during which it describes the holder.
     pub settled: Option<Settled>,
     /// How long the deduplication key stays reserved.
     pub key_hold: KeyHold,
@@ -190,6 +190,9 @@ pub(crate) struct Facts<'a> {
     pub(crate) wait_until: Option<Timestamp>,
     pub(crate) priority: u8,
     pub(crate) place: u64,
+    pub(crate) reports_timeouts: bool,
+    /// An interrupted run does not show that the job is harmless to its workers.
+    pub(crate) keeps_losses: bool,
 }
 
 impl Facts<'_> {
@@ -202,6 +205,8 @@ impl Facts<'_> {
             wait_until: None,
             priority: crate::model::DEFAULT_PRIORITY,
             place: 0,
+            reports_timeouts: false,
+            keeps_losses: false,
         }
     }
 }
@@ -364,15 +369,21 @@ impl JobState {
             Effect::StampClaim => {
                 self.claimed_by = facts.robot.cloned();
                 self.claimed_at = Some(facts.now);
+                if facts.reports_timeouts {
+                    self.leave_timeout_to_holder();
+                }
             }
-            // A renewal never shortens the lease, and no lease outlasts the attempt's deadline.
+            // A renewal never shortens the lease.
             Effect::TakeLease => {
                 let until = self.lease_expires_at.max(facts.lease_expires_at);
-                self.lease_expires_at = until.map(|until| until.min(self.timeout_at().unwrap_or(until)));
+                self.lease_expires_at = until.map(|until| until.min(self.lease_limit().unwrap_or(until)));
             }
-            Effect::EndLease => (self.lease_expires_at, self.wait_until) = (None, None),
+            Effect::EndLease => {
+                (self.lease_expires_at, self.wait_until) = (None, None);
+                self.settled = self.settlement();
+            }
             Effect::CountLoss => self.lost_leases = self.lost_leases.saturating_add(1),
-            Effect::ForgetLosses => self.lost_leases = 0,
+            Effect::ForgetLosses => self.lost_leases = if facts.keeps_losses { self.lost_leases } else { 0 },
             Effect::SetRunAt => self.run_at = facts.run_at,
             Effect::TakeWait => self.wait_until = facts.wait_until,
             Effect::EndWait => self.wait_until = None,

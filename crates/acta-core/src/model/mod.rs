@@ -3,11 +3,13 @@
 pub(crate) mod attributes;
 pub mod bounded;
 pub(crate) mod definition;
+pub(crate) mod ending;
 pub(crate) mod explain;
 pub mod failure_queue;
 pub mod gate;
 pub(crate) mod grouping;
 pub(crate) mod history;
+pub(crate) mod holder;
 pub mod item;
 pub(crate) mod job;
 pub mod limit;
@@ -33,10 +35,12 @@ pub(crate) mod workflow;
 
 pub(crate) use attributes::*;
 pub(crate) use definition::*;
+pub(crate) use ending::*;
 pub(crate) use explain::*;
 pub(crate) use failure_queue::*;
 pub(crate) use gate::*;
 pub(crate) use history::*;
+pub(crate) use holder::*;
 pub(crate) use job::*;
 pub(crate) use limit::*;
 pub(crate) use meter::*;

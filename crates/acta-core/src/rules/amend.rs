@@ -221,6 +221,7 @@ impl<R: Rows> Rules<'_, R> {
             self.rows.save_detail(row, &Detail::default())?;
             job_state.has_detail = false;
         }
+        self.forget_interruptions(row, &identity)?;
         if !keep_steps {
             self.rows.forget(row)?;
         }

@@ -4,7 +4,7 @@ use super::limits::{Slot, rank};
 use super::load::Load;
 use super::turns::Turns;
 use super::{Rows, Rules};
-use crate::interface::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
+use crate::interface::{Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
 use crate::model::{
     Detail, Event, Facts, Identity, Job, JobState, MAX_BYTES_PER_CALL, MAX_DUE, MAX_PER_CALL, Measures, Span, Tally,
     check_lease, minute_of,
@@ -38,6 +38,12 @@ impl<R: Rows> Rules<'_, R> {
         self.claim_checked(claim)
     }
 
+    /// Sets the options of the following claims. The store keeps the receipt.
+    pub fn with_options(&mut self, options: &ClaimOptions) -> &mut Self {
+        self.reports_timeouts = options.reports_timeouts;
+        self
+    }
+
     pub(super) fn check_claim(&mut self, claim: &Claim) -> Result<()> {
         claim.check()?;
         for name in claim.names.iter().flatten() {
@@ -54,7 +60,7 @@ impl<R: Rows> Rules<'_, R> {
         let has_notices = self.follow(&mut brought_in)? && self.rows.claims_in_rounds();
         self.is_cut_short = !self.rows.queue().paused && (has_notices || self.clear_backlog(due)?);
         let brought_in = if claim.trace { self.states(&brought_in)? } else { Vec::new() };
-        self.tidy_gate(claim)?;
+        self.tidy_gate()?;
         let outcome = self.pick(claim)?;
         let trace = if claim.trace { Some(self.trace(brought_in, claim, &outcome)?) } else { None };
         Ok(ClaimAnswer { outcome, trace })
@@ -94,7 +100,7 @@ impl<R: Rows> Rules<'_, R> {
         let narrowed = self.narrowed_names(claim)?;
         let names = narrowed.as_deref().or(claim.names.as_deref());
         loop {
-            let (mut candidates, slots) = if self.policy()?.fair_by.is_some() {
+            let (mut candidates, mut slots) = if self.policy()?.fair_by.is_some() {
                 self.in_turns(claim, names, load.as_deref(), turns)?
             } else if let Some(load) = &load {
                 self.admitted(load, names, claim.count)?
@@ -102,6 +108,12 @@ impl<R: Rows> Rules<'_, R> {
                 let candidates = self.rows.candidates(self.now, names, claim.count)?;
                 (within_budget(candidates.into_iter().map(Ok))?, Vec::new())
             };
+            if let Some(first) = candidates.first()
+                && let Some(trial) = self.trial(&claim.robot, first, load.as_deref())?
+            {
+                slots = Vec::from_iter(load.as_ref().map(|load| (trial.0, load.policy.limit_key(&trial.2))));
+                candidates = vec![trial];
+            }
             if let Some(load) = load.as_mut().filter(|_| !candidates.is_empty()) {
                 match self.affordable(load, &candidates, &slots)? {
                     0 => continue,
@@ -142,6 +154,7 @@ impl<R: Rows> Rules<'_, R> {
             let lease = self.lease_of(claim.lease, &identity)?;
             let facts = Facts {
                 robot: Some(&claim.robot),
+                reports_timeouts: self.reports_timeouts,
                 lease_expires_at: Some(self.now.plus_ms(lease.as_millis())),
                 ..Facts::at(self.now)
             };

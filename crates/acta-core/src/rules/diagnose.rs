@@ -62,22 +62,28 @@ impl<R: Rows> Rules<'_, R> {
             diagnosis.advice =
                 format!("{}; it runs apart from other jobs, after {count} lost leases", diagnosis.advice);
         }
+        if job.is_candidate() {
+            self.add_suspects(diagnosis)?;
+        }
         self.add_suspensions(&identity, job, diagnosis)
+    }
+
+    /// Names the workers that take no jobs because of a suspect.
+    fn add_suspects(&mut self, diagnosis: &mut Diagnosis) -> Result<()> {
+        for (claimer, apart) in self.gate()?.apart.clone().into_iter().take(MAX_NAMED) {
+            if self.kept_apart_until(&claimer)?.is_some() {
+                let cause = Cause::new(CauseCode::Suspended, apart.describe(&claimer));
+                diagnosis.advice = format!("{}; {}", diagnosis.advice, cause.message);
+                diagnosis.causes.push(Cause { blockers: vec![apart.job], ..cause });
+            }
+        }
+        Ok(())
     }
 
     /// A suspension for all robots becomes the reason of a job that could otherwise be claimed.
     fn add_suspensions(&mut self, identity: &Identity, job: &JobState, diagnosis: &mut Diagnosis) -> Result<()> {
         let (has_breaker, now) = (self.policy()?.breaker.is_some(), self.now);
-        let gate = self.gate()?;
-        if gate.aside.iter().any(|aside| aside.job == identity.id) && diagnosis.reason == CauseCode::Deferred {
-            diagnosis.advice =
-                "it has failed as a trial, and runs again once another job succeeds or none is left".into();
-            diagnosis.until = None;
-            for cause in diagnosis.causes.iter_mut().filter(|cause| cause.code == CauseCode::Deferred) {
-                *cause = Cause::new(cause.code, &diagnosis.advice);
-            }
-        }
-        let mut suspensions = gate.suspensions(has_breaker, now);
+        let mut suspensions = self.gate()?.suspensions(has_breaker, now);
         suspensions.retain(|suspension| suspension.covers(identity.name.as_ref()));
         for suspension in suspensions.into_iter().take(MAX_NAMED) {
             let cause =

@@ -1,6 +1,5 @@
 //! Time-driven transitions, shared by claim and recover: schedules, lease expiry and job expiry.
 
-use super::timeouts::ends_in_timeout;
 use super::{Rows, Rules};
 use crate::model::{Event, EventKind, Facts, JobState, MAX_DUE};
 use crate::value::{Result, Timestamp};
@@ -69,7 +68,7 @@ impl<R: Rows> Rules<'_, R> {
                 self.note(row, EventKind::Expired, |_| {})?;
                 self.end_with(row, job_state, event, "expired", message)
             }
-            Event::Lapse | Event::LapseExhausted if ends_in_timeout(job_state) => self.time_out(row, job_state),
+            Event::Lapse | Event::LapseExhausted if job_state.ends_in_timeout() => self.time_out(row, job_state),
             Event::LapseExhausted => {
                 self.note(row, EventKind::LeaseLost, |entry| lost(entry, job_state))?;
                 let message = match job_state.lost_leases {

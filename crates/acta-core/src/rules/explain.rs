@@ -1,7 +1,6 @@
 //! Explains a job's state from the same data that a claim uses.
 
 use super::due::judge;
-use super::timeouts::ends_in_timeout;
 use super::turns::tenant_of;
 use super::{Rows, Rules};
 use crate::model::{Blocker, CauseCode, Diagnosis, Event, JobState, Tally};
@@ -176,7 +175,7 @@ impl<R: Rows> Rules<'_, R> {
             let queue_paused = self.rows.queue().paused;
             let then = match judge(job_state, self.now, queue_paused, max_lost) {
                 Some(Event::LapseCancelled) => "the next claim marks the job as cancelled",
-                Some(_) if ends_in_timeout(job_state) => "the next claim fails the attempt, which has timed out",
+                Some(_) if job_state.ends_in_timeout() => "the next claim fails the attempt, which has timed out",
                 Some(Event::LapseExhausted) => {
                     "the next claim marks the job as failed, because it lost too many leases"
                 }
@@ -192,8 +191,11 @@ impl<R: Rows> Rules<'_, R> {
             );
         } else {
             explanation.reason = CauseCode::Held;
-            explanation.advice =
-                format!("{robot:?} is working on it; `jobs cancel {}` asks it to stop", explanation.id);
+            let (heard_at, id) = (job_state.heard_at().unwrap_or(self.now), &explanation.id);
+            explanation.advice = format!(
+                "{robot:?} holds it, and was last heard from at {heard_at}; if that worker has died, the job is taken \
+                 back when its lease expires; `jobs cancel {id}` asks it to stop"
+            );
             explanation.advice.extend(job_state.timeout_at().map(|at| format!("; it times out at {at}")));
         }
     }

@@ -63,7 +63,7 @@ pub(super) fn claim_status(id: &JobId, job_state: &JobState, claimant: &Claimant
     if !fence_fits || !robot_fits {
         return Err(Refusal::LeaseLost.of(id, job_state, claimant));
     }
-    match (job_state.state.is_held(), job_state.settled) {
+    match (job_state.state.is_held(), job_state.settlement()) {
         (true, _) => Ok(Ownership::Holds),
         (false, Some(_)) => Ok(Ownership::HasSettled),
         (false, None) => Err(Refusal::LeaseLost.of(id, job_state, claimant)),

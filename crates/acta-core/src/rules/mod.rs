@@ -20,6 +20,7 @@ mod fencing;
 pub mod files;
 mod follow;
 mod gate;
+mod interruptions;
 mod lane_holds;
 mod lanes;
 mod limits;
@@ -36,6 +37,7 @@ pub(crate) mod rows;
 mod settle;
 mod signals;
 mod spawn;
+mod suspects;
 pub(crate) mod timeouts;
 pub(crate) mod turns;
 
@@ -68,12 +70,13 @@ pub struct Rules<'a, R: Rows> {
     /// Read on first use.
     gate: Option<Gate>,
     is_cut_short: bool,
+    reports_timeouts: bool,
 }
 
 impl<'a, R: Rows> Rules<'a, R> {
     /// The operations over `rows` at the time `now`.
     pub fn new(rows: &'a mut R, now: Timestamp, random: &'a mut dyn Random) -> Self {
-        Self { rows, now, random, policy: None, format: None, gate: None, is_cut_short: false }
+        Self { rows, now, random, policy: None, format: None, gate: None, is_cut_short: false, reports_timeouts: false }
     }
 
     /// Sets the time for the following operations.

@@ -2,7 +2,7 @@
 
 use super::settle::in_history;
 use super::{Rows, Rules};
-use crate::interface::{Outcome, SettleAnswer, Settlement};
+use crate::interface::{Interruption, Outcome, SettleAnswer, Settlement};
 use crate::model::{Entry, EventKind, JobState};
 use crate::value::{Result, State};
 
@@ -22,6 +22,11 @@ impl<R: Rows> Rules<'_, R> {
 
 fn answer_of(entry: &Entry, outcome: &Outcome) -> Option<SettleAnswer> {
     let requeued = if entry.run_at.is_some() { State::Scheduled } else { State::Ready };
+    if let Some(interruption) = Interruption::of(outcome) {
+        let state = if entry.event == EventKind::Failed { State::Failed } else { requeued };
+        let is_same = entry.exception == in_history(&interruption.failure().exception());
+        return is_same.then_some(SettleAnswer { state, run_at: entry.run_at });
+    }
     let (state, run_at) = match (outcome, entry.event) {
         (Outcome::Failed(failure), _) if entry.exception != in_history(&failure.exception()) => return None,
         (Outcome::Failed(_), EventKind::Failed) => (State::Failed, None),

@@ -36,6 +36,7 @@ impl<R: Rows> Rules<'_, R> {
                     let lease = self.lease_of(beats.lease, &identity)?;
                     let until = self.now.plus_ms(lease.as_millis());
                     let facts = Facts { lease_expires_at: Some(until), ..Facts::at(self.now) };
+                    job_state.note_heartbeat(self.now);
                     self.advance(row, &mut job_state, Event::Touch, &facts)?;
                     answers.push(Ok(Beat {
                         lease_expires_at: job_state.lease_expires_at.unwrap_or(until),

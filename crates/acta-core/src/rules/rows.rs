@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use super::links::Links;
 use crate::interface::{Record, RecordKind};
 use crate::model::{
-    Definition, Detail, Entry, Flow, Identity, Job, JobState, KeyRecord, Lane, LaneNumber, Measures, Minute, Queue,
-    QueueConfig, Registered, Tallies, Tally, Throttle,
+    Attributes, Definition, Detail, Entry, Flow, Identity, Interruptions, Job, JobState, KeyRecord, Lane, LaneNumber,
+    Measures, Minute, Queue, QueueConfig, Registered, Tallies, Tally, Throttle,
 };
-use crate::value::{JobId, Json, Label, Name, Namespace, Result, Timestamp};
+use crate::value::{JobId, Json, Label, Name, Namespace, Result, Timestamp, if_supported};
 
 /// The rows of one namespace, inside one atomic operation.
 ///
@@ -72,6 +72,12 @@ pub trait Rows {
     fn save_handled(&mut self, row: u64, mark: Option<&crate::model::Handled>) -> Result<()> {
         Err(crate::value::Error::unsupported("handled failures"))
     }
+    /// Sets or removes the [`Identity::interruptions`] of the job in `row`.
+    fn save_interruptions(&mut self, row: u64, counts: Option<&Interruptions>) -> Result<()> {
+        let identity = self.identity(row)?;
+        let attributes = Attributes { interruptions: counts.cloned().map(Box::new), ..identity.attributes().clone() };
+        if_supported(self.save_identity(row, &identity.with_attributes(attributes)))
+    }
     /// Deletes the job in `row` and all its data except its deduplication key.
     fn delete(&mut self, row: u64) -> Result<()>;
     /// [`Rows::delete`] for several jobs.
@@ -119,6 +125,11 @@ pub trait Rows {
     /// Like [`Rows::candidates`], without the immutable fields.
     fn upcoming(&mut self, now: Timestamp, names: Option<&[Name]>, limit: usize) -> Result<Vec<(u64, JobState)>> {
         Ok(self.candidates(now, names, limit)?.into_iter().map(|(row, state, _)| (row, state)).collect())
+    }
+    /// The rows of the newest claimable jobs of one name, parked or not. With the default, the breaker's trials take
+    /// the first job.
+    fn newest_candidates(&mut self, now: Timestamp, name: &Name, limit: usize) -> Result<Vec<u64>> {
+        Ok(Vec::new())
     }
     /// Whether the store repeats a claim that [was cut short](crate::Rules::is_cut_short). If so, it must park jobs,
     /// and [`Rows::candidates`] may stop once the payloads reach [the budget](crate::policy::MAX_BYTES_PER_CALL).

@@ -3,10 +3,10 @@
 use super::fencing::{Ownership, Refusal, claim_status};
 use super::timeouts::TIMED_OUT_MARK;
 use super::{Rows, Rules};
-use crate::interface::{Claim, ClaimAnswer, Failure, Outcome, SettleAnswer, Settlement, Wave};
+use crate::interface::{Claim, ClaimAnswer, Failure, Interruption, Outcome, SettleAnswer, Settlement, Wave};
 use crate::model::{
-    DEPENDENCIES_SIGNAL, Event, EventKind, Exception, Facts, FailureKind, JobState, MAX_PER_CALL, Settled, Span,
-    asked_delay_ms, waits,
+    DEPENDENCIES_SIGNAL, EndReason, Event, EventKind, Exception, Facts, FailureKind, JobState, MAX_PER_CALL, Settled,
+    Span, asked_delay_ms, waits,
 };
 use crate::value::{Error, Json, Result, Timestamp, digest_text};
 
@@ -81,9 +81,23 @@ impl<R: Rows> Rules<'_, R> {
         delay_ms: Option<i64>,
     ) -> Result<SettleAnswer> {
         let mut facts = Facts::at(self.now);
+        let interruption = Interruption::of(outcome);
+        let amounts_to = interruption.as_ref().map(|given| self.interrupt(row, job_state, given)).transpose()?;
+        let outcome = amounts_to.as_ref().unwrap_or(outcome);
         let event = self.judge(row, job_state, outcome, delay_ms, &mut facts)?;
-        let event = self.trip((row, job_state), outcome, event, &mut facts)?;
-        self.write_outcome(row, job_state, outcome, event, facts.run_at)?;
+        let event = self.trip((row, job_state), outcome, event, &facts)?;
+        match (&interruption, event) {
+            (Some(given), Event::Release | Event::SnoozeNow | Event::SnoozeLater) => {
+                facts.keeps_losses = given.reason != EndReason::Held;
+            }
+            // The first claim has no earlier ones to forget.
+            (None, Event::Wait | Event::WaitMet | Event::SnoozeNow | Event::SnoozeLater) if job_state.fence > 1 => {
+                let identity = self.rows.outline(row)?;
+                self.forget_interruptions(row, &identity)?;
+            }
+            _ => {}
+        }
+        self.write_outcome(row, job_state, (outcome, interruption), event, facts.run_at)?;
         let run_at = match event {
             Event::RetryLater | Event::SnoozeLater => facts.run_at,
             Event::Wait => facts.wait_until,
@@ -152,7 +166,7 @@ impl<R: Rows> Rules<'_, R> {
         &mut self,
         row: u64,
         job_state: &mut JobState,
-        outcome: &Outcome,
+        (outcome, interruption): (&Outcome, Option<Interruption>),
         event: Event,
         run_at: Option<Timestamp>,
     ) -> Result<()> {
@@ -201,6 +215,7 @@ impl<R: Rows> Rules<'_, R> {
             self.change_detail(row, job_state, |detail| detail.exception = Some(exception.clone()))?;
         }
         let Some(event_kind) = event_kind else { return Ok(()) };
+        let exception = exception.or_else(|| Some(interruption?.failure().exception()));
         let exception = exception.as_ref().and_then(in_history);
         self.note(row, event_kind, |entry| {
             entry.fence = Some(fence);

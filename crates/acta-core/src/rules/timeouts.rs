@@ -1,25 +1,20 @@
-//! Timeouts. A claim fixes the attempt's deadline, and no lease outlasts it.
+//! Timeouts. A claim fixes the attempt's deadline. The ledger times out the attempt, unless its worker does.
 
 use std::sync::LazyLock;
 
 use super::{Rows, Rules};
 use crate::interface::{Failure, Outcome};
-use crate::model::{FailureKind, Identity, JobState};
+use crate::model::{FailureKind, Identity, JobState, TIMEOUT_CODE};
 use crate::value::{Result, Timestamp};
 
 /// The outcome of an attempt that has passed its deadline. The worker and the ledger write the same outcome, so the
 /// second write counts as a repeat.
 pub fn timed_out() -> Outcome {
     let failure = Failure::new(FailureKind::System, "the attempt did not finish within its timeout");
-    Outcome::Failed(Failure { code: Some("timeout".into()), ..failure })
+    Outcome::Failed(Failure { code: Some(TIMEOUT_CODE.into()), ..failure })
 }
 
 pub(super) static TIMED_OUT_MARK: LazyLock<i64> = LazyLock::new(|| timed_out().mark());
-
-/// Whether the lease has reached the deadline, so that its end is a timeout and not a lost lease.
-pub(super) fn ends_in_timeout(job: &JobState) -> bool {
-    job.timeout_at().is_some_and(|deadline| job.lease_expires_at >= Some(deadline))
-}
 
 impl<R: Rows> Rules<'_, R> {
     /// The deadline of an attempt that starts now, by the timeout of the job, its definition or its queue.

@@ -15,8 +15,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::interface::{
-    Beat, Changes, Claim, ClaimAnswer, Common, Contents, Define, Finding, Found, Heartbeats, Hold, JobQuery,
-    LaneFilter, Operated, Operation, Overview, Page, QueueFilter, Report, SettleAnswer, Wave, page_bytes,
+    Beat, Changes, Claim, ClaimAnswer, ClaimOptions, Common, Contents, Define, Finding, Found, Heartbeats, Hold,
+    JobQuery, LaneFilter, Operated, Operation, Overview, Page, QueueFilter, Report, SettleAnswer, Wave, page_bytes,
 };
 use crate::memory::MemoryQueue;
 use crate::model::{Entry, LaneView, MAX_BYTES_PER_CALL, MeasuresByMinute, Queue, QueueSettings, Vitals};
@@ -236,13 +236,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// [`crate::Store::claim`].
     pub fn claim(&mut self, claim: &Claim) -> Result<ClaimAnswer> {
-        match self.find(&claim.namespace)? {
-            None => Ok(ClaimAnswer::no_such_queue(claim)),
-            Some(mut loaded) => {
-                self.introduce(&mut loaded, false)?;
-                self.run(loaded, false, |rules| rules.claim(claim))
-            }
-        }
+        Ok(self.exchange(&claim.empty_wave(), claim)?.1)
     }
 
     /// [`crate::Store::settle`].
@@ -252,14 +246,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// [`crate::Store::exchange`].
     pub fn exchange(&mut self, wave: &Wave, claim: &Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        crate::interface::receipt::check_same_queue(wave, claim)?;
-        match self.find(&wave.namespace)? {
-            None => Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim))),
-            Some(mut loaded) => {
-                self.introduce(&mut loaded, awaits_children(wave))?;
-                self.run(loaded, false, |rules| rules.exchange(&wave.settlements, claim))
-            }
-        }
+        self.exchange_with(wave, claim, &ClaimOptions::default())
     }
 
     /// [`crate::Store::heartbeat`].

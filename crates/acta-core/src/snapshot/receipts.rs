@@ -1,19 +1,19 @@
-//! Claims with an idempotency key, for stores that load whole queues.
+//! Claims and their receipts, for stores that load whole queues.
 
 use super::void::remove_void;
 use super::{SnapshotBackend, SnapshotStore};
 use crate::interface::receipt::Receipt;
-use crate::interface::{Claim, ClaimAnswer, Record, RecordKind, SettleAnswer, Wave, receipt};
+use crate::interface::{Claim, ClaimAnswer, ClaimOptions, Record, RecordKind, SettleAnswer, Wave, receipt};
 use crate::memory::MemoryQueue;
 use crate::rules::{Rows as _, Rules};
 use crate::value::{Result, Timestamp};
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
-    pub(super) fn exchange_once(
+    pub(super) fn exchange_with(
         &mut self,
         wave: &Wave,
         claim: &Claim,
-        key: &str,
+        options: &ClaimOptions,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         receipt::check_same_queue(wave, claim)?;
         let Some(mut loaded) = self.find(&wave.namespace)? else {
@@ -23,14 +23,15 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         let (before, now) = (loaded.common().clone(), self.clock.now());
         before.openness.check(self.keeper.place())?;
         remove_void(&mut loaded);
-        let is_repeat = loaded.shared(RecordKind::Receipt, key, now)?.is_some();
+        let key = options.receipt.as_deref();
+        let is_repeat = key.map_or(Ok(None), |key| loaded.shared(RecordKind::Receipt, key, now))?.is_some();
         let mut rules = Rules::new(&mut loaded, now, self.random.as_mut());
         let (settled, answer) = if is_repeat {
             (rules.settle(&wave.settlements)?, receipt::REPEATED)
         } else {
-            rules.exchange(&wave.settlements, claim)?
+            rules.with_options(options).exchange(&wave.settlements, claim)?
         };
-        if let Some(record) = receipt::of(key, &answer)? {
+        if let Some(record) = key.map_or(Ok(None), |key| receipt::of(key, &answer))? {
             // Remove spent receipts early: every call reads all records, so they must not pile up for a whole lease.
             for record in before.records() {
                 if is_spent(record, &loaded) {

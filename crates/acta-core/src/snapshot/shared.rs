@@ -7,9 +7,9 @@ use async_trait::async_trait;
 
 use super::{SnapshotBackend, SnapshotStore};
 use crate::interface::{
-    Amendments, Beat, Claim, ClaimAnswer, Define, Delivered, Enqueued, ExportChunk, Finding, Found, Heartbeats, Hold,
-    JobBatch, JobQuery, LaneFilter, LinkPage, LinkQuery, Mark, Operated, Operation, Overview, Page, QueueFilter,
-    Record, Report, SettleAnswer, Spawn, Spawned, Store, Wave,
+    Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Define, Delivered, Enqueued, ExportChunk, Finding, Found,
+    Heartbeats, Hold, JobBatch, JobQuery, LaneFilter, LinkPage, LinkQuery, Mark, Operated, Operation, Overview, Page,
+    QueueFilter, Record, Report, SettleAnswer, Spawn, Spawned, Store, Wave,
 };
 use crate::model::{ChildCounts, Diagnosis, Entry, JobSpec, KeyRecord, LaneView, LimitUsage, QueueConfig, Trend};
 use crate::value::{Format, JobId, Json, Label, Namespace, Result, Timestamp};
@@ -228,7 +228,17 @@ impl<S: Shared> Store for S {
         claim: Claim,
         key: String,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        change(self, move |store| store.exchange_once(&wave, &claim, &key)).await
+        self.exchange_with(Some(wave), claim, ClaimOptions::new(Some(key), false)).await
+    }
+
+    async fn exchange_with(
+        &self,
+        wave: Option<Wave>,
+        claim: Claim,
+        options: ClaimOptions,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        change(self, move |store| store.exchange_with(&wave.unwrap_or_else(|| claim.empty_wave()), &claim, &options))
+            .await
     }
 
     async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {

@@ -6,8 +6,9 @@ use std::sync::{Mutex, PoisonError};
 use super::{Fields, Object, Wire, encode_by_serde, malformed};
 use crate::interface::{
     Action, Amendment, Beat, ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Failure, FailurePage, Found, Heartbeats,
-    JobBatch, JobFilter, JobQuery, JobUpdate, LaneFilter, Link, LinkPage, LinkQuery, OpenFailure, Operated, Outcome,
-    Overview, Page, QueueFilter, Relation, Report, Restart, SettleAnswer, Settlement, Spawn, Spawned, Wave,
+    Interruption, JobBatch, JobFilter, JobQuery, JobUpdate, LaneFilter, Link, LinkPage, LinkQuery, OpenFailure,
+    Operated, Outcome, Overview, Page, QueueFilter, Relation, Report, Restart, SettleAnswer, Settlement, Spawn,
+    Spawned, Wave,
 };
 use crate::model::{
     Activity, Attributes, Backoff, Blocker, Cause, CauseCode, ChildCounts, Dedup, Definition, Detail, Diagnosis, Entry,
@@ -47,7 +48,6 @@ wire_structs! {
 
     EmptyClaim { why, at, next_at }
     Wave { namespace, settlements }
-    Settlement { id, claimant, outcome }
     Claimant { fence, robot }
     Failure { kind, message, code, details, retry_after }
     SettleAnswer { state, run_at }
@@ -124,6 +124,25 @@ impl Wire for Timestamp {
     }
 }
 
+/// A server of 0.3 ignores the interruption, and sees a release or a snooze.
+impl Wire for Settlement {
+    fn encode(&self, out: &mut String) {
+        let Self { id, claimant, outcome } = self;
+        Object::new(out)
+            .field("id", id)
+            .field("claimant", claimant)
+            .field("outcome", outcome.without_reason().as_ref())
+            .field("interruption", &Interruption::of(outcome).map(Outcome::from))
+            .end();
+    }
+
+    fn decode(text: &str) -> Result<Self> {
+        let fields = Fields::of(text)?;
+        let outcome = fields.get::<Option<Outcome>>("interruption")?.map_or_else(|| fields.get("outcome"), Ok)?;
+        Ok(Self { id: fields.get("id")?, claimant: fields.get("claimant")?, outcome })
+    }
+}
+
 impl Wire for LaneNumber {
     fn encode(&self, out: &mut String) {
         self.0.encode(out);
@@ -190,6 +209,7 @@ impl Wire for Attributes {
             depth: None,
             follower: None,
             handled: None,
+            interruptions: None,
             failure: None,
             import: None,
             ..given.unwrap_or_default()

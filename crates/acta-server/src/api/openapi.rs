@@ -40,6 +40,16 @@ fn complete_item(schemas: &mut Value) {
     item["holdsLane"] = json!({ "type": "boolean", "description": "The job has failed and holds up its lane." });
     item["parent"] = json!({ "$ref": format!("{SCHEMAS}JobId"), "description": "The job that spawned it." });
     item["detached"] = json!({ "type": "boolean", "description": "Its parent does not await it." });
+    item["interruptions"] = json!({
+        "type": "object",
+        "additionalProperties": { "type": "integer" },
+        "description": "How many claims have ended without using an attempt since its last wait or restart, by reason.",
+    });
+    item["aloneUntil"] = json!({
+        "type": "string",
+        "format": "date-time",
+        "description": "Until when its worker should start no job of another queue, because it has lost several leases.",
+    });
     let mut claimed = schemas["Item"].clone();
     claimed["description"] = "A job that the robot now holds.".into();
     if let Some(required) = claimed["required"].as_array_mut() {

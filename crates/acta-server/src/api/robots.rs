@@ -8,8 +8,9 @@ use acta_core::store::{Beat, ClaimOutcome, Settlement};
 use acta_core::{Error, JobId, Label, Name, Namespace, Span, Timestamp};
 use acta_ops::settlement::SettlementInput;
 use axum::Json;
-use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
+use axum::extract::{FromRequestParts, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::{RefOr, Schema};
@@ -29,9 +30,11 @@ const MAX_QUEUES: usize = 100;
 
 pub(super) fn routes() -> Vec<Route> {
     const KEY: &str = "A repeated claim with the same key returns the items that the robot still holds from the first.";
+    const TIMEOUTS: &str = "`true` if the robot itself fails an attempt within 10 s of its `timeoutAt`. If it dies, the job then loses its lease instead of timing out.";
     vec![
         route("POST Q/claim claimItems", ROBOT, claim, "Claim items, optionally waiting for one")
             .header("Idempotency-Key", KEY)
+            .header("Acta-Reports-Timeouts", TIMEOUTS)
             .body::<ClaimRequest>()
             .lists::<ClaimedItem>()
             .no_content("Nothing to claim. `Acta-Reason` says why, `Acta-Next-At` until when, `Acta-Limit` which limits are reached, `Acta-Suspended` what is paused or suspended, and `Acta-Other-Queues` which queues have the name of a missing one.")
@@ -44,11 +47,13 @@ pub(super) fn routes() -> Vec<Route> {
             ]),
         route("POST /claim claimFromQueues", ROBOT, claim_first, "Claim items from the first of several queues that has any")
             .header("Idempotency-Key", KEY)
+            .header("Acta-Reports-Timeouts", TIMEOUTS)
             .body::<QueuesClaimRequest>()
             .returns::<ClaimedFromQueue>()
             .no_content("Nothing to claim."),
         route("POST Q/settle settleItems", ROBOT, settle, "Settle items in one write, and optionally claim the next")
             .header("Idempotency-Key", KEY)
+            .header("Acta-Reports-Timeouts", TIMEOUTS)
             .body::<SettleRequest>()
             .returns::<Settled>(),
         route("POST Q/heartbeat renewLeases", ROBOT, heartbeat, "Extend leases; reports cancel requests and lost leases")
@@ -99,10 +104,31 @@ struct ClaimedItem;
 #[derive(Deserialize, ToSchema)]
 struct Names(#[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_NAMES, _, _>")] Vec<Name>);
 
+/// The headers of a claim. Unlike a new field, a new header does not make an older server refuse it.
+#[derive(Clone)]
+struct ClaimHeaders {
+    key: Option<Label>,
+    reports_timeouts: bool,
+}
+
+impl<S: Sync> FromRequestParts<S> for ClaimHeaders {
+    type Rejection = Problem;
+
+    async fn from_request_parts(request: &mut Parts, state: &S) -> Result<Self, Problem> {
+        let IdempotencyKey(key) = IdempotencyKey::from_request_parts(request, state).await?;
+        let reports_timeouts = match request.headers.get("acta-reports-timeouts").map(HeaderValue::as_bytes) {
+            Some(b"true") => true,
+            Some(b"false") | None => false,
+            Some(_) => return Err(Problem::invalid("Acta-Reports-Timeouts", "send `true` or `false`")),
+        };
+        Ok(Self { key, reports_timeouts })
+    }
+}
+
 impl ClaimRequest {
-    fn into_claim(self, claims: &Claims, robot: Label, key: Option<Label>) -> Result<ops::ClaimRequest, Problem> {
-        let mut claim = ops::ClaimRequest::new(robot);
-        (claim.count, claim.lease, claim.idempotency_key) = (self.count.unwrap_or(1), self.lease, key);
+    fn into_claim(self, claims: &Claims, robot: Label, headers: ClaimHeaders) -> Result<ops::ClaimRequest, Problem> {
+        let mut claim = ops::ClaimRequest::new(robot).reporting_timeouts(headers.reports_timeouts);
+        (claim.count, claim.lease, claim.idempotency_key) = (self.count.unwrap_or(1), self.lease, headers.key);
         claim.names = self.names.map(|names| names.0);
         claims.check(&claim)?;
         Ok(claim)
@@ -118,14 +144,14 @@ async fn claim(
     State(app): AppState,
     caller: Caller,
     Queue(queue): Queue,
-    IdempotencyKey(key): IdempotencyKey,
+    headers: ClaimHeaders,
     Body(mut request): Body<ClaimRequest>,
 ) -> Result<Response, Problem> {
     let robot =
         caller.robot(request.robot.take().ok_or_else(|| Problem::invalid("robot", "name the robot that claims"))?)?;
     let wait = polls::checked_wait(request.wait)?;
     let claims = app.ledger.queue_at(&queue).claims();
-    let mut claim = request.into_claim(&claims, robot, key)?;
+    let mut claim = request.into_claim(&claims, robot, headers)?;
     claim.explain = true;
     let (_, outcome) = polls::claim(&app, &caller, &[(queue.clone(), claim.clone())], wait).await?;
     let ClaimOutcome::Nothing(empty) = outcome else { return Ok(super::list(items(&queue, outcome)).into_response()) };
@@ -179,13 +205,13 @@ struct ClaimedFromQueue {
 async fn claim_first(
     State(app): AppState,
     caller: Caller,
-    IdempotencyKey(key): IdempotencyKey,
+    headers: ClaimHeaders,
     Body(request): Body<QueuesClaimRequest>,
 ) -> Result<Response, Problem> {
     let (robot, wait, mut asked) = (caller.robot(request.robot)?, polls::checked_wait(request.wait)?, Vec::new());
     for (index, QueueClaim { queue, names, count }) in request.queues.into_iter().enumerate() {
         let one = ClaimRequest { robot: None, count, lease: request.lease, names, wait: None };
-        let claim = one.into_claim(&app.ledger.queue_at(&queue).claims(), robot.clone(), key.clone());
+        let claim = one.into_claim(&app.ledger.queue_at(&queue).claims(), robot.clone(), headers.clone());
         let mut claim = caller.require_queue(&queue).and(claim).map_err(|problem| problem.within("queues", index))?;
         // The reason says when to look again.
         claim.explain = !wait.is_zero();
@@ -278,7 +304,7 @@ async fn settle(
     State(app): AppState,
     caller: Caller,
     Queue(queue): Queue,
-    IdempotencyKey(key): IdempotencyKey,
+    headers: ClaimHeaders,
     Body(request): Body<SettleRequest>,
 ) -> Reply<Settled> {
     let robot = caller.robot(request.robot)?;
@@ -305,7 +331,7 @@ async fn settle(
         Some(mut next) => {
             let robot = next.robot.take().map_or(Ok(robot), |robot| caller.robot(robot))?;
             let (results, outcome) =
-                polls::settle_and_claim(claims.clone(), settlements, next.into_claim(&claims, robot, key)?).await?;
+                polls::settle_and_claim(claims.clone(), settlements, next.into_claim(&claims, robot, headers)?).await?;
             (results, Some(items(&queue, outcome)))
         }
         None => (claims.settle(settlements).await?, None),

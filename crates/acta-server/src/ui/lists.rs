@@ -5,6 +5,7 @@ use acta::internal::grants::{Right, Scope};
 use acta::ops::{AuditPage, QueueSummary};
 use acta::outbox::QuarantineFilter;
 use acta_core::Timestamp;
+use acta_core::internal::{is_named, robot_of};
 use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
 use acta_ops::schedules::ScheduleView;
 use askama::Template;
@@ -59,7 +60,8 @@ struct WorkersPage {
 
 /// Whether a worker's own robot is paused or suspended.
 fn is_held(queue: &QueueSummary, worker: &acta::ops::WorkerStatus) -> bool {
-    queue.suspensions.iter().any(|suspension| suspension.robot.as_ref() == Some(&worker.worker.card.robot))
+    let mut held = queue.suspensions.iter().filter_map(|suspension| suspension.robot.as_ref());
+    held.any(|robot| is_named(&worker.worker.card.robot, robot))
 }
 
 pub(super) async fn workers(State(app): AppState, page: Page, caller: Caller) -> Rendered {

@@ -1,7 +1,7 @@
 //! Claiming.
 
 use acta_core::internal::{cut_short, receipt};
-use acta_core::store::{Claim, ClaimAnswer, ClaimOutcome, SettleAnswer, Store as _, Wave};
+use acta_core::store::{Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, SettleAnswer, Store as _, Wave};
 use acta_core::{Clock, Error, Name, Result, Span, State};
 use tokio_postgres::Row;
 
@@ -13,7 +13,7 @@ use super::settle::SettleParams;
 use super::transaction::with_rules;
 use super::{PostgresStore, codec, records};
 
-type Exchanged = (Vec<Result<SettleAnswer>>, ClaimAnswer);
+pub(super) type Exchanged = (Vec<Result<SettleAnswer>>, ClaimAnswer);
 
 struct ClaimParams<'c> {
     claim: &'c Claim,
@@ -22,13 +22,13 @@ struct ClaimParams<'c> {
     count: i32,
     lease: Option<i64>,
     names: Option<Vec<&'c str>>,
-    receipt: Option<&'c str>,
+    options: &'c ClaimOptions,
     admits: bool,
     now: Option<i64>,
 }
 
 impl<'c> ClaimParams<'c> {
-    fn new(claim: &'c Claim, receipt: Option<&'c str>, admits: bool, now: Option<i64>) -> Self {
+    fn new(claim: &'c Claim, options: &'c ClaimOptions, admits: bool, now: Option<i64>) -> Self {
         let (count, lease) = (i32::try_from(claim.count).unwrap_or(i32::MAX), claim.lease.map(Span::as_millis));
         let names = claim.names.as_ref().map(|names| names.iter().map(Name::as_str).collect());
         Self {
@@ -38,7 +38,7 @@ impl<'c> ClaimParams<'c> {
             count,
             lease,
             names,
-            receipt,
+            options,
             admits,
             now,
         }
@@ -47,7 +47,7 @@ impl<'c> ClaimParams<'c> {
     fn params(&self) -> Vec<Param<'_>> {
         params![
             self.queue => TEXT, self.robot => TEXT, self.count => INT4, self.lease => INT8, self.names => TEXT_ARRAY,
-            self.receipt => TEXT, self.admits => BOOL, self.now => INT8,
+            self.options.receipt => TEXT, self.options.reports_timeouts => BOOL, self.admits => BOOL, self.now => INT8,
         ]
         .to_vec()
     }
@@ -59,19 +59,25 @@ impl<'c> ClaimParams<'c> {
             Some(first) if get::<Option<i64>>(first, 0)?.is_none() => {
                 ClaimOutcome::Nothing(codec::instant(first, codec::CLAIMED_AT)?.map(cut_short))
             }
-            Some(_) => ClaimOutcome::Claimed(codec::in_claim_order(codec::claimed(rows, &self.claim.robot)?)),
+            Some(_) => {
+                let mut jobs = codec::claimed(rows, &self.claim.robot)?;
+                for job in jobs.iter_mut().filter(|_| self.options.reports_timeouts) {
+                    job.standing.leave_timeout_to_holder();
+                }
+                ClaimOutcome::Claimed(codec::in_claim_order(jobs))
+            }
         };
         Ok(ClaimAnswer { outcome, trace: None })
     }
 }
 
 impl PostgresStore {
-    /// Settles a wave, if there is one, and claims. `key` names the claim's receipt.
+    /// Settles a wave, if there is one, and claims.
     pub(super) async fn exchange_jobs(
         &self,
         wave: Option<&Wave>,
         claim: Claim,
-        key: Option<&str>,
+        options: &ClaimOptions,
     ) -> Result<Exchanged> {
         wave.map_or(Ok(()), |wave| receipt::check_same_queue(wave, &claim))?;
         let call = if wave.is_some() { Call::Exchange } else { Call::Other };
@@ -80,8 +86,8 @@ impl PostgresStore {
         let wave = wave.filter(|wave| !wave.settlements.is_empty());
         let done = match wave.map_or(Ok(()), Wave::check).and_then(|()| claim.check()) {
             Err(error) => self.refuse(&claim.namespace, error).await,
-            Ok(()) if repeats => self.in_rounds(&claim, key).await,
-            Ok(()) => self.settle_and_claim(call, wave, &claim, key).await,
+            Ok(()) if repeats => self.in_rounds(&claim, options).await,
+            Ok(()) => self.settle_and_claim(call, wave, &claim, options).await,
         };
         let (settled, answer) = match done {
             Err(Error::NotFound { what: "queue", .. }) => {
@@ -90,7 +96,7 @@ impl PostgresStore {
             // A blocked claim must not hold up results until their leases expire.
             Err(error) if error.is_busy() => {
                 let settled = self.settle(wave.ok_or(error)?.clone()).await?;
-                let claimed = self.settle_and_claim(call, None, &claim, key).await;
+                let claimed = self.settle_and_claim(call, None, &claim, options).await;
                 return Ok((settled, or_nothing(claimed.map(|(_, answer)| answer))?));
             }
             done => done?,
@@ -101,21 +107,21 @@ impl PostgresStore {
         } else if wave.is_some() {
             self.notifier.wake_local(&claim.namespace);
         }
-        Ok((settled, or_nothing(self.with_reason(answer, claim, key).await)?))
+        Ok((settled, or_nothing(self.with_reason(answer, claim, options).await)?))
     }
 
     /// Repeats a claim that was cut short.
-    async fn in_rounds(&self, claim: &Claim, key: Option<&str>) -> Result<Exchanged> {
+    async fn in_rounds(&self, claim: &Claim, options: &ClaimOptions) -> Result<Exchanged> {
         loop {
-            let done = self.settle_and_claim(Call::Other, None, claim, key).await?;
+            let done = self.settle_and_claim(Call::Other, None, claim, options).await?;
             if !matches!(done.1.outcome, ClaimOutcome::Nothing(Some(empty)) if empty == cut_short(empty.at)) {
                 return Ok(done);
             }
         }
     }
 
-    async fn claim_jobs(&self, kind: Call, claim: &Claim, key: Option<&str>) -> Result<ClaimAnswer> {
-        let (call, family) = (ClaimParams::new(claim, key, true, self.given_now()), Some(claim.namespace.family()));
+    async fn claim_jobs(&self, kind: Call, claim: &Claim, options: &ClaimOptions) -> Result<ClaimAnswer> {
+        let (call, family) = (ClaimParams::new(claim, options, true, self.given_now()), Some(claim.namespace.family()));
         call.result(&self.db.all_as(kind, family, statement!("claim"), &call.params()).await?)
     }
 
@@ -125,14 +131,14 @@ impl PostgresStore {
         kind: Call,
         wave: Option<&Wave>,
         claim: &Claim,
-        key: Option<&str>,
+        options: &ClaimOptions,
     ) -> Result<Exchanged> {
         let now = self.given_now();
         if claim.trace || claim.expect.is_some() {
             let mut randoms = self.randoms().await;
             let values = wave.and_then(|wave| randoms.peek(wave.settlements.len(), u64::cast_signed));
             let (clock, wave, claim) = (self.clock.clone(), wave.cloned(), claim.clone());
-            let key = key.map(str::to_owned);
+            let options = options.clone();
             let ((settled, used), claimed) = self
                 .write(move |session| {
                     let settle =
@@ -145,7 +151,7 @@ impl PostgresStore {
                         claim_inspected(
                             session,
                             clock.as_deref(),
-                            &ClaimParams::new(&claim, key.as_deref(), false, now),
+                            &ClaimParams::new(&claim, &options, false, now),
                             wave.is_none(),
                         )?,
                     ))
@@ -154,9 +160,9 @@ impl PostgresStore {
             randoms.take(used);
             return Ok((settled, claimed));
         }
-        let Some(wave) = wave else { return Ok((Vec::new(), self.claim_jobs(kind, claim, key).await?)) };
-        let call = ClaimParams::new(claim, key, false, now);
-        let (settled, rows) = self.settle_wave(wave, &call.params()[1..6]).await?;
+        let Some(wave) = wave else { return Ok((Vec::new(), self.claim_jobs(kind, claim, options).await?)) };
+        let call = ClaimParams::new(claim, options, false, now);
+        let (settled, rows) = self.settle_wave(wave, &call.params()[1..7]).await?;
         Ok((settled, call.result(&rows)?))
     }
 
@@ -164,7 +170,7 @@ impl PostgresStore {
     ///
     /// Most claims succeed, so the reason is a separate query. If that finds a candidate, the claim is repeated: another
     /// transaction may have had the row locked, a limit may have room again, or a job may have arrived for its lane.
-    async fn with_reason(&self, mut answer: ClaimAnswer, claim: Claim, key: Option<&str>) -> Result<ClaimAnswer> {
+    async fn with_reason(&self, mut answer: ClaimAnswer, claim: Claim, options: &ClaimOptions) -> Result<ClaimAnswer> {
         const TRIES: usize = 3;
         if !claim.why {
             if let ClaimOutcome::Nothing(why) = &mut answer.outcome {
@@ -186,8 +192,8 @@ impl PostgresStore {
             });
             match found.await? {
                 None => return Ok(ClaimAnswer::no_such_queue(&claim)),
-                Some((true, _)) if self.has_receipt(key).await? => return Ok(receipt::REPEATED),
-                Some((true, _)) => answer = self.claim_jobs(Call::Exchange, &claim, key).await?,
+                Some((true, _)) if self.has_receipt(options.receipt.as_deref()).await? => return Ok(receipt::REPEATED),
+                Some((true, _)) => answer = self.claim_jobs(Call::Exchange, &claim, options).await?,
                 Some((false, why)) => answer.outcome = ClaimOutcome::Nothing(Some(why)),
             }
         }
@@ -230,9 +236,8 @@ fn claim_inspected(
     if let Some(expected) = claim.expect.clone().filter(|_| claim.expect != found && !is_cut_short) {
         if found.is_some() {
             session.command("ROLLBACK TO claim")?;
-            // The rollback also undid the requeuing of jobs that the breaker had set aside, so repeat that.
-            let gate = params![call.queue => TEXT, call.robot => TEXT, call.names => TEXT_ARRAY, call.now => INT8];
-            session.all(statement!("tidy_gate"), gate)?;
+            // The rollback also undid the tidying of the gate.
+            session.all(statement!("tidy_gate"), params![call.queue => TEXT, call.now => INT8])?;
         }
         outcome = ClaimOutcome::Mismatch { expected, found };
     }

@@ -63,9 +63,9 @@ use acta_core::memory::Common;
 use acta_core::random::Random;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
-    Amendments, Beat, Claim, ClaimAnswer, Define, Delivered, Enqueued, ExportChunk, FailurePage, FileWrite, Finding,
-    Found, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page,
-    PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, RequestKey, SettleAnswer, Wave,
+    Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Define, Delivered, Enqueued, ExportChunk, FailurePage,
+    FileWrite, Finding, Found, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation,
+    Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, RequestKey, SettleAnswer, Wave,
 };
 use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
@@ -215,7 +215,7 @@ impl PostgresStore {
 #[async_trait]
 impl Store for PostgresStore {
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
-        Ok(self.exchange_jobs(None, claim, None).await?.1)
+        Ok(self.exchange_jobs(None, claim, &ClaimOptions::default()).await?.1)
     }
 
     async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
@@ -230,8 +230,8 @@ impl Store for PostgresStore {
         Ok(answers)
     }
 
-    async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        self.exchange_jobs(Some(&wave), claim, None).await
+    async fn exchange(&self, wave: Wave, claim: Claim) -> Result<claim::Exchanged> {
+        self.exchange_jobs(Some(&wave), claim, &ClaimOptions::default()).await
     }
 
     async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
@@ -430,13 +430,13 @@ impl Store for PostgresStore {
         self.write(move |session| records::swap(session, expected.as_ref(), &record, now)).await
     }
 
-    async fn exchange_once(
-        &self,
-        wave: Wave,
-        claim: Claim,
-        key: String,
-    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        self.exchange_jobs(Some(&wave).filter(|wave| !wave.settlements.is_empty()), claim, Some(&key)).await
+    async fn exchange_once(&self, wave: Wave, claim: Claim, key: String) -> Result<claim::Exchanged> {
+        let wave = Some(wave).filter(|wave| !wave.settlements.is_empty());
+        self.exchange_with(wave, claim, ClaimOptions::new(Some(key), false)).await
+    }
+
+    async fn exchange_with(&self, wave: Option<Wave>, claim: Claim, options: ClaimOptions) -> Result<claim::Exchanged> {
+        self.exchange_jobs(wave.as_ref(), claim, &options).await
     }
 
     async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {

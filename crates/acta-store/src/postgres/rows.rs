@@ -126,6 +126,11 @@ impl<'s> PgRows<'s> {
         codec::identity(&found.ok_or_else(|| self.missing(row))?, 0)
     }
 
+    fn save_attribute(&self, row: u64, name: &str, value: Option<&str>) -> Result<()> {
+        let params = params![row.cast_signed() => INT8, name => TEXT, value => TEXT];
+        self.session.execute(statement!("save_attribute"), params).map(drop)
+    }
+
     fn one_lane(&self, sql: &str, params: &[Param<'_>]) -> Result<Option<Lane>> {
         self.session.first(sql, params)?.as_ref().map(codec::lane).transpose()
     }
@@ -292,8 +297,12 @@ impl Rows for PgRows<'_> {
 
     fn save_handled(&mut self, row: u64, mark: Option<&acta_core::Handled>) -> Result<()> {
         let text = mark.map(|mark| serde_json::json!(mark).to_string());
-        self.session.execute(statement!("save_handled"), params![row.cast_signed() => INT8, text => TEXT])?;
+        self.save_attribute(row, "handled", text.as_deref())?;
         self.index_handled(row, mark.is_some())
+    }
+
+    fn save_interruptions(&mut self, row: u64, counts: Option<&acta_core::history::Interruptions>) -> Result<()> {
+        self.save_attribute(row, "interruptions", counts.map(|counts| serde_json::json!(counts).to_string()).as_deref())
     }
 
     fn delete(&mut self, row: u64) -> Result<()> {

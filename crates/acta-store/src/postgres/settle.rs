@@ -1,5 +1,6 @@
 //! Settling.
 
+use acta_core::internal::Interruption;
 use acta_core::job::FailureKind;
 use acta_core::store::{Outcome, SettleAnswer, Settlement, Wave};
 use acta_core::{Error, Label, Result, Span, Timestamp};
@@ -77,6 +78,10 @@ impl<'w> SettleParams<'w> {
 
 /// The outcome's number in `definitions.sql`, its text and its time.
 fn encode(outcome: &Outcome) -> (i16, Option<String>, Option<i64>) {
+    if let Some(interruption) = Interruption::of(outcome) {
+        let exception = serde_json::to_string(&interruption.failure().exception()).ok();
+        return (7, exception, interruption.until.map(Timestamp::as_millis));
+    }
     match outcome {
         Outcome::Succeeded(output) => (0, output.as_ref().map(ToString::to_string), None),
         Outcome::Failed(failure) => {

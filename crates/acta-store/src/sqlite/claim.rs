@@ -4,29 +4,29 @@ use std::sync::Arc;
 
 use acta_core::Result;
 use acta_core::internal::receipt;
-use acta_core::store::{Claim, ClaimAnswer, SettleAnswer, Wave};
+use acta_core::store::{Claim, ClaimAnswer, ClaimOptions, SettleAnswer, Wave};
 
 use super::session::Session;
 use super::{SqliteStore, records};
 
-type Exchanged = (Vec<Result<SettleAnswer>>, ClaimAnswer);
+pub(super) type Exchanged = (Vec<Result<SettleAnswer>>, ClaimAnswer);
 
 impl SqliteStore {
-    /// Settles and claims. `key` names the claim's receipt. A claim that was cut short is repeated only without a wave.
+    /// Settles and claims. A claim that was cut short is repeated only without a wave.
     pub(super) async fn exchange_jobs(
         &self,
         wave: Option<Wave>,
         claim: Claim,
-        key: Option<String>,
+        options: ClaimOptions,
     ) -> Result<Exchanged> {
         let repeats = wave.is_none();
-        let wave = wave.unwrap_or_else(|| Wave { namespace: claim.namespace.clone(), settlements: Vec::new() });
+        let wave = wave.unwrap_or_else(|| claim.empty_wave());
         receipt::check_same_queue(&wave, &claim)?;
-        let request = Arc::new((wave, claim, key));
+        let request = Arc::new((wave, claim, options));
         loop {
             let request = Arc::clone(&request);
             let (done, is_cut_short) =
-                self.write(move |session| round(session, &request.0, &request.1, request.2.as_deref())).await?;
+                self.write(move |session| round(session, &request.0, &request.1, &request.2)).await?;
             if !(repeats && is_cut_short) {
                 return Ok(done);
             }
@@ -35,14 +35,14 @@ impl SqliteStore {
 }
 
 /// One transaction. Also returns whether the claim was cut short.
-fn round(session: &mut Session<'_>, wave: &Wave, claim: &Claim, key: Option<&str>) -> Result<(Exchanged, bool)> {
-    let now = session.environment.clock.now();
+fn round(session: &mut Session<'_>, wave: &Wave, claim: &Claim, options: &ClaimOptions) -> Result<(Exchanged, bool)> {
+    let (now, key) = (session.environment.clock.now(), options.receipt.as_deref());
     let is_repeat = key.is_some() && !records::list(session.db, receipt::KIND, key, now)?.is_empty();
     let done = session.rules(&claim.namespace, |rules| {
         let exchanged = if is_repeat {
             (rules.settle(&wave.settlements)?, receipt::REPEATED)
         } else {
-            rules.exchange(&wave.settlements, claim)?
+            rules.with_options(options).exchange(&wave.settlements, claim)?
         };
         Ok((exchanged, rules.is_cut_short()))
     })?;

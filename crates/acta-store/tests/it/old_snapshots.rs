@@ -118,8 +118,9 @@ fn due_times_are_found_after_a_long_transaction_and_in_the_past() {
         maintain_after(&fixture, 3).await;
         let application = Session::open(&url).await;
         let soon = Fixture::at(4).as_millis();
-        let job = format!("'q', false, '{{1}}', NULL, NULL, NULL, '{{{soon}}}', {}{}", "NULL, ".repeat(10), soon - 1);
-        let id = application.one(&format!("BEGIN; SELECT id FROM acta._enqueue({job}, NULL)")).await;
+        let job = format!("ROW('1', NULL, NULL, NULL, {soon}{})::acta.new_job", ", NULL".repeat(10));
+        let add = format!("acta._add('q', false, ARRAY[{job}], NULL, {}, false, NULL)", soon - 1);
+        let id = application.one(&format!("BEGIN; SELECT id FROM unnest({add})")).await;
         for _ in 0..10 {
             maintain_after(&fixture, 3).await;
         }

@@ -26,7 +26,7 @@ fn lines_and_functions_are_short() {
             let (name, rest) = function.split_once("$$;").unwrap().0.split_once('(').unwrap();
             let inputs = rest.split_once(')').unwrap().0.split(',').filter(|input| !input.trim().starts_with("OUT "));
             // Released signatures cannot change.
-            let is_released = !name.starts_with('_') || path.ends_with("compat.sql");
+            let is_released = !name.starts_with('_');
             faults.extend((rest.lines().count() >= MAX_LINES).then(|| format!("{name} is too long")));
             faults.extend(
                 (inputs.count() > MAX_PARAMETERS && !is_released).then(|| format!("{name} has too many parameters")),

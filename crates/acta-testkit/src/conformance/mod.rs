@@ -11,6 +11,7 @@ pub mod controls;
 pub mod delivering;
 pub mod depending;
 pub mod edges;
+pub mod ending;
 pub mod erasing;
 pub mod extending;
 pub mod input;
@@ -134,12 +135,25 @@ macro_rules! conformance {
                 other_names_run_while_one_is_suspended,
                 bad_jobs_do_not_keep_a_queue_suspended,
                 the_only_job_to_try_fails_in_the_end,
-                every_kind_of_claim_brings_back_one_set_aside_job,
+                every_kind_of_claim_takes_the_same_trial,
+                adjacent_bad_jobs_hardly_delay_the_others,
+                bad_jobs_that_take_turns_as_trials_fail_in_the_end,
+                a_suspension_outlasts_a_restart_of_its_robot,
+                a_pause_binds_a_token_a_robot_and_their_processes,
+                a_job_that_a_loss_would_fail_waits_for_an_idle_process,
+                two_kills_do_not_make_a_worker_serial,
+                a_job_that_crashes_its_worker_late_fails_alone,
                 an_idle_robot_gets_the_job_of_another_robots_trial,
                 only_system_failures_of_different_jobs_count,
                 timeouts_count_and_turning_the_breaker_off_ends_it,
                 only_the_job_that_crashes_its_worker_fails,
                 a_busy_robot_waits_for_a_suspect_but_not_for_ever,
+            ],
+            ending: [
+                a_dead_worker_that_reports_timeouts_loses_its_lease,
+                an_interruption_is_free_a_number_of_times,
+                a_wait_and_a_restart_reset_the_counts,
+                the_ledger_delays_a_job_that_needs_another_worker,
             ],
             extending: [
                 attributes_stay_with_a_job,
@@ -403,6 +417,7 @@ mod tests {
             include_str!("retaining.rs"),
             include_str!("settling.rs"),
             include_str!("waking.rs"),
+            include_str!("ending.rs"),
             include_str!("suspending.rs"),
             include_str!("watching.rs"),
         ];

@@ -3,7 +3,7 @@
 use acta_core::explain::{CauseCode, Suspension};
 use acta_core::internal::gate::Gate;
 use acta_core::job::FailureKind;
-use acta_core::store::{Claim, EmptyReason, Failure, JobSpec, Outcome, RecordKind};
+use acta_core::store::{Claim, EmptyReason, Failure, JobSpec, Outcome, Record, RecordKind};
 use acta_core::{Job, JobId, Name, Span, State};
 
 use crate::fixture::{Fixture, ids, in_lane, label, namespace, new_job};
@@ -102,7 +102,8 @@ pub async fn an_outage_suspends_the_name_and_costs_four_jobs(fixture: Fixture) {
             tried.extend(work(&fixture, robot, |_| false).await);
         }
     }
-    assert_eq!((&tried[..], ends(&fixture).await), (&added[1..9], [1, 4]), "each trial takes another job");
+    let spread = [29, 14, 24, 4, 18, 27, 8, 21].map(|index| added[index].clone());
+    assert_eq!((&tried[..], ends(&fixture).await), (&spread[..], [1, 4]), "each trial takes another job");
     fixture.pass(120);
     let trial = fixture.claim("q", "a", 10).await;
     assert_eq!((trial.len(), fixture.claim("q", "b", 10).await.len()), (1, 0));
@@ -136,7 +137,7 @@ pub async fn bad_jobs_do_not_keep_a_queue_suspended(fixture: Fixture) {
     assert_eq!(ends(&fixture).await, [5, 8]);
 }
 
-/// They come back one at a time, between healthy jobs.
+/// The trials are taken from behind them.
 pub async fn a_block_of_bad_jobs_is_tried_only_once(fixture: Fixture) {
     fixture.configure("q", BREAKER).await;
     let bad = fixture.add("q", vec![new_job(); 14]).await;
@@ -203,35 +204,80 @@ pub async fn the_only_job_to_try_fails_in_the_end(fixture: Fixture) {
     fixture.configure("q", BREAKER).await;
     let bad = fixture.add("q", vec![in_lane("l"); 5]).await;
     fixture.add("q", vec![in_lane("l"); 2]).await;
-    for minute in 0..22 {
+    for minute in 0..12 {
         work_off(&fixture, "r", |job| !bad.contains(&job.identity.id)).await;
-        assert_eq!(fixture.state(&bad[4]).await == State::Failed, minute >= 20, "{minute}");
+        assert_eq!(fixture.state(&bad[4]).await == State::Failed, minute >= 10, "{minute}");
         fixture.pass(60);
     }
     assert_eq!(ends(&fixture).await, [2, 5]);
 }
 
 /// PostgreSQL runs a claim with a trace or an expected id in several statements.
-pub async fn every_kind_of_claim_brings_back_one_set_aside_job(fixture: Fixture) {
+pub async fn every_kind_of_claim_takes_the_same_trial(fixture: Fixture) {
     fixture.configure("q", BREAKER).await;
     let added = fixture.add("q", vec![new_job(); 10]).await;
-    work_off(&fixture, "broken", |_| false).await;
-    for _ in 0..4 {
-        fixture.pass(60);
-        work(&fixture, "broken", |_| false).await.unwrap();
-    }
-    work(&fixture, "healthy", |_| true).await.unwrap();
-    let plain = Claim::one(namespace("q"), label("healthy"));
-    let mismatched = Claim { expect: Some(added[0].clone()), ..plain.clone() };
-    let traced = Claim { trace: true, ..plain.clone() };
-    for (claim, left) in [(plain, 3), (mismatched, 2), (traced, 1)] {
-        fixture.store.claim(claim).await.unwrap();
-        let all = fixture.all("q").await;
-        assert_eq!(all.iter().filter(|found| found.job.standing.state == State::Scheduled).count(), left);
+    work_off(&fixture, "r", |_| false).await;
+    fixture.pass(1);
+    let plain = Claim::one(namespace("q"), label("r"));
+    let expecting = |index: usize| Claim { expect: Some(added[index].clone()), ..plain.clone() };
+    for claim in [expecting(9), Claim { trace: true, ..plain.clone() }, plain.clone()] {
+        fixture.store.claim(expecting(4)).await.unwrap();
+        let trial = fixture.claim_with(claim).await;
+        assert_eq!(ids(&trial), added[9..]);
+        fixture.settle("q", &trial[0], Outcome::Release).await.unwrap();
     }
 }
 
-/// A job that is set aside does not wait for a robot that stays broken.
+/// Twenty of them cost a drain seconds.
+pub async fn adjacent_bad_jobs_hardly_delay_the_others(fixture: Fixture) {
+    fixture.configure("q", BREAKER).await;
+    let added = fixture.add("q", vec![new_job(); 40]).await;
+    for _ in 0..5 {
+        work_off(&fixture, "r", |job| !added[5..25].contains(&job.identity.id)).await;
+        fixture.pass(1);
+    }
+    assert_eq!(ends(&fixture).await, [20, 20]);
+}
+
+/// Each has ten failures that use no attempt.
+pub async fn bad_jobs_that_take_turns_as_trials_fail_in_the_end(fixture: Fixture) {
+    fixture.configure("q", BREAKER).await;
+    fixture.add("q", vec![new_job(); 6]).await;
+    let mut runs = 0;
+    for _ in 0..23 {
+        runs += work_off(&fixture, "r", |_| false).await;
+        fixture.pass(60);
+    }
+    assert_eq!((runs, ends(&fixture).await), (26, [0, 6]));
+}
+
+/// The name of the new process differs only after its `~`.
+pub async fn a_suspension_outlasts_a_restart_of_its_robot(fixture: Fixture) {
+    fixture.configure("q", BREAKER).await;
+    fixture.add("q", vec![new_job(); 8]).await;
+    assert_eq!(work_off(&fixture, "desk~1", |_| false).await, 5);
+    assert_eq!(
+        (work_off(&fixture, "desk~2", |_| false).await, subjects(&fixture).await),
+        (0, vec!["robot desk".into()])
+    );
+    assert_eq!(work_off(&fixture, "desk-2~1", |_| true).await, 4);
+}
+
+/// A claimer's name is `TOKEN/ROBOT~PROCESS`.
+pub async fn a_pause_binds_a_token_a_robot_and_their_processes(fixture: Fixture) {
+    fixture.add("q", vec![new_job(); 9]).await;
+    let pause = serde_json::json!({ "paused": { "desk-4": { "since": Fixture::at(0) } } });
+    let record = Record::new(RecordKind::Gate.name(), &namespace("q").to_string(), &pause).unwrap();
+    assert!(fixture.store.swap_record(None, record).await.unwrap());
+    for claimer in ["desk-4", "desk-4~7", "desk-4/host~7", "fleet/desk-4~7"] {
+        assert!(fixture.claim("q", claimer, 1).await.is_empty(), "{claimer}");
+    }
+    for claimer in ["desk-40~7", "desk~desk-4", "fleet/desk-40"] {
+        assert_eq!(fixture.claim("q", claimer, 1).await.len(), 1, "{claimer}");
+    }
+}
+
+/// A job that has failed a trial does not wait for a robot that stays broken.
 pub async fn an_idle_robot_gets_the_job_of_another_robots_trial(fixture: Fixture) {
     fixture.configure("q", BREAKER).await;
     let added = fixture.add("q", vec![new_job(); 5]).await;
@@ -322,4 +368,56 @@ pub async fn a_busy_robot_waits_for_a_suspect_but_not_for_ever(fixture: Fixture)
     assert_eq!(ids(&fixture.claim("q", "r", 9).await), added[..1]);
     assert_eq!(ids(&fixture.claim("q", "idle", 9).await), added[1..]);
     assert_eq!(fixture.claim("q", "third", 9).await.len(), 3, "the other robots go on");
+}
+
+/// Its neighbour might crash the process.
+pub async fn a_job_that_a_loss_would_fail_waits_for_an_idle_process(fixture: Fixture) {
+    fixture.configure("q", r#"{"maxLostLeases": 2}"#).await;
+    let added = fixture.add("q", vec![new_job(); 2]).await;
+    claim_briefly(&fixture, "killed", 1).await;
+    fixture.pass(60);
+    claim_briefly(&fixture, "killed", 1).await;
+    let neighbour = fixture.claim_for("q", "r", 999).await;
+    for _ in 0..3 {
+        fixture.pass(60);
+        assert!(fixture.claim("q", "r", 9).await.is_empty());
+    }
+    fixture.done("q", &neighbour).await;
+    assert_eq!(ids(&fixture.claim("q", "r", 9).await), added[..1]);
+}
+
+/// Sixteen long jobs all run again within 20 seconds, and other jobs beside them soon after.
+pub async fn two_kills_do_not_make_a_worker_serial(fixture: Fixture) {
+    let added = fixture.add("q", vec![new_job(); 18]).await;
+    for _ in 0..2 {
+        claim_briefly(&fixture, "killed", 16).await;
+        fixture.pass(60);
+    }
+    for expected in [1, 2, 4, 8, 1] {
+        assert_eq!(fixture.claim("q", "r", 32).await.len(), expected);
+        fixture.pass(4);
+        assert_eq!(fixture.why("q").await.next_at, Some(Fixture::at(fixture.clock_at() + 1)));
+        let advice = fixture.store.diagnose(added[17].clone()).await.unwrap().advice;
+        assert!(advice.contains("has lost 2 leases and runs apart, so r takes no other job until"), "{advice}");
+        fixture.pass(1);
+    }
+    assert_eq!(ids(&fixture.claim("q", "r", 16).await), added[16..]);
+}
+
+/// It outlives every probation, but no neighbour runs beside it when a loss would fail that one.
+pub async fn a_job_that_crashes_its_worker_late_fails_alone(fixture: Fixture) {
+    let added = fixture.add("q", vec![new_job(); 3]).await;
+    for restart in 0..9 {
+        let mut held = Vec::new();
+        for _ in 0..3 {
+            let (robot, lease) = (label(&format!("r~{restart}")), Some(Span::from_millis(1_000_000)));
+            held.extend(fixture.claim_with(Claim { count: 3, lease, ..Claim::one(namespace("q"), robot) }).await);
+            fixture.pass(200);
+        }
+        for job in held.iter().filter(|_| !ids(&held).contains(&added[1])) {
+            fixture.done("q", job).await;
+        }
+        fixture.pass(1_000);
+    }
+    assert_eq!((ends(&fixture).await, fixture.state(&added[1]).await), ([2, 1], State::Failed));
 }

@@ -1,8 +1,9 @@
 //! Which values of a job are encrypted, and what becomes of a job whose values cannot be decrypted.
 
 use std::borrow::Cow;
-use std::hash::{BuildHasher as _, RandomState};
 
+use acta_core::history::EndReason;
+use acta_core::internal::Interruption;
 use acta_core::internal::envelope::{Envelope, MEMBER, is_encrypted};
 use acta_core::internal::waits::{LOG_PREFIX, NOTE_PREFIX, PATCH_PREFIX, SLEEP_PREFIX};
 use acta_core::job::FailureKind;
@@ -16,8 +17,8 @@ use serde_json::value::RawValue;
 use super::{Encryption, MISSING_KEY, SUBJECT};
 use crate::ops::JobAction;
 
-/// The longest that a job is postponed for a missing key, unless its robot is [stalled](super::Stall).
-pub(crate) const MAX_DELAY_MS: u64 = 60_000;
+/// The delay for a missing key on a server of format 13. Later ones choose it themselves.
+const FALLBACK_DELAY_MS: i64 = 30_000;
 /// The prefixes of the engine's steps, which hold only times, names and counts.
 const OWN_STEPS: [&str; 5] = [NOTE_PREFIX, PATCH_PREFIX, SLEEP_PREFIX, SPAWN_PREFIX, WAIT_PREFIX];
 
@@ -105,11 +106,7 @@ pub fn undecrypted(error: &Error, job: &Job, now: Timestamp) -> Option<Outcome> 
     match error {
         Error::Conflict { why, .. } if why.starts_with(MISSING_KEY) => {
             LEFT.warn(&format_args!("{}: {why}", job.identity.id));
-            // A release would hand the job straight back. Random delays keep this worker from taking a whole backlog
-            // again at one moment, while the others are busy.
-            let half = MAX_DELAY_MS.min(500 << job.standing.fence.min(8)) / 2;
-            let delay = half + RandomState::new().hash_one(job.row) % half;
-            Some(Outcome::Snooze(now.max(job.standing.claimed_at.unwrap_or(now)).plus_ms(delay.cast_signed())))
+            Some(Interruption::new(EndReason::MissingKey, why).until(now.plus_ms(FALLBACK_DELAY_MS)).into())
         }
         Error::Invalid { what: SUBJECT, why, .. } => Some(Outcome::Failed(Failure {
             code: Some("undecryptable".into()),

@@ -3,7 +3,6 @@
 mod jobs;
 mod key;
 mod readable;
-mod stall;
 
 use std::sync::Arc;
 
@@ -12,11 +11,9 @@ use acta_core::store::JobSpec;
 use acta_core::{Error, Json, Namespace, Result};
 
 use crate::{Context, Middleware, NextBatch};
-pub(crate) use jobs::MAX_DELAY_MS;
 pub use jobs::undecrypted;
 use key::Key;
 use readable::Readable;
-pub(crate) use stall::Stall;
 
 /// Begins the error for a missing key.
 const MISSING_KEY: &str = "a value is encrypted, and this process lacks its key";

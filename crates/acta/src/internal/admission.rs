@@ -73,6 +73,7 @@ impl Role {
         let mut refusal = self.ledger.admission().refusal.subscribe();
         async move {
             tokio::select! {
+                biased;
                 () = shutdown => {}
                 _ = refusal.wait_for(Option::is_some) => {}
             }
@@ -84,6 +85,7 @@ impl Role {
     pub async fn run<T>(self, work: impl Future<Output = T>) -> Result<T> {
         let (ledger, mut work) = (self.ledger.clone(), pin!(work));
         let output = tokio::select! {
+            biased;
             output = &mut work => output,
             () = Box::pin(poll(&ledger)) => work.await,
         };

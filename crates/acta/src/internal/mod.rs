@@ -3,6 +3,7 @@
 
 pub mod admission;
 pub mod drains;
+pub mod freezes;
 pub mod grants;
 pub mod leftovers;
 pub mod notifications;

@@ -1,7 +1,6 @@
 //! A job's history, merged with the times that only its row records.
 
-use acta_core::history::{Entry, EventKind};
-use acta_core::job::Exception;
+use acta_core::history::{EndReason, Entry, EventKind};
 use acta_core::{Job, Json, Label, State, Timestamp};
 
 use super::text::MillisExt;
@@ -68,7 +67,7 @@ impl Timeline {
 
 impl From<Entry> for Event {
     fn from(entry: Entry) -> Self {
-        let HistoryEntry { entry, previous_payload, .. } = entry.into();
+        let HistoryEntry { entry, previous_payload, ended } = entry.into();
         let (title, tone) = match entry.event {
             EventKind::Failed => ("Failed", "bad"),
             EventKind::Retried => ("Attempt failed", "bad"),
@@ -91,12 +90,21 @@ impl From<Entry> for Event {
             EventKind::Restarted => ("Restarted", "accent"),
             EventKind::Signalled => ("Signal received", "accent"),
         };
+        let title = match ended {
+            Some(EndReason::ShutDown) => "Worker shut down",
+            Some(EndReason::Outage) => "Ledger unreachable",
+            Some(EndReason::Interrupted) => "Interrupted",
+            Some(EndReason::BatchFailed) => "Batch failed",
+            Some(EndReason::Held) => "Limit held",
+            Some(EndReason::MissingKey) => "Key missing",
+            Some(EndReason::NotStarted) => "Not started",
+            _ => title,
+        };
         let title = match entry.run_at.filter(|due| *due > entry.at) {
             Some(due) => format!("{title}, due {} later", due.since_ms(entry.at).duration()),
             None => title.into(),
         };
-        let exception = entry.exception.and_then(|json| serde_json::from_str::<Exception>(json.as_str()).ok());
-        let detail = entry.reason.or(exception.map(|exception| exception.message));
+        let detail = entry.reason.clone().or_else(|| entry.message());
         Self { actor: entry.actor, detail, previous_payload, ..event(entry.at, &title, tone) }
     }
 }

@@ -41,7 +41,7 @@ impl Durations {
         for settlement in &wave.settlements {
             if let Some((fence, start)) = claims.remove(&settlement.id)
                 && settlement.claimant.fence.is_none_or(|own| own == fence)
-                && settlement.outcome != Outcome::Release
+                && *settlement.outcome.without_reason() != Outcome::Release
             {
                 runs.get_or_insert_with(|| metrics::histogram!("acta_job_run_seconds", &labels(&wave.namespace)))
                     .record(now - start);

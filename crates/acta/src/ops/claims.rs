@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use acta_core::explain::Suspension;
+use acta_core::history::EndReason;
 use acta_core::internal::cut_short;
-use acta_core::job::Exception;
 use acta_core::limit::LimitUsage;
 use acta_core::rules::Refusal;
 use acta_core::stats::Presence;
 use acta_core::store::{
-    Beat, Claim, ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Heartbeats, JobUpdate, Outcome, Report, SettleAnswer,
-    Settlement, Wave,
+    Beat, Claim, ClaimOptions, ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Heartbeats, JobUpdate, Outcome, Report,
+    SettleAnswer, Settlement, Wave,
 };
 use acta_core::workflow::{Spawn, Spawned};
 use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span};
@@ -50,6 +50,8 @@ pub struct ClaimRequest {
     pub idempotency_key: Option<Label>,
     /// With `names`: also the jobs that have no name. It is never false, so that servers of 0.2.0 see no new field.
     pub(crate) takes_unnamed: Option<bool>,
+    /// Never false either.
+    pub(crate) reports_timeouts: Option<bool>,
 }
 
 impl ClaimRequest {
@@ -64,7 +66,15 @@ impl ClaimRequest {
             explain: false,
             idempotency_key: None,
             takes_unnamed: None,
+            reports_timeouts: None,
         }
+    }
+
+    /// Sets whether the robot itself fails an attempt that passes its deadline, with the code `timeout`. It has 10 s for
+    /// that, and if it dies, its jobs lose their leases instead of timing out.
+    #[must_use]
+    pub fn reporting_timeouts(self, reports: bool) -> Self {
+        Self { reports_timeouts: reports.then_some(true), ..self }
     }
 
     pub(super) fn on(&self, queue: &Namespace) -> Claim {
@@ -136,11 +146,9 @@ impl Claims {
         request: &ClaimRequest,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimOutcome)> {
         let (settled, mut outcome) = self.exchange(settlements, request).await?;
-        let (start, stall) = (Instant::now(), self.0.ledger.stall());
-        // The caller may have done anything since its last claim.
-        stall.interrupt();
+        let start = Instant::now();
         while let ClaimOutcome::Claimed(jobs) = outcome {
-            let jobs = self.0.ledger.runnable(&self.0.namespace, jobs, stall).await?;
+            let jobs = self.0.ledger.runnable(&self.0.namespace, jobs).await?;
             if !jobs.is_empty() {
                 return Ok((settled, ClaimOutcome::Claimed(jobs)));
             }
@@ -164,11 +172,13 @@ impl Claims {
         claim.check()?;
         self.0.ledger.fill_failure_queue(&self.0.namespace).await;
         let _followers = self.0.ledger.followers().take(&self.0.namespace, &settlements);
-        let (settled, answer) = match &request.idempotency_key {
-            Some(key) => return self.exchange_once(settlements, &claim, key).await,
-            None if settlements.is_empty() => (Vec::new(), store.claim(claim).await?),
-            None => store.exchange(self.wave(settlements), claim).await?,
-        };
+        let wave = (!settlements.is_empty()).then(|| self.wave(settlements));
+        let receipt = request.idempotency_key.as_ref().map(|key| self.receipt_key(&claim.robot, key));
+        let options = ClaimOptions::new(receipt.clone(), request.reports_timeouts == Some(true));
+        if let Some(key) = receipt {
+            return self.exchange_once(wave, &claim, &options, &key).await;
+        }
+        let (settled, answer) = store.exchange_with(wave, claim, options).await?;
         Ok((settled, answer.outcome))
     }
 
@@ -257,14 +267,8 @@ impl Claims {
 /// The robot of the claimant's claim, if that claim timed out. The robot may still add its log and files, because the
 /// ledger does not wait for them before it hands the job out again.
 pub(super) async fn timed_out_holder(ledger: &Ledger, id: &JobId, claimant: &Claimant) -> Result<Option<Label>> {
-    let is_timeout =
-        |text: &str| serde_json::from_str::<Exception>(text).is_ok_and(|of| of.code.as_deref() == Some("timeout"));
     let mut history = ledger.store().history(id.clone()).await?.into_iter();
-    let ending = history.find(|entry| {
-        entry.fence.is_some()
-            && entry.fence == claimant.fence
-            && entry.exception.as_ref().is_some_and(|exception| is_timeout(exception.as_str()))
-    });
+    let ending = history.find(|entry| entry.fence == claimant.fence && entry.ended() == Some(EndReason::TimedOut));
     Ok(ending
         .and_then(|entry| entry.actor)
         .filter(|holder| claimant.robot.as_ref().is_none_or(|robot| robot == holder)))

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use acta_core::explain::{Cause, CauseCode, Diagnosis};
-use acta_core::history::EventKind;
-use acta_core::internal::envelope::Envelope;
+use acta_core::history::EndReason;
 use acta_core::{JobId, Name, Result};
 
 use super::{JobView, Jobs, Session};
@@ -16,16 +15,16 @@ impl Jobs {
         self.ledger.perform().explain(id.clone()).await
     }
 
-    /// The key of an encrypted job that workers have postponed without doing anything else.
-    pub(super) async fn suspected_key(&self, id: &JobId) -> Result<Option<String>> {
-        let store = self.ledger.store();
-        if self.history(id).await?.last().is_none_or(|entry| entry.event != EventKind::Snoozed)
-            || !store.steps(id.clone()).await?.is_empty()
-        {
+    /// Why the job's latest worker could not run it, if that is why it is still waiting.
+    pub(super) async fn why_unstarted(&self, job: &JobView) -> Result<Option<(EndReason, String)>> {
+        if job.state().is_final() || job.job.identity.interruptions().is_empty() {
             return Ok(None);
         }
-        let payload = store.job(id.clone()).await?.job.identity.payload;
-        Ok(Envelope::of(&payload).and_then(|envelope| Some(envelope.parts()?.1.into())))
+        let history = self.history(job.id()).await?;
+        let Some(entry) = history.iter().rfind(|entry| entry.fence.is_some()) else { return Ok(None) };
+        let worker = entry.actor.as_ref().map_or("a worker", acta_core::Label::as_str);
+        let message = format!("{worker} gave it back: {}", entry.message().unwrap_or_default());
+        Ok(entry.ended().filter(|reason| reason.needs_another_worker()).map(|reason| (reason, message)))
     }
 
     /// Why no live worker would claim the job.
@@ -66,9 +65,9 @@ impl Session<'_> {
         let jobs = self.ledger.jobs();
         let mut diagnosis = self.ledger.store().diagnose(id.clone()).await?;
         if let Some(cause) = diagnosis.causes.iter_mut().find(|cause| cause.code == CauseCode::Deferred)
-            && let Some(key) = jobs.suspected_key(&id).await?
+            && let Some((_, message)) = jobs.why_unstarted(&jobs.outline(&id).await?).await?
         {
-            cause.message = format!("a worker has postponed it, and may lack its encryption key {key}");
+            cause.message = message;
             diagnosis.advice.clone_from(&cause.message);
         }
         let is_waiting = !diagnosis.state.is_final() && !diagnosis.state.is_held();

@@ -2,7 +2,8 @@
 
 use std::ops::Deref;
 
-use acta_core::history::Entry;
+use acta_core::history::{EndReason, Entry, Interruptions};
+use acta_core::internal::gate::alone_until;
 use acta_core::job::Exception;
 use acta_core::store::Found;
 use acta_core::{Attributes, Handled, Item, Job, JobId, Json, Namespace, State, Timestamp};
@@ -96,9 +97,15 @@ impl Serialize for JobView {
             parent: Option<&'a JobId>,
             #[serde(skip_serializing_if = "std::ops::Not::not")]
             detached: bool,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            interruptions: Option<&'a Interruptions>,
+            #[serde(rename = "aloneUntil", skip_serializing_if = "Option::is_none")]
+            alone_until: Option<Timestamp>,
         }
         let (timeout_at, holds_lane) = (self.job.standing.timeout_at(), self.job.standing.holds_lane());
         let parent = self.job.identity.parent();
+        // Empty counts tell the worker of a later claim that this server keeps them.
+        let is_claimed_again = self.job.standing.state.is_held() && self.job.standing.fence > 1;
         let detached = parent.is_some() && self.job.identity.awaiting_parent().is_none();
         Fields {
             parent,
@@ -108,6 +115,9 @@ impl Serialize for JobView {
             handled: self.handled(),
             timeout_at,
             holds_lane,
+            interruptions: Some(self.job.identity.interruptions())
+                .filter(|counts| is_claimed_again || !counts.is_empty()),
+            alone_until: alone_until(&self.job.standing),
         }
         .serialize(serializer)
     }
@@ -125,12 +135,15 @@ pub struct HistoryEntry {
     /// For an edit, or a restart with a new payload: the payload that the job had before.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous_payload: Option<Json>,
+    /// Why the claim ended, if the entry records the end of one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ended: Option<EndReason>,
 }
 
 impl From<Entry> for HistoryEntry {
     fn from(mut entry: Entry) -> Self {
         let previous_payload = entry.previous_payload();
         entry.exception.take_if(|_| previous_payload.is_some());
-        Self { entry, previous_payload }
+        Self { ended: entry.ended(), entry, previous_payload }
     }
 }

@@ -1,7 +1,7 @@
 //! Claims that are safe to repeat under an idempotency key.
 
 use acta_core::internal::receipt::Receipt;
-use acta_core::store::{Claim, ClaimOutcome, Claimant, RecordKind, SettleAnswer, Settlement};
+use acta_core::store::{Claim, ClaimOptions, ClaimOutcome, Claimant, RecordKind, SettleAnswer, Wave};
 use acta_core::{Job, Label, Result};
 
 use super::{ClaimRequest, Claims, Renewal};
@@ -13,7 +13,7 @@ const RECEIPTS: Records<Receipt> = Records::of(RecordKind::Receipt);
 const GRACE_MS: i64 = 60_000;
 
 impl Claims {
-    fn receipt_key(&self, robot: &Label, key: &Label) -> String {
+    pub(super) fn receipt_key(&self, robot: &Label, key: &Label) -> String {
         sha256(serde_json::json!([self.0.namespace, robot, key]).to_string())[..32].to_owned()
     }
 
@@ -25,21 +25,22 @@ impl Claims {
 
     pub(super) async fn exchange_once(
         &self,
-        settlements: Vec<Settlement>,
+        wave: Option<Wave>,
         claim: &Claim,
-        key: &Label,
+        options: &ClaimOptions,
+        key: &str,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimOutcome)> {
-        let (ledger, key) = (&self.0.ledger, self.receipt_key(&claim.robot, key));
-        let exchange = |settlements| ledger.store().exchange_once(self.wave(settlements), claim.clone(), key.clone());
-        let (settled, mut answer) = exchange(settlements).await?;
+        let ledger = &self.0.ledger;
+        let exchange = |wave| ledger.store().exchange_with(wave, claim.clone(), options.clone());
+        let (settled, mut answer) = exchange(wave).await?;
         while matches!(answer.outcome, ClaimOutcome::Nothing(_))
-            && let Some(receipt) = RECEIPTS.get(ledger, &key).await?
+            && let Some(receipt) = RECEIPTS.get(ledger, key).await?
         {
             let held = self.repeat(claim, receipt).await?;
             if !held.is_empty() {
                 return Ok((settled, ClaimOutcome::Claimed(held)));
             }
-            answer = exchange(Vec::new()).await?.1;
+            answer = exchange(None).await?.1;
         }
         Ok((settled, answer.outcome))
     }

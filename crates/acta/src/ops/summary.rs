@@ -105,6 +105,8 @@ pub struct QueueSummary {
     /// Its paused robots and what its breaker has suspended, if its activity was asked for.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub suspensions: Vec<Suspension>,
+    #[serde(skip)]
+    pub(super) gate: acta_core::internal::gate::Gate,
     /// Whether it has concurrency or rate limits.
     #[serde(skip)]
     pub has_limits: bool,
@@ -227,6 +229,7 @@ impl Ledger {
                 activity,
                 pause,
                 suspensions: suspensions.unwrap_or_default(),
+                gate: gate.cloned().unwrap_or_default(),
                 has_limits,
             });
         }

@@ -2,12 +2,12 @@
 
 use acta_core::explain::{Pause, Suspension};
 use acta_core::internal::gate::Gate;
-use acta_core::internal::{PAUSED_ROBOTS, check_size, if_supported};
+use acta_core::internal::{PAUSED_ROBOTS, check_size, if_supported, is_named, robot_of};
 use acta_core::store::{Hold, RecordKind};
-use acta_core::{Error, Label, Namespace, Result, Timestamp};
+use acta_core::{Label, Namespace, Result, Timestamp};
 
 use super::workers::Troubles;
-use super::{Author, BATCH, Queue, Session, SummaryOptions};
+use super::{Author, BATCH, Queue, Session};
 use crate::internal::grants::Right;
 use crate::internal::records::Records;
 
@@ -21,7 +21,9 @@ impl Queue {
         Ok(gate.suspensions(self.config().await?.breaker.is_some(), self.ledger.clock().now()))
     }
 
-    /// Stops one robot from claiming jobs of this queue. Its running jobs finish.
+    /// Stops one robot from claiming jobs of this queue, in all of its processes. Its running jobs finish.
+    ///
+    /// A robot that claims with a token, as `TOKEN/ROBOT`, is also stopped by the pause of either part.
     pub async fn pause_robot(&self, robot: &str) -> Result<()> {
         self.ledger.perform().hold_robot(self.namespace.clone(), Label::new("robot", robot)?, true).await
     }
@@ -29,20 +31,6 @@ impl Queue {
     /// Ends a robot's pause, and its suspensions by the breaker.
     pub async fn resume_robot(&self, robot: &str) -> Result<()> {
         self.ledger.perform().hold_robot(self.namespace.clone(), Label::new("robot", robot)?, false).await
-    }
-
-    /// Refuses a robot name that lacks its token prefix, because that name would match no claim.
-    async fn check_robot(&self, robot: &Label) -> Result<()> {
-        let summary = self.summary(SummaryOptions::activity(0)).await?;
-        let workers = summary.workers().map(|view| &view.worker.card.robot);
-        let known: Vec<_> = workers.chain(summary.suspensions.iter().filter_map(|of| of.robot.as_ref())).collect();
-        let is_meant = |full: &&&Label| full.as_str().split_once('/').is_some_and(|(_, own)| own == robot.as_str());
-        match known.iter().find(is_meant) {
-            Some(full) if !known.contains(&robot) => {
-                Err(Error::invalid("robot", robot.as_str(), format!("claims with a token; call it {full}")))
-            }
-            _ => Ok(()),
-        }
     }
 
     /// Updates the queue's gate record. After a concurrent change, `change` runs again.
@@ -63,18 +51,18 @@ impl Queue {
 
 impl Session<'_> {
     pub(crate) async fn hold_robot(&self, namespace: Namespace, robot: Label, paused: bool) -> Result<()> {
+        let robot = robot_of(&robot);
         let queue = self.queue(Right::Operate, &namespace)?;
         let Author { actor, reason } = self.ledger.author().clone();
         Hold { namespace, lane: None, paused, actor: None, reason: reason.clone() }.check()?;
         self.ledger.require(paused.then_some(PAUSED_ROBOTS)).await?;
-        queue.check_robot(&robot).await?;
         let pause = Pause { since: self.ledger.clock().now(), actor, reason };
         queue
             .change_gate(|gate| {
                 if paused {
                     gate.paused.entry(robot.clone()).or_insert_with(|| pause.clone());
                 } else {
-                    gate.paused.remove(&robot);
+                    gate.paused.retain(|paused, _| !is_named(paused, &robot));
                     gate.close_circuits(Some(&robot));
                 }
                 check_size("number of paused robots", gate.paused.len(), BATCH)

@@ -7,7 +7,6 @@ use std::time::Duration;
 use acta_core::relay::{HOLD, IDLE, Pace, PollOutcome, Source, check_relay_lease};
 use acta_core::{Result, Span};
 use acta_store::internal::health::Health;
-use acta_store::random::system_random;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -100,7 +99,7 @@ impl Relay {
         let ending = Arc::new(watch::Sender::new(false));
         for (index, source) in self.sources.iter().enumerate() {
             let health = Health::new(format!("relay of outbox {}", index + 1));
-            let relay = SourceRelay::new(Arc::clone(source), &self.ledger, self.hold, system_random()?);
+            let relay = SourceRelay::new(Arc::clone(source), &self.ledger, self.hold, self.ledger.random()?);
             let pace = Pace::of(self.poll_interval);
             set.spawn(run_source(relay, health, pace, self.until_idle, self.woken.0.subscribe(), ending.subscribe()));
         }
@@ -109,6 +108,7 @@ impl Relay {
         let (mut is_stopping, mut panicked) = (false, None);
         loop {
             tokio::select! {
+                biased;
                 ended = set.join_next() => match ended {
                     None => break,
                     Some(Ok(ended)) => result = result.and(ended),
@@ -177,6 +177,7 @@ async fn run_source(
             continue;
         }
         tokio::select! {
+            biased;
             () = sleep(Duration::from_millis(pause_ms)) => {}
             Ok(()) = woken.changed(), if !pace.is_failing() => {}
             _ = ending.changed() => {}

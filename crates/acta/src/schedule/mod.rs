@@ -89,9 +89,10 @@ impl Scheduler {
         let shutdown = role.refused_or(shutdown);
         role.run(async {
             tokio::select! {
+                biased;
+                () = shutdown => {}
                 _ = loops, if !self.schedules.is_empty() => {}
                 () = self.keep_firing_stored(), if self.fires_stored => {}
-                () = shutdown => {}
             }
         })
         .await

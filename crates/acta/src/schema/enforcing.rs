@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Schema;
 use crate::Ledger;
-use crate::encryption::{Stall, undecrypted};
+use crate::encryption::undecrypted;
 use crate::internal::grants::Right;
 use crate::ops::{Queue, Session, SummaryOptions};
 
@@ -86,7 +86,7 @@ impl Ledger {
 
     /// Decrypts claimed jobs for their robot. It settles and leaves out those that do not fit the queue's schema or
     /// cannot be decrypted. If the schema is unknown, it releases all of them.
-    pub(crate) async fn runnable(&self, queue: &Namespace, mut jobs: Vec<Job>, stall: &Stall) -> Result<Vec<Job>> {
+    pub(crate) async fn runnable(&self, queue: &Namespace, mut jobs: Vec<Job>) -> Result<Vec<Job>> {
         let all_fit = |schema: &Schema| jobs.iter().all(|job| schema.misfit(&job.identity.payload).is_none());
         let schema = match self.schema_unless(queue, all_fit).await {
             // An outage must not cost the claim.
@@ -96,23 +96,10 @@ impl Ledger {
         let outcome = |job: &mut Job| {
             let Ok(schema) = &schema else { return Some(Outcome::Release) };
             let misfit = schema.as_ref().and_then(|schema| failure(schema, job));
-            misfit.or_else(|| self.decrypt_claimed(job, stall))
+            misfit.or_else(|| undecrypted(&self.encryption().decrypt_job(job).err()?, job, self.clock().now()))
         };
         self.withhold(queue, &mut jobs, outcome).await;
-        if !jobs.is_empty() {
-            stall.interrupt();
-        }
         schema.map(|_| jobs)
-    }
-
-    /// Returns the job's outcome if it cannot be decrypted.
-    fn decrypt_claimed(&self, job: &mut Job, stall: &Stall) -> Option<Outcome> {
-        let error = self.encryption().decrypt_job(job).err()?;
-        let now = self.clock().now();
-        match undecrypted(&error, job, now)? {
-            Outcome::Snooze(until) => Some(Outcome::Snooze(until.plus_ms(stall.extend(now)))),
-            failure => Some(failure),
-        }
     }
 
     /// Settles and removes the claimed jobs that get an `outcome` without running.

@@ -14,7 +14,11 @@ impl WorkerLoop {
             note
         {
             queue = self.rota.home(ticket);
-            events.extend(self.rota.forget(ticket).then_some(Event::Changed));
+            if matches!(note, Note::Abandoned(_)) {
+                self.abort_handlers();
+            } else {
+                events.extend(self.rota.forget(ticket).then_some(Event::Changed));
+            }
         }
         match note {
             Note::Failing(error, _) if admission::is_refusal(error) => admission::notice(&self.ledger, error),
@@ -40,8 +44,8 @@ fn log(namespace: &Namespace, note: &Note) {
         }
         // Normal completions are counted in metrics but not logged.
         Note::Settled(..) => {}
-        // The ledger already timed the attempt out itself, and the job has run again since.
-        Note::Dropped(_, outcome, fault) if fault.is_lease_lost() && *outcome == acta_core::internal::timed_out() => {}
+        // The timeout or a lost lease is already recorded.
+        Note::Dropped(_, Outcome::Failed(failure), fault) if fault.is_lease_lost() && failure.is_timeout() => {}
         Note::Lost(ticket, fault) => {
             tracing::warn!(%namespace, job = %ticket.id, fence = ticket.fence, %fault, "lease lost while running");
         }
@@ -57,7 +61,7 @@ fn log(namespace: &Namespace, note: &Note) {
         }
         Note::Recovered => tracing::info!(%namespace, "the ledger is available again"),
         Note::Abandoned(ticket) => {
-            tracing::warn!(%namespace, job = %ticket.id, "the handler did not stop in time; its lease will expire");
+            tracing::warn!(%namespace, job = %ticket.id, "the handler did not stop in time, so its job is given back");
         }
     }
 }

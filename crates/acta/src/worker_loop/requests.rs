@@ -17,6 +17,9 @@ const WATCH_PAUSE: Duration = Duration::from_secs(1);
 /// anyway, so it asks only after this long without a job, and at most this often.
 const REASON_INTERVAL: Duration = Duration::from_millis(50);
 
+/// A run until idle gives up once a job has come back this often. By then the ledger's delay has stopped growing.
+const MAX_RETURNS: u32 = 20;
+
 /// How often a worker logs that it is paused or suspended.
 const EXPLAIN_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -95,7 +98,6 @@ impl WorkerLoop {
             robot: self.robot.clone(),
             asks: self.asks(wanted),
             is_idle: self.worker.running() == 0 && self.queues.len() == 1,
-            stall: Arc::clone(&self.stall),
             reason_in: self.reason_in(wanted),
         };
         self.set_asked(&exchange.asks, false);
@@ -106,10 +108,20 @@ impl WorkerLoop {
         });
     }
 
-    pub(super) fn take_exchanged(&mut self, event: Event, Tried { asks, held }: Tried, events: &mut Vec<Event>) {
-        if self.until_idle && !asks.is_empty() && self.worker.running() == 0 && self.stall.is_at_limit() {
-            tracing::warn!("for an hour, this worker has claimed only jobs that it cannot read, so it gives up");
-            self.shut_down(events);
+    pub(super) fn take_exchanged(
+        &mut self,
+        event: Event,
+        Tried { asks, held, unreadable }: Tried,
+        events: &mut Vec<Event>,
+    ) {
+        let until_idle = self.until_idle;
+        for job in unreadable.into_iter().filter(|_| until_idle) {
+            let returns = self.returns.entry(job).or_default();
+            *returns += 1;
+            if *returns >= MAX_RETURNS && self.worker.running() == 0 {
+                tracing::warn!("this worker cannot get past the jobs whose key it lacks, so it gives up");
+                self.shut_down(events);
+            }
         }
         if let Event::Exchanged { answer: Ok(answer), .. } = &event
             && let Some((last, empty)) = asks.split_last().filter(|_| !answer.claimed.is_empty())
@@ -119,7 +131,7 @@ impl WorkerLoop {
             // Even a short claim says nothing about the other queues, or about the room in a batch.
             events.extend((self.queues.len() > 1 || self.has_batches).then_some(Event::Changed));
         }
-        if self.rota.has_suspect()
+        if self.rota.suspect().is_some()
             && matches!(&event, Event::Exchanged { answer: Ok(answer), .. } if !answer.settled.is_empty())
         {
             // The other queues were not asked, so the worker must not take itself for idle.

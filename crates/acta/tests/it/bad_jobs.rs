@@ -81,7 +81,8 @@ async fn misbehave(Act(act): Act, _: Context) -> Result<String, JobError> {
 async fn worker() {
     let Ok(url) = std::env::var(LEDGER) else { return };
     let worker = Worker::new(&Ledger::open(&url).await.unwrap(), Act::QUEUE).handle(misbehave).concurrency(4);
-    worker.run(std::future::pending()).await.unwrap();
+    worker.grace(Duration::from_secs(1)).run(acta::shutdown_signal()).await.unwrap();
+    std::process::exit(0);
 }
 
 struct Supervised(Child);
@@ -100,20 +101,27 @@ impl Drop for Supervised {
     }
 }
 
-async fn beside(act: &str, cause: &str) {
+const LIMITED: &str =
+    r#"{"lease": "2s", "maxAttempts": 3, "backoff": "none", "limits": [{"name": "l", "concurrency": 6}]}"#;
+
+/// The supervisor sends the signals of `deploys` as the work goes on, and starts each successor at once.
+async fn beside(act: &str, cause: &str, settings: &str, mut deploys: &[&str]) {
     let folder = tempfile::tempdir().unwrap();
-    let settings =
-        r#"{"lease": "2s", "maxAttempts": 3, "backoff": "none", "limits": [{"name": "l", "concurrency": 6}]}"#;
     let (url, ledger, queue) = open(&folder, settings).await;
     let mut jobs: Vec<_> = (0..200).map(|number| spec("healthy", number % 10, None)).collect();
     jobs.insert(2, spec(act, 0, (cause == "timeout").then_some("1s")));
     let bad = queue.add(AddRequest::new(jobs)).await.unwrap().items.remove(2).id;
-    let mut worker = Supervised::start(&url);
+    let (mut worker, mut replaced) = (Supervised::start(&url), Vec::new());
     until(async || {
         if worker.0.try_wait().unwrap().is_some() {
             worker = Supervised::start(&url);
         }
-        unfinished(&queue).await == 0
+        let left = unfinished(&queue).await;
+        if left < 60 * deploys.len() as u64 {
+            acta_testkit::process::kill(deploys.split_off_first().unwrap(), &[worker.0.id()]);
+            replaced.push(std::mem::replace(&mut worker, Supervised::start(&url)));
+        }
+        left == 0
     })
     .await;
     let failed = ledger.jobs().list(JobQuery::new().state(State::Failed)).await.unwrap().jobs;
@@ -126,8 +134,19 @@ macro_rules! table {
         mod every_healthy_job_succeeds_beside {
             $(#[tokio::test]
             async fn $act() {
-                super::beside(stringify!($act), $cause).await;
+                super::beside(stringify!($act), $cause, super::LIMITED, &[]).await;
             })*
+        }
+
+        /// With the README's timeout and the default lease, and with the templates' lease.
+        #[tokio::test]
+        #[ignore = "runs in ./test long"]
+        async fn every_healthy_job_of_one_attempt_succeeds_through_a_rolling_deploy() {
+            let settings = [r#"{"timeout": "60s", "maxAttempts": 1}"#, r#"{"lease": "20s", "maxAttempts": 1}"#];
+            let cases = [$(settings.map(|settings| {
+                Box::pin(beside(stringify!($act), $cause, settings, &["-TERM", "-KILL"]))
+            })),*];
+            futures_util::future::join_all(cases.into_iter().flatten()).await;
         }
     };
 }
@@ -141,6 +160,12 @@ table! {
     exhaust: "lease-lost",
     flood: "output",
     leave: "panic",
+}
+
+#[tokio::test]
+#[ignore = "slow; runs in ./test full"]
+async fn a_kill_and_a_deploy_fail_no_job_that_has_a_timeout_and_one_attempt() {
+    beside("leave", "panic", r#"{"timeout": "10s", "maxAttempts": 1}"#, &["-TERM", "-KILL"]).await;
 }
 
 fn ask(probe: &HealthProbe) -> String {

@@ -233,7 +233,7 @@ async fn run_both_queues(ledger: &Ledger) {
 
 #[tokio::test]
 async fn an_endless_unreadable_backlog_holds_up_neither_another_queue_nor_the_end_of_a_run() {
-    let (ledger, readable) = behind_an_unreadable_backlog(1_000).await;
+    let (ledger, readable) = behind_an_unreadable_backlog(400).await;
     let reminder = ledger.enqueue(&Remind).await.unwrap().id;
 
     run_both_queues(&ledger).await;

@@ -50,7 +50,7 @@ fn keep_promises(provider: Provider, cases: u32) {
 
 type Opened = (Arc<dyn Store>, Box<dyn Any + Send + Sync>);
 
-fn on_sqlite(given: Given) -> Opened {
+pub(crate) fn on_sqlite(given: Given) -> Opened {
     let folder = tempfile::tempdir().unwrap();
     let options = sqlite::Options { synchronous: Synchronous::Normal, clock: given.clock, random: Some(given.random) };
     (Arc::new(SqliteStore::open(folder.path().join("acta.db"), options).unwrap()), Box::new(folder))
@@ -62,7 +62,7 @@ fn on_files(given: Given) -> Opened {
     (Arc::new(FileStore::open(folder.path().join("ledger"), options).unwrap()), Box::new(folder))
 }
 
-fn on_postgres(given: Given) -> Opened {
+pub(crate) fn on_postgres(given: Given) -> Opened {
     let database = Database::new(Server::shared_url(), None);
     drop(block_on(Ledger::open(&database.url())).unwrap());
     let options = postgres::Options { clock: Some(given.clock), ..postgres::Options::default() };

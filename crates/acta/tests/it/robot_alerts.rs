@@ -44,7 +44,8 @@ async fn a_failure_rate_names_its_robot_and_offers_the_breaker() {
     let failing = Failing::new();
     failing.set(r#"{"maxAttempts": 1}"#).await;
     failing.add(30).await;
-    failing.work("broken", 6, &down()).await;
+    failing.work("broken~1", 3, &down()).await;
+    failing.work("broken~2", 3, &down()).await;
     assert_eq!(failing.alert(AlertKind::FailureRate).await.unwrap().robot, None, "it may be the only robot");
     failing.work("healthy", 10, &Outcome::Succeeded(None)).await;
     let alert = failing.alert(AlertKind::FailureRate).await.unwrap();
@@ -85,8 +86,8 @@ async fn an_operator_sees_and_ends_suspensions_and_pauses() {
     assert_eq!((claims(&failing, "b").await, claims(&failing, "c").await), (1, 0));
     assert!(!failing.alert(AlertKind::RobotPaused).await.unwrap().is_urgent);
 
-    failing.register("desk/d", "h").await;
-    assert!(failing.queue.pause_robot("d").await.unwrap_err().to_string().contains("call it desk/d"));
+    failing.queue.pause_robot("d").await.unwrap();
+    assert_eq!(claims(&failing, "desk/d").await, 0);
     failing.queue.delete(true).await.unwrap();
     failing.add(1).await;
     assert_eq!(claims(&failing, "c").await, 1);

@@ -65,20 +65,30 @@ fn every_queue_wakes_the_worker_and_an_empty_one_earns_no_credit() {
     });
 }
 
+/// It does so for its probation, which is 5 s after two lost leases, 3 minutes after four, and endless after five.
 #[test]
 fn a_job_that_may_crash_its_worker_runs_apart_from_other_queues() {
-    memory(async |bench| {
-        for queue in ["a", "b", "c"] {
-            fill(&bench.direct, queue, 1).await;
-        }
-        for _ in 0..2 {
-            bench.direct.queue("a").unwrap().claims().claim(&ClaimRequest::new(Label::trusted("dies"))).await.unwrap();
-            bench.pass(3_600);
-        }
-        let (worker, log) = logging(&bench.direct, Duration::from_secs(100));
-        drain(worker.concurrency(3)).await;
-        assert_eq!(log(), "a.bc..");
-    });
+    for (losses, seconds, expected) in [(2, 4, "a.bc.."), (2, 100, "abc..."), (4, 100, "a.bc.."), (5, 200, "a.bc..")] {
+        memory(async |bench| {
+            for queue in ["a", "b", "c"] {
+                fill(&bench.direct, queue, 1).await;
+            }
+            for _ in 0..losses {
+                bench
+                    .direct
+                    .queue("a")
+                    .unwrap()
+                    .claims()
+                    .claim(&ClaimRequest::new(Label::trusted("dies")))
+                    .await
+                    .unwrap();
+                bench.pass(3_600);
+            }
+            let (worker, log) = logging(&bench.direct, Duration::from_secs(seconds));
+            drain(worker.concurrency(3)).await;
+            assert_eq!(log(), expected, "after {losses} losses");
+        });
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, watch};
 on_every_store! {
     grace_period_finishes_running_jobs_and_claims_none,
     jobs_are_stopped_and_released_after_the_grace_period,
-    unresponsive_handler_is_aborted_and_its_lease_expires,
+    unresponsive_handler_is_aborted_and_its_job_given_back,
     idle_worker_stops_immediately,
 }
 
@@ -61,7 +61,7 @@ async fn jobs_are_stopped_and_released_after_the_grace_period(bench: Bench) {
     );
 }
 
-async fn unresponsive_handler_is_aborted_and_its_lease_expires(bench: Bench) {
+async fn unresponsive_handler_is_aborted_and_its_job_given_back(bench: Bench) {
     let id = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
     let (sender, mut began) = mpsc::unbounded_channel();
     let worker = bench.worker().handle(move |_: Order, _: Context| {
@@ -76,9 +76,9 @@ async fn unresponsive_handler_is_aborted_and_its_lease_expires(bench: Bench) {
     with_timeout(began.recv()).await.unwrap();
     running.stop();
     running.end().await;
-    assert_eq!(bench.state(&id).await, State::Claimed, "an aborted job should not be released");
+    let standing = bench.ledger.job(&id).await.unwrap().job.standing;
+    assert_eq!((standing.state, standing.attempts), (State::Ready, 0), "it should be given back at no cost");
     assert!(began.recv().await.is_none(), "the handler should be dropped");
-    bench.pass(61);
     let (sender, mut ran) = mpsc::unbounded_channel();
     let worker = bench.worker().handle(move |_: Order, context: Context| {
         let sender = sender.clone();

@@ -260,7 +260,7 @@ pub(crate) struct RunArgs {
     #[arg(value_name = "JOBDEF.JSON")]
     pub(crate) jobdef: PathBuf,
 
-    /// Robot name to record on the claim [default: host name and process id]
+    /// Robot name to record on the claim [default: HOST~PID]
     #[arg(long, value_name = "ID")]
     pub(crate) robot: Option<String>,
 

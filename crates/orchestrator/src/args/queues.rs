@@ -76,7 +76,7 @@ pub(crate) struct QueuePauseArgs {
     #[command(flatten)]
     pub(crate) target: QueueWhyArgs,
 
-    /// Only this robot, named as in `workers`
+    /// Only this robot, named as in `workers`, or all robots of this token
     #[arg(long, value_name = "ID")]
     pub(crate) robot: Option<String>,
 }

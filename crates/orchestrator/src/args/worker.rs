@@ -59,7 +59,7 @@ pub(crate) struct WorkerArgs {
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub(crate) jobdefs: Vec<PathBuf>,
 
-    /// Robot name to record on claims [default: host name and process id]
+    /// Robot name to record on claims [default: HOST~PID]
     #[arg(long, value_name = "ID")]
     pub(crate) robot: Option<String>,
 

@@ -1,7 +1,9 @@
 //! `queues`.
 
 use acta::QueueConfig;
-use acta::ops::{QueueList, QueueSummary, SummaryOptions, Suspension};
+use acta::ops::{QueueList, QueueSummary, SummaryOptions};
+use acta_core::Label;
+use acta_core::internal::{is_named, robot_of};
 use acta_core::{Error, State};
 use anyhow::Result;
 
@@ -172,13 +174,22 @@ async fn set_paused(settings: &Settings, printer: &Printer, args: &QueuePauseArg
         }
         return printer.result(&result, &format!("{namespace:#} is {state}"));
     };
-    let names_it = |held: &Suspension| held.robot.as_ref().is_some_and(|own| own.as_str() == robot);
-    if !paused && !queue.suspensions().await?.iter().any(names_it) {
-        printer.complain(&format!("warning: no robot called {robot} is paused or suspended; see `queues show`"));
-    }
-    if paused { queue.pause_robot(robot).await } else { queue.resume_robot(robot).await }?;
-    if paused && !queue.workers().await?.iter().any(|view| view.worker.card.robot.as_str() == robot) {
-        printer.complain(&format!("warning: no registered worker is called {robot}; check the name"));
+    let robot = robot_of(&Label::new("robot", robot)?);
+    if paused {
+        queue.pause_robot(robot.as_str()).await?;
+        if !queue.workers().await?.iter().any(|view| is_named(&view.worker.card.robot, &robot)) {
+            printer.complain(&format!("warning: no registered worker is called {robot}; check the name"));
+        }
+    } else {
+        let before = queue.suspensions().await?;
+        queue.resume_robot(robot.as_str()).await?;
+        let after = queue.suspensions().await?;
+        if before.iter().all(|suspension| after.contains(suspension)) {
+            printer.complain(&format!("warning: no robot called {robot} is paused or suspended; see `queues show`"));
+        }
+        for suspension in after.iter().filter(|suspension| suspension.binds(&robot, None)) {
+            printer.complain(&format!("warning: it gets no jobs yet, because the {suspension}"));
+        }
     }
     result["robot"] = robot.as_str().into();
     printer.result(&result, &format!("robot {robot} is {state} on {namespace:#}"))

@@ -1,12 +1,21 @@
 //! What differs between operating systems: paths, signals and groups of processes.
 
+#[cfg(unix)]
+mod descendants;
 #[cfg_attr(unix, path = "unix.rs")]
 #[cfg_attr(windows, path = "windows.rs")]
 mod system;
 
+use std::sync::LazyLock;
+
+use tokio_util::sync::CancellationToken;
+
 pub(crate) use system::{
     Group, INHERITED_VARIABLES, Interrupts, full_path, raise_open_file_limit, shares_interrupt, signal_of, spawn,
 };
+
+/// Cancelled once this process has been told to stop.
+pub(crate) static INTERRUPTED: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
 
 /// Whether an error is temporary and not the job's fault: the machine lacks file descriptors, processes, memory or disk
 /// space, or the program is being replaced.

@@ -1,10 +1,10 @@
 //! Unix.
 
+use std::collections::BTreeSet;
 use std::io::{Result, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use futures_util::future::select_all;
@@ -12,7 +12,9 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio_util::sync::CancellationToken;
+
+use super::INTERRUPTED;
+use super::descendants::{MARK, add_groups};
 
 /// The environment variables that a job's process inherits.
 pub(crate) const INHERITED_VARIABLES: &[&str] = &["PATH", "HOME", "USER", "LANG", "LC_ALL", "TZ", "TMPDIR", "SHELL"];
@@ -72,8 +74,6 @@ impl Interrupts {
     }
 }
 
-/// Cancelled once this process has been told to stop.
-static INTERRUPTED: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
 /// How much later than its child this process may get a signal that was sent to both.
 const SIGNAL_SPREAD: Duration = Duration::from_secs(2);
 
@@ -103,30 +103,41 @@ pub(crate) fn signal_of(status: ExitStatus) -> Option<i32> {
     status.signal()
 }
 
+/// Reads a group's id and its variable, and kills its processes when the pipe closes, as it does even after SIGKILL.
+const WATCHDOG: &str = r#"
+    trap '' INT TERM HUP QUIT
+    read -r group variable || exit
+    read -r _
+    kill -s KILL -- "-$group"
+    kill -s KILL $(grep -lsF "$variable" /proc/[0-9]*/environ | cut -d/ -f3)"#;
+
 /// A job's process group, which is killed if this process dies.
 ///
 /// The watchdog learns the group's id just after the job has started, so a SIGKILL in between leaves the job running.
 #[derive(Debug)]
 pub(crate) struct Group {
     id: Option<Pid>,
-    /// Reads the group's id, and kills the group when the pipe closes, as it does even after SIGKILL.
+    /// Its own id, and those of the groups that its descendants were found in.
+    groups: BTreeSet<i32>,
+    mark: String,
     watchdog: Option<std::process::Child>,
 }
 
 impl Group {
     fn spawn(command: &mut Command) -> Result<(Child, Self)> {
-        let script = r#"trap '' INT TERM HUP QUIT; read -r group || exit; read -r _; kill -s KILL -- "-$group""#;
-        let watchdog = match shell(script).stdin(Stdio::piped()).process_group(0).spawn() {
+        let watchdog = match shell(WATCHDOG).stdin(Stdio::piped()).process_group(0).spawn() {
             Err(error) if super::is_shortage(&error) => return Err(error),
             watchdog => watchdog,
         };
         let watchdog =
             watchdog.inspect_err(|error| tracing::warn!(%error, "without /bin/sh, a job can outlive a killed worker"));
-        let mut group = Self { id: None, watchdog: watchdog.ok() };
-        let child = command.process_group(0).spawn()?;
+        let mark = acta::internal::random_hex::<8>().map_err(std::io::Error::other)?;
+        let mut group = Self { id: None, groups: BTreeSet::new(), mark, watchdog: watchdog.ok() };
+        let child = command.process_group(0).env(MARK, &group.mark).spawn()?;
+        group.groups.extend(child.id().map(u32::cast_signed));
         group.id = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         if let Some((id, pipe)) = child.id().zip(group.watchdog.as_mut().and_then(|watchdog| watchdog.stdin.as_mut())) {
-            pipe.write_all(format!("{id}\n").as_bytes())?;
+            pipe.write_all(format!("{id} {MARK}={}\n", group.mark).as_bytes())?;
         }
         Ok((child, group))
     }
@@ -143,9 +154,10 @@ impl Group {
         self.id.is_some_and(|id| test_kill_process_group(id).is_ok())
     }
 
-    fn signal(&self, signal: Signal) {
-        // The group may be gone already.
-        let _ = self.id.map(|id| kill_process_group(id, signal));
+    fn signal(&mut self, signal: Signal) {
+        add_groups(&mut self.groups, &self.mark);
+        // A group that is gone is forgotten, because its id may be used again.
+        self.groups.retain(|id| Pid::from_raw(*id).is_some_and(|id| kill_process_group(id, signal).is_ok()));
     }
 }
 

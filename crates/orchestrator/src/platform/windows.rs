@@ -79,6 +79,7 @@ impl Interrupts {
             _ = self.0.recv() => {}
             _ = self.1.recv() => {}
         }
+        super::INTERRUPTED.cancel();
     }
 }
 

@@ -8,6 +8,7 @@ mod outcome;
 mod process;
 mod secrets;
 mod spawn_file;
+mod transfers;
 mod watch;
 mod wave;
 mod work;
@@ -67,12 +68,12 @@ fn refusal(ledger: &acta::Ledger, error: &anyhow::Error) -> String {
     causes.collect::<Vec<_>>().join(": ")
 }
 
-/// The robot name, which defaults to the host name and process id.
+/// The robot name, which defaults to `HOST~PID`.
 pub(crate) fn robot_name(given: Option<&str>) -> Result<Label> {
     if let Some(name) = given {
         return Ok(Label::new("robot", name)?);
     }
-    Ok(Label::new("robot", &format!("{}-{}", acta_store::internal::host_name(), std::process::id()))?)
+    Ok(Label::new("robot", &format!("{}~{}", acta_store::internal::host_name(), std::process::id()))?)
 }
 
 /// Whether an attempt could not start because this machine is temporarily short of resources.

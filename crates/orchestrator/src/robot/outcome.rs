@@ -3,9 +3,11 @@
 use std::io;
 use std::process::ExitStatus;
 
-use acta_core::Json;
+use acta_core::history::EndReason;
+use acta_core::internal::Interruption;
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
+use acta_core::{Job, Json};
 use serde::Deserialize;
 
 /// The exit code for a business exception: the job rejects its input.
@@ -31,6 +33,16 @@ struct FailureReport {
     message: Option<String>,
     code: Option<String>,
     details: Option<Json>,
+}
+
+/// Gives a job back instead of timing it out, because some of its time went to something else.
+pub(super) fn excused(outcome: Outcome, job: &Job, reason: EndReason) -> Outcome {
+    match &outcome {
+        Outcome::Failed(failure) if failure.is_timeout() && job.standing.retryable => {
+            Interruption::instead_of(reason, failure).into()
+        }
+        _ => outcome,
+    }
 }
 
 /// The outcome of an attempt.

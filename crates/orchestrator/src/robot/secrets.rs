@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use acta_core::Json;
+use acta_core::internal::Interruption;
 use acta_core::store::Outcome;
 use anyhow::Result;
 use base64::Engine as _;
@@ -130,6 +131,9 @@ impl Secrets {
     }
 
     pub(super) fn mask_outcome(&self, mut outcome: Outcome) -> Outcome {
+        if let Some(interruption) = Interruption::of(&outcome) {
+            return Interruption { message: self.mask(&interruption.message), ..interruption }.into();
+        }
         let value = match &mut outcome {
             Outcome::Succeeded(output) => output.as_mut(),
             Outcome::Failed(failure) => {

@@ -59,6 +59,20 @@ pub(super) struct Watched {
     pub(super) last_words: Option<String>,
 }
 
+/// When a process is killed for the ledger's timeout.
+#[derive(Clone, Copy)]
+pub(super) struct Deadline {
+    pub(super) at: Instant,
+    timeout: Span,
+}
+
+impl Deadline {
+    pub(super) fn after(timeout: Span) -> Self {
+        let length = timeout.to_std();
+        Self { at: Instant::now() + length.saturating_sub(DEADLINE_MARGIN.min(length / 10)), timeout }
+    }
+}
+
 /// The supervisor of one process.
 pub(super) struct Watch<'a, O> {
     /// Receives each line of output.
@@ -67,7 +81,7 @@ pub(super) struct Watch<'a, O> {
     /// The jobdef's timeout, after which the process gets the grace period.
     pub(super) timeout: Option<Span>,
     /// The ledger's timeout, by which the process must be gone.
-    pub(super) deadline: Option<Span>,
+    pub(super) deadline: Option<Deadline>,
 }
 
 impl<O: Orders> Watch<'_, O> {
@@ -75,8 +89,7 @@ impl<O: Orders> Watch<'_, O> {
     /// and the claim is kept during the grace period.
     pub(super) async fn until_the_end(mut self, process: &mut Process) -> Result<Watched> {
         let limit = self.timeout.map(|limit| (Instant::now() + limit.to_std(), limit));
-        let before = |limit: Duration| Instant::now() + limit.saturating_sub(DEADLINE_MARGIN.min(limit / 10));
-        let mut deadline = self.deadline.map(|limit| (before(limit.to_std()), limit));
+        let mut deadline = self.deadline.map(|deadline| (deadline.at, deadline.timeout));
         let mut stop: Option<Stop> = None;
         let mut kill_at: Option<Instant> = None;
         let mut last_words = None;

@@ -3,7 +3,10 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
+use acta::internal::freezes::noticing_freezes;
 use acta::ops::JobView;
+use acta_core::history::EndReason;
+use acta_core::internal::Interruption;
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Job, JobId, Json};
@@ -12,8 +15,9 @@ use anyhow::Result;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::log::JobLog;
+use super::outcome::excused;
 use super::process::Line;
-use super::watch::{self, Orders};
+use super::watch::{self, Deadline, Orders, Stop};
 use super::work::{Scratch, Work, Worked};
 
 const UNANSWERED: &str = "unanswered";
@@ -28,8 +32,9 @@ pub(crate) async fn run_wave(
     answers: UnboundedSender<(JobId, Outcome)>,
 ) -> Result<()> {
     let is_suspect = |job: &Job| {
-        job.standing.attempts >= job.standing.max_attempts
-            && job.detail.exception.as_ref().is_some_and(|exception| exception.code.as_deref() == Some(UNANSWERED))
+        let was_unanswered =
+            job.detail.exception.as_ref().is_some_and(|exception| exception.code.as_deref() == Some(UNANSWERED));
+        is_last_attempt(job) && (was_unanswered || job.identity.interruptions().count(EndReason::BatchFailed) > 0)
     };
     for group in jobs.chunk_by(|one, next| !is_suspect(one) && !is_suspect(next)) {
         if run_process(work, group, orders, &answers).await?.is_break() {
@@ -37,6 +42,10 @@ pub(crate) async fn run_wave(
         }
     }
     Ok(())
+}
+
+fn is_last_attempt(job: &Job) -> bool {
+    job.standing.attempts >= job.standing.max_attempts
 }
 
 /// Runs one process for `jobs`. Output that is not a settlement goes to the log of the first item.
@@ -68,10 +77,12 @@ async fn run_process(
             first_error.get_or_insert_with(|| format!("; a line was not a settlement: {error}"));
         }
     };
-    // The process may run until the last deadline. The ledger enforces the earlier ones.
+    // The process may run until the last deadline. An item that passes an earlier one loses its lease.
     let deadline =
         jobs.iter().map(|job| job.standing.timeout()).collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max());
-    let worked = work.watch(&mut process, &scratch, deadline, orders, &mut output).await?;
+    let watching = work.watch(&mut process, &scratch, deadline.map(Deadline::after), orders, &mut output);
+    let (worked, has_frozen) = noticing_freezes(Box::pin(watching)).await;
+    let worked = worked?;
     let unanswered = |cause: &str| {
         let message =
             format!("the processor did not answer for this item{cause}{}", first_error.as_deref().unwrap_or_default());
@@ -84,16 +95,29 @@ async fn run_process(
     };
     watch::clear(&mut process).await;
     log.finish().await;
+    let has_failed_together = jobs.len() > 1 && matches!(worked, Worked::Ended(Outcome::Failed(_)));
     let default = match worked {
+        Worked::Stopped(Stop::ShutDown) => {
+            open.into_iter().try_for_each(|id| answers.send((id.clone(), Interruption::shut_down().into())))?;
+            return Ok(ControlFlow::Break(()));
+        }
         Worked::Stopped(_) => return Ok(ControlFlow::Break(())),
-        Worked::Ended(Outcome::Failed(failure)) if deadline.is_some() && failure.code.as_deref() == Some("timeout") => {
+        Worked::Ended(Outcome::Failed(failure)) if deadline.is_some() && failure.is_timeout() => {
             Outcome::Failed(failure)
         }
         Worked::Ended(Outcome::Failed(failure)) => unanswered(&format!(": {}", failure.message)),
         Worked::Ended(_) => unanswered(""),
     };
-    for id in open {
-        answer((id.clone(), default.clone()))?;
+    let default = secrets.mask_outcome(default);
+    for job in jobs.iter().filter(|job| open.contains(&job.identity.id)) {
+        let outcome = match &default {
+            Outcome::Failed(failure) if has_failed_together && is_last_attempt(job) => {
+                Interruption::instead_of(EndReason::BatchFailed, failure).into()
+            }
+            _ if has_frozen => excused(default.clone(), job, EndReason::Interrupted),
+            _ => default.clone(),
+        };
+        answers.send((job.identity.id.clone(), outcome))?;
     }
     Ok(ControlFlow::Continue(()))
 }

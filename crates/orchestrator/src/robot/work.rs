@@ -5,9 +5,11 @@ use std::io::Read as _;
 use std::path::Path;
 use std::time::Duration;
 
+use acta::internal::freezes::noticing_freezes;
 use acta::internal::undecrypted;
+use acta_core::history::EndReason;
 use acta_core::store::Outcome;
-use acta_core::{Job, Label, Namespace, Span};
+use acta_core::{Job, Label, Namespace};
 use acta_store::internal::health::Health;
 use anyhow::Context;
 use anyhow::Result;
@@ -15,10 +17,11 @@ use anyhow::Result;
 use super::folders::Folders;
 use super::input::JobInput;
 use super::log::JobLog;
-use super::outcome::{AttemptResult, MAX_RESULT_BYTES, outcome_of};
+use super::outcome::{AttemptResult, MAX_RESULT_BYTES, excused, outcome_of};
 use super::process::{Line, Process, Start};
 use super::secrets::Secrets;
-use super::watch::{self, Order, Orders, Stop, Watch};
+use super::transfers::Transfers;
+use super::watch::{self, Deadline, Order, Orders, Stop, Watch};
 use super::workflow::Phase;
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
@@ -94,12 +97,14 @@ impl Work<'_> {
         orders: &mut impl Orders,
         show: Option<&Printer>,
     ) -> Result<Worked> {
-        let Some(phase) = Phase::begin(self.ledger, job).await? else {
+        let deadline = job.standing.timeout().map(Deadline::after);
+        let mut transfers = Transfers::new(self.ledger.queue_at(self.namespace).claims(), job, deadline);
+        let Some(phase) = transfers.watch(Box::pin(Phase::begin(self.ledger, job))).await? else {
             return Ok(Worked::Ended(acta_core::workflow::wait_for_children()));
         };
         let filled = tokio::select! {
             biased;
-            filled = Folders::fill(self.ledger, job) => filled?,
+            filled = transfers.watch(Box::pin(Folders::fill(self.ledger, job))) => filled?,
             Order::Stop(stop) | Order::Kill(stop) = orders.next() => return Ok(Worked::Stopped(stop)),
         };
         let folders = match filled {
@@ -107,28 +112,7 @@ impl Work<'_> {
             Err(failure) => return Ok(Worked::Ended(failure)),
         };
         let JobInput { job_id, input } = JobInput::of(&job.identity);
-        let variables = [
-            ("ACTA_JOB_ID", job_id),
-            ("ACTA_ITEM_ID", job.identity.id.to_string()),
-            ("ACTA_ATTEMPT", job.standing.attempts.to_string()),
-            ("ACTA_FENCE", job.standing.fence.to_string()),
-            ("ACTA_RESULT_FILE", scratch.path().display().to_string()),
-        ];
-        let trace = job.identity.traceparent.as_ref().map(|parent| ("TRACEPARENT", parent.to_string()));
-        let key = job.identity.key.as_ref().map(|key| ("ACTA_KEY", key.to_string()));
-        let tick = job.identity.scheduled_at().map(|tick| ("ACTA_SCHEDULED_AT", tick.to_string()));
-        let metadata = Some(&job.identity.attributes().metadata).filter(|entries| !entries.is_empty());
-        let metadata = metadata.map(|entries| ("ACTA_METADATA", serde_json::json!(entries).to_string()));
-        let failure = job.identity.attributes().failure.as_deref().map(|job| ("ACTA_FAILURE", shortened(job)));
-        let variables = variables
-            .into_iter()
-            .chain(trace)
-            .chain(key)
-            .chain(tick)
-            .chain(metadata)
-            .chain(failure)
-            .chain(phase.variables())
-            .chain(folders.variables());
+        let variables = variables_of(job, job_id, &scratch).chain(phase.variables()).chain(folders.variables());
         let mut process = match self.start(secrets, variables, input.to_string()) {
             Ok(process) => process,
             Err(error) if super::is_shortage(&error) => return Err(error),
@@ -148,13 +132,17 @@ impl Work<'_> {
                 printer.live(&text);
             }
         };
-        let worked = self.watch(&mut process, &scratch, job.standing.timeout(), orders, &mut output).await?;
+        let (worked, has_frozen) =
+            noticing_freezes(Box::pin(self.watch(&mut process, &scratch, deadline, orders, &mut output))).await;
+        let worked = worked?;
         if matches!(worked, Worked::Ended(Outcome::Failed(_))) {
             watch::clear(&mut process).await;
         }
         // A timed-out job is lost to this robot, but the ledger still accepts its files, which show what happened.
         let may_be_timeout = |stop: &Stop| matches!(stop, Stop::Lost) && job.standing.timeout().is_some();
         let (outcome, stop) = match worked {
+            Worked::Ended(outcome) if transfers.has_met_outage => (excused(outcome, job, EndReason::Outage), None),
+            Worked::Ended(outcome) if has_frozen => (excused(outcome, job, EndReason::Interrupted), None),
             Worked::Ended(outcome) => (outcome, None),
             Worked::Stopped(stop) if may_be_timeout(&stop) => (acta_core::internal::timed_out(), Some(stop)),
             Worked::Stopped(_) => {
@@ -185,7 +173,7 @@ impl Work<'_> {
         };
         let worked = tokio::select! {
             biased;
-            outcome = save => stop.map_or(Worked::Ended(outcome), Worked::Stopped),
+            outcome = transfers.watch(Box::pin(save)) => stop.map_or(Worked::Ended(outcome), Worked::Stopped),
             stop = stopped => Worked::Stopped(stop),
         };
         log.finish().await;
@@ -196,7 +184,7 @@ impl Work<'_> {
         &self,
         process: &mut Process,
         scratch: &Scratch,
-        deadline: Option<Span>,
+        deadline: Option<Deadline>,
         orders: &mut impl Orders,
         output: &mut (dyn FnMut(&Line) + Send),
     ) -> Result<Worked> {
@@ -246,4 +234,22 @@ fn shortened(failure: &acta::FailedJob) -> String {
     let mut failure = failure.clone();
     failure.message.truncate(failure.message.floor_char_boundary(4_096));
     serde_json::json!(failure).to_string()
+}
+
+/// The environment variables that describe a job's attempt.
+fn variables_of(job: &Job, job_id: String, scratch: &Scratch) -> impl Iterator<Item = (&'static str, String)> + use<> {
+    let variables = [
+        ("ACTA_JOB_ID", job_id),
+        ("ACTA_ITEM_ID", job.identity.id.to_string()),
+        ("ACTA_ATTEMPT", job.standing.attempts.to_string()),
+        ("ACTA_FENCE", job.standing.fence.to_string()),
+        ("ACTA_RESULT_FILE", scratch.path().display().to_string()),
+    ];
+    let trace = job.identity.traceparent.as_ref().map(|parent| ("TRACEPARENT", parent.to_string()));
+    let key = job.identity.key.as_ref().map(|key| ("ACTA_KEY", key.to_string()));
+    let tick = job.identity.scheduled_at().map(|tick| ("ACTA_SCHEDULED_AT", tick.to_string()));
+    let metadata = Some(&job.identity.attributes().metadata).filter(|entries| !entries.is_empty());
+    let metadata = metadata.map(|entries| ("ACTA_METADATA", serde_json::json!(entries).to_string()));
+    let failure = job.identity.attributes().failure.as_deref().map(|job| ("ACTA_FAILURE", shortened(job)));
+    variables.into_iter().chain(trace).chain(key).chain(tick).chain(metadata).chain(failure)
 }

@@ -58,13 +58,13 @@ fn each_failure_keeps_its_screenshot_and_a_result_that_cannot_be_kept_fails_a_su
     assert!(fixture.ok(&format!("jobs logs {id}")).contains("100 MiB"));
 }
 
-/// The second robot takes the job over while the first is still attaching.
+/// The second robot may take the job over while the first is still attaching.
 #[test]
 fn each_attempt_that_times_out_keeps_its_files() {
     let fixture = Fixture::new();
     let script = r#"cd "$ACTA_OUTPUT_DIR"; truncate -s 1M $(seq 20) && echo "$ACTA_FENCE" >> "$OLDPWD/made"; sleep 60"#;
-    fixture.shell(script, r#", "backoff": "none""#);
-    fixture.ok("queues set --queue work --timeout 3s");
+    fixture.shell(script, "");
+    fixture.ok("queues set --queue work --timeout 3s --backoff none");
     let id = add(&fixture, "--max-attempts 2");
     fixture.ok("worker --queue work --jobdefs job.json --robots 2 --once");
     assert_eq!(fixture.json(&format!("jobs show {id}"))[0]["exception"]["code"], "timeout");

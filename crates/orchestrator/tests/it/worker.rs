@@ -1,5 +1,6 @@
 //! `orchestrator worker`, with real worker and job processes.
 
+mod endings;
 mod queues;
 
 use crate::common;
@@ -420,27 +421,6 @@ fn a_worker_that_lost_its_lease_kills_its_process_and_settles_nothing() {
     assert!(history.len() == 1 && history[0].to_lowercase().contains("lost"), "{history:?}");
     first.stop();
     second.stop();
-}
-
-#[test]
-fn another_worker_takes_over_after_a_kill() {
-    let shop = Shop::new();
-    let there = shop.pipe("there");
-    let script = r"test $ACTA_FENCE = 1 || exit 0; echo $$ > ../../there; exec sleep 300";
-    shop.define("long", script, r#", "lease": "1s""#);
-    let id = shop.put("long", "null");
-    let first = shop.start(&["--robots", "1"]);
-    let process = Shop::hear(&there);
-    first.signal("-KILL");
-    first.end();
-    assert!(shop.state(&id).is_held());
-    shop.define("long", script, r#", "lease": "10m""#);
-    let mut second = shop.start(&["--robots", "1"]);
-    second.until_says(&["succeeded", id.as_str()]);
-    second.stop();
-    let job = shop.job(&id);
-    assert_eq!((job.standing.state, job.standing.fence, job.standing.attempts), (State::Succeeded, 2, 2));
-    kill("-KILL", &[process]);
 }
 
 #[test]

@@ -2,9 +2,9 @@
 
 use super::shutdown::Phase;
 use super::{Action, Exchanged, Note, Ticket, Worker};
-use crate::interface::Outcome;
+use crate::interface::{Interruption, Outcome, SettleAnswer};
 use crate::model::MAX_BYTES_PER_CALL;
-use crate::value::{Error, Random, Result};
+use crate::value::{Error, Random, Result, State};
 
 /// The minimum delay before polling for a due job, because the ledger's clock may lag behind ours.
 const MIN_POLL_MS: u64 = 10;
@@ -18,10 +18,27 @@ pub(super) struct Pending {
     pub(super) expires_at_ms: u64,
 }
 
+impl Pending {
+    /// What became of it. Listeners see an interruption as what it amounted to.
+    pub(super) fn into_note(self, answer: Result<SettleAnswer>) -> Note {
+        let outcome = match (Interruption::of(&self.outcome), &answer) {
+            (Some(interruption), Ok(SettleAnswer { state: State::Failed, .. })) => {
+                Outcome::Failed(interruption.failure())
+            }
+            (Some(_), _) => self.outcome.without_reason().into_owned(),
+            (None, _) => self.outcome,
+        };
+        match answer {
+            Ok(answer) => Note::Settled(self.ticket, outcome, answer),
+            Err(error) => Note::Dropped(self.ticket, outcome, error),
+        }
+    }
+}
+
 /// An exchange in flight.
 #[derive(Debug)]
 pub(super) struct InFlight {
-    settlements: Vec<Pending>,
+    pub(super) settlements: Vec<Pending>,
     pub(super) wanted: usize,
     began_ms: u64,
 }
@@ -41,7 +58,7 @@ impl Worker {
         {}
     }
 
-    /// The limit on concurrent exchanges. It is one while calls fail, which leaves gaps in which a shutdown can finish.
+    /// The limit on concurrent exchanges. It is one while calls fail.
     fn max_in_flight(&self) -> usize {
         if self.outage.is_failing() { 1 } else { self.settings.flights }
     }
@@ -97,10 +114,7 @@ impl Worker {
             self.note(Note::Recovered);
         }
         for (owed, answer) in flight.settlements.into_iter().zip(settled) {
-            self.note(match answer {
-                Ok(answer) => Note::Settled(owed.ticket, owed.outcome, answer),
-                Err(error) => Note::Dropped(owed.ticket, owed.outcome, error),
-            });
+            self.note(owed.into_note(answer));
         }
         if flight.wanted > 0 {
             let bytes: usize = claimed.iter().map(|job| job.identity.payload.as_str().len()).sum();
@@ -137,7 +151,7 @@ impl Worker {
             if now_ms < pending.expires_at_ms {
                 self.pending.push(pending);
             } else {
-                self.note(Note::Dropped(pending.ticket, pending.outcome, error.clone()));
+                self.note(pending.into_note(Err(error.clone())));
             }
         }
     }

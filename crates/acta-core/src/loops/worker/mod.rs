@@ -171,7 +171,7 @@ pub enum Note {
     Failing(Error, u64),
     /// Store calls are succeeding again.
     Recovered,
-    /// The handler did not return in time; its job's lease is left to expire.
+    /// The handler did not return in time; it must be dropped, because its job is given back.
     Abandoned(Ticket),
 }
 
@@ -241,7 +241,7 @@ impl Worker {
                 Event::Changed => self.may_have_work = true,
                 Event::Exchanged { number, answer } => self.take_exchanged(now_ms, number, answer, random),
                 Event::Beaten(answer) => self.take_beaten(now_ms, answer, random),
-                Event::Returned(ticket, outcome) => self.take_returned(&ticket, outcome),
+                Event::Returned(ticket, outcome) => self.take_returned(now_ms, &ticket, outcome),
                 Event::ShutDown => self.take_shutdown(now_ms),
             }
         }

@@ -121,7 +121,10 @@ impl Simulation {
             Action::Note(Note::Settled(ticket, ..)) => self.fate(&ticket, "settled"),
             Action::Note(Note::Lost(ticket, _)) => self.fate(&ticket, "lost"),
             Action::Note(Note::Dropped(ticket, ..)) => self.fate(&ticket, "dropped"),
-            Action::Note(Note::Abandoned(ticket)) => self.fate(&ticket, "abandoned"),
+            Action::Note(Note::Abandoned(ticket)) => {
+                assert!(self.running.remove(&ticket), "only what runs is abandoned");
+                self.fate(&ticket, "abandoned");
+            }
             Action::Note(Note::Failing(..) | Note::Recovered) => {}
             Action::End => self.has_ended = true,
         }
@@ -199,7 +202,7 @@ impl Simulation {
         if !self.has_ended {
             self.walk(Step::ShutDown);
         }
-        // Alarms such as heartbeats may be a millisecond apart, and the longest wait is 28 s.
+        // Alarms such as heartbeats may be a millisecond apart, and the longest wait is 30 s.
         for _ in 0..40_000 {
             if self.has_ended {
                 break;
@@ -216,7 +219,12 @@ impl Simulation {
         }
         assert!(self.has_ended, "it ends");
         for (ticket, results) in &self.results {
-            assert_eq!(results.len(), 1, "{ticket:?} has one fate: {results:?}");
+            // The job of an abandoned handler is then given back.
+            assert_eq!(
+                results.strip_prefix(&["abandoned"]).unwrap_or(results).len(),
+                1,
+                "{ticket:?} has one fate: {results:?}"
+            );
             assert!(!returns || self.is_late || results[0] != "abandoned", "who returns is not abandoned");
         }
     }

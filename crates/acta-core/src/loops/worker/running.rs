@@ -1,8 +1,8 @@
 //! The jobs whose handlers run.
 
 use super::{Action, Note, StopReason, Ticket, Worker};
-use crate::interface::Outcome;
-use crate::model::{FailureKind, Job};
+use crate::interface::{Interruption, Outcome};
+use crate::model::{EndReason, FailureKind, Job};
 use crate::value::Error;
 
 /// A job whose handler runs.
@@ -79,18 +79,25 @@ impl Worker {
     }
 
     /// A handler has returned: its slot is free, its outcome waits for the next exchange.
-    pub(super) fn take_returned(&mut self, ticket: &Ticket, outcome: Outcome) {
+    pub(super) fn take_returned(&mut self, now_ms: u64, ticket: &Ticket, outcome: Outcome) {
         let Some(held) = self.held.remove(ticket) else { return };
         if held.is_lost {
             return;
         }
         // A handler that gave up because of the shutdown releases its job without using an attempt.
-        let has_given_up = match &outcome {
+        let has_given_up = match &*outcome.without_reason() {
             Outcome::Failed(failure) => failure.kind == FailureKind::System,
             Outcome::Cancelled => !held.is_cancelled,
             Outcome::Succeeded(_) | Outcome::Wait { .. } | Outcome::Snooze(_) | Outcome::Release => false,
         };
-        let outcome = if held.is_stopped && has_given_up { Outcome::Release } else { outcome };
+        let outcome = match outcome {
+            _ if held.is_stopped && has_given_up => Interruption::shut_down().into(),
+            // This process was frozen or cut off for a whole lease, so the time may not have gone to the job.
+            Outcome::Failed(failure) if failure.is_timeout() && now_ms >= held.expires_at_ms() => {
+                Interruption::instead_of(EndReason::Interrupted, &failure).into()
+            }
+            outcome => outcome,
+        };
         self.queue_result(ticket.clone(), outcome, held.expires_at_ms());
     }
 }

@@ -1,7 +1,11 @@
-//! Shutdown: stop claiming, let jobs finish, tell the remaining handlers to stop, then exit.
+//! Shutdown: stop claiming, let jobs finish, tell the remaining handlers to stop, give their jobs back, then exit.
 
 use super::{Action, Note, Worker};
+use crate::interface::Interruption;
 use crate::value::Error;
+
+/// How long the ledger has for the last results.
+const LEAVING_MS: u64 = 2_000;
 
 /// The phase of a shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +16,8 @@ pub(super) enum Phase {
     Finishing(u64),
     /// Handlers were told to stop, and are abandoned at the given time.
     Stopping(u64),
+    /// Only results are left, which are dropped at the given time.
+    Leaving(u64),
     /// The shutdown is complete.
     Ended,
 }
@@ -31,38 +37,36 @@ impl Worker {
             self.stop_handlers();
             self.phase = Phase::Stopping(until_ms.saturating_add(self.settings.notice_ms));
         }
-        let is_late = match self.phase {
-            Phase::Working | Phase::Ended => return,
-            Phase::Finishing(_) => false,
-            Phase::Stopping(until_ms) => now_ms >= until_ms,
-        };
-        let is_settled = self.pending.is_empty() && self.flights.is_empty();
-        if self.held.is_empty() && is_settled {
-            return self.end();
+        if let Phase::Stopping(until_ms) = self.phase
+            && now_ms >= until_ms
+        {
+            self.abandon_handlers();
+            self.phase = Phase::Leaving(now_ms.saturating_add(LEAVING_MS));
         }
-        // Always wait for an exchange in flight: its result decides which outcomes are dropped.
-        let waits_in_vain = self.flights.is_empty() && self.outage.is_failing();
-        if is_late && (is_settled || waits_in_vain) {
-            self.give_up();
+        let is_done = self.held.is_empty() && self.pending.is_empty() && self.flights.is_empty();
+        match self.phase {
+            Phase::Leaving(until_ms) if is_done || now_ms >= until_ms => self.end(),
+            Phase::Finishing(_) | Phase::Stopping(_) if is_done => self.end(),
+            _ => {}
         }
     }
 
-    /// Abandons unfinished jobs. They can be claimed again after their leases expire.
-    fn give_up(&mut self) {
-        for pending in std::mem::take(&mut self.pending) {
-            let why = "the worker stopped while the ledger was unavailable".into();
-            let error = Error::Unavailable { place: "the ledger".into(), why };
-            self.note(Note::Dropped(pending.ticket, pending.outcome, error));
-        }
+    fn abandon_handlers(&mut self) {
         for (ticket, held) in std::mem::take(&mut self.held) {
             if !held.is_lost {
-                self.note(Note::Abandoned(ticket));
+                self.note(Note::Abandoned(ticket.clone()));
+                self.queue_result(ticket, Interruption::shut_down().into(), held.expires_at_ms());
             }
         }
-        self.end();
     }
 
+    /// Drops the results that the ledger has not confirmed. Their jobs can be claimed again after their leases expire.
     fn end(&mut self) {
+        let sent = std::mem::take(&mut self.flights).into_values().flat_map(|flight| flight.settlements);
+        for pending in sent.chain(std::mem::take(&mut self.pending)) {
+            let why = "the worker stopped while the ledger was unavailable".into();
+            self.note(pending.into_note(Err(Error::Unavailable { place: "the ledger".into(), why })));
+        }
         self.phase = Phase::Ended;
         self.actions.push(Action::End);
     }
@@ -70,9 +74,7 @@ impl Worker {
     pub(super) fn phase_alarm_ms(&self) -> Option<u64> {
         match self.phase {
             Phase::Working | Phase::Ended => None,
-            Phase::Finishing(until_ms) => Some(until_ms),
-            // An exchange in flight needs no timer, because its result triggers the next step.
-            Phase::Stopping(until_ms) => self.flights.is_empty().then_some(until_ms),
+            Phase::Finishing(until_ms) | Phase::Stopping(until_ms) | Phase::Leaving(until_ms) => Some(until_ms),
         }
     }
 }

@@ -114,7 +114,7 @@ fn describe(action: &Action) -> String {
         Action::Exchange { settlements, wanted, .. } => {
             let outcomes: Vec<String> = settlements
                 .iter()
-                .map(|(ticket, outcome)| match outcome {
+                .map(|(ticket, outcome)| match &*outcome.without_reason() {
                     Outcome::Succeeded(_) => ticket.id.to_string(),
                     Outcome::Release => format!("-{}", ticket.id),
                     other => format!("{}:{other:?}", ticket.id),
@@ -383,7 +383,8 @@ fn grace_expiry_stops_handlers_and_releases_those_that_return() {
     assert_eq!(harness.on(vec![given_up, returned(&jobs[1])]), ["settle [-a b] claim 0"]);
     assert_eq!(harness.on(vec![settled(2, vec![done(), done()])]), ["settled a", "settled b"]);
     assert_eq!(harness.worker.alarm_ms(), Some(28_000));
-    assert_eq!(harness.at(28_000), ["abandoned c", "end"]);
+    assert_eq!(harness.at(28_000), ["abandoned c", "settle [-c] claim 0"]);
+    assert_eq!(harness.on(vec![settled(3, vec![done()])]), ["settled c", "end"]);
 }
 
 #[test]

@@ -56,6 +56,7 @@ pub(super) static RELEASE: Release = Release {
         query!("postgres/functions/dependencies"),
         query!("postgres/functions/spawn"),
         query!("postgres/functions/settle"),
+        query!("postgres/functions/interruptions"),
         query!("postgres/functions/report"),
         query!("postgres/functions/admin"),
         query!("postgres/functions/stats"),
@@ -70,7 +71,6 @@ pub(super) static RELEASE: Release = Release {
         query!("postgres/functions/api_settle"),
         query!("postgres/functions/api_workflows"),
         query!("postgres/functions/grants"),
-        query!("postgres/functions/compat"),
     ],
 };
 

@@ -35,6 +35,7 @@
 \set SNOOZE               4
 \set RELEASE              5
 \set CANCEL               6
+\set INTERRUPTION         7
 
 -- Defaults and bounds. Times are in milliseconds.
 \set DEFAULT_PRIORITY     50
@@ -87,14 +88,17 @@
 \set LINK_LOCK            1633907831
 \set SPAWN_LOCK           1633907832
 
--- The gate (acta-core: model::gate and rules::gate).
+-- The gate (acta-core: model::gate, rules::breaker and rules::suspects).
 \set APART_AFTER          2
 \set QUIET_MS             30000
 \set FIRST_INTERVAL_MS    1000
 \set MAX_INTERVAL_MS      60000
 \set TRIAL_MS             300000
 \set MEMORY_MS            3600000
-\set MAX_REPEATS          20
+\set FREE_FAILURES        10
+\set TRIAL_RANGE          10000
+\set PROBATION_MS         5000
+\set MAX_DOUBLINGS        14
 \set MAX_CIRCUITS         200
 \set MAX_ERROR_CHARS      200
 
@@ -119,6 +123,17 @@
 -- rules::timeouts).
 \set TIMED_OUT            the attempt did not finish within its timeout
 \set TIMED_OUT_MARK       (acta._digest('["failed","system","{TIMED_OUT}","timeout",null,null]') >> 4)
+
+-- What a held job has in `settled`. Its `settled_run_at` is its last heartbeat (acta-core: model::holder).
+\set TIMED_BY_LEDGER      (1 << 4 | {CLAIMED})
+\set TIMED_BY_HOLDER      (2 << 4 | {CLAIMED})
+\set REPORTING_MS         10000
+
+-- The delay of a job that needs another worker (acta-core: rules::interruptions).
+\set FIRST_DELAY_MS       1000
+\set USUAL_DELAY_MS       60000
+\set MAX_DELAY_MS         3600000
+\set ALERT_AFTER          7
 
 -- Conditions on a row `s` of acta.standing. Those from IS_FRESH on repeat the predicate of an index.
 \set IS_HELD              s.state IN ({CLAIMED}, {RUNNING})
@@ -148,11 +163,14 @@
 -- released key its last job.
 \set KEEPS_TRACES         (SELECT g.oldest_format >= {TRACES_FORMAT} FROM acta.ledger g)
 
--- What every move `m` does to its row `s`. A settlement resets the lost leases, and only an attempt has an outcome.
+-- What every move `m` does to its row `s`. Only an attempt has an outcome.
 \set APPLY_MOVE           state = m.to_state, generation = space.generation, lease_expires_at = NULL, limit_key = NULL,
-                          lost_leases = CASE WHEN m.digest IS NULL THEN s.lost_leases + ({IS_HELD})::integer ELSE 0 END,
-                          settled = coalesce(m.digest << 4 | m.to_state, s.settled),
-                          settled_run_at = CASE WHEN m.digest IS NULL THEN s.settled_run_at ELSE m.due_at END
+                          settled = CASE WHEN {IS_HELD} THEN m.digest << 4 | m.to_state ELSE s.settled END,
+                          settled_run_at = CASE WHEN {IS_HELD} THEN m.due_at ELSE s.settled_run_at END
+\set LOST_LEASES          CASE WHEN m.digest IS NULL THEN s.lost_leases + ({IS_HELD})::integer ELSE 0 END
+
+-- The exception of such a move is only for the history.
+\set IS_INTERRUPTED       (m.event IN ('released', 'snoozed') AND m.exception IS NOT NULL) IS TRUE
 
 -- Part of every update of a row `z` of acta.lane_sizes. A new key needs an index entry, and an old one collects dead
 -- versions.

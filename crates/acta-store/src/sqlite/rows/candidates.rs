@@ -177,3 +177,10 @@ pub(super) fn parked(
     }
     Ok(candidates)
 }
+
+pub(super) fn newest(rows: &mut SqlRows<'_, '_>, now: Timestamp, name: &Name, limit: usize) -> Result<Vec<u64>> {
+    rows.flush()?;
+    let number = names_to_scan(rows, Some(std::slice::from_ref(name)))?.pop();
+    let params = (rows.ns, number, now.as_millis(), count_of(limit));
+    rows.session.db.all(statement!("newest_candidates"), params, |row| codec::number(row, 0))
+}

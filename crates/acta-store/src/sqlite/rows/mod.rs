@@ -142,6 +142,10 @@ impl Rows for SqlRows<'_, '_> {
         self.one_state(statement!("next_parked_job"), params)
     }
 
+    fn newest_candidates(&mut self, now: Timestamp, name: &Name, limit: usize) -> Result<Vec<u64>> {
+        candidates::newest(self, now, name, limit)
+    }
+
     fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
         self.flush()?;
         let params = (self.ns, now.as_millis(), robot.as_str());
@@ -266,8 +270,13 @@ impl Rows for SqlRows<'_, '_> {
 
     fn save_handled(&mut self, row: u64, mark: Option<&acta_core::Handled>) -> Result<()> {
         let text = mark.map(|mark| serde_json::json!(mark).to_string());
-        self.session.db.execute(statement!("save_handled"), (row.cast_signed(), text))?;
+        self.session.db.execute(statement!("save_attribute"), (row.cast_signed(), "handled", text))?;
         self.index_handled(row, mark.is_some())
+    }
+
+    fn save_interruptions(&mut self, row: u64, counts: Option<&acta_core::history::Interruptions>) -> Result<()> {
+        let text = counts.map(|counts| serde_json::json!(counts).to_string());
+        self.session.db.execute(statement!("save_attribute"), (row.cast_signed(), "interruptions", text)).map(drop)
     }
 
     fn delete(&mut self, row: u64) -> Result<()> {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::if_supported;
 use acta_core::internal::links::MAX_LISTED_DEPENDENTS;
+use acta_core::internal::{if_supported, robot_of};
 use acta_core::stats::first_minute;
 use acta_core::store::JobQuery;
 use acta_core::trend::Trend;
@@ -75,7 +75,7 @@ async fn advise(ledger: &Ledger, queue: &QueueSummary, recent: RecentAttempts, a
         let newest = JobQuery::new().queue(&queue.namespace).state(state).without_payloads().limit(SAMPLED_JOBS);
         let jobs = ledger.jobs().list(newest).await?.jobs.into_iter().map(|found| found.into_stored().job.standing);
         let jobs = jobs.filter(|job| !job.business && job.finished_at >= Some(since));
-        Ok::<Vec<_>, acta_core::Error>(jobs.filter_map(|job| job.claimed_by).collect())
+        Ok::<Vec<_>, acta_core::Error>(jobs.filter_map(|job| job.claimed_by.as_ref().map(robot_of)).collect())
     };
     let failed = robots_of(State::Failed).await?;
     if (failed.len() as u64) < MIN_FAILURES {

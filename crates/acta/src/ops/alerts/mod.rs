@@ -1,7 +1,6 @@
 //! What an operator should look at. The dashboard, the command line and webhooks show the same alerts.
 
 mod failing;
-mod keys;
 mod robots;
 mod schedules;
 mod waiting;
@@ -64,8 +63,12 @@ pub enum AlertKind {
     StuckSlots,
     /// A worker has fallen silent without shutting down, and none has replaced it.
     WorkerLost,
-    /// Workers keep postponing an encrypted job, as they do when they lack its key.
+    /// Workers keep giving back an encrypted job, because they lack its key.
     MissingKey,
+    /// Workers keep giving back a job that they cannot start.
+    NotStarted,
+    /// A worker takes no other job while it runs one that has lost several leases.
+    RunsApart,
 }
 
 impl AlertKind {
@@ -91,6 +94,8 @@ impl AlertKind {
             Self::StuckSlots => "Stuck slots",
             Self::WorkerLost => "Worker lost",
             Self::MissingKey => "Missing key",
+            Self::NotStarted => "Not started",
+            Self::RunsApart => "Runs apart",
         }
     }
 }
@@ -192,7 +197,6 @@ impl Ledger {
         alerts.extend(robots::alerts(self, queues).await?);
         alerts.extend(failing::of_dependents(self, queues).await?);
         alerts.extend(waiting::alerts(self, queues).await?);
-        alerts.extend(keys::alerts(self, queues).await?);
         alerts.extend(self.schedule_alerts().await?);
         Alert::sort(&mut alerts);
         Ok(alerts)

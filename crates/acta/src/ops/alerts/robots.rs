@@ -1,9 +1,11 @@
-//! Alerts about robots: suspended, paused, hung or gone.
+//! Alerts about robots: suspended, paused, hung, gone, or unable to run their jobs.
 
+use acta_core::history::EndReason;
+use acta_core::internal::robot_of;
 use acta_core::policy::WORKER_LOST;
 use acta_core::stats::Registered;
 use acta_core::store::JobQuery;
-use acta_core::{JobState, Result, Span, State, Timestamp};
+use acta_core::{JobId, JobState, Result, Span, State, Timestamp};
 
 use super::{Alert, AlertKind, optional};
 use crate::Ledger;
@@ -20,6 +22,10 @@ pub(super) async fn alerts(ledger: &Ledger, queues: &[QueueSummary]) -> Result<V
         let now = queue.activity.as_ref().map_or_else(|| ledger.clock().now(), |activity| activity.at);
         let suspensions = queue.suspensions.iter().take(SUSPENSIONS_PER_QUEUE);
         alerts.extend(suspensions.map(|suspension| of_suspension(queue, suspension)));
+        alerts.extend(of_suspects(ledger, queue, now).await?);
+        for unstarted in queue.gate.unstarted.values() {
+            alerts.extend(optional(of_unstarted(ledger, &unstarted.job).await)?.flatten());
+        }
         alerts.extend(of_stuck_handlers(queue));
         alerts.extend(of_lost_workers(queue, now));
         alerts.extend(optional(of_long_jobs(ledger, queue, now).await)?.flatten());
@@ -36,6 +42,27 @@ fn of_suspension(queue: &QueueSummary, suspension: &Suspension) -> Alert {
     Alert { subject, robot: suspension.robot.clone(), ..alert }
 }
 
+async fn of_suspects(ledger: &Ledger, queue: &QueueSummary, now: Timestamp) -> Result<Option<Alert>> {
+    for (claimer, apart) in queue.gate.apart.iter().filter(|(_, apart)| apart.until > now.as_millis()) {
+        let state = optional(ledger.jobs().outline(&apart.job).await)?.map(|job| job.state());
+        if state.is_some_and(|state| state.is_held() || state == State::Ready) {
+            let alert =
+                Alert::of_queue(AlertKind::RunsApart, &queue.namespace, format!("{}.", apart.describe(claimer)));
+            return Ok(Some(Alert { job: Some(apart.job.clone()), robot: Some(claimer.clone()), ..alert }));
+        }
+    }
+    Ok(None)
+}
+
+async fn of_unstarted(ledger: &Ledger, id: &JobId) -> Result<Option<Alert>> {
+    let job = ledger.jobs().outline(id).await?;
+    Ok(ledger.jobs().why_unstarted(&job).await?.map(|(reason, message)| {
+        let kind = if reason == EndReason::MissingKey { AlertKind::MissingKey } else { AlertKind::NotStarted };
+        let alert = Alert::of_queue(kind, &job.namespace, format!("No worker has run {id}; {message}."));
+        Alert { job: Some(id.clone()), ..alert }
+    }))
+}
+
 fn of_stuck_handlers(queue: &QueueSummary) -> Option<Alert> {
     let stuck =
         || queue.workers().filter(|worker| !worker.lost).filter_map(|of| Some((of.stuck?, &of.worker.card.robot)));
@@ -50,7 +77,8 @@ fn of_lost_workers(queue: &QueueSummary, now: Timestamp) -> Option<Alert> {
     let silence = queue.settings.alert_silence.unwrap_or(WORKER_LOST);
     let all = || queue.workers().map(|view| &view.worker);
     let replaces = |new: &Registered, old: &Registered| {
-        new.started_at > old.seen_at && (new.card.host == old.card.host || new.card.robot == old.card.robot)
+        new.started_at > old.seen_at
+            && (new.card.host == old.card.host || robot_of(&new.card.robot) == robot_of(&old.card.robot))
     };
     let is_missed =
         |old: &&Registered| now.since_ms(old.seen_at) > silence.as_millis() && !all().any(|new| replaces(new, old));

@@ -214,7 +214,7 @@ wire_by_serde!(Import, ImportMapping, ScheduleStatus);
 
 wire_structs! {
     Author { actor, reason }
-    ClaimRequest { robot, count, lease, names, expect, explain, idempotency_key, takes_unnamed }
+    ClaimRequest { robot, count, lease, names, expect, explain, idempotency_key, takes_unnamed, reports_timeouts }
     EmptyDetails { limits, namesakes, suspensions }
     Troubles { gates, stuck }
     Exported { id, finished_at }

@@ -6,8 +6,8 @@ use acta_core::explain::LaneView;
 use acta_core::history::Entry;
 use acta_core::limit::LimitUsage;
 use acta_core::store::{
-    Beat, Claim, ClaimAnswer, Claimant, FailurePage, FileStep, FileWrite, Found, Heartbeats, JobQuery, LaneFilter,
-    Overview, Page, QueueFilter, Report, SettleAnswer, Settlement, Wave,
+    Beat, Claim, ClaimAnswer, ClaimOptions, Claimant, FailurePage, FileStep, FileWrite, Found, Heartbeats, JobQuery,
+    LaneFilter, Overview, Page, QueueFilter, Report, SettleAnswer, Settlement, Wave,
 };
 use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
@@ -59,10 +59,23 @@ impl Store for Remote {
     remote_reads!();
 
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
-        Ok(self.exchange(Wave { namespace: claim.namespace.clone(), settlements: Vec::new() }, claim).await?.1)
+        Ok(self.exchange(claim.empty_wave(), claim).await?.1)
     }
 
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        self.exchange_with(Some(wave), claim, ClaimOptions::default()).await
+    }
+
+    async fn exchange_with(
+        &self,
+        wave: Option<Wave>,
+        claim: Claim,
+        options: ClaimOptions,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        let wave = wave.unwrap_or_else(|| claim.empty_wave());
+        if let Some(key) = options.receipt {
+            return self.exchange_once(wave, claim, key).await;
+        }
         let Claim { namespace: queue, robot, count, lease, mut names, expect, why, .. } = claim;
         let takes_unnamed =
             names.as_mut().and_then(|names| names.pop_if(|name| name.as_str().is_empty())).map(|_| true);
@@ -78,6 +91,7 @@ impl Store for Remote {
             explain: why,
             idempotency_key: Some(key.clone()),
             takes_unnamed,
+            reports_timeouts: options.reports_timeouts.then_some(true),
         };
         let answer = self.call(Call::Claim { queue: queue.clone(), settlements, request }).await;
         let (rest, outcome): (Vec<_>, _) = answer.inspect_err(|_| drop(lock(&self.unanswered).insert(queue, key)))?;

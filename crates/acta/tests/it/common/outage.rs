@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex};
 use acta_core::explain::{Diagnosis, LaneView};
 use acta_core::history::Entry;
 use acta_core::store::{
-    Amendments, Beat, Claim, ClaimAnswer, Define, Delivered, Enqueued, ExportChunk, Finding, Found, Heartbeats, Hold,
-    JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page, QueueFilter, Report,
-    SettleAnswer, Wave,
+    Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Define, Delivered, Enqueued, ExportChunk, Finding, Found,
+    Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page, QueueFilter,
+    Report, SettleAnswer, Wave,
 };
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
 use acta_core::{Error, Format, JobId, Json, Label, Namespace, Result, Store};
@@ -126,6 +126,16 @@ impl Store for Outage {
 
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         self.call("exchange", self.store.exchange(wave, claim)).await
+    }
+
+    async fn exchange_with(
+        &self,
+        wave: Option<Wave>,
+        claim: Claim,
+        options: ClaimOptions,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        self.call(if wave.is_some() { "exchange" } else { "claim" }, self.store.exchange_with(wave, claim, options))
+            .await
     }
 
     async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {

@@ -6,6 +6,8 @@ use std::time::Duration;
 use acta::Ledger;
 use acta::internal::drains::{Drain, DrainCounts};
 use acta::ops::{ClaimRequest, Claims, JobQuery, Renewal};
+use acta_core::history::EndReason;
+use acta_core::internal::Interruption;
 use acta_core::job::FailureKind;
 use acta_core::policy::WORKER_PAUSE;
 use acta_core::stats::{Presence, WorkerInfo};
@@ -13,6 +15,7 @@ use acta_core::store::{ClaimOutcome, Claimant, Failure, Outcome, Settlement};
 use acta_core::store::{EmptyClaim, EmptyReason, JobUpdate};
 use acta_core::{Job, JobId, Label, State};
 use acta_store::internal::health::{Health, Recurring};
+use acta_store::internal::host_name;
 use anyhow::Result;
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, watch};
@@ -20,9 +23,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::jobdef::Jobdef;
-use crate::robot::{
-    Heartbeat, HeartbeatEvent, Order, Orders, Scratch, Stop, Work, Worked, is_shortage, robot_name, run_wave,
-};
+use crate::robot::{Heartbeat, HeartbeatEvent, Order, Orders, Scratch, Stop, Work, Worked, is_shortage, run_wave};
 
 const POLL: Duration = Duration::from_millis(200);
 /// How long a robot pauses after its machine could not start a process for lack of resources.
@@ -74,7 +75,8 @@ impl Robots<'_> {
     }
 
     async fn work(&self, number: u16) -> Result<()> {
-        let robot = Label::new("robot", &format!("{}-drain-{number}", robot_name(None)?))?;
+        // The breaker tells the robots of a drain apart, and a pause of the host binds them all.
+        let robot = Label::new("robot", &format!("{}/drain-{number}~{}", host_name(), std::process::id()))?;
         let work = Work { ledger: self.ledger, jobdef: self.jobdef, namespace: &self.drain.queue, robot: &robot };
         let mut health = Health::new(format!("drain of {:#}", self.drain.queue));
         let mut machine = Health::new(format!("starting {}", self.drain.processor));
@@ -118,7 +120,7 @@ impl Robots<'_> {
 
     /// Returns `None` when nothing is left to try. If more jobs are expected, pauses and returns an empty list.
     async fn claim(&self, robot: &Label) -> acta::Result<Option<Vec<Job>>> {
-        let mut claim = ClaimRequest::new(robot.clone());
+        let mut claim = ClaimRequest::new(robot.clone()).reporting_timeouts(true);
         (claim.count, claim.explain) = (self.drain.wave_size.unwrap_or(1).into(), true);
         claim.lease = self.jobdef.definition().lease;
         Ok(match self.claims().claim(&claim).await? {
@@ -142,7 +144,8 @@ impl Robots<'_> {
     /// Fails if the drain would wait for ever, for a job that it has postponed because it lacks the key.
     async fn check_keys(&self) -> acta::Result<()> {
         let query = JobQuery::new().queue(&self.drain.queue).state(State::Scheduled).oldest_first().limit(1);
-        let postponed = self.ledger.jobs().list(query).await?.jobs.pop().filter(|job| job.job.standing.fence > 0);
+        let postponed = self.ledger.jobs().list(query).await?.jobs.pop();
+        let postponed = postponed.filter(|job| job.job.identity.interruptions().count(EndReason::MissingKey) > 0);
         postponed.map_or(Ok(()), |job| self.ledger.encryption().decrypt(job.payload()).map(drop))
     }
 
@@ -269,6 +272,7 @@ impl Robots<'_> {
         };
         self.counts.send_modify(|counts| {
             for (result, Settlement { id, outcome, .. }) in results.into_iter().zip(&settlements) {
+                let outcome = &*outcome.without_reason();
                 if let Outcome::Failed(Failure { kind: FailureKind::System, message, .. }) = outcome
                     && counts.retries + counts.system_exceptions == 0
                 {
@@ -299,6 +303,7 @@ async fn run_one(work: &Work<'_>, job: &Job, orders: &mut DrainOrders<'_>) -> Re
             anyhow::bail!(failure.message)
         }
         Worked::Ended(outcome) => outcome,
+        Worked::Stopped(Stop::ShutDown) => Interruption::shut_down().into(),
         // The ledger turns this into a cancellation if one was requested.
         Worked::Stopped(_) => Outcome::Release,
     })

@@ -150,7 +150,7 @@ impl Run<'_> {
 
     /// Claims the job itself, and nothing else.
     async fn claim(&self, id: &JobId) -> Result<Claimed> {
-        let mut claim = ClaimRequest::new(self.robot.clone());
+        let mut claim = ClaimRequest::new(self.robot.clone()).reporting_timeouts(true);
         claim.expect = Some(id.clone());
         let found = match self.claims().claim(&claim).await? {
             ClaimOutcome::Claimed(mut jobs) if !jobs.is_empty() => {
@@ -222,7 +222,7 @@ impl Run<'_> {
         match self.settle(job, outcome.clone()).await {
             Ok(_) if is_stopped => Ok(Attempt::Interrupted),
             Ok(settled) if settled.state == State::Cancelled => Ok(Attempt::Cancelled),
-            Ok(settled) => Ok(Attempt::Settled(outcome, settled)),
+            Ok(settled) => Ok(Attempt::Settled(outcome.without_reason().into_owned(), settled)),
             Err(error) if error.is_lease_lost() => Ok(Attempt::Lost(error)),
             Err(error) => Ok(Attempt::Unsettled(error)),
         }

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use self::reporter::{Notice, Reporter};
 use self::runner::Runner;
 use crate::args::WorkerArgs;
-use crate::exit::Exit;
+use crate::exit::{CliError, Exit};
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
 use crate::robot::{Interrupts, STOPPING, robot_name};
@@ -77,10 +77,14 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let mut reporter = Reporter::new(printer, Arc::clone(settings.clock()));
     let mut shut_down = Some(shut_down);
     let mut give_up_at: Option<Instant> = None;
+    let mut outdated = None;
     let ended = loop {
         tokio::select! {
             ended = &mut running => break ended,
-            Some(news) = events.recv() => reporter.tell(news)?,
+            Some(news) = events.recv() => match news {
+                Notice::Outdated(why) => (outdated, shut_down) = (Some(why), None),
+                news => reporter.tell(news)?,
+            },
             () = interrupts.next() => if let Some(shut_down) = shut_down.take() {
                 let (running, grace) = (reporter.running(), args.grace);
                 printer.news(&format!("shutting down: {running} running, {grace} to finish (interrupt again to kill)"));
@@ -101,6 +105,11 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     ended?;
     let had_nothing = reporter.began() == 0;
     reporter.close()?;
+    if let Some(why) = outdated {
+        return Err(CliError::new(Exit::Usage, why)
+            .hint("its jobs were given back; start the worker of the new release")
+            .into());
+    }
     for (namespace, jobdefs) in queues.iter().filter(|_| args.once && shut_down.is_some()) {
         let names: Vec<_> = jobdefs.iter().map(|jobdef| jobdef.name.clone()).collect();
         match acta::internal::leftovers::describe(&ledger, namespace, Some(&names)).await {

@@ -26,6 +26,8 @@ pub(super) enum Notice {
     Note(Note),
     /// A problem that does not stop the worker.
     Warning(String),
+    /// A deploy has removed a jobdef, so the worker must be restarted.
+    Outdated(String),
 }
 
 /// One line of `--json` output.
@@ -89,6 +91,7 @@ impl<'a> Reporter<'a> {
                 Some(why) => self.end(&ticket, "lost", None, Some(&why)),
                 None => Ok(()),
             },
+            Notice::Outdated(_) => Ok(()),
             Notice::Note(note) => self.note(note),
             Notice::Warning(text) => {
                 self.printer.news(&format!("warning: {text}"));

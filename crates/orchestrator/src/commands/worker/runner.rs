@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use acta::{Context, StopReason, Ticket};
-use acta_core::job::Exception;
+use acta_core::history::EndReason;
+use acta_core::internal::Interruption;
+use acta_core::job::{Exception, FailureKind};
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Job, Label, Span};
 use anyhow::Result;
@@ -13,7 +15,7 @@ use super::reporter::Notice;
 use crate::jobdef::Jobdef;
 use crate::robot::{Order, Orders, Scratch, Stop, Work, Worked};
 
-/// Delays a job that could not start on this machine, to avoid a tight retry loop.
+/// The delay of a job that could not start, on a server of format 13. Later ones choose it themselves.
 const SNOOZE_DELAY: Duration = Duration::from_secs(10);
 
 /// State shared by a worker's handlers.
@@ -42,12 +44,13 @@ impl Runner {
         self.attempt(jobdef, &context).await.unwrap_or_else(|error| {
             // A local error costs no attempt: the job may succeed on another machine.
             let until = context.after(SNOOZE_DELAY);
-            self.emit(Notice::Warning(format!("{}: {error:#}; postponed until {until}", ticket.id)));
-            Outcome::Snooze(until)
+            self.emit(Notice::Warning(format!("{}: {error:#}; postponed", ticket.id)));
+            Interruption::new(EndReason::NotStarted, format!("{error:#}")).until(until).into()
         })
     }
 
     async fn attempt(&self, jobdef: &Jobdef, context: &Context) -> Result<Outcome> {
+        let jobdef = &*jobdef.current().inspect_err(|error| self.emit(Notice::Outdated(format!("{error:#}"))))?;
         if let Some(failure) = without_retry(jobdef, context.job()) {
             return Ok(Outcome::Failed(failure));
         }
@@ -64,7 +67,16 @@ impl Runner {
         }
         let work = Work { jobdef, namespace: context.namespace(), robot: &self.robot, ledger: &self.ledger };
         Ok(match work.run(context.job(), scratch, &mut orders, None).await? {
+            Worked::Ended(Outcome::Failed(failure)) if failure.kind == FailureKind::System && jobdef.is_removed() => {
+                let message = format!("its release was removed while it ran: {}", failure.message);
+                Interruption::new(EndReason::Interrupted, message).into()
+            }
+            // Another machine may have the program, or a deploy may be replacing it.
+            Worked::Ended(Outcome::Failed(failure)) if failure.code.as_deref() == Some("not-started") => {
+                anyhow::bail!(failure.message)
+            }
             Worked::Ended(outcome) => outcome,
+            Worked::Stopped(Stop::ShutDown) => Interruption::shut_down().into(),
             Worked::Stopped(stop) => outcome_after_stop(&stop),
         })
     }

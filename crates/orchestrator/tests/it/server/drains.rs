@@ -128,14 +128,17 @@ fn a_drain_refuses_items_that_do_not_fit_its_processor() {
 #[test]
 #[ignore = "needs jq"]
 fn an_item_that_crashes_the_processor_fails_alone() {
-    let fixture = Fixture::new();
-    fixture.shell(r#"jq -nc 'inputs | if .payload == 1 then error("crash") else {id, outcome: "succeeded"} end'"#, "");
-    fixture.ok("queues set --transactions t --backoff none");
-    for payload in 0..4 {
-        fixture.ok(&format!("buildout add --transactions t --payload {payload}"));
+    for attempts in [1, 3] {
+        let fixture = Fixture::new();
+        let script = r#"jq -nc 'inputs | if .payload == 1 then error("crash") else {id, outcome: "succeeded"} end'"#;
+        fixture.shell(script, "");
+        fixture.ok(&format!("queues set --transactions t --backoff none --max-attempts {attempts}"));
+        for payload in 0..4 {
+            fixture.ok(&format!("buildout add --transactions t --payload {payload}"));
+        }
+        fixture.run(&["drain", "--transactions", "t", "--processor", "job.json", "--wave-size", "4"]);
+        let succeeded: Vec<_> =
+            fixture.jobs().iter().map(|found| found.job.standing.state == acta_core::State::Succeeded).collect();
+        assert_eq!(succeeded, [true, false, true, true], "with {attempts} attempts");
     }
-    fixture.run(&["drain", "--transactions", "t", "--processor", "job.json", "--wave-size", "4"]);
-    let succeeded: Vec<_> =
-        fixture.jobs().iter().map(|found| found.job.standing.state == acta_core::State::Succeeded).collect();
-    assert_eq!(succeeded, [true, false, true, true]);
 }

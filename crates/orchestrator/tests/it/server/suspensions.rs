@@ -18,11 +18,11 @@ fn a_broken_robot_of_a_drain_fails_at_most_five_rows() {
         fixture.ok("queues set --queue transactions/t --breaker on --max-attempts 1");
         fixture.write("rows.jsonl", &"{\"payload\": 1}\n".repeat(200));
         fixture.ok("buildout add --queue transactions/t --from rows.jsonl");
-        fixture.shell("case $ACTA_ROBOT in *-1) echo no Excel >&2; exit 1;; esac; sleep 0.02", "");
+        fixture.shell("case $ACTA_ROBOT in *-1~*) echo no Excel >&2; exit 1;; esac; sleep 0.02", "");
         let ended = fixture.run(&["drain", "--queue", "transactions/t", "--processor", "job.json", "--robots", "4"]);
         let states = &fixture.json("queues show --queue transactions/t")[0]["states"];
         assert_eq!(*states, json!({ "failed": 4, "succeeded": 196 }), "{provider}: {ended:?}");
-        assert!(ended.err.contains("-drain-1 is suspended") && ended.err.contains("no Excel"), "{ended:?}");
+        assert!(ended.err.contains("/drain-1 is suspended") && ended.err.contains("no Excel"), "{ended:?}");
     }
 }
 

@@ -1,4 +1,4 @@
--- The breaker's side of a settlement (acta-core: model::gate and rules::breaker).
+-- The breaker's count of outcomes, and its trials (acta-core: model::gate and rules::breaker).
 
 -- A circuit, which may be null, after one more failure. An attempt has the members of acta-core's `Attempt`.
 CREATE OR REPLACE FUNCTION acta._count_failure(circuit jsonb, attempt jsonb, message text, threshold integer,
@@ -8,7 +8,6 @@ LANGUAGE sql IMMUTABLE AS $$
         'jobs', CASE WHEN jsonb_array_length(c -> 'jobs') >= threshold OR c -> 'jobs' ? (attempt ->> 'job')
                      THEN c -> 'jobs' ELSE c -> 'jobs' || (attempt -> 'job') END,
         'shared', ((c ->> 'shared')::boolean OR c -> 'robot' <> attempt -> 'robot') IS TRUE,
-        'repeats', CASE WHEN c -> 'job' = attempt -> 'job' THEN (c ->> 'repeats')::bigint + 1 ELSE 1 END,
         'job', attempt -> 'job', 'robot', attempt -> 'robot', 'error', left(message, {MAX_ERROR_CHARS}), 'at', now_ms)
     FROM coalesce(circuit, jsonb_build_object('jobs', '[]'::jsonb, 'began', attempt -> 'claimed_at')) c
 $$;
@@ -38,7 +37,7 @@ $$;
 CREATE OR REPLACE FUNCTION acta._circuit_keys(name text, robot text) RETURNS text[]
 LANGUAGE sql IMMUTABLE AS $$ SELECT ARRAY['* ', '* ' || robot, name || ' ', name || ' ' || robot] $$;
 
--- Counts a system failure. It costs its job an 'attempt', 'nothing', or its 'turn'.
+-- Counts a system failure. It costs its job an 'attempt', or 'nothing' while it has free failures.
 CREATE OR REPLACE FUNCTION acta._after_failure(INOUT gate jsonb, attempt jsonb, message text, threshold integer,
                                                now_ms bigint, OUT cost text)
 LANGUAGE plpgsql IMMUTABLE AS $$
@@ -46,10 +45,8 @@ DECLARE
     circuits jsonb := gate -> 'circuits';
     keys text[] := acta._circuit_keys(attempt ->> 'name', attempt ->> 'robot');
     job text := attempt ->> 'job';
-    was_failing boolean := circuits ? keys[3];
     was_suspended boolean := circuits -> keys[4] ->> 'since' IS NOT NULL;
     was_shared_trial boolean := (circuits -> keys[3] ->> 'trial' = job) IS TRUE;
-    was_own_trial boolean := (circuits -> keys[4] ->> 'trial' = job) IS TRUE;
     counted jsonb;
     runs boolean[];
     of_name jsonb;
@@ -57,7 +54,7 @@ DECLARE
 BEGIN
     cost := 'attempt';
     IF (attempt ->> 'is_retry')::boolean AND gate -> 'cleared' ? (attempt ->> 'name')
-       AND acta._trial_at(gate, attempt ->> 'name', attempt ->> 'robot') IS NULL THEN
+       AND acta._trial_at(gate, attempt ->> 'name', attempt ->> 'claimer') IS NULL THEN
         RETURN;
     END IF;
     FOR i IN 1 .. 4 LOOP
@@ -75,9 +72,8 @@ BEGIN
     IF NOT (attempt ->> 'is_retryable')::boolean THEN
         of_name := acta._delay_trial(of_name, now_ms + {TRIAL_MS});
         own := acta._delay_trial(own, now_ms + {TRIAL_MS});
-    ELSIF coalesce(of_name ->> 'trial_at', own ->> 'trial_at') IS NOT NULL
-          AND (of_name ->> 'repeats')::bigint <= {MAX_REPEATS} THEN
-        cost := CASE WHEN (was_shared_trial OR was_own_trial) AND was_failing THEN 'turn' ELSE 'nothing' END;
+    ELSIF coalesce(of_name ->> 'trial_at', own ->> 'trial_at') IS NOT NULL THEN
+        cost := 'nothing';
     END IF;
     gate := jsonb_set(gate, '{circuits}', circuits || jsonb_build_object(keys[3], of_name, keys[4], own));
 END $$;
@@ -116,9 +112,9 @@ LANGUAGE sql IMMUTABLE AS $$
                 '\u0000', '\ufffd')::json #>> '{}' END
 $$;
 
--- Counts the outcomes of `moves` in `gate`, and spares the jobs that fail during a suspension.
-CREATE OR REPLACE FUNCTION acta._count_outcomes(INOUT gate jsonb, INOUT moves acta.move[], threshold integer,
-                                                may_set_aside boolean, now_ms bigint)
+-- Counts the outcomes of `moves` in `gate`, and returns the positions of the failures during a suspension.
+CREATE OR REPLACE FUNCTION acta._count_attempts(INOUT gate jsonb, moves acta.move[], threshold integer, now_ms bigint,
+                                                OUT spared integer[])
 LANGUAGE plpgsql AS $$
 DECLARE
     m acta.move;
@@ -130,7 +126,8 @@ BEGIN
         m := moves[i];
         message := acta._system_failure(m);
         CONTINUE WHEN m.digest IS NULL OR m.holder IS NULL OR (message IS NULL AND gate -> 'circuits' = '{}');
-        SELECT jsonb_build_object('job', j.id, 'name', coalesce(j.name, ''), 'robot', m.holder,
+        SELECT jsonb_build_object('job', j.id, 'name', coalesce(j.name, ''), 'robot', acta._robot_of(m.holder),
+                                  'claimer', m.holder,
                                   'claimed_at', s.claimed_at, 'is_retry', s.attempts > 1,
                                   'is_retryable', m.flags & {NOT_RETRYABLE} = 0)
         INTO attempt FROM acta.jobs j, acta.standing s WHERE j.job = m.job AND s.job = m.job;
@@ -140,16 +137,7 @@ BEGIN
         END IF;
         SELECT * INTO gate, cost FROM acta._after_failure(gate, attempt, message, threshold, now_ms);
         CONTINUE WHEN cost = 'attempt';
-        IF cost = 'turn' AND may_set_aside AND coalesce(m.due_at, now_ms) < now_ms + {MEMORY_MS} THEN
-            gate := jsonb_insert(gate, '{aside,-1}', insert_after => true, replacement => jsonb_build_object(
-                'job', attempt -> 'job', 'name', attempt -> 'name', 'due', coalesce(m.due_at, now_ms),
-                'until', now_ms + {MEMORY_MS}));
-            m.due_at := now_ms + {MEMORY_MS};
-        END IF;
-        m.event := 'retried';
-        m.refund := true;
-        m.to_state := CASE WHEN m.due_at IS NULL THEN {READY} ELSE {SCHEDULED} END;
-        moves[i] := m;
+        spared := spared || i;
     END LOOP;
 END $$;
 
@@ -165,14 +153,15 @@ DECLARE
     counted record;
     tries integer := 0;
     is_last boolean := false;
+    i integer;
 BEGIN
     LOOP
         stored := acta._gate(space.path);
         IF stored IS NULL AND NOT EXISTS (SELECT FROM unnest(moves) m WHERE m.exception IS NOT NULL) THEN
             RETURN moves;
         END IF;
-        counted := acta._count_outcomes(coalesce(stored, acta._empty_gate()), moves,
-                                        (space.policy ->> 'breaker')::integer, NOT is_last, now_ms);
+        counted := acta._count_attempts(coalesce(stored, acta._empty_gate()), moves,
+                                        (space.policy ->> 'breaker')::integer, now_ms);
         EXIT WHEN is_last;
         EXIT WHEN acta._swap_gate(space.path, stored, counted.gate);
         WHILE NOT is_last AND NOT acta._try_lock_gate(space.path) LOOP
@@ -181,5 +170,51 @@ BEGIN
             is_last := tries = 125;
         END LOOP;
     END LOOP;
-    RETURN counted.moves;
+    FOREACH i IN ARRAY coalesce(counted.spared, '{}') LOOP
+        CONTINUE WHEN acta._count_free_run((moves[i]).job, 'failed', {FREE_FAILURES}) IS NULL;
+        moves[i].event := 'retried';
+        moves[i].refund := true;
+        moves[i].to_state := CASE WHEN (moves[i]).due_at IS NULL THEN {READY} ELSE {SCHEDULED} END;
+    END LOOP;
+    RETURN moves;
+END $$;
+
+-- Replaces picks whose first job would be a trial with one job from elsewhere in the backlog (acta-core: Rules::trial).
+CREATE OR REPLACE FUNCTION acta._pick_trial(space acta.namespaces, gate jsonb, claimer text, picks acta.picks,
+                                            now_ms bigint) RETURNS acta.picks
+LANGUAGE plpgsql AS $$
+DECLARE
+    head record;
+    failed bigint;
+    ready tid[];
+    trial record;
+BEGIN
+    SELECT s.name AS number, (SELECT j.name FROM acta.jobs j WHERE j.job = s.job) INTO head
+    FROM acta.standing s WHERE s.ctid = picks.rows[1] AND s.lost_leases < {APART_AFTER};
+    SELECT gate -> 'circuits' -> k ->> 'failed_trials' INTO failed
+    FROM unnest((acta._circuit_keys(coalesce(head.name, ''), acta._robot_of(claimer)))[3:]) k
+    WHERE gate -> 'circuits' -> k ->> 'trial_at' IS NOT NULL LIMIT 1;
+    IF head.number IS NULL OR failed IS NULL THEN
+        RETURN picks;
+    END IF;
+    ready := ARRAY(SELECT s.ctid FROM acta.standing s
+                   WHERE s.ns = space.ns AND s.attempts >= 0 AND s.state + (s.flags & {BUSINESS}) = {READY}
+                     AND s.name = head.number AND NOT {IS_PAUSED} AND NOT {IS_EXPIRED}
+                   ORDER BY s.job + 0 DESC LIMIT {TRIAL_RANGE});
+    SELECT s.ctid AS at, (SELECT acta._limit_key(space.policy -> 'limits', j.name, j.payload)
+                          FROM acta.jobs j WHERE j.job = s.job) AS limit_key
+    INTO trial FROM acta.standing s
+    WHERE s.ctid = ready[cardinality(ready) * (failed * 6181 % 10000) / 10000 + 1]
+      AND {IS_CANDIDATE} AND s.lost_leases < {APART_AFTER}
+    FOR UPDATE SKIP LOCKED;
+    IF NOT FOUND THEN
+        RETURN picks;
+    ELSIF space.policy ? 'limits' THEN
+        IF (acta._room(space.ns, space.policy -> 'limits', trial.limit_key, 1, now_ms)).room < 1 THEN
+            RETURN picks;
+        END IF;
+        picks.limit_keys := ARRAY[trial.limit_key];
+    END IF;
+    picks.rows := ARRAY[trial.at];
+    RETURN picks;
 END $$;

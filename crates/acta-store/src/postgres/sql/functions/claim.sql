@@ -4,7 +4,8 @@
 --
 -- A claim that took nothing because it spent its transaction on jobs in its way is cut short. It returns one row with
 -- only `claimed_at`, and a repeat continues from there (acta-core: Rules::is_cut_short).
-CREATE OR REPLACE FUNCTION acta._claim(queue text, asked acta.request, now_ms bigint) RETURNS SETOF acta.claimed
+CREATE OR REPLACE FUNCTION acta._claim(queue text, asked acta.request, now_ms bigint,
+                                       reports_timeouts boolean DEFAULT false) RETURNS SETOF acta.claimed
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
     space namespaces := _open(queue, required => false);
@@ -40,14 +41,15 @@ BEGIN
         picks := _pick(space, asked, numbers, way.gate, now_ms);
         way.has_more := has_arrivals_left OR picks.has_stopped;
         IF picks.rows <> '{}' THEN
-            leases := _lease(space, asked, picks.rows, picks.limit_keys, way.gate, now_ms);
+            leases := _lease(space, asked, picks.rows, picks.limit_keys, way.gate, now_ms, reports_timeouts);
         END IF;
     END IF;
     IF leases IS NOT NULL THEN
         RETURN QUERY
         UPDATE standing s
         SET state = {CLAIMED}, attempts = s.attempts + 1, fence = s.fence + 1, flags = s.flags & ~{FRESH},
-            claimed_by = asked.robot, claimed_at = now_ms, settled = NULL, settled_run_at = NULL,
+            claimed_by = asked.robot, claimed_at = now_ms, settled_run_at = NULL,
+            settled = CASE WHEN reports_timeouts AND l.deadline IS NOT NULL THEN {TIMED_BY_HOLDER} END,
             lease_expires_at = l.until, due_at = l.until, wait_until = l.deadline, limit_key = l.limit_key
         FROM unnest(leases) l, jobs j WHERE s.ctid = l.at AND j.ctid = l.spec_at
         RETURNING s.job, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases,
@@ -100,7 +102,7 @@ BEGIN
     END IF;
     -- A timeout may have made the gate just now.
     IF has_gate OR (has_due AND space.policy ? 'breaker') THEN
-        gate := acta._tidy_gate(space, asked.robot, asked.names, now_ms);
+        gate := acta._tidy_gate(space, NULL, NULL, now_ms);
     END IF;
     is_clear := NOT (has_notices OR has_many_expired OR space.unparking);
     -- Jobs that other transactions have locked are no reason to repeat at once.
@@ -122,6 +124,9 @@ BEGIN
     END IF;
     IF NOT space.policy ?| '{limits,fairBy}' THEN
         picks.rows := acta._pick_first(space.ns, numbers, asked.most, now_ms);
+        IF gate IS NOT NULL THEN
+            picks := acta._pick_trial(space, gate, asked.robot, picks, now_ms);
+        END IF;
         RETURN;
     ELSIF {COUNTS_UNITS} THEN
         PERFORM acta._lift_needs(space.ns, space.policy -> 'limits', asked.names, now_ms);
@@ -129,6 +134,9 @@ BEGIN
     LOOP
         picks := CASE WHEN space.policy ? 'fairBy' THEN acta._pick_in_turns(space, asked, numbers, now_ms)
                       ELSE acta._pick_within_limits(space, asked, numbers, now_ms) END;
+        IF gate IS NOT NULL THEN
+            picks := acta._pick_trial(space, gate, asked.robot, picks, now_ms);
+        END IF;
         EXIT WHEN picks.rows IS NULL OR NOT {COUNTS_UNITS};
         affordable := acta._affordable(space.ns, space.policy -> 'limits', picks, now_ms);
         picks.rows := picks.rows[:affordable];
@@ -138,7 +146,8 @@ END $$;
 
 -- The leases of those picked jobs that the gate and the byte budget let through, which it counts as claimed.
 CREATE OR REPLACE FUNCTION acta._lease(space acta.namespaces, asked acta.request, picked tid[], limit_keys text[],
-                                       gate jsonb, now_ms bigint) RETURNS acta.lease[]
+                                       gate jsonb, now_ms bigint, reports_timeouts boolean DEFAULT false)
+RETURNS acta.lease[]
 LANGUAGE plpgsql AS $$
 DECLARE
     job record;
@@ -174,7 +183,8 @@ BEGIN
         taken := taken + 1;
         leases[taken] := ROW(
             job.at, job.spec_at,
-            least(now_ms + coalesce(asked.lease_ms, job.lease_ms, terms.lease_ms), deadline, {MAX_TIME}), deadline,
+            least(now_ms + coalesce(asked.lease_ms, job.lease_ms, terms.lease_ms),
+                  deadline + CASE WHEN reports_timeouts THEN {REPORTING_MS} ELSE 0 END, {MAX_TIME}), deadline,
             limit_keys[taken], CASE WHEN job.flags & {HAS_DETAILS} <> 0 THEN acta._detail_of(job.job) END)::acta.lease;
         bytes := bytes + job.bytes;
         CONTINUE WHEN job.fence > 0;

@@ -1,4 +1,4 @@
--- What a queue's gate does to claims (acta-core: rules::gate).
+-- What a queue's gate does to claims (acta-core: rules::gate and rules::suspects).
 
 -- The gate, with all of its members; null if the queue has none.
 CREATE OR REPLACE FUNCTION acta._gate(queue text) RETURNS jsonb
@@ -9,7 +9,13 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION acta._empty_gate() RETURNS jsonb
-LANGUAGE sql IMMUTABLE AS $$ SELECT '{"paused": {}, "apart": {}, "circuits": {}, "cleared": {}, "aside": []}'::jsonb $$;
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT '{"paused": {}, "apart": {}, "circuits": {}, "cleared": {}, "unstarted": {}}'::jsonb
+$$;
+
+-- The part of the name `ROBOT~PROCESS` that outlasts a restart.
+CREATE OR REPLACE FUNCTION acta._robot_of(claimer text) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$ SELECT coalesce(substring(claimer FROM '^(.+)~'), claimer) $$;
 
 -- The lock that an operator's change of the record takes too. Only that waits for it.
 CREATE OR REPLACE FUNCTION acta._try_lock_gate(queue text) RETURNS boolean
@@ -55,18 +61,22 @@ CREATE OR REPLACE FUNCTION acta._is_shut_out(of_ns integer, gate jsonb, robot te
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     apart jsonb := gate -> 'apart' -> robot;
+    lasting text := acta._robot_of(robot);
+    -- Those by which an operator can mean it (acta-core: is_named).
+    names text[] := ARRAY[robot, lasting, split_part(lasting, '/', 1), substring(lasting FROM '/(.*)')];
 BEGIN
-    RETURN gate -> 'paused' ? robot OR (apart IS NOT NULL AND EXISTS (
+    RETURN gate -> 'paused' ?| names OR (apart IS NOT NULL AND EXISTS (
         SELECT FROM acta._suspect_of(of_ns, apart) s
-        WHERE CASE WHEN {IS_HELD} THEN s.claimed_by = robot AND s.lease_expires_at > now_ms
-                   ELSE (apart ->> 'until')::bigint > now_ms AND acta._is_busy(of_ns, robot, now_ms) END));
+        WHERE (apart ->> 'until')::bigint > now_ms
+          AND CASE WHEN {IS_HELD} THEN s.claimed_by = robot AND s.lease_expires_at > now_ms
+                   ELSE acta._is_busy(of_ns, robot, now_ms) END));
 END $$;
 
 -- The time of the next trial, if a job name is suspended for a robot.
 CREATE OR REPLACE FUNCTION acta._trial_at(gate jsonb, name text, robot text) RETURNS bigint
 LANGUAGE sql IMMUTABLE AS $$
     SELECT greatest((gate -> 'circuits' -> (name || ' ') ->> 'trial_at')::bigint,
-                    (gate -> 'circuits' -> (name || ' ' || robot) ->> 'trial_at')::bigint)
+                    (gate -> 'circuits' -> (name || ' ' || acta._robot_of(robot)) ->> 'trial_at')::bigint)
 $$;
 
 -- The numbers of the job names that a claim may take, of those that it wants.
@@ -83,57 +93,18 @@ BEGIN
                  WHERE (numbers IS NULL OR n.number = ANY (numbers)) AND n.name <> ALL (barred));
 END $$;
 
--- A job comes back once its name succeeds, or when a robot could run it and has no other of that name.
-CREATE OR REPLACE FUNCTION acta._stays_aside(of_ns integer, gate jsonb, aside jsonb, robot text, names text[],
-                                             now_ms bigint) RETURNS boolean
-LANGUAGE plpgsql STABLE AS $$
-DECLARE
-    of_name text := aside ->> 'name';
-    of_number integer;
-BEGIN
-    IF NOT gate -> 'circuits' ? (of_name || ' ') THEN
-        RETURN false;
-    ELSIF of_name <> ALL (names) OR gate -> 'paused' ? robot
-          OR greatest((aside ->> 'due')::bigint, acta._trial_at(gate, of_name, robot)) > now_ms THEN
-        RETURN true;
-    END IF;
-    of_number := coalesce((SELECT n.number FROM acta.names n WHERE n.name = of_name), 0);
-    RETURN EXISTS (SELECT FROM acta._candidates(of_ns, ARRAY[of_number], 1, now_ms)) OR EXISTS (
-        SELECT FROM acta.standing s WHERE s.ns = of_ns AND s.name = of_number AND {IS_PARKED} AND NOT {IS_EXPIRED});
-END $$;
-
--- Returns false if another transaction has the job.
-CREATE OR REPLACE FUNCTION acta._bring_back(space acta.namespaces, aside jsonb, now_ms bigint) RETURNS boolean
-LANGUAGE plpgsql AS $$
-DECLARE
-    of_job bigint := (SELECT j.job FROM acta._find(space.ns, acta._row_of(aside ->> 'job'), aside ->> 'job') j);
-    due bigint := greatest((aside ->> 'due')::bigint, now_ms);
-BEGIN
-    IF NOT EXISTS (SELECT FROM acta.standing s WHERE s.job = of_job FOR UPDATE SKIP LOCKED) THEN
-        RETURN of_job IS NULL;
-    END IF;
-    UPDATE acta.standing s SET run_at = due, due_at = due
-    WHERE s.job = of_job AND s.state = {SCHEDULED} AND s.run_at = (aside ->> 'until')::bigint;
-    IF FOUND THEN
-        PERFORM acta._lower_due_from(space.ns, due) WHERE due < space.due_from;
-        PERFORM acta._recover(space, least(space.due_from, due), now_ms);
-    END IF;
-    RETURN true;
-END $$;
-
--- Drops from the gate what no longer applies, brings back the set-aside jobs that are needed, and returns the gate.
+-- Drops from the gate what no longer applies, and returns the gate. Only format 13 passes `robot` and `names`, and
+-- has the member `aside`, whose jobs return when they are due.
 CREATE OR REPLACE FUNCTION acta._tidy_gate(space acta.namespaces, robot text, names text[], now_ms bigint) RETURNS jsonb
 LANGUAGE plpgsql AS $$
 DECLARE
     stored jsonb := acta._gate(space.path);
     gate jsonb;
-    aside jsonb;
-    returned text[] := '{}';
 BEGIN
     IF stored IS NULL OR space.paused THEN
         RETURN stored;
     END IF;
-    gate := stored || jsonb_build_object(
+    gate := stored - 'aside' || jsonb_build_object(
         'circuits', (SELECT coalesce(jsonb_object_agg(c.key, c.value), '{}') FROM (
             SELECT * FROM jsonb_each(stored -> 'circuits') e
             WHERE space.policy ? 'breaker' AND (e.value ->> 'at')::bigint + {MEMORY_MS} > now_ms
@@ -141,53 +112,77 @@ BEGIN
         'cleared', (SELECT coalesce(jsonb_object_agg(e.key, e.value), '{}') FROM jsonb_each(stored -> 'cleared') e
                     WHERE space.policy ? 'breaker' AND e.value::bigint + {MEMORY_MS} > now_ms),
         'apart', (SELECT coalesce(jsonb_object_agg(e.key, e.value), '{}') FROM jsonb_each(stored -> 'apart') e
-                  WHERE EXISTS (SELECT FROM acta._suspect_of(space.ns, e.value))),
-        'aside', '[]'::jsonb);
-    FOR aside IN SELECT jsonb_array_elements(stored -> 'aside') LOOP
-        IF (aside ->> 'until')::bigint <= now_ms
-           OR NOT (aside ->> 'name' = ANY (returned)
-                   OR acta._stays_aside(space.ns, gate, aside, robot, names, now_ms)) THEN
-            IF (aside ->> 'due')::bigint <= now_ms THEN
-                returned := returned || (aside ->> 'name');
-            END IF;
-            CONTINUE WHEN acta._bring_back(space, aside, now_ms);
-        END IF;
-        gate := jsonb_insert(gate, '{aside,-1}', aside, insert_after => true);
-    END LOOP;
+                  WHERE (e.value ->> 'since' IS NOT NULL AND (e.value ->> 'until')::bigint > now_ms)
+                     OR EXISTS (SELECT FROM acta._suspect_of(space.ns, e.value))),
+        'unstarted', (SELECT coalesce(jsonb_object_agg(e.key, e.value), '{}') FROM jsonb_each(stored -> 'unstarted') e
+                      WHERE (e.value ->> 'until')::bigint > now_ms));
     -- If this fails, a later claim comes to the same result.
     PERFORM acta._swap_gate(space.path, stored, gate);
     RETURN gate;
 END $$;
 
--- How many of the picked jobs a claim takes. A suspect or a trial is claimed only when it is first, and then alone.
+-- How many jobs a claim may take if the first is a suspect, and the claimer's new entry of `apart`. `lost` are the
+-- jobs' numbers of lost leases (acta-core: Rules::admit_suspects).
+CREATE OR REPLACE FUNCTION acta._admit_suspects(space acta.namespaces, INOUT apart jsonb, claimer text, id text,
+                                                fence bigint, lost integer[], now_ms bigint, OUT most integer)
+LANGUAGE plpgsql AS $$
+DECLARE
+    since bigint := CASE WHEN (apart ->> 'losses')::integer >= lost[1] THEN apart ->> 'since' END;
+    losses constant integer := CASE WHEN since IS NULL THEN lost[1] ELSE (apart ->> 'losses')::integer END;
+    suspect constant jsonb := jsonb_build_object('job', id, 'fence', fence);
+    is_last constant boolean := losses >= least((space.policy ->> 'maxLostLeases')::bigint, {MAX_LOST_LEASES});
+    probation bigint;
+    until bigint := {MAX_TIME};
+BEGIN
+    IF (is_last OR (since IS NULL AND (apart @> suspect) IS NOT TRUE)) AND acta._is_busy(space.ns, claimer, now_ms) THEN
+        most := 0;
+        since := NULL;
+        until := CASE WHEN is_last THEN until ELSE now_ms + {QUIET_MS} END;
+    ELSIF NOT is_last THEN
+        since := coalesce(since, now_ms);
+        probation := {PROBATION_MS} * 6 ^ (losses - {APART_AFTER});
+        until := now_ms + probation;
+        SELECT least(1 << least(greatest(now_ms - since, 0) / probation, {MAX_DOUBLINGS})::integer, cardinality(lost),
+                     min(l.nth) - 1)
+        INTO most FROM unnest(lost) WITH ORDINALITY l (n, nth) WHERE l.n NOT BETWEEN {APART_AFTER} AND losses;
+    ELSE
+        most := 1;
+        since := NULL;
+    END IF;
+    apart := suspect || jsonb_build_object('losses', losses, 'since', since, 'until', until);
+END $$;
+
+-- How many of the picked jobs a claim takes. A suspect or a trial is claimed only when it is first, and never together
+-- with ordinary jobs.
 CREATE OR REPLACE FUNCTION acta._passing(space acta.namespaces, stored jsonb, robot text, picked tid[], now_ms bigint)
 RETURNS integer
 LANGUAGE plpgsql AS $$
 DECLARE
     gate jsonb := coalesce(stored, acta._empty_gate());
-    special record;
-    waits boolean := false;
+    jobs record;
+    most integer;
+    apart jsonb;
     scope text;
 BEGIN
-    SELECT p.nth, s.fence, s.lost_leases >= {APART_AFTER} AS is_suspect, j.id, j.name INTO special
-    FROM unnest(picked) WITH ORDINALITY p (at, nth),
+    SELECT array_agg(s.fence) AS fences, array_agg(s.lost_leases) AS lost, array_agg(j.id) AS ids,
+           array_agg(j.name) AS names, min(p.nth) FILTER (WHERE s.lost_leases >= {APART_AFTER}) AS first_suspect,
+           min(p.nth) FILTER (WHERE acta._trial_at(gate, j.name, robot) IS NOT NULL) AS first_trial
+    INTO jobs FROM unnest(picked) WITH ORDINALITY p (at, nth),
          LATERAL (SELECT o.job, o.fence, o.lost_leases FROM acta.standing o WHERE o.ctid = p.at LIMIT 1) s,
-         LATERAL (SELECT o.id, coalesce(o.name, '') AS name FROM acta.jobs o WHERE o.job = s.job LIMIT 1) j
-    WHERE s.lost_leases >= {APART_AFTER} OR acta._trial_at(gate, j.name, robot) IS NOT NULL
-    ORDER BY p.nth LIMIT 1;
-    IF special.nth IS DISTINCT FROM 1 THEN
-        RETURN coalesce(special.nth - 1, cardinality(picked));
+         LATERAL (SELECT o.id, coalesce(o.name, '') AS name FROM acta.jobs o WHERE o.job = s.job LIMIT 1) j;
+    IF least(jobs.first_suspect, jobs.first_trial) IS DISTINCT FROM 1 THEN
+        RETURN least(jobs.first_suspect - 1, jobs.first_trial - 1, cardinality(picked));
     END IF;
-    IF special.is_suspect THEN
-        waits := gate -> 'apart' -> robot ->> 'job' IS DISTINCT FROM special.id
-                 AND acta._is_busy(space.ns, robot, now_ms);
-        gate := jsonb_set(gate, ARRAY['apart', robot],
-                          jsonb_build_object('job', special.id, 'fence', special.fence, 'until', now_ms + {QUIET_MS}));
+    most := greatest(coalesce(jobs.first_trial - 1, cardinality(picked)), 1);
+    IF jobs.first_suspect = 1 THEN
+        SELECT * INTO apart, most FROM acta._admit_suspects(space, gate -> 'apart' -> robot, robot, jobs.ids[1],
+                                                            jobs.fences[1], jobs.lost[:most], now_ms);
+        gate := jsonb_set(gate, ARRAY['apart', robot], apart);
     END IF;
-    FOREACH scope IN ARRAY ARRAY[special.name || ' ', special.name || ' ' || robot] LOOP
-        CONTINUE WHEN waits OR gate -> 'circuits' -> scope ->> 'trial_at' IS NULL;
+    FOREACH scope IN ARRAY (acta._circuit_keys(jobs.names[1], acta._robot_of(robot)))[3:] LOOP
+        CONTINUE WHEN most = 0 OR gate -> 'circuits' -> scope ->> 'trial_at' IS NULL;
         gate := jsonb_set(gate, ARRAY['circuits', scope], gate -> 'circuits' -> scope
-                          || jsonb_build_object('trial', special.id, 'trial_at', now_ms + {TRIAL_MS}, 'at', now_ms));
+                          || jsonb_build_object('trial', jobs.ids[1], 'trial_at', now_ms + {TRIAL_MS}, 'at', now_ms));
     END LOOP;
-    RETURN (acta._swap_gate(space.path, stored, gate) AND NOT waits)::integer;
+    RETURN CASE WHEN acta._swap_gate(space.path, stored, gate) THEN most ELSE 0 END;
 END $$;

@@ -27,7 +27,8 @@ BEGIN
         FROM acta.standing s CROSS JOIN LATERAL (SELECT CASE
             WHEN {IS_EXPIRED} THEN 'expired'
             WHEN {IS_HELD} AND s.flags & {CANCEL_REQUESTED} <> 0 THEN 'cancelled'
-            WHEN {IS_HELD} AND s.lease_expires_at >= s.wait_until THEN 'timeout'
+            WHEN {IS_HELD} AND s.lease_expires_at >= s.wait_until AND s.settled IS DISTINCT FROM {TIMED_BY_HOLDER}
+                THEN 'timeout'
             WHEN {IS_HELD} AND s.lost_leases >= max_lost THEN 'lease-lost' END AS code) e
         -- The back-off of an attempt that has timed out, if the job is retried.
         CROSS JOIN LATERAL (SELECT CASE

@@ -99,7 +99,12 @@ BEGIN
     END LOOP;
     FOR i IN 1 .. cardinality(wave) LOOP
         CONTINUE WHEN (wave[i]).outcome = {SUCCESS} OR judged[i] IS NULL;
-        judged[i] := acta._judge(space.path, judged[i], wave[i], randoms[draws + 1], now_ms);
+        judged[i] := CASE (wave[i]).outcome
+            WHEN {INTERRUPTION} THEN acta._interrupt(space, judged[i], wave[i], randoms[draws + 1], now_ms)
+            ELSE acta._judge(space.path, judged[i], wave[i], randoms[draws + 1], now_ms) END;
+        IF (wave[i]).outcome IN ({WAIT}, {SNOOZE}) AND (judged[i]).refund AND (judged[i]).fence > 1 THEN
+            PERFORM acta._save_attribute((judged[i]).job, 'interruptions', NULL);
+        END IF;
         draws := draws + (judged[i]).drew::integer;
     END LOOP;
     judged := array_remove(judged, NULL);
@@ -189,6 +194,7 @@ BEGIN
     WHERE e.job = of_job AND e.fence = of_fence AND (robot IS NULL OR e.actor = robot) AND CASE
         WHEN outcome IN ({SYSTEM_FAILURE}, {BUSINESS_FAILURE})
             THEN e.kind IN ('failed', 'retried') AND e.exception = supplied
+        WHEN outcome = {INTERRUPTION} THEN e.exception = supplied
         WHEN outcome = {WAIT} AND supplied IS NOT NULL THEN e.kind = 'waited'
         WHEN outcome IN ({WAIT}, {SNOOZE}) THEN e.kind = 'snoozed'
         WHEN outcome = {RELEASE} THEN e.kind = 'released' END;

@@ -58,7 +58,7 @@ BEGIN
     IF has_details THEN
         INSERT INTO acta.details AS d (job, output, exception, wait)
         SELECT v.job, v.output, v.exception, v.signal FROM unnest(moves) v
-        WHERE coalesce(v.output, v.exception, v.signal) IS NOT NULL
+        WHERE coalesce(v.output, v.exception, v.signal) IS NOT NULL AND (v.event IN ('released', 'snoozed')) IS NOT TRUE
         ON CONFLICT (job) DO UPDATE
         SET output = excluded.output, wait = excluded.wait,
             exception = CASE WHEN excluded.wait IS NULL THEN excluded.exception ELSE d.exception END;
@@ -119,11 +119,14 @@ DECLARE
 BEGIN
     UPDATE acta.standing s
     SET {APPLY_MOVE}, attempts = greatest(s.attempts - m.refund::integer, 0),
+        lost_leases = CASE WHEN {IS_INTERRUPTED} AND acta._reason_of(m.exception) <> 'held' THEN s.lost_leases
+                           ELSE {LOST_LEASES} END,
         run_at = CASE WHEN m.event IN ('retried', 'snoozed') THEN m.due_at ELSE s.run_at END,
         wait_until = CASE WHEN m.to_state = {WAITING} THEN m.due_at
                           WHEN m.to_state = {READY} AND {KEEPS_TRACES} THEN least(s.due_at, now_ms) END,
         due_at = CASE WHEN s.fence = 0 AND m.to_state = {READY} THEN s.expires_at ELSE m.due_at END,
-        flags = s.flags & ~{FRESH} | CASE WHEN coalesce(m.exception, m.signal) IS NULL THEN 0 ELSE {HAS_DETAILS} END
+        flags = s.flags & ~{FRESH}
+                | CASE WHEN coalesce(m.exception, m.signal) IS NULL OR {IS_INTERRUPTED} THEN 0 ELSE {HAS_DETAILS} END
     FROM unnest(moves) m WHERE s.ctid = m.at AND m.to_state < {SUCCEEDED};
     SELECT min(m.due_at), array_agg(m.job) FILTER (WHERE m.signal IN {FOR_CHILDREN}) INTO first_due, parents
     FROM unnest(moves) m;
@@ -145,7 +148,7 @@ DECLARE
     jobs bigint[];
 BEGIN
     UPDATE acta.standing s
-    SET {APPLY_MOVE}, finished_at = now_ms, lane = NULL, wait_until = NULL, due_at = NULL,
+    SET {APPLY_MOVE}, lost_leases = {LOST_LEASES}, finished_at = now_ms, lane = NULL, wait_until = NULL, due_at = NULL,
         prune_at = least({MAX_TIME}, now_ms + coalesce(
             s.retention_ms, CASE m.to_state WHEN {SUCCEEDED} THEN success_ms ELSE other_ms END)),
         flags = s.flags & ~({FRESH} | {PAUSED} | {LANE_PAUSED} | {CANCEL_REQUESTED})

@@ -20,7 +20,7 @@ SELECT s.* FROM acta._candidates($1, $2, $4, $3) c,
 ORDER BY s.priority DESC, s.place
 
 -- name: claim
-SELECT * FROM acta._claim($1, ROW($2, $3, $4, $5, $6, $7, true), $8)
+SELECT * FROM acta._claim($1, ROW($2, $3, $4, $5, $6, $8, true), $9, $7)
 
 -- name: queue_has_arrivals
 -- Notices count too: a claim passes over those whose jobs are locked.
@@ -53,7 +53,7 @@ SELECT name FROM acta.names
 SELECT acta._is_busy($1, $2, $3)
 
 -- name: tidy_gate
-SELECT acta._tidy_gate(acta._open($1), $2, $3, acta._now($4)) IS NULL
+SELECT acta._tidy_gate(acta._open($1), NULL, NULL, acta._now($2)) IS NULL
 
 -- name: lock_claims
 SELECT pg_advisory_xact_lock({CLAIM_LOCK}, $1)
@@ -72,7 +72,7 @@ LIMIT $4
 -- The claimed jobs, with the answers of the settle in the first row. The claim refers to `s`, so it runs second.
 SELECT c.*, CASE WHEN coalesce(c.ordinality, 1) = 1 THEN s.answers END
 FROM array_send(acta._end_claims($1, $2, $3, $4, $5)) s (answers)
-LEFT JOIN LATERAL acta._claim($1, ROW($6, $7, $8, $9, $10, s.answers IS NULL, true), $4) WITH ORDINALITY c ON true
+LEFT JOIN LATERAL acta._claim($1, ROW($6, $7, $8, $9, $10, s.answers IS NULL, true), $4, $11) WITH ORDINALITY c ON true
 
 -- name: first_due
 -- The index is ordered by the earlier of a job's expiry and its due time, so the first row gives only a bound.

@@ -171,12 +171,8 @@ SELECT bool_or(has_more) FROM (VALUES (acta._purge($1)), (acta._purge_files($2, 
 -- name: save_payload
 UPDATE acta.jobs SET payload = $2 WHERE job = $1
 
--- name: save_handled
--- A null removes the member. Attributes of a later release stay.
-UPDATE acta.jobs
-SET attributes = nullif((coalesce(attributes, '{}')::jsonb - 'handled')
-                        || jsonb_strip_nulls(jsonb_build_object('handled', $2::jsonb)), '{}')::text
-WHERE job = $1
+-- name: save_attribute
+SELECT acta._save_attribute($1, $2, $3::jsonb)
 
 -- name: index_handled
 UPDATE acta.details SET handled_in = $2 WHERE job = $1

@@ -20,6 +20,13 @@ SELECT {STATE},
 FROM acta_standing s JOIN acta_jobs j ON j.job = s.job
 WHERE s.job = ?1
 
+-- name: newest_candidates
+SELECT s.job FROM acta_standing s INDEXED BY acta_status
+WHERE s.ns = ?1 AND s.state + (s.flags & 16) = 1 AND s.name = ?2 AND s.ready_place IS NOT NULL
+  AND (s.expires_by IS NULL OR s.expires_by > ?3)
+ORDER BY s.job DESC
+LIMIT ?4
+
 -- name: candidate_keys
 -- Only the sort keys, for merging the candidates of several job names.
 SELECT s.priority, s.ready_place, s.job

@@ -127,10 +127,10 @@ WHERE job = ?1
 -- name: save_payload
 UPDATE acta_jobs SET payload = ?2 WHERE job = ?1
 
--- name: save_handled
+-- name: save_attribute
 -- A null removes the member. Attributes of a later release stay.
 UPDATE acta_jobs
-SET attributes = nullif(json_patch(coalesce(attributes, '{}'), json_object('handled', json(?2))), '{}')
+SET attributes = nullif(json_patch(iif(json_valid(attributes), attributes, '{}'), json_object(?2, json(?3))), '{}')
 WHERE job = ?1
 
 -- name: index_handled

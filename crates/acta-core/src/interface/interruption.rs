@@ -1,0 +1,98 @@
+//! Giving a job back with a reason.
+//!
+//! Programs match on [`Outcome`], so it cannot gain a variant. An interruption travels as a failure with a reserved code,
+//! which also carries it through wrappers of a store. The ledger decides whether it counts as one.
+
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Failure, Outcome};
+use crate::model::{EndReason, FailureKind, InterruptionDetails, TIMEOUT_CODE};
+use crate::value::{Json, Timestamp};
+
+const CODE: &str = "acta.interruption";
+
+/// The end of a claim for which the job may not be to blame.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Interruption {
+    /// Why the claim ends.
+    pub reason: EndReason,
+    /// What happened, for people.
+    #[serde(skip)]
+    pub message: String,
+    /// The code of the failure once the job has no free runs left. The default is the reason.
+    pub code: Option<String>,
+    /// When the job may run again, unless the ledger chooses the delay.
+    pub until: Option<Timestamp>,
+}
+
+impl Interruption {
+    /// An interruption after which the job may run again at once.
+    pub fn new(reason: EndReason, message: impl Into<String>) -> Self {
+        Self { reason, message: message.into(), code: None, until: None }
+    }
+
+    /// Takes the place of a failure that something else may have caused.
+    pub fn instead_of(reason: EndReason, failure: &Failure) -> Self {
+        Self { code: failure.code.clone(), ..Self::new(reason, &failure.message) }
+    }
+
+    /// The end of a run that its worker's shutdown has cut short.
+    pub fn shut_down() -> Self {
+        Self::new(EndReason::ShutDown, "the worker shut down before the job had finished")
+    }
+
+    /// Delays the next run.
+    #[must_use]
+    pub fn until(self, until: Timestamp) -> Self {
+        Self { until: Some(until), ..self }
+    }
+
+    /// The interruption that an outcome carries.
+    pub fn of(outcome: &Outcome) -> Option<Self> {
+        let Outcome::Failed(failure) = outcome else { return None };
+        let details = failure.details.as_ref().filter(|_| failure.code.as_deref() == Some(CODE))?;
+        Some(Self { message: failure.message.clone(), ..serde_json::from_str(details.as_str()).ok()? })
+    }
+
+    /// What the history records, and what the job fails with once it has no free runs left.
+    pub fn failure(&self) -> Failure {
+        let details = serde_json::json!(InterruptionDetails { reason: self.reason });
+        Failure {
+            code: Some(self.code.clone().unwrap_or_else(|| self.reason.word().into())),
+            details: Some(Json::trusted(details.to_string())),
+            ..Failure::new(FailureKind::System, &self.message)
+        }
+    }
+}
+
+impl From<Interruption> for Outcome {
+    fn from(interruption: Interruption) -> Self {
+        let details = Some(Json::trusted(serde_json::json!(interruption).to_string()));
+        Self::Failed(Failure {
+            code: Some(CODE.into()),
+            details,
+            ..Failure::new(FailureKind::System, interruption.message)
+        })
+    }
+}
+
+impl Outcome {
+    /// The outcome as applications and earlier releases know it: an interruption is a release or a snooze.
+    #[doc(hidden)]
+    pub fn without_reason(&self) -> Cow<'_, Self> {
+        match Interruption::of(self) {
+            Some(interruption) => Cow::Owned(interruption.until.map_or(Self::Release, Self::Snooze)),
+            None => Cow::Borrowed(self),
+        }
+    }
+}
+
+impl Failure {
+    /// Whether the attempt ran out of time.
+    #[doc(hidden)]
+    pub fn is_timeout(&self) -> bool {
+        self.kind == FailureKind::System && self.code.as_deref() == Some(TIMEOUT_CODE)
+    }
+}

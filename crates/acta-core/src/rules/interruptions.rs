@@ -1,0 +1,60 @@
+//! What an [`Interruption`] costs its job: nothing for a number of times, and then an attempt.
+
+use super::{Rows, Rules};
+use crate::interface::{Interruption, Outcome};
+use crate::model::{EndReason, Identity, JobState, Span, Unstarted, asked_delay_ms};
+use crate::value::{Result, Timestamp};
+
+/// The first delay of a job that needs another worker. It doubles until the gate notes the job.
+const FIRST_DELAY_MS: i64 = 1_000;
+/// After this many claims, which take about a minute, the gate notes the job for an alert. A deploy passes sooner.
+const ALERT_AFTER: u32 = 7;
+/// The bounds of the delay from then on.
+const USUAL_DELAY_MS: i64 = 60_000;
+const MAX_DELAY_MS: i64 = 3_600_000;
+
+impl<R: Rows> Rules<'_, R> {
+    /// Counts an interruption, and returns the outcome that it amounts to.
+    pub(super) fn interrupt(&mut self, row: u64, job: &JobState, interruption: &Interruption) -> Result<Outcome> {
+        let (reason, mut until) = (interruption.reason, interruption.until);
+        if reason != EndReason::Held && !job.cancel_requested {
+            let identity = self.rows.outline(row)?;
+            let earlier = identity.interruptions().count(reason);
+            if earlier >= reason.free_runs(job.retryable) {
+                return Ok(Outcome::Failed(interruption.failure()));
+            }
+            self.rows.save_interruptions(row, Some(&identity.interruptions().with_another(reason)))?;
+            if reason.needs_another_worker() {
+                until = Some(self.leave_for_another(&identity, reason, earlier + 1)?);
+            }
+        }
+        Ok(until.map_or(Outcome::Release, Outcome::Snooze))
+    }
+
+    /// When a job is due again after `count` workers could not run it.
+    ///
+    /// A postponed job keeps its place, so the first of a large backlog could be due again before a worker has reached
+    /// the jobs behind the last. The delay therefore grows for as long as the queue does not run out of ready jobs.
+    fn leave_for_another(&mut self, job: &Identity, reason: EndReason, count: u32) -> Result<Timestamp> {
+        let delay_ms = if count < ALERT_AFTER {
+            FIRST_DELAY_MS << (count - 1)
+        } else {
+            let (mut gate, now) = (self.gate()?.clone(), self.now.as_millis());
+            let busy_since = match gate.unstarted.get(reason.word()) {
+                Some(earlier) if self.has_candidates(None)? => earlier.busy_since,
+                _ => now,
+            };
+            let delay_ms = (now - busy_since).clamp(USUAL_DELAY_MS, MAX_DELAY_MS);
+            let unstarted = Unstarted { job: job.id.clone(), busy_since, until: now + 2 * delay_ms };
+            gate.unstarted.insert(reason.word().into(), unstarted);
+            self.save_gate(gate)?;
+            delay_ms
+        };
+        Ok(self.now.plus_ms(asked_delay_ms(Span::from_millis(delay_ms), self.random)))
+    }
+
+    /// Gives a job all its free runs again.
+    pub(super) fn forget_interruptions(&mut self, row: u64, job: &Identity) -> Result<()> {
+        if job.interruptions().is_empty() { Ok(()) } else { self.rows.save_interruptions(row, None) }
+    }
+}

@@ -1,0 +1,68 @@
+//! Finding the job that crashes its workers.
+//!
+//! A *suspect* has lost two leases in a row. It starts with a *probation*, during which its process gets no other job, so
+//! that a crash costs no other a lease. Each probation that a process survives doubles the number of suspects that it
+//! may start together. A job that the next loss would fail waits for an idle process, and runs alone to its end.
+
+use super::claim::Candidate;
+use super::{Rows, Rules};
+use crate::model::{APART_AFTER, Apart, Gate, JobState, probation_ms};
+use crate::value::{Label, Result, State, Timestamp};
+
+/// How long a process waits for its other jobs before a probation. Long jobs must not hold up the queue.
+const QUIET_MS: i64 = 30_000;
+/// Enough for the largest claim.
+const MAX_DOUBLINGS: i64 = 14;
+
+impl<R: Rows> Rules<'_, R> {
+    /// How many of these candidates, the first of which is a suspect, a claim may take. It records that in `gate`.
+    pub(super) fn admit_suspects(&mut self, gate: &mut Gate, claimer: &Label, jobs: &[Candidate]) -> Result<usize> {
+        let (now, (_, first, identity)) = (self.now.as_millis(), &jobs[0]);
+        let earlier = gate.apart.remove(claimer);
+        let survived = earlier.as_ref().filter(|apart| apart.since.is_some() && apart.losses >= first.lost_leases);
+        let has_waited = earlier.as_ref().is_some_and(|apart| apart.job == identity.id && apart.fence == first.fence);
+        let losses = survived.map_or(first.lost_leases, |apart| apart.losses);
+        let probation = probation_ms(losses, self.policy()?.lost_lease_limit());
+        let needs_idle_process = probation.is_none() || (survived.is_none() && !has_waited);
+        let (count, since, until) = if needs_idle_process && self.rows.is_busy(claimer, self.now)? {
+            (0, None, probation.map_or(Timestamp::MAX.as_millis(), |_| now + QUIET_MS))
+        } else if let Some(probation_ms) = probation {
+            let since = survived.and_then(|apart| apart.since).unwrap_or(now);
+            let most = 1 << ((now - since) / probation_ms).clamp(0, MAX_DOUBLINGS);
+            let is_alike = |(_, job, _): &&Candidate| (APART_AFTER..=losses).contains(&job.lost_leases);
+            (jobs.iter().take(most).take_while(is_alike).count(), Some(since), now + probation_ms)
+        } else {
+            (1, None, Timestamp::MAX.as_millis())
+        };
+        gate.apart
+            .insert(claimer.clone(), Apart { job: identity.id.clone(), fence: first.fence, losses, since, until });
+        Ok(count)
+    }
+
+    /// Whether an entry of the gate still matters.
+    pub(super) fn is_current(&mut self, apart: &Apart) -> Result<bool> {
+        Ok((apart.since.is_some() && apart.until > self.now.as_millis()) || self.suspect_of(apart)?.is_some())
+    }
+
+    /// The suspect's state, if it is still waiting for the claim that `apart` records or is held under that claim.
+    fn suspect_of(&mut self, apart: &Apart) -> Result<Option<JobState>> {
+        Ok(self.rows.find(&apart.job)?.map(|(_, job)| job).filter(|job| match job.state {
+            State::Ready => job.fence == apart.fence,
+            state => state.is_held() && job.fence == apart.fence + 1,
+        }))
+    }
+
+    /// The time until which a process gets no jobs because of a suspect.
+    pub(super) fn kept_apart_until(&mut self, claimer: &Label) -> Result<Option<Timestamp>> {
+        let Some(apart) = self.gate()?.apart.get(claimer).cloned() else { return Ok(None) };
+        let end = Some(Timestamp::from_millis(apart.until));
+        let until = match self.suspect_of(&apart)? {
+            Some(job) if job.state.is_held() => {
+                job.lease_expires_at.min(end).filter(|_| job.claimed_by.as_ref() == Some(claimer))
+            }
+            Some(_) if self.rows.is_busy(claimer, self.now)? => end,
+            _ => None,
+        };
+        Ok(until.filter(|until| *until > self.now))
+    }
+}

@@ -1,0 +1,83 @@
+-- What an interruption costs its job (acta-core: model::ending and rules::interruptions).
+
+-- Sets one attribute of a job whose row the caller has locked, or with a null removes it.
+CREATE OR REPLACE FUNCTION acta._save_attribute(of_job bigint, member text, value jsonb) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    UPDATE acta.jobs j
+    SET attributes = nullif((coalesce(acta._attributes(j.attributes), '{}') - member)
+                            || jsonb_strip_nulls(jsonb_build_object(member, value)), '{}')::text
+    WHERE j.job = of_job AND acta._attributes(j.attributes) -> member IS DISTINCT FROM value;
+END $$;
+
+-- The reason in the exception that the history records for an interruption.
+CREATE OR REPLACE FUNCTION acta._reason_of(exception text) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$ SELECT acta._attributes(exception) -> 'details' ->> 'reason' $$;
+
+-- Counts a run that uses no attempt, and returns its number. Returns null if the job has had its `free` ones.
+CREATE OR REPLACE FUNCTION acta._count_free_run(of_job bigint, reason text, free integer) RETURNS integer
+LANGUAGE plpgsql AS $$
+DECLARE
+    counts constant jsonb := (SELECT coalesce(acta._attributes(j.attributes) -> 'interruptions', '{}')
+                              FROM acta.jobs j WHERE j.job = of_job);
+    nth constant integer := coalesce((counts ->> reason)::integer, 0) + 1;
+BEGIN
+    IF nth > free THEN
+        RETURN NULL;
+    END IF;
+    PERFORM acta._save_attribute(of_job, 'interruptions', counts || jsonb_build_object(reason, nth));
+    RETURN nth;
+END $$;
+
+-- When a job is due again after `nth` workers could not run it.
+CREATE OR REPLACE FUNCTION acta._leave_for_another(space acta.namespaces, id text, reason text, nth integer,
+                                                   random_bits bigint, now_ms bigint) RETURNS bigint
+LANGUAGE plpgsql AS $$
+DECLARE
+    stored jsonb;
+    busy_since bigint := now_ms;
+    delay_ms bigint;
+BEGIN
+    IF nth < {ALERT_AFTER} THEN
+        RETURN acta._retry_at(now_ms, {FIRST_DELAY_MS} << (nth - 1), NULL, nth, random_bits);
+    END IF;
+    stored := coalesce(acta._gate(space.path), acta._empty_gate());
+    IF EXISTS (SELECT FROM acta._candidates(space.ns, NULL, 1, now_ms))
+       OR EXISTS (SELECT FROM acta.standing s WHERE s.ns = space.ns AND {IS_PARKED} AND NOT {IS_EXPIRED}) THEN
+        busy_since := coalesce((stored -> 'unstarted' -> reason ->> 'busy_since')::bigint, now_ms);
+    END IF;
+    delay_ms := least(greatest(now_ms - busy_since, {USUAL_DELAY_MS}), {MAX_DELAY_MS});
+    -- If this fails, the next claim that ends in this way notes its job.
+    PERFORM acta._swap_gate(space.path, stored, jsonb_set(stored, ARRAY['unstarted', reason], jsonb_build_object(
+        'job', id, 'busy_since', busy_since, 'until', now_ms + 2 * delay_ms)));
+    RETURN acta._retry_at(now_ms, delay_ms, NULL, nth, random_bits);
+END $$;
+
+-- Counts an interruption, and decides the move for the outcome that it amounts to.
+CREATE OR REPLACE FUNCTION acta._interrupt(space acta.namespaces, m acta.move, given acta.settlement,
+                                           random_bits bigint, now_ms bigint) RETURNS acta.move
+LANGUAGE plpgsql AS $$
+DECLARE
+    reason constant text := acta._reason_of(given.detail);
+    nth integer;
+BEGIN
+    IF reason <> 'held' AND m.flags & {CANCEL_REQUESTED} = 0 THEN
+        nth := acta._count_free_run(m.job, reason, CASE
+            WHEN reason IN ('outage', 'batch-failed') AND m.flags & {NOT_RETRYABLE} <> 0 THEN 0
+            WHEN reason IN ('shut-down', 'outage') THEN 20
+            WHEN reason = 'batch-failed' THEN 10
+            WHEN reason = 'interrupted' THEN 5 END);
+        IF nth IS NULL THEN
+            given.outcome := {SYSTEM_FAILURE};
+            given.time_ms := NULL;
+            RETURN acta._judge(space.path, m, given, random_bits, now_ms);
+        ELSIF reason IN ('missing-key', 'not-started') THEN
+            given.time_ms := acta._leave_for_another(space, given.id, reason, nth, random_bits, now_ms);
+            m.drew := true;
+        END IF;
+    END IF;
+    given.outcome := CASE WHEN given.time_ms IS NULL THEN {RELEASE} ELSE {SNOOZE} END;
+    m := acta._judge(space.path, m, given, random_bits, now_ms);
+    m.exception := coalesce(m.exception, given.detail);
+    RETURN m;
+END $$;

@@ -1,0 +1,1 @@
+-- Only functions change: interruptions, timeouts that workers report, probations, and the breaker's trials.

@@ -1,0 +1,67 @@
+//! Prints on a separate thread, so that output which nobody reads stalls neither jobs nor a shutdown.
+
+use std::io::Write;
+use std::sync::OnceLock;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::mpsc::{Sender, channel};
+use std::time::Duration;
+
+/// Lines beyond this backlog are dropped. The job's log still has its output.
+const MAX_QUEUED_LINES: usize = 4_096;
+const CHECK_INTERVAL: Duration = Duration::from_millis(2);
+/// For how many checks, which take about a second, a process that was told to stop waits for its output.
+const LAST_CHECKS: u32 = 500;
+
+static LINES: OnceLock<Sender<(Stream, String)>> = OnceLock::new();
+static QUEUED: AtomicUsize = AtomicUsize::new(0);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Stream {
+    Out,
+    Err,
+}
+
+pub(crate) fn print(stream: Stream, line: String) {
+    if QUEUED.load(SeqCst) < MAX_QUEUED_LINES {
+        QUEUED.fetch_add(1, SeqCst);
+        let _ = LINES.get_or_init(start).send((stream, line));
+    }
+}
+
+fn start() -> Sender<(Stream, String)> {
+    let (lines, receiver) = channel();
+    std::thread::spawn(move || {
+        for (stream, line) in receiver {
+            let _ = match stream {
+                Stream::Out => writeln!(std::io::stdout().lock(), "{line}"),
+                Stream::Err => writeln!(std::io::stderr().lock(), "{line}"),
+            };
+            QUEUED.fetch_sub(1, SeqCst);
+        }
+    });
+    lines
+}
+
+/// Waits until everything is printed, but only briefly after a signal to stop.
+pub(crate) fn finish() {
+    let mut checks = 0;
+    while QUEUED.load(SeqCst) > 0 && checks < LAST_CHECKS {
+        std::thread::park_timeout(CHECK_INTERVAL);
+        checks += u32::from(crate::platform::INTERRUPTED.is_cancelled());
+    }
+}
+
+/// Takes the log's events, each of which arrives in one write.
+pub(crate) struct Log;
+
+impl Write for Log {
+    fn write(&mut self, event: &[u8]) -> std::io::Result<usize> {
+        print(Stream::Err, String::from_utf8_lossy(event).trim_end_matches('\n').into());
+        Ok(event.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
+}
