@@ -2,14 +2,15 @@
 # The parts of ./test long. Each must take at most 40 minutes on two cores, once `build` and `build-tests` have run.
 
 model_shares=10
-long_parts="build build-tests features soaks $(seq -s ' ' -f 'model-%g' $model_shares) store library orchestrator other-crates"
+long_parts="build build-tests features soaks $(seq -s ' ' -f 'model-%g' $model_shares) simulation store library orchestrator other-crates"
 long_parts+=" ignored silence system failover bad-jobs client-packages templates upgrade previous-clients newest-postgres"
 
-# Filters for nextest. Every Rust test is in `soaks`, the model's shares, `silence`, `ignored` or its package's part.
+# Filters for nextest. Every Rust test is in `soaks`, the model's shares, `simulation`, `silence`, `ignored` or its package's part.
 soak_tests='test(memory_stays_flat)'
 model_tests='(test(random_operations) or test(waves_under_limits) or test(random_promises))'
 silence_tests='test(silent_)'
-other_tests="not $soak_tests and not $model_tests"
+simulation_tests='test(many_simulated_seeds)'
+other_tests="not $soak_tests and not $model_tests and not $simulation_tests"
 
 long_part() {
     local binary=${target:?}/release/orchestrator newest
@@ -19,6 +20,7 @@ long_part() {
     features) check_each_feature ;;
     soaks) run_long_tests all "$soak_tests" ;;
     model-*) ACTA_SHARES=$model_shares run_long_tests all "$model_tests" ;;
+    simulation) run_long_tests all "$simulation_tests" ;;
     store) run_long_tests default "$other_tests and package(=acta-store)" ;;
     library) run_long_tests default "$other_tests and package(=acta)" ;;
     orchestrator) run_long_tests default "$other_tests and package(=orchestrator)" ;;
@@ -50,7 +52,7 @@ long_part() {
         build_workspace --release
         npm run --prefix clients/typescript --silent build -- --noCheck
         ACTA_LONG=1 ACTA_TEST_ORCHESTRATOR=$binary "$python_client/bin/python" -m pytest --quiet \
-            tests/clients/test_neighbours.py tests/clients/test_bad_robots.py
+            tests/clients/test_neighbours.py tests/clients/test_bad_robots.py tests/clients/test_interruptions.py
         ;;
     client-packages)
         prepare

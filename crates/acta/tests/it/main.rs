@@ -28,6 +28,7 @@ mod scheduling;
 mod schemas;
 mod serving;
 mod shutting_down;
+mod simulation;
 mod staging;
 mod test_ledger;
 mod transactions;

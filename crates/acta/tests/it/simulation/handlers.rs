@@ -1,0 +1,162 @@
+//! The simulated application: its jobs, and handlers that record each of their runs.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use acta::{Clock as _, Context, Job, JobError, JobId, Timestamp, Worker};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use super::process::Link;
+use super::world::QUEUE;
+
+pub(super) const BATCH_SIZE: usize = 16;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Act {
+    /// It never looks for a request to stop.
+    Work,
+    Listen,
+    SaveSteps,
+    Sleep,
+    HoldLimit,
+    Fail,
+    Hang,
+    Crash,
+    /// It sends SIGTERM to its own worker, and hangs.
+    Terminate,
+}
+
+impl Act {
+    pub(super) const HEALTHY: [Self; 5] = [Self::Work, Self::Listen, Self::SaveSteps, Self::Sleep, Self::HoldLimit];
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Single {
+    /// The order in which it was added. A schedule's jobs have 0.
+    pub(super) number: u64,
+    pub(super) tenant: u64,
+    pub(super) act: Act,
+    pub(super) seconds: u64,
+}
+
+impl Job for Single {
+    const NAME: &'static str = "single";
+    const QUEUE: &'static str = QUEUE;
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Batched(Single);
+
+impl Job for Batched {
+    const NAME: &'static str = "batched";
+    const QUEUE: &'static str = QUEUE;
+}
+
+/// One time that a job was handed to its handler.
+pub(super) struct Run {
+    pub(super) job: acta_core::Job,
+    pub(super) task: Single,
+    pub(super) process: Arc<Link>,
+    /// The index of the first run of its call.
+    pub(super) call: usize,
+    pub(super) started_at: Timestamp,
+    pub(super) ended_at: Option<Timestamp>,
+    /// The indexes of the runs that were in progress at its start.
+    pub(super) beside: Vec<usize>,
+}
+
+#[derive(Default)]
+pub(super) struct Journal {
+    pub(super) runs: Vec<Run>,
+    /// The jobs whose on-failure handler has run.
+    pub(super) reported: Vec<JobId>,
+    pub(super) story: Vec<String>,
+}
+
+#[derive(Clone)]
+pub(super) struct Application {
+    pub(super) process: Arc<Link>,
+    pub(super) journal: Arc<Mutex<Journal>>,
+}
+
+/// Records the end of a call, however it ends.
+struct Call<'a>(&'a Application, usize);
+
+impl Drop for Call<'_> {
+    fn drop(&mut self) {
+        let Ok(mut journal) = self.0.journal.lock() else { return };
+        for run in journal.runs[self.1..].iter_mut().take_while(|run| run.call == self.1) {
+            run.ended_at = Some(self.0.process.clock.now());
+        }
+    }
+}
+
+impl Application {
+    pub(super) fn handle(self, worker: Worker, reports_failures: bool) -> Worker {
+        let (for_one, for_many) = (self.clone(), self.clone());
+        let worker = worker.handle(move |task: Single, context| for_one.clone().call(vec![(task, context)]));
+        let worker = worker.handle_batch(BATCH_SIZE, Duration::from_secs(2), move |jobs: Vec<(Batched, Context)>| {
+            let results = jobs.iter().map(|_| Ok(())).collect();
+            let call = for_many.clone().call(jobs.into_iter().map(|(task, context)| (task.0, context)).collect());
+            async { call.await.map(|()| results) }
+        });
+        if !reports_failures {
+            return worker;
+        }
+        worker.on_failure(move |_: Single, context| {
+            self.journal.lock().unwrap().reported.push(context.failure().unwrap().id.clone());
+            async { Ok::<_, JobError>(()) }
+        })
+    }
+
+    fn begin(&self, jobs: &[(Single, Context)]) -> Call<'_> {
+        let (mut journal, started_at) = (self.journal.lock().unwrap(), self.process.clock.now());
+        let call = journal.runs.len();
+        for (task, context) in jobs {
+            let beside = (0..journal.runs.len()).filter(|index| journal.runs[*index].ended_at.is_none()).collect();
+            let (job, process) = (context.job().clone(), Arc::clone(&self.process));
+            journal.story.push(format!("{started_at} {} runs {task:?}, fence {}", process.name, context.fence()));
+            journal.runs.push(Run { job, task: *task, process, call, started_at, ended_at: None, beside });
+        }
+        Call(self, call)
+    }
+
+    async fn call(self, jobs: Vec<(Single, Context)>) -> Result<(), JobError> {
+        self.process.unless_crashed().await;
+        let _call = self.begin(&jobs);
+        for (task, context) in &jobs {
+            self.act(*task, context).await?;
+        }
+        Ok(())
+    }
+
+    async fn act(&self, task: Single, context: &Context) -> Result<(), JobError> {
+        let work = sleep(Duration::from_secs(task.seconds));
+        tokio::select! {
+            biased;
+            _ = context.cancelled(), if task.act == Act::Listen => return Err(JobError::system("it was told to stop")),
+            () = work => {}
+        }
+        match task.act {
+            Act::SaveSteps => {
+                context.step("first", async || Ok(1)).await?;
+                context.progress("half").await?;
+            }
+            Act::Sleep => {
+                for name in ["a", "b", "c"] {
+                    context.named(name).sleep(Duration::from_secs(10)).await?;
+                }
+            }
+            Act::HoldLimit if context.fence() <= 8 => return Err(context.hold_limit(Duration::from_secs(3)).await),
+            Act::Fail => return Err(JobError::system("it is bad")),
+            Act::Crash => _ = self.process.condition().crashed_by.get_or_insert(task.number),
+            Act::Terminate => self.process.terminate(),
+            Act::Work | Act::Listen | Act::HoldLimit | Act::Hang => {}
+        }
+        if !Act::HEALTHY.contains(&task.act) {
+            std::future::pending::<()>().await;
+        }
+        Ok(())
+    }
+}

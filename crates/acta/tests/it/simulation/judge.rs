@@ -1,0 +1,249 @@
+//! The guarantees, with the numbers that the manual states. It knows the handlers' journal and what an operator can read.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use acta::ops::AlertKind;
+use acta::{Job as _, JobId, State};
+use acta_core::Job;
+use acta_core::explain::CauseCode;
+use acta_core::history::EndReason;
+
+use super::handlers::{Act, BATCH_SIZE, Batched, Journal, Run, Single};
+use super::process::Fault;
+use super::world::{CONCURRENCY, Feature, GRACE_S, PER_MINUTE, QUEUE, World};
+
+const LOST_LEASES: usize = 5;
+const BREAKER_FAILURES: usize = 10;
+const FREE_RUNS: [(EndReason, usize); 4] =
+    [(EndReason::ShutDown, 20), (EndReason::Outage, 20), (EndReason::BatchFailed, 10), (EndReason::Interrupted, 5)];
+const STOPPING_S: i64 = 9;
+/// How long the jobs may take once the faults have stopped.
+const PATIENCE_S: i64 = 16 * 3_600;
+
+/// Why each claim of a job has ended, by its fence.
+type Endings = BTreeMap<u64, EndReason>;
+
+/// Fails with the story so far, unless a guarantee holds.
+macro_rules! guarantee {
+    ($world:expr, $journal:expr, $holds:expr, $($text:tt)+) => {
+        assert!($holds, "{}\n{}\nbroken at {}: {}", $journal.story.join("\n"), $world.title, $world.now(), format!($($text)+))
+    };
+}
+
+impl World {
+    fn jobs(&self) -> Vec<Job> {
+        self.io.block_on(self.fixture.all(QUEUE)).into_iter().map(|found| found.job).collect()
+    }
+
+    fn endings(&self, job: &Job) -> Endings {
+        let history = self.io.block_on(self.ledger.jobs().history(&job.identity.id)).unwrap();
+        history.iter().filter_map(|entry| entry.fence.zip(entry.ended())).collect()
+    }
+
+    /// Checks what must hold at any time. Returns whether the faults have stopped, and nothing is left to wait for.
+    pub(super) fn inspect(&self, calm_s: i64) -> bool {
+        let (journal, jobs, now) = (self.journal.lock().unwrap(), self.jobs(), self.now());
+        for link in self.processes.iter().map(|process| &process.link).filter(|link| !link.name.starts_with("server")) {
+            let since = link.condition().stopped_at.unwrap_or(now);
+            let is_in_time = now.since_ms(since) <= (GRACE_S + STOPPING_S + 1) * 1_000;
+            guarantee!(
+                self,
+                journal,
+                is_in_time || link.had(Some(Fault::Freeze), since, now),
+                "{} stops in time",
+                link.name
+            );
+        }
+        let unfinished: Vec<_> = jobs.iter().filter(|job| !job.standing.state.is_final()).collect();
+        if !unfinished.is_empty() {
+            self.check_missing_key(&journal, &unfinished);
+            self.check_free_slots(&journal, &unfinished);
+        }
+        guarantee!(self, journal, calm_s < PATIENCE_S, "every job ends, and is reported if it fails: {unfinished:#?}");
+        let awaits_operator = |job: &&Job| {
+            job.standing.state == State::Blocked
+                && self.io.block_on(self.ledger.jobs().explain(&job.identity.id)).unwrap().reason == CauseCode::LaneHeld
+        };
+        let is_reported = |job: &Job| {
+            job.standing.state != State::Failed || is_batched(job) || journal.reported.contains(&job.identity.id)
+        };
+        calm_s >= 0
+            && unfinished.iter().all(awaits_operator)
+            && (!self.has(Feature::OnFailure) || jobs.iter().all(is_reported))
+    }
+
+    fn check_missing_key(&self, journal: &Journal, unfinished: &[&Job]) {
+        if !self.has(Feature::Encrypted) || unfinished.iter().all(|job| job.standing.fence < 7) {
+            return;
+        }
+        let is_raised =
+            self.io.block_on(self.ledger.alerts()).unwrap().iter().any(|alert| alert.kind == AlertKind::MissingKey);
+        let lacks_key =
+            |job: &&Job| self.endings(job).values().rev().take_while(|end| **end == EndReason::MissingKey).count();
+        let longest = unfinished.iter().map(lacks_key).max().unwrap_or(0);
+        guarantee!(self, journal, !is_raised || (self.has(Feature::LateKey) && longest > 0), "no key is missing");
+        let is_everywhere = self.processes.iter().all(|process| !process.link.has_key);
+        let has_lost_some = unfinished.iter().any(|job| job.standing.lost_leases > 0);
+        guarantee!(
+            self,
+            journal,
+            is_raised || longest < 7 || !is_everywhere || has_lost_some,
+            "a missing key raises its alert"
+        );
+    }
+
+    /// Two lost leases must not keep jobs from a worker that has room for them.
+    fn check_free_slots(&self, journal: &Journal, unfinished: &[&Job]) {
+        use Feature::{Breaker, Concurrency, PausedRobot, Rate};
+        let since = self.now().plus_ms(-120_000);
+        let has_waited = |job: &&Job| job.standing.ready_since().is_some_and(|at| at < since);
+        let mut recent = journal.runs.iter().filter(|run| run.ended_at.is_none_or(|at| at >= since));
+        if [Breaker, Concurrency, PausedRobot, Rate].into_iter().any(|feature| self.has(feature))
+            || !unfinished.iter().any(has_waited)
+            || unfinished.iter().any(|job| job.standing.lost_leases > 2)
+        {
+            return;
+        }
+        if let (Some(only), None) = (recent.next(), recent.next()) {
+            let is_well = only.process.has_key && !only.process.had(None, only.started_at, self.now());
+            guarantee!(
+                self,
+                journal,
+                only.started_at >= since || only.ended_at.is_some() || !is_well,
+                "a worker uses its slots"
+            );
+        }
+    }
+
+    pub(super) fn judge(&self) {
+        let (journal, jobs) = (self.journal.lock().unwrap(), self.jobs());
+        let endings: BTreeMap<_, _> = jobs.iter().map(|job| (job.identity.id.clone(), self.endings(job))).collect();
+        let (mut numbers, mut ticks) = (Vec::new(), BTreeSet::new());
+        for job in &jobs {
+            let decrypted = self.io.block_on(self.ledger.jobs().get(&job.identity.id)).unwrap();
+            let task: Single = serde_json::from_str(decrypted.payload().as_str()).unwrap();
+            match job.identity.scheduled_at() {
+                Some(tick) => guarantee!(self, journal, ticks.insert(tick), "the tick {tick} has one job"),
+                None => numbers.push(task.number),
+            }
+            self.judge_job(&journal, job, task, &endings[&job.identity.id]);
+        }
+        numbers.sort_unstable();
+        guarantee!(self, journal, numbers.iter().copied().eq(1..=self.added), "each job exists once: {numbers:?}");
+        self.judge_runs(&journal, &endings);
+        assert_eq!(self.io.block_on(acta_testkit::invariants::violations(&*self.fixture.store)).unwrap(), [""; 0]);
+    }
+
+    fn judge_job(&self, journal: &Journal, job: &Job, task: Single, endings: &Endings) {
+        let (state, about) = (job.standing.state, format!("{task:?}, {endings:?}, {:?}", job.detail.exception));
+        let count = |reason| endings.values().filter(|end| **end == reason).count();
+        let runs: Vec<_> = journal.runs.iter().filter(|run| run.job.identity.id == job.identity.id).collect();
+        let last = runs.iter().find(|run| run.job.standing.fence == job.standing.fence);
+        let is_healthy = Act::HEALTHY.contains(&task.act);
+        guarantee!(
+            self,
+            journal,
+            state != State::Succeeded || (is_healthy && last.is_some()),
+            "a success has run: {about}"
+        );
+        guarantee!(
+            self,
+            journal,
+            state == State::Failed || !journal.reported.contains(&job.identity.id),
+            "it has not failed: {about}"
+        );
+        if is_healthy && state == State::Failed {
+            let is_excused = match endings.get(&job.standing.fence) {
+                Some(EndReason::WorkerLost) => {
+                    let is_by_neighbour = |run: &&Run| run.process.condition().crashed_by.is_some() && !had(run, None);
+                    count(EndReason::WorkerLost) > LOST_LEASES && !last.is_some_and(is_by_neighbour)
+                }
+                _ => FREE_RUNS.iter().any(|(reason, free)| count(*reason) >= *free),
+            };
+            guarantee!(self, journal, is_excused, "only its own behaviour fails a job: {about}");
+        }
+        let failures = self.attempts() + if self.has(Feature::Breaker) { BREAKER_FAILURES } else { 0 };
+        let rounds = 1 + count(EndReason::Waited);
+        let is_bounded = count(EndReason::Failed) + count(EndReason::TimedOut) <= failures * rounds
+            && FREE_RUNS.iter().all(|(reason, free)| count(*reason) <= free * rounds)
+            && (task.act != Act::Crash || self.has(Feature::Batches) || runs.len() <= 10 * LOST_LEASES);
+        guarantee!(self, journal, is_bounded, "a job runs a bounded number of times: {about}");
+        for run in runs.iter().filter(|run| state != State::Succeeded || run.job.standing.fence < job.standing.fence) {
+            let (fence, end) = (run.job.standing.fence, endings.get(&run.job.standing.fence));
+            guarantee!(
+                self,
+                journal,
+                end.is_some_and(|end| *end != EndReason::Released),
+                "the history explains run {fence}: {about}"
+            );
+            let has_died = run.process.condition().is_killed || run.process.condition().crashed_by.is_some();
+            guarantee!(
+                self,
+                journal,
+                end != Some(&EndReason::WorkerLost) || has_died || had(run, None),
+                "a deploy loses no lease, in run {fence}: {about}"
+            );
+        }
+    }
+
+    /// A run whose lease was lost may go on beside anything.
+    fn judge_runs(&self, journal: &Journal, endings: &BTreeMap<JobId, Endings>) {
+        let has_lease =
+            |run: &&Run| endings[&run.job.identity.id].get(&run.job.standing.fence) != Some(&EndReason::WorkerLost);
+        let claimed_at = |run: &Run| run.job.standing.claimed_at.unwrap();
+        let may_shrink =
+            endings.values().flatten().any(|(_, end)| matches!(end, EndReason::BatchFailed | EndReason::WorkerLost));
+        let mut lanes = BTreeMap::new();
+        for run in journal.runs.iter().filter(has_lease) {
+            let (task, at) = (run.task, claimed_at(run));
+            let beside: Vec<_> = run.beside.iter().map(|index| &journal.runs[*index]).filter(has_lease).collect();
+            if let Some(lane) = &run.job.identity.lane {
+                let is_alone = beside.iter().all(|other| other.job.identity.lane.as_ref() != Some(lane));
+                guarantee!(
+                    self,
+                    journal,
+                    is_alone && lanes.insert(lane, task.number) <= Some(task.number),
+                    "{task:?} keeps its lane's order at {at}"
+                );
+            }
+            guarantee!(
+                self,
+                journal,
+                !self.has(Feature::Concurrency) || beside.len() < CONCURRENCY,
+                "{task:?} keeps the concurrency at {at}"
+            );
+            // A burst, and the minute's own starts.
+            let starts =
+                || journal.runs.iter().filter(|other| (0..60_000).contains(&at.since_ms(claimed_at(other)))).count();
+            guarantee!(
+                self,
+                journal,
+                !self.has(Feature::Rate) || starts() <= 2 * PER_MINUTE,
+                "{task:?} keeps the rate at {at}"
+            );
+            let is_paused =
+                run.process.name.starts_with("desk") && self.pause.is_some_and(|(from, to)| from < at && at <= to);
+            guarantee!(self, journal, !is_paused, "a paused robot claims nothing at {at}");
+            let together =
+                beside.iter().filter(|other| is_batched(&other.job) && other.process.name == run.process.name);
+            let is_split = together.clone().count() < BATCH_SIZE
+                && together.clone().any(|other| other.call != run.call && other.started_at == run.started_at);
+            guarantee!(
+                self,
+                journal,
+                !is_batched(&run.job) || !is_split || may_shrink || had(run, None),
+                "only a failed call shrinks a batch, at {at}"
+            );
+        }
+    }
+}
+
+fn is_batched(job: &Job) -> bool {
+    job.identity.name.as_ref().is_some_and(|name| name.as_str() == Batched::NAME)
+}
+
+/// Whether a run's process had this fault, or any, between its claim and the report of its end.
+fn had(run: &Run, only: Option<Fault>) -> bool {
+    let until = run.ended_at.map_or(acta::Timestamp::MAX, |at| at.plus_ms(5_000));
+    run.process.had(only, run.job.standing.claimed_at.unwrap().plus_ms(-5_000), until)
+}

@@ -1,0 +1,316 @@
+//! What a seed decides: the settings, the jobs and the faults. A supervisor replaces the processes that end.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use acta::ops::{AddRequest, JobSpec};
+use acta::outbox::Relay;
+use acta::{Clock as _, Encryption, Job as _, Ledger, Name, Schedule, Scheduler, Timestamp, Worker};
+use acta_core::{Random as _, Seeded};
+use acta_testkit::fixture::{Fixture, Provider, json, label};
+use serde_json::json;
+use tokio::runtime::{Builder, Runtime};
+
+use super::handlers::{Act, Application, Batched, Journal, Single};
+use super::outbox::Outbox;
+use super::process::{Fault, Link, Process, STEP_MS};
+
+pub(super) const QUEUE: &str = "plain/q";
+pub(super) const GRACE_S: i64 = 20;
+pub(super) const CONCURRENCY: usize = 3;
+pub(super) const PER_MINUTE: usize = 20;
+/// When a deploy brings the key to workers that began without it.
+const KEY_ARRIVES_S: i64 = 150;
+const KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
+
+/// What a seed can turn on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Feature {
+    Retries,
+    Timeout,
+    ShortLease,
+    Breaker,
+    Concurrency,
+    Rate,
+    Turns,
+    Lanes,
+    HeldLanes,
+    Batches,
+    Prefetch,
+    OnFailure,
+    Encrypted,
+    LateKey,
+    SecondRobot,
+    FixedNames,
+    PausedRobot,
+    Server,
+    Kills,
+    Deploys,
+    Faulty(Fault),
+    Bad(Act),
+}
+
+#[allow(clippy::enum_glob_use)]
+use Feature::*;
+
+const FEATURES: [Feature; 28] = [
+    Retries,
+    Timeout,
+    ShortLease,
+    Breaker,
+    Concurrency,
+    Rate,
+    Turns,
+    Lanes,
+    HeldLanes,
+    Batches,
+    Prefetch,
+    OnFailure,
+    Encrypted,
+    LateKey,
+    SecondRobot,
+    FixedNames,
+    PausedRobot,
+    Server,
+    Kills,
+    Deploys,
+    Faulty(Fault::Freeze),
+    Faulty(Fault::Outage),
+    Faulty(Fault::Silence),
+    Faulty(Fault::LostReplies),
+    Bad(Act::Fail),
+    Bad(Act::Hang),
+    Bad(Act::Crash),
+    Bad(Act::Terminate),
+];
+
+pub(super) struct World {
+    pub(super) processes: Vec<Process>,
+    /// The ledger of the producer and the operator, which has no faults.
+    pub(super) ledger: Ledger,
+    pub(super) fixture: Fixture,
+    pub(super) io: Runtime,
+    does_io: bool,
+    random: Seeded,
+    features: Vec<Feature>,
+    pub(super) title: String,
+    pub(super) journal: Arc<Mutex<Journal>>,
+    outbox: Arc<Outbox>,
+    pub(super) slots: usize,
+    /// The numbers of the jobs that were acknowledged, and of the processes that were started.
+    pub(super) added: u64,
+    started: u64,
+    /// The period in which the first robot is paused.
+    pub(super) pause: Option<(Timestamp, Timestamp)>,
+}
+
+impl World {
+    pub(super) fn new(provider: Provider, does_io: bool, seed: u64) -> Self {
+        let (fixture, mut random) = (Fixture::open(provider), Seeded::new(seed));
+        let features: Vec<_> = FEATURES.into_iter().filter(|_| random.next_u64() % 5 < 2).collect();
+        let mut ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
+        if features.contains(&Encrypted) {
+            ledger = ledger.middleware(Encryption::new(KEY).unwrap().readable("/tenant").unwrap());
+        }
+        let slots = if random.next_u64().is_multiple_of(2) { 2 } else { 8 };
+        Self {
+            title: format!("seed {seed}, {slots} slots, {features:?}"),
+            outbox: Arc::new(Outbox { clock: Arc::clone(&fixture.clock), rows: Mutex::default() }),
+            io: Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap(),
+            processes: Vec::new(),
+            journal: Arc::default(),
+            added: 0,
+            started: 0,
+            pause: None,
+            ledger,
+            fixture,
+            does_io,
+            random,
+            features,
+            slots,
+        }
+    }
+
+    pub(super) fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    pub(super) fn now(&self) -> Timestamp {
+        self.fixture.clock.now()
+    }
+
+    pub(super) fn attempts(&self) -> usize {
+        if self.has(Retries) { 3 } else { 1 }
+    }
+
+    fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+        choices[usize::try_from(self.random.next_u64() % choices.len() as u64).unwrap()].clone()
+    }
+
+    fn one_in(&mut self, count: i64) -> bool {
+        self.random.next_u64().is_multiple_of(count.cast_unsigned())
+    }
+
+    fn tell(&self, news: &str) {
+        self.journal.lock().unwrap().story.push(format!("{} {news}", self.now()));
+    }
+
+    pub(super) fn run(mut self, faulty_s: i64) -> Vec<String> {
+        self.configure();
+        for second in 0.. {
+            self.supervise(second, second < faulty_s);
+            if second < faulty_s {
+                if second == 0 || self.one_in(faulty_s / 3) {
+                    self.add_jobs();
+                }
+                // Most faults are spent on busy workers.
+                let is_busy = self.journal.lock().unwrap().runs.iter().any(|run| run.ended_at.is_none());
+                if self.one_in(if is_busy { 25 } else { 100 }) {
+                    self.disturb();
+                }
+            }
+            self.operate(second, faulty_s);
+            for _ in 0..1_000 / STEP_MS {
+                self.fixture.clock.advance_ms(STEP_MS);
+                self.processes.retain_mut(Process::step);
+            }
+            if second % 30 == 29 && self.inspect(second - faulty_s) && self.outbox.rows.lock().unwrap().is_empty() {
+                break;
+            }
+        }
+        self.judge();
+        std::mem::take(&mut self.journal.lock().unwrap().story)
+    }
+
+    fn configure(&self) {
+        let limit = json!({
+            "name": "api",
+            "concurrency": self.has(Concurrency).then_some(CONCURRENCY),
+            "rate": self.has(Rate).then(|| format!("{PER_MINUTE}/1m")),
+        });
+        let settings = json!({
+            "maxAttempts": self.attempts(),
+            "timeout": self.has(Timeout).then_some("60s"),
+            "lease": self.has(ShortLease).then_some("20s"),
+            "breaker": self.has(Breaker).then_some(3),
+            "fairBy": self.has(Turns).then_some("/tenant"),
+            "onLaneFailure": self.has(HeldLanes).then_some("hold"),
+            "limits": Vec::from_iter((self.has(Concurrency) || self.has(Rate)).then_some(limit)),
+        });
+        self.io.block_on(self.fixture.configure(QUEUE, &settings.to_string()));
+    }
+
+    /// Starts what is missing. A deploy is rolling, unless the new process has the name of the old one.
+    fn supervise(&mut self, second: i64, is_faulty: bool) {
+        let needs_server = self.has(Server) && (is_faulty || !self.outbox.rows.lock().unwrap().is_empty());
+        for (robot, is_needed) in [("desk", true), ("spare", self.has(SecondRobot)), ("server", needs_server)] {
+            let mut own =
+                self.processes.iter().map(|process| &process.link).filter(|link| link.name.starts_with(robot));
+            if !is_needed {
+                own.for_each(|link| link.terminate());
+            } else if !own.any(|link| link.condition().stopped_at.is_none() || self.has(FixedNames)) {
+                self.start(robot, !self.has(Encrypted) || !self.has(LateKey) || second > KEY_ARRIVES_S);
+            }
+        }
+    }
+
+    fn start(&mut self, robot: &str, has_key: bool) {
+        self.started += 1;
+        let link = Arc::new(Link {
+            name: if self.has(FixedNames) { robot.into() } else { format!("{robot}~{}", self.started) },
+            has_key,
+            clock: Arc::clone(&self.fixture.clock),
+            store: Arc::clone(&self.fixture.store),
+            io: self.does_io.then(|| self.io.handle().clone()),
+            condition: Mutex::default(),
+            stop: tokio::sync::Notify::new(),
+        });
+        let mut ledger = Ledger::seeded(link.clone(), link.clock.clone(), self.random.next_u64());
+        if self.has(Encrypted) && has_key {
+            ledger = ledger.middleware(Encryption::new(KEY).unwrap());
+        }
+        let signalled = Arc::clone(&link);
+        let stop = futures_util::FutureExt::shared(async move { signalled.stop.notified().await });
+        let process = if robot == "server" {
+            let tick = Single { number: 0, tenant: 0, act: Act::Work, seconds: 1 };
+            let scheduler = Scheduler::new(&ledger).schedule(Schedule::new("tick", "*/15 * * * *", &tick).unwrap());
+            let relay = Relay::new(&ledger).source(self.outbox.clone()).poll_interval(Duration::from_secs(5));
+            let both = futures_util::future::try_join(scheduler.run(stop.clone()), relay.run(stop));
+            Process::start(link, async { both.await.map(drop) })
+        } else {
+            let worker = Worker::new(&ledger, QUEUE)
+                .named(&link.name)
+                .concurrency(self.slots)
+                .prefetch(if self.has(Prefetch) { 3 } else { 0 })
+                .poll(Duration::from_secs(5))
+                .grace(Duration::from_secs(GRACE_S.cast_unsigned()));
+            let application = Application { process: Arc::clone(&link), journal: Arc::clone(&self.journal) };
+            Process::start(link, application.handle(worker, self.has(OnFailure)).run(stop))
+        };
+        self.processes.push(process);
+    }
+
+    fn add_jobs(&mut self) {
+        let (is_batched, is_staged) = (self.has(Batches) && self.one_in(2), self.has(Server) && self.one_in(2));
+        let (bad, bad_one_in) = (
+            self.pick(&[Act::Fail, Act::Fail, Act::Hang, Act::Crash, Act::Crash, Act::Terminate]),
+            self.pick(&[1, 4, 4]),
+        );
+        let may_be_bad = self.has(Bad(bad)) && (bad != Act::Hang || self.has(Timeout));
+        let longest = self.pick(if self.has(Timeout) { &[10, 40] } else { &[40, 300] });
+        for _ in 0..self.pick(&[2, 4, 7]) {
+            let (act, seconds) = if may_be_bad && self.one_in(bad_one_in) {
+                (bad, 1)
+            } else if is_batched {
+                (self.pick(&[Act::Work, Act::Listen, Act::HoldLimit]), 1)
+            } else {
+                let act = self.pick(&Act::HEALTHY);
+                (act, if matches!(act, Act::Sleep | Act::HoldLimit) { 2 } else { self.pick(&[3, longest, longest]) })
+            };
+            self.added += 1;
+            let task = Single { number: self.added, tenant: self.pick(&[1, 2]), act, seconds };
+            let lane = (self.has(Lanes) && self.one_in(2)).then(|| format!("{is_staged} {}", task.tenant));
+            let (name, payload) = (if is_batched { Batched::NAME } else { Single::NAME }, json!(task).to_string());
+            if is_staged {
+                self.outbox.stage(task.number, name, lane, payload);
+            } else {
+                let mut job = JobSpec::new(json(&payload));
+                (job.name, job.lane) = (Some(Name::trusted(name)), lane.as_deref().map(label));
+                self.io.block_on(self.ledger.queue(QUEUE).unwrap().add(AddRequest::new(vec![job]))).unwrap();
+            }
+        }
+    }
+
+    fn disturb(&mut self) {
+        let all: Vec<_> = self.processes.iter().map(|process| Arc::clone(&process.link)).collect();
+        let victims = if self.one_in(3) { all } else { vec![self.pick(&all)] };
+        let fault = self.pick(&[Fault::Freeze, Fault::Outage, Fault::Silence, Fault::LostReplies]);
+        let (feature, seconds) =
+            (self.pick(&[Kills, Deploys, Faulty(fault), Faulty(fault)]), self.pick(&[1, 14, 65, 200]));
+        for link in victims.iter().filter(|_| self.has(feature)) {
+            self.tell(&format!("{}: {feature:?}, {seconds} s", link.name));
+            match feature {
+                Kills => link.condition().is_killed = true,
+                Deploys => link.terminate(),
+                _ => link.condition().faults.push((fault, self.now(), self.now().plus_ms(seconds * 1_000))),
+            }
+        }
+    }
+
+    /// The operator deploys a missing key, and pauses a robot under the name that its process shows.
+    fn operate(&mut self, second: i64, faulty_s: i64) {
+        let queue = || self.ledger.queue(QUEUE).unwrap();
+        let mut links = self.processes.iter().map(|process| &process.link);
+        if second == KEY_ARRIVES_S {
+            links.clone().filter(|link| !link.has_key).for_each(|link| link.terminate());
+        }
+        if self.has(PausedRobot) && second == faulty_s / 4 {
+            self.io
+                .block_on(queue().pause_robot(&links.find(|link| link.name.starts_with("desk")).unwrap().name))
+                .unwrap();
+            self.pause = Some((self.now(), Fixture::at(faulty_s / 2)));
+        } else if self.has(PausedRobot) && second == faulty_s / 2 {
+            self.io.block_on(queue().resume_robot("desk")).unwrap();
+        }
+    }
+}
