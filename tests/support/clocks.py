@@ -1,6 +1,7 @@
 """Lets a lease or a timeout end when a test is ready for it. A short one would end too soon on a busy machine."""
 
 from datetime import datetime, timedelta
+from time import monotonic
 
 import httpx
 
@@ -29,3 +30,9 @@ def expire_lease(url, client, job):
 def reach_timeout(item):
     """Moves a robot's estimate of the server's time to the item's timeout."""
     item._leased_at = item.timeout_at
+
+
+def pass_deadline(item):
+    """Like `reach_timeout`, and the robot's next heartbeat reports that timeout."""
+    reach_timeout(item)
+    item._deadline = monotonic()

@@ -10,7 +10,7 @@ import acta
 import acta.testing
 import robots
 from deploys import App
-from support import BINARY, Server, restore_signals
+from support import BINARY, TIMEOUT, Server, restore_signals
 from support.proxy import Proxy
 from tls import TlsServer
 
@@ -140,3 +140,10 @@ def tls_server(tmp_path):
 @pytest.fixture(params=[robots.loop, robots.worker, robots.robocorp])
 def drain(request, monkeypatch):
     return partial(request.param, monkeypatch)
+
+
+@pytest.fixture
+def punctual(monkeypatch, frequent_heartbeats):
+    """A stall of the machine excuses no timeout."""
+    monkeypatch.setattr("acta._item._FROZEN", TIMEOUT)
+    monkeypatch.setattr("acta._contact._SILENCE", TIMEOUT)

@@ -223,7 +223,7 @@ def children_run_a_worker_of_the_parent(client, queue):
     children = [spawn(worker.run) for _ in range(3)]
     assert list(map(status, children)) == [0] * 3
     assert {job.output for job in queue.find()} == set(children)
-    assert all(job.raw["claimedBy"].endswith(f"-{job.output}") for job in queue.find())
+    assert all(job.raw["claimedBy"].endswith(f"~{job.output}") for job in queue.find())
 
 
 def a_child_leaves_robocorp_inputs_and_outputs(client, queue):

@@ -10,7 +10,7 @@ import pytest
 
 import acta
 from support import TIMEOUT, eventually
-from support.clocks import move_clock_past, reach_timeout
+from support.clocks import pass_deadline
 
 BINARY_DATA = bytes(range(256)) * 5000
 
@@ -231,16 +231,14 @@ def test_a_large_file_needs_little_memory(queue, tmp_path, kind):
     assert (path.stat().st_size, peak < 10 << 20) == (40 << 20, True)
 
 
-@pytest.mark.usefixtures("frequent_heartbeats")
-def test_an_upload_is_repeated_after_its_job_has_timed_out(clocked, client, queue, gateway, gated):
-    gateway.upstream.base_url = clocked
+@pytest.mark.usefixtures("punctual")
+def test_an_upload_is_repeated_after_its_job_has_timed_out(client, queue, gateway, gated):
     job = queue.enqueue(timeout=600, lease=3600, max_attempts=2, backoff="none")
     for item in gated.items():
-        reach_timeout(item)
-        move_clock_past(clocked, item.timeout_at)
+        pass_deadline(item)
+        eventually(lambda: client.job(job.id).state == "ready")
         for again in queue.items(robot="other"):
             again.succeed()
-        eventually(lambda item=item: item.lost)
         gateway.on_sent = gateway.once_after(len(BINARY_DATA) // 2)
         item.attach(BINARY_DATA, "late")
     assert (contents(client, job.id) == [("late", 1, BINARY_DATA)], gateway.interruptions) == (True, 1)

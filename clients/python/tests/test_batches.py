@@ -7,6 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 import acta
+from endings import endings
 from support import TIMEOUT, background, eventually
 
 
@@ -84,7 +85,37 @@ def test_each_job_has_its_own_outcome(plain, handler, isolation):
 def test_a_job_that_ends_the_call_uses_no_attempt_of_the_others(plain, fault, code):
     add(plain, [fault, *[0] * 15])
     worker_of(plain, sizes, size=16, isolation=fault == "exit").run(wait=0)
-    assert results(plain) == ([code, *[4] * 12, 3, 3, 3] if fault == "sleep" else [code, 1, 1, 1, *[4] * 12])
+    assert results(plain) == ([code, *[15] * 15] if fault == "sleep" else [code, 1, 1, 1, *[4] * 12])
+
+
+def test_each_failed_call_shows_in_the_history(client, plain):
+    bad, neighbour, *_ = add(plain, ["raise", *[0] * 15])
+    worker_of(plain, sizes, size=16).run(wait=0)
+    assert [endings(client, job).count("batch-failed") for job in (bad, neighbour)] == [2, 2]
+
+
+def test_holding_a_limit_does_not_shrink_a_batch(kit):
+    def throttled(items):
+        seen.append(len(items))
+        if len(seen) <= 3:
+            items[0].hold_limit(600)
+
+    client, seen = acta.Client(kit.url), []
+    queue = client.queue("plain/q")
+    *_, last = add(queue, [0] * 16)
+    kit.run("limits", "set", "api", "--queue", queue.name, "--concurrency", "100")
+    kit.driver(worker_of(queue, throttled, size=16)).finish(last.id)
+    assert (seen, endings(client, last)[:3]) == ([16] * 4, ["held"] * 3)
+
+
+def test_a_job_that_keeps_interrupting_its_batch_fails_alone(plain):
+    def handle(items):
+        if any(item.payload for item in items):
+            raise KeyboardInterrupt
+
+    add(plain, [True, False, False])
+    worker_of(plain, handle).run(wait=0)
+    assert results(plain) == ["KeyboardInterrupt", "succeeded", "succeeded"]
 
 
 def test_a_job_that_must_not_run_twice_fails_with_its_batch(plain):
@@ -218,13 +249,13 @@ def test_a_batch_takes_one_slot_and_keeps_to_lanes(plain):
     assert sorted(seen) == [["many"], ["many", "many"], *[["one"]] * 3]
 
 
-def test_fresh_and_returning_jobs_all_run_once_on_several_slots(plain):
+def test_fresh_and_returning_jobs_all_run_once_on_several_slots(client, plain):
     payloads = ["raise" if number % 37 == 0 else 0 for number in range(200)]
     add(plain, payloads, timeout=3600)
     worker_of(plain, sizes, size=20, concurrency=4).run(wait=0)
     for job in plain.find():
         assert (job.state, job.attempts) == ("failed" if job.payload else "succeeded", 1)
-        assert (job.output or 1) <= max(1, 20 >> 2 * (job.raw["fence"] - 1))
+        assert (job.output or 1) <= max(1, 20 >> 2 * endings(client, job).count("batch-failed"))
 
 
 def test_the_kit_runs_batches_through_their_middleware(kit):

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from databases import database
+from endings import endings
 from support import BINARY, REPOSITORY, TIMEOUT, eventually, run
 from support.clocks import expire_lease
 
@@ -38,9 +39,9 @@ def app(tmp_path, queue, monkeypatch):
 
 
 @contextmanager
-def started(*arguments):
+def started(*arguments, program=COMMAND):
     with Path("log").open("w") as log:
-        process = subprocess.Popen([COMMAND, *arguments], stderr=log, start_new_session=True)
+        process = subprocess.Popen([program, *arguments], stderr=log, start_new_session=True)
     try:
         yield process
     finally:
@@ -82,7 +83,7 @@ SURVIVOR_AND_VICTIM = [{"name": "hold", "lease": 3600}, {"name": "hold", "lease"
 
 
 def holder_of(client, job):
-    return next(pid for pid in pids(2) if client.job(job.id).raw["claimedBy"].endswith(f"-{pid}"))
+    return next(pid for pid in pids(2) if client.job(job.id).raw["claimedBy"].endswith(f"~{pid}"))
 
 
 def test_a_dead_process_is_replaced_and_orphans_stop(clocked, client, queue):
@@ -282,3 +283,44 @@ def test_afterwards():
     assert "3 passed" in run(*command, ACTA_ORCHESTRATOR=str(BINARY), TS_QUEUE_PROVIDER="postgres")
     assert len(list(queue.find())) == 1
     assert "set ACTA_ORCHESTRATOR" in run(*command, ACTA_ORCHESTRATOR="absent", status=1)
+
+
+def test_the_processes_of_a_named_robot_have_names_of_their_own(queue):
+    Path("app.py").write_text(APP.replace("grace=60", "robot='desk-4'"))
+    queue.enqueue_many([{"name": "hold"}] * 2)
+    with started("app", "--processes", "2"):
+        assert {f"desk-4~{pid}" for pid in pids(2)} == {job.raw["claimedBy"] for job in queue.find()}
+
+
+STUBBORN = """
+import asyncio, multiprocessing
+
+acta._pool._ABORT_TIMEOUT = 0
+
+@worker.task
+async def thread() -> None:
+    await asyncio.to_thread(hold)
+
+@worker.task
+def process() -> None:
+    multiprocessing.Process(target=time.sleep, args=[600]).start()
+    hold()
+
+if __name__ == "__main__":
+    worker.run()
+"""
+
+
+@pytest.mark.parametrize(
+    ("program", "target", "name"),
+    [(sys.executable, "app.py", "thread"), pytest.param(COMMAND, "app", "process", marks=pytest.mark.full)],
+    ids=["script", "command"],
+)
+def test_work_that_a_handler_leaves_running_does_not_delay_the_exit(client, queue, program, target, name):
+    Path("app.py").write_text(APP.replace("grace=60", "grace=0") + STUBBORN)
+    job = queue.enqueue(name=name)
+    with started(target, program=program) as process:
+        pids(1)
+        process.terminate()
+        assert process.wait(TIMEOUT) == 0
+    assert endings(client, job) == ["shut-down"]

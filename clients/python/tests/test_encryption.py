@@ -5,6 +5,7 @@ import sys
 import traceback
 from contextlib import closing, suppress
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Annotated, Any
 
 import httpx
@@ -15,6 +16,7 @@ from robocorp.log import iter_decoded_log_format_from_stream
 import acta
 from acta._key import parse_keys
 from databases import PostgresServer, create_outbox, database, with_asyncpg, with_dbapi
+from endings import endings
 from support import REPOSITORY, TIMEOUT, run
 
 VECTORS = json.loads((REPOSITORY / "tests/inputs/envelopes.json").read_text(encoding="utf-8"))
@@ -183,19 +185,36 @@ def test_rotation_reads_every_job_and_writes_with_the_first_key(queue, encrypted
     assert (list(empty.payload), empty.output) == ([MEMBER], None)
 
 
-def test_a_robot_without_the_key_passes_jobs_over(queue, encrypted, drain, caplog):
+def test_a_robot_without_the_key_passes_jobs_over(client, queue, encrypted, drain, caplog):
     first, *_ = encrypted.enqueue_many([{"max_attempts": 1}] * 3)
     queue.enqueue()
     drain(queue)
     assert [(job.attempts, job.state == "succeeded") for job in queue.find()] == [(1, True), *[(0, False)] * 3]
     (warning,) = (message for message in caplog.messages if VECTORS["keyId"] in message)
     assert first.id in warning
+    assert endings(client, first)[0] == "missing-key"
+
+
+@pytest.fixture
+def slow_settles(kit, clocked, monkeypatch):
+    """A function that makes each settle take the given time on the server's clock."""
+
+    def slow_down(**delay):
+        def settle(*arguments):
+            claimed = original(*arguments)
+            driver._move_clock(driver.now + timedelta(**delay))
+            return claimed
+
+        driver, original = kit.driver(), acta._session.Session.settle
+        monkeypatch.setattr(acta._session.Session, "settle", settle)
+
+    return slow_down
 
 
 @pytest.mark.parametrize("robot", ["loop", "worker", "several queues"])
-def test_a_run_gets_past_unreadable_jobs_that_keep_returning(queue, plain, encrypted, monkeypatch, robot):
+def test_a_run_gets_past_unreadable_jobs_that_keep_returning(slow_settles, queue, plain, encrypted, robot):
     # As in a large backlog, the first job is due again before the last has been passed over.
-    monkeypatch.setattr("acta._decrypting._MAX_SNOOZE", 0)
+    slow_settles(seconds=0.04)
     encrypted.enqueue_many([{}] * 40)
     queue.enqueue()
     if robot == "loop":
@@ -208,10 +227,9 @@ def test_a_run_gets_past_unreadable_jobs_that_keep_returning(queue, plain, encry
 
 
 @pytest.mark.parametrize("robot", ["loop", "worker", "several queues"])
-def test_a_run_ends_although_unreadable_jobs_keep_returning(queue, plain, encrypted, monkeypatch, robot):
+def test_a_run_ends_although_unreadable_jobs_keep_returning(slow_settles, queue, plain, encrypted, robot):
     # Even the longest delay ends before the last job has been passed over.
-    monkeypatch.setattr("acta._decrypting._MAX_SNOOZE", 0)
-    monkeypatch.setattr("acta._claim._MAX_STALL", 0.02)
+    slow_settles(hours=6)
     encrypted.enqueue_many([{}] * 500)
     if robot == "loop":
         assert list(queue.items()) == []
@@ -219,6 +237,14 @@ def test_a_run_ends_although_unreadable_jobs_keep_returning(queue, plain, encryp
         worker_of(queue if robot == "worker" else [plain, queue], print).run(wait=0)
     assert (queue.remainder.reason, queue.remainder.unfinished) == ("undecryptable", 500)
     assert {job.attempts for job in queue.find()} == {0}
+
+
+def test_unreadable_jobs_that_keep_returning_do_not_starve_the_next_queue(slow_settles, queue, plain, encrypted):
+    slow_settles(hours=6)
+    encrypted.enqueue()
+    plain.enqueue()
+    worker_of([queue, plain], print).run(wait=0)
+    assert plain.remainder.unfinished == 0
 
 
 def test_a_batch_of_several_queues_goes_on_without_the_unreadable(client, queue, plain, encrypted):

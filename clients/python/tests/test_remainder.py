@@ -1,5 +1,4 @@
 import logging
-import os
 import socket
 from datetime import datetime, timezone
 
@@ -120,7 +119,7 @@ def test_a_paused_robot_warns_once_and_waits_for_no_limit(drain, queue, operate,
     limit(rate="1/1h")
     for item in queue.items(robot="other", wait_for_limits=False):
         item.succeed()
-    operate("POST", f"/queues/{queue.name}/robots/{socket.gethostname()}-{os.getpid()}/pause", reason="disk, fan")
+    operate("POST", f"/queues/{queue.name}/robots/{socket.gethostname()}/pause", reason="disk, fan")
     remainder = drain(queue)()
     [suspension] = remainder.suspensions
     assert (remainder.unfinished, remainder.reason, "disk, fan" in suspension) == (1, "held", True)

@@ -13,7 +13,7 @@ from robocorp.workitems._context import Context
 
 import acta
 from support import REPOSITORY, TIMEOUT, eventually, run
-from support.clocks import move_clock_past, reach_timeout
+from support.clocks import pass_deadline
 
 TASK = [sys.executable, "-m", "robocorp.tasks", "run", "tasks.py", "-t"]
 
@@ -179,16 +179,15 @@ def test_a_signal_ends_a_waiting_consumer(gateway, queue):
             process.kill()
 
 
-def test_an_input_that_has_timed_out_keeps_its_files(clocked, context, client, queue):
+@pytest.mark.usefixtures("punctual")
+def test_an_input_that_has_timed_out_keeps_its_files(context, client, queue):
     job = queue.enqueue(timeout=600, lease=3600, max_attempts=1)
     write(shot="1")
     item = context.reserve_input()
     item.add_file("shot.txt")
     item.save()
-    claimed = context.adapter._input.item
-    reach_timeout(claimed)
-    move_clock_past(clocked, claimed.timeout_at)
-    assert list(queue.items(robot="other")) == []
+    pass_deadline(context.adapter._input.item)
+    eventually(lambda: client.job(job.id).state == "failed")
     with pytest.raises(acta.LeaseLost):
         item.fail()
     assert files(client, job) == [("shot.txt", 1, "1")]

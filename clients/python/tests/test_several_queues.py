@@ -5,6 +5,7 @@ import httpx
 import pytest
 
 import acta
+from acta._wire import parse_time
 from support import TIMEOUT, background, eventually, run
 
 
@@ -62,12 +63,15 @@ def test_a_shutdown_releases_the_jobs_of_an_unanswered_claim(queues, proxy):
     assert [(job.state, job.raw["fence"]) for job in queues[1].find()] == [("ready", 1)]
 
 
-def test_a_job_that_keeps_losing_its_lease_keeps_other_queues_away(server, queues, proxy):
+def test_a_job_that_keeps_losing_its_lease_keeps_other_queues_away_for_a_while(server, queues, proxy):
     def handle(item):
         if item.queue == a.name:
             polls = len(proxy.seen("claim"))
             eventually(lambda: len(proxy.seen("claim")) > polls + 1)
-            return next(b.find()).state
+            state = next(b.find()).state
+            item._leased_at = parse_time(item.raw["aloneUntil"])
+            eventually(lambda: next(b.find()).state == "succeeded")
+            return state
 
     a, b = queues
     a.enqueue()

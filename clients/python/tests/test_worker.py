@@ -10,6 +10,7 @@ import httpx
 import pytest
 
 import acta
+from endings import endings
 from support import TIMEOUT, background, eventually
 from support.clocks import reach_timeout
 
@@ -76,21 +77,24 @@ def test_a_signal_finishes_running_jobs_and_releases_the_others(client, queue):
     assert [(job.state, job.attempts) for job in queue.find()] == [("ready", 0), ("succeeded", 1)]
 
 
-def test_the_end_of_the_grace_period_releases_a_job_that_checks(queue):
-    queue.enqueue()
+def test_the_end_of_the_grace_period_releases_a_job_that_checks(client, queue):
+    added = queue.enqueue()
     worker = acta.Worker(queue, grace=0)
     worker.handler(lambda item: worker.stop() or eventually(item.check))
     worker.run()
     assert [(job.state, job.attempts) for job in queue.find()] == [("ready", 0)]
+    assert endings(client, added) == ["shut-down"]
 
 
-def test_a_stuck_handler_keeps_its_lease_and_does_not_block_shutdown(queue, monkeypatch):
+@pytest.mark.parametrize(("retryable", "expected"), [(True, ("scheduled", 0)), (False, ("failed", 1))])
+def test_a_stuck_handler_has_its_job_given_back_and_does_not_block_shutdown(queue, monkeypatch, retryable, expected):
     monkeypatch.setattr("acta._pool._ABORT_TIMEOUT", 0)
-    queue.enqueue()
+    monkeypatch.setattr("acta._session._EXIT_DELAY_MS", 600_000)
+    queue.enqueue(retryable=retryable)
     worker, done = acta.Worker(queue, grace=0), threading.Event()
     worker.handler(lambda _: worker.stop() or done.wait(TIMEOUT))
     worker.run()
-    assert [job.state for job in queue.find()] == ["claimed"]
+    assert [(job.state, job.attempts) for job in queue.find()] == [expected]
     done.set()
 
 

@@ -77,6 +77,11 @@ class Attempts:
     def is_held(self) -> bool:
         return self._request.hold > 0
 
+    @property
+    def usual_delay(self) -> float:
+        """How long the answer may take for the request's own sake."""
+        return FOREVER if self._request.source or self._request.sink else self._request.hold
+
     def next(self) -> dict[str, Any]:
         """The arguments of the next attempt."""
         request = self._request

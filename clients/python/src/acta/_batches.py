@@ -81,7 +81,7 @@ class Batches:
 
     def _place(self, item: Item) -> Call | None:
         handler = self._handlers.of(item)
-        size = 1 if item._is_suspect else max(1, handler.size >> 2 * (item.fence - 1))
+        size = 1 if item._is_suspect else max(1, handler.size >> 2 * item._times_given_back("batch-failed"))
         for call, allowed in self._open.items():
             if call.handler is handler and call.session is item._session and len(call.items) < size:
                 call.items.append(item)
@@ -110,6 +110,8 @@ def prepare(call: Call) -> list[Item]:
             item._conclude(reason)
     removed = [item for item in call.items if item._outcome]
     call.items = [item for item in call.items if not item._outcome]
+    for item in call.items:
+        item._shares_deadline = call.is_shared
     if call.is_shared and (left := min(item._time_until(_END_BY) for item in call.items)) != FOREVER:
         for item in call.items:
             item.timeout_at = item._now() + timedelta(seconds=left)

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import threading
-from subprocess import CalledProcessError
 from typing import TYPE_CHECKING, Any
 
 from ._errors import ActaError, AttemptTimedOut, Cancelled
 from ._http import logger
 from ._item import Item
-from ._outcome import RELEASE, Suspend, ungroup
+from ._outcome import RELEASE, TIMED_OUT, Outcome, Suspend, from_exception, give_back, is_outage, ungroup
 
 if TYPE_CHECKING:
     from ._handlers import Registration
@@ -121,20 +120,28 @@ class Call:
                 item._conclude(None)
 
     def _conclude_together(self, items: list[Item], error: BaseException) -> None:
-        is_shutdown = (type(error) is Cancelled and self.session.aborting) or (
-            isinstance(error, CalledProcessError | KeyboardInterrupt) and items[0]._is_interruption(error)
-        )
-        is_failure = not (is_shutdown or isinstance(error, Suspend))
+        is_stop = items[0]._is_shutdown(error) or items[0]._is_interruption(error)
+        is_failure = not (is_stop or is_outage(error) or isinstance(error, Suspend))
         if is_failure:
             logger.warning("%s failed, so its jobs will run in smaller batches", self, exc_info=error)
-        if type(error) is Cancelled:  # It is that of one job.
-            error = ActaError(f"its batch was interrupted: {error}")
+            if type(error) is Cancelled:  # It is that of one job.
+                error = ActaError(f"its batch was interrupted: {error}")
+        shared = self._shared_outcome(error)
         for item in items:
             if item.cancel_requested:
                 item._conclude(Cancelled())
             elif item._pending.is_leaving:
                 item._conclude(item._pending.leave(item))
-            elif is_failure and not item.raw["retryable"]:
+            elif isinstance(error, Suspend):
+                item._outcome = RELEASE
+            elif is_stop or not item.raw["retryable"]:
                 item._conclude(error)
             else:
-                item._outcome = RELEASE
+                item._outcome = shared
+
+    def _shared_outcome(self, error: BaseException) -> Outcome:
+        if isinstance(error, AttemptTimedOut):
+            cause, has_waited = TIMED_OUT, any(item._contact.has_waited for item in self.items)
+        else:
+            cause, has_waited = from_exception(error), is_outage(error)
+        return give_back("outage" if has_waited else "batch-failed", cause)

@@ -34,6 +34,8 @@ from ._wire import Duration
 
 NAME = "acta-handler"
 
+_WATCH_INTERVAL = 0.1
+
 _has_loaded = threading.Event()
 
 
@@ -87,6 +89,8 @@ class Report(NamedTuple):
     memory: int = 0
     # The exit status of a program whose failure the handler has raised.
     program_status: int = 0
+    # The id and fence of each job whose handler the server has kept waiting.
+    kept_waiting: tuple[tuple[str, int], ...] = ()
 
 
 class _LeftToParent(Shutdown):
@@ -105,12 +109,12 @@ def refuse_while_loading() -> None:
         )
 
 
-def main(pipe: Connection, set_up: SetUp) -> None:
+def main(pipe: Connection, set_up: SetUp, marker: str) -> None:
     """Run jobs until the parent sends None."""
-    _process_group.lead()
+    _process_group.lead(marker)
     with _LeftToParent() as shutdown:
         session = _ChildSession(pipe, set_up)
-        threading.Thread(target=session.listen, name="acta-parent", daemon=True).start()
+        threading.Thread(target=session.listen, args=[marker], name="acta-parent", daemon=True).start()
         if set_up.uses_django and "DJANGO_SETTINGS_MODULE" in os.environ:
             importlib.import_module("django").setup()
         handlers, coroutines = pickle.loads(set_up.handlers), Coroutines(None, shutdown)
@@ -180,14 +184,21 @@ class _ChildSession(Session):
             self.report(Report(outcomes, has_ended=False, are_settled=True))
         return []
 
-    def listen(self) -> None:
+    def listen(self, marker: str) -> None:
         try:
             while self._take(self._pipe.recv()):
-                pass
+                self._report_outage()
         except (EOFError, OSError):  # The parent has died.
-            _process_group.kill(os.getpid())
+            _process_group.kill(os.getpid(), marker)
         except Exception as error:  # Such as a lack of memory for a job, for which the parent would wait for ever.
             exit_child(error)
+
+    def _report_outage(self) -> None:
+        """Watch until the next message. The parent must know of an outage before it kills a call for its timeout."""
+        while any(item.timeout_at for item in self.current) and not self._pipe.poll(_WATCH_INTERVAL):
+            if claims := tuple((item.id, item.fence) for item in self.current if item._contact.has_waited):
+                self.report(Report(has_ended=False, kept_waiting=claims))
+                return
 
     def _take(self, message: Start | Stop | None) -> bool:
         if message is None:
@@ -198,7 +209,7 @@ class _ChildSession(Session):
             self.path, self.serves_failures = message.path, message.serves_failures
             self.current = [Item(self, job.raw, job.age) for job in message.jobs]
             for item, job in zip(self.current, message.jobs, strict=True):
-                item.timeout_at = job.timeout_at
+                item.timeout_at, item._shares_deadline = job.timeout_at, len(message.jobs) > 1
             self.inbox.put(self.current)
         elif items := self.current:
             self.aborting = message.aborting

@@ -1,6 +1,7 @@
 """One logical claim, which may be sent several times."""
 
 import uuid
+from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
@@ -16,10 +17,8 @@ T = TypeVar("T")
 
 # Windows cannot interrupt a blocked read, so the length of a long poll bounds the time that a shutdown takes.
 LONG_POLL = 2.0
-# A claim that takes this many seconds has waited for the server.
-_OUTAGE = 60.0
-# Without a limit, a steady flood of jobs that cannot be decrypted would be postponed ever further.
-_MAX_STALL = 3600.0
+# A run whose wait is over ends once it has passed one job over this often, without finding any that it can run.
+_MAX_PASSES = 20
 
 
 class Claim:
@@ -29,10 +28,10 @@ class Claim:
         # In place of the session's.
         self.names = names
         self.count = count
-        self.headers = {"Idempotency-Key": uuid.uuid4().hex}
+        self.headers = {"Idempotency-Key": uuid.uuid4().hex, "Acta-Reports-Timeouts": "true"}
         self.retry_while = retry_while
-        # Whether it took items that could not be decrypted. Others may be ready behind those.
-        self.had_unreadable = False
+        # The ids of the jobs that it took and this robot cannot run. Others may be ready behind those.
+        self.passed_over: list[str] = []
         self._first_sent = monotonic()
         self._repeated = False
 
@@ -51,54 +50,31 @@ class Claim:
         return max(age, 0.0)
 
 
-class Stall:
-    """The time that a robot has spent only giving back jobs whose key it lacks, less the time spent otherwise.
-
-    It is added to their delays. They then return half as fast as the robot gives them back, so it reaches the jobs
-    behind them.
-    """
-
-    def __init__(self) -> None:
-        self._ends_at = 0.0
-
-    @property
-    def seconds(self) -> float:
-        return max(self._ends_at - monotonic(), 0.0)
-
-    def add_time_since(self, start: float) -> None:
-        if (passed := monotonic() - start) < _OUTAGE:
-            self._ends_at = min(max(self._ends_at, start) + 2 * passed, monotonic() + _MAX_STALL)
-
-
 def poll(
     send: Callable[[Claim, float], list[T]],
     count: int,
     wait: float,
     retry_for: float,
     stopped: Callable[[], bool],
-    stall: Stall,
 ) -> list[T]:
-    """Send long polls until one has items. Returns none after `wait` seconds and any stall, or once `stopped`."""
-    deadline, answered_at, is_stalled = monotonic() + wait, 0.0, False
+    """Send long polls until one has items. Returns none at an empty claim after `wait` seconds, or once `stopped`."""
+    deadline, answered_at = monotonic() + wait, 0.0
+    passes: Counter[str] = Counter()
 
     def should_retry() -> bool:
         return not stopped() and monotonic() < max(deadline, answered_at) + retry_for
 
     while not stopped():
-        claim, start = Claim(count, should_retry), monotonic()
-        # Only a claim that does not wait tells a backlog from a trickle.
-        poll_wait = 0 if is_stalled else min(max(deadline - start, 0), LONG_POLL)
+        claim = Claim(count, should_retry)
+        poll_wait = min(max(deadline - monotonic(), 0), LONG_POLL)
         try:
             if items := send(claim, poll_wait):
                 return items
         except Unavailable:
             if not stopped():
                 raise
-        is_stalled = claim.had_unreadable
-        if is_stalled:
-            answered_at = monotonic()
-            if poll_wait == 0:
-                stall.add_time_since(start)
-        if monotonic() >= deadline + (_MAX_STALL if is_stalled else 0):
-            break
+        if (answered_at := monotonic()) >= deadline:
+            passes.update(claim.passed_over)
+            if not claim.passed_over or any(passes[job] >= _MAX_PASSES for job in claim.passed_over):
+                break
     return []

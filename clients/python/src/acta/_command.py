@@ -12,8 +12,10 @@ from contextlib import nullcontext
 from functools import partial
 
 from ._errors import ActaError, ApiError, Unavailable
+from ._exiting import exit_within
 from ._http import logger
 from ._logging import configure_logging
+from ._pool import STOP_TIMEOUT
 from ._probe import Address, Probe, parse_address
 from ._shutdown import Shutdown
 from ._supervisor import FAILED, MISCONFIGURED, supervise
@@ -22,18 +24,19 @@ from ._wire import FOREVER
 from ._worker import Worker
 
 _TICK = 0.05
+_EXIT_TIME = 0.4
 INTERRUPTED = 130
 
 Load = Callable[[], list[Worker]]
 
 
 def main() -> int:
-    arguments = _parser().parse_args()
+    arguments = _parser().parse_args(namespace=argparse.Namespace(owns_process=True))
     return run_workers(partial(_load_all, arguments.workers), arguments)
 
 
 def run_workers(load: Load, arguments: argparse.Namespace) -> int:
-    """Return the exit status. `arguments` has the values of `add_options`."""
+    """Return the exit status. `arguments` has the values of `add_options`, and `owns_process` if it will exit."""
     try:
         if arguments.processes == 1:
             return work(load, arguments, lambda: False, MISCONFIGURED)
@@ -137,6 +140,9 @@ def work(load: Load, arguments: argparse.Namespace, is_dismissed: Callable[[], b
         for worker in workers:
             worker._set_size(arguments.concurrency or worker._concurrency, worker._prefetch)
             worker._log_level = arguments.log_level
+            if worker._robot and arguments.processes > 1:
+                separator = "-" if "~" in worker._robot else "~"
+                worker._robot += f"{separator}{os.getpid()}"
             worker._check_run(0)
         probe = _open_probe(arguments, workers)
     except _UsageError as error:
@@ -165,11 +171,17 @@ def work(load: Load, arguments: argparse.Namespace, is_dismissed: Callable[[], b
         for thread in threads:
             thread.start()
         is_stopping = False
-        while any(thread.is_alive() for thread in threads):
+        while True:
+            is_running = any(thread.is_alive() for thread in threads)
             if not is_stopping and (shutdown.requested or statuses or is_dismissed()):
                 is_stopping = True
-                logger.info("shutting down; running jobs get their grace period")
-                for worker in workers:
-                    worker.stop()
+                longest = max(worker._grace for worker in workers) + STOP_TIMEOUT + _EXIT_TIME
+                if arguments.owns_process and longest != FOREVER:
+                    exit_within(longest, lambda: max(statuses, default=0))
+                if is_running:
+                    for worker in workers:
+                        worker.stop()
+                    logger.info("shutting down; running jobs get their grace period")
+            if not is_running:
+                return max(statuses, default=0)
             time.sleep(_TICK)
-    return max(statuses, default=0)

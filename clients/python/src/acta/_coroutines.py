@@ -11,10 +11,9 @@ from contextvars import Context
 from ._async_calls import cancel_steps
 from ._call import Call
 from ._clock import monotonic
-from ._errors import ActaError, AttemptTimedOut
+from ._errors import ActaError, AttemptTimedOut, LoopEnded
 from ._item import Item
 from ._loops import Run, loops
-from ._outcome import RELEASE, Suspend
 from ._shutdown import Shutdown
 
 _WATCH_INTERVAL = 0.05
@@ -64,6 +63,7 @@ class Coroutines:
                 blocked_for,
                 place_of(seen[1]),
             )
+            self._watcher.excuse_bystanders()
             return blocked_for
         return 0
 
@@ -104,8 +104,17 @@ class Watcher:
             # A loop that ends cancels all its tasks at once. Let the worker's own task see that first.
             await asyncio.sleep(0)
             if self._shutdown.requested:
-                return Suspend(lambda: RELEASE)
+                return LoopEnded("the event loop has ended")
         return error
+
+    def excuse_bystanders(self) -> None:
+        """From another thread, while the loop is blocked. A lone handler answers for any task but another job's."""
+        watched = self._watched.copy()
+        for call, task in watched.items():
+            blocker = asyncio.current_task(task.get_loop())
+            if blocker is not task and (len(watched) > 1 or loops.get().is_of_handler(blocker)):
+                for item in call.items:
+                    item._was_held_up = True
 
     def _set_timer(self) -> None:
         self.last_seen = monotonic(), threading.get_ident()

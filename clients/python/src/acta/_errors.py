@@ -111,6 +111,10 @@ class AttemptTimedOut(Cancelled):
     """The attempt has passed its timeout, and counts as failed."""
 
 
+class LoopEnded(ActaError):
+    """The application's event loop has cancelled a handler during a shutdown."""
+
+
 class JobFailed(ActaError):
     """The job whose result was awaited failed or was cancelled."""
 

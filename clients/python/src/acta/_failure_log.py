@@ -16,6 +16,8 @@ class FailureLog:
         self.context: Context | None = None
         self._job = job
         self._error: BaseException | None = None
+        # A timeout is settled again when its handler ends.
+        self._is_settled = False
 
     def may_be_final(self, outcome: Outcome | None) -> bool:
         if not outcome or outcome["outcome"] != "failed":
@@ -26,11 +28,17 @@ class FailureLog:
     def note(self, outcome: Outcome, error: BaseException) -> None:
         """Before the settle, which an outage can delay for long."""
         self._error = error
-        if not self.may_be_final(outcome):
+        if not (self._is_settled or self.may_be_final(outcome)):
             self._warn(outcome)
 
     def settled(self, outcome: Outcome, state: str | None) -> None:
-        if state == "failed" and outcome["outcome"] == "failed":
+        is_repeat, self._is_settled = self._is_settled, True
+        if not is_repeat:
+            self._log_result(outcome, state)
+        self.clear()
+
+    def _log_result(self, outcome: Outcome, state: str | None) -> None:
+        if state == "failed" and "message" in outcome:
             job = self._job
             arguments = (job["id"], job.get("name", "no name"), outcome["message"])
             (self.context or Context()).copy().run(
@@ -38,7 +46,6 @@ class FailureLog:
             )
         elif self._error is not None and self.may_be_final(outcome):
             self._warn(outcome)
-        self.clear()
 
     def clear(self) -> None:
         """Both hold the item, which would then stay in memory."""
@@ -46,4 +53,5 @@ class FailureLog:
 
     def _warn(self, outcome: Outcome) -> None:
         trace = None if isinstance(self._error, BusinessException | AttemptTimedOut) else self._error
-        logger.warning("%s failed: %s", self._job["id"], outcome["message"], exc_info=trace)
+        what = f"is given back ({outcome['reason']})" if "reason" in outcome else "failed"
+        logger.warning(f"%s {what}: %s", self._job["id"], outcome["message"], exc_info=trace)

@@ -33,6 +33,10 @@ class Registration:
     def is_async(self, item: Item) -> bool:
         return self.is_coroutine_function
 
+    def obstacle(self, item: Item) -> str | None:
+        """Why this worker cannot run the job, although another may."""
+        return None
+
     @cached_property
     def is_coroutine_function(self) -> bool:
         return inspect.iscoroutinefunction(self.function)
@@ -62,6 +66,9 @@ class Handlers:
     def of(self, item: Item) -> Registration:
         on_failure = item._session.serves_failures
         return self._all.get((on_failure, item.name)) or self._all[on_failure, None]
+
+    def obstacle(self, item: Item) -> str | None:
+        return self.of(item).obstacle(item)
 
     def check(self) -> None:
         if not self._all:
@@ -128,10 +135,10 @@ class Handlers:
         return pickle.dumps(self)
 
     def _around(self, call: Call, outer: list[Hook]) -> Around:
+        for item in call.items:
+            item._has_begun = True
         if call.handler.size:
             call.output = [None] * len(call.items)  # What the hooks get after a wait.
-            for item in call.items:
-                item._shares_deadline = call.is_shared
             return Around([*outer, _tracing.handle_batch, *self.middleware.handle_batch], call, list(call.items))
         (item,) = call.items
         return Around([*outer, make_current, _tracing.handle, *self.middleware.handle], item, item)

@@ -48,4 +48,5 @@ def hold(item: Item, until: datetime | Duration, limit: str | None, warns: bool 
             logger.warning("%s waits, but holds no limit: %s", item.id, error)
         end = until if isinstance(until, datetime) else item._now() + timedelta(seconds=seconds("until", until))
     item._pending.add(item, Held, Pending(None, to_ms(end)))
+    item._pending.is_held = True
     return end

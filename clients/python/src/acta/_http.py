@@ -11,6 +11,7 @@ import httpx
 
 from ._attempts import Attempts
 from ._connections import Connections
+from ._contact import expecting_answer
 from ._endpoint import Endpoint
 from ._loops import loops
 from ._request import LONG_PATIENCE, Listing, Local, Operation, Pause, Request
@@ -129,22 +130,26 @@ class Http:
     def _perform(self, attempts: Attempts) -> httpx.Response:
         while True:
             try:
-                outcome: httpx.Response | httpx.TransportError = self.connections.request(**attempts.next())
+                with expecting_answer(attempts.usual_delay) as contact:
+                    outcome: httpx.Response | httpx.TransportError = self.connections.request(**attempts.next())
             except httpx.TransportError as error:
                 outcome = error
             if isinstance(verdict := attempts.judge(outcome), httpx.Response):
                 return verdict
+            contact.was_broken = True
             time.sleep(verdict)
 
     async def _perform_async(self, attempts: Attempts) -> httpx.Response:
         outcome: httpx.Response | httpx.TransportError
         while True:
             try:
-                outcome = await self.connections.request_async(is_held=attempts.is_held, **attempts.next())
+                with expecting_answer(attempts.usual_delay) as contact:
+                    outcome = await self.connections.request_async(is_held=attempts.is_held, **attempts.next())
             except httpx.TransportError as error:
                 outcome = error
             if isinstance(verdict := attempts.judge(outcome), httpx.Response):
                 return verdict
+            contact.was_broken = True
             await asyncio.sleep(verdict)
 
 

@@ -83,12 +83,21 @@ class InProcess:
                 self._abandon(call)
 
     def close(self) -> None:
+        if self._pool.is_blocked:
+            self._drop_repeated_blockers()
         self._coroutines.close()
         for _ in range(self._threads):
             self._ready.put(None)
 
+    def _drop_repeated_blockers(self) -> None:
+        """A job that blocks the loop may be why workers are restarted. Only lost leases part it from its neighbours."""
+        for call in self._calls.copy():
+            if call.is_async:
+                running = [item for item in call.items if item._has_begun and not item._outcome]
+                call.session.forget([item for item in running if item._times_given_back("shut-down")])
+
     def _give_back_late_batches(self) -> None:
-        """Without waiting for their handlers, since the ledger would soon fail every job."""
+        """Without waiting for their handlers, which may hang."""
         with self._lock:
             for call in self._calls:
                 if call.is_shared and call.has_timed_out:

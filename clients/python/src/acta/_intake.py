@@ -74,7 +74,7 @@ class Intake:
         except ActaError as error:
             logger.debug("could not read the counts of %s: %s", queue.name, error)
             states = {} if isinstance(error, ApiError) and error.code == "not-found" else None
-        if session.had_unreadable:  # The claim was not empty, so the headers are an earlier one's.
+        if session.has_passed_over:  # The claim was not empty, so the headers are an earlier one's.
             return Remainder(queue.name, states, "undecryptable", None, ())
         next_at = parse_time(headers["acta-next-at"]) if "acta-next-at" in headers else None
         reason = headers.get("acta-reason", "unknown")

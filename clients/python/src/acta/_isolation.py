@@ -4,9 +4,8 @@ import atexit
 import multiprocessing
 import ssl
 import time
-from collections import Counter
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from queue import SimpleQueue
@@ -18,8 +17,9 @@ from ._clock import monotonic
 from ._errors import ActaError, AttemptTimedOut, ProcessDied
 from ._http import logger
 from ._item import Item
-from ._outcome import RELEASE
+from ._outcome import TIMED_OUT, from_exception
 from ._pool import Pool
+from ._shutdown import join_until
 from ._trust import Verify
 from ._wire import FOREVER, parse_time
 
@@ -29,10 +29,11 @@ _NOTICE = 3.0
 _DEADLINE_MARGIN = 0.5
 _START_TIMEOUT = 300.0
 _RELOAD_PAUSES = (1, 2, 4, 8, 15, 30)
-# How often a job is released because its child died before acknowledging it. The job itself may be the cause.
-_MAX_UNACKNOWLEDGED = 5
+# The end of a shutdown is kept for giving jobs back.
+_SIGN_OFF_TIME = 1.5
 _TICK = 0.05
 _UNKNOWN_STATUS = 255
+_IDLE_DEATH = "an idle child process has died (%s)"
 
 # Not `fork`, which Windows lacks, and which would copy the locks and connections of the worker's threads.
 _CONTEXT = multiprocessing.get_context("spawn")
@@ -65,8 +66,7 @@ class Isolated:
         self._set_up = set_up
         self._is_closed = False
         self._has_loaded = False
-        # By job id.
-        self._unacknowledged: Counter[str] = Counter()
+        self._children: set[_Child] = set()
         # None tells a thread to exit.
         self._ready: SimpleQueue[Call | None] = SimpleQueue()
         # No job is claimed for a child that is starting, which would use up the job's timeout.
@@ -91,15 +91,20 @@ class Isolated:
         self._pool.sessions.abort()
         for _ in self._threads:
             self._ready.put(None)
-        for thread in self._threads:
-            thread.join()
+        join_until(min(self._pool.shutdown.deadline - _SIGN_OFF_TIME, monotonic() + 2 * _NOTICE), self._threads)
+        for child in self._children.copy():
+            child.send_kill()
 
     def _tend(self) -> None:
         while child := self._start_child():
-            with closing(child):
+            self._children.add(child)
+            try:
                 while not child.is_spent:
                     if not self._run(child, self._ready.get()):
                         return
+            finally:
+                child.close()
+                self._children.remove(child)
 
     def _start_child(self) -> "_Child | None":
         """Return none during a shutdown."""
@@ -137,19 +142,11 @@ class Isolated:
     def _run(self, child: "_Child", call: Call | None) -> bool:
         if call is None:
             return False
-        child.run(call, lambda: self._is_closed, self._may_release)
+        child.run(call, lambda: self._is_closed)
         if child.is_spent:
             self._pool.withhold()
-        for item in call.items:
-            if item._outcome is not RELEASE:
-                self._unacknowledged.pop(item.id, None)
         self._pool.finish(call)
         return True
-
-    def _may_release(self, item: Item) -> bool:
-        """Count a child that has died without acknowledging this job."""
-        self._unacknowledged[item.id] += 1
-        return self._unacknowledged[item.id] <= _MAX_UNACKNOWLEDGED
 
 
 class _Child:
@@ -158,27 +155,29 @@ class _Child:
         self._jobs_left = isolation.max_jobs or FOREVER
         self._max_memory = isolation.max_memory or FOREVER
         self._is_killed = False
+        self._marker = _process_group.new_marker()
         self._pipe, theirs = _CONTEXT.Pipe()
         with theirs:
             # Not a daemon, which could not start processes of its own.
             self._process = _CONTEXT.Process(
-                target=_child_process.main, args=(theirs, set_up), name=_child_process.NAME, daemon=False
+                target=_child_process.main, args=(theirs, set_up, self._marker), name=_child_process.NAME, daemon=False
             )
             self._process.start()
 
-    def run(self, call: Call, is_closed: Callable[[], bool], may_release: Callable[[Item], bool]) -> None:
+    def run(self, call: Call, is_closed: Callable[[], bool]) -> None:
         """Give each job an outcome. If the call was stopped, nothing of the child is left."""
         if self._status() is not None:
-            return self._release_after_idle_death(call)
+            logger.warning(_IDLE_DEATH, _process_group.describe_exit(self.kill()))
+            return call.release()
         if reason := call.reason_to_stop():
             return call.stop(reason)
         if any(item._is_in_doubt() for item in call.items):
             return call.release()
         watch = _Watch(call, self._send, is_closed)
         self._send(Start(call.session.path, call.session.serves_failures, list(map(_describe, call.items))))
-        is_acknowledged = False
+        for item in call.items:
+            item._is_timed_by_session = False  # The child must be gone before its timeout is reported.
         while report := self.receive(watch.time_to_kill):
-            is_acknowledged = True
             _record(call, report)
             if report.has_ended:
                 break
@@ -190,8 +189,11 @@ class _Child:
                 self.kill()
             return None
         cause = _process_group.describe_exit(self.kill())
-        if not reason and not is_acknowledged and may_release(call.items[0]):
-            return self._release_after_idle_death(call)
+        if not reason and not call.items[0]._has_begun:
+            logger.warning(_IDLE_DEATH, cause)
+            for item in call.items:  # Receiving one of them may have killed it.
+                item._outcome = item._interrupted(from_exception(ProcessDied(cause)))
+            return None
         if not reason:
             logger.warning("the process of %s has died (%s)", call, cause)
         return call.stop(reason or ProcessDied(cause))
@@ -213,13 +215,16 @@ class _Child:
             time.sleep(0.005)
         return None
 
-    def kill(self) -> int:
-        """Kill the child and its descendants, and return its exit status."""
+    def send_kill(self) -> None:
         self.is_spent = True
         if not self._is_killed and self._process.pid:
             self._is_killed = True
-            _process_group.kill(self._process.pid)
+            _process_group.kill(self._process.pid, self._marker)
             self._process.kill()
+
+    def kill(self) -> int:
+        """Kill the child and its descendants, and return its exit status."""
+        self.send_kill()
         while (status := self._status()) is None:
             time.sleep(0.001)
         return status
@@ -230,10 +235,6 @@ class _Child:
         self._process.join(_NOTICE)
         self.kill()
         self._pipe.close()
-
-    def _release_after_idle_death(self, call: Call) -> None:
-        logger.warning("an idle child process has died (%s)", _process_group.describe_exit(self.kill()))
-        call.release()
 
     def _status(self) -> int | None:
         if self._process.exitcode is None and self._process.pid and _process_group.is_reaped(self._process.pid):
@@ -252,10 +253,19 @@ def _describe(item: Item) -> Claimed:
 
 
 def _record(call: Call, report: Report) -> None:
+    for item in call.items:
+        item._has_begun = True
+        item._contact.was_broken |= (item.id, item.fence) in report.kept_waiting
     is_interrupted = call.items[0]._is_ended_by_shutdown(report.program_status)
     for index, outcome in report.outcomes:
         item = call.items[index]
-        item._outcome = RELEASE if is_interrupted and item._outcome is None else outcome
+        if report.has_ended and item._outcome is None and outcome:
+            # Only this process knows of its signals and its leases.
+            if is_interrupted and "message" in outcome:
+                outcome = item._interrupted(outcome)
+            elif outcome == TIMED_OUT:
+                outcome = item._outcome_of_timeout()
+        item._outcome = outcome
         if report.are_settled:
             item._is_sent = True
             call.session.forget([item])

@@ -19,6 +19,7 @@ from ._async_calls import AsyncCalls
 from ._async_item import AsyncItem
 from ._attachment import Attachment, Content, FilePath, Writable
 from ._clock import monotonic
+from ._contact import Contact, current_contact
 from ._current import current
 from ._downloads import Downloads
 from ._errors import (
@@ -28,6 +29,7 @@ from ._errors import (
     BusinessException,
     Cancelled,
     LeaseLost,
+    LoopEnded,
     Unavailable,
     UnsavableResult,
 )
@@ -37,7 +39,21 @@ from ._hold import Held, hold
 from ._job import Job, parse_failure
 from ._json import UNENCODABLE
 from ._options import NewItem
-from ._outcome import RELEASE, TIMED_OUT, UNSAVABLE_CODES, Outcome, Suspend, failure, from_exception, success, ungroup
+from ._outcome import (
+    RELEASE,
+    STOPPED,
+    TIMED_OUT,
+    UNSAVABLE_CODES,
+    Outcome,
+    Reason,
+    Suspend,
+    failure,
+    from_exception,
+    give_back,
+    is_outage,
+    success,
+    ungroup,
+)
 from ._pending import PendingWaits
 from ._request import Operation
 from ._wire import Duration
@@ -51,8 +67,8 @@ T = TypeVar("T")
 
 _MAX_PROGRESS_BYTES = 4096
 _MIN_ESTIMATED_LEASE = 0.3
-# A job that sends the stop signal itself must not run for ever.
-_MAX_RELEASES = 5
+# A timeout that is noticed this many seconds late has passed while the process stood still.
+_FROZEN = 2.0
 # After losing this many leases in a row, a job runs apart from others.
 _SUSPECT_AFTER = 2
 
@@ -60,12 +76,14 @@ _SUSPECT_AFTER = 2
 def make_current(item: Item) -> Iterator[None]:
     """The middleware hook behind `current_item`."""
     token, outer_branch = current.set(item), current_branch.get()
+    contact_token = current_contact.set(item._contact)
     was_running, item._is_running = item._is_running, True
     try:
         yield
     finally:
         item._is_running = was_running
         current.reset(token)
+        current_contact.reset(contact_token)
         current_branch.set(outer_branch)
 
 
@@ -77,6 +95,8 @@ class Item(Job):
     - If it ends normally, including by `continue`, `break` or `return`, the item succeeds with `item.output`.
     - `BusinessException` is a business failure, which is final in transaction and plain queues.
     - `AttemptTimedOut` is a system failure with the code `timeout`, and any other `Cancelled` cancels the item.
+    - `Unavailable`, `KeyboardInterrupt` and a timeout that is not the job's own doing give the item back without using
+      an attempt, a limited number of times.
     - Any other exception is a system failure with its traceback, and is retried while attempts remain.
     - If the lease was lost, the item is unchanged. `item.lost` is set and a warning is logged.
 
@@ -106,6 +126,16 @@ class Item(Job):
         self._leased_at = claimed_at + timedelta(seconds=age)
         self._received = self._renewed = monotonic()
         self._outcome: Outcome | None = None
+        # The outcome that the session has chosen without waiting for the handler. It replaces `_outcome`.
+        self._imposed: Outcome | None = None
+        # The ledger's `timeoutAt` on the monotonic clock, and whether it is for the session to report that timeout.
+        self._deadline = monotonic() + self._time_until(1)
+        self._is_timed_by_session = self.timeout_at is not None
+        self._contact = Contact()
+        # Whether a frozen process or another handler has taken some of its time.
+        self._was_held_up = False
+        # Whether it has been handed to a handler or a loop's body.
+        self._has_begun = False
         # Whether something has undertaken to send the outcome.
         self._is_sent = False
         # Whether its handler or block is in progress.
@@ -163,7 +193,8 @@ class Item(Job):
         """
         self._session.owner.require(self.id)
         if self._is_in_doubt():
-            self._session.renew([self])
+            with self._contact.as_current():
+                self._session.renew([self])
         if reason := self._reason_to_stop():
             raise reason
 
@@ -318,7 +349,17 @@ class Item(Job):
         except (LeaseLost, Cancelled, BusinessException) as error:
             self.__exit__(None, error, None)
             return False
+        self._has_begun = True
         return True
+
+    def _times_given_back(self, reason: Reason) -> int:
+        """A server of 0.3 keeps no counts, so any earlier claim may have ended for this reason."""
+        counts = self.raw.get("interruptions")
+        return self.fence - 1 if counts is None else int(counts.get(reason, 0))
+
+    def _must_run_alone(self) -> bool:
+        until = self.raw.get("aloneUntil")
+        return self._is_suspect and (until is None or self._now() < _wire.parse_time(until))
 
     def _refuse_repeat(self) -> None:
         """A job queue retries even business failures. Work whose result could not be saved must not run again."""
@@ -354,18 +395,44 @@ class Item(Job):
                 self._conclude(UnsavableResult(f"the output is not JSON: {invalid}"))
         elif isinstance(error, Suspend):
             self._outcome = error.choose_outcome()
-        elif isinstance(error, AttemptTimedOut) and self._shares_deadline and self.raw["retryable"]:
+        elif self._is_shutdown(error):
+            self._outcome = give_back("shut-down", STOPPED) if self._has_begun else RELEASE
+        elif isinstance(error, Cancelled) and not isinstance(error, AttemptTimedOut):
+            self._outcome = {"outcome": "cancelled"}
+        elif self.lost and isinstance(error, LeaseLost):
             self._outcome = RELEASE
-        elif isinstance(error, AttemptTimedOut):
-            self._outcome = TIMED_OUT
-            self._failure_log.note(TIMED_OUT, error)
-        elif isinstance(error, Cancelled):
-            self._outcome = RELEASE if self._session.aborting else {"outcome": "cancelled"}
-        elif self._is_interruption(error) or (self.lost and isinstance(error, LeaseLost)):
-            self._outcome = RELEASE
+        elif self._is_interruption(error):
+            self._outcome = self._interrupted(from_exception(error))
         else:
-            self._outcome = from_exception(error)
+            self._outcome = self._outcome_of_error(error)
             self._failure_log.note(self._outcome, error)
+
+    def _outcome_of_error(self, error: BaseException) -> Outcome:
+        if isinstance(error, AttemptTimedOut):
+            return self._outcome_of_timeout()
+        return self._excused("outage", from_exception(error)) if is_outage(error) else from_exception(error)
+
+    def _outcome_of_timeout(self) -> Outcome:
+        if self._contact.has_waited:
+            return self._excused("outage", TIMED_OUT)
+        if self._shares_deadline:
+            return self._excused("batch-failed", TIMED_OUT)
+        if self._was_held_up or not self._has_begun or monotonic() > self._deadline + _FROZEN:
+            return self._excused("interrupted", TIMED_OUT)
+        return TIMED_OUT
+
+    def _excused(self, reason: Reason, cause: Outcome) -> Outcome:
+        """For a failure that is not the job's own. It stands only if the job must not run twice."""
+        return give_back(reason, cause) if self.raw["retryable"] or not self._has_begun else cause
+
+    def _interrupted(self, cause: Outcome) -> Outcome:
+        """A batch that is interrupted again must shrink, or the job that causes it would fail all the others."""
+        must_shrink = self._shares_deadline and self._times_given_back("interrupted")
+        return give_back("batch-failed" if must_shrink else "interrupted", cause)
+
+    def _is_shutdown(self, error: BaseException) -> bool:
+        is_cancel = isinstance(error, Cancelled) and not isinstance(error, AttemptTimedOut)
+        return (is_cancel and self._session.aborting) or isinstance(error, LoopEnded)
 
     def _is_interruption(self, error: BaseException) -> bool:
         if isinstance(error, CalledProcessError):
@@ -375,7 +442,7 @@ class Item(Job):
     def _is_ended_by_shutdown(self, status: int) -> bool:
         """Whether this worker's stop signal gave the job's program its exit status."""
         shutdown = self._session.shutdown
-        return bool(shutdown and self.fence - self.attempts < _MAX_RELEASES and shutdown.has_ended(status))
+        return bool(shutdown and shutdown.has_ended(status))
 
     def _settle(self, outcome: Outcome) -> None:
         self._session.owner.require(self.id)
@@ -405,7 +472,8 @@ class Item(Job):
     def _explaining_refusals(self) -> Iterator[None]:
         """A token that only consumes cannot read a job that another token has claimed since. That is a lost lease."""
         try:
-            yield
+            with self._contact.as_current():
+                yield
         except ApiError as error:
             if error.code in ("forbidden", "not-found"):
                 self._confirm_lease()
@@ -428,7 +496,8 @@ class Item(Job):
     def _report(self, kind: str, **body: Any) -> httpx.Response:
         self._session.owner.require(self.id)
         try:
-            return self._session.post(f"{_wire.job_path(self.id)}/{kind}", {"fence": self.fence, **body})
+            with self._contact.as_current():
+                return self._session.post(f"{_wire.job_path(self.id)}/{kind}", {"fence": self.fence, **body})
         except (LeaseLost, ApiError) as error:
             if isinstance(error, ApiError) and error.code != "not-found":
                 raise

@@ -83,6 +83,9 @@ class Loops:
         """Whether a blocking `result` is waiting."""
         return bool(self._waits)
 
+    def is_of_handler(self, task: object) -> bool:
+        return task in self._tasks
+
     def start(self, runs: list[Run], loop: asyncio.AbstractEventLoop | None) -> None:
         """From any thread. Without `loop`, use the background loop unless `result` has blocked it or would."""
         if loop is None:

@@ -3,7 +3,8 @@
 import builtins
 import traceback
 from collections.abc import Callable
-from typing import Any
+from datetime import datetime
+from typing import Any, Literal
 
 from ._cipher import Cipher
 from ._errors import (
@@ -12,14 +13,17 @@ from ._errors import (
     LeaseLost,
     ProcessDied,
     TooLarge,
+    Unavailable,
     Undecryptable,
     UnsavableResult,
     WaitChanged,
 )
 from ._json import UNENCODABLE, snapshot
-from ._wire import Duration, fields, text
+from ._wire import Duration, fields, format_ms, text, to_ms
 
 Outcome = dict[str, Any]
+# Why a worker gives a job back. The ledger counts each, and fails a job that has had too many of the first four.
+Reason = Literal["shut-down", "outage", "interrupted", "batch-failed", "missing-key", "not-started"]
 
 RELEASE: Outcome = {"outcome": "release"}
 
@@ -27,6 +31,9 @@ REFUSED_CODE = "invalid-outcome"
 UNSAVABLE_CODES = (REFUSED_CODE, UnsavableResult._code)
 
 _MAX_TEXT = 64 * 1024
+# Each job of a batch repeats it, in one request.
+_MAX_REASON_TEXT = 1024
+_FALLBACK_DELAY_MS = 30_000
 _EXCEPTION_GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())
 
 
@@ -66,8 +73,32 @@ def failure(
     }
 
 
-# The ledger writes the same failure, so whichever comes second is a repeat.
+def give_back(reason: Reason, cause: Outcome) -> Outcome:
+    """A release. `cause` is the failure that the ledger records if the job has no such release left."""
+    return {
+        **RELEASE,
+        "reason": reason,
+        **fields({"message": cause["message"][:_MAX_REASON_TEXT], "code": cause.get("code")}),
+    }
+
+
+def without_reason(outcome: Outcome, now: datetime) -> Outcome:
+    """What a server of 0.3 accepts instead. It does not delay a job that needs another worker."""
+    if outcome["reason"] in ("missing-key", "not-started"):
+        return {"outcome": "snooze", "until": format_ms(to_ms(now) + _FALLBACK_DELAY_MS)}
+    return {key: value for key, value in outcome.items() if key in ("outcome", "until")}
+
+
 TIMED_OUT = failure("the attempt did not finish within its timeout", code="timeout")
+STOPPED = failure("the worker shut down before the handler had finished", code="shut-down")
+
+
+def is_outage(error: BaseException) -> bool:
+    if isinstance(error, _EXCEPTION_GROUP):
+        return all(map(is_outage, error.exceptions))
+    if isinstance(error, BusinessException):
+        return False
+    return isinstance(error, Unavailable) or isinstance(error.__cause__, Unavailable)
 
 
 def traceback_details(error: BaseException) -> dict[str, str]:

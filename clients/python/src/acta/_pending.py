@@ -30,6 +30,9 @@ class PendingWaits:
         # Whether the waits of an async handler have ended its run, even if it has caught their exceptions.
         self.has_halted = False
         self.is_leaving = False
+        # Whether one of the waits is for a limit that the job holds.
+        self.is_held = False
+        self._fixed_outcome: Outcome | None = None
         self._waits: dict[object, Pending] = {}
         self._abandoned: set[object] = set()
 
@@ -52,9 +55,9 @@ class PendingWaits:
         self.is_leaving = True
         return Suspend(partial(self._outcome, item))
 
-    def halt_until(self, item: Item, until_ms: int) -> Suspend:
+    def halt(self, item: Item, outcome: Outcome) -> Suspend:
         """Like `leave`, for a run that cannot go on in any branch."""
-        self.add(item, object(), Pending(None, until_ms))
+        self._fixed_outcome = outcome
         self.has_halted = True
         return self.leave(item)
 
@@ -64,9 +67,13 @@ class PendingWaits:
             raise self.leave(item)
 
     def _outcome(self, item: Item) -> Outcome:
+        if self._fixed_outcome:
+            return self._fixed_outcome
         waits = [wait for key, wait in list(self._waits.items()) if key not in self._abandoned]
         signal, until_ms = _combine(waits, to_ms(item._now()), bool(item._history.waits_for_any))
         until = None if until_ms is None else format_ms(until_ms)
+        if signal is None and self.is_held:
+            return {"outcome": "snooze", "until": until, "reason": "held"}
         if signal is None:
             return {"outcome": "snooze", "until": until}
         return {"outcome": "wait", "signal": signal, "until": until}

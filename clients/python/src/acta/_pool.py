@@ -17,12 +17,13 @@ from typing import Protocol
 from ._batches import Batches, is_overdue, prepare
 from ._call import Call
 from ._clock import monotonic
+from ._exiting import disown_pool_threads
 from ._health import Health
 from ._intake import Intake
 from ._item import Item
 from ._session import MAX_PER_REQUEST
 from ._sessions import Sessions
-from ._shutdown import Shutdown
+from ._shutdown import Shutdown, was_signalled
 from ._wire import FOREVER
 
 _TICK = 0.05
@@ -30,6 +31,8 @@ _TICK = 0.05
 _LINGER = 0.001
 # How long handlers get to react to `Cancelled`, and steps to end, after the grace period.
 _ABORT_TIMEOUT = 5.0
+# How long after the grace period a worker returns, even if it could not give its jobs back.
+STOP_TIMEOUT = 7.25
 # How often a worker that exits when idle checks whether it is.
 _IDLE_CHECK = 0.25
 
@@ -79,10 +82,13 @@ class Pool:
             self.spawn("settler", self._settle)
             self.spawn("poller", lambda: self._poll(intake))
             self._wait_for(lambda: self._stopping() or not self._polling, FOREVER)
+            self.shutdown.deadline = monotonic() + grace + STOP_TIMEOUT
             self._dispatch()
-            if not self._wait_for(self._drained, grace):
+            if not (has_drained := self._wait_for(self._drained, grace)):
                 self.sessions.abort()
                 self._wait_for(self._drained, _ABORT_TIMEOUT)
+            if was_signalled() and (not has_drained or self.sessions.stuck_handlers):
+                disown_pool_threads()
         finally:
             self.shutdown.requested = True
             self.sessions.abort()
@@ -164,7 +170,7 @@ class Pool:
         self._finished.put((call.take_unsent(), 1))
 
     def _release_overdue_batches(self) -> None:
-        """Those that wait for a slot. They are not released at once, because each claim makes their batches smaller."""
+        """Those that wait for a slot."""
         if self._batches.are_used:
             with self._changed:
                 waiting = list(self._waiting) if self._running >= self.concurrency else []

@@ -5,11 +5,19 @@ import os
 import signal
 import subprocess
 import sys
+import uuid
 from contextlib import suppress
+from pathlib import Path
 
 
-def lead() -> None:
+def new_marker() -> str:
+    """The name of an environment variable, by which a child's descendants are found once they are orphans."""
+    return f"ACTA_CHILD_{uuid.uuid4().hex}"
+
+
+def lead(marker: str) -> None:
     """In the child: start a group."""
+    os.environ[marker] = "1"
     if sys.platform != "win32":
         os.setsid()
     if sys.platform == "linux" and (parent := multiprocessing.parent_process()):
@@ -21,12 +29,45 @@ def lead() -> None:
         fcntl.fcntl(parent.sentinel, fcntl.F_SETFL, os.O_ASYNC)
 
 
-def kill(leader: int) -> None:
+def kill(leader: int, marker: str) -> None:
     if sys.platform == "win32":
         subprocess.run(["taskkill", "/T", "/F", "/PID", str(leader)], capture_output=True, check=False)
     else:
-        with suppress(ProcessLookupError, PermissionError):
-            os.killpg(leader, signal.SIGKILL)
+        # A child that is still starting is in this process's group.
+        seen = {leader, os.getpgrp()}
+        # The search comes first, because the leader's death cuts the line to its descendants.
+        groups = [*(_groups_of_descendants(leader, marker) - seen), leader]
+        while groups:
+            for group in groups:
+                with suppress(ProcessLookupError, PermissionError):
+                    os.killpg(group, signal.SIGKILL)
+            seen.update(groups)
+            groups = list(_groups_of_descendants(leader, marker) - seen)
+
+
+def _groups_of_descendants(leader: int, marker: str) -> set[int]:
+    """A browser, for one, starts a group of its own. Only Linux has the means to find it."""
+    children: dict[int, list[int]] = {}
+    group_of, found = {}, [leader]
+    for pid in _process_ids():
+        with suppress(OSError, ValueError):  # It has ended, or is another user's.
+            _, parent, group, *_ = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+            children.setdefault(int(parent), []).append(pid)
+            group_of[pid] = int(group)
+            if f"{marker}=".encode() in Path(f"/proc/{pid}/environ").read_bytes():
+                found.append(pid)
+    for pid in found:
+        found.extend(children.pop(pid, []))
+    # A group outside this process's namespace shows as 0.
+    return {group_of[pid] for pid in found if group_of.get(pid)}
+
+
+def _process_ids() -> list[int]:
+    with suppress(OSError):
+        # The ids of a /proc that belongs to another namespace would name other processes here.
+        if sys.platform == "linux" and os.readlink("/proc/self") == str(os.getpid()):
+            return [int(name) for name in os.listdir("/proc") if name.isdecimal()]
+    return []
 
 
 def is_reaped(pid: int) -> bool:

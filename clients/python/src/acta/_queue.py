@@ -157,7 +157,8 @@ class Queue(BaseQueue):
         """Claim items, `wave` at a time, until none has been available for `wait`. Process each in `with item:`.
 
         With `wait=acta.FOREVER` the loop keeps waiting. Each item of a wave is settled as soon as its block ends.
-        `names` selects the job names to claim, `lease` sets the length of the lease, and `robot` the robot's name.
+        `names` selects the job names to claim, `lease` sets the length of the lease, and `robot` the robot's name,
+        which is `HOST~PID` by default. Pauses and the breaker bind the part before the last `~`.
         Afterwards, `remainder` says what the loop left.
 
         While a limit holds ready items back, the loop goes on regardless of `wait`, and warns once if that takes over 2

@@ -17,7 +17,7 @@ class Remainder:
 
     A run leaves the jobs that are not yet due, paused, waiting for a signal or other jobs, or held by other robots. It
     logs these facts in one line, as a warning unless every job has finished. The reasons are those of the HTTP API, or
-    `undecryptable` if the run gave up after an hour of claiming only jobs that it could not decrypt.
+    `undecryptable` if the run gave up because it kept claiming the same jobs, whose key or Django task it lacks.
     """
 
     queue: str

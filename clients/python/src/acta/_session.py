@@ -6,27 +6,28 @@ import socket
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import cache, partial
 from typing import Any, TypeVar
 
 import httpx
 
 from ._attempts import REFUSED_BODY
-from ._claim import Claim, Stall, poll
+from ._claim import Claim, poll
 from ._clock import monotonic
 from ._decrypting import decrypt_claimed
-from ._errors import ActaError, ApiError
+from ._errors import ActaError, ApiError, AttemptTimedOut
 from ._http import Http, logger
 from ._item import Item
 from ._middleware import Chain
-from ._outcome import REFUSED_CODE, RELEASE, failure
+from ._outcome import REFUSED_CODE, RELEASE, STOPPED, Outcome, failure, give_back, without_reason
 from ._process import Owner
 from ._remainder import suggest
 from ._request import Operation
 from ._shutdown import Shutdown
 from ._tracing import Untraced
 from ._version import __version__
-from ._wire import Duration, fields, parse_time
+from ._wire import FOREVER, Duration, fields, format_ms, parse_time, to_ms
 
 T = TypeVar("T")
 
@@ -39,6 +40,12 @@ RECOVERY_TIMEOUT = 5.0
 _MAX_REQUEST_THREADS = 64
 # A busy robot has no empty claim that shows the end of a suspension. One that was not seen for this long counts as new.
 _SUSPENSION_MEMORY = 60.0
+# How long after its deadline a handler may still report its timeout itself, with the place where it was.
+_TIMEOUT_NOTICE = 0.25
+# How long the job of a handler that has not stopped waits for this process to exit.
+_EXIT_DELAY_MS = 5_000
+_WARNING_INTERVAL = 60.0
+_LEFT_OPEN = failure("the robot stopped without settling the item")
 
 
 class Session:
@@ -54,6 +61,7 @@ class Session:
         middleware: Chain | None = None,
         serves_failures: bool = False,
         is_loop: bool = False,
+        obstacle: Callable[[Item], str | None] | None = None,
     ) -> None:
         host, pid = socket.gethostname(), os.getpid()
         self.owner = Owner()
@@ -61,6 +69,7 @@ class Session:
         self.middleware = middleware or Chain()
         self.serves_failures = serves_failures
         self.is_loop = is_loop
+        self._is_of_worker = shutdown is not None and not is_loop
         self.aborting = False
         # The handlers that the worker has abandoned, and that have not returned.
         self.stuck_handlers = 0
@@ -68,13 +77,16 @@ class Session:
         # The headers of the latest empty claim.
         self.empty_claim = httpx.Headers()
         self._empty_claim_at = 0.0
-        # Whether the latest claim took items that could not be decrypted.
-        self.had_unreadable = False
-        self.stall = Stall()
+        # Whether the latest claim took items that this robot cannot run.
+        self.has_passed_over = False
+        # When a claim last took only such items, all of which had been passed over before.
+        self.fruitless_at = 0.0
+        self._obstacle = obstacle
+        self._next_obstacle_warning = 0.0
         self._warned_of_other_queues = False
         self.http = http
         self.path = path
-        self.robot = robot or f"{host}-{pid}"
+        self.robot = robot or f"{host}~{pid}"
         self.lease = fields({"lease": lease})
         self.names = names
         self._worker = {
@@ -106,7 +118,7 @@ class Session:
 
     @property
     def holds_suspect(self) -> bool:
-        return bool(self._suspects)
+        return any(item._must_run_alone() for item in self._suspects.copy())
 
     def has_ended(self, stopped: Callable[[], bool]) -> bool:
         return self.is_closed or stopped()
@@ -133,7 +145,7 @@ class Session:
 
     def claim(self, count: int, wait: float, stopped: Callable[[], bool] = lambda: False) -> list[Item]:
         """Claim up to `count` items. Returns none after `wait` seconds, or once `stopped`."""
-        return poll(self.claim_once, count, wait, self.http.retry_for, partial(self.has_ended, stopped), self.stall)
+        return poll(self.claim_once, count, wait, self.http.retry_for, partial(self.has_ended, stopped))
 
     def claim_once(self, claim: Claim, wait: float) -> list[Item]:
         return self._send_claim("claim", {**self._fields_of(claim), **fields({"wait": wait})}, claim)[1]
@@ -143,17 +155,20 @@ class Session:
             return self.post(path, body, headers=claim.headers, retry_while=claim.should_retry, **options)
 
     def accept(self, claim: Claim, reply: dict[str, Any], response: httpx.Response) -> list[Item]:
-        """Take charge of the items in a claim's reply, and return those that this robot can decrypt."""
+        """Take charge of the items in a claim's reply, and return those that this robot can run."""
         items = [Item(self, raw, claim.age(parse_time(raw["claimedAt"]), response)) for raw in reply.get("items", [])]
         items = self._track(claim, items)
         for item in items:
-            decrypt_claimed(item, self.stall.seconds)
-        unreadable = [item for item in items if item._outcome]
-        self.had_unreadable = bool(unreadable)
-        if unreadable:
-            claim.had_unreadable = True
-            self.settle(unreadable)
-        return [item for item in items if not item._outcome]
+            self._screen(item)
+        runnable = [item for item in items if not item._outcome]
+        passed_over = [item for item in items if item._outcome]
+        self.has_passed_over = bool(passed_over)
+        if passed_over:
+            claim.passed_over += [item.id for item in passed_over]
+            if not runnable and all(map(_was_passed_over, passed_over)):
+                self.fruitless_at = monotonic()
+            self.settle(passed_over)
+        return runnable
 
     def release(self, items: list[Item]) -> None:
         for item in items:
@@ -171,9 +186,11 @@ class Session:
             if len(items) > 1:
                 return self.settle(items[::2]) + self.settle(items[1::2])
             item = items[0]
+            if "reason" in (outcome := _outcome_of(item)):
+                item._imposed = without_reason(outcome, item._now())
+                return self._settle(items, 0)
             logger.warning("%s failed: the server refused its outcome: %s", item.id, error)
             # Another attempt would repeat work that is done, but a system failure keeps its retries.
-            outcome = item._outcome or {}
             is_final = outcome.get("outcome") == "succeeded" or outcome.get("kind") == "business"
             item._outcome = failure(f"the server refused the outcome: {error}", is_final, REFUSED_CODE)
             return self._settle(items, 0)
@@ -208,32 +225,55 @@ class Session:
             self._items.difference_update(items)
             self._suspects.difference_update(items)
 
-    def close(self, *, release: bool = True) -> None:
-        """Stop the heartbeats and try once to send what is pending. With `release`, give back unfinished items."""
+    def close(self) -> None:
+        """Stop the heartbeats, and try once to send what is pending and to give back the unfinished items."""
         if self.is_closed or self.owner.forked:
             return
         atexit.unregister(self.close)
         with self._changed:
-            # First, because closing cancels the remaining steps, whose items must not be released.
-            items = [item for item in self._items if release or item._outcome]
+            # First, because closing cancels the remaining steps, whose items must not be released at once.
+            items = list(self._items)
+            for item in items:
+                if item._outcome is None:
+                    item._imposed, item.lost = item._imposed or self._outcome_at_close(item), True
+                    if not self._is_of_worker:
+                        item._outcome = item._imposed
             self.is_closed = True
             self._changed.notify()
         self.executor.shutdown(wait=False, cancel_futures=True)
-        self._thread.join()
         try:
-            for item in items:
-                if item._outcome is None:
-                    item._outcome, item.lost = RELEASE, True
             if items:
                 self.settle(items)
             for claim in self._unanswered.copy():
                 # The server keeps a keyed claim's items after a disconnect. Only a repeat tells which they are.
                 self._send_claim("claim", self._fields_of(claim), claim, timeout=RECOVERY_TIMEOUT)
+            self._thread.join()
             self.renew([])
         except (ActaError, RuntimeError) as error:  # httpx raises RuntimeError once the client is closed.
             logger.debug("could not sign off: %s", error)
         if self._items:
             logger.warning("%d unsettled items will run again when their leases expire", len(self._items))
+
+    def _outcome_at_close(self, item: Item) -> Outcome:
+        if not item._has_begun:
+            return RELEASE
+        if item._time_left() == 0:
+            return item._outcome_of_timeout()
+        if not self._is_of_worker:
+            return item._interrupted(_LEFT_OPEN)
+        if not item.raw["retryable"]:
+            return STOPPED
+        until = format_ms(to_ms(item._now()) + _EXIT_DELAY_MS)
+        return {**give_back("shut-down", STOPPED), "outcome": "snooze", "until": until}
+
+    def _screen(self, item: Item) -> None:
+        """Give an outcome to an item that this robot cannot run."""
+        decrypt_claimed(item)
+        if not item._outcome and self._obstacle and (obstacle := self._obstacle(item)):
+            item._outcome = give_back("not-started", failure(obstacle))
+            if monotonic() >= self._next_obstacle_warning:
+                self._next_obstacle_warning = monotonic() + _WARNING_INTERVAL
+                logger.warning("%s is left for another worker: %s", item.id, obstacle)
 
     def _sign_on(self) -> None:
         self._thread = threading.Thread(target=self._send_heartbeats, name="acta-heartbeat", daemon=True)
@@ -246,19 +286,18 @@ class Session:
     def _fields_of(self, claim: Claim) -> dict[str, Any]:
         return {"count": claim.count, "names": claim.names or self.names, **self.lease}
 
-    def _settle(self, items: list[Item], count: int) -> list[Item]:
+    def _settle(self, items: list[Item], count: int, **options: Any) -> list[Item]:
         claim = Claim(count, lambda: not self.is_closed) if count else None
-        body = {
-            "settlements": [{"id": item.id, "fence": item.fence, **(item._outcome or RELEASE)} for item in items],
-            "claim": claim and self._fields_of(claim),
-        }
+        with self._changed:
+            settlements = [{"id": item.id, "fence": item.fence, **_outcome_of(item)} for item in items]
+        body = {"settlements": settlements, "claim": claim and self._fields_of(claim)}
         if claim:
             reply, claimed = self._send_claim("settle", body, claim)
         else:
             with Untraced():
-                reply, claimed = self.post(f"{self.path}/settle", body).json(), []
+                reply, claimed = self.post(f"{self.path}/settle", body, **options).json(), []
         for item, result in zip(items, reply["results"], strict=True):
-            item._failure_log.settled(item._outcome or RELEASE, result.get("state"))
+            item._failure_log.settled(_outcome_of(item), result.get("state"))
             if "fault" in result:
                 self.lose(item, result["detail"])
         self.forget(items)
@@ -317,8 +356,10 @@ class Session:
                 if self.is_closed:
                     return
                 items = list(self._items)
+                late = _impose_timeouts(items)
                 self._next_heartbeat = _heartbeat_due(items)
             try:
+                self._report_timeouts(late, items)
                 for start in range(0, len(items) or 1, MAX_PER_REQUEST):
                     self.renew(items[start : start + MAX_PER_REQUEST], retry_while=lambda: False)
                 warned = False
@@ -326,8 +367,42 @@ class Session:
                 if items and not warned:
                     logger.warning("a heartbeat failed: %s", error)
                     warned = True
-            del items
+            del items, late
+
+    def _report_timeouts(self, late: list[Item], items: list[Item]) -> None:
+        """Without retries, which would hold up the heartbeats. Each of those tries again."""
+        for item in late:
+            item._failure_log.note(_outcome_of(item), AttemptTimedOut(f"{item.id} has timed out"))
+        if unreported := [item for item in items if item._imposed]:
+            with suppress(ActaError):
+                self._settle(unreported[:MAX_PER_REQUEST], 0, timeout=RECOVERY_TIMEOUT, retry_while=lambda: False)
+
+
+def _outcome_of(item: Item) -> Outcome:
+    return item._imposed or item._outcome or RELEASE
+
+
+def _was_passed_over(item: Item) -> bool:
+    return item._times_given_back("missing-key") + item._times_given_back("not-started") > 0
+
+
+def _impose_timeouts(items: list[Item]) -> list[Item]:
+    """Take the items that have just run out of time from their handlers, which may hang, and return them."""
+    now, late = monotonic(), []
+    for item in items:
+        if now - item._renewed >= item._lease:
+            item._was_held_up = True
+        if now >= _timeout_due(item):
+            item._imposed, item.lost = item._outcome_of_timeout(), True
+            late.append(item)
+    return late
+
+
+def _timeout_due(item: Item) -> float:
+    is_open = item._is_timed_by_session and not (item._outcome or item._imposed)
+    return item._deadline + _TIMEOUT_NOTICE if is_open else FOREVER
 
 
 def _heartbeat_due(items: list[Item]) -> float:
-    return monotonic() + min([_MAX_HEARTBEAT_INTERVAL, *(item._lease / 3 for item in items)])
+    renewal = monotonic() + min([_MAX_HEARTBEAT_INTERVAL, *(item._lease / 3 for item in items)])
+    return min([renewal, *map(_timeout_due, items)])

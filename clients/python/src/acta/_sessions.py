@@ -10,12 +10,14 @@ from ._claim import Claim, poll
 from ._clock import monotonic
 from ._errors import ActaError, ApiError, Unavailable, explain_missing_route
 from ._handlers import Handlers
+from ._http import logger
 from ._item import Item
 from ._order import Order
 from ._queue import BaseQueue
 from ._served import FAILURE_SUFFIX
 from ._session import RECOVERY_TIMEOUT, Session
-from ._wire import fields
+from ._shutdown import join_until
+from ._wire import FOREVER, fields
 
 # How often an idle worker asks each queue why it is empty, to warn of a misspelt queue or a suspension.
 _EXPLAIN_INTERVAL = 30.0
@@ -39,8 +41,6 @@ class Sessions:
         self._order = Order(own, [session for session in self.queues if session.serves_failures])
         # Any of them can make a request of the robot as a whole.
         self._first = next(iter(self.queues))
-        for session in self.queues:
-            session.stall = self._first.stall
         self.owner, self.robot = self._first.owner, self._first.robot
         self._unanswered: dict[Claim, list[Session]] = {}
         self._explain_at = 0.0
@@ -53,18 +53,15 @@ class Sessions:
         for session in self.queues:
             session.aborting = True
 
-    def close(self, *, release: bool = True) -> None:
-        """All at once, because each may wait out a silent server."""
+    def close(self, deadline: float = FOREVER) -> None:
+        """All at once and on other threads, because each may wait out a silent server."""
         if self.owner.forked:
             return
-        first, *others = (partial(session.close, release=release) for session in self.queues)
-        threads = [threading.Thread(target=close, name="acta-sign-off", daemon=True) for close in others]
-        for thread in threads:
-            thread.start()
-        first()
-        for thread in threads:
-            thread.join()
-        # Only a repeat tells which jobs a claim has taken. A closed session releases them.
+        if not (_run_until(deadline, [each.close for each in self.queues]) and _run_until(deadline, [self._recover])):
+            logger.warning("the server does not answer; any unsettled items will run again when their leases expire")
+
+    def _recover(self) -> None:
+        """Only a repeat tells which jobs a claim has taken. A closed session releases them."""
         with suppress(ActaError, RuntimeError):
             for claim, order in self._unanswered.copy().items():
                 self._claim_first(order, claim, 0, timeout=RECOVERY_TIMEOUT)
@@ -112,13 +109,14 @@ class Sessions:
         self, send: Callable[[Claim, float], list[Item]], count: int, wait: float, stopped: Stopped
     ) -> list[Item]:
         first = self._first
-        return poll(send, count, wait, first.http.retry_for, partial(first.has_ended, stopped), first.stall)
+        return poll(send, count, wait, first.http.retry_for, partial(first.has_ended, stopped))
 
     def _allowed(self) -> list[Session]:
         """A job that keeps losing its lease may be what crashes the worker, so other queues' jobs stay away from it."""
         if len(self.queues) == 1:
             return [self._first]
-        order = self._order.current()
+        # A backlog that this worker cannot run must not keep it from its other queues.
+        order = sorted(self._order.current(), key=lambda session: session.fruitless_at)
         return [session for session in order if session.holds_suspect] or order
 
     def _count(self, items: list[Item], empty: list[Session] | None = None) -> list[Item]:
@@ -128,6 +126,8 @@ class Sessions:
         if session not in self._allowed():  # Such a job has arrived during this claim.
             session.release(items)
             return []
+        for each in self.queues:
+            each.fruitless_at = 0.0
         self._order.note_starts(session, len(items), empty or [])
         return items
 
@@ -146,7 +146,7 @@ class Sessions:
             claim = Claim(like.count, like.retry_while)
             if items := session.claim_once(claim, 0):
                 return self._count(items, order[:index])
-            like.had_unreadable |= claim.had_unreadable
+            like.passed_over += claim.passed_over
         return []
 
     def _claim_first(self, order: list[Session], claim: Claim, wait: float, **options: Any) -> list[Item]:
@@ -165,3 +165,11 @@ class Sessions:
         items = by_name[reply["queue"]].accept(claim, reply, response) if reply else []
         self._unanswered.pop(claim, None)
         return items
+
+
+def _run_until(deadline: float, tasks: list[Callable[[], None]]) -> bool:
+    """Return whether all have ended in time."""
+    threads = [threading.Thread(target=task, name="acta-sign-off", daemon=True) for task in tasks]
+    for thread in threads:
+        thread.start()
+    return join_until(deadline, threads)

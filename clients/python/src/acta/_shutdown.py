@@ -10,6 +10,7 @@ from typing_extensions import Self
 
 from ._clock import monotonic
 from ._process import at_fork
+from ._wire import FOREVER
 
 _SIGNALS = [getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGBREAK") if hasattr(signal, name)]
 # How much later than its child this process may get a signal that was sent to both.
@@ -25,6 +26,8 @@ class Shutdown:
     def __init__(self) -> None:
         # Not an Event: a signal handler must not take a lock that the interrupted code may hold.
         self.requested = False
+        # When a worker that is stopping must return.
+        self.deadline = FOREVER
 
     def __enter__(self) -> Self:
         if threading.current_thread() is threading.main_thread() and self not in _blocks:
@@ -69,6 +72,18 @@ _workers: set[Shutdown] = set()
 _previous: dict[int, Any] = {}
 _received = False
 _forking = threading.local()
+
+
+def was_signalled() -> bool:
+    return _received
+
+
+def join_until(deadline: float, threads: list[threading.Thread]) -> bool:
+    """Return whether all have ended. It waits in short steps, because Ctrl+C does not interrupt a join on Windows."""
+    for thread in threads:
+        while thread.is_alive() and monotonic() < deadline:
+            thread.join(0.05)
+    return not any(thread.is_alive() for thread in threads)
 
 
 def is_from_stop_signal(status: int) -> bool:

@@ -103,9 +103,8 @@ class Worker:
         worker then claims no jobs until the loop goes on, unless `Client.result` is waiting for one.
 
         If its job is cancelled, times out or loses its lease, an async handler is cancelled with its steps, and may
-        clean up in `finally`. Work in `asyncio.to_thread` goes on, and delays the process's exit. It can overlap the
-        job's next attempt: after a timeout, after its lease has expired, or at once if it runs outside a step or the
-        application's loop ends first. Give such work calls of `item.check()`, or a longer `grace`.
+        clean up in `finally`. Work in `asyncio.to_thread` goes on, and can overlap the job's next attempt: after a
+        timeout, a lost lease or a shutdown. Give such work calls of `item.check()`, or a longer `grace`.
         """
         if callable(name):
             return self.handler()(name)
@@ -227,8 +226,10 @@ class Worker:
         """Begin a graceful shutdown. Safe to call from any thread and from a signal handler.
 
         Running jobs get the worker's `grace`. Then `Item.check` raises, or an async handler is cancelled, which
-        releases its job. An async handler's running steps first get 5 more seconds. After those, `run` returns and
-        leaves the remaining leases to expire. An idle worker stops when its 2-second long poll returns.
+        releases its job. An async handler's running steps first get 5 more seconds. The jobs of handlers that have
+        still not stopped are given back, and are due 5 seconds later, by when the process should have exited. `run`
+        returns within `grace` plus 8 seconds, even if the server is silent. An idle worker stops when its 2-second long
+        poll returns.
 
         If a claim is unanswered, the worker repeats it once and releases its items, as a loop does. If that fails too,
         they return when their leases expire.
@@ -281,9 +282,9 @@ class Worker:
         with ExitStack() as stack:
             try:
                 health = self._start_health(stack, loop)
-                sessions = self._open_sessions(self._served.first._http, self._concurrency, shutdown)
-                # A thread cannot be killed, so an item that is still running must not be offered to others yet.
-                stack.callback(sessions.close, release=False)
+                http = self._served.first._http
+                sessions = self._open_sessions(http, self._concurrency, shutdown, obstacle=self._handlers.obstacle)
+                stack.callback(lambda: sessions.close(shutdown.deadline))
                 shutdown.add_worker()
                 batches = Batches(self._handlers, sessions)
                 pool = Pool(sessions, batches, shutdown, self._concurrency, self._prefetch, health)
@@ -293,7 +294,7 @@ class Worker:
                 shutdown.remove_worker()
                 self._shutdown.set(Shutdown())
 
-    def _open_sessions(self, http: Http, concurrency: int, shutdown: Shutdown | None) -> Sessions:
+    def _open_sessions(self, http: Http, concurrency: int, shutdown: Shutdown | None, **options: Any) -> Sessions:
         open_session = partial(
             Session,
             http,
@@ -302,6 +303,7 @@ class Worker:
             concurrency=concurrency,
             shutdown=shutdown,
             middleware=self._handlers.middleware,
+            **options,
         )
         return Sessions(self._served.weights, self._handlers, open_session)
 

@@ -10,13 +10,13 @@ from robocorp import log
 from robocorp.tasks import ITask, Status, get_current_task, task_cache
 from robocorp.workitems import BaseAdapter, EmptyQueue, State
 
+from . import _outcome
 from ._client import Client
 from ._errors import ActaError
 from ._intake import Intake
 from ._item import Item
 from ._json import snapshot
 from ._middleware import Encryption
-from ._outcome import traceback_details
 from ._process import Owner, PerProcess
 from ._queue import Queue
 from ._remainder import Remainder, suggest
@@ -180,6 +180,7 @@ class ActaAdapter(BaseAdapter):
 
     def _release_claimed(self, current: ClaimedInput, failure: Failure | None, cause: BaseException | None) -> None:
         item = current.item
+        item._is_timed_by_session = False  # The work is done, however long the server takes to record it.
         item._session.renew([item])
         if item.lost:
             self._outputs.discard(item.id)
@@ -191,15 +192,18 @@ class ActaAdapter(BaseAdapter):
             self._outputs.enqueue()
         except (ActaError, ValueError, OSError) as error:
             self._outputs.discard(item.id)
-            item.fail(f"could not {what}: {error}", details=traceback_details(error))
+            failed = _outcome.failure(f"could not {what}: {error}", details=_outcome.traceback_details(error))
+            item._settle(item._excused("outage", failed) if _outcome.is_outage(error) else failed)
             raise
         if failure is None:
             item.succeed()
         elif isinstance(cause, KeyboardInterrupt):
-            item.release()
+            item._settle(item._interrupted(_outcome.from_exception(cause)))
+        elif cause and _outcome.is_outage(cause) and failure.get("type") != "BUSINESS":
+            item._settle(item._outcome_of_error(cause))
         else:
             business = failure.get("type") == "BUSINESS"
-            details = traceback_details(cause) if cause and not business else None
+            details = _outcome.traceback_details(cause) if cause and not business else None
             item.fail(_message(failure), business=business, code=failure.get("code"), details=details)
 
     def _release_start(self, start: StartInput, failure: Failure | None) -> None:

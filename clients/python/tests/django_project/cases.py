@@ -22,6 +22,7 @@ import acta.testing
 from acta.django._framework import TaskResultDoesNotExist, signals
 from chores import tasks
 from databases import create_outbox, database
+from endings import endings
 from support import TIMEOUT, eventually
 
 django.setup()
@@ -97,6 +98,28 @@ def test_a_job_from_elsewhere_can_name_only_a_task(acta_client):
     work()
     assert tasks.version.get_result(good.id).return_value == "first"
     assert "is not a task" in acta_client.job(bad.id).failure.message
+
+
+@pytest.mark.parametrize("was_a_function", [False, True])
+def test_a_task_of_a_newer_release_is_left_for_a_worker_that_has_it(acta_server, acta_client, was_a_function):
+    result = tasks.version.enqueue()
+    tasks.echo.enqueue("behind it")
+    [job] = acta_server.assert_enqueued("chores.tasks.version")
+    with pytest.MonkeyPatch.context() as old_release:
+        if was_a_function:
+            old_release.setattr(tasks, "version", tasks.version.func)
+        else:
+            old_release.delattr(tasks, "version")
+        acta.django._running._is_async.cache_clear()
+        assert work() == ["behind it"]
+    assert (set(endings(acta_client, job)), fresh(result).status) == ({"not-started"}, "READY")
+    assert acta_server.driver(acta.django.worker()).finish(job.id).output == "first"
+
+
+def test_the_kit_raises_for_a_missing_task(acta_server):
+    acta.django.queue().enqueue(name="chores.tasks.misspelt")
+    with pytest.raises(ImportError, match="misspelt"):
+        acta_server.driver(acta.django.worker()).run_due()
 
 
 def test_a_task_is_sent_once_every_transaction_has_committed(acta_server):

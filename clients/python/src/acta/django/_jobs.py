@@ -76,11 +76,15 @@ def read_payload(name: str | None, payload: Any) -> dict[str, Any]:
     )
 
 
+class NotATask(ImportError):
+    pass
+
+
 def import_task(path: str) -> Any:
     """Whoever may add jobs must not be able to call any function."""
     task = import_string(path)
     if not isinstance(task, base.Task):
-        raise ImportError(f"{path} is not a task; make @task its outermost decorator")
+        raise NotATask(f"{path} is not a task; make @task its outermost decorator")
     return task
 
 

@@ -12,10 +12,9 @@ from .._codec import describe_encrypted
 from .._errors import AttemptTimedOut, Cancelled, LeaseLost, UnsavableResult
 from .._handlers import Registration
 from .._item import Item
-from .._outcome import from_exception
 from . import _results
 from ._framework import base, normalize_json, signals, task_backends
-from ._jobs import import_task
+from ._jobs import NotATask, import_task
 
 
 class TaskHandler(Registration):
@@ -25,16 +24,31 @@ class TaskHandler(Registration):
         super().__init__(self._handle)
         self._alias = alias
 
-    def is_async(self, item: Item) -> bool:
-        path = item.payload.get("task") if isinstance(item.payload, dict) else None
+    def obstacle(self, item: Item) -> str | None:
+        """During a deploy, a job may be of a newer release than its worker."""
+        if not isinstance(path := _enqueued_path(item) or item.name, str):
+            return None
         try:
-            return _is_async(path or item.name)
+            _is_async(path)
+        except (Exception, SystemExit) as error:
+            # A plain function may have become a task, but only the backend checks that before it enqueues.
+            if _enqueued_path(item) or not isinstance(error, NotATask):
+                return f"this worker has no handler for {item.name}, and cannot import its task: {error!r}"
+        return None
+
+    def is_async(self, item: Item) -> bool:
+        try:
+            return _is_async(_enqueued_path(item) or item.name)
         except (Exception, SystemExit):  # The call then fails its job in the same way.
             return False
 
     def _handle(self, item: Item) -> Any:
         attempt = _Attempt(task_backends[self._alias], item)
         return attempt.run_async() if inspect.iscoroutinefunction(attempt.result.task.func) else attempt.run()
+
+
+def _enqueued_path(item: Item) -> Any:
+    return item.payload.get("task") if isinstance(item.payload, dict) else None
 
 
 @lru_cache(maxsize=1024)
@@ -84,7 +98,7 @@ class _Attempt:
         """A task that will run again has not finished."""
         if isinstance(error, Cancelled | LeaseLost) and not isinstance(error, AttemptTimedOut):
             return
-        if not self._item._failure_log.may_be_final(from_exception(error)):
+        if not self._item._failure_log.may_be_final(self._item._imposed or self._item._outcome_of_error(error)):
             return
         path, text = f"{type(error).__module__}.{type(error).__qualname__}", "".join(traceback.format_exception(error))
         self.result.errors.append(base.TaskError(exception_class_path=path, traceback=text))

@@ -43,6 +43,7 @@ class Command(BaseCommand):
     def handle(self, *, queues: list[str], backend: str, reload: bool | None, **options: Any) -> None:
         # Other processes get these, and `call_command` may pass streams.
         arguments = argparse.Namespace(**{**options, "stdout": None, "stderr": None})
+        arguments.owns_process = self._called_from_command_line
         try:
             _choose_queues(backend, queues)
             if reload and arguments.until_idle:
