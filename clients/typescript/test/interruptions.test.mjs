@@ -2,12 +2,11 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import http from "node:http";
 import { hostname } from "node:os";
 import { describe } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { UnavailableError } from "acta-client";
-import { listen, startProxy } from "./proxy.mjs";
+import { startProxy } from "./proxy.mjs";
 import {
   endsOf,
   eventually,
@@ -141,18 +140,14 @@ test("pausing a host stops a worker with the default name", async () => {
   assert.equal((await drain(assert.fail)).states.ready, 1);
 });
 
-test("a worker says that an older server needs an upgrade", async (context) => {
-  const older = http.createServer((_, response) => {
-    response.writeHead(400, { "content-type": "application/problem+json" });
-    response.end(JSON.stringify({ code: "invalid", detail: "unknown field `reportsTimeouts`" }));
-  });
-  await assert.rejects(fixture({ url: await listen(context, older) }).drain(assert.fail), /needs a newer server/);
-});
-
-test("a result is saved although the claim in its settle is refused", async (context) => {
-  const { client, queue, drain } = fixture(await startProxy(context, server, ({ body }) => body?.claim && 400));
+test("a job is still given back if the server refuses the reason", async (context) => {
+  const refuses = ({ body }) => body?.settlements?.some(({ reason }) => reason) && 400;
+  const { client, queue, drain } = fixture(await startProxy(context, server, refuses));
   const added = await queue.enqueue(null, LONG);
-  await drain(() => "done");
+  await drain(({ raw }) => {
+    if (raw.fence === 1) throw new UnavailableError("the server is away");
+    return "done";
+  });
   assert.equal(await client.result(added), "done");
 });
 

@@ -68,7 +68,6 @@ export interface components {
             count?: number | null;
             lease?: components["schemas"]["Span"] | null;
             names?: components["schemas"]["Names"] | null;
-            reportsTimeouts?: boolean | null;
             robot: components["schemas"]["Label"];
             wait?: components["schemas"]["Span"] | null;
         };
@@ -419,7 +418,6 @@ export interface components {
         QueuesClaimRequest: {
             lease?: components["schemas"]["Span"] | null;
             queues: components["schemas"]["QueueClaim"][];
-            reportsTimeouts?: boolean | null;
             robot: components["schemas"]["Label"];
             wait?: components["schemas"]["Span"] | null;
         };

@@ -43,7 +43,7 @@ export class Claims<Fields> {
     const wasSent = this.unanswered.has(claim);
     this.unanswered.add(claim);
     try {
-      const headers = { "idempotency-key": claim.key };
+      const headers = { "idempotency-key": claim.key, "acta-reports-timeouts": "true" };
       const reply = await this.link.sendUntraced<Body>({ ...request, headers }, scope);
       reply.repeated ||= wasSent;
       this.unanswered.delete(claim);

@@ -1,4 +1,3 @@
-import { explainOlderServer } from "../errors.js";
 import { messageOf, revive, traceOf } from "../thrown.js";
 import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
@@ -86,8 +85,6 @@ export class Session {
       return await this.#settle(wave, slots, manner, true);
     } catch (error) {
       if (!isRefusedBody(error)) throw error;
-      // An older server refuses the claim, which the next poll reports.
-      if (slots > 0) return this.settle(wave, 0, manner);
       // One invalid outcome makes the server refuse the whole wave, and a proxy may refuse a large one.
       if (wave.length > 1) {
         const half = wave.length >> 1;
@@ -122,9 +119,7 @@ export class Session {
       ...this.#claimFields(claim),
       wait: `${Math.ceil(waitMs)}ms`,
     };
-    const reply = await this.#claims
-      .post(`/queues/${this.link.queue}/claim`, JSON.stringify(body), claim, manner)
-      .catch(explainOlderServer("this worker"));
+    const reply = await this.#claims.post(`/queues/${this.link.queue}/claim`, JSON.stringify(body), claim, manner);
     if (!reply.body) this.#noteEmptyClaim(reply.headers);
     this.receive(reply.attempts);
     return reply.attempts;
@@ -176,7 +171,7 @@ export class Session {
   }
 
   #replaceOutcome(attempt: Attempt, why: string): void {
-    attempt.outcome = replacement(attempt.outcome ?? RELEASE, why);
+    attempt.outcome = replacement(attempt.outcome ?? RELEASE, why, attempt.nowMs());
   }
 
   /** Only the answer to a settle tells whether a failure is final. */
@@ -201,6 +196,6 @@ export class Session {
   }
 
   #claimFields({ fields: { count, names } }: Claim<Wanted>): Omit<Wire<"ClaimRequest">, "robot" | "wait"> {
-    return { count, lease: this.#terms.lease, names, reportsTimeouts: true };
+    return { count, lease: this.#terms.lease, names };
   }
 }

@@ -154,13 +154,12 @@ export class Sessions {
     const fields: Wire<"QueuesClaimRequest"> = {
       robot,
       queues: claim.fields,
-      reportsTimeouts: true,
       lease: this.#options.lease,
       wait: `${Math.ceil(waitMs)}ms`,
     };
     const { body, attempts } = await this.#claims
       .post<Wire<"ClaimedFromQueue"> | undefined>("/claim", JSON.stringify(fields), claim, manner)
-      .catch(explainOlderServer("this worker"));
+      .catch(explainOlderServer("a worker of several queues"));
     const session = this.all.find(({ link }) => link.queue === body?.queue);
     if (body && !session)
       throw new ActaError(`the server sent jobs of ${body.queue}, which this worker does not serve`);

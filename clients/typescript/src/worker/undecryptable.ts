@@ -2,7 +2,7 @@ import type { Attempt } from "./attempt.js";
 import { RELEASE } from "./outcome.js";
 
 // By then the ledger's delays have let the worker reach any job behind this one.
-const MAX_RETURNS = 13;
+const MAX_RETURNS = 20;
 
 /** Ends a run that returning jobs, whose key the worker lacks, keep from becoming idle. */
 export class Undecryptable {

@@ -108,7 +108,7 @@ export interface WorkerRunOptions {
    * End when there is nothing to do, or has been nothing for this long. A pause or a suspension counts as nothing to
    * do. The breaker's trials are up to 60 seconds apart, so a longer time outlasts an outage.
    *
-   * The run also ends when it has given back one job 13 times for a missing key, and has run none in between.
+   * The run also ends when it has given back one job 20 times for a missing key, and has run none in between.
    * It rejects if its claims fail for the client's `timeout`.
    */
   untilIdle?: boolean | Duration | undefined;

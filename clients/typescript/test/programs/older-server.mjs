@@ -8,17 +8,17 @@ const { client } = server;
 const queue = client.queue("plain/a");
 const nothing = () => undefined;
 
-const added = await queue.enqueue();
+await queue.enqueueMany([{ name: "row" }, { name: "row" }, { name: "hold" }]);
+const { states } = await client.worker(queue).handleBatch("row", { size: 2 }, nothing).run({ untilIdle: true });
+assert.equal(states.succeeded, 2);
 
 for (const use of [
   () => queue.enqueue(0, { metadata: { tenant: "north" } }),
   () => queue.enqueue(0, { cost: 2 }),
   () => client.worker([queue, "plain/b"]).handle(nothing).run(),
   () => client.worker(queue).onFailure(nothing).run(),
-  () => client.worker(queue).handle(nothing).run(),
-  () => server.runDue(client.worker(queue).handle(nothing)),
+  () => server.runDue(client.worker(queue).handle((job) => job.holdLimit("1s"))),
 ]) {
   await assert.rejects(use, /needs a newer server/);
 }
-assert.equal((await client.job(added)).state, "ready");
 await server.stop();
