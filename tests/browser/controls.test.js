@@ -82,7 +82,8 @@ test("an operator turns on the breaker, ends a suspension, and pauses a robot", 
   await notice.waitFor({ state: "detached" });
   assert.deepEqual(await suspensions(), []);
 
-  await queue.post("heartbeat", { robot: queue.robot, items: [], worker: { host: "desk", pid: 1, version: "1", concurrency: 1 } });
+  const worker = { host: "desk", pid: 1, version: "1", concurrency: 1 };
+  await queue.post("heartbeat", { robot: `${queue.robot}~1`, items: [], worker });
   await page.goto("/ui/workers");
   await button(page, "Pause robot").click();
   await button(page.getByRole("dialog"), "Pause robot").click();

@@ -8,6 +8,7 @@ from contextlib import closing
 from pathlib import Path
 
 import acta
+from endings import endings
 from support import TIMEOUT, eventually, run, tool
 
 HERE = Path(__file__).parent
@@ -50,6 +51,9 @@ class Stage:
     def get(self, path):
         return self.client._http.request("GET", path)
 
+    def endings(self, job):
+        return endings(self.client, job)
+
     def unfinished(self):
         states = self.get(f"/queues/{QUEUE}")["states"]
         return sum(count for state, count in states.items() if state not in ("succeeded", "failed", "cancelled"))
@@ -78,14 +82,14 @@ class Stage:
     def wait_for(self, event, times=1):
         eventually(lambda: self.count(event) >= times)
 
-    def begin_with_timeout(self, name, event):
+    def begin_with_timeout(self, name, event, **options):
         """Enqueues a job that times out soon, and returns it once its handler has recorded `event`.
 
         A machine that stalls for the whole timeout never starts the handler, and then gets a longer one.
         """
         earlier = self.count(event)
         for timeout in (1, 4, 16):
-            job = self.queue.enqueue(name=name, timeout=timeout, max_attempts=1)
+            job = self.queue.enqueue(name=name, timeout=timeout, max_attempts=1, **options)
             eventually(lambda job=job: self.count(event) > earlier or self.client.job(job.id).state == "failed")
             if self.count(event) > earlier:
                 return job

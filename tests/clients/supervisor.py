@@ -1,4 +1,4 @@
-"""Restarts a worker as a service manager with a liveness probe would."""
+"""Restarts a worker as a service manager would: when its liveness probe fails, or for a deploy."""
 
 import os
 import signal
@@ -6,6 +6,12 @@ import time
 from contextlib import suppress
 
 import httpx
+
+
+def kill_group(worker):
+    with suppress(ProcessLookupError):
+        os.killpg(worker.pid, signal.SIGKILL)
+    worker.wait()
 
 
 class Supervisor:
@@ -31,10 +37,35 @@ class Supervisor:
             return False
 
     def kill(self):
-        with suppress(ProcessLookupError):
-            os.killpg(self.worker.pid, signal.SIGKILL)
-        self.worker.wait()
+        kill_group(self.worker)
 
     def close(self):
         self.kill()
         self.probe.close()
+
+
+class Deployment:
+    """Replaces a worker as a rolling deploy does. `while_down` is called after a crash, when no worker is running."""
+
+    def __init__(self, start, while_down):
+        self.start, self.while_down = start, while_down
+        self.worker, self.leaving, self.restarts = start(), [], 0
+
+    def watch(self):
+        time.sleep(0.05)
+        if self.worker.poll() is not None or any(worker.poll() for worker in self.leaving):
+            self.crash()
+
+    def roll(self):
+        self.leaving.append(self.worker)
+        self.worker = self.start()
+        self.leaving[-1].terminate()
+
+    def crash(self):
+        self.close()
+        self.while_down()
+        self.worker, self.leaving, self.restarts = self.start(), [], self.restarts + 1
+
+    def close(self):
+        for worker in [self.worker, *self.leaving]:
+            kill_group(worker)

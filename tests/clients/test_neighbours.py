@@ -1,4 +1,4 @@
-"""Healthy jobs succeed beside bad ones: in each client's worker without isolation, and in the command worker."""
+"""Healthy jobs succeed beside bad ones: in each client's worker, and in the command worker."""
 
 import json
 import sys
@@ -9,9 +9,11 @@ from functools import partial
 
 import pytest
 from stage import IS_LONG, QUEUE, log_of
-from supervisor import Supervisor
+from supervisor import Deployment, Supervisor
 
-from support import TIMEOUT
+from acta._wire import parse_time
+from support import BINARY, TIMEOUT
+from support.clocks import move_clock_past
 
 WORKERS = "python", "typescript", "command"
 HEALTHY = "neighbour", "neighbour-async"
@@ -37,6 +39,7 @@ BLOCKERS = {
 
 NEIGHBOUR = 'echo "$ACTA_ITEM_ID" >> events; sleep 0.03'
 SCRIPTS = dict.fromkeys(HEALTHY, NEIGHBOUR) | {
+    "linger": "echo lingering >> events; until [ -e go ]; do sleep 0.05; done",
     "hang": "exec sleep 600",
     "spin": "while :; do :; done",
     "exit": "sleep 600 & exit 3",
@@ -56,31 +59,36 @@ if IS_LONG:
     ]
 
 
-def starter(stage, worker, health):
-    if worker != "command":
-        return partial(stage.start_worker, worker, concurrency=6, health=health)
+def write_jobdefs(stage):
     (stage.folder / "jobdefs").mkdir()
     for name, script in SCRIPTS.items():
         jobdef = {"name": name, "queue": QUEUE, "command": ["sh", "-c", script], "cwd": ".."}
         (stage.folder / f"jobdefs/{name}.json").write_text(json.dumps(jobdef | {"env": {"PYTHON": sys.executable}}))
+
+
+def starter(stage, worker, health):
+    if worker != "command":
+        return partial(stage.start_worker, worker, concurrency=6, health=health)
+    write_jobdefs(stage)
     arguments = "worker", "--queue", QUEUE, "--robots=6", "--jobdefs=jobdefs", f"--health={health}"
     return partial(stage.spawn_logged, [*stage.server.command, *arguments])
 
 
-def enqueue(stage, kinds):
+def enqueue(stage, kinds, **options):
     """Each bad job starts while healthy ones run, and has others behind it in its lane."""
     lanes = [*(bad.name for bad in kinds), "a", "b", None, None]
     items = [{"name": HEALTHY[number // len(lanes) % 2], "lane": lanes[number % len(lanes)]} for number in range(200)]
     for number, bad in enumerate(kinds):
-        job = {"name": bad.name, "lane": bad.name, "timeout": bad.timeout, "max_attempts": bad.attempts}
+        job = {"name": bad.name, "lane": bad.name, "max_attempts": bad.attempts}
+        job["timeout"] = bad.timeout or options.get("timeout")
         items.insert(20 + 10 * number, job)
-    stage.queue.enqueue_many(items)
+    stage.queue.enqueue_many(options | item for item in items)
 
 
-def work_until_done(stage, supervisor):
+def work_until_done(stage, supervisor, all_but=0):
     """The deadline applies to each result or restart, so a slow machine may take as long as it needs."""
     last, deadline = None, None
-    while left := stage.unfinished():
+    while (left := stage.unfinished()) > all_but:
         if (left, supervisor.worker) != last:
             last, deadline = (left, supervisor.worker), time.monotonic() + 2 * TIMEOUT
         assert time.monotonic() < deadline and supervisor.restarts < 100, log_of(stage)
@@ -111,3 +119,62 @@ def test_every_healthy_job_succeeds_and_each_bad_one_has_its_cause(stage, port, 
         assert max(job.raw["fence"] for job in healthy) <= 3
     if worker == "command":
         assert [stage.count(job.id) for job in healthy] == [1] * 200
+
+
+# In seconds. Both give every job a timeout of a minute.
+SETTINGS = {"readme": {}, "template": {"isolation": {}, "grace": 20, "lease": 20}}
+Deploy = namedtuple("Deploy", ["settings", "attempts", "kinds", "skips_time"])
+DEPLOYS = {name: Deploy(name, 1, ["hangs", "exits"], True) for name in SETTINGS}
+if IS_LONG:
+    DEPLOYS |= {f"{name}-retries": Deploy(name, 5, ["hangs", "exits", "aborts", "leaves"], True) for name in SETTINGS}
+    DEPLOYS |= {f"{name}-real-time": Deploy(name, 1, ["hangs"], False) for name in SETTINGS}
+
+
+def deployed_starter(stage, worker, deploy):
+    settings = SETTINGS[deploy.settings]
+    if worker != "command":
+        return partial(stage.start_worker, worker, **settings)
+    write_jobdefs(stage)
+    arguments = ["worker", "--queue", QUEUE, "--robots=4", "--jobdefs=jobdefs"]
+    if settings:
+        stage.operate("queues", "set", f"--lease={settings['lease']}s")
+        arguments.append(f"--grace={settings['grace']}s")
+    # Only the server has the test clock.
+    if deploy.skips_time:
+        return partial(stage.spawn_logged, [BINARY, *arguments, "--server", stage.server.url])
+    return partial(stage.spawn_logged, [*stage.server.command, *arguments])
+
+
+def skip_leases(stage):
+    while ends := [job.raw["leaseExpiresAt"] for job in stage.queue.find() if job.state in ("claimed", "running")]:
+        move_clock_past(stage.server.url, parse_time(max(ends)))
+
+
+@pytest.mark.parametrize("worker", WORKERS)
+@pytest.mark.parametrize(
+    ("deploy", "server_arguments"),
+    [pytest.param(deploy, ["--test-clock"] if deploy.skips_time else [], id=name) for name, deploy in DEPLOYS.items()],
+)
+def test_a_rolling_deploy_beside_bad_jobs_fails_no_healthy_one(stage, worker, deploy):
+    kinds, options = [KINDS[kind] for kind in deploy.kinds], {"timeout": 60, "max_attempts": deploy.attempts}
+    # It is certain to be running at the first kill.
+    lingering = stage.queue.enqueue(name="linger", **options)
+    while_down = partial(skip_leases, stage) if deploy.skips_time else lambda: None
+    with closing(Deployment(deployed_starter(stage, worker, deploy), while_down)) as deployment:
+        stage.wait_for("lingering")
+        enqueue(stage, kinds, **options)
+        deployment.crash()
+        stage.let_go()
+        for left, replace in [(180, deployment.roll), (130, deployment.crash), (80, deployment.roll)]:
+            work_until_done(stage, deployment, left)
+            replace()
+        work_until_done(stage, deployment)
+
+    jobs = list(stage.queue.find())
+    healthy = [job for job in jobs if job.name in (*HEALTHY, "linger")]
+    assert [(job.state, job.failure) for job in healthy if job.state != "succeeded"] == []
+    assert (len(healthy), stage.endings(lingering)[0]) == (201, "worker-lost")
+    # An isolated handler ends as a command does.
+    like = "command" if "isolation" in SETTINGS[deploy.settings] else worker
+    causes = {job.name: job.failure.code for job in jobs if job.state != "succeeded"}
+    assert causes == {bad.name: getattr(bad, like) for bad in kinds}

@@ -7,12 +7,13 @@ import shlex
 import signal
 import subprocess
 import sys
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
 
-from support import REPOSITORY, run, tool
+import acta
+from support import REPOSITORY, TIMEOUT, Server, run, tool
 from support.server import reserve_port
 
 from .machine import DIST, Machine, package
@@ -26,6 +27,17 @@ import pathlib, sys
 path, old, new = pathlib.Path(sys.argv[1]), *sys.argv[2:]
 assert path.read_text().count(old) == 1, old
 path.write_text(path.read_text().replace(old, new))
+"""
+
+# Its job ends only once the worker's own process has got SIGTERM.
+SLOW_HANDLER = """
+import { existsSync, writeFileSync } from "node:fs";
+import { setTimeout } from "node:timers/promises";
+process.on("SIGTERM", () => writeFileSync("signalled", ""));
+worker.handle("slow", async ({ raw }) => {
+  console.log(JSON.stringify({ leaseMs: Date.parse(`${raw.leaseExpiresAt}`) - Date.parse(`${raw.claimedAt}`) }));
+  while (!existsSync("signalled")) await setTimeout(10);
+});
 """
 
 
@@ -120,6 +132,26 @@ def test_the_typescript_project(machine: Machine, registry: str) -> None:
     assert "pass 2" in output
     assert "jobs.ts:" not in output, "an expected failure printed a stack trace"
     assert project.outputs() == {"INV-1": 11_900, "INV-2": 12_000}
+    check_that_sigterm_to_npm_lets_a_job_finish(project)
+
+
+def check_that_sigterm_to_npm_lets_a_job_finish(project: Project) -> None:
+    run(sys.executable, "-c", REPLACE, project.folder / "src/worker.ts", "await worker", SLOW_HANDLER + "await worker")
+    machine = project.machine
+    with closing(Server(machine.folder / "ledger", binary=machine.folder / "programs/orchestrator")) as server:
+        machine.env["ACTA_URL"] = server.url
+        client = acta.Client(server.url)
+        job = client.queue("plain/invoices").enqueue(name="slow")
+        with machine.start("npm", "--prefix", project.folder, "run", "--silent", "worker") as npm:
+            try:
+                claim = json.loads(npm.stdout.readline())
+                npm.terminate()
+                assert npm.wait(TIMEOUT) == 0
+            finally:
+                with suppress(ProcessLookupError):
+                    os.killpg(npm.pid, signal.SIGKILL)
+        assert client.job(job.id).state == "succeeded"
+    assert claim == {"leaseMs": 20_000}
 
 
 @pytest.mark.skipif(not os.environ.get("ACTA_LONG"), reason="compiles the library and its dependencies")

@@ -1,4 +1,4 @@
-"""The previous release's `--server` commands against the new server, before and after the ledger is finalized."""
+"""The `--server` commands of one release against the server of the other."""
 
 import json
 import subprocess
@@ -89,5 +89,18 @@ def test_an_old_robot_works_through_the_new_server(fleet, releases):
 
     assert_jobs_run(robot)
     fleet.cli(new, "migrate", "--finalize")
+    assert_jobs_run(robot)
+    fleet.stop(worker)
+
+
+def test_a_new_robot_works_through_the_old_server(fleet):
+    old, new = binaries("PREVIOUS CURRENT")
+    fleet.create_empty(old)
+    token = fleet.cli(old, "tokens", "create", "robot", "--role=operator").stdout.strip()
+    fleet.start_server(old)
+    robot = Robot(new, fleet.server.url, token, fleet.folder / "robot")
+    robot.cli("queues", "set", f"--queue={QUEUE}", "--max-attempts=2", "--backoff=none")
+    worker = fleet.watch(robot.start_worker(), robot.log)
+
     assert_jobs_run(robot)
     fleet.stop(worker)
