@@ -7,7 +7,7 @@ import { confirm, fulfil, MAIL_QUEUE, QUEUE, report } from "./jobs.js";
 import { charge } from "./payments.js";
 
 // While both queues have jobs, orders get three of every four starts.
-const worker = acta.worker({ [QUEUE]: 3, [MAIL_QUEUE]: 1 }, { concurrency: 10 });
+const worker = acta.worker({ [QUEUE]: 3, [MAIL_QUEUE]: 1 }, { concurrency: 10, grace: "20s", lease: "20s" });
 
 worker.handle(fulfil, async (job) => {
   const { order, cents } = job.payload;

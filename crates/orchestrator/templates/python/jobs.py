@@ -8,7 +8,8 @@ TAX_PERCENT = {"DE": 19, "NL": 21}
 queue = acta.Client().queue("plain/invoices")
 
 # Isolation runs each job in a child process, so that one that hangs or crashes cannot harm the others.
-worker = acta.Worker(queue, concurrency=2, isolation=True)
+# With this grace and lease, the worker stops within 30 seconds, and the jobs of a killed one run again as soon.
+worker = acta.Worker(queue, concurrency=2, isolation=True, grace=20, lease=20)
 
 
 @worker.task(name="add-tax", max_attempts=5, timeout=60)

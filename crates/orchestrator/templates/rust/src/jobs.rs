@@ -18,6 +18,8 @@ impl Job for AddTax {
     const QUEUE: &'static str = "plain/invoices";
     const MAX_ATTEMPTS: Option<u32> = Some(5);
     const TIMEOUT: Option<Duration> = Some(Duration::from_mins(1));
+    // If its worker is killed, the job runs again after this time.
+    const LEASE: Option<Duration> = Some(Duration::from_secs(20));
 }
 
 /// Returns an invoice's total in cents.
@@ -33,7 +35,9 @@ async fn add_tax(job: AddTax, context: Context) -> Result<u64, JobError> {
 }
 
 pub fn worker(ledger: &Ledger) -> Worker {
-    Worker::new(ledger, AddTax::QUEUE).handle(add_tax)
+    // With this grace, the worker stops within 30 seconds of SIGTERM.
+    let grace = Duration::from_secs(20);
+    Worker::new(ledger, AddTax::QUEUE).grace(grace).handle(add_tax)
 }
 
 #[cfg(test)]

@@ -23,7 +23,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
         Some("work-until-idle") => worker(&ledger).until_idle().run(acta::shutdown_signal()).await?,
         _ => return Err("expected enqueue, work or work-until-idle".into()),
     }
-    Ok(())
+    // A return would wait for the blocking threads of handlers whose jobs have been given back.
+    drop(ledger);
+    std::process::exit(0)
 }
 
 /// Adds two jobs, as your application would.

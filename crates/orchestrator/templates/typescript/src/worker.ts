@@ -1,7 +1,13 @@
 import { Client } from "acta-client";
 import { createWorker } from "./jobs.js";
 
-// Isolation runs each job in a child process, so that one that hangs or crashes cannot harm the others.
-const worker = createWorker(new Client(), { concurrency: 2, isolation: { module: import.meta.url } });
+const worker = createWorker(new Client(), {
+  concurrency: 2,
+  // Each job runs in a child process, so that one that hangs or crashes cannot harm the others.
+  isolation: { module: import.meta.url },
+  // The worker stops within 30 seconds of SIGTERM. If it is killed, its jobs run again within 30 seconds.
+  grace: "20s",
+  lease: "20s",
+});
 
 await worker.run({ untilIdle: process.argv.includes("--until-idle") });
