@@ -78,10 +78,11 @@ run_rest_stages() {
     if has_failed; then return; fi
     ensure_tools
     start_databases postgres mariadb
-    run_in_turn stage rust-rest
+    # Alone, because both fill the cores, and the system's actors have leases of two seconds.
+    run_in_turn stage rust-rest system
     # `typescript-rest`, `scenarios` and `manual` all rebuild the client's dist/.
     # The busiest stages share a list, so they never overlap.
-    run_side_by_side stage "browser packages docs" "python-rest system office" "robots typescript-rest scenarios manual"
+    run_side_by_side stage "browser packages" "python-rest robots office docs" "typescript-rest scenarios manual"
 }
 
 # Usage: has_any "KNOWN..." NAME...
