@@ -124,7 +124,7 @@ def test_every_healthy_job_succeeds_and_each_bad_one_has_its_cause(stage, port, 
 # In seconds. Both give every job a timeout of a minute.
 SETTINGS = {"readme": {}, "template": {"isolation": {}, "grace": 20, "lease": 20}}
 Deploy = namedtuple("Deploy", ["settings", "attempts", "kinds", "skips_time"])
-DEPLOYS = {name: Deploy(name, 1, ["hangs", "exits"], True) for name in SETTINGS}
+DEPLOYS = {name: Deploy(name, 1, ["hangs", "exits"], True) for name in (SETTINGS if IS_LONG else ["readme"])}
 if IS_LONG:
     DEPLOYS |= {f"{name}-retries": Deploy(name, 5, ["hangs", "exits", "aborts", "leaves"], True) for name in SETTINGS}
     DEPLOYS |= {f"{name}-real-time": Deploy(name, 1, ["hangs"], False) for name in SETTINGS}
