@@ -81,8 +81,8 @@ run_rest_stages() {
     # Alone, because both fill the cores, and the system's actors have leases of two seconds.
     run_in_turn stage rust-rest system
     # `typescript-rest`, `scenarios` and `manual` all rebuild the client's dist/.
-    # The busiest stages share a list, so they never overlap.
-    run_side_by_side stage "browser packages" "python-rest robots office docs" "typescript-rest scenarios manual"
+    # With a third busy list, tests pass their time limits on a slow machine. `docs` has a low priority.
+    run_side_by_side stage "typescript-rest scenarios manual packages" "python-rest office browser robots" docs
 }
 
 # Usage: has_any "KNOWN..." NAME...

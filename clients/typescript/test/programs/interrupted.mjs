@@ -17,6 +17,8 @@ const hasRun = ({ raw }) => Boolean(raw.lostLeases || raw.interruptions);
 
 worker.handle("hang-once", async (job) => {
   if (hasRun(job)) return;
+  // A freeze before its first `await` would look like a block of its own.
+  await delay(1);
   announce(process.pid);
   await hang();
 });
