@@ -17,6 +17,7 @@ pub(crate) struct Stuck {
     /// The running handlers that have a timeout, and when they are given up.
     timed: HashMap<Id, (Instant, AbortHandle)>,
     abandoned: HashSet<Id>,
+    checked_at: Option<Instant>,
 }
 
 impl Stuck {
@@ -34,6 +35,10 @@ impl Stuck {
     /// Gives up on the overdue handlers, and returns their tasks.
     pub(crate) fn abandon(&mut self) -> Vec<Id> {
         let now = Instant::now();
+        // If the whole process has stood still, its handlers have had no chance to stop.
+        if self.checked_at.replace(now).is_some_and(|then| now - then > PATIENCE) {
+            self.timed.values_mut().for_each(|(at, _)| *at = (*at).max(now + PATIENCE));
+        }
         let overdue = self.timed.extract_if(|_, (at, ..)| *at <= now).map(|(id, (_, task))| {
             task.abort();
             self.abandoned.insert(id);
