@@ -59,6 +59,9 @@ impl World {
             self.check_missing_key(&journal, &unfinished);
             self.check_free_slots(&journal, &unfinished);
         }
+        for endings in unfinished.iter().filter(|job| job.standing.fence > 20).map(|job| self.endings(job)) {
+            guarantee!(self, journal, self.is_bounded(&endings), "a job runs a bounded number of times: {endings:?}");
+        }
         guarantee!(self, journal, calm_s < PATIENCE_S, "every job ends, and is reported if it fails: {unfinished:#?}");
         let awaits_operator = |job: &&Job| {
             job.standing.state == State::Blocked
@@ -134,6 +137,14 @@ impl World {
         assert_eq!(self.io.block_on(acta_testkit::invariants::violations(&*self.fixture.store)).unwrap(), [""; 0]);
     }
 
+    fn is_bounded(&self, endings: &Endings) -> bool {
+        let count = |reason| endings.values().filter(|end| **end == reason).count();
+        let failures = self.attempts() + if self.has(Feature::Breaker) { BREAKER_FAILURES } else { 0 };
+        let rounds = 1 + count(EndReason::Waited);
+        count(EndReason::Failed) + count(EndReason::TimedOut) <= failures * rounds
+            && FREE_RUNS.iter().all(|(reason, free)| count(*reason) <= free * rounds)
+    }
+
     fn judge_job(&self, journal: &Journal, job: &Job, task: Single, endings: &Endings) {
         let (state, about) = (job.standing.state, format!("{task:?}, {endings:?}, {:?}", job.detail.exception));
         let count = |reason| endings.values().filter(|end| **end == reason).count();
@@ -162,10 +173,7 @@ impl World {
             };
             guarantee!(self, journal, is_excused, "only its own behaviour fails a job: {about}");
         }
-        let failures = self.attempts() + if self.has(Feature::Breaker) { BREAKER_FAILURES } else { 0 };
-        let rounds = 1 + count(EndReason::Waited);
-        let is_bounded = count(EndReason::Failed) + count(EndReason::TimedOut) <= failures * rounds
-            && FREE_RUNS.iter().all(|(reason, free)| count(*reason) <= free * rounds)
+        let is_bounded = self.is_bounded(endings)
             && (task.act != Act::Crash || self.has(Feature::Batches) || runs.len() <= 10 * LOST_LEASES);
         guarantee!(self, journal, is_bounded, "a job runs a bounded number of times: {about}");
         for run in runs.iter().filter(|run| state != State::Succeeded || run.job.standing.fence < job.standing.fence) {
