@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 use std::ops::RangeInclusive;
 
 use super::{Contents, MemoryQueue};
-use crate::interface::Spawned;
-use crate::model::{Identity, Job, LinkStatus, Queue, SPAWN_PREFIX};
+use crate::interface::{RecordKind, Spawned};
+use crate::model::{Gate, Job, LinkStatus, Queue, SPAWN_PREFIX};
 use crate::rules::links::{EndedWaiter, Links, MAX_HOPS, Peer};
 use crate::value::{JobId, Json, Namespace, Result, State};
 
@@ -71,7 +71,7 @@ pub(super) struct Surroundings {
     others: Edges,
     jobs: HashMap<JobId, Summary>,
     /// The claimed jobs of the other queues.
-    pub(super) holders: HashMap<Namespace, Vec<Identity>>,
+    pub(super) holders: HashMap<Namespace, Vec<Job>>,
     /// A queue could not be read, so a job that is not found may still exist.
     is_incomplete: bool,
     has_announced: bool,
@@ -85,7 +85,7 @@ impl MemoryQueue {
             return;
         };
         self.surroundings.others.add(other);
-        let held = other.jobs.values().filter(|job| job.standing.state.is_held()).map(|job| job.identity.clone());
+        let held = other.jobs.values().filter(|job| job.standing.state.is_held()).cloned();
         self.surroundings.holders.insert(other.queue.namespace.clone(), held.collect());
         let summary = |job: &Job| (job.identity.id.clone(), Summary::of(job, &other.queue));
         self.surroundings.jobs.extend(other.jobs.values().map(summary));
@@ -104,6 +104,13 @@ impl MemoryQueue {
             job.detail.awaits_dependencies() || job.detail.awaits_children() || job.identity.awaiting_parent().is_some()
         };
         self.live().filter(is_linked).map(|job| job.row)
+    }
+
+    /// Whether a claim may need to know in which queues its process is busy.
+    pub(crate) fn may_have_suspects(&self) -> bool {
+        let gate = self.common.record(RecordKind::Gate.name(), &self.contents.queue.namespace.to_string());
+        self.live().any(|job| job.standing.lost_leases > 0)
+            || gate.is_some_and(|gate| gate.decode::<Gate>().is_ok_and(|gate| !gate.apart.is_empty()))
     }
 
     /// Whether a parent or a child has ended, which other queues may be waiting for.

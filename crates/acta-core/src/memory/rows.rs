@@ -17,6 +17,10 @@ fn is_named(job: &Job, names: Option<&[Name]>) -> bool {
     names.is_none_or(|names| names.iter().any(|name| name.as_str() == own))
 }
 
+fn is_leased_to(job: &Job, robot: &Label, now: Timestamp) -> bool {
+    job.standing.lease_expires_at > Some(now) && job.standing.claimed_by.as_ref() == Some(robot)
+}
+
 fn row_and_standing(job: &Job) -> (u64, JobState) {
     (job.row, job.standing.clone())
 }
@@ -39,7 +43,7 @@ impl Rows for MemoryQueue {
     fn limit_state_of(&mut self, queue: &Namespace, now_us: i64) -> Result<LimitState> {
         let config = self.common.policies.get(queue).cloned().unwrap_or_default();
         let holders = self.surroundings.holders.get(queue).into_iter().flatten();
-        let slots = holders.map(|job| (job.id.clone(), config.limit_key(job))).collect();
+        let slots = holders.map(|job| (job.identity.id.clone(), config.limit_key(&job.identity))).collect();
         let mut throttles = self.common.throttles.get(queue).cloned().unwrap_or_default();
         throttles.retain(|_, throttle| throttle.until_us > now_us);
         Ok(LimitState { config: config.into(), slots, throttles })
@@ -273,8 +277,14 @@ impl Rows for MemoryQueue {
     }
 
     fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
-        let holds = |job: &JobState| job.lease_expires_at > Some(now) && job.claimed_by.as_ref() == Some(robot);
-        Ok(self.live().any(|job| holds(&job.standing)))
+        Ok(self.live().any(|job| is_leased_to(job, robot, now)))
+    }
+
+    fn busy_queues(&mut self, robot: &Label, now: Timestamp) -> Result<Vec<Namespace>> {
+        let own = self.is_busy(robot, now)?.then_some(&self.contents.queue.namespace);
+        let mut others: Vec<_> = self.surroundings.holders.iter().collect();
+        others.retain(|(_, jobs)| jobs.iter().any(|job| is_leased_to(job, robot, now)));
+        Ok(others.into_iter().map(|(queue, _)| queue).chain(own).cloned().collect())
     }
 
     fn count_leases(&mut self, now: Timestamp) -> Result<u64> {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{APART_AFTER, JobState, MAX_LOST_LEASES, Pause, Suspension, is_named, robot_of};
-use crate::value::{JobId, Label, Name, Timestamp};
+use crate::value::{JobId, Label, Name, Namespace, Timestamp};
 
 /// The wait before the first trial. It doubles with each failed trial.
 const FIRST_INTERVAL_MS: i64 = 1_000;
@@ -60,6 +60,10 @@ pub struct Apart {
     pub(crate) since: Option<i64>,
     /// When the process stops waiting for its other jobs, or when the probation ends.
     pub until: i64,
+    /// The suspect's queue, while the process finishes its jobs before the suspect's last run. The queues of those jobs
+    /// get the same entry, which holds only as long as the suspect's queue has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) home: Option<Namespace>,
 }
 
 impl Apart {

@@ -140,6 +140,11 @@ pub trait Rows {
     fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
         Ok(false)
     }
+    /// The queues of the ledger in which a robot [is busy](Rows::is_busy).
+    #[doc(hidden)]
+    fn busy_queues(&mut self, robot: &Label, now: Timestamp) -> Result<Vec<Namespace>> {
+        Ok(Vec::from_iter(self.is_busy(robot, now)?.then(|| self.queue().namespace.clone())))
+    }
     /// How many jobs have a lease that lasts beyond `now`.
     fn count_leases(&mut self, now: Timestamp) -> Result<u64> {
         Err(crate::value::Error::unsupported("demand"))

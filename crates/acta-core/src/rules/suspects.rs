@@ -2,7 +2,8 @@
 //!
 //! A *suspect* has lost two leases in a row. It starts with a *probation*, during which its process gets no other job, so
 //! that a crash costs no other a lease. Each probation that a process survives doubles the number of suspects that it
-//! may start together. A job that the next loss would fail waits for an idle process, and runs alone to its end.
+//! may start together. A job that the next loss would fail waits until a process has finished its jobs of all queues,
+//! and runs alone to its end.
 
 use super::claim::Candidate;
 use super::{Rows, Rules};
@@ -23,8 +24,12 @@ impl<R: Rows> Rules<'_, R> {
         let has_waited = earlier.as_ref().is_some_and(|apart| apart.job == identity.id && apart.fence == first.fence);
         let losses = survived.map_or(first.lost_leases, |apart| apart.losses);
         let probation = probation_ms(losses, self.policy()?.lost_lease_limit());
-        let needs_idle_process = probation.is_none() || (survived.is_none() && !has_waited);
-        let (count, since, until) = if needs_idle_process && self.rows.is_busy(claimer, self.now)? {
+        let must_wait = match probation {
+            Some(_) => survived.is_none() && !has_waited && self.rows.is_busy(claimer, self.now)?,
+            None => !self.rows.busy_queues(claimer, self.now)?.is_empty(),
+        };
+        let home = (must_wait && probation.is_none()).then(|| self.rows.queue().namespace.clone());
+        let (count, since, until) = if must_wait {
             (0, None, probation.map_or(Timestamp::MAX.as_millis(), |_| now + QUIET_MS))
         } else if let Some(probation_ms) = probation {
             let since = survived.and_then(|apart| apart.since).unwrap_or(now);
@@ -34,14 +39,39 @@ impl<R: Rows> Rules<'_, R> {
         } else {
             (1, None, Timestamp::MAX.as_millis())
         };
-        gate.apart
-            .insert(claimer.clone(), Apart { job: identity.id.clone(), fence: first.fence, losses, since, until });
+        let apart = Apart { job: identity.id.clone(), fence: first.fence, losses, since, until, home };
+        gate.apart.insert(claimer.clone(), apart);
         Ok(count)
     }
 
     /// Whether an entry of the gate still matters.
-    pub(super) fn is_current(&mut self, apart: &Apart) -> Result<bool> {
-        Ok((apart.since.is_some() && apart.until > self.now.as_millis()) || self.suspect_of(apart)?.is_some())
+    pub(super) fn is_current(&mut self, claimer: &Label, apart: &Apart) -> Result<bool> {
+        let Some(home) = &apart.home else {
+            let is_probation = apart.since.is_some() && apart.until > self.now.as_millis();
+            return Ok(is_probation || self.suspect_of(apart)?.is_some());
+        };
+        let is_waiting = if *home == self.rows.queue().namespace {
+            self.suspect_of(apart)?.is_some_and(|job| job.state == State::Ready)
+        } else {
+            self.gate_of(home)?.apart.get(claimer) == Some(apart)
+        };
+        Ok(is_waiting && !self.rows.busy_queues(claimer, self.now)?.is_empty())
+    }
+
+    /// Keeps the other queues from giving jobs to a process that must become idle.
+    pub(super) fn spread(&mut self, claimer: &Label, apart: &Apart) -> Result<()> {
+        let own = self.rows.queue().namespace.clone();
+        if apart.home.as_ref() != Some(&own) {
+            return Ok(());
+        }
+        for queue in self.rows.busy_queues(claimer, self.now)?.into_iter().filter(|queue| *queue != own) {
+            let mut gate = self.gate_of(&queue)?;
+            if gate.apart.get(claimer).is_none_or(|other| other.until < apart.until) {
+                gate.apart.insert(claimer.clone(), apart.clone());
+                self.save_gate_of(&queue, &gate)?;
+            }
+        }
+        Ok(())
     }
 
     /// The suspect's state, if it is still waiting for the claim that `apart` records or is held under that claim.
@@ -57,6 +87,7 @@ impl<R: Rows> Rules<'_, R> {
         let Some(apart) = self.gate()?.apart.get(claimer).cloned() else { return Ok(None) };
         let end = Some(Timestamp::from_millis(apart.until));
         let until = match self.suspect_of(&apart)? {
+            _ if apart.home.is_some() => self.is_current(claimer, &apart)?.then_some(Timestamp::MAX),
             Some(job) if job.state.is_held() => {
                 job.lease_expires_at.min(end).filter(|_| job.claimed_by.as_ref() == Some(claimer))
             }

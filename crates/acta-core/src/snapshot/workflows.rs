@@ -16,10 +16,10 @@ const SPAWN_INTENT: &str = "spawn";
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
     /// Tells a loaded queue about the others, if the operation needs that, or the queue has unfinished linked jobs or
-    /// shares a limit with them.
+    /// suspects, or shares a limit with them.
     pub(super) fn introduce(&mut self, loaded: &mut MemoryQueue, is_needed: bool) -> Result<()> {
         let own = loaded.contents().queue.namespace.clone();
-        let others = if is_needed || loaded.linked_rows().next().is_some() {
+        let others = if is_needed || loaded.linked_rows().next().is_some() || loaded.may_have_suspects() {
             self.keeper.namespaces()?
         } else {
             loaded.common().policies.get(&own).into_iter().flat_map(QueueConfig::sharers).cloned().collect()

@@ -386,6 +386,12 @@ impl Rows for PgRows<'_> {
         get(&self.session.one(statement!("is_busy"), params)?, 0)
     }
 
+    fn busy_queues(&mut self, robot: &Label, now: Timestamp) -> Result<Vec<acta_core::Namespace>> {
+        let params = params![robot.as_str() => TEXT, now.as_millis() => INT8];
+        let rows = self.session.all(statement!("busy_queues"), params)?;
+        rows.iter().map(|row| get::<&str>(row, 0)?.parse()).collect()
+    }
+
     fn count_leases(&mut self, now: Timestamp) -> Result<u64> {
         let params = params![self.ns => INT4, now.as_millis() => INT8];
         codec::number(&self.session.one(statement!("count_leases"), params)?, 0)

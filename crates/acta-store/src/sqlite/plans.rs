@@ -47,10 +47,11 @@ const MAY_SCAN: &[&str] = &[
     "cancelled_dependents", // a partial index of only those jobs
     "schema_objects",
     "export_records",
-    "namespaces", // one row per queue
-    "policies",   // one row per queue
-    "is_used",    // the first row, if there is one
-    "openness",   // a single row
+    "namespaces",  // one row per queue
+    "policies",    // one row per queue
+    "busy_queues", // one row per queue
+    "is_used",     // the first row, if there is one
+    "openness",    // a single row
     "format",
     "save_format",
     "live_workers", // once, in the migration from 0.1

@@ -141,6 +141,7 @@ macro_rules! conformance {
                 a_suspension_outlasts_a_restart_of_its_robot,
                 a_pause_binds_a_token_a_robot_and_their_processes,
                 a_job_that_a_loss_would_fail_waits_for_an_idle_process,
+                a_job_that_a_loss_would_fail_waits_for_the_jobs_of_other_queues,
                 two_kills_do_not_make_a_worker_serial,
                 a_job_that_crashes_its_worker_late_fails_alone,
                 an_idle_robot_gets_the_job_of_another_robots_trial,

@@ -386,6 +386,30 @@ pub async fn a_job_that_a_loss_would_fail_waits_for_an_idle_process(fixture: Fix
     assert_eq!(ids(&fixture.claim("q", "r", 9).await), added[..1]);
 }
 
+/// So might a job of another queue. The process gets no more of those, but only while the job waits for it.
+pub async fn a_job_that_a_loss_would_fail_waits_for_the_jobs_of_other_queues(fixture: Fixture) {
+    fixture.configure("q", r#"{"maxLostLeases": 2}"#).await;
+    let added = fixture.add("q", vec![new_job(); 2]).await;
+    let others = fixture.add("other", vec![new_job(); 9]).await;
+    for _ in 0..2 {
+        claim_briefly(&fixture, "killed", 2).await;
+        fixture.pass(60);
+    }
+    let neighbour = fixture.claim_for("other", "r", 999).await;
+    fixture.claim_for("other", "slow", 999).await;
+    for robot in ["r", "slow"] {
+        for queue in ["q", "q", "other"] {
+            assert!(fixture.claim(queue, robot, 9).await.is_empty(), "{robot} in {queue}");
+        }
+    }
+    let advice = fixture.store.diagnose(others[8].clone()).await.unwrap().advice;
+    assert!(advice.contains("runs apart, so r takes no other job"), "{advice}");
+    fixture.done("other", &neighbour).await;
+    assert_eq!(ids(&fixture.claim("q", "r", 9).await), added[..1]);
+    assert_eq!(ids(&fixture.claim("q", "idle", 9).await), added[1..]);
+    assert_eq!(fixture.claim("other", "slow", 2).await.len(), 2, "no job waits for it any more");
+}
+
 /// Sixteen long jobs all run again within 20 seconds, and other jobs beside them soon after.
 pub async fn two_kills_do_not_make_a_worker_serial(fixture: Fixture) {
     let added = fixture.add("q", vec![new_job(); 18]).await;

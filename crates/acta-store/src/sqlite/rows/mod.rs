@@ -152,6 +152,13 @@ impl Rows for SqlRows<'_, '_> {
         Ok(self.session.db.first(statement!("is_busy"), params, |_| Ok(()))?.is_some())
     }
 
+    fn busy_queues(&mut self, robot: &Label, now: Timestamp) -> Result<Vec<acta_core::Namespace>> {
+        self.flush()?;
+        let params = (now.as_millis(), robot.as_str());
+        let rows = self.session.db.all(statement!("busy_queues"), params, super::session::queue_columns)?;
+        rows.into_iter().map(|row| self.session.queue_of(row).map(|(_, queue)| queue.namespace)).collect()
+    }
+
     fn count_leases(&mut self, now: Timestamp) -> Result<u64> {
         self.flush()?;
         let params = (self.ns, now.as_millis());

@@ -48,6 +48,11 @@ LANGUAGE sql STABLE AS $$
             ORDER BY s.due_at LIMIT 1) IS TRUE
 $$;
 
+CREATE OR REPLACE FUNCTION acta._busy_queues(robot text, now_ms bigint) RETURNS SETOF text
+LANGUAGE sql STABLE AS $$
+    SELECT n.path FROM acta.namespaces n WHERE n.path >= {FIRST_PATH} AND acta._is_busy(n.ns, robot, now_ms)
+$$;
+
 -- The job of an entry of `apart`, while it waits for that claim or is held under it.
 CREATE OR REPLACE FUNCTION acta._suspect_of(of_ns integer, apart jsonb) RETURNS SETOF acta.standing
 LANGUAGE sql STABLE AS $$
@@ -55,6 +60,40 @@ LANGUAGE sql STABLE AS $$
     WHERE s.job = (SELECT j.job FROM acta._find(of_ns, acta._row_of(apart ->> 'job'), apart ->> 'job') j)
       AND s.fence - (apart ->> 'fence')::bigint = CASE WHEN s.state = {READY} THEN 0 WHEN {IS_HELD} THEN 1 END
 $$;
+
+-- Whether an entry of `apart` still matters (acta-core: Rules::is_current).
+CREATE OR REPLACE FUNCTION acta._is_current(of_ns integer, claimer text, apart jsonb, now_ms bigint) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    home constant text := apart ->> 'home';
+BEGIN
+    IF home IS NULL THEN
+        RETURN (apart ->> 'since' IS NOT NULL AND (apart ->> 'until')::bigint > now_ms)
+            OR EXISTS (SELECT FROM acta._suspect_of(of_ns, apart));
+    END IF;
+    RETURN CASE WHEN home = (SELECT n.path FROM acta.namespaces n WHERE n.ns = of_ns)
+                THEN EXISTS (SELECT FROM acta._suspect_of(of_ns, apart) s WHERE s.state = {READY})
+                ELSE (acta._gate(home) -> 'apart' -> claimer = apart) IS TRUE END
+       AND EXISTS (SELECT FROM acta._busy_queues(claimer, now_ms));
+END $$;
+
+-- Keeps the other queues from giving jobs to the processes that must become idle for a suspect of `home`.
+CREATE OR REPLACE FUNCTION acta._spread(home text, entries jsonb, now_ms bigint) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    busy record;
+    gate jsonb;
+BEGIN
+    FOR busy IN
+        SELECT e.key AS claimer, e.value AS apart, queue
+        FROM jsonb_each(entries) e, acta._busy_queues(e.key, now_ms) queue
+        WHERE e.value ->> 'home' = home AND queue <> home
+    LOOP
+        gate := coalesce(acta._gate(busy.queue), acta._empty_gate());
+        CONTINUE WHEN gate -> 'apart' -> busy.claimer -> 'until' >= busy.apart -> 'until';
+        PERFORM acta._swap_gate(busy.queue, gate, jsonb_set(gate, ARRAY['apart', busy.claimer], busy.apart));
+    END LOOP;
+END $$;
 
 -- Whether a robot is paused, or gets nothing because of a suspect.
 CREATE OR REPLACE FUNCTION acta._is_shut_out(of_ns integer, gate jsonb, robot text, now_ms bigint) RETURNS boolean
@@ -65,11 +104,16 @@ DECLARE
     -- Those by which an operator can mean it (acta-core: is_named).
     names text[] := ARRAY[robot, lasting, split_part(lasting, '/', 1), substring(lasting FROM '/(.*)')];
 BEGIN
-    RETURN gate -> 'paused' ?| names OR (apart IS NOT NULL AND EXISTS (
+    IF gate -> 'paused' ?| names THEN
+        RETURN true;
+    ELSIF apart ? 'home' THEN
+        RETURN acta._is_current(of_ns, robot, apart, now_ms);
+    END IF;
+    RETURN apart IS NOT NULL AND EXISTS (
         SELECT FROM acta._suspect_of(of_ns, apart) s
         WHERE (apart ->> 'until')::bigint > now_ms
           AND CASE WHEN {IS_HELD} THEN s.claimed_by = robot AND s.lease_expires_at > now_ms
-                   ELSE acta._is_busy(of_ns, robot, now_ms) END));
+                   ELSE acta._is_busy(of_ns, robot, now_ms) END);
 END $$;
 
 -- The time of the next trial, if a job name is suspended for a robot.
@@ -112,12 +156,12 @@ BEGIN
         'cleared', (SELECT coalesce(jsonb_object_agg(e.key, e.value), '{}') FROM jsonb_each(stored -> 'cleared') e
                     WHERE space.policy ? 'breaker' AND e.value::bigint + {MEMORY_MS} > now_ms),
         'apart', (SELECT coalesce(jsonb_object_agg(e.key, e.value), '{}') FROM jsonb_each(stored -> 'apart') e
-                  WHERE (e.value ->> 'since' IS NOT NULL AND (e.value ->> 'until')::bigint > now_ms)
-                     OR EXISTS (SELECT FROM acta._suspect_of(space.ns, e.value))),
+                  WHERE acta._is_current(space.ns, e.key, e.value, now_ms)),
         'unstarted', (SELECT coalesce(jsonb_object_agg(e.key, e.value), '{}') FROM jsonb_each(stored -> 'unstarted') e
                       WHERE (e.value ->> 'until')::bigint > now_ms));
     -- If this fails, a later claim comes to the same result.
     PERFORM acta._swap_gate(space.path, stored, gate);
+    PERFORM acta._spread(space.path, gate -> 'apart', now_ms);
     RETURN gate;
 END $$;
 
@@ -129,25 +173,28 @@ LANGUAGE plpgsql AS $$
 DECLARE
     since bigint := CASE WHEN (apart ->> 'losses')::integer >= lost[1] THEN apart ->> 'since' END;
     losses constant integer := CASE WHEN since IS NULL THEN lost[1] ELSE (apart ->> 'losses')::integer END;
-    suspect constant jsonb := jsonb_build_object('job', id, 'fence', fence);
+    suspect jsonb := jsonb_build_object('job', id, 'fence', fence);
     is_last constant boolean := losses >= least((space.policy ->> 'maxLostLeases')::bigint, {MAX_LOST_LEASES});
     probation bigint;
     until bigint := {MAX_TIME};
 BEGIN
-    IF (is_last OR (since IS NULL AND (apart @> suspect) IS NOT TRUE)) AND acta._is_busy(space.ns, claimer, now_ms) THEN
-        most := 0;
+    IF is_last THEN
+        most := 1;
         since := NULL;
-        until := CASE WHEN is_last THEN until ELSE now_ms + {QUIET_MS} END;
-    ELSIF NOT is_last THEN
+        IF EXISTS (SELECT FROM acta._busy_queues(claimer, now_ms)) THEN
+            most := 0;
+            suspect := suspect || jsonb_build_object('home', space.path);
+        END IF;
+    ELSIF since IS NULL AND (apart @> suspect) IS NOT TRUE AND acta._is_busy(space.ns, claimer, now_ms) THEN
+        most := 0;
+        until := now_ms + {QUIET_MS};
+    ELSE
         since := coalesce(since, now_ms);
         probation := {PROBATION_MS} * 6 ^ (losses - {APART_AFTER});
         until := now_ms + probation;
         SELECT least(1 << least(greatest(now_ms - since, 0) / probation, {MAX_DOUBLINGS})::integer, cardinality(lost),
                      min(l.nth) - 1)
         INTO most FROM unnest(lost) WITH ORDINALITY l (n, nth) WHERE l.n NOT BETWEEN {APART_AFTER} AND losses;
-    ELSE
-        most := 1;
-        since := NULL;
     END IF;
     apart := suspect || jsonb_build_object('losses', losses, 'since', since, 'until', until);
 END $$;

@@ -49,6 +49,9 @@ ORDER BY q.nth
 -- name: job_names
 SELECT name FROM acta.names
 
+-- name: busy_queues
+SELECT acta._busy_queues($1, $2)
+
 -- name: is_busy
 SELECT acta._is_busy($1, $2, $3)
 

@@ -127,6 +127,12 @@ SELECT 1 FROM acta_standing s INDEXED BY acta_leases
 WHERE s.ns = ?1 AND s.lease_expires_at IS NOT NULL AND s.lease_expires_at > ?2 AND s.claimed_by = ?3
 LIMIT 1
 
+-- name: busy_queues
+SELECT ns, path, settings, paused FROM acta_namespaces n
+WHERE {IS_PRESENT} AND EXISTS (
+    SELECT 1 FROM acta_standing s INDEXED BY acta_leases
+    WHERE s.ns = n.ns AND s.lease_expires_at IS NOT NULL AND s.lease_expires_at > ?1 AND s.claimed_by = ?2)
+
 -- name: lapsed
 -- Expired leases. Flags: 2 lane paused, 4 cancel requested. If ?4 is false, only jobs with a cancel request match.
 SELECT {STATE}
