@@ -91,11 +91,15 @@ def with_dbapi(url):
 
 
 @contextmanager
-def with_sqlalchemy(url):
-    drivers = {"postgres": "postgresql+psycopg", "mysql": "mysql+pymysql", "sqlite": "sqlite"}
+def with_sqlalchemy(url, postgres="psycopg"):
+    drivers = {"postgres": f"postgresql+{postgres}", "mysql": "mysql+pymysql", "sqlite": "sqlite"}
     engine = sqlalchemy.create_engine(sqlalchemy_url(url, drivers), poolclass=sqlalchemy.NullPool)
     with Session(engine) as session, session.begin():
         yield session
+
+
+def with_sqlalchemy_psycopg2(url):
+    return with_sqlalchemy(url, "psycopg2")
 
 
 @contextmanager

@@ -1,9 +1,13 @@
 import asyncio
+import pickle
 from contextlib import closing, suppress
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 
+import asyncpg
+import django.db
 import psycopg
+import psycopg2
 import pytest
 import sqlalchemy
 from opentelemetry import trace
@@ -100,6 +104,41 @@ def test_a_large_batch_keeps_its_order_and_its_dependency(shop, queue, place):
         deliver(url, server)
     jobs = list(own.find())[::-1]
     assert ([job.payload for job in jobs], jobs[1].after) == (list(range(-1, 6000)), [first.id])
+
+
+@pytest.fixture(scope="module")
+def full_queue(ledger):
+    _, server = ledger
+    acta.Client(server.url).queue("plain/full").enqueue_many([{}] * 3)
+    run(*server.command, "queues", "set", "--queue", "plain/full", "--max-backlog", "2")
+    return "plain/full"
+
+
+@pytest.mark.parametrize(
+    ("driver", "kind", "sqlstates"),
+    [
+        ("psycopg", psycopg.DatabaseError, lambda error: {error.sqlstate, error.diag.sqlstate}),
+        ("psycopg2", psycopg2.DatabaseError, lambda error: {error.pgcode, error.diag.sqlstate}),
+        ("sqlalchemy", sqlalchemy.exc.DatabaseError, lambda error: {error.orig.sqlstate}),
+        ("sqlalchemy_psycopg2", sqlalchemy.exc.DatabaseError, lambda error: {error.orig.pgcode}),
+        ("django", django.db.DatabaseError, lambda error: {error.__cause__.sqlstate}),
+        ("async_psycopg", psycopg.DatabaseError, lambda error: {error.sqlstate}),
+        ("asyncpg", asyncpg.UnknownPostgresError, lambda error: {error.sqlstate}),
+        ("async_sqlalchemy", sqlalchemy.exc.DBAPIError, lambda error: {error.orig.sqlstate}),
+    ],
+)
+def test_a_full_queue_raises_both_queue_full_and_the_error_of_the_driver(ledger, full_queue, driver, kind, sqlstates):
+    with pytest.raises(acta.QueueFull) as caught:
+        stage(driver, ledger[0], full_queue, [{}])
+    assert sqlstates(caught.value) == {"ACTA8"}
+    for error in (caught.value, pickle.loads(pickle.dumps(caught.value))):
+        assert isinstance(error, acta.QueueFull) and isinstance(error, kind)
+        assert (error.status, error.code, error.field) == (429, "queue-full", None)
+        assert "maxBacklog of 2" in str(error) and "/queue-full" not in str(error)
+
+    with pytest.raises(kind) as caught:
+        stage(driver, ledger[0], "plain/other", [{"name": "ACTA8 is full"}])
+    assert sqlstates(caught.value) == {"ACTA1"} and not isinstance(caught.value, acta.ActaError)
 
 
 def test_a_named_outbox_is_used_even_beside_the_ledger(ledger, queue):

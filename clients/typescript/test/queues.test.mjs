@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { ApiError, defineJob, QueueFullError } from "acta-client";
+import { drizzle } from "drizzle-orm/node-postgres";
 import { connect, migrate, postgresDatabase } from "./databases.mjs";
 import { startProxy } from "./proxy.mjs";
 import { api, eventually, fixture, gate, numbered, sharedServer, start, test, unique } from "./support.mjs";
@@ -146,7 +147,8 @@ test("a full queue refuses an enqueue at once, over HTTP and in a transaction", 
   const { queue, warnings } = fixture(own);
   await queue.enqueueMany(numbered(3));
   await api(own, "PATCH", `/queues/${queue.name}`, { maxBacklog: 2 });
-  for (const connection of [undefined, await connect(context, url)]) {
+  const database = await connect(context, url);
+  for (const connection of [undefined, database, drizzle(database)]) {
     // The cap is approximate.
     const error = await eventually(() =>
       queue.enqueue(0, { connection }).then(

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from typing import Any, cast
 
+from ._errors import make_queue_full
 from ._job import Staged
 from ._options import NewItem
 from ._staging import Dialect, Staging, Statement
@@ -24,6 +25,7 @@ _DIALECTS: dict[str, Dialect] = {
     "sqlite": "sqlite",
     "sqlite3": "sqlite",
 }
+_QUEUE_FULL = "ACTA8"
 
 
 def stage(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem]) -> list[Staged]:
@@ -36,7 +38,7 @@ def stage(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem
             statement = statements.send(reply)
         except StopIteration as end:
             return cast(list[Staged], end.value)
-        with _explaining_missing_table(staging, driver):
+        with _explaining_errors(staging, driver):
             reply = driver.execute(statement)
 
 
@@ -50,18 +52,25 @@ async def stage_async(connection: Any, staging: Staging, queue: str, items: Iter
             statement = statements.send(reply)
         except StopIteration as end:
             return cast(list[Staged], end.value)
-        with _explaining_missing_table(staging, driver):
+        with _explaining_errors(staging, driver):
             reply = await driver.execute_async(statement)
 
 
 @contextmanager
-def _explaining_missing_table(staging: Staging, driver: "_Driver") -> Iterator[None]:
+def _explaining_errors(staging: Staging, driver: "_Driver") -> Iterator[None]:
     try:
         yield
     except Exception as error:
         if staging.is_missing_table(error):
             raise staging.missing_table(driver.dialect) from error
+        # SQLAlchemy and Django raise their own error from the driver's.
+        if _QUEUE_FULL in (_sqlstate(error), _sqlstate(error.__cause__)):
+            make_queue_full(error, str(error))
         raise
+
+
+def _sqlstate(error: BaseException | None) -> str | None:
+    return getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
 
 
 class _Driver:

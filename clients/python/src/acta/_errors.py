@@ -1,5 +1,6 @@
 """Exceptions."""
 
+from functools import cache
 from typing import Any
 
 from ._job import Job, parse_failure
@@ -44,10 +45,35 @@ class ApiError(ActaError):
 
 
 class QueueFull(ApiError):
-    """The queue has reached its `maxBacklog`, and nothing was added. The client does not retry, but the caller may."""
+    """The queue has reached its `maxBacklog`, and nothing was added. The client does not retry, but the caller may.
+
+    From `enqueue_in`, it is also an instance of the database library's error, and the transaction is aborted.
+    """
 
     def __init__(self, detail: str) -> None:
         super().__init__(detail, 429, "queue-full")
+
+
+def make_queue_full(error: Any, text: str) -> Any:
+    """Make a database library's error a `QueueFull` too. In place, because a copy would lose psycopg2's `diag`."""
+    # The text is fixed, because SQLAlchemy would build a link from `code`.
+    vars(error).update(_text=text, status=429, code="queue-full", field=None)
+    error.__class__ = _queue_full_class(error.__class__)
+    return error
+
+
+@cache
+def _queue_full_class(kind: Any) -> type[Exception]:
+    def reduce(error: Exception) -> tuple[Any, ...]:
+        _, args, *state = kind.__reduce__(error)
+        return _restore_queue_full, (kind, args, str(error)), *state
+
+    members = {"__module__": __name__, "__reduce__": reduce, "__str__": lambda error: error._text}
+    return type("QueueFull", (QueueFull, kind), members)
+
+
+def _restore_queue_full(kind: type[Exception], args: tuple[Any, ...], text: str) -> Any:
+    return make_queue_full(kind(*args), text)
 
 
 class Unavailable(ActaError):

@@ -102,7 +102,8 @@ class Queue(BaseQueue):
         from `acta.grant_to`, and the transaction must be READ COMMITTED. Otherwise the item goes to the outbox table,
         from which a relay delivers it, and `ref` is not available.
 
-        Database errors are your driver's own, and on PostgreSQL they abort the transaction.
+        Database errors are your driver's own, and on PostgreSQL they abort the transaction. The error for a full queue
+        is also a `QueueFull`.
         """
         return self.enqueue_many_in(connection, [{"payload": payload, **options}])[0]
 
