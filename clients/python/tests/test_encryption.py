@@ -468,3 +468,61 @@ except ImportError as error:
 def test_an_envelope_is_recognised_without_the_package(encrypted):
     encrypted.enqueue()
     assert "install acta-client[encryption]" in run(sys.executable, "-c", WITHOUT_THE_PACKAGE, encrypted.name)
+
+
+def plain_text_warnings(caplog):
+    assert KEY not in caplog.text
+    return caplog.text.count("stores payloads in plain text")
+
+
+@pytest.mark.parametrize("way", ["enqueue", "enqueue_many", "schedule", "outbox", "async", "async schedule"])
+def test_a_plain_client_warns_once_of_keys_in_the_environment(queue, way, tmp_path, monkeypatch, caplog):
+    def in_outbox(own):
+        with with_dbapi(url) as connection:
+            own.enqueue_in(connection, 1)
+
+    name = queue.name.partition("/")[2]
+    store = {
+        "enqueue": lambda own: own.enqueue(1),
+        "enqueue_many": lambda own: own.enqueue_many([{}, {}]),
+        "schedule": lambda own: own.schedule(name, "0 0 1 1 *", {"payload": 1}),
+        "outbox": in_outbox,
+        "async": lambda own: asyncio.run(own.enqueue(1)),
+        "async schedule": lambda own: asyncio.run(own.schedule(name, "0 0 1 1 *", {"payload": 1})),
+    }[way]
+    with database("sqlite", tmp_path) as url:
+        create_outbox(url)
+        monkeypatch.setenv("ACTA_ENCRYPTION_KEYS", KEY)
+        client = acta.AsyncClient() if "async" in way else acta.Client()
+        assert plain_text_warnings(caplog) == 0
+        for _ in range(2):
+            store(client.queue(queue.name))
+            assert plain_text_warnings(caplog) == 1
+    queue.unschedule(name)
+
+
+class Passive(acta.Middleware):
+    def enqueue(self, queue, items):
+        pass
+
+
+@pytest.mark.parametrize(
+    ("keys", "middleware", "count"),
+    [(KEY, None, 1), (KEY, [Passive()], 1), (KEY, [], 0), (KEY, [acta.Encryption(KEY)], 0), ("", None, 0)],
+    ids=["default", "other middleware", "on purpose", "encrypting", "empty variable"],
+)
+def test_a_client_and_its_workers_share_the_warning(queue, keys, middleware, count, monkeypatch, caplog):
+    monkeypatch.setenv("ACTA_ENCRYPTION_KEYS", keys)
+    with acta.Client(middleware=middleware) as client:
+        worker = acta.Worker(client.queue(queue.name), middleware=[Passive()])
+
+        @worker.task
+        def rest() -> None:
+            pass
+
+        client.queue(queue.name).enqueue_many([])
+        assert plain_text_warnings(caplog) == 0
+        rest.enqueue()
+        assert plain_text_warnings(caplog) == count
+        client.queue(queue.name).enqueue()
+        assert plain_text_warnings(caplog) == count

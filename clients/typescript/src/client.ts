@@ -3,6 +3,7 @@ import { Attachments } from "./attachments/attachments.js";
 import type { Target } from "./batch.js";
 import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
 import { checkDefinition, type JobDefinition } from "./definition.js";
+import { Cipher } from "./encryption/cipher.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 import { JobFailedError, refuseUnknown } from "./errors.js";
 import { get, Http, type Page, paged } from "./http.js";
@@ -57,7 +58,12 @@ export interface ClientOptions {
   wake?: boolean | undefined;
   /** Takes the warnings and the final failures of jobs, instead of `console`. */
   logger?: Logger | undefined;
-  /** Hooks around its enqueues and the handlers of its workers, and `encryption`. The first is outermost. */
+  /**
+   * Hooks around its enqueues and the handlers of its workers, and `encryption`. The first is outermost.
+   *
+   * If it has no `encryption` although `ACTA_ENCRYPTION_KEYS` is set, the first stored payload logs a warning. An empty
+   * array means that plain text is intended.
+   */
   middleware?: readonly Middleware[] | undefined;
 }
 
@@ -87,7 +93,8 @@ export class Client {
     const guarded = guard(logger);
     const transport = new Transport(url, token, pems, guarded);
     this.#hooks = hooksOf("the client's middleware", options.middleware);
-    this.#http = new Http(transport, limitMs("timeout", timeout), guarded, this.#hooks.cipher);
+    const cipher = this.#hooks.cipher ?? new Cipher([], [], options.middleware?.length === 0 ? undefined : guarded);
+    this.#http = new Http(transport, limitMs("timeout", timeout), guarded, cipher);
     this.#producer = new Producer(
       this.#http,
       outbox === undefined ? outbox : checkTable(outbox),

@@ -377,3 +377,34 @@ test("isolated processes encrypt, and share one warning of a missing key", async
   assert.equal(running.stderr.match(/is left for another worker/g).length, 1);
   assertSecretIsNotStored("isolated");
 });
+
+test("a plain client warns once of keys in the environment, unless its middleware is empty", async (context) => {
+  const database = new Sqlite(":memory:").exec(await ddl("sqlite"));
+  const connection = { dialect: "sqlite", query: (sql, parameters) => database.prepare(sql).run(parameters) };
+  context.after(() => delete process.env.ACTA_ENCRYPTION_KEYS);
+  const ways = [
+    (queue) => queue.enqueue(1),
+    (queue) => queue.enqueueMany([{}, {}]),
+    (queue) => queue.enqueue(1, { connection }),
+    (queue) => queue.schedule(unique(), { schedule: "0 0 1 1 *", job: "report", payload: 1 }),
+  ];
+  for (const [keys, options, count] of [
+    [KEY, {}, 1],
+    [KEY, { middleware: [{ enqueue: (_, next) => next() }] }, 1],
+    [KEY, { middleware: [] }, 0],
+    [KEY, withKeys(KEY), 0],
+    ["", {}, 0],
+  ]) {
+    process.env.ACTA_ENCRYPTION_KEYS = keys;
+    for (const store of ways) {
+      const { client, queue, warnings } = fixture(server, options);
+      await queue.enqueueMany([]);
+      assert.deepEqual(warnings, []);
+      for (const each of [queue, client.queue(queue.name)]) {
+        await store(each);
+        assert.equal(warnings.filter((text) => text.includes("stores payloads in plain text")).length, count);
+      }
+      assert.ok(!warnings.join().includes(KEY));
+    }
+  }
+});

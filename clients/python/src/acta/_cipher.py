@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 from collections.abc import Sequence
 from contextlib import suppress
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakSet
 
 from ._errors import MissingKey, TooLarge, Undecryptable
+from ._http import logger
 from ._json import MAX_VALUE_BYTES, encode, snapshot
 from ._options import NewItem
 from ._secrets import holds_secret, reveal
@@ -24,16 +26,35 @@ _EMPTY_ENVELOPE_BYTES = len(encode({_MEMBER: ""}))
 _keys_in_use: WeakSet[Key] = WeakSet()
 
 
+class PlainTextWarning:
+    """Keys in the environment make the command line encrypt, so one might expect the same of a client."""
+
+    def __init__(self) -> None:
+        self._is_due = True
+
+    def log_once(self) -> None:
+        if os.environ.get("ACTA_ENCRYPTION_KEYS") and self._is_due:
+            self._is_due = False
+            logger.warning(
+                "ACTA_ENCRYPTION_KEYS is set, but this client stores payloads in plain text. To encrypt them, create "
+                'it with middleware=[acta.Encryption(os.environ["ACTA_ENCRYPTION_KEYS"])]. If plain text is intended, '
+                "pass middleware=[] or unset the variable. Django's task backend has the option MIDDLEWARE for this."
+            )
+
+
 class Cipher:
     """Every client has one. Without keys it encrypts nothing, but still tells an envelope from a value."""
 
-    def __init__(self, keys: Sequence[Key] = (), readable: Sequence[str] = ()) -> None:
+    def __init__(
+        self, keys: Sequence[Key] = (), readable: Sequence[str] = (), warning: PlainTextWarning | None = None
+    ) -> None:
         if isinstance(readable, str):
             raise TypeError("readable must be a list, such as ['/tenant']")
         self.encrypts = bool(keys)
         # When a robot may next warn of a missing key.
         self.next_warning = 0.0
         self._keys = keys
+        self._warning = warning
         self._readable = {pointer: _parse_pointer(index, pointer) for index, pointer in enumerate(readable)}
         _keys_in_use.update(keys)
 
@@ -59,6 +80,8 @@ class Cipher:
     def encrypt_items(self, items: list[NewItem]) -> list[NewItem]:
         """Also those without a payload, or a worker without the key would run them and store plain results."""
         if not self.encrypts:
+            if items and self._warning:
+                self._warning.log_once()
             return items
         return [{**item, "payload": self.encrypt(item.get("payload"), "", is_payload=True)} for item in items]
 

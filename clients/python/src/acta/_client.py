@@ -8,6 +8,7 @@ from typing_extensions import Self
 
 from . import _operations, _schedule
 from ._attachment import Attachment, FilePath, Writable
+from ._cipher import PlainTextWarning
 from ._downloads import Downloads
 from ._endpoint import Endpoint
 from ._following import Follower
@@ -33,7 +34,7 @@ class BaseClient:
         verify: Verify = True,
         outbox: str | None = None,
         wake: bool = False,
-        middleware: Sequence[Middleware] = (),
+        middleware: Sequence[Middleware] | None = None,
     ) -> None:
         """Create a client. It connects at its first request.
 
@@ -50,7 +51,9 @@ class BaseClient:
         - `outbox` names the table for `enqueue_in`, which is then used even if the database has a ledger.
         - `wake` has PostgreSQL notify idle workers when an `enqueue_in` commits, so that they find the job at once
           instead of within a second. Such transactions commit one at a time.
-        - `middleware`, the outermost first, surrounds this client's enqueues and its workers' handlers.
+        - `middleware`, the outermost first, surrounds this client's enqueues and its workers' handlers. If it has no
+          `Encryption` although `ACTA_ENCRYPTION_KEYS` is set, the first enqueue or schedule logs a warning. An empty
+          list means that plain text is intended.
 
         The token needs these rights:
 
@@ -68,7 +71,8 @@ class BaseClient:
         limit = None if timeout is None else seconds("timeout", timeout)
         if limit == 0:
             raise ValueError("timeout must be greater than zero; leave it out to bound calls by retry_for")
-        self._middleware = Chain(middleware)
+        warning = None if middleware in ([], ()) else PlainTextWarning()
+        self._middleware = Chain(() if middleware is None else middleware, warning)
         self._cipher = self._middleware.cipher
         self._staging = Staging(outbox, wake)
         self._http = Http(endpoint, seconds("retry_for", retry_for), limit, verify)

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import Any, TypeVar
 
 from ._around import Around, Hook, name_of
-from ._cipher import Cipher
+from ._cipher import Cipher, PlainTextWarning
 from ._current import current
 from ._new_items import copy_items
 from ._options import NewItem
@@ -97,9 +97,9 @@ class Encryption(Middleware):
 
 
 class Chain:
-    """Middleware, the outermost first."""
+    """Middleware, the outermost first. A client shares its `warning` with its workers."""
 
-    def __init__(self, middleware: Sequence[Middleware] = ()) -> None:
+    def __init__(self, middleware: Sequence[Middleware] = (), warning: PlainTextWarning | None = None) -> None:
         if not isinstance(middleware, list | tuple):
             raise TypeError(f"middleware must be a list, not {middleware!r}")
         for index, member in enumerate(middleware):
@@ -107,16 +107,18 @@ class Chain:
         ciphers = [member._cipher for member in middleware if isinstance(member, Encryption)]
         if len(ciphers) > 1:
             raise ValueError("the middleware has more than one Encryption; give the client one that has all the keys")
-        self.cipher = ciphers[0] if ciphers else Cipher()
+        self.cipher = ciphers[0] if ciphers else Cipher(warning=warning)
+        self._warning = warning
         self.members = tuple(middleware)
         self._enqueue, self.handle, self.handle_batch = map(self._hooks, _PARAMETERS)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Chain, (self.members,)
+        return Chain, (self.members, self._warning)
 
     def around(self, inner: Sequence[Middleware]) -> Chain:
         """An object that both the client and the worker were given runs once."""
-        chain = Chain([*self.members, *(member for member in Chain(inner).members if member not in self.members)])
+        added = [member for member in Chain(inner).members if member not in self.members]
+        chain = Chain([*self.members, *added], self._warning)
         self.cipher.require_key_of(chain.cipher, "the worker's middleware")
         return chain
 

@@ -128,7 +128,7 @@ class Server:
         return (self._folder / "log").read_text(encoding="utf-8", errors="replace")
 
     def _connect(self) -> Client:
-        client = Client(self.url)
+        client = Client(self.url, middleware=[])
         client._cipher = client._middleware.cipher = AnyKeyReader()
         return client
 

@@ -44,6 +44,15 @@ def fresh(result):
     return result
 
 
+@pytest.mark.parametrize(("options", "count"), [({}, 1), ({"MIDDLEWARE": []}, 0)])
+def test_keys_in_the_environment_cause_one_warning(options, count, monkeypatch, caplog):
+    monkeypatch.setenv("ACTA_ENCRYPTION_KEYS", "a key")
+    with configured(**options):
+        for _ in range(2):
+            tasks.echo.enqueue(1)
+    assert caplog.text.count("stores payloads in plain text") == count
+
+
 def test_a_result_follows_its_task():
     result = tasks.echo.using(priority=7, queue_name="mail").enqueue(1, two=(2,))
     assert (fresh(result).status, result.attempts, result.started_at) == ("READY", 0, None)

@@ -37,7 +37,9 @@ class Settings:
             # As with Django's own backends, a task is not retried unless the project asks for that.
             self.job: ItemOptions = {"max_attempts": 1, **check_task_options(options.get("JOB", {}))}
         with self._reading("MIDDLEWARE"):
-            middleware = [import_string(path)() for path in _as_list(options.get("MIDDLEWARE", []))]
+            middleware = None  # Only an explicit empty list means that plain text is intended.
+            if "MIDDLEWARE" in options:
+                middleware = [import_string(path)() for path in _as_list(options["MIDDLEWARE"])]
         with self._reading("CLIENT or MIDDLEWARE"):
             self.client = Client(**{"timeout": _TIMEOUT, **options.get("CLIENT", {})}, middleware=middleware)
         self._prefix = options.get("QUEUE_PREFIX", "")
