@@ -12,8 +12,13 @@ const MAX_QUEUED_LINES: usize = 4_096;
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// For how many checks, which take about a second, a process that was told to stop waits for its output.
 const LAST_CHECKS: u32 = 500;
+/// How long a log event waits to be printed.
+const LOG_WAIT: Duration = Duration::from_millis(250);
 
-static LINES: OnceLock<Sender<(Stream, String)>> = OnceLock::new();
+/// The channel closes when the line has been printed.
+type Line = (Stream, String, Option<Sender<()>>);
+
+static LINES: OnceLock<Sender<Line>> = OnceLock::new();
 static QUEUED: AtomicUsize = AtomicUsize::new(0);
 
 #[derive(Clone, Copy, Debug)]
@@ -23,21 +28,26 @@ pub(crate) enum Stream {
 }
 
 pub(crate) fn print(stream: Stream, line: String) {
+    enqueue((stream, line, None));
+}
+
+fn enqueue(line: Line) {
     if QUEUED.load(SeqCst) < MAX_QUEUED_LINES {
         QUEUED.fetch_add(1, SeqCst);
-        let _ = LINES.get_or_init(start).send((stream, line));
+        let _ = LINES.get_or_init(start).send(line);
     }
 }
 
-fn start() -> Sender<(Stream, String)> {
+fn start() -> Sender<Line> {
     let (lines, receiver) = channel();
     std::thread::spawn(move || {
-        for (stream, line) in receiver {
+        for (stream, line, printed) in receiver {
             let _ = match stream {
                 Stream::Out => writeln!(std::io::stdout().lock(), "{line}"),
                 Stream::Err => writeln!(std::io::stderr().lock(), "{line}"),
             };
             QUEUED.fetch_sub(1, SeqCst);
+            drop(printed);
         }
     });
     lines
@@ -52,12 +62,17 @@ pub(crate) fn finish() {
     }
 }
 
-/// Takes the log's events, each of which arrives in one write.
+/// Takes the log's events, each of which arrives in one write. Unless the output is behind, an event is printed before
+/// the process goes on, so that a kill does not lose it.
 pub(crate) struct Log;
 
 impl Write for Log {
     fn write(&mut self, event: &[u8]) -> std::io::Result<usize> {
-        print(Stream::Err, String::from_utf8_lossy(event).trim_end_matches('\n').into());
+        let (is_behind, (printed, wait)) = (QUEUED.load(SeqCst) > 0, channel());
+        enqueue((Stream::Err, String::from_utf8_lossy(event).trim_end_matches('\n').into(), Some(printed)));
+        if !is_behind {
+            let _ = wait.recv_timeout(LOG_WAIT);
+        }
         Ok(event.len())
     }
 
