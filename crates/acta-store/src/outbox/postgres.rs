@@ -225,6 +225,15 @@ impl Source for PostgresOutbox {
         Ok(())
     }
 
+    async fn waiting_keys(&self) -> Result<Vec<(String, String, i64)>> {
+        let rows = self.all(&self.statements.waiting_keys, &[]).await?;
+        rows.iter().map(|row| Ok((get(row, 0)?, get(row, 1)?, get(row, 2)?))).collect()
+    }
+
+    async fn postpone(&self, ids: &[i64], delay: Span) -> Result<()> {
+        self.all(&self.statements.postpone, params![ids => INT8_ARRAY, delay.as_millis() => INT8]).await.map(drop)
+    }
+
     async fn quarantine(&self, row: &Row, reason: &Reason) -> Result<()> {
         let params = params![vec![row.id] => INT8_ARRAY, row.message => TEXT, reason.to_string() => TEXT];
         self.all(&self.statements.quarantine, params).await?;

@@ -354,6 +354,19 @@ impl Source for SqliteOutbox {
         .await
     }
 
+    async fn waiting_keys(&self) -> Result<Vec<(String, String, i64)>> {
+        self.run(|db, queries, _| {
+            db.prepare_cached(&queries.common.waiting_keys)?.query_map([], |row| row.try_into())?.collect()
+        })
+        .await
+    }
+
+    async fn postpone(&self, ids: &[i64], delay: Span) -> Result<()> {
+        let ids = list(ids);
+        self.run(move |db, queries, _| execute(db, &queries.common.postpone, params![ids, delay.as_millis()]).map(drop))
+            .await
+    }
+
     async fn quarantine(&self, row: &Row, reason: &Reason) -> Result<()> {
         let (row, reason) = (row.clone(), reason.to_string());
         self.run(move |db, queries, _| {

@@ -203,7 +203,7 @@ statements! {
     /// The statements that all databases share.
     Statements in "outbox/":
     source_id, hold, let_go, holder, release, park, unpark, defer, quarantine, standing, quarantined, requeue, keep, correct,
-    discard, discarded, sweep,
+    discard, discarded, sweep, postpone, waiting_keys,
 }
 
 #[cfg(feature = "postgres")]
@@ -222,7 +222,7 @@ statements! {
 statements! {
     /// MySQL-specific statements.
     Mysql in "outbox/mysql/":
-    choose, pending, defer, quarantine, park, due, release, is_parked, parked, unpark, heads, sweep, remove,
+    choose, pending, defer, quarantine, park, due, release, is_parked, parked, unpark, heads, sweep, remove, postpone,
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Delivers the rows of one poll to the ledger.
 
 use std::future::Future;
+use std::time::Duration;
 
-use acta_core::internal::{Deliverable, Delivery, Polled, cut};
+use acta_core::internal::{Deliverable, Delivery, Polled, cut, take_followers};
 use acta_core::relay::{Cut, Reason, RejectionAction, Row, Source, after_refusal};
 use acta_core::store::Delivered;
 use acta_core::{Error, Random, Result, Seeded, Span, Store};
@@ -11,6 +12,9 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
 use super::closing::{Closed, Closing};
+
+/// How long a row waits before it looks again for an earlier row with its key.
+const KEY_DELAY: Span = Span::of(Duration::from_secs(2));
 
 /// The context of one delivery round.
 #[derive(Clone, Copy)]
@@ -108,6 +112,7 @@ impl Round<'_> {
     }
 
     async fn deliver_all(self, mut batch: Deliverable, mut random: Seeded, outcome: &mut RoundResult) -> Result<()> {
+        self.keep_order_of_keys(&mut batch, outcome).await?;
         while let Some((_, Delivery { namespace, .. })) = batch.first() {
             let arrivals = batch.iter().map(|(_, delivery)| (delivery.key.clone(), delivery.job.clone())).collect();
             match self.with_deadline(self.ledger.add_once(namespace.clone(), arrivals)).await {
@@ -126,6 +131,21 @@ impl Round<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Postpones the rows that would replace a job while an earlier row with their key still waits.
+    async fn keep_order_of_keys(self, batch: &mut Deliverable, outcome: &mut RoundResult) -> Result<()> {
+        let Some((_, first)) = batch.iter().find(|(_, delivery)| delivery.job.attributes.replaces()) else {
+            return Ok(());
+        };
+        let (queue, waiting) = (first.namespace.to_string(), self.source.waiting_keys().await?);
+        let waiting = waiting.into_iter().filter(|(of, ..)| *of == queue).map(|(_, key, id)| (key, id));
+        let ids: Vec<_> = take_followers(batch, waiting).iter().map(|row| row.id).collect();
+        if ids.is_empty() {
+            return Ok(());
+        }
+        outcome.is_complete = false;
+        self.source.postpone(&ids, KEY_DELAY).await
     }
 
     async fn with_deadline<T>(&self, result: impl Future<Output = Result<T>>) -> Result<T> {

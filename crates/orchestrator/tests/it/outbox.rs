@@ -255,6 +255,32 @@ fn rejected_row_blocks_only_its_lane() {
     }
 }
 
+/// The later rows wait, in the same poll and in later ones, without counting as rejected.
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_rejected_row_does_not_replace_a_newer_payload() {
+    for kind in KINDS {
+        let fixture = Fixture::on("sqlite");
+        let shop = Shop::new(&fixture, kind);
+        let stage = |order: usize, name: &str, key: &str| {
+            let values =
+                format!(r#"'{{"order": {order}}}', '{name}', '{order}', '{key}', '{{"onDuplicate": "replace"}}'"#);
+            shop.stage(", name, lane, dedup_key, options", &values);
+        };
+        for (order, name, key) in [(0, "Ship", "z"), (1, "ship", "a"), (2, "Ship", "a")] {
+            stage(order, name, key);
+        }
+        let _relay = Relay::start(&fixture, &shop);
+        until("the first row is delivered", || arrived(&fixture).len() == 1);
+        stage(3, "Ship", "a");
+        stage(4, "Ship", "b");
+        until("the later rows wait", || shop.left() == 3 && shop.count("status = 1 AND refusals = 0") == 2);
+        shop.run("UPDATE acta_outbox SET name = 'Ship'");
+        until("all rows are delivered", || shop.left() == 0);
+        assert_eq!(arrived(&fixture).iter().map(|(number, _)| *number).collect::<Vec<_>>(), [0, 4, 3], "{kind}");
+    }
+}
+
 /// The relay polls for the next batch while it delivers the current one.
 #[test]
 fn prefetched_row_does_not_overtake_a_rejected_row() {

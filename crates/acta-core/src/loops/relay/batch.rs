@@ -1,6 +1,6 @@
 //! Groups outbox rows into delivery batches.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::row::{Delivery, Row};
@@ -41,12 +41,33 @@ pub fn batches<T>(rows: Vec<(Row, T)>, queue: fn(&T) -> &Namespace, is_parallel:
     parts.filter(|rows| !rows.is_empty()).collect()
 }
 
-/// Removes the rejected row at `index` and the later rows of its lane. The rest can be retried immediately.
+/// Removes the rejected row at `index` and the later rows of its lane, and those that follow one of them, which
+/// stay pending. The rest can be retried immediately.
 pub fn cut<T>(batch: &mut Vec<(Row, T)>, index: usize) -> Option<Cut> {
     let (refused, _) = (index < batch.len()).then(|| batch.remove(index))?;
     let lane = refused.lane_key();
-    let behind = batch.extract_if(index.., |(row, _)| lane.is_some() && row.lane_key() == lane);
-    Some(Cut { behind: behind.map(|(row, _)| row.id).collect(), refused })
+    let is_behind = |(row, _): &mut (Row, T)| lane.is_some() && row.lane_key() == lane;
+    let behind: Vec<_> = batch.extract_if(index.., is_behind).map(|(row, _)| row).collect();
+    // In reverse, so that each key keeps its first id.
+    let keys = behind.iter().rev().chain([&refused]).filter_map(|row| Some((row.dedup_key.clone()?, row.id)));
+    take_followers(batch, keys);
+    Some(Cut { behind: behind.iter().map(|row| row.id).collect(), refused })
+}
+
+/// Removes and returns the rows that come after the given ids of their deduplication keys, and in turn those that follow
+/// these by key or lane. An older payload would otherwise replace a newer one.
+pub fn take_followers<T>(batch: &mut Vec<(Row, T)>, keys: impl Iterator<Item = (String, i64)>) -> Vec<Row> {
+    let (mut keys, mut lanes) = (keys.collect::<HashMap<_, _>>(), HashSet::new());
+    let follows = |(row, _): &mut (Row, T)| {
+        let follows_key = row.dedup_key.as_ref().and_then(|key| keys.get(key)).is_some_and(|first| *first < row.id);
+        let follows = follows_key || row.lane.as_ref().is_some_and(|lane| lanes.contains(lane));
+        if follows {
+            lanes.extend(row.lane.clone());
+            keys.extend(row.dedup_key.clone().map(|key| (key, row.id)));
+        }
+        follows
+    };
+    batch.extract_if(.., follows).map(|(row, _)| row).collect()
 }
 
 /// Assigns a lane to one half of a split batch.

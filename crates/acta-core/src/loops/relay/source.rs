@@ -119,6 +119,15 @@ pub trait Source: Send + Sync + std::fmt::Debug {
     async fn remove(&self, rows: &[Row]) -> Result<u64>;
     /// Schedules a rejected row for a retry after `delay` and parks the rows `behind` it. Skips locked rows.
     async fn defer(&self, row: &Row, behind: &[i64], delay: Span, error: &str) -> Result<()>;
+    /// Each deduplication key of the deferred and parked rows: the stored name of its queue, the key, and the first id.
+    async fn waiting_keys(&self) -> Result<Vec<(String, String, i64)>> {
+        Ok(Vec::new())
+    }
+    /// Defers pending rows that wait for an earlier row with their key. That does not count as a rejection.
+    async fn postpone(&self, ids: &[i64], delay: Span) -> Result<()> {
+        let _ = (ids, delay);
+        Ok(())
+    }
     /// Quarantines the row and unblocks its lane. Skips locked rows.
     async fn quarantine(&self, row: &Row, reason: &Reason) -> Result<()>;
     /// Returns backlog statistics.

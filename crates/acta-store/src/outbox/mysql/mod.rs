@@ -307,6 +307,15 @@ impl Source for MysqlOutbox {
         self.change_ids(&self.mysql.park, behind).await.map(|_| ())
     }
 
+    async fn waiting_keys(&self) -> Result<Vec<(String, String, i64)>> {
+        let rows = self.all(&self.statements.waiting_keys, &[]).await?;
+        self.read(&rows, |row| Ok((get(row, 0)?, get(row, 1)?, get(row, 2)?)))
+    }
+
+    async fn postpone(&self, ids: &[i64], delay: Span) -> Result<()> {
+        self.all(&self.mysql.postpone, &[many(ids), one(delay.as_millis())]).await.map(drop)
+    }
+
     async fn quarantine(&self, row: &Row, reason: &Reason) -> Result<()> {
         let params = [many(&[row.id]), one(row.message.as_str()), one(reason.to_string())];
         self.all(&self.mysql.quarantine, &params).await?;

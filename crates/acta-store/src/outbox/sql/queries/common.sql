@@ -42,6 +42,9 @@ UPDATE {table}_source SET relay = NULL, until_ms = NULL WHERE relay = $1
 -- name: park
 UPDATE {table} SET namespace = {queue}, status = 2 WHERE {free 1} AND status = 0 AND lane IS NOT NULL
 
+-- name: postpone
+UPDATE {table} SET namespace = {queue}, status = 1, until_ms = {now} + $2 WHERE {free 1} AND status = 0
+
 -- name: quarantine
 UPDATE {table}
 SET status = 3, until_ms = NULL, quarantined_ms = {now}, fault = $3
@@ -100,3 +103,12 @@ ORDER BY l.nth
 
 -- name: unpark
 UPDATE {table} SET status = 0 WHERE {free 1} AND status = 2
+
+-- name: waiting_keys
+-- Each branch has an index.
+SELECT w.namespace, w.dedup_key, min(w.id)
+FROM (SELECT namespace, dedup_key, id FROM {table} WHERE until_ms > 0
+      UNION ALL
+      SELECT namespace, dedup_key, id FROM {table} WHERE status IN (1, 2) AND lane IS NOT NULL) w
+WHERE w.dedup_key IS NOT NULL
+GROUP BY w.namespace, w.dedup_key

@@ -49,6 +49,12 @@ FROM {table} FORCE INDEX (PRIMARY)
 WHERE id {in 1} AND status = 0
 ORDER BY id
 
+-- name: mysql/postpone
+UPDATE (SELECT id FROM {table} FORCE INDEX (PRIMARY) WHERE id {in 1} LIMIT 1000 FOR UPDATE SKIP LOCKED) free
+STRAIGHT_JOIN {table} c FORCE INDEX (PRIMARY) ON c.id = free.id
+SET c.namespace = {queue of c}, c.status = 1, c.until_ms = {now} + $2
+WHERE c.status = 0
+
 -- name: mysql/quarantine
 UPDATE (SELECT id FROM {table} FORCE INDEX (PRIMARY) WHERE id {in 1} LIMIT 1000 FOR UPDATE SKIP LOCKED) free
 STRAIGHT_JOIN {table} c FORCE INDEX (PRIMARY) ON c.id = free.id
