@@ -1,7 +1,8 @@
 //! Encodes and decodes the job id and input passed to a job's process.
 
+use acta_core::internal::has_value_at;
 use acta_core::job::Identity;
-use acta_core::{Json, Result};
+use acta_core::{Json, QueueConfig, Result};
 use serde::Deserialize;
 
 /// A job's own id and its input.
@@ -20,9 +21,16 @@ struct Payload {
 }
 
 impl JobInput {
-    /// The payload of a run.
-    pub(crate) fn payload(&self) -> Result<Json> {
-        Json::new(format!(r#"{{"jobId":"{}","input":{}}}"#, self.job_id, self.input))
+    /// The payload of a run. It is the bare input if the queue's schema, limits or turns look at that.
+    pub(crate) fn payload(&self, queue: &QueueConfig) -> Result<Json> {
+        let wrapped = Json::new(format!(r#"{{"jobId":"{}","input":{}}}"#, self.job_id, self.input))?;
+        let describes_input = queue.schema.as_ref().is_some_and(|schema| {
+            let requires_id = schema["required"].as_array().is_some_and(|names| names.contains(&"jobId".into()));
+            !requires_id && schema["properties"].get("input").is_none_or(|_| has_value_at(&self.input, "/input"))
+        });
+        let mut pointers = queue.limits.iter().flat_map(|limit| &limit.by).chain(&queue.fair_by);
+        let reads_input = pointers.any(|at| has_value_at(&self.input, at) && !has_value_at(&wrapped, at));
+        Ok(if describes_input || reads_input { self.input.clone() } else { wrapped })
     }
 
     /// Unwraps a job enqueued by `run`, recognised by a deduplication key equal to its job id. For any other job, the
@@ -65,7 +73,7 @@ mod tests {
     fn only_payloads_from_run_are_unwrapped() {
         let input = Json::new("{ \"total\": 1.10 }").unwrap();
         let run = JobInput { job_id: "job-a-1-2".into(), input };
-        let text = run.payload().unwrap().to_string();
+        let text = run.payload(&QueueConfig::default()).unwrap().to_string();
         assert_eq!(given(&text, Some("job-a-1-2")), ("job-a-1-2".into(), "{ \"total\": 1.10 }".into()));
         let own = |text: &str| ("a-item-1".to_owned(), text.to_owned());
         assert_eq!(given(r#"["doc", 7]"#, Some("doc")), own(r#"["doc", 7]"#));

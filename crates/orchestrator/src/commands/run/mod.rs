@@ -119,7 +119,7 @@ impl Run<'_> {
     async fn enqueue(&self) -> Result<JobId> {
         let definition = self.jobdef.definition();
         let given = JobInput { job_id: self.job_id.clone(), input: self.jobdef.input.clone() };
-        let mut job = JobSpec::new(given.payload()?);
+        let mut job = JobSpec::new(given.payload(&self.ledger.queue_at(&self.namespace).config().await?)?);
         job.name = Some(definition.name.clone());
         job.dedup = Some(Dedup { key: Label::new("job id", &self.job_id)?, while_live: false });
         self.ledger.register(definition).await?;
