@@ -22,6 +22,26 @@ OBSOLETE_TYPESCRIPT_TESTS = [
     # It compares a generated file with the server's description, which may grow.
     "the wire types are those that the server describes",
 ]
+# Tests of what the new clients do differently on purpose.
+CHANGED_PYTHON_TESTS = [
+    # They spell out a worker's default name, which now tells the robot from its process.
+    "test_command.py::test_a_dead_process_is_replaced_and_orphans_stop",
+    "test_command.py::test_a_replacement_that_cannot_be_loaded_is_tried_again",
+    "test_fork.py::test_fork[children_run_a_worker_of_the_parent]",
+    "test_remainder.py::test_a_paused_robot_warns_once_and_waits_for_no_limit",
+    # Only a failed call shrinks a batch.
+    "test_batches.py::test_a_job_that_ends_the_call_uses_no_attempt_of_the_others[sleep-scheduled]",
+]
+CHANGED_TYPESCRIPT_TESTS = [
+    # Only a failed call shrinks a batch.
+    "a batch stops waiting when its claim brings a job that cannot join it",
+    # They rewrite the delays of the client, but the ledger now chooses those.
+    "a run until idle with a handler ends although jobs without their key keep coming back",
+    "a run until idle with a batch handler ends although jobs without their key keep coming back",
+    # Its job is now given back. The name of its suite would select it too.
+    "a handler that ignores its signal is left to its lease",
+    "signals",
+]
 
 
 @pytest.fixture
@@ -45,12 +65,12 @@ def build_typescript(package):
     run("npm", "run", "build", "--", "--noCheck", cwd=package)
 
 
-def run_typescript_tests(package, left_out=()):
+def run_typescript_tests(package, left_out=(), changed=()):
     build_typescript(package)
     files = [path for path in sorted(package.glob("test/*.test.mjs")) if path.name not in left_out]
     # Node.js 20 has no pattern for skipping. It runs a test if its name or an ancestor's matches, even the root's.
-    obsolete = "|".join(map(re.escape, ["<root>", *OBSOLETE_TYPESCRIPT_TESTS]))
-    options = ["--test-concurrency=3", "--test-reporter=spec", f"--test-name-pattern=^(?!{obsolete})"]
+    obsolete = "|".join(map(re.escape, ["<root>", *OBSOLETE_TYPESCRIPT_TESTS, *changed]))
+    options = ["--test-concurrency=3", "--test-reporter=spec", f"--test-name-pattern=^(?!({obsolete})$)"]
     assert files
     run_suite("node", "--test", *options, *files, cwd=package)
 
@@ -66,6 +86,7 @@ def test_the_new_python_client_passes_the_old_tests(release):
     # This interpreter has the new client. Without the old source, no test can import that by accident.
     shutil.rmtree(release / "clients/python/src")
     ignored = [f"--ignore=tests/{name}" for name in PRIVATE_PYTHON_FILES]
+    ignored += [f"--deselect=tests/{name}" for name in CHANGED_PYTHON_TESTS]
     plugins = Path(__file__).with_name("plugins")
     run_python_tests(release, sys.executable, "-p", "public_api", *ignored, PYTHONPATH=str(plugins))
 
@@ -86,7 +107,7 @@ def with_new_typescript_source(release):
 
 def test_the_new_typescript_client_passes_the_old_tests(release):
     package = with_new_typescript_source(release)
-    run_typescript_tests(package, left_out=PRIVATE_TYPESCRIPT_FILES)
+    run_typescript_tests(package, left_out=PRIVATE_TYPESCRIPT_FILES, changed=CHANGED_TYPESCRIPT_TESTS)
 
 
 def test_the_new_typescript_client_names_the_features_that_the_server_of_0_2_lacks(release):

@@ -87,11 +87,23 @@ export function download(content, name) {
 }
 
 /**
+ * The warnings in the answer to a change of a queue's settings or limits.
+ * @param {any} result
+ * @returns {string[]}
+ */
+function warningsOf(result) {
+  /** @type {{ warning?: string }[]} */
+  const limits = Array.isArray(result?.items) ? result.items : [];
+  return [...(result?.warnings ?? []), ...limits.flatMap((limit) => limit.warning ?? [])];
+}
+
+/**
  * Reports an action. A restart has a hint if the jobs that its failure cancelled stay so.
  * @param {string} message
  * @param {unknown} result
  */
 export function toastDone(message, result) {
   if (result instanceof Object && "hint" in result) toast(`${message}. Retry the workflow to restart the jobs that depend on it.`, "warn");
+  else if (warningsOf(result).length > 0) toast(`${message}, but ${warningsOf(result).join("; ")}`, "warn");
   else toast(message);
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use acta_core::QueueConfig;
 use acta_core::job::LaneNumber;
+use acta_core::memory::Common;
 use acta_core::memory::Contents;
 use acta_core::rows::{Lane, Rows};
 use acta_core::{Detail, Job, Result};
@@ -10,8 +12,20 @@ use acta_core::{Detail, Job, Result};
 /// The numbers that the source's lanes have in this ledger.
 pub(crate) type LaneNumbers = BTreeMap<LaneNumber, LaneNumber>;
 
-/// Writes the queue's pause and its lanes, which the first part holds.
-pub(crate) fn write_queue(rows: &mut impl Rows, contents: &Contents) -> Result<LaneNumbers> {
+/// Adds a queue's policy and the usage of its limits to an export.
+pub(crate) fn read_limits(rows: &mut impl Rows, common: &mut Common) -> Result<()> {
+    let (queue, policy) = (rows.queue().namespace.clone(), rows.policy()?);
+    let throttles = if policy.limits.is_empty() { BTreeMap::new() } else { rows.throttles(0)? };
+    common.throttles.extend((!throttles.is_empty()).then(|| (queue.clone(), throttles)));
+    common.policies.extend((policy != QueueConfig::default()).then_some((queue, policy)));
+    Ok(())
+}
+
+/// Writes a queue's pause, the usage of its limits, and its lanes.
+pub(crate) fn write_queue(rows: &mut impl Rows, common: &Common, contents: &Contents) -> Result<LaneNumbers> {
+    if let Some(throttles) = common.throttles.get(&contents.queue.namespace) {
+        rows.save_throttles(throttles.clone(), 0)?;
+    }
     if contents.queue.paused {
         rows.set_queue_paused(true)?;
     }

@@ -118,6 +118,15 @@ impl Fixture {
         overview.activity.into_values().next().unwrap_or_else(|| panic!("there is no {path}"))
     }
 
+    /// Registers a robot as a worker of an existing queue.
+    pub async fn register(&self, path: &str, robot: &str) {
+        let (id, robot, host, version) = (label(robot), label(robot), label("host"), label("1"));
+        let info = acta_core::stats::WorkerInfo { id, robot, host, pid: 1, version, concurrency: 1, running: 0 };
+        let worker = Some(acta_core::stats::Presence::Here(info));
+        let beats = Heartbeats { namespace: namespace(path), beats: Vec::new(), lease: None, worker };
+        self.store.heartbeat(beats).await.unwrap();
+    }
+
     /// Replaces a queue's settings and limits by those in this JSON object.
     pub async fn configure(&self, path: &str, settings: &str) {
         let before = self.store.config(namespace(path)).await.unwrap();

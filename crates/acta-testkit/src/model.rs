@@ -9,7 +9,7 @@ use std::fmt::Write;
 
 use acta_core::history::EndReason;
 use acta_core::internal::Interruption;
-use acta_core::internal::failure_queue::Notice;
+use acta_core::internal::failure_queue::{Notice, Withdrawal};
 use acta_core::internal::gate::Gate;
 use acta_core::job::FailureKind;
 use acta_core::stats::{Presence, WorkerInfo};
@@ -87,12 +87,18 @@ fn compare_sequences(providers: &[Provider], cases: u32, sequences: &impl Strate
     }
 }
 
+const NO_DEMAND: &str = "demand Ok([0, 0, 0])";
+
 async fn run(providers: &[Provider], steps: &[Step]) -> Result<(), String> {
     let model = Fixture::open(reference);
     let tested: Vec<Fixture> = providers.iter().map(|provider| Fixture::open(*provider)).collect();
     let mut before = seen(&model).await;
     for (index, step) in steps.iter().enumerate() {
+        let has_demand = !before.contains(NO_DEMAND) || model.store.notified_queues().await != Ok(Vec::new());
         let answer = without_lane_numbers(&apply(&model, step).await);
+        if !has_demand && matches!(step, Step::Claim(..) | Step::Work(..)) && answer.contains("Claimed([") {
+            return Err(format!("step {index} {step:?} has claimed a job without any demand"));
+        }
         let whole = seen(&model).await;
         for (number, tested) in tested.iter().enumerate() {
             let other = without_lane_numbers(&apply(tested, step).await);
@@ -472,7 +478,8 @@ async fn ledger(store: &dyn Store) -> String {
         }
         let _ = writeln!(text, "  {:?}", store.history(id.clone()).await);
         let _ = writeln!(text, "  {:?}", store.steps(id.clone()).await);
-        let _ = writeln!(text, "  {:?}", store.diagnose(id.clone()).await);
+        // Providers that agree on an error would pass the comparison.
+        let _ = writeln!(text, "  {:?}", store.diagnose(id.clone()).await.unwrap_or_else(|error| panic!("{error}")));
         if has_links {
             let _ = writeln!(text, "  {:?} {}", found.job.identity.attributes(), workflows::describe(store, id).await);
         }
@@ -485,11 +492,12 @@ async fn ledger(store: &dyn Store) -> String {
     }
     for record in store.records(RecordKind::Failure.name().into(), None).await.unwrap_or_default() {
         let job = record.decode::<Notice>().and_then(|notice| notice.into_job(&acta_core::QueueConfig::default()));
-        let _ = writeln!(text, "{} {job:?}", record.key);
+        let _ = writeln!(text, "{} {:?} {:?}", record.key, job.ok(), record.decode::<Withdrawal>().ok());
     }
     for path in PATHS {
         let _ = writeln!(text, "{:?}", store.lanes(LaneFilter::all(namespace(path))).await);
         let _ = writeln!(text, "{:?}", store.limit_usage(namespace(path)).await);
+        let _ = writeln!(text, "{:?}", store.config(namespace(path)).await.map(|config| config.limits));
         for key in 0..4 {
             let key = label(&format!("key {key}"));
             let _ = writeln!(text, "{:?}", store.key_holder(namespace(path), key).await);

@@ -160,7 +160,7 @@ impl Ledger {
     /// A handle for a server, which neither encrypts nor decrypts what passes through it.
     #[doc(hidden)]
     pub fn relaying(&self) -> Self {
-        self.clone().middleware(Encryption::relay())
+        self.clone().middleware(self.encryption().relay())
     }
 
     /// Whether this handle has [`Encryption`].

@@ -414,6 +414,7 @@ export interface components {
                 [key: string]: number;
             };
             suspensions?: components["schemas"]["Suspension"][];
+            warnings?: string[];
         };
         QueuesClaimRequest: {
             lease?: components["schemas"]["Span"] | null;

@@ -19,7 +19,7 @@ pub struct Common {
     pub openness: Openness,
     /// Which releases may use the ledger.
     pub format: Format,
-    /// The policies of the queues that have one.
+    /// The stored policies of the queues that have one. Only its owner has the numbers of a shared limit.
     pub policies: BTreeMap<Namespace, QueueConfig>,
     /// The state of rate limits, by queue and limit key.
     pub throttles: BTreeMap<Namespace, BTreeMap<String, crate::model::Throttle>>,
@@ -35,6 +35,12 @@ impl Common {
 
     pub(crate) fn record(&self, kind: &str, key: &str) -> Option<&Record> {
         self.records.get(&(kind.into(), key.into()))
+    }
+
+    /// A queue's policy, with the limits that it shares.
+    pub(crate) fn policy_of(&self, queue: &Namespace) -> Result<QueueConfig> {
+        let stored = |queue: &Namespace| self.policies.get(queue).cloned().unwrap_or_default();
+        crate::model::sharing::resolve(queue, stored(queue), |owner| Ok(stored(owner)))
     }
 
     /// Adds or replaces a record.

@@ -142,12 +142,14 @@ forwardable!(
         }
 
         /// Replaces the settings of a queue if they still equal `expected`, and returns whether it did. Creates the queue.
+        ///
+        /// A shared limit changes in all of its queues, which are created too. A concurrent change of theirs also gives false.
         async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
             released::swap_config(self, namespace, expected, config).await
         }
 
         /// Lets no job of the partition `key`, which is `LIMIT:VALUE`, start before `until`. A longer hold stays, and
-        /// `None` ends the one that was set in this queue.
+        /// `None` ends it.
         async fn hold_limit(&self, namespace: Namespace, key: String, until: Option<Timestamp>) -> Result<()> {
             Err(Error::unsupported("hold_limit"))
         }

@@ -1,9 +1,9 @@
 //! Links in memory. They are derived from the jobs each time, so there are no notices to lose.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::RangeInclusive;
 
-use super::{Contents, MemoryQueue};
+use super::{Common, Contents, MemoryQueue};
 use crate::interface::{RecordKind, Spawned};
 use crate::model::{Gate, Job, LinkStatus, Queue, SPAWN_PREFIX};
 use crate::rules::links::{EndedWaiter, Links, MAX_HOPS, Peer};
@@ -70,8 +70,8 @@ pub(super) struct Surroundings {
     pub(super) own: Option<Edges>,
     others: Edges,
     jobs: HashMap<JobId, Summary>,
-    /// The claimed jobs of the other queues.
-    pub(super) holders: HashMap<Namespace, Vec<Job>>,
+    /// The other queues, with only their claimed jobs.
+    pub(super) queues: BTreeMap<Namespace, MemoryQueue>,
     /// A queue could not be read, so a job that is not found may still exist.
     is_incomplete: bool,
     has_announced: bool,
@@ -85,10 +85,22 @@ impl MemoryQueue {
             return;
         };
         self.surroundings.others.add(other);
-        let held = other.jobs.values().filter(|job| job.standing.state.is_held()).cloned();
-        self.surroundings.holders.insert(other.queue.namespace.clone(), held.collect());
+        let mut held = Contents::new(other.queue.clone());
+        held.jobs
+            .extend(other.jobs.values().filter(|job| job.standing.state.is_held()).map(|job| (job.row, job.clone())));
+        self.add_neighbour(Self::open(held, Common::default()));
         let summary = |job: &Job| (job.identity.id.clone(), Summary::of(job, &other.queue));
         self.surroundings.jobs.extend(other.jobs.values().map(summary));
+    }
+
+    /// Lets the rules look into another queue.
+    pub(crate) fn add_neighbour(&mut self, other: Self) {
+        self.surroundings.queues.insert(other.contents.queue.namespace.clone(), other);
+    }
+
+    /// The queues that the rules can look into.
+    pub(crate) fn neighbours(&mut self) -> impl Iterator<Item = &mut Self> {
+        self.surroundings.queues.values_mut()
     }
 
     /// Lets new jobs depend on a job that is not loaded.

@@ -6,10 +6,9 @@ use super::{MemoryQueue, missing};
 use crate::interface::{Record, RecordKind};
 use crate::model::{
     Definition, Detail, Entry, Flow, Identity, Job, JobState, KeyRecord, Lane, LaneNumber, Measures, Minute, Queue,
-    QueueConfig, Registered, Tallies, Tally, Throttle,
+    QueueConfig, Registered, Tallies, Tally, Throttle, join_config,
 };
 use crate::rules::Rows;
-use crate::rules::load::LimitState;
 use crate::value::{Error, JobId, Json, Label, Name, Namespace, Result, State, Timestamp};
 
 fn is_named(job: &Job, names: Option<&[Name]>) -> bool {
@@ -40,18 +39,33 @@ impl Rows for MemoryQueue {
         Ok(throttles)
     }
 
-    fn limit_state_of(&mut self, queue: &Namespace, now_us: i64) -> Result<LimitState> {
-        let config = self.common.policies.get(queue).cloned().unwrap_or_default();
-        let holders = self.surroundings.holders.get(queue).into_iter().flatten();
-        let slots = holders.map(|job| (job.identity.id.clone(), config.limit_key(&job.identity))).collect();
-        let mut throttles = self.common.throttles.get(queue).cloned().unwrap_or_default();
-        throttles.retain(|_, throttle| throttle.until_us > now_us);
-        Ok(LimitState { config: config.into(), slots, throttles })
+    fn lapsed(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, JobState)>> {
+        let mut lapsed: Vec<_> = self.live().filter(|job| job.standing.is_lapsed(now)).collect();
+        lapsed.sort_by_key(|job| (job.standing.lease_expires_at, job.standing.place));
+        Ok(lapsed.into_iter().take(limit).map(row_and_standing).collect())
+    }
+
+    fn config_of(&mut self, queue: &Namespace) -> Result<QueueConfig> {
+        let policy = self.common.policies.get(queue).cloned().unwrap_or_default();
+        Ok(match self.surroundings.queues.get(queue) {
+            Some(other) => join_config(&other.queue().settings, policy),
+            None => policy,
+        })
+    }
+
+    fn in_other(&mut self, queue: &Namespace, act: &mut dyn FnMut(&mut dyn Rows) -> Result<()>) -> Result<()> {
+        let other = self.surroundings.queues.entry(queue.clone()).or_insert_with(|| Self::new(queue.clone()));
+        std::mem::swap(&mut other.common, &mut self.common);
+        let result = act(other);
+        std::mem::swap(&mut other.common, &mut self.common);
+        result
     }
 
     fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
-        let all = self.throttles(now_us)?.into_iter().chain(throttles).collect();
-        self.common.throttles.insert(self.contents.queue.namespace.clone(), all);
+        let all = self.common.throttles.entry(self.contents.queue.namespace.clone()).or_default();
+        all.extend(throttles);
+        all.retain(|_, throttle| throttle.until_us > now_us);
+        self.common.throttles.retain(|_, all| !all.is_empty());
         Ok(())
     }
 
@@ -281,10 +295,9 @@ impl Rows for MemoryQueue {
     }
 
     fn busy_queues(&mut self, robot: &Label, now: Timestamp) -> Result<Vec<Namespace>> {
-        let own = self.is_busy(robot, now)?.then_some(&self.contents.queue.namespace);
-        let mut others: Vec<_> = self.surroundings.holders.iter().collect();
-        others.retain(|(_, jobs)| jobs.iter().any(|job| is_leased_to(job, robot, now)));
-        Ok(others.into_iter().map(|(queue, _)| queue).chain(own).cloned().collect())
+        let queues = self.surroundings.queues.values().chain([&*self]);
+        let busy = queues.filter(|queue| queue.live().any(|job| is_leased_to(job, robot, now)));
+        Ok(busy.map(|queue| queue.contents.queue.namespace.clone()).collect())
     }
 
     fn count_leases(&mut self, now: Timestamp) -> Result<u64> {

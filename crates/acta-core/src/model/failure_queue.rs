@@ -1,7 +1,7 @@
 //! Failure queues, which get a job for each final failure that has a handler.
 //!
-//! An operation changes one queue only. So a failure leaves a [`Notice`] in the same commit, and the library later
-//! turns that into a job under a deduplication key.
+//! An operation changes the jobs of one queue only. So a failure leaves a [`Notice`] in the same commit, and the library
+//! later turns that into a job under a deduplication key. A restart leaves a [`Withdrawal`] in its place.
 
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,49 @@ pub fn of(queue: &Namespace) -> Result<Namespace> {
 pub fn source(queue: &Namespace) -> Option<Namespace> {
     let name = queue.name().as_str().strip_suffix(SUFFIX)?;
     Some(Namespace::new(queue.family(), Name::trusted(name)))
+}
+
+/// The settings that apply to a failure queue: its own, and those of its source that it lacks.
+pub fn inherit(own: QueueConfig, source: &QueueConfig) -> QueueConfig {
+    QueueConfig {
+        lease: own.lease.or(source.lease),
+        timeout: own.timeout.or(source.timeout),
+        retention: own.retention.or(source.retention),
+        success_retention: own.success_retention.or(source.success_retention.filter(|_| own.retention.is_none())),
+        ..own
+    }
+}
+
+/// Names one final failure of a job. With the fence, the position tells the failures of a restarted job apart.
+pub(crate) fn name_of_failure(id: &JobId, fence: u64, place: u64) -> String {
+    format!("{id}:{fence}:{place}")
+}
+
+/// The key of a failure's record.
+pub(crate) fn record_key(queue: &Namespace, failure: &str) -> String {
+    format!("{queue} {failure}")
+}
+
+fn dedup_key(failure: &str) -> Label {
+    Label::trusted(format!("failure:{failure}"))
+}
+
+/// Says that a failed job was restarted, so that its on-failure job must not run. Earlier releases cannot read it, and
+/// leave it alone.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Withdrawal {
+    /// The restarted job's queue.
+    pub queue: Namespace,
+    /// The restarted job.
+    pub restarted: JobId,
+    pub(crate) failure: String,
+}
+
+impl Withdrawal {
+    /// The deduplication key of the on-failure job.
+    pub fn key(&self) -> Label {
+        dedup_key(&self.failure)
+    }
 }
 
 /// A job that has failed for good, as its on-failure handler sees it.
@@ -51,7 +94,6 @@ pub struct Notice {
     /// The failed job's queue.
     pub queue: Namespace,
     pub(crate) id: JobId,
-    /// With the position, this tells the failures of a restarted job apart.
     pub(crate) fence: u64,
     pub(crate) place: u64,
     pub(crate) attempts: u32,
@@ -66,7 +108,7 @@ pub struct Notice {
 impl Notice {
     /// The key of the notice's record.
     pub(crate) fn record_key(&self) -> String {
-        format!("{} {}:{}:{}", self.queue, self.id, self.fence, self.place)
+        record_key(&self.queue, &name_of_failure(&self.id, self.fence, self.place))
     }
 
     /// The job for the failure queue, which has the settings `config`.
@@ -74,11 +116,11 @@ impl Notice {
         let Self { id, fence, place, attempts, name, key, traceparent, .. } = self;
         let Exception { kind, message, code, .. } = serde_json::from_str(&self.exception)
             .map_err(|error| Error::Unreadable { place: format!("the failure of {id}"), why: error.to_string() })?;
-        let dedup = Dedup { key: Label::trusted(format!("failure:{id}:{fence}:{place}")), while_live: false };
+        let dedup = Dedup { key: dedup_key(&name_of_failure(&id, fence, place)), while_live: false };
         // PostgreSQL cannot store NUL in an attribute.
         let storable = |text: String| text.replace('\0', "\u{fffd}");
         let failure = FailedJob { id, attempts, kind, message: storable(message), code: code.map(storable) };
-        let Attributes { metadata, .. } =
+        let Attributes { metadata, timeout, .. } =
             self.attributes.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
         Ok(JobSpec {
             name,
@@ -88,7 +130,12 @@ impl Notice {
             // The job shares the failed one's definition, which may allow only one attempt.
             max_attempts: Some(config.max_attempts.unwrap_or(Family::Plain.max_attempts())),
             retryable: Some(true),
-            attributes: Attributes { metadata, failure: Some(Box::new(failure)), ..Attributes::default() },
+            attributes: Attributes {
+                metadata,
+                timeout: timeout.filter(|_| config.timeout.is_none()),
+                failure: Some(Box::new(failure)),
+                ..Attributes::default()
+            },
             ..JobSpec::new(Json::trusted(self.payload))
         })
     }

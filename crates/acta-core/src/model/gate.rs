@@ -274,6 +274,23 @@ impl Gate {
         }
     }
 
+    /// Leaves only what concerns the claimers that `is_own` accepts of the failures' messages and the jobs' ids.
+    pub fn conceal(&mut self, is_own: impl Fn(&Label) -> bool) {
+        self.apart.retain(|claimer, _| is_own(claimer));
+        self.unstarted.clear();
+        for circuit in self.circuits.values_mut() {
+            (circuit.jobs, circuit.job, circuit.trial) = (Vec::new(), None, None);
+            if !circuit.robot.as_ref().is_some_and(&is_own) {
+                circuit.error = "that of another robot".into();
+            }
+        }
+    }
+
+    /// Removes the entries of `apart` that another queue has put into the gate of `queue`.
+    pub fn forget_other_queues(&mut self, queue: &str) {
+        self.apart.retain(|_, apart| apart.home.as_ref().is_none_or(|home| home.to_string() == queue));
+    }
+
     /// Ends the suspensions of one robot, or all of them.
     pub fn close_circuits(&mut self, robot: Option<&Label>) {
         self.cleared.retain(|_, _| robot.is_some());

@@ -40,9 +40,13 @@ pub struct Limit {
     /// Other numbers for single partitions. Those that are not set come from the limit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub partitions: BTreeMap<String, Quota>,
-    /// The other queues whose jobs count against the same quota. Each has a copy of the limit.
+    /// The other queues whose jobs count against the same quota.
     #[serde(default, rename = "sharedWith", skip_serializing_if = "Vec::is_empty")]
     pub shared_with: Vec<Namespace>,
+    /// Set only in a stored [reference](super::sharing) to a shared limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub(crate) owner: Option<Namespace>,
 }
 
 /// Reads a [`Limit`] without `flatten`, which would hide the members that a later release has added.
@@ -60,13 +64,14 @@ struct StoredLimit {
     shared_with: Vec<Namespace>,
     #[serde(default, deserialize_with = "crate::model::bounded::map::<MAX_OVERRIDES, _, _, _>")]
     partitions: BTreeMap<String, Quota>,
+    owner: Option<Namespace>,
 }
 
 impl From<StoredLimit> for Limit {
     fn from(
-        StoredLimit { name, job, by, concurrency, rate, burst, windows, shared_with, partitions }: StoredLimit,
+        StoredLimit { name, job, by, concurrency, rate, burst, windows, shared_with, partitions, owner }: StoredLimit,
     ) -> Self {
-        Self { name, job, by, quota: Quota { concurrency, rate, burst, windows }, partitions, shared_with }
+        Self { name, job, by, quota: Quota { concurrency, rate, burst, windows }, partitions, shared_with, owner }
     }
 }
 
@@ -80,6 +85,7 @@ impl Limit {
             quota,
             partitions: BTreeMap::new(),
             shared_with: Vec::new(),
+            owner: None,
         })
     }
 
@@ -131,6 +137,9 @@ impl Limit {
     }
 
     fn check(&self) -> Result<()> {
+        if let Some(owner) = &self.owner {
+            return Err(Error::invalid("owner", &owner.path(), "is chosen by the ledger; use sharedWith"));
+        }
         self.by.iter().try_for_each(|by| pointer::check("by", by))?;
         check_size("number of queues in sharedWith", self.shared_with.len(), MAX_SHARERS)?;
         for value in self.partitions.keys() {
@@ -180,7 +189,8 @@ impl QueueConfig {
     }
 
     /// Refuses a job that costs more than one of its limits ever has room for.
-    pub(crate) fn check_cost(&self, job: &JobSpec) -> Result<()> {
+    #[doc(hidden)]
+    pub fn check_cost(&self, job: &JobSpec) -> Result<()> {
         let Some(cost) = job.attributes.cost else { return Ok(()) };
         let capacities = self.limits.iter().filter_map(|limit| {
             let partition = limit.partition_for(job.name.as_ref(), &job.payload)?;
@@ -190,6 +200,27 @@ impl QueueConfig {
         let why =
             format!("is more than the {most} that the limit {limit} allows at once; raise its burst or its windows");
         Err(Error::invalid("cost", &cost.to_string(), why))
+    }
+
+    /// The limit of this name.
+    #[doc(hidden)]
+    pub fn limit(&self, name: &Name) -> Option<&Limit> {
+        self.limits.iter().find(|limit| limit.name == *name)
+    }
+
+    /// Adds a limit, or replaces the one of its name.
+    #[doc(hidden)]
+    pub fn put_limit(&mut self, limit: Limit) {
+        match self.limits.iter_mut().find(|other| other.name == limit.name) {
+            Some(existing) => *existing = limit,
+            None => self.limits.push(limit),
+        }
+    }
+
+    /// Whether a limit counts the running jobs.
+    pub(crate) fn has_slots(&self) -> bool {
+        let mut quotas = self.limits.iter().flat_map(|limit| limit.partitions.values().chain([&limit.quota]));
+        quotas.any(|quota| quota.concurrency.is_some())
     }
 
     /// The other queues that share a limit with this one.
@@ -260,7 +291,10 @@ impl LimitUsage {
 impl fmt::Display for LimitUsage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let holders: Vec<_> = self.holders.iter().take(MAX_NAMED).map(JobId::as_str).collect();
-        let full = self.full.then(|| format!("is full, with {} running ({})", self.holders.len(), holders.join(", ")));
+        let named = if holders.is_empty() { String::new() } else { format!(" ({})", holders.join(", ")) };
+        // The reader may not be shown all holders.
+        let running = self.holders.len().max(self.quota.concurrency.unwrap_or(0) as usize);
+        let full = self.full.then(|| format!("is full, with {running} running{named}"));
         let rate = self.next_start_at.map(|at| format!("allows the next start at {at}"));
         let held = self.held_until.map(|_| "is held by a handler".to_owned());
         let reasons: Vec<_> = full.into_iter().chain(held).chain(rate).collect();

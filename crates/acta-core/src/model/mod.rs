@@ -24,6 +24,7 @@ pub(crate) mod queue_config;
 pub(crate) mod quota;
 pub(crate) mod retention;
 pub(crate) mod search;
+pub mod sharing;
 pub(crate) mod spec;
 pub(crate) mod stats;
 pub mod successor_lanes;

@@ -154,6 +154,20 @@ impl Quota {
         Self { windows, ..self }
     }
 
+    /// These numbers, and those of `other` where they have none: its concurrency, its rate, and its windows of other
+    /// lengths.
+    #[doc(hidden)]
+    pub fn or(self, other: Self) -> Result<Self> {
+        let is_further = |window: &Rate| self.windows.rates().all(|own| own.period != window.period);
+        let windows: Vec<_> = self.windows.rates().chain(other.windows.rates().filter(is_further)).collect();
+        Ok(Self {
+            concurrency: self.concurrency.or(other.concurrency),
+            rate: self.rate.or(other.rate),
+            burst: self.burst.or(other.burst.filter(|_| self.rate.is_none())),
+            windows: Windows::new(&windows)?,
+        })
+    }
+
     /// The highest cost that can ever start, if the quota counts units.
     pub(crate) fn capacity(self) -> Option<u32> {
         let burst = self.rate.map(|_| self.burst.unwrap_or(1));

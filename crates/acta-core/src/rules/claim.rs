@@ -120,12 +120,15 @@ impl<R: Rows> Rules<'_, R> {
                     count => candidates.truncate(count),
                 }
             }
+            if let Some(load) = load.as_ref().filter(|_| candidates.is_empty() && !self.is_cut_short) {
+                self.take_turns(load, names)?;
+            }
             return Ok((candidates, slots));
         }
     }
 
     fn pick(&mut self, claim: &Claim) -> Result<ClaimOutcome> {
-        let (mut turns, mut load) = (Turns::default(), self.limit_load()?);
+        let (mut turns, mut load) = (Turns::default(), self.load_for(&claim.robot)?);
         let (mut candidates, mut slots) = self.choose(claim, load.as_mut(), &mut turns)?;
         if self.is_cut_short {
             return Ok(ClaimOutcome::Nothing(claim.why.then(|| crate::interface::cut_short(self.now))));
@@ -187,7 +190,7 @@ impl<R: Rows> Rules<'_, R> {
         let policy = self.policy()?;
         let (queue, jobdef) = (self.rows.queue(), identity.name.as_ref().and_then(|name| policy.jobdefs.get(name)));
         let family = queue.namespace.family();
-        let lease = queue.settings.lease.or(jobdef.and_then(|jobdef| jobdef.lease));
+        let lease = queue.settings.lease.or(policy.lease).or(jobdef.and_then(|jobdef| jobdef.lease));
         Ok(lease.unwrap_or_else(|| Span::from_millis(family.lease_ms())))
     }
 
@@ -197,7 +200,7 @@ impl<R: Rows> Rules<'_, R> {
             return Ok(false);
         }
         let names = claim.names.as_deref();
-        match self.limit_load()? {
+        match self.load_for(&claim.robot)? {
             Some(load) => self.has_admitted(&load, names),
             None if self.policy()?.fair_by.is_some() => self.has_candidates(names),
             None => Ok(!self.rows.upcoming(self.now, names, 1)?.is_empty()),
@@ -227,9 +230,11 @@ impl<R: Rows> Rules<'_, R> {
             return because(EmptyReason::OtherNames, None);
         }
         // If a claim left ready jobs, a limit holds them back. Jobs with other names may be using its slots.
-        let mut usage = self.limit_usage()?;
-        if !usage.is_empty() && !self.has_candidates(names)? {
-            usage.clear();
+        let (mut usage, mut end_of_offer) = (Vec::new(), None);
+        if let Some(load) = self.limit_load()?
+            && self.has_candidates(names)?
+        {
+            (usage, end_of_offer) = (load.usages(), load.end_of_offer());
         }
         let is_full = usage.iter().any(|usage| usage.full);
         // Check the counts first, or PostgreSQL would read every scheduled job to find no lease, and vice versa.
@@ -237,14 +242,14 @@ impl<R: Rows> Rules<'_, R> {
         let lapse = if has_leases { self.rows.first_lapse(names.filter(|_| !is_full))? } else { None };
         let has_timers = tallies.keys().any(|tally| matches!(tally.0, State::Scheduled | State::Waiting));
         let timer = if has_timers { self.rows.first_due(names)? } else { None };
-        let due = usage.iter().filter_map(|usage| usage.next_start_at).chain(timer).min();
+        let due = usage.iter().filter_map(|usage| usage.next_start_at).chain(timer).chain(end_of_offer).min();
         let earliest = match (lapse, due) {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),
         };
         match (lapse, due) {
             (Some(_), _) => because(EmptyReason::Leased, earliest),
-            // The slots are held by paused jobs or in paused lanes.
+            // The slots are held by paused jobs, in paused lanes or in other queues.
             (None, _) if is_full => because(EmptyReason::Leased, earliest),
             // A claim handles a limited number of due jobs. Ending the remaining ones may free their lanes.
             (None, _) if !self.rows.due(at, true, 1)?.is_empty() => because(EmptyReason::Deferred, Some(at)),

@@ -2,12 +2,13 @@
 
 use std::collections::HashMap;
 
+use super::due::judge;
 use super::gate::name_of;
 use super::limits::{Slot, rank};
 use super::load::Load;
 use super::turns::TURN_PREFIX;
 use super::{Rows, Rules};
-use crate::model::JobState;
+use crate::model::{Event, JobState};
 use crate::value::{Name, Result};
 
 /// The most jobs that count beside the running ones, so that a backlog of any size is cheap to measure.
@@ -20,13 +21,13 @@ impl<R: Rows> Rules<'_, R> {
         if self.rows.queue().paused {
             return Ok(running);
         }
-        let mut due = self.rows.due(self.now, true, MAX_DEMAND)?;
-        due.retain(|(_, job)| !(job.is_expired(self.now) || job.paused || job.lane_paused));
+        let mut due = self.due_jobs(MAX_DEMAND)?;
         let mut load = self.limit_load()?;
         if let Some(load) = &mut load {
-            let lapsed: Vec<_> = due.iter().filter(|(_, job)| job.state.is_held()).map(|(row, _)| *row).collect();
-            self.limit_keys(&lapsed)?.into_iter().for_each(|key| load.free_slot(key));
+            self.free_lapsed_slots(load)?;
         }
+        let advances_lane = self.advances_lane(&due)?;
+        due.retain(|(_, job)| !(job.is_expired(self.now) || job.paused || job.lane_paused));
         let (mut taken, mut starts) = (HashMap::new(), Vec::new());
         for (names, most) in self.open_names()? {
             let jobs = self.claimable_keys(&due, names.as_deref(), load.as_ref())?;
@@ -37,7 +38,36 @@ impl<R: Rows> Rules<'_, R> {
             Some(load) => self.count_affordable(&load, starts)?.min(load.overall_room()),
             None => starts.len(),
         };
-        Ok(running + starts.min(MAX_DEMAND) as u64)
+        Ok(running + starts.clamp(advances_lane.into(), MAX_DEMAND) as u64)
+    }
+
+    /// A claim takes back the slots of expired leases, also from the queues that share them.
+    fn free_lapsed_slots(&mut self, load: &mut Load) -> Result<()> {
+        let now = self.now;
+        for queue in load.stored.keys().cloned().collect::<Vec<_>>() {
+            self.in_queue(&queue, |rows| {
+                for (row, _) in rows.lapsed(now, MAX_DEMAND)? {
+                    load.free_slot(&rows.outline(row)?.id);
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Whether a claim would end one of these due jobs, and so reach the next job of its lane.
+    fn advances_lane(&mut self, due: &[(u64, JobState)]) -> Result<bool> {
+        let (now, max_lost) = (self.now, self.policy()?.lost_lease_limit());
+        let may_end = |job: &JobState| {
+            let event = judge(job, now, false, max_lost);
+            !matches!(event, Some(Event::Due | Event::Lapse)) || (job.is_lapsed(now) && job.ends_in_timeout())
+        };
+        for lane in due.iter().filter(|(_, job)| may_end(job) && !job.lane_paused).filter_map(|(_, job)| job.lane) {
+            if self.rows.lane_next(lane)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The groups of job names that the breaker lets start, each with its most starts. `None` stands for all names.

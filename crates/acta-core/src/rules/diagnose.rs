@@ -1,5 +1,7 @@
 //! Everything that keeps an unclaimed job from starting.
 
+use std::collections::BTreeSet;
+
 use super::due::judge;
 use super::limits::rank;
 use super::load::Load;
@@ -53,7 +55,8 @@ impl<R: Rows> Rules<'_, R> {
         ];
         diagnosis.causes = causes.into_iter().flatten().collect();
         if let Some(cause) = limited.filter(|_| is_behind || takes_turns || diagnosis.reason == CauseCode::Next) {
-            let holder = cause.blockers.first().map(|id| self.find(id)).transpose()?;
+            // The other holders are in the queues that share the limit.
+            let holder = cause.blockers.iter().find_map(|id| self.rows.find(id).transpose()).transpose()?;
             diagnosis.blocker = holder.map(|(row, holder)| self.blocker(row, &holder)).transpose()?;
             (diagnosis.reason, diagnosis.until, diagnosis.advice) = (cause.code, cause.until, cause.message);
         }
@@ -111,11 +114,11 @@ impl<R: Rows> Rules<'_, R> {
             let own: Vec<_> = config.overall_key().into_iter().chain(self.rows.limit_key(row, &config)?).collect();
             usage.retain(|usage| own.contains(&format!("{}:{}", usage.limit, usage.partition)));
         }
-        let holders = usage.iter().filter(|usage| usage.full).flat_map(|usage| &usage.holders);
+        let holders = usage.iter().filter(|usage| usage.full).flat_map(|usage| usage.holders.iter().take(MAX_NAMED));
         Ok((!usage.is_empty()).then(|| Cause {
             code: CauseCode::Limited,
             message: usage.iter().map(LimitUsage::to_string).collect::<Vec<_>>().join("; "),
-            blockers: holders.take(MAX_NAMED).cloned().collect(),
+            blockers: Vec::from_iter(holders.cloned().collect::<BTreeSet<_>>()),
             until: usage.iter().filter_map(|usage| usage.next_start_at).max(),
         }))
     }

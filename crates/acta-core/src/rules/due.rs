@@ -4,8 +4,8 @@ use super::{Rows, Rules};
 use crate::model::{Event, EventKind, Facts, JobState, MAX_DUE};
 use crate::value::{Result, Timestamp};
 
-/// The transition that is due for a job at `now`, if any.
-pub(super) fn judge(job_state: &JobState, now: Timestamp, queue_paused: bool, max_lost: u32) -> Option<Event> {
+/// The transition that is due for a job at `now`, if any. `keeps_lease` is from [`Rules::keeps_lease`].
+pub(super) fn judge(job_state: &JobState, now: Timestamp, keeps_lease: bool, max_lost: u32) -> Option<Event> {
     let has_come = |instant: Option<Timestamp>| instant.is_some_and(|at| at <= now);
     if job_state.is_expired(now) {
         return Some(Event::Expire);
@@ -13,7 +13,7 @@ pub(super) fn judge(job_state: &JobState, now: Timestamp, queue_paused: bool, ma
     if job_state.is_lapsed(now) {
         return if job_state.cancel_requested {
             Some(Event::LapseCancelled)
-        } else if queue_paused || job_state.lane_paused {
+        } else if keeps_lease {
             None
         } else if job_state.lost_leases >= max_lost {
             Some(Event::LapseExhausted)
@@ -43,13 +43,36 @@ impl<R: Rows> Rules<'_, R> {
         Ok(changed)
     }
 
+    /// Whether expired leases are recovered during a pause too, because other jobs need their slots.
+    fn frees_paused_slots(&mut self) -> Result<bool> {
+        let policy = self.policy()?;
+        Ok(policy.has_slots() && !(self.rows.queue().paused && policy.sharers().is_empty()))
+    }
+
+    /// Whether a pause keeps a job with its holder after its lease has expired.
+    pub(super) fn keeps_lease(&mut self, job: &JobState) -> Result<bool> {
+        Ok((self.rows.queue().paused || job.lane_paused) && !self.frees_paused_slots()?)
+    }
+
+    /// The jobs that time has changed, by due time and then position.
+    pub(super) fn due_jobs(&mut self, limit: usize) -> Result<Vec<(u64, JobState)>> {
+        let mut due = self.rows.due(self.now, !self.rows.queue().paused, limit)?;
+        if self.frees_paused_slots()? {
+            due.extend(self.rows.lapsed(self.now, limit)?);
+            due.sort_by_key(|(row, job)| (job.due_at(), job.place, *row));
+            due.dedup_by_key(|(row, _)| *row);
+            due.truncate(limit);
+        }
+        Ok(due)
+    }
+
     pub(super) fn move_due(&mut self) -> Result<Vec<u64>> {
-        let paused = self.rows.queue().paused;
         let mut changed = Vec::new();
-        for (row, _) in self.rows.due(self.now, !paused, MAX_DUE)? {
+        for (row, _) in self.due_jobs(MAX_DUE)? {
             // Reload the job: finishing an earlier one may have promoted it.
             let mut job_state = self.rows.standing(row)?;
-            if let Some(event) = judge(&job_state, self.now, paused, self.policy()?.lost_lease_limit()) {
+            let keeps_lease = self.keeps_lease(&job_state)?;
+            if let Some(event) = judge(&job_state, self.now, keeps_lease, self.policy()?.lost_lease_limit()) {
                 self.bring_in(row, &mut job_state, event)?;
                 changed.push(row);
             }

@@ -26,8 +26,7 @@ impl<R: Rows> Rules<'_, R> {
                 self.explain_unclaimed(row, &job_state, &mut explanation)?;
             }
             State::Claimed | State::Running => {
-                let max_lost = self.policy()?.lost_lease_limit();
-                self.explain_held(&job_state, max_lost, &mut explanation);
+                self.explain_held(&job_state, &mut explanation)?;
             }
             State::Succeeded => {
                 explanation.since = job_state.finished_at;
@@ -166,20 +165,21 @@ impl<R: Rows> Rules<'_, R> {
         Ok(())
     }
 
-    fn explain_held(&mut self, job_state: &JobState, max_lost: u32, explanation: &mut Diagnosis) {
+    fn explain_held(&mut self, job_state: &JobState, explanation: &mut Diagnosis) -> Result<()> {
         explanation.since = job_state.claimed_at;
         explanation.until = job_state.lease_expires_at;
         let robot = job_state.claimed_by.as_ref().map_or("a robot", |robot| robot.as_str());
         if job_state.is_lapsed(self.now) {
             explanation.reason = CauseCode::LeaseLapsed;
-            let queue_paused = self.rows.queue().paused;
-            let then = match judge(job_state, self.now, queue_paused, max_lost) {
+            let (keeps_lease, max_lost) = (self.keeps_lease(job_state)?, self.policy()?.lost_lease_limit());
+            let is_paused = job_state.paused || job_state.lane_paused || self.rows.queue().paused;
+            let then = match judge(job_state, self.now, keeps_lease, max_lost) {
                 Some(Event::LapseCancelled) => "the next claim marks the job as cancelled",
                 Some(_) if job_state.ends_in_timeout() => "the next claim fails the attempt, which has timed out",
                 Some(Event::LapseExhausted) => {
                     "the next claim marks the job as failed, because it lost too many leases"
                 }
-                Some(_) if job_state.paused => "the next claim requeues the job as paused",
+                Some(_) if is_paused => "the next claim requeues the job as paused",
                 Some(_) => "the next claim takes the job over",
                 None => "the job is not reclaimed until its queue and lane are resumed",
             };
@@ -198,6 +198,7 @@ impl<R: Rows> Rules<'_, R> {
             );
             explanation.advice.extend(job_state.timeout_at().map(|at| format!("; it times out at {at}")));
         }
+        Ok(())
     }
 
     pub(super) fn blocker(&mut self, row: u64, job_state: &JobState) -> Result<Blocker> {

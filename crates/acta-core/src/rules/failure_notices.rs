@@ -1,9 +1,9 @@
-//! Telling a [failure queue](crate::model::failure_queue) of a final failure.
+//! Telling a [failure queue](crate::model::failure_queue) of a final failure, and of its withdrawal.
 
 use super::{Rows, Rules};
 use crate::interface::{Record, RecordKind};
-use crate::model::{ALL_JOBS, JobState, Notice, encode_attributes};
-use crate::value::Result;
+use crate::model::{ALL_JOBS, JobState, Notice, Withdrawal, encode_attributes, name_of_failure, record_key};
+use crate::value::{JobId, Result, State};
 
 impl<R: Rows> Rules<'_, R> {
     /// Leaves a notice for a job that has just failed for good, if it has an on-failure handler.
@@ -30,5 +30,16 @@ impl<R: Rows> Rules<'_, R> {
             attempts: state.attempts,
         };
         self.rows.save_shared(Record::new(RecordKind::Failure.name(), &notice.record_key(), &notice)?)
+    }
+
+    /// Withdraws the failure of a job that is being restarted. Its handler might otherwise undo the new run.
+    pub(super) fn withdraw_failure(&mut self, id: &JobId, state: &JobState) -> Result<()> {
+        if state.state != State::Failed || self.policy()?.on_failure.is_empty() {
+            return Ok(());
+        }
+        let (queue, failure) = (self.rows.queue().namespace.clone(), name_of_failure(id, state.fence, state.place));
+        let key = record_key(&queue, &failure);
+        let withdrawal = Withdrawal { queue, restarted: id.clone(), failure };
+        self.rows.save_shared(Record::new(RecordKind::Failure.name(), &key, &withdrawal)?)
     }
 }

@@ -1,54 +1,79 @@
 //! The use of a queue's limits: reading it, and charging starts and holds to it.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use super::claim::Candidate;
 use super::limits::Slot;
 use super::{Rows, Rules};
+use crate::model::sharing::owner_among;
 use crate::model::{
     HOLD, Identity, LimitUsage, MAX_PERIOD_MS, Meter, NEED, QueueConfig, Throttle, current_slice, tagged, untagged,
 };
-use crate::value::{Error, Format, JobId, Name, Result, Timestamp};
-
-/// What one queue contributes to the use of its limits.
-#[derive(Debug, Default)]
-pub struct LimitState {
-    pub(crate) config: Arc<QueueConfig>,
-    pub(crate) slots: Vec<(JobId, Option<String>)>,
-    pub(crate) throttles: BTreeMap<String, Throttle>,
-}
-
-impl LimitState {
-    /// Reads the state of the queue that has these settings.
-    pub fn read(rows: &mut impl Rows, config: Arc<QueueConfig>, now_us: i64) -> Result<Self> {
-        Ok(Self { slots: rows.slots(&config)?, throttles: rows.throttles(now_us)?, config })
-    }
-}
+use crate::value::{Error, Format, JobId, Name, Namespace, Result, Timestamp};
 
 /// The slots and throttles in use, by limit key, in all the queues that share the limit.
 pub(super) struct Load {
+    pub(super) queue: Namespace,
     pub(super) policy: Arc<QueueConfig>,
     holders: BTreeMap<String, Vec<JobId>>,
     throttles: BTreeMap<String, Vec<(String, Throttle)>>,
-    /// This queue's throttles, as they are stored.
-    own: BTreeMap<String, Throttle>,
-    now_us: i64,
+    /// The throttles of this queue and its sharers, as they are stored.
+    pub(super) stored: BTreeMap<Namespace, BTreeMap<String, Throttle>>,
+    /// The other queues that have each shared limit.
+    sharers: BTreeMap<Name, Vec<Namespace>>,
+    /// The partitions in which it is another queue's turn.
+    pub(super) yielded: BTreeSet<String>,
+    /// The partitions that had no room for a job.
+    pub(super) refused: RefCell<BTreeSet<String>>,
+    pub(super) now_us: i64,
 }
 
 impl Load {
-    fn add(&mut self, state: &LimitState, counts: impl Fn(&str) -> bool) {
-        for (id, key) in &state.slots {
-            for key in state.config.overall_key().into_iter().chain(key.clone()).filter(|key| counts(key)) {
-                self.holders.entry(key).or_default().push(id.clone());
+    /// Adds the slots and throttles of a queue that has the settings `config`.
+    fn add(&mut self, rows: &mut dyn Rows, config: &QueueConfig) -> Result<()> {
+        let queue = rows.queue().namespace.clone();
+        for limit in self.policy.limits.iter().filter(|limit| limit.shared_with.contains(&queue)) {
+            self.sharers
+                .entry(limit.name.clone())
+                .or_default()
+                .extend(config.limit(&limit.name).map(|_| queue.clone()));
+        }
+        for (id, key) in rows.slots(config)? {
+            for key in config.overall_key().into_iter().chain(key) {
+                if self.counts(&key, &queue) {
+                    self.holders.entry(key).or_default().push(id.clone());
+                }
             }
         }
-        for (stored, throttle) in &state.throttles {
+        let throttles = rows.throttles(self.now_us)?;
+        for (stored, throttle) in &throttles {
             let (key, tag) = untagged(stored);
-            if counts(key) && state.config.limit_of(key).is_some() {
+            if self.counts(key, &queue) && config.limit_of(key).is_some() {
                 self.throttles.entry(key.into()).or_default().push((tag.into(), *throttle));
             }
         }
+        self.stored.insert(queue, throttles);
+        Ok(())
+    }
+
+    fn sharers_of(&self, key: &str) -> &[Namespace] {
+        self.policy.limit_of(key).and_then(|limit| self.sharers.get(&limit.name)).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    pub(super) fn is_shared(&self, key: &str) -> bool {
+        !self.sharers_of(key).is_empty()
+    }
+
+    /// Whether the jobs of a queue count against a partition.
+    pub(super) fn counts(&self, key: &str, queue: &Namespace) -> bool {
+        *queue == self.queue || self.sharers_of(key).contains(queue)
+    }
+
+    /// The queue that stores a partition's usage.
+    fn owner_of(&self, key: &str) -> &Namespace {
+        owner_among(self.sharers_of(key).iter().chain([&self.queue])).unwrap_or(&self.queue)
     }
 
     fn meter(&self, key: &str) -> Meter<'_> {
@@ -70,10 +95,17 @@ impl Load {
         for window in meter.quota.windows.rates() {
             let (slice, until_us) = current_slice(window, self.now_us);
             let stored = tagged(key, &slice);
-            let before = self.own.get(&stored).map_or(0, |slice| slice.interval_us);
+            let before = self.stored[self.owner_of(key)].get(&stored).map_or(0, |slice| slice.interval_us);
             changed.push((stored, Throttle::new(until_us, before + units)));
         }
         changed
+    }
+
+    /// The partitions that have running jobs, recent starts or a hold.
+    pub(super) fn usages(&self) -> Vec<LimitUsage> {
+        let throttled = self.throttles.keys().filter(|key| self.meter(key).is_in_use());
+        let keys: BTreeSet<_> = self.holders.keys().chain(throttled).collect();
+        keys.into_iter().map(|key| self.usage(key)).collect()
     }
 
     fn usage(&self, key: &str) -> LimitUsage {
@@ -93,10 +125,10 @@ impl Load {
         }
     }
 
-    /// Counts one job with this limit key as no longer running.
-    pub(super) fn free_slot(&mut self, key: Option<String>) {
-        for key in key.into_iter().chain(self.policy.overall_key()) {
-            self.holders.entry(key).or_default().pop();
+    /// Counts a job as no longer running.
+    pub(super) fn free_slot(&mut self, id: &JobId) {
+        for holders in self.holders.values_mut() {
+            holders.retain(|holder| holder != id);
         }
     }
 
@@ -107,9 +139,18 @@ impl Load {
             .map_or(usize::MAX, |slots| (slots as usize).saturating_sub(self.holders.get(key).map_or(0, Vec::len)))
     }
 
-    /// How many jobs may start now, if each costs one unit.
-    pub(super) fn room(&self, key: &str) -> usize {
+    /// How many jobs of all queues may start now, if each costs one unit.
+    pub(super) fn free_room(&self, key: &str) -> usize {
         usize::try_from(self.meter(key).units()).unwrap_or(usize::MAX).min(self.free_slots(key))
+    }
+
+    /// How many of this queue's jobs may start now. Ask only for a partition that has a candidate.
+    pub(super) fn room(&self, key: &str) -> usize {
+        let room = if self.yielded.contains(key) { 0 } else { self.free_room(key) };
+        if room == 0 && self.stored.len() > 1 {
+            self.refused.borrow_mut().insert(key.into());
+        }
+        room
     }
 
     pub(super) fn overall_room(&self) -> usize {
@@ -142,15 +183,14 @@ impl<R: Rows> Rules<'_, R> {
         if policy.limits.is_empty() {
             return Ok(None);
         }
-        let (holders, throttles, own) = Default::default();
-        let mut load = Load { policy: Arc::clone(&policy), holders, throttles, own, now_us };
-        let state = LimitState::read(self.rows, Arc::clone(&policy), now_us)?;
-        load.add(&state, |_| true);
-        load.own = state.throttles;
+        let (holders, throttles, stored, sharers, yielded, refused) = Default::default();
+        let queue = self.rows.queue().namespace.clone();
+        let mut load =
+            Load { queue, policy: Arc::clone(&policy), holders, throttles, stored, sharers, yielded, refused, now_us };
+        load.add(self.rows, &policy)?;
         for queue in policy.sharers() {
-            let state = self.rows.limit_state_of(queue, now_us)?;
-            let is_shared = |key: &str| policy.limit_of(key).is_some_and(|limit| limit.shared_with.contains(queue));
-            load.add(&state, |key| is_shared(key) && state.config.limit_of(key).is_some());
+            let config = self.rows.config_of(queue)?;
+            self.rows.in_other(queue, &mut |rows| load.add(rows, &config))?;
         }
         Ok(Some(load))
     }
@@ -159,10 +199,10 @@ impl<R: Rows> Rules<'_, R> {
     pub(super) fn lift_needs(&mut self, load: &mut Load, names: Option<&[Name]>) -> Result<()> {
         let is_asked = |name: &str| names.is_none_or(|names| names.iter().any(|asked| asked.as_str() == name));
         let mut lifted = BTreeMap::new();
-        for (stored, need) in &load.own {
+        for (stored, need) in &load.stored[&load.queue] {
             let (key, tag) = untagged(stored);
             if tag.strip_prefix(NEED).is_some_and(is_asked) && load.meter(key).may_lift(*need) {
-                lifted.insert(stored.clone(), Throttle::new(0, 0));
+                lifted.insert(stored.clone(), Throttle::ENDED);
                 if let Some(throttles) = load.throttles.get_mut(key) {
                     throttles.extract_if(.., |(other, throttle)| other == tag && throttle == need).next();
                 }
@@ -233,36 +273,36 @@ impl<R: Rows> Rules<'_, R> {
                 *units.entry(key).or_default() += cost_of(job);
             }
         }
-        let charged: BTreeMap<_, _> = units.iter().flat_map(|(key, units)| load.charged(key, *units)).collect();
-        if charged.is_empty() { Ok(()) } else { self.rows.save_throttles(charged, load.now_us) }
+        let mut changed = BTreeMap::from([(&load.queue, load.leave_lines(units.keys()))]);
+        for (key, units) in &units {
+            changed.entry(load.owner_of(key)).or_default().extend(load.charged(key, *units));
+        }
+        for (queue, mut throttles) in changed.into_iter().filter(|(_, throttles)| !throttles.is_empty()) {
+            self.in_queue(queue, |rows| rows.save_throttles(std::mem::take(&mut throttles), load.now_us))?;
+        }
+        Ok(())
     }
 
     /// See [`Store::hold_limit`](crate::Store::hold_limit).
     pub fn hold_limit(&mut self, key: &str, until: Option<Timestamp>) -> Result<()> {
         self.rows.format()?.require("holding a limit", Format::QUOTAS)?;
-        let (stored, now_us) = (tagged(key, HOLD), self.now.as_millis() * 1_000);
-        let until_us = match until {
-            Some(until) if until.since_ms(self.now) > MAX_PERIOD_MS => {
-                return Err(Error::invalid(
-                    "until",
-                    &until.to_string(),
-                    "is more than the 31 days that a hold may last",
-                ));
-            }
+        if let Some(until) = until.filter(|until| until.since_ms(self.now) > MAX_PERIOD_MS) {
+            return Err(Error::invalid("until", &until.to_string(), "is more than the 31 days that a hold may last"));
+        }
+        let Some(load) = self.limit_load()? else { return Ok(()) };
+        let (queues, hold) = match until {
             Some(until) => {
-                let current_us = self.rows.throttles(now_us)?.get(&stored).map_or(0, |hold| hold.until_us);
-                current_us.max(until.as_millis() * 1_000)
+                let until_us = load.meter(key).held_until_us().unwrap_or(0).max(until.as_millis() * 1_000);
+                (vec![load.owner_of(key)], Throttle::new(until_us, 0))
             }
-            None => 0,
+            None => (load.stored.keys().filter(|queue| load.counts(key, queue)).collect(), Throttle::ENDED),
         };
-        self.rows.save_throttles([(stored, Throttle::new(until_us, 0))].into(), now_us)
+        let save = |rows: &mut dyn Rows| rows.save_throttles([(tagged(key, HOLD), hold)].into(), load.now_us);
+        queues.into_iter().try_for_each(|queue| self.in_queue(queue, save))
     }
 
     /// The partitions that have running jobs, recent starts or a hold.
     pub fn limit_usage(&mut self) -> Result<Vec<LimitUsage>> {
-        let Some(load) = self.limit_load()? else { return Ok(Vec::new()) };
-        let throttled = load.throttles.keys().filter(|key| load.meter(key).is_in_use());
-        let keys: BTreeSet<_> = load.holders.keys().chain(throttled).collect();
-        Ok(keys.into_iter().map(|key| load.usage(key)).collect())
+        Ok(self.limit_load()?.map(|load| load.usages()).unwrap_or_default())
     }
 }

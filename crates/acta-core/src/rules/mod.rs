@@ -25,7 +25,7 @@ mod lane_holds;
 mod lanes;
 mod limits;
 pub(crate) mod links;
-pub(crate) mod load;
+mod load;
 mod operate;
 mod overview;
 mod parking;
@@ -35,6 +35,7 @@ mod repeats;
 mod report;
 pub(crate) mod rows;
 mod settle;
+mod sharing;
 mod signals;
 mod spawn;
 mod suspects;
@@ -53,7 +54,7 @@ use std::sync::Arc;
 
 use crate::model::{
     Detail, Effect, Entry, Event, EventKind, Exception, Facts, FailureKind, Flow, Gate, Job, JobState, KeyHold,
-    KeyRecord, Lane, LaneNumber, Measures, QueueConfig, Tally, minute_of, transition,
+    KeyRecord, Lane, LaneNumber, Measures, QueueConfig, Tally, failure_queue, join_config, minute_of, transition,
 };
 use crate::rules::links::Links;
 use crate::value::{Error, Format, JobId, Json, Label, Random, Result, State, Timestamp};
@@ -85,12 +86,22 @@ impl<'a, R: Rows> Rules<'a, R> {
         self
     }
 
-    /// The settings of the queue, except the lease and the retention, which are in [`Rows::queue`].
+    /// The settings that apply to the queue. The lease and the retention are set only in a failure queue; see
+    /// [`Rows::queue`] for those of others.
     pub fn policy(&mut self) -> Result<Arc<QueueConfig>> {
-        match &self.policy {
-            Some(policy) => Ok(Arc::clone(policy)),
-            None => Ok(Arc::clone(self.policy.insert(Arc::new(self.rows.policy()?)))),
+        if let Some(policy) = &self.policy {
+            return Ok(Arc::clone(policy));
         }
+        let mut policy = self.rows.policy()?;
+        if crate::model::sharing::owners(&policy).next().is_some() {
+            let queue = self.rows.queue().namespace.clone();
+            policy = crate::model::sharing::resolve(&queue, policy, |owner| self.rows.config_of(owner))?;
+        }
+        if let Some(source) = failure_queue::source(&self.rows.queue().namespace) {
+            let own = join_config(&self.rows.queue().settings, policy);
+            policy = failure_queue::inherit(own, &self.rows.config_of(&source)?);
+        }
+        Ok(Arc::clone(self.policy.insert(Arc::new(policy))))
     }
 
     /// The number of unfinished jobs.

@@ -39,7 +39,8 @@ impl<R: Rows> Rules<'_, R> {
 
     /// The end of the retention of a job that ended in `state`. `own` is the retention of its definition.
     pub(super) fn kept_until(&mut self, ended: Timestamp, state: State, own: Option<Span>) -> Result<Timestamp> {
-        let of_queue = self.policy()?.retention_or(self.rows.queue().settings.retention, state);
+        let policy = self.policy()?;
+        let of_queue = policy.retention_or(self.rows.queue().settings.retention.or(policy.retention), state);
         Ok(ended.plus_ms(own.unwrap_or(of_queue).as_millis()))
     }
 

@@ -260,9 +260,19 @@ pub trait Rows {
     fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
         Err(crate::value::Error::unsupported("limits"))
     }
-    /// The slots and throttles of another queue, which shares a limit with this one. A missing queue has none.
+    /// Jobs whose lease has expired, paused or not, by that time and then position.
     #[doc(hidden)]
-    fn limit_state_of(&mut self, queue: &Namespace, now_us: i64) -> Result<super::load::LimitState> {
+    fn lapsed(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, JobState)>> {
+        Ok(self.due(now, true, limit)?.into_iter().filter(|(_, job)| job.state.is_held()).collect())
+    }
+    /// The stored settings of another queue; the defaults if it does not exist.
+    #[doc(hidden)]
+    fn config_of(&mut self, queue: &Namespace) -> Result<QueueConfig> {
+        Ok(QueueConfig::default())
+    }
+    /// Runs `act` on another queue, if that exists. It may read the held jobs and the workers, and change the throttles.
+    #[doc(hidden)]
+    fn in_other(&mut self, queue: &Namespace, act: &mut dyn FnMut(&mut dyn Rows) -> Result<()>) -> Result<()> {
         Err(crate::value::Error::unsupported("shared limits"))
     }
     /// Saves throttles and drops the expired ones.

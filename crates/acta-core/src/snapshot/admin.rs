@@ -1,9 +1,9 @@
 //! Queue settings, deletion, the format, logs and records for stores that load whole queues.
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::interface::{Amendment, Amendments, Operated, Record, RecordKind};
+use crate::interface::{Amendment, Amendments, Common, Operated, Record, RecordKind};
 use crate::memory::MemoryQueue;
-use crate::model::{QueueConfig, join_config, log, split_config};
+use crate::model::{QueueConfig, join_config, log, sharing, split_config};
 use crate::rules::Rules;
 use crate::value::{JobId, Json, Namespace, Result};
 
@@ -11,7 +11,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     pub(super) fn config(&mut self, namespace: &Namespace) -> Result<QueueConfig> {
         // A crash, or a file deleted by hand, can leave settings without their queue.
         let (loaded, is_new) = self.find_or_new(namespace)?;
-        let config = config_of(&loaded);
+        let config = join_config(&loaded.contents().queue.settings, loaded.common().policy_of(namespace)?);
         if !is_new {
             self.keeper.put_back(loaded.into_contents());
         }
@@ -22,25 +22,34 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         &mut self,
         namespace: &Namespace,
         expected: &QueueConfig,
-        config: QueueConfig,
+        config: &QueueConfig,
     ) -> Result<bool> {
         config.check()?;
-        let (mut loaded, is_new) = self.find_or_new(namespace)?;
-        let before = loaded.common().clone();
-        before.openness.check(self.keeper.place())?;
-        if config_of(&loaded) != *expected {
+        let Common { openness, format, .. } = self.keeper.common()?;
+        openness.check(self.keeper.place())?;
+        if self.config(namespace)? != *expected {
             return Ok(false);
         }
-        let (settings, rest) = split_config(config);
-        if settings != loaded.contents().queue.settings {
-            loaded.set_settings(settings);
+        let plan = sharing::plan(namespace, (expected, config), format, &mut |other| self.config(other))?;
+        for change in plan.changes.iter().filter(|change| change.queue != *namespace) {
+            self.on_new(&change.queue, |_| Ok(()))?;
         }
-        let policies = &mut loaded.common_mut().policies;
-        if rest == QueueConfig::default() {
-            policies.remove(namespace)
-        } else {
-            policies.insert(namespace.clone(), rest)
-        };
+        // The policies and throttles of all queues are in the ledger-wide data, so they are saved together.
+        let (mut loaded, is_new) = self.find_or_new(namespace)?;
+        let before = loaded.common().clone();
+        for change in plan.changes {
+            let (settings, rest) = split_config(change.stored);
+            if change.queue == *namespace && settings != loaded.contents().queue.settings {
+                loaded.set_settings(settings);
+            }
+            let policies = &mut loaded.common_mut().policies;
+            if rest == QueueConfig::default() {
+                policies.remove(&change.queue)
+            } else {
+                policies.insert(change.queue, rest)
+            };
+        }
+        Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()).gather_usage(&plan.regroupings)?;
         self.save(loaded, &before, is_new).map(|()| true)
     }
 
@@ -73,6 +82,8 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     pub(super) fn delete_queue(&mut self, namespace: &Namespace, force: bool) -> Result<()> {
         self.on_linked(namespace, (false, !force), |rules| rules.check_deletion(force))?;
+        let config = self.config(namespace)?;
+        self.swap_config(namespace, &config, &sharing::without_shared_limits(config.clone()))?;
         for job in self.load(namespace)?.contents().jobs.values() {
             self.keeper.remove_log(&job.identity.id)?;
             self.doubt_files(&job.identity.id)?;
@@ -130,9 +141,4 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         self.keeper.save_common(&common)?;
         Ok(true)
     }
-}
-
-fn config_of(queue: &MemoryQueue) -> QueueConfig {
-    let stored = &queue.contents().queue;
-    join_config(&stored.settings, queue.common().policies.get(&stored.namespace).cloned().unwrap_or_default())
 }

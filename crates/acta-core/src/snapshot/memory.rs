@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::memory_files::MemoryFiles;
 use super::{Access, FileKeeper, Shared, SnapshotBackend, SnapshotStore};
 use crate::interface::{Changes, Common, Contents, Finding};
-use crate::model::{MeasuresByMinute, Vitals, log};
+use crate::model::{MeasuresByMinute, Queue, Vitals, log};
 use crate::value::{Clock, Error, JobId, Namespace, Random, Result};
 
 /// An in-memory store built on the reference model. Its data is lost when the process exits.
@@ -21,6 +21,8 @@ pub struct MemoryStore {
 #[derive(Debug, Default)]
 pub struct Memory {
     queues: BTreeMap<Namespace, Contents>,
+    /// Copies that were loaded and returned unchanged, so that the next load need not copy again.
+    spares: BTreeMap<Namespace, Contents>,
     common: Common,
     logs: BTreeMap<JobId, String>,
     vitals: BTreeMap<Namespace, Vitals>,
@@ -58,15 +60,24 @@ impl SnapshotBackend for Memory {
     }
 
     fn load(&mut self, namespace: &Namespace) -> Result<Option<Contents>> {
-        Ok(self.queues.get(namespace).cloned())
+        Ok(self.spares.remove(namespace).or_else(|| self.queues.get(namespace).cloned()))
     }
 
     fn save(&mut self, contents: Contents) -> Result<()> {
+        self.spares.remove(&contents.queue.namespace);
         self.queues.insert(contents.queue.namespace.clone(), contents);
         Ok(())
     }
 
-    fn put_back(&mut self, _contents: Contents) {}
+    fn put_back(&mut self, contents: Contents) {
+        if self.queues.contains_key(&contents.queue.namespace) {
+            self.spares.insert(contents.queue.namespace.clone(), contents);
+        }
+    }
+
+    fn queue(&mut self, namespace: &Namespace) -> Result<Option<Queue>> {
+        Ok(self.queues.get(namespace).map(|contents| contents.queue.clone()))
+    }
 
     fn vitals(&mut self, namespace: &Namespace) -> Result<Vitals> {
         Ok(self.vitals.get(namespace).cloned().unwrap_or_default())
@@ -88,6 +99,7 @@ impl SnapshotBackend for Memory {
 
     fn remove(&mut self, namespace: &Namespace) -> Result<()> {
         self.queues.remove(namespace);
+        self.spares.remove(namespace);
         self.vitals.remove(namespace);
         self.measures.remove(namespace);
         Ok(())

@@ -19,7 +19,9 @@ use crate::interface::{
     JobQuery, LaneFilter, Operated, Operation, Overview, Page, QueueFilter, Report, SettleAnswer, Wave, page_bytes,
 };
 use crate::memory::MemoryQueue;
-use crate::model::{Entry, LaneView, MAX_BYTES_PER_CALL, MeasuresByMinute, Queue, QueueSettings, Vitals};
+use crate::model::{
+    Entry, LaneView, MAX_BYTES_PER_CALL, MeasuresByMinute, Queue, QueueSettings, Vitals, failure_queue,
+};
 use crate::rules::{Rows, Rules};
 use crate::value::{Clock, Error, JobId, Json, Label, Namespace, Random, Result};
 
@@ -42,6 +44,14 @@ pub trait SnapshotBackend {
     }
     /// Returns unchanged contents to the backend.
     fn put_back(&mut self, contents: Contents);
+    /// A namespace without its jobs.
+    #[doc(hidden)]
+    fn queue(&mut self, namespace: &Namespace) -> Result<Option<Queue>> {
+        let Some(contents) = self.load(namespace)? else { return Ok(None) };
+        let queue = contents.queue.clone();
+        self.put_back(contents);
+        Ok(Some(queue))
+    }
     /// Loads a namespace's workers and throughput buckets.
     fn vitals(&mut self, namespace: &Namespace) -> Result<Vitals>;
     /// Saves workers and throughput buckets. A power failure may lose them but must not affect other data.
@@ -122,8 +132,14 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// Loads a namespace, if it exists. Rejects a name that differs from an existing one only by case.
     fn find(&mut self, namespace: &Namespace) -> Result<Option<MemoryQueue>> {
+        // Calls for the source report why it cannot be read.
+        let source = failure_queue::source(namespace).and_then(|source| self.keeper.queue(&source).ok()?);
         if let Some(contents) = self.keeper.load(namespace)? {
-            return Ok(Some(MemoryQueue::open(contents, self.keeper.common()?)));
+            let mut loaded = MemoryQueue::open(contents, self.keeper.common()?);
+            if let Some(source) = source {
+                loaded.add_neighbour(MemoryQueue::open(Contents::new(source), Common::default()));
+            }
+            return Ok(Some(loaded));
         }
         let path = namespace.to_string();
         for other in self.keeper.namespaces()? {
@@ -188,6 +204,9 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         if loaded.common() != before {
             // Save the counter first: skipping a number is harmless, but reusing one is not.
             self.keeper.save_common(loaded.common())?;
+        }
+        for other in loaded.neighbours().filter(|other| other.is_woken()) {
+            self.changes.note(&other.contents().queue.namespace);
         }
         let namespace = loaded.contents().queue.namespace.clone();
         let (vitals, measures) = (loaded.changed_vitals(), loaded.take_measures());

@@ -6,7 +6,7 @@ use crate::interface::receipt::Receipt;
 use crate::interface::{Claim, ClaimAnswer, ClaimOptions, Record, RecordKind, SettleAnswer, Wave, receipt};
 use crate::memory::MemoryQueue;
 use crate::rules::{Rows as _, Rules};
-use crate::value::{Result, Timestamp};
+use crate::value::{Namespace, Result, Timestamp};
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
     pub(super) fn exchange_with(
@@ -16,6 +16,11 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         options: &ClaimOptions,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         receipt::check_same_queue(wave, claim)?;
+        let key = options.receipt.as_deref();
+        let has_receipt = key.is_some() && !self.records(receipt::KIND, key)?.is_empty();
+        if !has_receipt && wave.check().and_then(|()| claim.check()).is_ok() {
+            self.recover_sharers(&wave.namespace)?;
+        }
         let Some(mut loaded) = self.find(&wave.namespace)? else {
             return Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim)));
         };
@@ -23,7 +28,6 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         let (before, now) = (loaded.common().clone(), self.clock.now());
         before.openness.check(self.keeper.place())?;
         remove_void(&mut loaded);
-        let key = options.receipt.as_deref();
         let is_repeat = key.map_or(Ok(None), |key| loaded.shared(RecordKind::Receipt, key, now))?.is_some();
         let mut rules = Rules::new(&mut loaded, now, self.random.as_mut());
         let (settled, answer) = if is_repeat {
@@ -43,6 +47,19 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         }
         self.save(loaded, &before, false)?;
         Ok((settled, answer))
+    }
+
+    /// See [`Rules::sharers`].
+    #[expect(clippy::redundant_closure_for_method_calls, reason = "the method is not general enough in its lifetimes")]
+    fn recover_sharers(&mut self, namespace: &Namespace) -> Result<()> {
+        for sharer in self.keeper.common()?.policy_of(namespace)?.sharers() {
+            match self.on_linked(sharer, (false, false), |rules| rules.recover_leases()) {
+                Err(error) if error.is_unavailable() => return Err(error),
+                // Calls for that queue report why it cannot be read.
+                _ => {}
+            }
+        }
+        Ok(())
     }
 }
 

@@ -169,8 +169,8 @@ impl<S: Shared> Store for S {
     }
 
     async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
-        let policies = read(self, |store| Ok(store.keeper.common()?.policies)).await?;
-        Ok(queues.iter().map(|queue| policies.get(queue).cloned().unwrap_or_default()).collect())
+        let common = read(self, |store| store.keeper.common()).await?;
+        queues.iter().map(|queue| common.policy_of(queue)).collect()
     }
 
     async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
@@ -182,7 +182,7 @@ impl<S: Shared> Store for S {
     }
 
     async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
-        change(self, move |store| store.swap_config(&namespace, &expected, config)).await
+        change(self, move |store| store.swap_config(&namespace, &expected, &config)).await
     }
 
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {

@@ -4,10 +4,10 @@ use super::{SnapshotBackend, SnapshotStore};
 use crate::interface::receipt::{self, Receipt};
 use crate::interface::{Record, RecordKind};
 use crate::memory::MemoryQueue;
-use crate::model::Notice;
-use crate::value::{JobId, Namespace, Result, Timestamp};
+use crate::model::{Notice, Withdrawal, name_of_failure};
+use crate::value::{JobId, Namespace, Result, State, Timestamp};
 
-/// Whether a record describes a claim or a failure that the queue has never seen.
+/// Whether a record describes a claim, a failure or a restart that the queue has never seen.
 fn is_void(record: &Record, queue: &MemoryQueue) -> bool {
     let state_of = |id: &JobId| queue.job(id).map(|job| &job.standing);
     if record.kind == receipt::KIND {
@@ -20,7 +20,13 @@ fn is_void(record: &Record, queue: &MemoryQueue) -> bool {
             (job.fence, job.place) == (notice.fence, notice.place) && (job.state.is_held() || is_unclaimed)
         })
     };
-    record.kind == RecordKind::Failure.name() && record.decode().is_ok_and(is_unchanged)
+    let is_still_failed = |Withdrawal { restarted, failure, .. }| {
+        state_of(&restarted).is_some_and(|job| {
+            job.state == State::Failed && name_of_failure(&restarted, job.fence, job.place) == failure
+        })
+    };
+    record.kind == RecordKind::Failure.name()
+        && (record.decode().is_ok_and(is_unchanged) || record.decode().is_ok_and(is_still_failed))
 }
 
 /// Removes a queue's void records, before a change to their jobs makes them look true.

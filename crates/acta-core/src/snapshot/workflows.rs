@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::{SnapshotBackend, SnapshotStore};
 use crate::interface::{Contents, Found, LinkPage, LinkQuery, Record, Relation, Spawn, Spawned};
 use crate::memory::{Edges, MemoryQueue};
-use crate::model::{ChildCounts, LinkStatus, QueueConfig, SPAWN_PREFIX};
+use crate::model::{ChildCounts, LinkStatus, SPAWN_PREFIX};
 use crate::rules::Rules;
 use crate::rules::links::MAX_LISTED_DEPENDENTS;
 use crate::value::{Error, JobId, Json, Namespace, Result, State, Timestamp};
@@ -19,10 +19,12 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     /// suspects, or shares a limit with them.
     pub(super) fn introduce(&mut self, loaded: &mut MemoryQueue, is_needed: bool) -> Result<()> {
         let own = loaded.contents().queue.namespace.clone();
+        let policy = loaded.common().policy_of(&own)?;
+        let sharers = policy.sharers();
         let others = if is_needed || loaded.linked_rows().next().is_some() || loaded.may_have_suspects() {
             self.keeper.namespaces()?
         } else {
-            loaded.common().policies.get(&own).into_iter().flat_map(QueueConfig::sharers).cloned().collect()
+            sharers.iter().copied().cloned().collect()
         };
         if others.is_empty() {
             return Ok(());
@@ -37,6 +39,9 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
                 Err(error @ Error::Unavailable { .. }) => return Err(error),
                 Err(_) => loaded.meet(None),
             }
+        }
+        for other in loaded.neighbours().filter(|other| sharers.contains(&other.contents().queue.namespace)) {
+            other.lend_vitals(self.keeper.vitals(&other.contents().queue.namespace)?);
         }
         // Loading a manually edited file may have allocated row numbers to its jobs.
         loaded.common_mut().last_number = self.keeper.common()?.last_number;

@@ -52,6 +52,9 @@ impl Format {
     pub(crate) const METADATA: u32 = 11;
     /// The first format with schemas and business calendars.
     pub(crate) const SCHEMAS: u32 = 12;
+    /// The first format in which only its owner stores a shared limit.
+    #[doc(hidden)]
+    pub const OWNERS: u32 = 15;
     /// The format assumed for ledgers of release 0.1, which record none.
     #[doc(hidden)]
     pub const UNRECORDED: Self = Self::of(2, 1);

@@ -162,8 +162,8 @@ async fn history(State(app): AppState, Job(found): Job) -> Reply<List<HistoryEnt
     Ok(list(app.ledger.jobs().history(found.id()).await?.into_iter().map(Into::into)))
 }
 
-async fn explain(State(app): AppState, Job(found): Job) -> Reply<Diagnosis> {
-    Ok(Json(app.ledger.jobs().explain(found.id()).await?))
+async fn explain(State(app): AppState, caller: Caller, Job(found): Job) -> Reply<Diagnosis> {
+    Ok(Json(caller.session(&app, None)?.explain(found.id().clone()).await?))
 }
 
 #[derive(Clone, Debug, Serialize, ToSchema)]

@@ -41,8 +41,8 @@ struct Named {
     limit: Name,
 }
 
-async fn all(State(app): AppState, Queue(queue): Queue) -> Reply<List<LimitView>> {
-    Ok(list(app.ledger.queue_at(&queue).limits().list().await?))
+async fn all(State(app): AppState, caller: Caller, Queue(queue): Queue) -> Reply<List<LimitView>> {
+    Ok(list(caller.session(&app, None)?.limits(&queue).await?))
 }
 
 /// A queue's limits, if the caller may operate every queue that shares `limit` or is `joining` it.
@@ -69,8 +69,13 @@ async fn set(
     Body(request): Body<LimitRequest>,
 ) -> Reply<List<LimitView>> {
     let (reason, joining) = (params.parse::<WithReason>()?.reason, request.shared_with.clone().unwrap_or_default());
-    permitted(&app, &caller, (&queue.0, &limit), &joining, reason).await?.update(limit.as_str(), request).await?;
-    all(app, queue).await
+    let limits = permitted(&app, &caller, (&queue.0, &limit), &joining, reason).await?;
+    let warnings = limits.apply(limit.as_str(), request).await?;
+    let mut views = caller.session(&app, None)?.limits(&queue.0).await?;
+    for view in views.iter_mut().filter(|view| view.limit.name == limit && !warnings.is_empty()) {
+        view.warning = Some(warnings.iter().cloned().chain(view.warning.take()).collect::<Vec<_>>().join(". "));
+    }
+    Ok(list(views))
 }
 
 #[derive(Deserialize, ToSchema)]

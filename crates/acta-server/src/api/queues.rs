@@ -81,8 +81,8 @@ async fn all(State(app): AppState, caller: Caller) -> Reply<List<QueueSummary>> 
     Ok(list(app.queues(Duration::ZERO).await?.queues.iter().filter(|queue| caller.sees(&queue.namespace)).cloned()))
 }
 
-async fn show(State(app): AppState, Queue(queue): Queue) -> Reply<QueueSummary> {
-    Ok(Json(app.ledger.queue_at(&queue).summary(SummaryOptions::default()).await?))
+async fn show(State(app): AppState, caller: Caller, Queue(queue): Queue) -> Reply<QueueSummary> {
+    Ok(Json(caller.session(&app, None)?.summary(&queue).await?))
 }
 
 #[derive(Serialize, ToSchema)]
@@ -124,14 +124,16 @@ async fn configure<const REPLACE: bool>(
         }
         config.patch(&patch)
     };
-    handle.configure(change).await.map_err(|error| match &error {
+    let change = handle.configure(change).await.map_err(|error| match &error {
         acta_core::Error::Invalid { what: "setting", given, .. } => Problem::invalid(given, error.to_string()),
         _ => error.into(),
     })?;
     if apply_retention {
         handle.apply_retention().await?;
     }
-    show(app, queue).await
+    let mut summary = handle.summary(SummaryOptions::default()).await?;
+    summary.warnings = change.warnings;
+    Ok(Json(summary))
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -1,6 +1,6 @@
 //! What robots do: claim, heartbeat and settle.
 
-use acta::internal::grants::{Right, Scope};
+use acta::internal::grants::Right;
 use acta::ops::{self, Claims, JobView, Renewal};
 use acta_core::policy::MAX_PER_CALL;
 use acta_core::stats::{Presence, WorkerInfo};
@@ -158,9 +158,8 @@ async fn claim(
     // There is no reason when other robots were claiming the remaining jobs at that moment.
     let reason = serde_json::json!(empty.map(|empty| empty.why)).as_str().unwrap_or("leased").to_owned();
     let next_at = empty.and_then(|empty| empty.next_at).map(|at| [("acta-next-at", at.to_string())]);
-    let details = claims.details_for(&claim, empty).await?;
-    let is_known = |other: &&Namespace| caller.sees(other) || caller.may(Right::Consume, Scope::Queue(other));
-    let others: Vec<_> = details.namesakes.iter().filter(is_known).map(Namespace::path).collect();
+    let details = caller.session(&app, None)?.claim_details(queue, empty, Some(claim)).await?;
+    let others: Vec<_> = details.namesakes.iter().map(Namespace::path).collect();
     let others = (!others.is_empty()).then(|| [("acta-other-queues", others.join(", "))]);
     let limits = details.limits.iter().map(|usage| ("acta-limit", usage.to_string()));
     let suspensions = details.suspensions.iter().map(|suspension| ("acta-suspended", format!("the {suspension}")));

@@ -20,6 +20,7 @@ use super::workflow::{Drawing, JobBox, WIDTH};
 use crate::app::{App, AppState};
 use crate::auth::Caller;
 use crate::extract;
+use crate::problem::Problem;
 
 const MAX_BLOCKERS: usize = 10;
 const MAX_STEPS: usize = 200;
@@ -151,7 +152,7 @@ pub(super) async fn show(
     extract::Job(found): extract::Job<true>,
     params: extract::Params,
 ) -> Rendered {
-    let causes = causes(&app, &page, &found).await?;
+    let causes = causes(&app, &page, &caller, &found).await?;
     let successor = app.ledger.jobs().successor(&found).await?;
     let Found { namespace, job } = found.into_stored();
     let id = &job.identity.id;
@@ -186,9 +187,9 @@ pub(super) async fn show(
     })
 }
 
-async fn causes(app: &App, page: &Page, found: &JobView) -> Result<Vec<(Cause, Vec<Job>)>> {
+async fn causes(app: &App, page: &Page, caller: &Caller, found: &JobView) -> Result<Vec<(Cause, Vec<Job>)>, Problem> {
     let mut causes = Vec::new();
-    for mut cause in app.ledger.jobs().explain(found.id()).await?.causes {
+    for mut cause in caller.session(app, None)?.explain(found.id().clone()).await?.causes {
         if matches!(cause.code, CauseCode::NoWorker | CauseCode::NoName) {
             let queue = app.ledger.queue_at(&found.namespace).summary(SummaryOptions::default()).await?;
             // An unregistered robot is active, and may claim any name.

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use acta_core::QueueConfig;
 use acta_core::Rules;
+use acta_core::internal::sharing::{self, Change, Plan};
 use acta_core::internal::{join_config, split_config, unknown};
 use acta_core::rows::Queue;
 use acta_core::store::{Action, Amendment, Amendments, Define, Hold, Operated, Operation};
@@ -124,45 +125,69 @@ fn operate(
 }
 
 pub(super) fn config(session: &Session, namespace: &Namespace) -> Result<QueueConfig> {
+    sharing::resolve(namespace, stored_config(session, namespace)?, |owner| session.policy(owner))
+}
+
+pub(super) fn stored_config(session: &Session, namespace: &Namespace) -> Result<QueueConfig> {
     let settings = session.namespace(namespace)?.map(|(_, queue)| queue.settings).unwrap_or_default();
     Ok(join_config(&settings, session.policy(namespace)?))
 }
 
 pub(super) fn swap_config(
     session: &Session,
-    attempts: &Attempts,
+    (attempts, clock): (&Attempts, Option<&dyn Clock>),
     namespace: &Namespace,
     expected: &QueueConfig,
     new: &QueueConfig,
 ) -> Result<bool> {
-    let changes_only_quotas = !expected.limits.is_empty() && new.is_partitioned_like(expected);
-    if !expected.limits.is_empty() && !changes_only_quotas {
-        // Applications come first, so that workers go on meanwhile.
-        session.all(statement!("lock_limits"), params![namespace.to_string() => TEXT])?;
+    let format = codec::format(&session.one(statement!("format"), &[])?)?;
+    let plan = sharing::plan(namespace, (expected, new), format, &mut |other| config(session, other))?;
+    for Change { queue, before, after, .. } in &plan.changes {
+        if !before.limits.is_empty() && !after.is_partitioned_like(before) {
+            // Applications come first, so that workers go on meanwhile.
+            session.all(statement!("lock_limits"), params![queue.to_string() => TEXT])?;
+        }
     }
-    if (new.limits != expected.limits && !changes_only_quotas)
-        || (&new.fair_by, new.on_lane_failure) != (&expected.fair_by, expected.on_lane_failure)
-        || (new.retention, new.success_retention) != (expected.retention, expected.success_retention)
-    {
-        // Wait for writes in progress, which have read the old settings and may park, hold or keep jobs accordingly.
+    if !plan.regroupings.is_empty() || plan.changes.iter().any(affects_writes) {
         attempts.bound_next(session)?;
         session.all(statement!("lock_out_claims"), &[])?;
     }
     session.all(statement!("begin"), &[])?;
-    let (ns, _) = session.ensure_namespace(namespace)?;
-    session.all(statement!("lock_namespace"), params![ns => INT4])?;
-    if config(session, namespace)? != *expected {
-        return Ok(false);
+    session.command("SAVEPOINT plan")?;
+    for change in &plan.changes {
+        let (ns, _) = session.ensure_namespace(&change.queue)?;
+        session.all(statement!("lock_namespace"), params![ns => INT4])?;
     }
-    write_config(session, namespace, new.clone())?;
-    if new.on_lane_failure != expected.on_lane_failure {
-        session.execute(statement!("notify_held_waiters"), params![ns => INT4])?;
+    for change in &plan.changes {
+        if config(session, &change.queue)? != change.before {
+            return session.command("ROLLBACK TO plan").map(|()| false);
+        }
     }
-    if !new.is_partitioned_like(expected) {
-        session.execute(statement!("recount_slots"), params![ns => INT4])?;
-        session.all(statement!("unpark"), params![ns => INT4])?;
+    carry_out(session, clock, namespace, plan).map(|()| true)
+}
+
+/// Whether a change must wait for writes in progress, which may park, hold or keep jobs by the old settings.
+fn affects_writes(Change { before, after, .. }: &Change) -> bool {
+    !after.is_partitioned_like(before)
+        || after.on_lane_failure != before.on_lane_failure
+        || (after.retention, after.success_retention) != (before.retention, before.success_retention)
+}
+
+fn carry_out(session: &Session, clock: Option<&dyn Clock>, namespace: &Namespace, plan: Plan) -> Result<()> {
+    for Change { queue, before, after, stored } in plan.changes {
+        let (ns, _) = write_config(session, &queue, stored)?;
+        if after.on_lane_failure != before.on_lane_failure {
+            session.execute(statement!("notify_held_waiters"), params![ns => INT4])?;
+        }
+        if !after.is_partitioned_like(&before) {
+            session.execute(statement!("recount_slots"), params![ns => INT4])?;
+            session.all(statement!("unpark"), params![ns => INT4])?;
+        }
     }
-    Ok(true)
+    if !plan.regroupings.is_empty() {
+        with_rules(session, clock, namespace, |rules| rules.gather_usage(&plan.regroupings))?;
+    }
+    Ok(())
 }
 
 pub(super) fn write_config(
@@ -189,13 +214,22 @@ pub(super) fn finalize(session: &Session, attempts: &Attempts) -> Result<()> {
 }
 
 /// Hides the queue, and frees its name. `acta._purge` deletes its data.
-pub(super) fn delete_queue(session: &Session, attempts: &Attempts, namespace: &Namespace, force: bool) -> Result<()> {
+pub(super) fn delete_queue(
+    session: &Session,
+    (attempts, clock): (&Attempts, Option<&dyn Clock>),
+    namespace: &Namespace,
+    force: bool,
+) -> Result<()> {
     // Exclude all writers: an enqueue in progress would otherwise leave jobs without a queue.
     attempts.bound_next(session)?;
     session.all(statement!("close"), &[])?;
     session.all(statement!("begin"), &[])?;
     let (ns, _) = session.namespace(namespace)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))?;
     with_rules(session, None, namespace, |rules| rules.check_deletion(force))?;
+    let (before, format) = (config(session, namespace)?, codec::format(&session.one(statement!("format"), &[])?)?);
+    let after = sharing::without_shared_limits(before.clone());
+    let plan = sharing::plan(namespace, (&before, &after), format, &mut |other| config(session, other))?;
+    carry_out(session, clock, namespace, plan)?;
     session.all(statement!("unlink_queue"), params![ns => INT4])?;
     session.execute(statement!("mark_deleted"), params![ns => INT4]).map(drop)
 }

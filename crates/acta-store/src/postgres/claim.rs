@@ -236,7 +236,7 @@ fn claim_inspected(
     if let Some(expected) = claim.expect.clone().filter(|_| claim.expect != found && !is_cut_short) {
         if found.is_some() {
             session.command("ROLLBACK TO claim")?;
-            // The rollback also undid the tidying of the gate.
+            // The rollback also undid the recovery of other queues, and the tidying of the gate.
             session.all(statement!("tidy_gate"), params![call.queue => TEXT, call.now => INT8])?;
         }
         outcome = ClaimOutcome::Mismatch { expected, found };

@@ -32,9 +32,12 @@ pub(super) fn keys(rows: &PgRows<'_>, jobs: &[u64], config: &QueueConfig) -> Res
 pub(super) fn demand(session: &Session, clock: Option<&dyn Clock>, queues: &[Namespace]) -> Result<Vec<u64>> {
     let (paths, now) = (queues.iter().map(ToString::to_string).collect::<Vec<_>>(), now(session, clock)?);
     let params = params![paths => TEXT_ARRAY, now.as_millis() => INT8, most(MAX_DEMAND) => INT8];
-    let of_queue = |(free, queue): (&Row, _)| match get::<Option<i64>>(free, 0)? {
-        Some(demand) => Ok(demand.cast_unsigned()),
-        None => Ok(with_rules(session, clock, queue, |rules| rules.demand())?.unwrap_or(0)),
+    let of_queue = |(free, queue): (&Row, _)| {
+        let demand = match get::<Option<i64>>(free, 0)? {
+            Some(demand) => demand.cast_unsigned(),
+            None => with_rules(session, clock, queue, |rules| rules.demand())?.unwrap_or(0),
+        };
+        Ok(demand.max(get::<bool>(free, 1)?.into()))
     };
     session.all(statement!("free_demand"), params)?.iter().zip(queues).map(of_queue).collect()
 }
@@ -87,5 +90,6 @@ pub(super) fn hold(
     session.all(statement!("begin"), &[])?;
     let (ns, _) = existing(queue, session.namespace(queue)?)?;
     session.all(statement!("lock_claims"), params![ns => INT4])?;
+    session.all(statement!("lock_shared_limits"), params![queue.to_string() => TEXT])?;
     existing(queue, with_rules(session, clock, queue, |rules| rules.hold_limit(key, until))?)
 }

@@ -379,8 +379,11 @@ impl Store for PostgresStore {
 
     async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
         config.check()?;
-        let attempts = admin::Attempts::default();
-        self.write(move |session| admin::swap_config(session, &attempts, &namespace, &expected, &config)).await
+        let (attempts, clock) = (admin::Attempts::default(), self.clock.clone());
+        self.write(move |session| {
+            admin::swap_config(session, (&attempts, clock.as_deref()), &namespace, &expected, &config)
+        })
+        .await
     }
 
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
@@ -398,8 +401,8 @@ impl Store for PostgresStore {
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
-        let attempts = admin::Attempts::default();
-        self.write(move |session| admin::delete_queue(session, &attempts, &namespace, force)).await
+        let (attempts, clock) = (admin::Attempts::default(), self.clock.clone());
+        self.write(move |session| admin::delete_queue(session, (&attempts, clock.as_deref()), &namespace, force)).await
     }
 
     async fn append_log(&self, id: JobId, text: String) -> Result<()> {

@@ -1,6 +1,9 @@
 //! Read-only queries.
 
+use std::collections::BTreeMap;
+
 use acta_core::history::Entry;
+use acta_core::internal::sharing;
 use acta_core::rows::Queue;
 use acta_core::store::{Found, Overview, QueueFilter};
 use acta_core::trend::Trend;
@@ -94,7 +97,17 @@ impl PostgresStore {
         rows.iter().map(|row| codec::number(row, 0)).collect()
     }
 
+    /// The policies of these queues, with the limits that they share.
     pub(super) async fn policies_of(&self, queues: &[Namespace]) -> Result<Vec<QueueConfig>> {
+        let stored = self.stored_policies(queues).await?;
+        let owners: Vec<_> = stored.iter().flat_map(sharing::owners).cloned().collect();
+        let owned = if owners.is_empty() { Vec::new() } else { self.stored_policies(&owners).await? };
+        let owned: BTreeMap<_, _> = owners.into_iter().zip(owned).collect();
+        let resolve = |(queue, stored)| sharing::resolve(queue, stored, |owner| Ok(owned[owner].clone()));
+        queues.iter().zip(stored).map(resolve).collect()
+    }
+
+    async fn stored_policies(&self, queues: &[Namespace]) -> Result<Vec<QueueConfig>> {
         let paths: Vec<String> = queues.iter().map(ToString::to_string).collect();
         let rows = self.db.all(None, statement!("policies"), params![paths => TEXT_ARRAY]).await?;
         let decode = |text| serde_json::from_str(text).map_err(|error| self.db.unreadable("policy", error));

@@ -38,7 +38,7 @@ pub(super) fn put(session: &Session, record: &Record) -> Result<()> {
 pub(super) fn swap(session: &Session, expected: Option<&Json>, record: &Record, now: Option<i64>) -> Result<bool> {
     session.all(statement!("lock_record"), params![record.key => TEXT])?;
     let current =
-        session.first(statement!("find_record"), params![record.kind => TEXT, now => INT8, record.key => TEXT])?;
+        session.first(statement!("hold_record"), params![record.kind => TEXT, now => INT8, record.key => TEXT])?;
     if current.map(|row| codec::json(&row, 2)).transpose()?.as_ref() != expected {
         return Ok(false);
     }

@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 
 use acta_core::history::Entry;
-use acta_core::internal::LimitState;
 use acta_core::job::{LaneNumber, Tally};
 use acta_core::limit::Throttle;
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use acta_core::stats::{Flow, Minute, Registered};
 use acta_core::store::{Record, RecordKind};
 use acta_core::{
-    Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, QueueConfig, Result, Span, Timestamp,
-    Traceparent,
+    Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, Namespace, QueueConfig, Result, Span,
+    Timestamp, Traceparent,
 };
 
 use super::cells::{Cells, millis};
@@ -196,13 +195,17 @@ impl Rows for PgRows<'_> {
         limits::save_throttles(self, throttles, now_us)
     }
 
-    fn limit_state_of(&mut self, other: &acta_core::Namespace, now_us: i64) -> Result<LimitState> {
-        let Some((ns, queue)) = self.session.namespace(other)? else { return Ok(LimitState::default()) };
-        LimitState::read(
-            &mut PgRows::new(self.session, ns, queue, self.now),
-            self.session.policy(other)?.into(),
-            now_us,
-        )
+    fn lapsed(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, JobState)>> {
+        self.states(statement!("lapsed"), params![self.ns => INT4, now.as_millis() => INT8, most(limit) => INT8])
+    }
+
+    fn config_of(&mut self, queue: &Namespace) -> Result<QueueConfig> {
+        super::admin::stored_config(self.session, queue)
+    }
+
+    fn in_other(&mut self, other: &Namespace, act: &mut dyn FnMut(&mut dyn Rows) -> Result<()>) -> Result<()> {
+        let Some((ns, queue)) = self.session.namespace(other)? else { return Ok(()) };
+        act(&mut PgRows::new(self.session, ns, queue, self.now))
     }
 
     fn policy(&mut self) -> Result<QueueConfig> {
@@ -386,7 +389,7 @@ impl Rows for PgRows<'_> {
         get(&self.session.one(statement!("is_busy"), params)?, 0)
     }
 
-    fn busy_queues(&mut self, robot: &Label, now: Timestamp) -> Result<Vec<acta_core::Namespace>> {
+    fn busy_queues(&mut self, robot: &Label, now: Timestamp) -> Result<Vec<Namespace>> {
         let params = params![robot.as_str() => TEXT, now.as_millis() => INT8];
         let rows = self.session.all(statement!("busy_queues"), params)?;
         rows.iter().map(|row| get::<&str>(row, 0)?.parse()).collect()
@@ -403,6 +406,10 @@ impl Rows for PgRows<'_> {
             .iter()
             .map(|row| get::<&str>(row, 0).map(Name::trusted))
             .collect()
+    }
+
+    fn save_shared(&mut self, record: Record) -> Result<()> {
+        super::records::put(self.session, &record)
     }
 
     fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {

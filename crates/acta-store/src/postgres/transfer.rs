@@ -4,7 +4,7 @@ use acta_core::internal::join_config;
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::Rows;
 use acta_core::store::{CopyPreconditions, ExportChunk, Mark, Openness, PartSender, PartWriter};
-use acta_core::{Clock, Error, JobId, Json, Label, Name, Namespace, QueueConfig, Result, Timestamp};
+use acta_core::{Clock, Error, JobId, Json, Label, Name, Namespace, Result, Timestamp};
 
 use super::codec::{self, get};
 use super::rows::PgRows;
@@ -82,11 +82,8 @@ fn common(session: &Session) -> Result<Common> {
     for row in session.all(statement!("export_records"), &[])? {
         common.put_record(records::decode(&row)?);
     }
-    for (_, queue) in session.namespaces()? {
-        let policy = session.policy(&queue.namespace)?;
-        if policy != QueueConfig::default() {
-            common.policies.insert(queue.namespace, policy);
-        }
+    for (ns, queue) in session.namespaces()? {
+        importing::read_limits(&mut PgRows::new(session, ns, queue, Timestamp::MIN), &mut common)?;
     }
     Ok(common)
 }
@@ -157,7 +154,7 @@ pub(super) fn import(
     let (ns, queue) = admin::write_config(session, namespace, config)?;
     // No timestamp: imported jobs must not count as throughput.
     let mut rows = PgRows::new(session, ns, queue, Timestamp::MIN);
-    let lanes = importing::write_queue(&mut rows, &contents)?;
+    let lanes = importing::write_queue(&mut rows, common, &contents)?;
     rows.finish()?;
     std::iter::once(Ok(contents)).chain(parts).try_for_each(|part| import_part(session, ns, &part?, &lanes))
 }

@@ -1,5 +1,6 @@
 //! Queue settings, the deletion of queues, and the end of an upgrade.
 
+use acta_core::internal::sharing::{self, Change};
 use acta_core::internal::{join_config, split_config, unknown};
 use acta_core::{Error, Namespace, QueueConfig, Result};
 
@@ -8,6 +9,10 @@ use super::rows::SqlRows;
 use super::session::{Memory, Session};
 
 pub(super) fn config(session: &mut Session<'_>, namespace: &Namespace) -> Result<QueueConfig> {
+    sharing::resolve(namespace, stored_config(session, namespace)?, |owner| session.policy(owner))
+}
+
+pub(super) fn stored_config(session: &mut Session<'_>, namespace: &Namespace) -> Result<QueueConfig> {
     let settings = session.namespace(namespace)?.map(|(_, queue)| queue.settings).unwrap_or_default();
     Ok(join_config(&settings, session.policy(namespace)?))
 }
@@ -16,24 +21,32 @@ pub(super) fn swap_config(
     session: &mut Session<'_>,
     namespace: &Namespace,
     expected: &QueueConfig,
-    new: QueueConfig,
+    new: &QueueConfig,
 ) -> Result<bool> {
     if config(session, namespace)? != *expected {
         return Ok(false);
     }
-    let (settings, policy) = split_config(new);
+    let format = super::migrate::format(session.db)?;
+    let plan = sharing::plan(namespace, (expected, new), format, &mut |other| config(session, other))?;
+    for Change { queue, before, after, stored } in plan.changes {
+        write_config(session, &queue, stored)?;
+        let Some((ns, queue)) = session.namespace(&queue)? else { continue };
+        if after.on_lane_failure != before.on_lane_failure {
+            session.notify(statement!("notify_held_waiters"), [ns])?;
+        }
+        if !after.is_partitioned_like(&before) {
+            SqlRows::new(session, ns, queue).change_limits(&after)?;
+        }
+    }
+    session.rules(namespace, |rules| rules.gather_usage(&plan.regroupings)).map(|_| true)
+}
+
+pub(super) fn write_config(session: &mut Session<'_>, namespace: &Namespace, config: QueueConfig) -> Result<()> {
+    let (settings, policy) = split_config(config);
     session.configure(namespace, &settings)?;
     let stored: Option<String> = session.db.first(statement!("policy"), [namespace.to_string()], |row| row.get(0))?;
     let text = unknown::rewrite(stored.as_deref(), &policy).map_err(|error| session.db.unreadable("policy", error))?;
-    session.db.execute(statement!("save_policy"), (namespace.to_string(), text))?;
-    let Some((ns, queue)) = session.namespace(namespace)? else { return Ok(true) };
-    if policy.on_lane_failure != expected.on_lane_failure {
-        session.notify(statement!("notify_held_waiters"), [ns])?;
-    }
-    if !policy.is_partitioned_like(expected) {
-        SqlRows::new(session, ns, queue).change_limits(&policy)?;
-    }
-    Ok(true)
+    session.db.execute(statement!("save_policy"), (namespace.to_string(), text)).map(drop)
 }
 
 pub(super) fn finalize(session: &mut Session<'_>) -> Result<()> {
@@ -46,6 +59,8 @@ pub(super) fn finalize(session: &mut Session<'_>) -> Result<()> {
 pub(super) fn delete_queue(session: &mut Session<'_>, namespace: &Namespace, force: bool) -> Result<()> {
     let (ns, _) = session.namespace(namespace)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))?;
     session.rules(namespace, |rules| rules.check_deletion(force))?;
+    let config = config(session, namespace)?;
+    swap_config(session, namespace, &config, &sharing::without_shared_limits(config.clone()))?;
     // Earlier operations of this transaction may have counts for the queue that are not written yet.
     session.finish()?;
     session.unlink_queue(ns)?;

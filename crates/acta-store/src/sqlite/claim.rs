@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use acta_core::Result;
 use acta_core::internal::receipt;
 use acta_core::store::{Claim, ClaimAnswer, ClaimOptions, SettleAnswer, Wave};
+use acta_core::{Result, Rules};
 
+use super::rows::SqlRows;
 use super::session::Session;
 use super::{SqliteStore, records};
 
@@ -38,14 +39,28 @@ impl SqliteStore {
 fn round(session: &mut Session<'_>, wave: &Wave, claim: &Claim, options: &ClaimOptions) -> Result<(Exchanged, bool)> {
     let (now, key) = (session.environment.clock.now(), options.receipt.as_deref());
     let is_repeat = key.is_some() && !records::list(session.db, receipt::KIND, key, now)?.is_empty();
-    let done = session.rules(&claim.namespace, |rules| {
+    let exchange = |rules: &mut Rules<'_, SqlRows<'_, '_>>| {
         let exchanged = if is_repeat {
             (rules.settle(&wave.settlements)?, receipt::REPEATED)
         } else {
             rules.with_options(options).exchange(&wave.settlements, claim)?
         };
         Ok((exchanged, rules.is_cut_short()))
+    };
+    let mut sharers = Vec::new();
+    let unshared = session.rules(&claim.namespace, |rules| {
+        sharers = rules.sharers()?;
+        (is_repeat || sharers.is_empty()).then(|| exchange(rules)).transpose()
     })?;
+    let done = if let Some(None) = unshared {
+        for sharer in &sharers {
+            #[expect(clippy::redundant_closure_for_method_calls, reason = "the method's lifetimes are too narrow")]
+            session.rules(sharer, |rules| rules.recover_leases())?;
+        }
+        session.rules(&claim.namespace, exchange)?
+    } else {
+        unshared.flatten()
+    };
     let Some(((settled, answer), is_cut_short)) = done else {
         return Ok(((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim)), false));
     };

@@ -399,7 +399,7 @@ impl Store for SqliteStore {
 
     async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
         config.check()?;
-        self.write(move |session| admin::swap_config(session, &namespace, &expected, config)).await
+        self.write(move |session| admin::swap_config(session, &namespace, &expected, &config)).await
     }
 
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {

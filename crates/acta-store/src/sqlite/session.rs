@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
-use acta_core::internal::unknown;
+use acta_core::internal::{sharing, unknown};
 use acta_core::job::Tally;
 use acta_core::random::Random;
 use acta_core::rows::Queue;
@@ -280,15 +280,16 @@ impl<'a> Session<'a> {
         self.policy_of(text.as_deref())
     }
 
-    /// The policies of these queues, in one statement.
+    /// The policies of these queues with the limits that they share, in one statement.
     pub(super) fn policies(&self, queues: &[Namespace]) -> Result<Vec<QueueConfig>> {
         if let [only] = queues {
-            return Ok(vec![self.policy(only)?]);
+            return Ok(vec![sharing::resolve(only, self.policy(only)?, |owner| self.policy(owner))?]);
         }
         let rows: Vec<(String, String)> = self.db.all(statement!("policies"), [], |row| row.try_into())?;
-        let stored = HashMap::<_, _>::from_iter(rows);
-        let text_of = |queue: &Namespace| stored.get(&queue.to_string().to_ascii_lowercase()).map(String::as_str);
-        queues.iter().map(|queue| self.policy_of(text_of(queue))).collect()
+        let texts = HashMap::<_, _>::from_iter(rows);
+        let stored =
+            |queue: &Namespace| self.policy_of(texts.get(&queue.to_string().to_ascii_lowercase()).map(String::as_str));
+        queues.iter().map(|queue| sharing::resolve(queue, stored(queue)?, stored)).collect()
     }
 
     fn policy_of(&self, text: Option<&str>) -> Result<QueueConfig> {

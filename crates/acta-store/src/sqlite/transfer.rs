@@ -7,7 +7,7 @@ use acta_core::internal::join_config;
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::{KeyRecord, Rows};
 use acta_core::store::{CopyPreconditions, ExportChunk, Finding, Mark, PartSender, PartWriter};
-use acta_core::{Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueueConfig, Result, Timestamp};
+use acta_core::{Detail, Error, Job, JobId, Json, Label, Name, Namespace, Result, Timestamp};
 use rusqlite::Row;
 
 use super::codec::{self, NamespaceNumber};
@@ -92,11 +92,8 @@ fn common(session: &mut Session<'_>) -> Result<Common> {
         common.put_record(record);
     }
     for columns in session.db.all(statement!("namespaces"), [], super::session::queue_columns)? {
-        let (_, queue) = session.queue_of(columns)?;
-        let policy = session.policy(&queue.namespace)?;
-        if policy != QueueConfig::default() {
-            common.policies.insert(queue.namespace, policy);
-        }
+        let (ns, queue) = session.queue_of(columns)?;
+        importing::read_limits(&mut SqlRows::new(session, ns, queue), &mut common)?;
     }
     Ok(common)
 }
@@ -148,12 +145,12 @@ pub(super) fn import(
         return Ok(());
     }
     let config = join_config(&contents.queue.settings, common.policies.get(namespace).cloned().unwrap_or_default());
-    admin::swap_config(session, namespace, &QueueConfig::default(), config)?;
+    admin::write_config(session, namespace, config)?;
     let Some((ns, queue)) = session.namespace(namespace)? else {
         return Err(Error::not_found("queue", &namespace.to_string()));
     };
     let mut rows = SqlRows::new(session, ns, queue);
-    let lanes = importing::write_queue(&mut rows, &contents)?;
+    let lanes = importing::write_queue(&mut rows, common, &contents)?;
     rows.wake();
     std::iter::once(Ok(contents)).chain(parts).try_for_each(|part| import_part(&mut rows, &part?, &lanes))
 }

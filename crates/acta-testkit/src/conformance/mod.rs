@@ -26,6 +26,7 @@ pub mod reasons;
 pub mod retaining;
 pub mod scaling;
 pub mod settling;
+pub mod sharing;
 pub mod spawning;
 pub mod suspending;
 pub mod waking;
@@ -180,6 +181,16 @@ macro_rules! conformance {
             passing_on: [
                 children_inherit_metadata,
                 every_kind_of_final_failure_leaves_a_notice,
+                a_failure_queue_has_the_lease_timeout_and_retention_of_its_source,
+            ],
+            sharing: [
+                two_queues_that_join_one_form_a_single_group,
+                usage_outlasts_the_queues_of_a_limit,
+                a_join_that_would_drop_a_window_is_refused,
+                a_job_may_wait_for_the_slot_of_another_queue,
+                a_dead_workers_slot_comes_back,
+                queues_with_work_and_a_worker_take_turns,
+                a_queue_whose_worker_has_gone_loses_its_turn,
             ],
             quotas: [
                 no_span_has_more_starts_than_its_window,
@@ -409,6 +420,7 @@ mod tests {
             include_str!("limiting.rs"),
             include_str!("passing_on.rs"),
             include_str!("quotas.rs"),
+            include_str!("sharing.rs"),
             include_str!("leases.rs"),
             include_str!("operating.rs"),
             include_str!("ordering.rs"),

@@ -1,6 +1,6 @@
 //! What a job passes on to its children and to its on-failure handler.
 
-use acta_core::internal::failure_queue::Notice;
+use acta_core::internal::failure_queue::{Notice, Withdrawal};
 use acta_core::job::FailureKind;
 use acta_core::store::{Action, Claimant, Failure, JobBatch, JobSpec, Outcome, RecordKind};
 use acta_core::workflow::Spawn;
@@ -61,15 +61,22 @@ pub async fn every_kind_of_final_failure_leaves_a_notice(fixture: Fixture) {
     fail("restarted").await;
     let mut timed = job();
     timed.attributes.timeout = Some(Span::from_millis(1_000));
-    let ids = fixture.add("q", vec![timed, job(), spec! { expires_at: Some(Fixture::at(5)), ..job() }]).await;
+    fixture.add("q", vec![timed, job(), spec! { expires_at: Some(Fixture::at(5)), ..job() }]).await;
     fixture.claim("q", "r", 2).await;
     fixture.pass(3_600);
     fixture.store.recover(namespace("q")).await.unwrap();
-    fixture.act("q", &ids[2], Action::Restart).await.unwrap();
+    let restarted = fixture.add_one("q", spec! { expires_at: Some(Fixture::at(3_605)), ..job() }).await;
+    fixture.pass(10);
+    fixture.store.recover(namespace("q")).await.unwrap();
+    fixture.act("q", &restarted, Action::Restart).await.unwrap();
     fixture.pass(3_600);
-    assert_eq!(fixture.store.prune(namespace("q"), 100).await.unwrap().0, 6);
+    assert_eq!(fixture.store.prune(namespace("q"), 100).await.unwrap().0, 7);
     let mut codes = Vec::new();
-    for record in fixture.store.records(RecordKind::Failure.name().into(), None).await.unwrap() {
+    let records = fixture.store.records(RecordKind::Failure.name().into(), None).await.unwrap();
+    let (withdrawals, notices): (Vec<_>, Vec<_>) =
+        records.iter().partition(|record| record.decode::<Withdrawal>().is_ok());
+    assert_eq!(withdrawals.len(), 2, "each restart takes the place of its failure's notice");
+    for record in notices {
         fixture
             .add_one("q.on-failure", record.decode::<Notice>().unwrap().into_job(&QueueConfig::default()).unwrap())
             .await;
@@ -78,5 +85,20 @@ pub async fn every_kind_of_final_failure_leaves_a_notice(fixture: Fixture) {
         codes.extend(report.attributes().failure.clone().unwrap().code);
     }
     codes.sort();
-    assert_eq!(codes, ["expired", "first", "last", "lease-lost", "restarted", "timeout"]);
+    assert_eq!(codes, ["expired", "last", "lease-lost", "restarted", "timeout"]);
+}
+
+/// It follows a later change too, until it has a setting of its own.
+pub async fn a_failure_queue_has_the_lease_timeout_and_retention_of_its_source(fixture: Fixture) {
+    fixture.add("q.on-failure", vec![new_job(); 2]).await;
+    let run = async || {
+        let job = fixture.claim_one("q.on-failure", "r").await;
+        fixture.done("q.on-failure", &job).await;
+        let prune_at = fixture.found(&job.identity.id).await.job.standing.prune_at;
+        [job.standing.lease_expires_at, job.standing.timeout_at(), prune_at]
+    };
+    fixture.configure("q", r#"{"lease": "7s", "timeout": "9s", "retention": "1h", "successRetention": "1m"}"#).await;
+    assert_eq!(run().await, [7, 9, 60].map(|seconds| Some(Fixture::at(seconds))));
+    fixture.configure("q.on-failure", r#"{"timeout": "20s", "retention": "2m"}"#).await;
+    assert_eq!(run().await, [7, 20, 120].map(|seconds| Some(Fixture::at(seconds))));
 }

@@ -63,6 +63,10 @@ pub async fn a_costly_job_waits_for_its_units(fixture: Fixture) {
 /// Neither another queue nor another job name takes them, unless the job has gone or nobody claims it.
 pub async fn units_are_saved_only_for_a_job_that_is_asked_for(fixture: Fixture) {
     share(&fixture, r#""windows": ["10/2s", "25/1d"]"#).await;
+    // One worker serves both queues, so they take no turns.
+    for queue in ["q", "jobs/r"] {
+        fixture.register(queue, "r").await;
+    }
     let named = |name, cost| {
         let mut job = costing("a", cost);
         job.name = Some(Name::trusted(name));

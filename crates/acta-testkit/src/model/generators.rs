@@ -233,6 +233,7 @@ pub(super) fn quota_steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
             .prop_map(|(path, key, until)| Step::HoldLimit(path, key, until)),
         2 => (path(), any::<Pick>(), 0..9_u8).prop_map(|(path, pick, action)| Step::Operate(path, vec![pick], action, 0)),
         1 => any::<u8>().prop_map(Step::Quotas),
+        1 => (path(), any::<bool>()).prop_map(|(path, paused)| Step::Hold(path, None, paused)),
     ];
     (any::<u8>(), prop::collection::vec(step, most / 2..most))
         .prop_map(|(bits, steps)| [vec![Step::Quotas(bits)], steps].concat())

@@ -10,6 +10,9 @@ use crate::fixture::{Fixture, namespace};
 /// Gives the last two queues the same limits, and shares some of them.
 pub(super) async fn configure(fixture: &Fixture, bits: u8) -> String {
     let is_set = |mask: u8| bits & mask != 0;
+    // A queue stops sharing a limit only by removing it.
+    fixture.configure(PATHS[1 + usize::from(is_set(1))], "{}").await;
+    fixture.configure(PATHS[2 - usize::from(is_set(1))], "{}").await;
     for (own, other) in [(PATHS[1], PATHS[2]), (PATHS[2], PATHS[1])] {
         let shared_with = |mask| Vec::from_iter(is_set(mask).then_some(other));
         let overall = json!({

@@ -31,6 +31,8 @@ pub struct Encryption {
     readable: Arc<Readable>,
     /// Set for a server, which passes envelopes on as they are.
     is_relay: bool,
+    /// Set for a server whose process has keys.
+    has_unused_keys: bool,
 }
 
 impl std::fmt::Debug for Encryption {
@@ -82,11 +84,27 @@ impl Encryption {
 
     /// What a ledger has until it gets keys: it encrypts nothing, and keeps envelopes from its handlers.
     pub(crate) fn without_keys() -> Self {
-        Self { keys: Arc::default(), readable: Arc::default(), is_relay: false }
+        Self { keys: Arc::default(), readable: Arc::default(), is_relay: false, has_unused_keys: false }
     }
 
-    pub(crate) fn relay() -> Self {
-        Self { is_relay: true, ..Self::without_keys() }
+    pub(crate) fn relay(&self) -> Self {
+        Self { is_relay: true, has_unused_keys: self.has_keys() || self.has_unused_keys, ..Self::without_keys() }
+    }
+
+    /// Says so if a server that has keys is given plain payloads.
+    pub(crate) fn plain_text_warning(&self, jobs: &[JobSpec]) -> Option<String> {
+        (self.has_unused_keys && jobs.iter().any(|job| Envelope::of(&job.payload).is_none())).then(|| {
+            "the payloads are stored as plain text, because a server does not encrypt what it is sent; to encrypt them, \
+             add them with a client or an `orchestrator` command that has the key"
+                .into()
+        })
+    }
+
+    /// A payload that another of the keys has encrypted, as the first would, with the same readable members.
+    pub(crate) fn with_first_key(&self, payload: &Json) -> Option<Json> {
+        let old = Envelope::of(payload)?.sealed;
+        let new = self.keys.first()?.seal("", self.decrypt(payload).ok()?.as_str())?;
+        (new != old && payload.as_str().contains(&old)).then(|| Json::trusted(payload.as_str().replace(&old, &new)))
     }
 
     pub(crate) fn has_keys(&self) -> bool {

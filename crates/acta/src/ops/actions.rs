@@ -289,7 +289,12 @@ impl Jobs {
     ) -> Result<Vec<Result<Operated>>> {
         let mut amendments = Amendments::new(queue.clone(), jobs);
         Author { actor: amendments.actor, reason: amendments.reason } = self.ledger.author().clone();
-        self.ledger.store().amend(amendments).await
+        let restarts = amendments.jobs.iter().any(|(_, amendment)| matches!(amendment, Amendment::Restart(_)));
+        let results = self.ledger.store().amend(amendments).await?;
+        if restarts {
+            Box::pin(self.ledger.withdraw_failures(queue)).await;
+        }
+        Ok(results)
     }
 
     /// Lists the changed jobs in the audit log, for an action that their histories do not keep.
@@ -326,8 +331,13 @@ impl Session<'_> {
             JobAction::Amend(amendment) => amendment,
             JobAction::Operate(action) => {
                 let Author { actor, reason } = self.ledger.author().clone();
-                let operation = Operation { namespace: queue, ids, action, actor, reason };
-                return self.ledger.store().operate(operation).await;
+                let restarts = action == Action::Restart;
+                let operation = Operation { namespace: queue.clone(), ids, action, actor, reason };
+                let results = self.ledger.store().operate(operation).await?;
+                if restarts {
+                    Box::pin(self.ledger.withdraw_failures(&queue)).await;
+                }
+                return Ok(results);
             }
         };
         if amendment == Amendment::Handle {

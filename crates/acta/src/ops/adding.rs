@@ -284,9 +284,12 @@ impl Session<'_> {
     pub async fn add(&self, namespace: &Namespace, mut request: AddRequest) -> Result<AddOutcome> {
         let queue = self.admit(namespace, &request).await?;
         self.rights.sign(namespace, &mut request.jobs);
-        match &request.file {
-            Some(file) => Box::pin(self.import_file(&queue, queue.new_import(file)?, request)).await,
-            None => queue.add_or_replace(request).await,
-        }
+        let plain_text = self.ledger.encryption().plain_text_warning(&request.jobs);
+        let mut outcome = match &request.file {
+            Some(file) => Box::pin(self.import_file(&queue, queue.new_import(file)?, request)).await?,
+            None => queue.add_or_replace(request).await?,
+        };
+        outcome.warnings.extend(plain_text);
+        Ok(outcome)
     }
 }

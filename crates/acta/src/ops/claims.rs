@@ -275,7 +275,8 @@ pub(super) async fn timed_out_holder(ledger: &Ledger, id: &JobId, claimant: &Cla
 }
 
 impl Session<'_> {
-    pub(crate) async fn claim_details(
+    /// [`Claims::details_for`] for the caller.
+    pub async fn claim_details(
         &self,
         namespace: Namespace,
         empty: Option<EmptyClaim>,
@@ -284,14 +285,14 @@ impl Session<'_> {
         let queue = self.queue(Right::Consume, &namespace)?;
         let mut details = EmptyDetails::default();
         if let Some(request) = request.filter(|_| empty.is_some_and(|empty| empty.why == EmptyReason::Held)) {
-            let (robot, all) = (self.rights.robot(request.robot)?, queue.suspensions().await?.into_iter());
+            let (robot, all) = (self.rights.robot(request.robot)?, self.suspensions(&namespace).await?.into_iter());
             details.suspensions =
                 all.filter(|suspension| suspension.binds(&robot, request.names.as_deref())).take(MAX_LIMITS).collect();
         }
         match empty.map(|empty| empty.why) {
             Some(EmptyReason::NoSuchQueue) => details.namesakes = queue.namesakes().await?,
             Some(EmptyReason::Leased | EmptyReason::Deferred | EmptyReason::Held) => {
-                let usage = queue.limits().usage().await?;
+                let usage = self.visible_usage(&namespace).await?;
                 details.limits = usage.into_iter().filter(LimitUsage::is_blocking).take(MAX_LIMITS).collect();
             }
             _ => {}

@@ -6,6 +6,7 @@ use acta_core::explain::{Cause, CauseCode, Diagnosis};
 use acta_core::history::EndReason;
 use acta_core::{JobId, Name, Result};
 
+use super::failure_queues::if_handler_is_gone;
 use super::{JobView, Jobs, Session};
 use crate::internal::drains;
 
@@ -41,7 +42,7 @@ impl Jobs {
         }
         let has_several = served.len() > 1;
         let served = served.iter().map(Name::as_str).collect::<Vec<_>>().join(", ");
-        Ok(Some(match name {
+        let mut cause = match name {
             None if job.attributes().import().is_some() && !has_several => Cause::new(
                 CauseCode::NoName,
                 "it has no job name, so it needs a drain, or a worker with one jobdef that started after its import",
@@ -55,12 +56,15 @@ impl Jobs {
                 format!("no live worker is registered on this queue; start one that runs {name}"),
             ),
             Some(name) => Cause::new(CauseCode::UnknownName, format!("no live worker runs {name}; they run {served}")),
-        }))
+        };
+        cause.message.extend(if_handler_is_gone(&job.namespace).map(|advice| format!(". {advice}")));
+        Ok(Some(cause))
     }
 }
 
 impl Session<'_> {
-    pub(crate) async fn explain(&self, id: JobId) -> Result<Diagnosis> {
+    /// [`Jobs::explain`] for the caller.
+    pub async fn explain(&self, id: JobId) -> Result<Diagnosis> {
         self.require_job(&id).await?;
         let jobs = self.ledger.jobs();
         let mut diagnosis = self.ledger.store().diagnose(id.clone()).await?;
@@ -77,6 +81,9 @@ impl Session<'_> {
             }
             let last = diagnosis.causes.pop_if(|other| other.code == CauseCode::BehindOthers);
             diagnosis.causes.extend([Some(cause), last].into_iter().flatten());
+        }
+        if !self.reads_all() {
+            self.conceal(&jobs.outline(&id).await?.namespace, &mut diagnosis).await?;
         }
         Ok(diagnosis)
     }

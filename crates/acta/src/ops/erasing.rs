@@ -1,19 +1,18 @@
 //! Deleting finished jobs before their retention ends.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::time::Duration;
 
 use acta_core::internal::gate::Gate;
 use acta_core::internal::{envelope, failure_queue};
 use acta_core::store::{Amendment, JobQuery, Operated};
 use acta_core::{Error, JobId, Namespace, Result};
 
+use super::failure_queues::if_handler_is_gone;
 use super::{BATCH, JobView, Jobs, Target};
 use crate::maintenance::purge_step;
 
 /// How many jobs one write erases. It makes several statements for each, while it holds their locks.
 const PER_WRITE: usize = 100;
-const DELIVERY_TIME: Duration = Duration::from_mins(1);
 
 impl Jobs {
     /// Deletes a finished job now, with its history, steps, signals, log and files, and with the jobs of its on-failure
@@ -77,11 +76,8 @@ impl Jobs {
     /// Erases the on-failure jobs of the erasable ones among `ids`, which have copies of their payloads. Returns why
     /// any of those remain, by the id of the original.
     async fn erase_copies(&self, queue: &Namespace, ids: &[JobId]) -> Result<HashMap<JobId, Error>> {
-        self.ledger.deliver_failures(Some(queue), DELIVERY_TIME).await?;
-        let failures = match failure_queue::of(queue) {
-            Ok(failures) if self.ledger.queue_at(&failures).exists().await? => failures,
-            _ => return Ok(HashMap::new()),
-        };
+        let Some(failures) = self.ledger.queue_at(queue).failure_queue().await? else { return Ok(HashMap::new()) };
+        let failures = failures.namespace;
         let mut refusals = HashMap::new();
         for ids in ids.chunks(PER_WRITE) {
             let checks = self.amend(queue, ids.iter().map(|id| (id.clone(), Amendment::CheckErase)).collect()).await?;
@@ -104,7 +100,9 @@ impl Jobs {
         self.for_each(JobQuery::new().queue(&failures).without_payloads(), note).await?;
         let refusal = |(id, result): (JobId, Result<Operated>)| {
             let error = result.err().filter(|error| !error.is_not_found())?;
-            Some((id.clone(), Error::conflict(format!("the on-failure job of {id} has its payload too, but {error}"))))
+            let advice = if_handler_is_gone(&failures).unwrap_or_default();
+            let why = format!("the on-failure job of {id} has its payload too, but {error}. {advice}");
+            Some((id.clone(), Error::conflict(why)))
         };
         kept.extend(originals.into_iter().zip(self.erase_and_audit(&failures, &copies).await?).filter_map(refusal));
         Ok(kept)

@@ -57,9 +57,10 @@ impl Session<'_> {
         Err(Error::conflict(format!("no limit{named} applies to {id}; add one with `orchestrator limits set`")))
     }
 
-    /// Ends the holds that were set in one queue.
     pub(crate) async fn resume_limit(&self, namespace: Namespace, name: Name, partition: Option<String>) -> Result<()> {
-        for usage in self.queue(Right::Operate, &namespace)?.limits().usage().await? {
+        let limits = self.queue(Right::Operate, &namespace)?.limits();
+        limits.sharers(name.as_str(), &[]).await?.iter().try_for_each(|queue| self.rights.require_sharer(queue))?;
+        for usage in limits.usage().await? {
             let is_chosen = usage.limit == name && partition.as_ref().is_none_or(|value| *value == usage.partition);
             if is_chosen && usage.held_until.is_some() {
                 self.ledger.store().hold_limit(namespace.clone(), format!("{name}:{}", usage.partition), None).await?;

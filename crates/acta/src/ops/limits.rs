@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use acta_core::internal::{bounded, has_value_at};
 use acta_core::limit::{Limit, LimitUsage, MAX_SHARERS, Quota, Rate, Windows};
-use acta_core::{Error, Name, Namespace, Result};
+use acta_core::store::QueueFilter;
+use acta_core::{Error, Name, Namespace, QueueConfig, Result};
 use serde::{Deserialize, Serialize};
 
 use super::{JobQuery, Queue};
+use crate::Ledger;
 use crate::internal::text::CountExt;
 
 const MAX_PARTITIONS_SHOWN: usize = 100;
@@ -39,7 +41,8 @@ pub struct LimitRequest {
     pub burst: Option<u32>,
     /// The most starts within any span of these lengths, such as `10000/1d`.
     pub windows: Option<Windows>,
-    /// Further queues whose jobs count against the same quota. One leaves when the limit is removed from it.
+    /// Further queues whose jobs count against the same quota. With this, the numbers that are not given stay as
+    /// they are. A queue leaves when the limit is removed from it.
     #[serde(default, deserialize_with = "bounded::optional_list::<MAX_SHARERS, _, _>")]
     #[cfg_attr(feature = "openapi", schema(max_items = 20))]
     pub shared_with: Option<Vec<Namespace>>,
@@ -60,7 +63,7 @@ pub struct LimitView {
     pub running: usize,
     /// Up to 100 active partitions, those at their limit first.
     pub usage: Vec<LimitUsage>,
-    /// Says that its pointer matches none of the newest jobs.
+    /// Says that its pointer matches none of the newest jobs, or what else a change has done.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -75,7 +78,10 @@ impl Queue {
 impl Limits {
     /// The limits with their current usage.
     pub async fn list(&self) -> Result<Vec<LimitView>> {
-        let mut all = self.usage().await?;
+        self.views(self.usage().await?).await
+    }
+
+    pub(super) async fn views(&self, mut all: Vec<LimitUsage>) -> Result<Vec<LimitView>> {
         all.sort_by_key(|usage| !usage.is_blocking());
         let mut views = Vec::new();
         for limit in self.0.config().await?.limits {
@@ -113,141 +119,112 @@ impl Limits {
     }
 
     /// Adds a limit, or replaces the one of the same name with all its partitions, in every queue that shares it.
+    ///
+    /// It fails if the limit is newly shared with a queue that would lose a concurrency, a rate or a window.
     pub async fn set(&self, limit: Limit) -> Result<()> {
-        self.change(limit.name.as_str(), &limit.shared_with, |limits| {
-            put(limits, limit.clone());
+        let set = |config: &mut QueueConfig| {
+            let mut limit = limit.clone();
+            limit.shared_with = self.joined(config.limit(&limit.name), &limit.shared_with);
+            config.put_limit(limit);
             Ok(())
-        })
-        .await
+        };
+        self.0.configure(set).await.map(|change| log(&change.warnings))
     }
 
     /// Adds or changes a limit. Its partitions keep their own quotas unless the pointer changes.
     pub async fn update(&self, name: &str, request: LimitRequest) -> Result<()> {
+        self.apply(name, request).await.map(|warnings| log(&warnings))
+    }
+
+    /// [`Limits::update`], which returns its [warnings](super::ConfigChange::warnings) instead of logging them.
+    #[doc(hidden)]
+    pub async fn apply(&self, name: &str, request: LimitRequest) -> Result<Vec<String>> {
         let quota = Quota::default().concurrency(request.concurrency).rate(request.rate).burst(request.burst);
-        let quota = quota.windows(request.windows.unwrap_or_default());
-        self.change(name, request.shared_with.as_deref().unwrap_or_default(), |limits| {
-            if request.partition.is_none() && find(limits, name).is_err() {
-                limits.push(Limit::new(name, quota)?);
-            }
-            let limit = find(limits, name)?;
+        let mut given = Limit::new(name, quota.windows(request.windows.unwrap_or_default()))?;
+        (given.job, given.by) = (request.job, request.by);
+        let joining = request.shared_with.unwrap_or_default();
+        let theirs =
+            if joining.is_empty() { Vec::new() } else { self.0.ledger.store().policies(joining.clone()).await? };
+        let change = |config: &mut QueueConfig| {
+            let (own, mut limit) = (config.limit(&given.name), given.clone());
             if let Some(value) = &request.partition {
-                if request.job.is_some() || request.by.is_some() || quota == Quota::default() {
+                if given.job.is_some() || given.by.is_some() || given.quota == Quota::default() {
                     let why = "takes a concurrency, rate, burst or window, and no job or pointer";
                     return Err(Error::invalid("partition", value, why));
                 }
-                limit.partitions.insert(value.clone(), quota);
+                limit = own.ok_or_else(|| Error::not_found("limit", name))?.clone().partition(value, given.quota);
             } else {
-                limit.partitions.retain(|_, _| limit.by == request.by);
-                (limit.job, limit.by, limit.quota) = (request.job.clone(), request.by.clone(), quota);
+                let kept = theirs.iter().filter_map(|other| other.limit(&given.name));
+                for other in kept.chain(own.filter(|_| !joining.is_empty())) {
+                    limit.quota = limit.quota.or(other.quota)?;
+                    (limit.job, limit.by) = (limit.job.or(other.job.clone()), limit.by.or(other.by.clone()));
+                }
+                limit.partitions =
+                    own.filter(|own| own.by == limit.by).map(|own| own.partitions.clone()).unwrap_or_default();
             }
+            limit.shared_with = self.joined(own, &joining);
+            config.put_limit(limit);
             Ok(())
-        })
-        .await
+        };
+        Ok(self.0.configure(change).await?.warnings)
+    }
+
+    /// The other queues of a limit, and those that join it.
+    fn joined(&self, limit: Option<&Limit>, joining: &[Namespace]) -> Vec<Namespace> {
+        let queues = limit.iter().flat_map(|limit| &limit.shared_with).chain(joining);
+        Vec::from_iter(queues.filter(|queue| **queue != self.0.namespace).cloned().collect::<BTreeSet<_>>())
     }
 
     /// Removes a limit from this queue, or only one partition's own quota.
     pub async fn remove(&self, name: &str, partition: Option<&str>) -> Result<()> {
-        self.change(name, &[], |limits| {
-            let limit = find(limits, name)?;
+        let remove = |config: &mut QueueConfig| {
+            let limit = find(&mut config.limits, name)?;
             match partition {
                 Some(value) if limit.partitions.remove(value).is_none() => {
                     return Err(Error::not_found("partition", value));
                 }
                 Some(_) => {}
-                None => limits.retain(|limit| limit.name.as_str() != name),
+                None => config.limits.retain(|limit| limit.name.as_str() != name),
             }
             Ok(())
-        })
-        .await
+        };
+        self.0.configure(remove).await.map(drop)
     }
 
     /// Ends the holds that handlers have put on a limit, or on one of its partitions.
     pub async fn resume(&self, name: &str, partition: Option<&str>) -> Result<()> {
         let name = find(&mut self.0.config().await?.limits, name)?.name.clone();
-        for queue in self.sharers(name.as_str(), &[]).await? {
-            self.0.ledger.perform().resume_limit(queue, name.clone(), partition.map(Into::into)).await?;
-        }
-        Ok(())
+        self.0.ledger.perform().resume_limit(self.0.namespace.clone(), name, partition.map(Into::into)).await
     }
 
     /// The queues that share a limit once `joining` do: this one, those, and all that share it with one of them.
     #[doc(hidden)]
     pub async fn sharers(&self, name: &str, joining: &[Namespace]) -> Result<BTreeSet<Namespace>> {
         let mut queues: BTreeSet<_> = joining.iter().chain([&self.0.namespace]).cloned().collect();
-        let (store, mut listed) = (self.0.ledger.store(), Vec::new());
-        for mut config in store.policies(queues.iter().cloned().collect()).await? {
-            listed.extend(find(&mut config.limits, name).into_iter().flat_map(|limit| limit.shared_with.clone()));
-        }
-        // A queue that was deleted must not come back.
-        for (mut config, queue) in store.policies(listed.clone()).await?.into_iter().zip(listed) {
-            queues.extend(find(&mut config.limits, name).is_ok().then_some(queue));
+        for mut config in self.0.ledger.store().policies(queues.iter().cloned().collect()).await? {
+            queues.extend(find(&mut config.limits, name).into_iter().flat_map(|limit| limit.shared_with.clone()));
         }
         Ok(queues)
     }
+}
 
-    /// Changes the limit `name` here, and then copies it to the queues that share it. A repeat finishes a change that
-    /// was interrupted.
-    async fn change(
-        &self,
-        name: &str,
-        joining: &[Namespace],
-        change: impl Fn(&mut Vec<Limit>) -> Result<()>,
-    ) -> Result<()> {
-        let (own, mut queues) = (&self.0.namespace, self.sharers(name, joining).await?);
-        let others: Vec<_> =
-            queues.iter().filter(|queue| *queue != own).map(|queue| self.0.ledger.queue_at(queue)).collect();
-        // Limits that become one keep the quotas of their partitions.
-        let mut merged = Vec::new();
-        for other in &others {
-            let is_merged = |limit: &Limit| limit.name.as_str() == name && !limit.shared_with.contains(own);
-            merged.extend(other.config().await?.limits.into_iter().filter(is_merged));
-        }
-        let change = |limits: &mut Vec<Limit>| -> Result<()> {
-            change(limits)?;
-            if let Ok(Limit { by, partitions, .. }) = find(limits, name) {
-                for (value, quota) in merged.iter().filter(|other| other.by == *by).flat_map(|other| &other.partitions)
-                {
-                    partitions.entry(value.clone()).or_insert(*quota);
-                }
+impl Ledger {
+    /// Stores each shared limit once, after the last release that needed a copy in each queue has gone.
+    pub(super) async fn merge_shared_limits(&self) -> Result<()> {
+        for (queue, _) in self.store().queues(QueueFilter::default()).await?.queues {
+            let queue = self.queue_at(&queue.namespace);
+            let shared = |limit: &Limit| !limit.shared_with.is_empty();
+            if queue.config().await?.limits.iter().any(shared) {
+                queue.configure(|_| Ok(())).await?;
             }
-            Ok(())
-        };
-        let mut planned = self.0.config().await?;
-        change(&mut planned.limits)?;
-        planned.check()?;
-        let planned = find(&mut planned.limits, name).ok().cloned();
-        queues.retain(|queue| queue != own || planned.is_some());
-        let apply = |queue: &Namespace, limits: &mut Vec<Limit>| {
-            if queue == own {
-                change(limits)?;
-            } else if let Some(limit) = &planned {
-                put(limits, limit.clone());
-            }
-            if let Ok(limit) = find(limits, name) {
-                limit.shared_with = queues.iter().filter(|other| *other != queue).cloned().collect();
-            }
-            Ok(())
-        };
-        // Find a clash with another limit before any queue has changed.
-        for other in &others {
-            let mut config = other.config().await?;
-            apply(&other.namespace, &mut config.limits)?;
-            let refuse = |error| {
-                Error::invalid("sharedWith", &other.namespace.path(), format!("cannot take the limit: {error}"))
-            };
-            config.check().map_err(refuse)?;
-        }
-        for queue in std::iter::once(&self.0).chain(&others) {
-            queue.configure(|config| apply(&queue.namespace, &mut config.limits)).await?;
         }
         Ok(())
     }
 }
 
-fn put(limits: &mut Vec<Limit>, limit: Limit) {
-    match find(limits, limit.name.as_str()) {
-        Ok(existing) => *existing = limit,
-        Err(_) => limits.push(limit),
+fn log(warnings: &[String]) {
+    for warning in warnings {
+        tracing::warn!("{warning}");
     }
 }
 

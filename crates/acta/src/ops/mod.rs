@@ -20,6 +20,7 @@ mod alerts;
 mod attachments;
 mod audit;
 mod claims;
+mod concealing;
 mod diagnosis;
 mod erasing;
 mod failure_queues;

@@ -97,6 +97,7 @@ impl Session<'_> {
         self.ledger.check_dependencies(&request.jobs).await?;
         let fates = queue.fates(request).await?;
         preview.warnings = replacing::warnings(&fates);
+        preview.warnings.extend(self.ledger.encryption().plain_text_warning(&request.jobs));
         if let Some(document) = config.schema.clone().filter(|_| request.origins.is_none()) {
             Schema::new(document)?.check_all(&request.jobs)?;
         }

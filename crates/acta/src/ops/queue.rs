@@ -5,7 +5,7 @@ use acta_core::store::{Hold, QueueFilter};
 use acta_core::{Error, Family, Label, Namespace, Result};
 use acta_store::internal::health::Recurring;
 
-use super::{Author, Session};
+use super::{Author, Session, SummaryOptions};
 use crate::Ledger;
 use crate::internal::grants::Right;
 use crate::maintenance::purge_step;
@@ -46,7 +46,7 @@ impl Queue {
         self.ledger.perform().hold(self.namespace.clone(), None, false).await
     }
 
-    /// Deletes the queue with its jobs, keys and logs. Unfinished jobs prevent that unless `force` is set.
+    /// Deletes the queue with its jobs, keys, logs and on-failure queue. Unfinished jobs prevent that unless `force` is set.
     ///
     /// The queue is gone at once. Its storage is freed in batches; if that is interrupted, maintenance finishes it.
     pub async fn delete(&self, force: bool) -> Result<()> {
@@ -101,8 +101,30 @@ impl Session<'_> {
     }
 
     pub(crate) async fn delete(&self, namespace: Namespace, force: bool) -> Result<()> {
-        static LEFT: Recurring = Recurring::new("maintenance will free the rest of a deleted queue's storage");
         let queue = self.queue(Right::Operate, &namespace)?;
+        if !force && let Some(failures) = queue.failure_queue().await? {
+            let unfinished = failures.summary(SummaryOptions::counts()).await?.count(|state| !state.is_final());
+            if unfinished > 0 {
+                return Err(Error::conflict(format!(
+                    "{namespace:#} has unfinished on-failure jobs ({unfinished}) in {}; finish or cancel them, or force \
+                     the deletion",
+                    failures.namespace.path()
+                )));
+            }
+        }
+        let deleted = self.delete_one(&namespace, force).await;
+        // A repeat finishes a deletion that was interrupted here.
+        if deleted.as_ref().err().is_none_or(Error::is_not_found)
+            && let Some(failures) = queue.failure_queue().await?
+        {
+            return self.delete_one(&failures.namespace, true).await;
+        }
+        deleted
+    }
+
+    async fn delete_one(&self, namespace: &Namespace, force: bool) -> Result<()> {
+        static LEFT: Recurring = Recurring::new("maintenance will free the rest of a deleted queue's storage");
+        let queue = self.ledger.queue_at(namespace);
         self.ledger.store().delete_queue(namespace.clone(), force).await?;
         self.ledger.audit(format!("delete queue {namespace:#}")).await;
         queue

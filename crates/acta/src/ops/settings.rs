@@ -1,6 +1,8 @@
 //! Changing a queue's settings.
 
-use acta_core::internal::{failure_queue, feature_of_config, feature_of_definition};
+use std::collections::BTreeSet;
+
+use acta_core::internal::{failure_queue, feature_of_config, feature_of_definition, if_supported};
 use acta_core::limit::Limit;
 use acta_core::store::{Define, JobQuery};
 use acta_core::{Definition, Error, JobState, Namespace, QueueConfig, Result, State};
@@ -21,6 +23,8 @@ pub struct ConfigChange {
     pub before: QueueConfig,
     /// The settings that the change stored.
     pub after: QueueConfig,
+    /// Its effects that may not have been meant, such as a schedule that can no longer fire.
+    pub warnings: Vec<String>,
 }
 
 impl ConfigChange {
@@ -49,16 +53,27 @@ impl Queue {
             let mut after = before.clone();
             change(&mut after)?;
             after.check()?;
+            let warnings = self.review(&before, &after).await?;
             if self
                 .ledger
                 .perform()
                 .configure(self.namespace.clone(), before.clone().into(), after.clone().into())
                 .await?
             {
-                return Ok(ConfigChange { before, after });
+                return Ok(ConfigChange { before, after, warnings });
             }
         }
         Err(Error::conflict(format!("other processes keep changing the settings of {:#}; try again", self.namespace)))
+    }
+
+    async fn review(&self, before: &QueueConfig, after: &QueueConfig) -> Result<Vec<String>> {
+        if (&before.limits, &before.schema) == (&after.limits, &after.schema) {
+            return Ok(Vec::new());
+        }
+        let answer = self.ledger.perform().review(self.namespace.clone(), before.clone().into(), after.clone().into());
+        // A server that does not know this call would change a shared limit in only one of its queues.
+        let is_shared = changed_limits(before, after).any(|limit| !limit.shared_with.is_empty());
+        if is_shared { answer.await } else { self.ledger.unless_unknown_call(answer.await) }
     }
 
     /// Registers a definition for one of this queue's workers. With a token that is bound to queues, the definition
@@ -79,7 +94,7 @@ impl Queue {
     }
 
     /// Describes a change as audit log entries.
-    fn actions(&self, ConfigChange { before, after }: &ConfigChange, is_notable: bool) -> Vec<String> {
+    fn actions(&self, ConfigChange { before, after, .. }: &ConfigChange, is_notable: bool) -> Vec<String> {
         let (queue, mut actions) = (&self.namespace, Vec::new());
         let [mut old, mut new] = [before, after].map(|config| without_limits(config.clone()));
         if old.schema.take() != new.schema.take() {
@@ -120,7 +135,7 @@ impl Queue {
         actions
     }
 
-    /// Gives the finished jobs the current retention, even if that is shorter than theirs.
+    /// Gives the finished jobs and on-failure jobs the current retention, even if that is shorter than theirs.
     pub async fn apply_retention(&self) -> Result<()> {
         self.ledger.perform().apply_retention(self.namespace.clone()).await
     }
@@ -142,6 +157,12 @@ impl Queue {
             query = query.after(page.next);
         }
     }
+}
+
+/// Both forms of the limits that a change adds, alters or removes.
+fn changed_limits<'c>(before: &'c QueueConfig, after: &'c QueueConfig) -> impl Iterator<Item = &'c Limit> {
+    let all = before.limits.iter().chain(&after.limits);
+    all.filter(|limit| !(before.limits.contains(limit) && after.limits.contains(limit)))
 }
 
 fn final_states() -> impl Iterator<Item = State> {
@@ -168,24 +189,64 @@ impl Session<'_> {
         self.ledger.store().define(Define::Job(definition)).await
     }
 
-    /// Checks the settings that involve other queues.
-    fn check_other_queues(&self, own: &Namespace, ConfigChange { before, after }: &ConfigChange) -> Result<()> {
+    /// Checks the settings that involve other queues. Returns the queues whose limits change too.
+    async fn check_other_queues(
+        &self,
+        queue: &Queue,
+        before: &QueueConfig,
+        after: &QueueConfig,
+    ) -> Result<BTreeSet<Namespace>> {
+        let (own, mut others) = (&queue.namespace, BTreeSet::new());
         if !after.on_failure.is_empty() {
             failure_queue::of(own)?;
         }
-        let changed = before.limits.iter().chain(&after.limits);
-        let changed = changed.filter(|limit| !(before.limits.contains(limit) && after.limits.contains(limit)));
-        for other in changed.flat_map(|limit| &limit.shared_with) {
-            if other == own {
-                return Err(Error::invalid(
-                    "sharedWith",
-                    &own.path(),
-                    "is the limit's own queue; list only the others",
-                ));
+        for limit in changed_limits(before, after).filter(|limit| !limit.shared_with.is_empty()) {
+            if limit.shared_with.contains(own) {
+                let why = "is the limit's own queue; list only the others";
+                return Err(Error::invalid("sharedWith", &own.path(), why));
             }
-            self.rights.require_sharer(other)?;
+            others.extend(queue.limits().sharers(limit.name.as_str(), &limit.shared_with).await?);
         }
-        Ok(())
+        others.remove(own);
+        others.iter().try_for_each(|other| self.rights.require_sharer(other)).map(|()| others)
+    }
+
+    /// [`ConfigChange::warnings`] for a change that is about to be made.
+    pub(crate) async fn review(
+        &self,
+        namespace: Namespace,
+        before: Box<QueueConfig>,
+        after: Box<QueueConfig>,
+    ) -> Result<Vec<String>> {
+        let (queue, mut warnings) = (self.queue(Right::Operate, &namespace)?, Vec::new());
+        let others = self.check_other_queues(&queue, &before, &after).await?;
+        for other in &others {
+            if !self.ledger.queue_at(other).exists().await? {
+                let path = other.path();
+                warnings
+                    .push(format!("{path} did not exist, and was created; if it is misspelt, `queues delete {path}`"));
+            }
+        }
+        // Only PostgreSQL has a clock of its own, and SQL functions.
+        if before.schema.is_none() && after.schema.is_some() && self.ledger.store().database_time().await?.is_some() {
+            warnings.push(
+                "`acta.claim` in SQL refuses a queue with a schema; such workers must claim through a server".into(),
+            );
+        }
+        for status in if_supported(self.ledger.schedules().await)? {
+            let schedule = &status.schedule;
+            let mut config = (*after).clone();
+            if others.contains(&schedule.queue) {
+                config.limits.retain(|limit| !limit.shared_with.is_empty());
+                config.schema = None;
+            } else if schedule.queue != namespace {
+                continue;
+            }
+            if let Err(error) = schedule.check_under(&config) {
+                warnings.push(format!("the jobs of the schedule {} will not run: {error}", schedule.name));
+            }
+        }
+        Ok(warnings)
     }
 
     /// Returns false if the settings are no longer those that the change started from.
@@ -195,11 +256,13 @@ impl Session<'_> {
         before: Box<QueueConfig>,
         after: Box<QueueConfig>,
     ) -> Result<bool> {
-        let (queue, change) =
-            (self.queue(Right::Operate, &namespace)?, ConfigChange { before: *before, after: *after });
-        let ConfigChange { before, after } = change.clone();
+        let (queue, change) = (
+            self.queue(Right::Operate, &namespace)?,
+            ConfigChange { before: *before, after: *after, warnings: Vec::new() },
+        );
+        let ConfigChange { before, after, .. } = change.clone();
         after.check()?;
-        self.check_other_queues(&namespace, &change)?;
+        self.check_other_queues(&queue, &before, &after).await?;
         self.ledger.require(feature_of_config(&after)).await?;
         let has_new_schema = after.schema.is_some() && after.schema != before.schema;
         if let Some(document) = after.schema.as_ref().filter(|_| has_new_schema) {
@@ -233,8 +296,10 @@ impl Session<'_> {
         let queue = self.queue(Right::Operate, &namespace)?;
         // Audit first, because even an interrupted run deletes jobs.
         self.ledger.audit(format!("apply the retention of {namespace:#} to its finished jobs")).await;
-        for state in final_states() {
-            queue.redate(state, |_| true).await?;
+        for queue in [queue.failure_queue().await?, Some(queue)].into_iter().flatten() {
+            for state in final_states() {
+                queue.redate(state, |_| true).await?;
+            }
         }
         Ok(())
     }

@@ -53,6 +53,7 @@ impl Storage {
             self.0.store().finalize().await?;
             self.0.audit(format!("finalize format {}", Format::CURRENT)).await;
         }
+        self.0.merge_shared_limits().await?;
         self.format().await
     }
 

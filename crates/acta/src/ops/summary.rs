@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use acta_core::explain::{Pause, Suspension};
-use acta_core::internal::join_config;
+use acta_core::internal::{failure_queue, if_supported, join_config};
 use acta_core::job::Tally;
 use acta_core::stats::{Activity, Flow, Minute};
 use acta_core::store::{Found, QueueFilter};
@@ -105,6 +105,9 @@ pub struct QueueSummary {
     /// Its paused robots and what its breaker has suspended, if its activity was asked for.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub suspensions: Vec<Suspension>,
+    /// In the answer to a change of its settings: the effects that may not have been meant.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     #[serde(skip)]
     pub(super) gate: acta_core::internal::gate::Gate,
     /// Whether it has concurrency or rate limits.
@@ -186,7 +189,24 @@ impl Ledger {
 
     /// [`Queue::demand`] for each of these queues, in order.
     pub async fn demand(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
-        self.store().demand(queues).await
+        let (mut demand, policies) =
+            (self.store().demand(queues.clone()).await?, self.store().policies(queues.clone()));
+        let handled = policies.await?.into_iter().enumerate().filter(|(_, policy)| !policy.on_failure.is_empty());
+        let (sources, failure_queues): (Vec<_>, Vec<_>) =
+            handled.filter_map(|(index, _)| Some((index, failure_queue::of(&queues[index]).ok()?))).unzip();
+        if !sources.is_empty() {
+            for (index, of_handlers) in sources.into_iter().zip(self.store().demand(failure_queues).await?) {
+                demand[index] += of_handlers;
+                if demand[index] == 0 && self.has_pending_failures(&queues[index]).await? {
+                    demand[index] = 1;
+                }
+            }
+        }
+        // The next claim releases the jobs whose dependencies or children have ended.
+        let notified =
+            if demand.contains(&0) { if_supported(self.store().notified_queues().await)? } else { Vec::new() };
+        let at_least = |(demand, queue): (u64, _)| demand.max(notified.contains(queue).into());
+        Ok(demand.into_iter().zip(&queues).map(at_least).collect())
     }
 
     async fn summaries(&self, only: Option<&Namespace>, options: SummaryOptions) -> Result<QueueList> {
@@ -229,6 +249,7 @@ impl Ledger {
                 activity,
                 pause,
                 suspensions: suspensions.unwrap_or_default(),
+                warnings: Vec::new(),
                 gate: gate.cloned().unwrap_or_default(),
                 has_limits,
             });
@@ -285,7 +306,8 @@ impl Queue {
     }
 
     /// How many jobs could be running now: those that are, and up to 10,000 more that no pause, lane, limit or breaker
-    /// holds back. Due jobs and expired leases count, also while no worker runs. A missing queue has no demand.
+    /// holds back. Due jobs and expired leases count, also while no worker runs, and so do the queue's on-failure jobs.
+    /// A missing queue has no demand.
     pub async fn demand(&self) -> Result<u64> {
         Ok(self.ledger.demand(vec![self.namespace.clone()]).await?.pop().unwrap_or(0))
     }

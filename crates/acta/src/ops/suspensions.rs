@@ -16,7 +16,10 @@ pub(super) const GATES: Records<Gate> = Records::of(RecordKind::Gate);
 impl Queue {
     /// The queue's paused robots, and the robots and job names that its breaker has suspended.
     pub async fn suspensions(&self) -> Result<Vec<Suspension>> {
-        let mut troubles = Troubles::read(&self.ledger, Some(&self.namespace)).await?;
+        self.suspensions_in(Troubles::read(&self.ledger, Some(&self.namespace)).await?).await
+    }
+
+    pub(super) async fn suspensions_in(&self, mut troubles: Troubles) -> Result<Vec<Suspension>> {
         let Some(gate) = troubles.gates.remove(&self.namespace.to_string()) else { return Ok(Vec::new()) };
         Ok(gate.suspensions(self.config().await?.breaker.is_some(), self.ledger.clock().now()))
     }

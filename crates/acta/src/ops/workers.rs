@@ -15,7 +15,7 @@ use super::suspensions::GATES;
 use super::{BATCH, Queue, Session};
 use crate::Ledger;
 use crate::internal::grants::{Right, Scope};
-use crate::internal::records::Records;
+use crate::internal::records::{Records, Stored};
 
 const NAMES: Records<Vec<Name>> = Records::of(RecordKind::Worker);
 const STUCK: Records<u32> = Records::of(RecordKind::Stuck);
@@ -137,8 +137,15 @@ impl Session<'_> {
             let queue = key.split(' ').next().and_then(|queue| queue.parse().ok());
             only.is_some() || queue.is_some_and(|queue| self.rights.sees(&queue))
         };
+        let shown = |Stored { key, value: mut gate, .. }: Stored<Gate>| {
+            gate.forget_other_queues(&key);
+            if only.as_ref().is_some_and(|queue| !self.rights.sees(queue)) {
+                gate.conceal(|robot| self.rights.owns(robot));
+            }
+            (key, gate)
+        };
         Ok(Troubles {
-            gates: gates.filter(|record| is_shown(&record.key)).map(|record| (record.key, record.value)).collect(),
+            gates: gates.filter(|record| is_shown(&record.key)).map(shown).collect(),
             stuck: stuck.filter(|record| is_shown(&record.key)).map(|record| (record.key, record.value)).collect(),
         })
     }

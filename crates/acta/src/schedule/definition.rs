@@ -155,6 +155,17 @@ impl Schedule {
         ledger.require((!self.calendar.is_empty()).then_some(CALENDARS)).await
     }
 
+    /// Fails if a queue with these settings would refuse or fail each of its jobs.
+    pub(crate) fn check_under(&self, config: &acta_core::QueueConfig) -> Result<()> {
+        self.job(None, false, true).jobs.iter().try_for_each(|job| config.check_cost(job))?;
+        config
+            .schema
+            .clone()
+            .map(crate::schema::Schema::new)
+            .transpose()?
+            .map_or(Ok(()), |schema| schema.check(&self.payload))
+    }
+
     /// The name of the jobs that it enqueues.
     pub fn job_name(&self) -> &Name {
         &self.definition.name

@@ -3,7 +3,7 @@
 use std::collections::btree_map::{BTreeMap, Entry};
 
 use acta_core::internal::{SCHEDULE_ATTRIBUTES, STORED_SCHEDULES};
-use acta_core::{Error, Label, Namespace, Result, Timestamp};
+use acta_core::{Error, Label, Name, Namespace, Result, Timestamp};
 use acta_store::internal::health::Health;
 use futures_util::StreamExt;
 
@@ -28,6 +28,7 @@ impl Ledger {
         let mut schedule = schedule.checked()?;
         self.encryption().encrypt_payload(&mut schedule.payload)?;
         check(&schedule)?;
+        schedule.check_under(&self.policy(&schedule.queue).await?.0)?;
         self.require(Some(STORED_SCHEDULES)).await?;
         if schedule.cost.is_some() || !schedule.metadata.is_empty() {
             self.require(Some(SCHEDULE_ATTRIBUTES)).await?;
@@ -68,6 +69,24 @@ impl Ledger {
                 return Ok(status);
             }
         }
+    }
+
+    /// Encrypts the payloads of stored schedules with this handle's first key, if another of its keys has encrypted
+    /// them. Returns their names. A scheduler [`with_stored`](Scheduler::with_stored) does this when it starts.
+    pub async fn reencrypt_schedules(&self) -> Result<Vec<Name>> {
+        let mut names = Vec::new();
+        for listed in self.stored_schedules().await? {
+            let name = listed.schedule.name;
+            while let Some(mut record) = SCHEDULES.get(self, name.as_str()).await? {
+                let Some(payload) = self.encryption().with_first_key(&record.value.schedule.payload) else { break };
+                record.value.schedule.payload = payload;
+                if record.value.save(self, Some(record.version)).await? {
+                    self.audit(format!("re-encrypt schedule {name}")).await;
+                    names.push(name.clone());
+                }
+            }
+        }
+        Ok(names)
     }
 
     /// The stored schedules whose token is revoked or has expired.
@@ -145,7 +164,9 @@ fn require_stored(status: &ScheduleStatus, queue: &Namespace) -> Result<()> {
 impl Scheduler {
     pub(super) async fn keep_firing_stored(&self) {
         let mut health = Health::new("stored schedules");
+        let mut has_old_keys = self.ledger.encrypts();
         loop {
+            has_old_keys = has_old_keys && health.observe(self.ledger.reencrypt_schedules().await).is_none();
             pause(health.observe(self.fire_stored().await).flatten()).await;
         }
     }

@@ -4,14 +4,17 @@ use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use acta::ops::{AddRequest, ClaimRequest, JobSpec};
-use acta::{Context, Definition, JobError, Json, Label, Ledger, Limit, Name, Outcome, Quota, State, Worker};
+use acta::ops::{Action, AddRequest, Amendment, ClaimRequest, JobQuery, JobSpec, SummaryOptions};
+use acta::{Context, Definition, JobError, JobId, Json, Label, Ledger, Limit, Name, Outcome, Quota, State, Worker};
+use acta_core::store::Operation;
 
 use crate::common::{Bench, Order, Running, drain, memory};
 
 on_every_store!(
     queues_are_served_in_order_or_by_weight,
     each_final_failure_reaches_its_handler,
+    a_restart_cancels_the_on_failure_job,
+    a_failure_queue_counts_towards_its_source_and_is_deleted_with_it,
     a_handler_holds_its_partition_without_using_an_attempt,
 );
 
@@ -126,6 +129,67 @@ async fn each_final_failure_reaches_its_handler(bench: Bench) {
     bench.pass(2);
     drain(worker()).await;
     assert_eq!(reports.try_iter().collect::<Vec<_>>(), vec![(2, id, 0, "not claimed before it expired".to_owned()); 2]);
+}
+
+/// Adds an order and fails it for good, while no on-failure handler runs.
+async fn fail_order(ledger: &Ledger) -> JobId {
+    let queue = ledger.queue("orders").unwrap();
+    queue.report_failures(None).await.unwrap();
+    let id = ledger.enqueue(&Order::new(1)).await.unwrap().id;
+    drain(
+        Worker::new(ledger, "orders")
+            .handle(|_: Order, _| async { Err::<(), _>(JobError::business("declined", "no")) }),
+    )
+    .await;
+    id
+}
+
+/// Whether the job has been added or not, and even if the restarting process dies at once.
+async fn a_restart_cancels_the_on_failure_job(bench: Bench) {
+    let (ledger, undone) = (&bench.direct, Arc::new(Mutex::new(0)));
+    for (is_delivered, dies) in [(false, false), (true, false), (false, true), (true, true)] {
+        let (id, undone) = (fail_order(ledger).await, Arc::clone(&undone));
+        if is_delivered {
+            ledger.maintain().await.unwrap();
+        }
+        if dies {
+            let (namespace, ids) = ("orders".parse().unwrap(), vec![id.clone()]);
+            let restart = Operation { namespace, ids, action: Action::Restart, actor: None, reason: None };
+            ledger.store().operate(restart).await.unwrap();
+        } else {
+            ledger.jobs().restart(&id).await.unwrap();
+        }
+        let worker = Worker::new(ledger, "orders").handle(|_: Order, _| async { Ok(()) });
+        drain(worker.on_failure(move |_: Order, _| {
+            *undone.lock().unwrap() += 1;
+            async { Ok(()) }
+        }))
+        .await;
+        assert_eq!(bench.state(&id).await, State::Succeeded);
+    }
+    assert_eq!(*undone.lock().unwrap(), 0);
+}
+
+async fn a_failure_queue_counts_towards_its_source_and_is_deleted_with_it(bench: Bench) {
+    let (ledger, id) = (&bench.direct, fail_order(&bench.direct).await);
+    let (queue, failures) = (ledger.queue("orders").unwrap(), ledger.queue("orders.on-failure").unwrap());
+    assert_eq!(queue.demand().await, Ok(1));
+    fail_order(ledger).await;
+    ledger.maintain().await.unwrap();
+    assert_eq!(queue.demand().await, Ok(2));
+
+    let fix = "`queues set plain/orders --on-failure`";
+    let alerts = ledger.alerts().await.unwrap();
+    assert!(alerts.iter().any(|alert| alert.detail.contains(fix)), "{alerts:?}");
+    let waiting = ledger.jobs().list(JobQuery::new().queue(failures.namespace())).await.unwrap().jobs.remove(0);
+    assert!(ledger.jobs().explain(waiting.id()).await.unwrap().causes.iter().any(|cause| cause.message.contains(fix)));
+    assert!(ledger.jobs().apply(&id, Amendment::Erase).await.unwrap_err().to_string().contains(fix));
+
+    assert!(queue.delete(false).await.unwrap_err().to_string().contains("unfinished on-failure jobs (2)"));
+    fail_order(ledger).await;
+    queue.delete(true).await.unwrap();
+    ledger.maintain().await.unwrap();
+    assert!(ledger.queues(SummaryOptions::counts()).await.unwrap().queues.is_empty());
 }
 
 async fn a_handler_holds_its_partition_without_using_an_attempt(bench: Bench) {

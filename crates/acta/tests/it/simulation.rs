@@ -5,6 +5,7 @@
 
 mod handlers;
 mod judge;
+mod operator;
 mod outbox;
 mod process;
 mod world;

@@ -33,7 +33,7 @@ pub(crate) enum LimitsCommand {
         /// The most starts within any span of that length, such as 5000/1d; may be repeated
         #[arg(long, value_name = "N/PERIOD")]
         window: Vec<acta::Rate>,
-        /// Another queue whose jobs count against the same limit; may be repeated
+        /// Another queue whose jobs count against the same limit; may be repeated. Numbers left out stay as they are
         #[arg(long, value_name = "QUEUE")]
         share_with: Vec<String>,
     },

@@ -212,6 +212,8 @@ pub(crate) enum SchedulesCommand {
     /// Delete a schedule from all servers, until one that still declares it starts
     #[command(alias = "remove")]
     Delete(ScheduleArgs),
+    /// Encrypt the payloads of stored schedules with the first key, before an older one is removed
+    Reencrypt,
 }
 
 #[derive(Debug, clap::Args)]

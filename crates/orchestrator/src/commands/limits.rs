@@ -22,7 +22,9 @@ pub(crate) async fn limits(settings: &Settings, printer: &Printer, command: Limi
             let others = share_with.iter().map(|other| Namespace::parse_as(other, queue.family()));
             request.shared_with = Some(others.collect::<Result<_, _>>()?);
             super::warn_of_namesakes(printer, &ledger.queue_at(&queue)).await?;
-            limit.why.on(&ledger)?.queue_at(&queue).limits().update(limit.name.as_str(), request).await?;
+            for warning in limit.why.on(&ledger)?.queue_at(&queue).limits().apply(limit.name.as_str(), request).await? {
+                printer.complain(&format!("warning: {warning}"));
+            }
             Some(queue)
         }
         LimitsCommand::Delete(limit) => {

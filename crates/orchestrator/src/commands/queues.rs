@@ -31,7 +31,8 @@ async fn delete(settings: &Settings, printer: &Printer, target: &QueueWhyArgs, f
     let queue = target.why.on(&settings.open(printer).await?)?.queue_at(&namespace);
     if !yes && confirm::has_terminal() {
         let summary = super::summary(&queue).await?;
-        let consequence = format!("{} will be deleted with its {}", summary.path, summary.contents());
+        let handlers = if summary.settings.on_failure.is_empty() { "" } else { ", and its on-failure queue" };
+        let consequence = format!("{} will be deleted with its {}{handlers}", summary.path, summary.contents());
         let is_allowed = force || summary.count(|state| !state.is_final()) == 0;
         if is_allowed && !confirm::ask(printer, &consequence, confirm::PASS_YES)? {
             return Ok(Exit::Done);
@@ -152,6 +153,9 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs, must_be
         Ok(())
     };
     let change = queue.configure(change).await?;
+    for warning in &change.warnings {
+        printer.complain(&format!("warning: {warning}"));
+    }
     if args.apply_retention {
         queue.apply_retention().await?;
     }

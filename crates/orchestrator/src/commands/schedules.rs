@@ -5,7 +5,7 @@ use acta_ops::schedules::{self, ScheduleAction};
 use anyhow::Result;
 
 use crate::args::{ScheduleArgs, SchedulesCommand};
-use crate::exit::Exit;
+use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
 use crate::settings::Settings;
 
@@ -19,6 +19,15 @@ pub(crate) async fn schedules(settings: &Settings, printer: &Printer, command: S
         SchedulesCommand::Trigger(args) => apply(args, ScheduleAction::Trigger).await?,
         SchedulesCommand::Pause(args) => apply(args, ScheduleAction::Pause).await?,
         SchedulesCommand::Resume(args) => apply(args, ScheduleAction::Resume).await?,
+        SchedulesCommand::Reencrypt if !ledger.encrypts() => {
+            let hint = "set ACTA_ENCRYPTION_KEYS to the new key and the old one";
+            return Err(CliError::new(Exit::Usage, "this command has no encryption keys").hint(hint).into());
+        }
+        SchedulesCommand::Reencrypt => {
+            let names = ledger.reencrypt_schedules().await?;
+            let text = format!("schedules that were encrypted again: {}", names.len());
+            return printer.result(&serde_json::json!({ "reencrypted": names }), &text);
+        }
         SchedulesCommand::Delete(args) => {
             let name = apply(args, ScheduleAction::Remove).await?.remove(0).name;
             let text = format!("removed {name}; it returns when a server or application that still declares it starts");

@@ -10,14 +10,9 @@ fn a_queue_of_several_parts_is_copied_through_every_provider() {
     let rows: Vec<_> = (0..150).map(|n| format!("{n},{},{}", n % 7, "x".repeat(40_000))).collect();
     sqlite.write("rows.csv", &format!("key,lane,text\n{}", rows.join("\n")));
     sqlite.ok("buildout add --transactions t --unique --from rows.csv");
-    let address = |fixture: &Fixture| match fixture.provider() {
-        "sqlite" => format!("sqlite:{}/root/acta.db", fixture.path().display()),
-        "file" => format!("file:{}/root", fixture.path().display()),
-        _ => fixture.database_url().unwrap(),
-    };
     let expected = sqlite.ok("jobs export --format jsonl");
     for (from, to) in [(&sqlite, &postgres), (&postgres, &second), (&second, &file)] {
-        from.ok(&format!("copy --from {} --to {}", address(from), address(to)));
+        from.ok(&format!("copy --from {} --to {}", from.location(), to.location()));
         assert!(to.ok("jobs export --format jsonl") == expected, "{}", to.provider());
     }
     file.ok("doctor");

@@ -49,6 +49,7 @@ pub(super) static RELEASE: Release = Release {
         query!("postgres/functions/breaker"),
         query!("postgres/functions/limits"),
         query!("postgres/functions/load"),
+        query!("postgres/functions/sharing"),
         query!("postgres/functions/turns"),
         query!("postgres/functions/debounce"),
         query!("postgres/functions/links"),

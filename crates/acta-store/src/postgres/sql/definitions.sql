@@ -72,6 +72,8 @@
 \set MAX_COST             1000000
 \set SLICES               10
 \set NEED_US              10000000
+\set WAITING_US           86400000000
+\set OFFER_US             5000000
 \set MAX_DEPENDENCIES     1000
 \set MAX_EDGES            100000
 \set MAX_SPAWNED          5000
@@ -114,6 +116,7 @@
                                 ELSE false END)
 
 -- Whether a limit of the queue `space` counts units.
+\set SHARES_LIMITS        (space.policy @? '$.limits.sharedWith')
 \set COUNTS_UNITS         (space.policy @? '$.limits.**.rate' OR space.policy @? '$.limits.**.windows')
 
 -- In place of the digest of a key that is free again (acta-core: KeyRecord::is_released).
@@ -143,7 +146,8 @@
 \set IS_CANDIDATE         (s.state = {READY} AND NOT {IS_PAUSED} AND NOT {IS_EXPIRED})
 -- Under a pause of its lane or of the queue `space`, only a cancel request ends an expired lease.
 \set MAY_RECOVER          (NOT {IS_HELD} OR s.flags & {CANCEL_REQUESTED} <> 0
-                           OR NOT (space.paused OR s.flags & {LANE_PAUSED} <> 0))
+                           OR NOT (space.paused OR s.flags & {LANE_PAUSED} <> 0)
+                           OR (space.policy @? '$.limits.**.concurrency' AND (NOT space.paused OR {SHARES_LIMITS})))
 \set SCAN_FLAGS           s.flags & ({PAUSED} | {LANE_PAUSED} | {FRESH})
 \set IS_FRESH             (s.state = {READY} AND {SCAN_FLAGS} = {FRESH})
 \set IS_PROMOTED          (s.state = {READY} AND {SCAN_FLAGS} = 0 AND s.limit_key IS NULL)

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use acta_core::internal::{feature_of_definition, successor_lanes};
+use acta_core::internal::{failure_queue, feature_of_definition, join_config, sharing, successor_lanes};
 use acta_core::job::LaneNumber;
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::{KeyRecord, Lane, Queue};
@@ -35,8 +35,7 @@ impl Snapshot {
         let mut common = Common::default();
         (common.last_number, common.format) = (whole(&held?, 0)?, open_format(executor, path).await?);
         let (ns, stored) = namespace(executor, queue).await?;
-        let row = one(executor, statement!("policy"), &[Cell::Text(&queue.to_string())]).await?;
-        let policy: QueueConfig = serde_json::from_str(text(&row, 0)?).map_err(|error| unreadable("policy", error))?;
+        let policy = effective_policy(executor, &stored).await?;
         common.policies.insert(queue.clone(), policy.clone());
         Ok((
             Self {
@@ -231,6 +230,27 @@ async fn open_format(executor: &mut impl SqlExecutor, path: &Path) -> Result<For
 }
 
 /// Loads the namespace, creating it if needed.
+/// The settings that apply to a queue, as `Rules::policy` gives them.
+async fn effective_policy(executor: &mut impl SqlExecutor, queue: &Queue) -> Result<QueueConfig> {
+    let (stored, mut owners) = (stored_policy(executor, &queue.namespace).await?, BTreeMap::new());
+    for owner in sharing::owners(&stored) {
+        owners.insert(owner.clone(), stored_policy(executor, owner).await?);
+    }
+    let policy = sharing::resolve(&queue.namespace, stored, |owner| Ok(owners[owner].clone()))?;
+    let Some(source) = failure_queue::source(&queue.namespace) else { return Ok(policy) };
+    let row = first(executor, statement!("namespace"), &[Cell::Text(&source.to_string())]).await?;
+    let settings = row.as_ref().map_or(Ok("{}"), |row| text(row, 2))?;
+    let settings = serde_json::from_str(settings).map_err(|error| unreadable("acta_namespaces", error))?;
+    let source = join_config(&settings, stored_policy(executor, &source).await?);
+    Ok(failure_queue::inherit(join_config(&queue.settings, policy), &source))
+}
+
+async fn stored_policy(executor: &mut impl SqlExecutor, queue: &Namespace) -> Result<QueueConfig> {
+    let row = first(executor, statement!("policy"), &[Cell::Text(&queue.to_string())]).await?;
+    let stored = row.as_ref().map_or(Ok("{}"), |row| text(row, 0))?;
+    serde_json::from_str(stored).map_err(|error| unreadable("policy", error))
+}
+
 async fn namespace(executor: &mut impl SqlExecutor, namespace: &Namespace) -> Result<(i64, Queue)> {
     let path = namespace.to_string();
     let found = first(executor, statement!("namespace"), &[Cell::Text(&path)]).await?;

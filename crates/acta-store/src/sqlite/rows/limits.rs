@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::{self, LimitState, MAX_PARKED};
+use acta_core::internal::{self, MAX_PARKED};
 use acta_core::limit::Throttle;
 use acta_core::rows::Rows;
 use acta_core::{JobId, Namespace, QueueConfig, Result};
@@ -82,13 +82,15 @@ pub(super) fn throttles(rows: &mut SqlRows<'_, '_>, now_us: i64) -> Result<BTree
     Ok(rows.session.db.all(statement!("throttles"), (rows.ns, now_us), read)?.into_iter().collect())
 }
 
-pub(super) fn state_of(rows: &mut SqlRows<'_, '_>, other: &Namespace, now_us: i64) -> Result<LimitState> {
+pub(super) fn in_other(
+    rows: &mut SqlRows<'_, '_>,
+    other: &Namespace,
+    act: &mut dyn FnMut(&mut dyn Rows) -> Result<()>,
+) -> Result<()> {
     rows.flush()?;
-    let Some((ns, queue)) = rows.session.namespace(other)? else { return Ok(LimitState::default()) };
-    let config = rows.session.policy(other)?;
+    let Some((ns, queue)) = rows.session.namespace(other)? else { return Ok(()) };
     // Not `SqlRows::new`, which would clear the cached states of this queue.
-    let mut other = SqlRows { session: rows.session, ns, queue, keys: Vec::new(), announced: Vec::new() };
-    LimitState::read(&mut other, config.into(), now_us)
+    act(&mut SqlRows { session: rows.session, ns, queue, keys: Vec::new(), announced: Vec::new() })
 }
 
 pub(super) fn save_throttles(

@@ -16,7 +16,7 @@ use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use acta_core::stats::{Flow, Minute, Registered};
 use acta_core::store::{Record, RecordKind};
 use acta_core::{
-    Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, QueueConfig, Result, Timestamp,
+    Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, Namespace, QueueConfig, Result, Timestamp,
 };
 use rusqlite::Row;
 
@@ -97,8 +97,16 @@ impl Rows for SqlRows<'_, '_> {
         limits::throttles(self, now_us)
     }
 
-    fn limit_state_of(&mut self, queue: &acta_core::Namespace, now_us: i64) -> Result<acta_core::internal::LimitState> {
-        limits::state_of(self, queue, now_us)
+    fn lapsed(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, JobState)>> {
+        self.states(statement!("all_lapsed"), (self.ns, now.as_millis(), count_of(limit)))
+    }
+
+    fn config_of(&mut self, queue: &Namespace) -> Result<QueueConfig> {
+        super::admin::stored_config(self.session, queue)
+    }
+
+    fn in_other(&mut self, queue: &Namespace, act: &mut dyn FnMut(&mut dyn Rows) -> Result<()>) -> Result<()> {
+        limits::in_other(self, queue, act)
     }
 
     fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
@@ -152,7 +160,7 @@ impl Rows for SqlRows<'_, '_> {
         Ok(self.session.db.first(statement!("is_busy"), params, |_| Ok(()))?.is_some())
     }
 
-    fn busy_queues(&mut self, robot: &Label, now: Timestamp) -> Result<Vec<acta_core::Namespace>> {
+    fn busy_queues(&mut self, robot: &Label, now: Timestamp) -> Result<Vec<Namespace>> {
         self.flush()?;
         let params = (now.as_millis(), robot.as_str());
         let rows = self.session.db.all(statement!("busy_queues"), params, super::session::queue_columns)?;

@@ -10,6 +10,7 @@ use acta_core::{Namespace, Result, Span, State, Timestamp};
 use super::{Alert, AlertKind, optional};
 use crate::Ledger;
 use crate::internal::text::{CountExt, MillisExt, TimeExt};
+use crate::ops::failure_queues::if_handler_is_gone;
 use crate::ops::{LaneSummary, QueueSummary};
 
 /// Only the queues with the most blocked jobs are searched for stuck lanes.
@@ -87,6 +88,8 @@ async fn of_queue(ledger: &Ledger, queue: &QueueSummary) -> Result<Option<Alert>
     } else {
         return Ok(None);
     };
+    let advice = if_handler_is_gone(&queue.namespace).filter(|_| kind != AlertKind::QueuePaused);
+    let detail = advice.map_or_else(|| detail.clone(), |advice| format!("{detail} {advice}."));
     Ok(Some(Alert::of_queue(kind, &queue.namespace, detail)))
 }
 

@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use super::Performer;
 use super::declare::calls;
 use crate::ScheduleStatus;
-use crate::internal::grants::{Right, Scope};
+use crate::internal::grants::Scope;
 use crate::ops::imports::SourceFile;
 use crate::ops::replacing::{Cell, SheetRow};
 use crate::ops::workers::Troubles;
@@ -42,6 +42,7 @@ calls! {
         HoldLimit: hold_limit(queue: Namespace, id: JobId, claimant: Claimant, limit: Option<Name>, until: Timestamp) -> ();
         ResumeLimit: resume_limit(queue: Namespace, limit: Name, partition: Option<String>) -> ();
         Configure: configure(queue: Namespace, before: Box<QueueConfig>, after: Box<QueueConfig>) -> bool;
+        Review: review(queue: Namespace, before: Box<QueueConfig>, after: Box<QueueConfig>) -> Vec<String>;
         ApplyRetention: apply_retention(queue: Namespace) -> ();
         Delete: delete(queue: Namespace, force: bool) -> ();
         ChangeSchedule: change_schedule(name: String, change: ScheduleChange) -> ScheduleStatus;
@@ -69,7 +70,7 @@ calls! {
         Config: config(queue: Namespace) -> QueueConfig where session.rights.require_read_own(Scope::Queue(&queue));
         Policies: policies(queues: Vec<Namespace>) -> Vec<QueueConfig> where session.require_own(&queues);
         HandledCounts: handled_counts(queues: Vec<Namespace>) -> Vec<u64> where session.require_own(&queues);
-        LimitUsage: limit_usage(queue: Namespace) -> Vec<LimitUsage> where session.queue(Right::Read, &queue);
+        LimitUsage: limit_usage(queue: Namespace) -> Vec<LimitUsage>;
         Job: job(id: JobId) -> Found;
         Outline: outline(id: JobId) -> Found;
         Links: links(query: LinkQuery) -> LinkPage;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::process::Link;
-use super::world::QUEUE;
+use super::world::{OTHER_QUEUE, QUEUE};
 
 pub(super) const BATCH_SIZE: usize = 16;
 
@@ -53,6 +53,14 @@ impl Job for Batched {
     const QUEUE: &'static str = QUEUE;
 }
 
+#[derive(Serialize, Deserialize)]
+pub(super) struct Elsewhere(Single);
+
+impl Job for Elsewhere {
+    const NAME: &'static str = "elsewhere";
+    const QUEUE: &'static str = OTHER_QUEUE;
+}
+
 /// One time that a job was handed to its handler.
 pub(super) struct Run {
     pub(super) job: acta_core::Job,
@@ -69,7 +77,9 @@ pub(super) struct Run {
 #[derive(Default)]
 pub(super) struct Journal {
     pub(super) runs: Vec<Run>,
-    /// The jobs whose on-failure handler has run.
+    /// The jobs whose on-failure handler has begun, each with the time of that claim.
+    pub(super) undone: Vec<(JobId, Timestamp)>,
+    /// The jobs whose on-failure handler has ended.
     pub(super) reported: Vec<JobId>,
     pub(super) story: Vec<String>,
 }
@@ -93,7 +103,12 @@ impl Drop for Call<'_> {
 }
 
 impl Application {
-    pub(super) fn handle(self, worker: Worker, reports_failures: bool) -> Worker {
+    pub(super) fn handle_elsewhere(self, worker: Worker) -> Worker {
+        worker.handle(move |task: Elsewhere, context| self.clone().call(vec![(task.0, context)]))
+    }
+
+    /// Some on-failure handlers hang at first, if they have a timeout.
+    pub(super) fn handle(self, worker: Worker, reports_failures: bool, has_timeout: bool) -> Worker {
         let (for_one, for_many) = (self.clone(), self.clone());
         let worker = worker.handle(move |task: Single, context| for_one.clone().call(vec![(task, context)]));
         let worker = worker.handle_batch(BATCH_SIZE, Duration::from_secs(2), move |jobs: Vec<(Batched, Context)>| {
@@ -104,9 +119,12 @@ impl Application {
         if !reports_failures {
             return worker;
         }
-        worker.on_failure(move |_: Single, context| {
-            self.journal.lock().unwrap().reported.push(context.failure().unwrap().id.clone());
-            async { Ok::<_, JobError>(()) }
+        worker.on_failure(move |task: Single, context| {
+            let (mut journal, id) = (self.journal.lock().unwrap(), context.failure().unwrap().id.clone());
+            let hangs = has_timeout && task.tenant == 1 && context.attempt() == 1;
+            journal.undone.push((id.clone(), context.job().standing.claimed_at.unwrap()));
+            journal.reported.extend((!hangs).then_some(id));
+            async move { if hangs { std::future::pending().await } else { Ok::<_, JobError>(()) } }
         })
     }
 

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use acta::ops::AlertKind;
 use acta::{Job as _, JobId, State};
 use acta_core::Job;
-use acta_core::explain::CauseCode;
+use acta_core::explain::{CauseCode, Diagnosis};
 use acta_core::history::EndReason;
 
-use super::handlers::{Act, BATCH_SIZE, Batched, Journal, Run, Single};
+use super::handlers::{Act, BATCH_SIZE, Batched, Elsewhere, Journal, Run, Single};
 use super::process::Fault;
-use super::world::{CONCURRENCY, Feature, GRACE_S, PER_MINUTE, QUEUE, World};
+use super::world::{CONCURRENCY, Feature, GRACE_S, OTHER_QUEUE, PER_MINUTE, QUEUE, World};
 
 const LOST_LEASES: usize = 5;
 const BREAKER_FAILURES: usize = 10;
@@ -31,8 +31,9 @@ macro_rules! guarantee {
 }
 
 impl World {
-    fn jobs(&self) -> Vec<Job> {
-        self.io.block_on(self.fixture.all(QUEUE)).into_iter().map(|found| found.job).collect()
+    pub(super) fn jobs(&self) -> Vec<Job> {
+        let queues = [QUEUE].into_iter().chain(self.has(Feature::SecondQueue).then_some(OTHER_QUEUE));
+        queues.flat_map(|queue| self.io.block_on(self.fixture.all(queue))).map(|found| found.job).collect()
     }
 
     fn endings(&self, job: &Job) -> Endings {
@@ -59,19 +60,33 @@ impl World {
             self.check_missing_key(&journal, &unfinished);
             self.check_free_slots(&journal, &unfinished);
         }
-        for endings in unfinished.iter().filter(|job| job.standing.fence > 20).map(|job| self.endings(job)) {
-            guarantee!(self, journal, self.is_bounded(&endings), "a job runs a bounded number of times: {endings:?}");
+        for job in unfinished.iter().filter(|job| job.standing.fence > 20) {
+            let endings = self.endings(job);
+            guarantee!(
+                self,
+                journal,
+                self.is_bounded(job, &endings),
+                "a job runs a bounded number of times: {endings:?}"
+            );
         }
         guarantee!(self, journal, calm_s < PATIENCE_S, "every job ends, and is reported if it fails: {unfinished:#?}");
         let awaits_operator = |job: &&Job| {
-            job.standing.state == State::Blocked
-                && self.io.block_on(self.ledger.jobs().explain(&job.identity.id)).unwrap().reason == CauseCode::LaneHeld
+            let explained = self.io.block_on(self.ledger.jobs().explain(&job.identity.id));
+            guarantee!(self, journal, explained.is_ok(), "a job says what it waits for: {explained:?}");
+            let Diagnosis { reason, causes, .. } = explained.unwrap();
+            reason == CauseCode::LaneHeld
+                || causes.iter().any(|cause| cause.code == CauseCode::QueuePaused)
+                || (reason == CauseCode::LeaseLapsed && is_elsewhere(job) && self.has(Feature::PausedQueue))
         };
         let is_reported = |job: &Job| {
-            job.standing.state != State::Failed || is_batched(job) || journal.reported.contains(&job.identity.id)
+            job.standing.state != State::Failed
+                || is_batched(job)
+                || is_elsewhere(job)
+                || journal.reported.contains(&job.identity.id)
         };
-        calm_s >= 0
-            && unfinished.iter().all(awaits_operator)
+        // The first job is explained at any time.
+        unfinished.iter().all(awaits_operator)
+            && calm_s >= 0
             && (!self.has(Feature::OnFailure) || jobs.iter().all(is_reported))
     }
 
@@ -97,11 +112,11 @@ impl World {
 
     /// Two lost leases must not keep jobs from a worker that has room for them.
     fn check_free_slots(&self, journal: &Journal, unfinished: &[&Job]) {
-        use Feature::{Breaker, Concurrency, PausedRobot, Rate};
+        use Feature::{Breaker, Concurrency, PausedRobot, Rate, SecondQueue};
         let since = self.now().plus_ms(-120_000);
         let has_waited = |job: &&Job| job.standing.ready_since().is_some_and(|at| at < since);
         let mut recent = journal.runs.iter().filter(|run| run.ended_at.is_none_or(|at| at >= since));
-        if [Breaker, Concurrency, PausedRobot, Rate].into_iter().any(|feature| self.has(feature))
+        if [Breaker, Concurrency, PausedRobot, Rate, SecondQueue].into_iter().any(|feature| self.has(feature))
             || !unfinished.iter().any(has_waited)
             || unfinished.iter().any(|job| job.standing.lost_leases > 2)
         {
@@ -137,10 +152,10 @@ impl World {
         assert_eq!(self.io.block_on(acta_testkit::invariants::violations(&*self.fixture.store)).unwrap(), [""; 0]);
     }
 
-    fn is_bounded(&self, endings: &Endings) -> bool {
+    fn is_bounded(&self, job: &Job, endings: &Endings) -> bool {
         let count = |reason| endings.values().filter(|end| **end == reason).count();
         let failures = self.attempts() + if self.has(Feature::Breaker) { BREAKER_FAILURES } else { 0 };
-        let rounds = 1 + count(EndReason::Waited);
+        let rounds = 1 + count(EndReason::Waited) + usize::from(self.restarts.contains_key(&job.identity.id));
         count(EndReason::Failed) + count(EndReason::TimedOut) <= failures * rounds
             && FREE_RUNS.iter().all(|(reason, free)| count(*reason) <= free * rounds)
     }
@@ -157,11 +172,12 @@ impl World {
             state != State::Succeeded || (is_healthy && last.is_some()),
             "a success has run: {about}"
         );
+        let last_undone = journal.undone.iter().filter(|(id, _)| *id == job.identity.id).map(|(_, at)| at).max();
         guarantee!(
             self,
             journal,
-            state == State::Failed || !journal.reported.contains(&job.identity.id),
-            "it has not failed: {about}"
+            state == State::Failed || last_undone <= self.restarts.get(&job.identity.id),
+            "an on-failure handler starts only for a failed job: {about}"
         );
         if is_healthy && state == State::Failed {
             let is_excused = match endings.get(&job.standing.fence) {
@@ -173,7 +189,7 @@ impl World {
             };
             guarantee!(self, journal, is_excused, "only its own behaviour fails a job: {about}");
         }
-        let is_bounded = self.is_bounded(endings)
+        let is_bounded = self.is_bounded(job, endings)
             && (task.act != Act::Crash || self.has(Feature::Batches) || runs.len() <= 10 * LOST_LEASES);
         guarantee!(self, journal, is_bounded, "a job runs a bounded number of times: {about}");
         for run in runs.iter().filter(|run| state != State::Succeeded || run.job.standing.fence < job.standing.fence) {
@@ -204,6 +220,8 @@ impl World {
         let mut lanes = BTreeMap::new();
         for run in journal.runs.iter().filter(has_lease) {
             let (task, at) = (run.task, claimed_at(run));
+            let shares_limit = |other: &Run| self.shares_limit() || is_elsewhere(&other.job) == is_elsewhere(&run.job);
+            guarantee!(self, journal, !run.process.condition().claimed_without_demand, "a claim has demand, near {at}");
             let beside: Vec<_> = run.beside.iter().map(|index| &journal.runs[*index]).filter(has_lease).collect();
             if let Some(lane) = &run.job.identity.lane {
                 let is_alone = beside.iter().all(|other| other.job.identity.lane.as_ref() != Some(lane));
@@ -217,20 +235,27 @@ impl World {
             guarantee!(
                 self,
                 journal,
-                !self.has(Feature::Concurrency) || beside.len() < CONCURRENCY,
+                !self.has(Feature::Concurrency)
+                    || beside.iter().filter(|other| shares_limit(other)).count() < CONCURRENCY,
                 "{task:?} keeps the concurrency at {at}"
             );
             // A burst, and the minute's own starts.
-            let starts =
-                || journal.runs.iter().filter(|other| (0..60_000).contains(&at.since_ms(claimed_at(other)))).count();
+            let starts = || {
+                journal
+                    .runs
+                    .iter()
+                    .filter(|other| shares_limit(other) && (0..60_000).contains(&at.since_ms(claimed_at(other))))
+                    .count()
+            };
             guarantee!(
                 self,
                 journal,
                 !self.has(Feature::Rate) || starts() <= 2 * PER_MINUTE,
                 "{task:?} keeps the rate at {at}"
             );
-            let is_paused =
-                run.process.name.starts_with("desk") && self.pause.is_some_and(|(from, to)| from < at && at <= to);
+            let is_paused = run.process.name.starts_with("desk")
+                && !is_elsewhere(&run.job)
+                && self.pause.is_some_and(|(from, to)| from < at && at <= to);
             guarantee!(self, journal, !is_paused, "a paused robot claims nothing at {at}");
             let together =
                 beside.iter().filter(|other| is_batched(&other.job) && other.process.name == run.process.name);
@@ -248,6 +273,10 @@ impl World {
 
 fn is_batched(job: &Job) -> bool {
     job.identity.name.as_ref().is_some_and(|name| name.as_str() == Batched::NAME)
+}
+
+fn is_elsewhere(job: &Job) -> bool {
+    job.identity.name.as_ref().is_some_and(|name| name.as_str() == Elsewhere::NAME)
 }
 
 /// Whether a run's process had this fault, or any, between its claim and the report of its end.

@@ -16,11 +16,11 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    pub(super) fn stage(&self, number: u64, name: &str, lane: Option<String>, payload: String) {
+    pub(super) fn stage(&self, number: u64, (queue, name): (&str, &str), lane: Option<String>, payload: String) {
         self.rows.lock().unwrap().push(Row {
             id: number.cast_signed(),
             message: format!("m{number}"),
-            namespace: super::world::QUEUE.into(),
+            namespace: queue.into(),
             name: Some(name.into()),
             payload,
             lane,
@@ -51,7 +51,7 @@ impl Source for Outbox {
 
     async fn look(&self, limit: usize, in_flight: &[i64], skipped: &[String]) -> Result<PollResult> {
         let mut rows = self.rows.lock().unwrap().clone();
-        rows.retain(|row| !in_flight.contains(&row.id) && skipped.is_empty());
+        rows.retain(|row| !in_flight.contains(&row.id) && !skipped.contains(&row.namespace));
         rows.truncate(limit);
         Ok(PollResult { has_found: !rows.is_empty(), rows })
     }

@@ -36,6 +36,7 @@ pub(super) struct Condition {
     /// The number of the job that has crashed it.
     pub(super) crashed_by: Option<u64>,
     pub(super) is_killed: bool,
+    pub(super) claimed_without_demand: bool,
 }
 
 /// The part of a process that its handlers and the judge see too.
@@ -81,6 +82,22 @@ impl Link {
         }
     }
 
+    /// Checks the guarantee that a queue has demand whenever a claim would succeed.
+    async fn exchange_on_demand(
+        &self,
+        wave: Option<Wave>,
+        claim: Claim,
+        options: ClaimOptions,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        let (queue, settles) =
+            (claim.namespace.clone(), wave.as_ref().is_some_and(|wave| !wave.settlements.is_empty()));
+        let has_demand = settles || self.store.demand(vec![queue.clone()]).await? != [0];
+        let (settled, answer) = self.store.exchange_with(wave, claim, options).await?;
+        let has_jobs = matches!(answer.outcome, ClaimOutcome::Claimed(_));
+        self.condition().claimed_without_demand |= has_jobs && !has_demand;
+        Ok((settled, answer))
+    }
+
     async fn call<T: Send>(&self, call: impl Future<Output = Result<T>> + Send) -> Result<T> {
         tokio::task::yield_now().await;
         while self.has(Fault::Silence) {
@@ -103,6 +120,9 @@ impl Link {
 }
 
 macro_rules! unreliably {
+    ($this:ident.exchange_with($wave:ident, $claim:ident, $options:ident)) => {
+        $this.call($this.exchange_on_demand($wave, $claim, $options)).await
+    };
     // Notifications in real time would not replay, so those workers only poll.
     ($this:ident.changed($queue:ident, $seen:ident)) => {
         if $this.io.is_some() { std::future::pending().await } else { $this.store.changed($queue, $seen).await }

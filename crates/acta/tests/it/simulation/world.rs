@@ -1,26 +1,28 @@
 //! What a seed decides: the settings, the jobs and the faults. A supervisor replaces the processes that end.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use acta::ops::{AddRequest, JobSpec};
 use acta::outbox::Relay;
-use acta::{Clock as _, Encryption, Job as _, Ledger, Name, Schedule, Scheduler, Timestamp, Worker};
+use acta::{Clock as _, Encryption, Job as _, JobId, Ledger, Name, Schedule, Scheduler, Timestamp, Worker};
 use acta_core::{Random as _, Seeded};
 use acta_testkit::fixture::{Fixture, Provider, json, label};
 use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
 
-use super::handlers::{Act, Application, Batched, Journal, Single};
+use super::handlers::{Act, Application, Batched, Elsewhere, Journal, Single};
 use super::outbox::Outbox;
 use super::process::{Fault, Link, Process, STEP_MS};
 
 pub(super) const QUEUE: &str = "plain/q";
+pub(super) const OTHER_QUEUE: &str = "plain/r";
 pub(super) const GRACE_S: i64 = 20;
 pub(super) const CONCURRENCY: usize = 3;
 pub(super) const PER_MINUTE: usize = 20;
 /// When a deploy brings the key to workers that began without it.
-const KEY_ARRIVES_S: i64 = 150;
+pub(super) const KEY_ARRIVES_S: i64 = 150;
 const KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 
 /// What a seed can turn on.
@@ -44,6 +46,15 @@ pub(super) enum Feature {
     FixedNames,
     PausedRobot,
     Server,
+    SecondQueue,
+    /// The workers of the first queue serve the second, which otherwise has its own.
+    SharedWorkers,
+    SharedLimit,
+    /// The second queue is paused for good.
+    PausedQueue,
+    Cap,
+    Restarts,
+    Regrouping,
     Kills,
     Deploys,
     Faulty(Fault),
@@ -53,7 +64,7 @@ pub(super) enum Feature {
 #[allow(clippy::enum_glob_use)]
 use Feature::*;
 
-const FEATURES: [Feature; 28] = [
+const FEATURES: [Feature; 35] = [
     Retries,
     Timeout,
     ShortLease,
@@ -72,6 +83,13 @@ const FEATURES: [Feature; 28] = [
     FixedNames,
     PausedRobot,
     Server,
+    SecondQueue,
+    SharedWorkers,
+    SharedLimit,
+    PausedQueue,
+    Cap,
+    Restarts,
+    Regrouping,
     Kills,
     Deploys,
     Faulty(Fault::Freeze),
@@ -102,6 +120,7 @@ pub(super) struct World {
     started: u64,
     /// The period in which the first robot is paused.
     pub(super) pause: Option<(Timestamp, Timestamp)>,
+    pub(super) restarts: BTreeMap<JobId, Timestamp>,
 }
 
 impl World {
@@ -122,6 +141,7 @@ impl World {
             added: 0,
             started: 0,
             pause: None,
+            restarts: BTreeMap::new(),
             ledger,
             fixture,
             does_io,
@@ -143,15 +163,19 @@ impl World {
         if self.has(Retries) { 3 } else { 1 }
     }
 
+    pub(super) fn shares_limit(&self) -> bool {
+        self.has(SecondQueue) && self.has(SharedLimit) && (self.has(Concurrency) || self.has(Rate))
+    }
+
     fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
         choices[usize::try_from(self.random.next_u64() % choices.len() as u64).unwrap()].clone()
     }
 
-    fn one_in(&mut self, count: i64) -> bool {
+    pub(super) fn one_in(&mut self, count: i64) -> bool {
         self.random.next_u64().is_multiple_of(count.cast_unsigned())
     }
 
-    fn tell(&self, news: &str) {
+    pub(super) fn tell(&self, news: &str) {
         self.journal.lock().unwrap().story.push(format!("{} {news}", self.now()));
     }
 
@@ -188,7 +212,7 @@ impl World {
             "concurrency": self.has(Concurrency).then_some(CONCURRENCY),
             "rate": self.has(Rate).then(|| format!("{PER_MINUTE}/1m")),
         });
-        let settings = json!({
+        let mut settings = json!({
             "maxAttempts": self.attempts(),
             "timeout": self.has(Timeout).then_some("60s"),
             "lease": self.has(ShortLease).then_some("20s"),
@@ -197,13 +221,24 @@ impl World {
             "onLaneFailure": self.has(HeldLanes).then_some("hold"),
             "limits": Vec::from_iter((self.has(Concurrency) || self.has(Rate)).then_some(limit)),
         });
+        if self.has(SecondQueue) {
+            self.io.block_on(self.fixture.configure(OTHER_QUEUE, &settings.to_string()));
+        }
+        // Held lanes would keep the queue full for ever.
+        settings["maxBacklog"] = json!((self.has(Cap) && !self.has(HeldLanes)).then_some(5));
         self.io.block_on(self.fixture.configure(QUEUE, &settings.to_string()));
+        if self.shares_limit() {
+            self.join(OTHER_QUEUE, QUEUE);
+        }
     }
 
     /// Starts what is missing. A deploy is rolling, unless the new process has the name of the old one.
     fn supervise(&mut self, second: i64, is_faulty: bool) {
         let needs_server = self.has(Server) && (is_faulty || !self.outbox.rows.lock().unwrap().is_empty());
-        for (robot, is_needed) in [("desk", true), ("spare", self.has(SecondRobot)), ("server", needs_server)] {
+        let needs_other = self.has(SecondQueue) && !self.has(SharedWorkers);
+        let robots =
+            [("desk", true), ("spare", self.has(SecondRobot)), ("other", needs_other), ("server", needs_server)];
+        for (robot, is_needed) in robots {
             let mut own =
                 self.processes.iter().map(|process| &process.link).filter(|link| link.name.starts_with(robot));
             if !is_needed {
@@ -238,20 +273,33 @@ impl World {
             let both = futures_util::future::try_join(scheduler.run(stop.clone()), relay.run(stop));
             Process::start(link, async { both.await.map(drop) })
         } else {
-            let worker = Worker::new(&ledger, QUEUE)
+            let mut worker = Worker::new(&ledger, if robot == "other" { OTHER_QUEUE } else { QUEUE })
                 .named(&link.name)
                 .concurrency(self.slots)
                 .prefetch(if self.has(Prefetch) { 3 } else { 0 })
                 .poll(Duration::from_secs(5))
                 .grace(Duration::from_secs(GRACE_S.cast_unsigned()));
             let application = Application { process: Arc::clone(&link), journal: Arc::clone(&self.journal) };
-            Process::start(link, application.handle(worker, self.has(OnFailure)).run(stop))
+            if robot == "other" {
+                worker = application.handle_elsewhere(worker);
+            } else {
+                if self.has(SecondQueue) && self.has(SharedWorkers) {
+                    worker = application.clone().handle_elsewhere(worker.queue(OTHER_QUEUE));
+                }
+                worker = application.handle(worker, self.has(OnFailure), self.has(Timeout));
+            }
+            Process::start(link, worker.run(stop))
         };
         self.processes.push(process);
     }
 
     fn add_jobs(&mut self) {
         let (is_batched, is_staged) = (self.has(Batches) && self.one_in(2), self.has(Server) && self.one_in(2));
+        let (queue, name) = if self.has(SecondQueue) && !is_batched && self.one_in(2) {
+            (OTHER_QUEUE, Elsewhere::NAME)
+        } else {
+            (QUEUE, if is_batched { Batched::NAME } else { Single::NAME })
+        };
         let (bad, bad_one_in) = (
             self.pick(&[Act::Fail, Act::Fail, Act::Hang, Act::Crash, Act::Crash, Act::Terminate]),
             self.pick(&[1, 4, 4]),
@@ -269,14 +317,17 @@ impl World {
             };
             self.added += 1;
             let task = Single { number: self.added, tenant: self.pick(&[1, 2]), act, seconds };
-            let lane = (self.has(Lanes) && self.one_in(2)).then(|| format!("{is_staged} {}", task.tenant));
-            let (name, payload) = (if is_batched { Batched::NAME } else { Single::NAME }, json!(task).to_string());
+            let lane = (self.has(Lanes) && self.one_in(2)).then(|| format!("{queue} {is_staged} {}", task.tenant));
+            let payload = json!(task).to_string();
             if is_staged {
-                self.outbox.stage(task.number, name, lane, payload);
+                self.outbox.stage(task.number, (queue, name), lane, payload);
             } else {
                 let mut job = JobSpec::new(json(&payload));
                 (job.name, job.lane) = (Some(Name::trusted(name)), lane.as_deref().map(label));
-                self.io.block_on(self.ledger.queue(QUEUE).unwrap().add(AddRequest::new(vec![job]))).unwrap();
+                match self.io.block_on(self.ledger.queue(queue).unwrap().add(AddRequest::new(vec![job]))) {
+                    Err(error) if error.is_queue_full() => self.added -= 1,
+                    added => drop(added.unwrap()),
+                }
             }
         }
     }
@@ -294,23 +345,6 @@ impl World {
                 Deploys => link.terminate(),
                 _ => link.condition().faults.push((fault, self.now(), self.now().plus_ms(seconds * 1_000))),
             }
-        }
-    }
-
-    /// The operator deploys a missing key, and pauses a robot under the name that its process shows.
-    fn operate(&mut self, second: i64, faulty_s: i64) {
-        let queue = || self.ledger.queue(QUEUE).unwrap();
-        let mut links = self.processes.iter().map(|process| &process.link);
-        if second == KEY_ARRIVES_S {
-            links.clone().filter(|link| !link.has_key).for_each(|link| link.terminate());
-        }
-        if self.has(PausedRobot) && second == faulty_s / 4 {
-            self.io
-                .block_on(queue().pause_robot(&links.find(|link| link.name.starts_with("desk")).unwrap().name))
-                .unwrap();
-            self.pause = Some((self.now(), Fixture::at(faulty_s / 2)));
-        } else if self.has(PausedRobot) && second == faulty_s / 2 {
-            self.io.block_on(queue().resume_robot("desk")).unwrap();
         }
     }
 }

@@ -70,6 +70,15 @@ impl Fixture {
         self.database.as_ref().map(Database::url)
     }
 
+    /// The ledger as `copy` names it.
+    pub(crate) fn location(&self) -> String {
+        match self.provider() {
+            "sqlite" => format!("sqlite:{}/root/acta.db", self.path().display()),
+            "file" => format!("file:{}/root", self.path().display()),
+            _ => self.database_url().unwrap(),
+        }
+    }
+
     pub(crate) fn path(&self) -> &Path {
         self.folder.path()
     }

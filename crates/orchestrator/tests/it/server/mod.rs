@@ -29,12 +29,14 @@ mod schedules;
 mod sensitive;
 mod serving;
 mod sessions;
+mod sharing;
 mod shortages;
 mod silence;
 mod survival;
 mod suspensions;
 mod test_clock;
 mod totals;
+mod ways_in;
 mod webhooks;
 mod workflows;
 

@@ -200,3 +200,42 @@ fn a_job_that_cannot_be_erased_keeps_its_on_failure_job() {
         assert_eq!(fixture.jobs().len(), 3);
     }
 }
+
+#[test]
+fn a_server_with_the_key_says_that_it_stores_an_upload_as_plain_text() {
+    let fixture = Fixture::new();
+    set_keys(&fixture);
+    let server = Served::start(&fixture, &[]);
+    for line in ["POST Q/items/preview", "POST Q/items"] {
+        let answer = server.send(line, &[("content-type", "text/csv")], "key,account\nA,1\n");
+        assert!(answer.json["warnings"].to_string().contains("stored as plain text"), "{answer:?}");
+    }
+}
+
+/// By the command, or by the start of a server that has the keys.
+#[test]
+fn a_stored_schedule_follows_a_rotation() {
+    let (fixture, [old, new, newest]) =
+        (Fixture::new(), ["A", "B", "C"].map(|letter| format!("{}A=", letter.repeat(42))));
+    set_keys(&fixture);
+    let keys = |keys: &[&str]| fixture.write("keys", &keys.join(","));
+    keys(&[&old]);
+    fixture.ok(&format!(r#"buildout add --queue other --payload {{"tenant":"north","account":"{MARKER}"}}"#));
+    let payload = fixture.json("jobs list")[0]["payload"].take();
+    Served::start(&fixture, &[])
+        .ok("PUT Q/schedules/pay", &json!({ "schedule": "@yearly", "job": "pay", "payload": payload }).to_string());
+    let triggered = |key: &str| {
+        keys(&[key]);
+        fixture.ok("schedules trigger pay");
+        let stored = fixture.json("jobs list").remove(0);
+        let shown = fixture.json(&format!("jobs show {}", stored["id"].as_str().unwrap())).remove(0);
+        json!([stored["payload"]["tenant"], shown["payload"]["account"]])
+    };
+    keys(&[&new, &old]);
+    assert_eq!(fixture.json("schedules reencrypt")[0]["reencrypted"], json!(["pay"]));
+    assert_eq!(triggered(&new), json!(["north", MARKER]));
+    keys(&[&newest, &new]);
+    let _server = Served::start(&fixture, &[]);
+    until("the server has done it", || fixture.ok("audit").matches("re-encrypt schedule pay").count() == 2);
+    assert_eq!(triggered(&newest), json!(["north", MARKER]));
+}

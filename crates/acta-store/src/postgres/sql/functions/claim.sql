@@ -11,6 +11,7 @@ DECLARE
     space namespaces := _open(queue, required => false);
     numbers integer[];
     has_arrivals_left boolean;
+    is_shared boolean;
     way record;
     picks acta.picks;
     leases acta.lease[];
@@ -28,7 +29,8 @@ BEGIN
     IF space.policy ?| '{limits,fairBy}' OR space.unparking THEN
         PERFORM pg_advisory_xact_lock({CLAIM_LOCK}, space.ns);
         space := _open(queue);
-        IF space.policy @? '$.limits.sharedWith' THEN
+        is_shared := {SHARES_LIMITS};
+        IF is_shared THEN
             PERFORM _lock_shared_limits(space.policy -> 'limits');
         END IF;
     END IF;
@@ -36,6 +38,9 @@ BEGIN
         RETURN;
     END IF;
     now_ms := _now(now_ms);
+    IF is_shared THEN
+        PERFORM _recover_sharers(space.policy -> 'limits', now_ms);
+    END IF;
     way := _clear_the_way(space, asked, now_ms);
     IF way.is_clear THEN
         picks := _pick(space, asked, numbers, way.gate, now_ms);
@@ -115,6 +120,7 @@ CREATE OR REPLACE FUNCTION acta._pick(space acta.namespaces, asked acta.request,
 LANGUAGE plpgsql AS $$
 DECLARE
     affordable integer;
+    unyielding jsonb;
 BEGIN
     IF gate IS NOT NULL THEN
         IF acta._is_shut_out(space.ns, gate, asked.robot, now_ms) THEN
@@ -131,6 +137,10 @@ BEGIN
     ELSIF {COUNTS_UNITS} THEN
         PERFORM acta._lift_needs(space.ns, space.policy -> 'limits', asked.names, now_ms);
     END IF;
+    IF {SHARES_LIMITS} THEN
+        unyielding := space.policy -> 'limits';
+        space.policy := jsonb_set(space.policy, '{limits}', acta._with_rivals(space.ns, unyielding, asked.robot));
+    END IF;
     LOOP
         picks := CASE WHEN space.policy ? 'fairBy' THEN acta._pick_in_turns(space, asked, numbers, now_ms)
                       ELSE acta._pick_within_limits(space, asked, numbers, now_ms) END;
@@ -142,6 +152,10 @@ BEGIN
         picks.rows := picks.rows[:affordable];
         EXIT WHEN affordable > 0;
     END LOOP;
+    IF unyielding IS NOT NULL AND picks.rows IS NULL AND picks.has_stopped IS NOT TRUE THEN
+        PERFORM acta._get_in_line(space.ns, space.policy -> 'limits', numbers, now_ms);
+        PERFORM acta._offer_turns(space.ns, unyielding, now_ms);
+    END IF;
 END $$;
 
 -- The leases of those picked jobs that the gate and the byte budget let through, which it counts as claimed.
@@ -235,6 +249,10 @@ BEGIN
     IF {COUNTS_UNITS} THEN
         PERFORM acta._charge(space.ns, space.policy -> 'limits', array_agg(l.limit_key), now_ms,
                              array_agg((SELECT acta._cost(j.attributes) FROM acta.jobs j WHERE j.ctid = l.spec_at)))
+        FROM unnest(leases) l;
+    END IF;
+    IF {SHARES_LIMITS} THEN
+        PERFORM acta._leave_lines(space.ns, array_agg(l.limit_key) || acta._overall_key(space.policy -> 'limits'))
         FROM unnest(leases) l;
     END IF;
     IF turns IS NOT NULL THEN

@@ -218,7 +218,27 @@ LANGUAGE sql IMMUTABLE AS $$
         ELSE acta._span_of(written) END
 $$;
 
--- Begins a write and returns the queue's row. A missing queue is refused if it is `required`.
+-- A queue's row with the settings that apply to it (acta-core: Rules::policy).
+CREATE OR REPLACE FUNCTION acta._effective(INOUT space acta.namespaces)
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    source acta.namespaces;
+BEGIN
+    IF space.policy @? '$.limits.owner' THEN
+        space.policy := jsonb_set(space.policy, '{limits}', acta._resolve_limits(space.path, space.policy -> 'limits'));
+    END IF;
+    IF space.path LIKE '%.on-failure' THEN
+        SELECT * INTO source FROM acta.namespaces n WHERE n.path = left(space.path, -length('.on-failure'));
+        space.policy := jsonb_strip_nulls(jsonb_build_object(
+            'timeout', source.policy -> 'timeout',
+            'successRetention', CASE WHEN space.retention_ms IS NULL THEN source.policy -> 'successRetention' END))
+            || space.policy;
+        space.lease_ms := coalesce(space.lease_ms, source.lease_ms);
+        space.retention_ms := coalesce(space.retention_ms, source.retention_ms);
+    END IF;
+END $$;
+
+-- Begins a write and returns the queue's effective row. A missing queue is refused if it is `required`.
 CREATE OR REPLACE FUNCTION acta._open(queue text, required boolean DEFAULT true, own boolean DEFAULT true)
 RETURNS acta.namespaces
 LANGUAGE plpgsql AS $$
@@ -236,7 +256,8 @@ BEGIN
             PERFORM acta._refuse('missing', format('there is no queue %s', queue), 'queue', queue);
         END IF;
     END IF;
-    RETURN space;
+    RETURN CASE WHEN space.policy ? 'limits' OR space.path LIKE '%.on-failure' THEN acta._effective(space)
+                ELSE space END;
 END $$;
 
 -- A job's stored attributes. Text that PostgreSQL cannot read counts as none, so that it cannot block a queue.

@@ -207,5 +207,6 @@ BEGIN
        OR NOT pg_try_advisory_xact_lock_shared({LIMITS_LOCK}, hashtext(space.path)) THEN
         RETURN false;
     END IF;
-    RETURN EXISTS (SELECT FROM acta.namespaces n WHERE n.ns = space.ns AND n.policy = space.policy AND NOT n.unparking);
+    RETURN EXISTS (SELECT FROM acta.namespaces n
+                   WHERE n.ns = space.ns AND (acta._effective(n)).policy = space.policy AND NOT n.unparking);
 END $$;

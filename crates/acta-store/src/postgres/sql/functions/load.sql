@@ -33,28 +33,6 @@ LANGUAGE sql IMMUTABLE AS $$ SELECT coalesce((acta._attributes(stored_attributes
 CREATE OR REPLACE FUNCTION acta._tagged(of_key text, tag text) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$ SELECT octet_length(of_key)::text || ' ' || of_key || ' ' || tag $$;
 
--- The queues whose jobs count against a quota.
-CREATE OR REPLACE FUNCTION acta._sharers(of_ns integer, quota jsonb) RETURNS integer[]
-LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    IF quota ? 'sharedWith' THEN
-        RETURN of_ns || ARRAY(
-            SELECT n.ns FROM acta.namespaces n
-            WHERE n.path = ANY (ARRAY(SELECT jsonb_array_elements_text(quota -> 'sharedWith')))
-              AND n.policy -> 'limits' @> jsonb_build_array(jsonb_build_object('name', quota -> 'name')));
-    END IF;
-    RETURN ARRAY[of_ns];
-END $$;
-
--- Waits for the claims of the other queues that share one of these limits.
-CREATE OR REPLACE FUNCTION acta._lock_shared_limits(limits jsonb) RETURNS void
-LANGUAGE plpgsql AS $$
-BEGIN
-    PERFORM pg_advisory_xact_lock({SHARED_LIMIT_LOCK}, s.number)
-    FROM (SELECT hashtext(l ->> 'name') AS number FROM jsonb_array_elements(limits) l
-          WHERE l ? 'sharedWith' ORDER BY 1) s;
-END $$;
-
 -- A partition's unexpired throttles that have a tag.
 CREATE OR REPLACE FUNCTION acta._tagged_throttles(spaces integer[], of_key text, now_ms bigint)
 RETURNS TABLE (tag text, until_us bigint, units bigint)
@@ -117,6 +95,9 @@ BEGIN
         PERFORM FROM acta._tagged_throttles(spaces, of_key, now_ms) t
         WHERE t.tag = 'hold' OR starts_with(t.tag, 'need/');
         room := CASE WHEN FOUND THEN 0 ELSE room END;
+    END IF;
+    IF room > 0 AND quota ? 'rivals' THEN
+        room := CASE WHEN acta._gives_way(of_ns, quota -> 'rivals', of_key, now_ms) THEN 0 ELSE room END;
     END IF;
 END $$;
 
@@ -193,6 +174,8 @@ LANGUAGE plpgsql AS $$
 DECLARE
     charge record;
     quota jsonb;
+    spaces integer[];
+    owners integer[] := ARRAY[of_ns];
 BEGIN
     FOR charge IN
         SELECT k AS key, sum(coalesce(j.cost, 1))::bigint AS units
@@ -200,17 +183,22 @@ BEGIN
     LOOP
         quota := acta._quota(limits, charge.key);
         CONTINUE WHEN (quota ?| '{rate,windows}') IS NOT TRUE;
+        spaces := acta._sharers(of_ns, quota);
+        owners := owners || spaces[1];
         IF quota ? 'rate' THEN
-            PERFORM acta._save_throttle(of_ns, charge.key, m.until_us + charge.units * m.interval_us, m.interval_us)
-            FROM acta._meter(acta._sharers(of_ns, quota), quota, charge.key, now_ms) m;
+            PERFORM acta._save_throttle(spaces[1], charge.key, m.until_us + charge.units * m.interval_us, m.interval_us)
+            FROM acta._meter(spaces, quota, charge.key, now_ms) m;
         END IF;
         CONTINUE WHEN NOT quota ? 'windows';
         INSERT INTO acta.throttles AS t (ns, limit_key, until_us, interval_us)
-        SELECT of_ns, acta._tagged(charge.key, w.length_ms || '/' || now_ms * {SLICES} / w.length_ms),
+        SELECT spaces[1], acta._tagged(charge.key, w.length_ms || '/' || now_ms * {SLICES} / w.length_ms),
                (now_ms + w.length_ms) * 1000, charge.units
         FROM acta._windows(quota) w
         ON CONFLICT (ns, limit_key) DO UPDATE
         SET until_us = excluded.until_us, interval_us = t.interval_us + excluded.interval_us;
     END LOOP;
-    DELETE FROM acta.throttles t WHERE t.ns = of_ns AND t.until_us <= now_ms * 1000;
+    -- A claim of another queue may be writing those of its own limits.
+    DELETE FROM acta.throttles t WHERE t.ctid = ANY (ARRAY(
+        SELECT o.ctid FROM acta.throttles o WHERE o.ns = ANY (owners) AND o.until_us <= now_ms * 1000
+        FOR UPDATE SKIP LOCKED));
 END $$;

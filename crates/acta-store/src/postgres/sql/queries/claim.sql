@@ -32,16 +32,21 @@ FROM (SELECT (SELECT ns FROM acta.namespaces WHERE path = $1 AND NOT paused)) q
 SELECT count(*) FROM acta.standing s WHERE s.ns = $1 AND {HAS_LEASE} AND s.lease_expires_at > $2
 
 -- name: free_demand
--- The demand of each queue (acta-core: Rules::demand), or null if limits, turns or its gate may restrict it.
+-- The demand of each queue (acta-core: Rules::demand), or null if limits, turns, its gate or a lane may change it.
+-- And whether a claim would first attach pending jobs to their lanes.
 SELECT CASE WHEN n.ns IS NULL THEN 0
             WHEN n.policy ? 'limits' OR EXISTS (SELECT FROM acta.standing s WHERE s.ns = n.ns AND {IS_PARKED} OFFSET 0)
-              OR EXISTS (SELECT FROM acta.records r WHERE r.kind = 'gate' AND r.key = n.path OFFSET 0) THEN NULL
+              OR EXISTS (SELECT FROM acta.records r WHERE r.kind = 'gate' AND r.key = n.path OFFSET 0)
+              OR EXISTS (SELECT FROM (SELECT o.*, $2 AS now_ms FROM acta.standing o WHERE o.ns = n.ns AND o.due_at <= $2
+                                      ORDER BY o.due_at LIMIT $3) s
+                         WHERE s.lane IS NOT NULL AND ({IS_PAUSED} OR {IS_EXPIRED})) THEN NULL
             ELSE (SELECT count(*) FROM acta.standing s WHERE s.ns = n.ns AND {HAS_LEASE} AND s.lease_expires_at > $2)
                  + CASE WHEN n.paused THEN 0 ELSE least($3, (
                        SELECT count(*) FROM acta._candidates(n.ns, NULL, $3, $2)) + (
                        SELECT count(*) FILTER (WHERE NOT {IS_PAUSED} AND NOT {IS_EXPIRED})
                        FROM (SELECT o.*, $2 AS now_ms FROM acta.standing o WHERE o.ns = n.ns AND o.due_at <= $2
-                             ORDER BY o.due_at LIMIT $3) s)) END END
+                             ORDER BY o.due_at LIMIT $3) s)) END END,
+       CASE WHEN NOT n.paused THEN acta._arrivals(n.ns) IS NOT NULL ELSE false END
 FROM unnest($1) WITH ORDINALITY q (path, nth)
 LEFT JOIN LATERAL (SELECT * FROM acta.namespaces o WHERE o.path = q.path COLLATE "C" LIMIT 1) n ON true
 ORDER BY q.nth
@@ -56,7 +61,8 @@ SELECT acta._busy_queues($1, $2)
 SELECT acta._is_busy($1, $2, $3)
 
 -- name: tidy_gate
-SELECT acta._tidy_gate(acta._open($1), NULL, NULL, acta._now($2)) IS NULL
+SELECT acta._recover_sharers(space.policy -> 'limits', now_ms), acta._tidy_gate(space, NULL, NULL, now_ms) IS NULL
+FROM acta._open($1) space, acta._now($2) now_ms
 
 -- name: lock_claims
 SELECT pg_advisory_xact_lock({CLAIM_LOCK}, $1)
@@ -70,6 +76,9 @@ WHERE s.ns = $1 AND s.due_at <= $2
        OR ($3 AND s.flags & {LANE_PAUSED} = 0))
 ORDER BY s.due_at, s.place
 LIMIT $4
+
+-- name: lapsed
+SELECT {STATE} FROM acta.standing s WHERE s.ns = $1 AND s.due_at <= $2 AND {IS_HELD} ORDER BY s.due_at, s.place LIMIT $3
 
 -- name: exchange
 -- The claimed jobs, with the answers of the settle in the first row. The claim refers to `s`, so it runs second.

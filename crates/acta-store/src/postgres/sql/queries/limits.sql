@@ -34,6 +34,9 @@ SELECT acta._save_throttle($1, $2, $3, $4)
 -- name: remove_throttles
 DELETE FROM acta.throttles WHERE ns = $1 AND until_us <= $2
 
+-- name: lock_shared_limits
+SELECT acta._lock_shared_limits((acta._open($1)).policy -> 'limits')
+
 -- name: lock_out_claims
 SELECT pg_advisory_xact_lock({LEDGER_LOCK}, 1)
 

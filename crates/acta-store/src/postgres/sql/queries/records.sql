@@ -14,6 +14,11 @@ WHERE kind = $1 AND expires_at > acta._now($2) AND key >= $3 AND key < $4 ORDER 
 -- name: find_record
 SELECT kind, key, value, expires_at FROM acta.records WHERE kind = $1 AND expires_at > acta._now($2) AND key = $3
 
+-- name: hold_record
+-- A restart replaces a failure's record without the lock of `lock_record`.
+SELECT kind, key, value, expires_at FROM acta.records WHERE kind = $1 AND expires_at > acta._now($2) AND key = $3
+FOR UPDATE
+
 -- name: export_records
 SELECT kind, key, value, expires_at FROM acta.records
 

@@ -142,6 +142,13 @@ WHERE s.ns = ?1 AND s.lease_expires_at IS NOT NULL AND s.lease_expires_at <= ?2
 ORDER BY s.lease_expires_at, s.place
 LIMIT ?3
 
+-- name: all_lapsed
+SELECT {STATE}
+FROM acta_standing s INDEXED BY acta_leases
+WHERE s.ns = ?1 AND s.lease_expires_at IS NOT NULL AND s.lease_expires_at <= ?2
+ORDER BY s.lease_expires_at, s.place
+LIMIT ?3
+
 -- name: next_ready_name
 -- The next job name that has a candidate. Repeated calls skip through the index by name.
 SELECT s.name
