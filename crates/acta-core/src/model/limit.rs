@@ -269,12 +269,15 @@ pub struct LimitUsage {
     pub holders: Vec<JobId>,
     /// Every slot is taken.
     pub full: bool,
-    /// When the rate, the windows and any hold allow the next start, if they do not now.
+    /// When the rate, the windows, any hold and another queue's turn allow the next start, if they do not now.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_start_at: Option<Timestamp>,
     /// The end of a hold that a handler has set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub held_until: Option<Timestamp>,
+    /// It is the turn of another queue that shares the limit.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub yields: bool,
     /// How many units each window has counted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub used: Vec<u64>,
@@ -297,7 +300,8 @@ impl fmt::Display for LimitUsage {
         let full = self.full.then(|| format!("is full, with {running} running{named}"));
         let rate = self.next_start_at.map(|at| format!("allows the next start at {at}"));
         let held = self.held_until.map(|_| "is held by a handler".to_owned());
-        let reasons: Vec<_> = full.into_iter().chain(held).chain(rate).collect();
+        let turn = self.yields.then(|| "waits for another queue to take its turn".to_owned());
+        let reasons: Vec<_> = full.into_iter().chain(held).chain(turn).chain(rate).collect();
         let partition = if self.partition.is_empty() { String::new() } else { format!(" for {:?}", self.partition) };
         let reasons = if reasons.is_empty() { "has room".into() } else { reasons.join(" and ") };
         write!(f, "limit {}{partition} {reasons}", self.limit)

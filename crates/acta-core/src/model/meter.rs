@@ -1,7 +1,7 @@
 //! How much of its rate and its windows a partition has used.
 //!
 //! The state is a set of [`Throttle`]s that expire. Those of a shared limit are in its owner, apart from each queue's
-//! needs and place in line. Earlier releases write them to their own queue, so all queues are read. Each has a *tag*:
+//! needs and turns. Earlier releases write them to their own queue, so all queues are read. Each has a *tag*:
 //!
 //! | Tag | Until | Number |
 //! | --- | --- | --- |
@@ -9,7 +9,8 @@
 //! | `LENGTH/SLICE` | The slice's last start leaves the window of that length | The units of the slice's starts |
 //! | `hold` | No job may start | |
 //! | `need/NAME` | No job may start | The units that a costly job of that name is waiting for |
-//! | `turn` | The queue waits for its turn at a shared limit | Its place in line |
+//! | `turn` | The queue waits for its turn at a shared limit | Since when, which is its place in line |
+//! | `rest` | The queue gets no further turn | |
 //!
 //! A need keeps cheap jobs from starving a costly one. Only a claim that could take that job lifts it: to start the job,
 //! or to see whether it is still waiting. Without such claims, the need soon expires.
@@ -21,6 +22,7 @@ use crate::model::{Quota, Rate};
 pub(crate) const HOLD: &str = "hold";
 pub(crate) const NEED: &str = "need/";
 pub(crate) const TURN: &str = "turn";
+pub(crate) const REST: &str = "rest";
 const NEED_US: i64 = 10_000_000;
 /// A window counts starts in slices, so a start may count for this fraction of its length longer than it has to.
 const SLICES: i64 = 10;

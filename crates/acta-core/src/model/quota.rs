@@ -154,8 +154,8 @@ impl Quota {
         Self { windows, ..self }
     }
 
-    /// These numbers, and those of `other` where they have none: its concurrency, its rate, and its windows of other
-    /// lengths.
+    /// These numbers, and those of `other` where they have none: its concurrency, rate and burst, and its windows of
+    /// other lengths.
     #[doc(hidden)]
     pub fn or(self, other: Self) -> Result<Self> {
         let is_further = |window: &Rate| self.windows.rates().all(|own| own.period != window.period);
@@ -163,9 +163,15 @@ impl Quota {
         Ok(Self {
             concurrency: self.concurrency.or(other.concurrency),
             rate: self.rate.or(other.rate),
-            burst: self.burst.or(other.burst.filter(|_| self.rate.is_none())),
+            burst: self.burst.or(other.burst),
             windows: Windows::new(&windows)?,
         })
+    }
+
+    /// Whether `other` has a concurrency, a rate or a length of window that these numbers lack.
+    #[doc(hidden)]
+    pub fn lacks_some_of(self, other: Self) -> bool {
+        self.or(other.burst(None)).ok() != Some(self)
     }
 
     /// The highest cost that can ever start, if the quota counts units.

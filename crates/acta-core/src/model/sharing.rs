@@ -203,7 +203,7 @@ impl Planner<'_> {
 impl Limit {
     /// Takes the place of the limit that `queue` has. Its partitions keep their quotas, and no cap may get lost.
     fn absorb(&mut self, queue: &Namespace, other: &Self) -> Result<()> {
-        if self.quota.or(other.quota)? != self.quota {
+        if self.quota.lacks_some_of(other.quota) {
             let why = format!("has a limit {} with further numbers ({}); give those too", other.name, other.quota);
             return Err(Error::invalid("sharedWith", &queue.path(), why));
         }

@@ -200,7 +200,7 @@ impl<R: Rows> Rules<'_, R> {
         if let Some(payload) = payload {
             self.rows.save_payload(row, payload)?;
         }
-        self.withdraw_failure(id, job_state)?;
+        self.withdraw_failure(&identity, job_state)?;
         let is_linked = self.rows.links().map_or(Ok(false), |links| links.is_linked(row))?;
         // The holder of a lane runs first, because a dependency may have been restarted behind it.
         let waits = !identity.attributes().after.is_empty() && !job_state.holds_lane();

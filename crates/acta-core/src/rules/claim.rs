@@ -230,11 +230,11 @@ impl<R: Rows> Rules<'_, R> {
             return because(EmptyReason::OtherNames, None);
         }
         // If a claim left ready jobs, a limit holds them back. Jobs with other names may be using its slots.
-        let (mut usage, mut end_of_offer) = (Vec::new(), None);
+        let mut usage = Vec::new();
         if let Some(load) = self.limit_load()?
             && self.has_candidates(names)?
         {
-            (usage, end_of_offer) = (load.usages(), load.end_of_offer());
+            usage = load.usages();
         }
         let is_full = usage.iter().any(|usage| usage.full);
         // Check the counts first, or PostgreSQL would read every scheduled job to find no lease, and vice versa.
@@ -242,7 +242,7 @@ impl<R: Rows> Rules<'_, R> {
         let lapse = if has_leases { self.rows.first_lapse(names.filter(|_| !is_full))? } else { None };
         let has_timers = tallies.keys().any(|tally| matches!(tally.0, State::Scheduled | State::Waiting));
         let timer = if has_timers { self.rows.first_due(names)? } else { None };
-        let due = usage.iter().filter_map(|usage| usage.next_start_at).chain(timer).chain(end_of_offer).min();
+        let due = usage.iter().filter_map(|usage| usage.next_start_at).chain(timer).min();
         let earliest = match (lapse, due) {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),

@@ -25,6 +25,7 @@ impl<R: Rows> Rules<'_, R> {
         let mut load = self.limit_load()?;
         if let Some(load) = &mut load {
             self.free_lapsed_slots(load)?;
+            load.lift_needs(None);
         }
         let advances_lane = self.advances_lane(&due)?;
         due.retain(|(_, job)| !(job.is_expired(self.now) || job.paused || job.lane_paused));

@@ -2,18 +2,22 @@
 
 use super::{Rows, Rules};
 use crate::interface::{Record, RecordKind};
-use crate::model::{ALL_JOBS, JobState, Notice, Withdrawal, encode_attributes, name_of_failure, record_key};
-use crate::value::{JobId, Result, State};
+use crate::model::{ALL_JOBS, Identity, JobState, Notice, Withdrawal, encode_attributes, name_of_failure, record_key};
+use crate::value::{Result, State};
 
 impl<R: Rows> Rules<'_, R> {
+    fn has_handler(&mut self, job: &Identity) -> Result<bool> {
+        let handled = &self.policy()?.on_failure;
+        Ok(handled.contains(ALL_JOBS) || handled.contains(super::gate::name_of(job)))
+    }
+
     /// Leaves a notice for a job that has just failed for good, if it has an on-failure handler.
     pub(super) fn note_failure(&mut self, row: u64, state: &JobState) -> Result<()> {
-        let handled = &self.policy()?.on_failure;
-        if handled.is_empty() {
+        if self.policy()?.on_failure.is_empty() {
             return Ok(());
         }
         let job = self.rows.identity(row)?;
-        if !handled.contains(ALL_JOBS) && !handled.contains(super::gate::name_of(&job)) {
+        if !self.has_handler(&job)? {
             return Ok(());
         }
         let notice = Notice {
@@ -33,13 +37,14 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Withdraws the failure of a job that is being restarted. Its handler might otherwise undo the new run.
-    pub(super) fn withdraw_failure(&mut self, id: &JobId, state: &JobState) -> Result<()> {
-        if state.state != State::Failed || self.policy()?.on_failure.is_empty() {
+    pub(super) fn withdraw_failure(&mut self, job: &Identity, state: &JobState) -> Result<()> {
+        if state.state != State::Failed || !self.has_handler(job)? {
             return Ok(());
         }
-        let (queue, failure) = (self.rows.queue().namespace.clone(), name_of_failure(id, state.fence, state.place));
+        let (queue, failure) =
+            (self.rows.queue().namespace.clone(), name_of_failure(&job.id, state.fence, state.place));
         let key = record_key(&queue, &failure);
-        let withdrawal = Withdrawal { queue, restarted: id.clone(), failure };
+        let withdrawal = Withdrawal { queue, restarted: job.id.clone(), failure };
         self.rows.save_shared(Record::new(RecordKind::Failure.name(), &key, &withdrawal)?)
     }
 }

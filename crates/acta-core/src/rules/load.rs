@@ -101,14 +101,16 @@ impl Load {
         changed
     }
 
-    /// The partitions that have running jobs, recent starts or a hold.
+    /// The partitions that have running jobs, recent starts, a hold, or room for another queue's turn.
     pub(super) fn usages(&self) -> Vec<LimitUsage> {
         let throttled = self.throttles.keys().filter(|key| self.meter(key).is_in_use());
-        let keys: BTreeSet<_> = self.holders.keys().chain(throttled).collect();
-        keys.into_iter().map(|key| self.usage(key)).collect()
+        let keys = self.holders.keys().chain(throttled).map(String::as_str);
+        let offers: BTreeMap<_, _> = self.offers().collect();
+        let keys: BTreeSet<_> = keys.chain(offers.keys().copied()).collect();
+        keys.into_iter().map(|key| self.usage(key, offers.get(key).copied())).collect()
     }
 
-    fn usage(&self, key: &str) -> LimitUsage {
+    fn usage(&self, key: &str, end_of_offer_us: Option<i64>) -> LimitUsage {
         let ((limit, partition), meter) = (key.split_once(':').unwrap_or_default(), self.meter(key));
         let time = |at_us: i64| Timestamp::from_millis((at_us + 999) / 1_000);
         let mut holders = self.holders.get(key).cloned().unwrap_or_default();
@@ -119,10 +121,27 @@ impl Load {
             quota: meter.quota,
             holders,
             full: self.free_slots(key) == 0,
-            next_start_at: meter.next_start_us().map(time),
+            next_start_at: meter.next_start_us().or(end_of_offer_us).map(time),
+            yields: end_of_offer_us.is_some(),
             held_until: meter.held_until_us().map(time),
             used: meter.quota.windows.rates().map(|window| meter.used(window).unsigned_abs()).collect(),
         }
+    }
+
+    /// Forgets the needs that a claim for `names` would lift. Returns the throttles that store this.
+    pub(super) fn lift_needs(&mut self, names: Option<&[Name]>) -> BTreeMap<String, Throttle> {
+        let is_asked = |name: &str| names.is_none_or(|names| names.iter().any(|asked| asked.as_str() == name));
+        let mut lifted = BTreeMap::new();
+        for (stored, need) in &self.stored[&self.queue] {
+            let (key, tag) = untagged(stored);
+            if tag.strip_prefix(NEED).is_some_and(is_asked) && self.meter(key).may_lift(*need) {
+                lifted.insert(stored.clone(), Throttle::ENDED);
+                if let Some(throttles) = self.throttles.get_mut(key) {
+                    throttles.extract_if(.., |(other, throttle)| other == tag && throttle == need).next();
+                }
+            }
+        }
+        lifted
     }
 
     /// Counts a job as no longer running.
@@ -197,17 +216,7 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Lifts the needs that are due, of the jobs that a claim for `names` could take.
     pub(super) fn lift_needs(&mut self, load: &mut Load, names: Option<&[Name]>) -> Result<()> {
-        let is_asked = |name: &str| names.is_none_or(|names| names.iter().any(|asked| asked.as_str() == name));
-        let mut lifted = BTreeMap::new();
-        for (stored, need) in &load.stored[&load.queue] {
-            let (key, tag) = untagged(stored);
-            if tag.strip_prefix(NEED).is_some_and(is_asked) && load.meter(key).may_lift(*need) {
-                lifted.insert(stored.clone(), Throttle::ENDED);
-                if let Some(throttles) = load.throttles.get_mut(key) {
-                    throttles.extract_if(.., |(other, throttle)| other == tag && throttle == need).next();
-                }
-            }
-        }
+        let lifted = load.lift_needs(names);
         if lifted.is_empty() { Ok(()) } else { self.rows.save_throttles(lifted, load.now_us) }
     }
 

@@ -3,47 +3,73 @@
 //! A queue whose claim the limit refuses gets in line for that partition, and leaves the line when it starts a job
 //! there. A claim gives way to the queues ahead of its own, unless its worker serves those too and so has an order of
 //! its own. When the partition has room, the waiting queues are woken and have a few seconds to come.
+//!
+//! That room stays unused meanwhile, and a worker that is busy with other queues comes late or never. So a queue then
+//! *rests* in proportion to the wait that it has caused: its next place in line counts only from the end of the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::load::Load;
 use super::{Rows, Rules};
 use crate::model::sharing::Regrouping;
-use crate::model::{HOLD, MAX_WORKERS, NEED, TURN, Throttle, tagged, untagged};
-use crate::value::{Label, Name, Namespace, Result, Timestamp};
+use crate::model::{HOLD, MAX_WORKERS, NEED, REST, TURN, Throttle, tagged, untagged};
+use crate::value::{Label, Name, Namespace, Result};
 
-/// How long a queue stays in line while the partition has no room.
-const WAITING_US: i64 = 86_400_000_000;
+/// How long a queue stays in line without another claim.
+const WAITING_US: i64 = 30_000_000;
 /// How long the others wait for a queue whose turn has come.
 const OFFER_US: i64 = 5_000_000;
+/// The others wait for a queue for at most a tenth of the time.
+const REST_FACTOR: i64 = 9;
 
 impl Load {
-    /// The places in line of the other queues, with their limit keys.
+    /// The places in line of the other queues that do not rest, with their limit keys.
     fn rivals(&self) -> impl Iterator<Item = (&Namespace, &str, Throttle)> {
         let others = self.stored.iter().filter(|(queue, _)| **queue != self.queue);
         others.flat_map(move |(queue, throttles)| {
             throttles.iter().filter_map(move |(stored, place)| {
                 let (key, tag) = untagged(stored);
-                (tag == TURN && self.counts(key, queue)).then_some((queue, key, *place))
+                (tag == TURN && place.interval_us < self.now_us + 1_000 && self.counts(key, queue))
+                    .then_some((queue, key, *place))
             })
         })
     }
 
-    fn place_in_line(&self, key: &str) -> Option<i64> {
-        self.stored[&self.queue].get(&tagged(key, TURN)).map(|place| place.interval_us)
+    fn own(&self, key: &str, tag: &str) -> Option<Throttle> {
+        self.stored[&self.queue].get(&tagged(key, tag)).copied()
     }
 
-    /// When the first turn that was offered to another queue ends.
-    pub(super) fn end_of_offer(&self) -> Option<Timestamp> {
-        let ends = self.rivals().map(|(_, _, place)| place.until_us).filter(|end| *end <= self.now_us + OFFER_US);
-        ends.min().map(|end| Timestamp::from_millis(end / 1_000))
+    fn is_behind(&self, key: &str, place: Throttle) -> bool {
+        self.own(key, TURN).is_none_or(|own| place.interval_us < own.interval_us)
+    }
+
+    fn is_offered(&self, place: Throttle) -> bool {
+        place.until_us <= self.now_us + OFFER_US
+    }
+
+    /// The partitions in which a queue ahead of this one has been offered its turn, with the end of that offer.
+    pub(super) fn offers(&self) -> impl Iterator<Item = (&str, i64)> {
+        let offered = self.rivals().filter(|(_, key, place)| self.is_offered(*place) && self.is_behind(key, *place));
+        offered.map(|(_, key, place)| (key, place.until_us))
     }
 
     /// The throttles that take this queue out of the lines for these partitions.
     pub(super) fn leave_lines<'k>(&self, keys: impl Iterator<Item = &'k String>) -> BTreeMap<String, Throttle> {
-        let waiting = keys.filter(|key| self.place_in_line(key).is_some());
-        waiting.map(|key| (tagged(key, TURN), Throttle::ENDED)).collect()
+        let mut changed = BTreeMap::new();
+        for (key, place) in keys.filter_map(|key| Some((key, self.own(key, TURN)?))) {
+            changed.insert(tagged(key, TURN), Throttle::ENDED);
+            if self.is_offered(place) {
+                changed.insert(tagged(key, REST), rest(place.until_us, self.now_us));
+            }
+        }
+        changed
     }
+}
+
+/// The rest of a queue that takes its turn at `taken_us`.
+fn rest(end_of_offer_us: i64, taken_us: i64) -> Throttle {
+    let waited_us = taken_us - (end_of_offer_us - OFFER_US);
+    Throttle::new(taken_us + waited_us * REST_FACTOR, 0)
 }
 
 impl<R: Rows> Rules<'_, R> {
@@ -73,7 +99,7 @@ impl<R: Rows> Rules<'_, R> {
         let Some(mut load) = self.limit_load()? else { return Ok(None) };
         let mut ahead = BTreeMap::<_, Vec<_>>::new();
         for (queue, key, place) in load.rivals() {
-            if load.place_in_line(key).is_none_or(|own| place.interval_us < own) {
+            if load.is_behind(key, place) {
                 ahead.entry(queue.clone()).or_default().push(key.to_owned());
             }
         }
@@ -106,17 +132,19 @@ impl<R: Rows> Rules<'_, R> {
             // Two queues must not each keep a turn that the other one needs.
             changed = load.leave_lines(load.policy.overall_key().iter());
         }
-        let mut last_places = BTreeMap::new();
+        // Microseconds order the places of one millisecond.
+        let mut next_places = BTreeMap::new();
         for (_, key, place) in load.rivals() {
-            let last = last_places.entry(key).or_insert(0);
-            *last = place.interval_us.max(*last);
+            let next_us = next_places.entry(key).or_insert(0);
+            *next_us = (place.interval_us + 1).max(*next_us);
         }
         for key in refused.iter().filter(|key| load.is_shared(key)) {
-            let stored = tagged(key, TURN);
-            let place = load.stored[&load.queue].get(&stored);
+            let place = load.own(key, TURN);
             if place.is_none_or(|place| place.until_us <= load.now_us + WAITING_US / 2) {
-                let number = place.map_or(last_places.get(key.as_str()).unwrap_or(&0) + 1, |place| place.interval_us);
-                changed.insert(stored, Throttle::new(load.now_us + WAITING_US, number));
+                let end_of_rest_us = load.own(key, REST).map_or(load.now_us, |rest| rest.until_us);
+                let next_us = end_of_rest_us.max(next_places.get(key.as_str()).copied().unwrap_or(0));
+                let since_us = place.map_or(next_us, |place| place.interval_us);
+                changed.insert(tagged(key, TURN), Throttle::new(load.now_us + WAITING_US, since_us));
             }
         }
         if changed.is_empty() { Ok(()) } else { self.rows.save_throttles(changed, load.now_us) }
@@ -126,8 +154,12 @@ impl<R: Rows> Rules<'_, R> {
     fn offer_turns(&mut self, load: &Load) -> Result<()> {
         let (until_us, mut offers) = (load.now_us + OFFER_US, BTreeMap::<_, BTreeMap<_, _>>::new());
         for (queue, key, place) in load.rivals() {
-            if place.until_us > until_us && load.free_room(key) > 0 {
-                offers.entry(queue).or_default().insert(tagged(key, TURN), Throttle { until_us, ..place });
+            if !load.is_offered(place) && load.free_room(key) > 0 {
+                let offer = [
+                    (tagged(key, TURN), Throttle { until_us, ..place }),
+                    (tagged(key, REST), rest(until_us, until_us)),
+                ];
+                offers.entry(queue).or_default().extend(offer);
             }
         }
         for (queue, offers) in offers {
@@ -151,7 +183,7 @@ impl<R: Rows> Rules<'_, R> {
                     throttles.retain(|stored, _| untagged(stored).0.starts_with(&prefix));
                     for (stored, throttle) in &mut throttles {
                         let (tag, throttle) = (untagged(stored).1, std::mem::replace(throttle, Throttle::ENDED));
-                        if tag != TURN && !tag.starts_with(NEED) {
+                        if tag != TURN && tag != REST && !tag.starts_with(NEED) {
                             let sum = gathered.entry(stored.clone()).or_insert(Throttle::ENDED);
                             *sum = combined(tag, *sum, throttle);
                         }

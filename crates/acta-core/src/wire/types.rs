@@ -72,7 +72,7 @@ wire_structs! {
     OpenFailure { namespace, row, state, at, exception }
     LaneFilter { namespace, name, after, limit }
     LaneView { name, live, paused, pause, head }
-    LimitUsage { limit, partition, quota, holders, full, next_start_at, held_until, used }
+    LimitUsage { limit, partition, quota, holders, full, next_start_at, held_until, yields, used }
 
     QueueFilter { namespace, activity }
     Overview { queues, pauses, activity, unreadable }

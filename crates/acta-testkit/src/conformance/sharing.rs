@@ -122,6 +122,25 @@ pub async fn a_queue_whose_worker_has_gone_loses_its_turn(fixture: Fixture) {
     fixture.done("a", &fixture.claim_one("a", "both").await).await;
     let empty = fixture.why("a").await;
     assert_eq!((empty.why, empty.next_at), (EmptyReason::Deferred, Some(Fixture::at(5))));
+    let usage = fixture.store.limit_usage(namespace("a")).await.unwrap().remove(0);
+    assert!(usage.to_string().contains("waits for another queue to take its turn"), "{usage}");
     fixture.pass(5);
     fixture.claim_one("a", "r").await;
+}
+
+/// The worker of `b` asks, is refused, and then runs a job of another queue for four seconds.
+pub async fn a_busy_worker_costs_the_others_a_tenth_of_the_time(fixture: Fixture) {
+    join(&fixture, "a", "b", r#""rate": "1/1s""#).await;
+    for queue in ["a", "b"] {
+        fixture.add(queue, vec![new_job(); 99]).await;
+    }
+    let (mut of_a, mut of_b) = (0, 0);
+    for second in 0..80 {
+        of_a += fixture.claim("a", "r", 1).await.len();
+        if second % 4 == 0 {
+            of_b += fixture.claim("b", "busy", 1).await.len();
+        }
+        fixture.pass(1);
+    }
+    assert_eq!((of_a, of_b), (68, 4));
 }

@@ -154,10 +154,10 @@ impl Limits {
                 }
                 limit = own.ok_or_else(|| Error::not_found("limit", name))?.clone().partition(value, given.quota);
             } else {
-                let kept = theirs.iter().filter_map(|other| other.limit(&given.name));
-                for other in kept.chain(own.filter(|_| !joining.is_empty())) {
-                    limit.quota = limit.quota.or(other.quota)?;
-                    (limit.job, limit.by) = (limit.job.or(other.job.clone()), limit.by.or(other.by.clone()));
+                if !joining.is_empty() {
+                    let theirs =
+                        joining.iter().zip(&theirs).filter_map(|(queue, its)| Some((queue, its.limit(&given.name)?)));
+                    limit = completed(&given, &Vec::from_iter(theirs.chain(own.map(|own| (&self.0.namespace, own)))))?;
                 }
                 limit.partitions =
                     own.filter(|own| own.by == limit.by).map(|own| own.partitions.clone()).unwrap_or_default();
@@ -220,6 +220,37 @@ impl Ledger {
         }
         Ok(())
     }
+}
+
+/// A limit with what `given` leaves out taken from those that it replaces, which must agree on that.
+fn completed(given: &Limit, replaced: &[(&Namespace, &Limit)]) -> Result<Limit> {
+    let mut limit = given.clone();
+    let Some((first_queue, first)) = replaced.first() else {
+        let is_bare = given.quota == Quota::default();
+        return if is_bare { Err(Error::not_found("limit", given.name.as_str())) } else { Ok(limit) };
+    };
+    (limit.job, limit.by) = (limit.job.or(first.job.clone()), limit.by.or(first.by.clone()));
+    for (queue, other) in replaced {
+        let (ours, theirs) = (limit.quota.or(other.quota)?, given.quota.or(other.quota)?.or(limit.quota)?);
+        let has_same_windows = ours.windows.rates().all(|window| theirs.windows.rates().any(|its| its == window));
+        let difference = if given.job.is_none() && other.job != limit.job {
+            "job name"
+        } else if given.by.is_none() && other.by != limit.by {
+            "pointer"
+        } else if ours.windows(theirs.windows) != theirs || !has_same_windows {
+            "numbers"
+        } else {
+            limit.quota = ours;
+            continue;
+        };
+        let why = format!(
+            "and {} differ in the {difference} of their limit {}; give what all should have, or change one of them first",
+            first_queue.path(),
+            given.name
+        );
+        return Err(Error::invalid("sharedWith", &queue.path(), why));
+    }
+    Ok(limit)
 }
 
 fn log(warnings: &[String]) {

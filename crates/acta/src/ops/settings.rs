@@ -220,12 +220,8 @@ impl Session<'_> {
     ) -> Result<Vec<String>> {
         let (queue, mut warnings) = (self.queue(Right::Operate, &namespace)?, Vec::new());
         let others = self.check_other_queues(&queue, &before, &after).await?;
-        for other in &others {
-            if !self.ledger.queue_at(other).exists().await? {
-                let path = other.path();
-                warnings
-                    .push(format!("{path} did not exist, and was created; if it is misspelt, `queues delete {path}`"));
-            }
+        if !others.is_empty() {
+            warnings = self.review_sharing(&namespace, &before, &after).await?;
         }
         // Only PostgreSQL has a clock of its own, and SQL functions.
         if before.schema.is_none() && after.schema.is_some() && self.ledger.store().database_time().await?.is_some() {
@@ -244,6 +240,32 @@ impl Session<'_> {
             }
             if let Err(error) = schedule.check_under(&config) {
                 warnings.push(format!("the jobs of the schedule {} will not run: {error}", schedule.name));
+            }
+        }
+        Ok(warnings)
+    }
+
+    /// Warns of the queues that a change of shared limits creates, and of those whose limit it loosens or redirects.
+    async fn review_sharing(&self, own: &Namespace, before: &QueueConfig, after: &QueueConfig) -> Result<Vec<String>> {
+        let mut warnings = Vec::new();
+        for limit in after.limits.iter().filter(|limit| !limit.shared_with.is_empty() && !before.limits.contains(limit))
+        {
+            let listed = before.limit(&limit.name).map(|old| &old.shared_with[..]).unwrap_or_default();
+            for other in limit.shared_with.iter().chain([own]) {
+                let (path, name) = (other.path(), &limit.name);
+                if !listed.contains(other) && !self.ledger.queue_at(other).exists().await? {
+                    warnings.push(format!(
+                        "{path} did not exist, and was created; if it is misspelt, `queues delete {path}`"
+                    ));
+                }
+                let config = self.ledger.policy(other).await?.0;
+                let Some(old) = config.limit(name).filter(|_| other != own) else { continue };
+                if (&old.job, &old.by) != (&limit.job, &limit.by) {
+                    warnings.push(format!("the limit {name} of {path} now has another job name or pointer too"));
+                } else if limit.quota.lacks_some_of(old.quota) {
+                    warnings
+                        .push(format!("the limit {name} of {path} was {}, and is now {} too", old.quota, limit.quota));
+                }
             }
         }
         Ok(warnings)

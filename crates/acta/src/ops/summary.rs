@@ -195,11 +195,15 @@ impl Ledger {
         let (sources, failure_queues): (Vec<_>, Vec<_>) =
             handled.filter_map(|(index, _)| Some((index, failure_queue::of(&queues[index]).ok()?))).unzip();
         if !sources.is_empty() {
-            for (index, of_handlers) in sources.into_iter().zip(self.store().demand(failure_queues).await?) {
-                demand[index] += of_handlers;
-                if demand[index] == 0 && self.has_pending_failures(&queues[index]).await? {
-                    demand[index] = 1;
-                }
+            for (index, of_handlers) in sources.iter().zip(self.store().demand(failure_queues).await?) {
+                demand[*index] += of_handlers;
+            }
+        }
+        // The next claim delivers the pending failures.
+        for (index, queue) in queues.iter().enumerate() {
+            let source = failure_queue::source(queue).or_else(|| sources.contains(&index).then(|| queue.clone()));
+            if let Some(source) = source.filter(|_| demand[index] == 0) {
+                demand[index] = self.has_pending_failures(&source).await?.into();
             }
         }
         // The next claim releases the jobs whose dependencies or children have ended.

@@ -73,7 +73,20 @@ impl Ledger {
 
     /// Encrypts the payloads of stored schedules with this handle's first key, if another of its keys has encrypted
     /// them. Returns their names. A scheduler [`with_stored`](Scheduler::with_stored) does this when it starts.
+    ///
+    /// It fails afterwards if none of the keys fits some schedule.
     pub async fn reencrypt_schedules(&self) -> Result<Vec<Name>> {
+        let names = self.reencrypt_readable_schedules().await?;
+        for ScheduleStatus { schedule, .. } in self.stored_schedules().await? {
+            if let Err(error) = self.encryption().decrypt(&schedule.payload) {
+                let why = format!("was not encrypted again: {error}");
+                return Err(Error::invalid("schedule", schedule.name.as_str(), why));
+            }
+        }
+        Ok(names)
+    }
+
+    async fn reencrypt_readable_schedules(&self) -> Result<Vec<Name>> {
         let mut names = Vec::new();
         for listed in self.stored_schedules().await? {
             let name = listed.schedule.name;
@@ -166,7 +179,7 @@ impl Scheduler {
         let mut health = Health::new("stored schedules");
         let mut has_old_keys = self.ledger.encrypts();
         loop {
-            has_old_keys = has_old_keys && health.observe(self.ledger.reencrypt_schedules().await).is_none();
+            has_old_keys = has_old_keys && health.observe(self.ledger.reencrypt_readable_schedules().await).is_none();
             pause(health.observe(self.fire_stored().await).flatten()).await;
         }
     }

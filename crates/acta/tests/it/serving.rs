@@ -173,7 +173,7 @@ async fn a_restart_cancels_the_on_failure_job(bench: Bench) {
 async fn a_failure_queue_counts_towards_its_source_and_is_deleted_with_it(bench: Bench) {
     let (ledger, id) = (&bench.direct, fail_order(&bench.direct).await);
     let (queue, failures) = (ledger.queue("orders").unwrap(), ledger.queue("orders.on-failure").unwrap());
-    assert_eq!(queue.demand().await, Ok(1));
+    assert_eq!((queue.demand().await, failures.demand().await), (Ok(1), Ok(1)));
     fail_order(ledger).await;
     ledger.maintain().await.unwrap();
     assert_eq!(queue.demand().await, Ok(2));

@@ -303,6 +303,7 @@ impl Command {
             Self::Audit { .. } => "audit",
             Self::Tokens(_) => "tokens",
             Self::Sessions(_) => "sessions",
+            Self::Schedules(SchedulesCommand::Reencrypt) => "schedules reencrypt",
             Self::Outbox(OutboxCommand::Ddl(_) | OutboxCommand::Status(_))
             | Self::Init(_)
             | Self::Worker(_)

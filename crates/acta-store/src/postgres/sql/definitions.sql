@@ -72,8 +72,9 @@
 \set MAX_COST             1000000
 \set SLICES               10
 \set NEED_US              10000000
-\set WAITING_US           86400000000
+\set WAITING_US           30000000
 \set OFFER_US             5000000
+\set REST_FACTOR          9
 \set MAX_DEPENDENCIES     1000
 \set MAX_EDGES            100000
 \set MAX_SPAWNED          5000

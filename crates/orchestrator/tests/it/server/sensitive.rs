@@ -234,8 +234,12 @@ fn a_stored_schedule_follows_a_rotation() {
     keys(&[&new, &old]);
     assert_eq!(fixture.json("schedules reencrypt")[0]["reencrypted"], json!(["pay"]));
     assert_eq!(triggered(&new), json!(["north", MARKER]));
+    keys(&[&newest]);
+    let unreadable = fixture.run(&["schedules", "reencrypt"]);
+    assert!(unreadable.code != Some(0) && unreadable.err.contains("\"pay\" was not encrypted again"), "{unreadable:?}");
     keys(&[&newest, &new]);
-    let _server = Served::start(&fixture, &[]);
+    let server = Served::start(&fixture, &[]);
+    assert!(fixture.run(&["--server", &server.url, "schedules", "reencrypt"]).err.contains("needs the ledger itself"));
     until("the server has done it", || fixture.ok("audit").matches("re-encrypt schedule pay").count() == 2);
     assert_eq!(triggered(&newest), json!(["north", MARKER]));
 }

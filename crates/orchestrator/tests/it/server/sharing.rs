@@ -24,15 +24,15 @@ fn queues_that_join_at_once_share_one_slot_and_take_turns() {
         };
         let _workers = queues.map(start);
         for queue in queues {
-            fixture.write("rows.jsonl", &format!("{{\"payload\": \"{queue}\"}}\n").repeat(200));
+            fixture.write("rows.jsonl", &format!("{{\"payload\": \"{queue}\"}}\n").repeat(400));
             fixture.ok(&format!("buildout add --queue {queue} --from rows.jsonl --name work"));
         }
         let log = || fixture.read("log").replace(['"', '\n'], "");
-        let since_all = || queues.iter().map(|queue| log().find(queue)).collect::<Option<Vec<_>>>()?.into_iter().max();
-        until("every queue has begun", || since_all().is_some_and(|first| log().len() > first + 40));
-        let (log, first) = (log(), since_all().unwrap());
+        let turns = |queue: &str| log().split(|other| !queue.contains(other)).filter(|turn| !turn.is_empty()).count();
+        until("every queue has had two turns", || queues.iter().all(|queue| turns(queue) >= 2));
+        let log = log();
         assert!(!log.contains('!'), "{provider}: {log}");
-        assert!(queues.iter().all(|queue| log[first..first + 40].matches(queue).count() >= 5), "{provider}: {log}");
+        assert!(queues.iter().all(|queue| log.matches(queue).count() < 400), "{provider}: {log}");
     }
 }
 
@@ -55,6 +55,29 @@ fn a_queue_that_joins_keeps_the_numbers_that_it_does_not_give() {
         let limit = fixture.json("limits list --queue a").remove(0);
         assert_eq!(json!([limit["by"], limit["concurrency"], limit["windows"]]), json!(["/t", 5, ["9/1s", "5000/1d"]]));
     }
+}
+
+#[test]
+fn no_queue_gets_another_limit_without_a_word() {
+    let fixture = Fixture::new();
+    let set = |flags: &str| fixture.run(&format!("limits set api {flags}").split(' ').collect::<Vec<_>>()).err;
+    set("--queue a --share-with b --rate 9/1m --burst 5 --window 5000/1d");
+    for (flags, difference) in [
+        ("--window 90000/1d", "numbers"),
+        ("--concurrency 1 --job-name z", "job name"),
+        ("--concurrency 1 --by /t", "pointer"),
+    ] {
+        set(&format!("--queue c {flags}"));
+        let refusal = set("--queue a --share-with c");
+        assert!(refusal.contains(&format!("differ in the {difference}")), "{refusal}");
+    }
+    assert!(set("--queue e --share-with a --rate 9/1m").contains("jobs/e did not exist"));
+    assert_eq!(fixture.json("limits list --queue a")[0]["burst"], 5);
+    assert!(set("--queue a --concurrency 40").contains("the limit api of jobs/b was "));
+    assert!(
+        set("--queue c --share-with a --by /t --concurrency 40").contains("jobs/a now has another job name or pointer")
+    );
+    assert_eq!(fixture.run(&["limits", "set", "typo", "--queue=f", "--share-with=a"]).code, Some(6));
 }
 
 #[test]

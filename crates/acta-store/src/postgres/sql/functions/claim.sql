@@ -252,7 +252,8 @@ BEGIN
         FROM unnest(leases) l;
     END IF;
     IF {SHARES_LIMITS} THEN
-        PERFORM acta._leave_lines(space.ns, array_agg(l.limit_key) || acta._overall_key(space.policy -> 'limits'))
+        PERFORM acta._leave_lines(space.ns, array_agg(l.limit_key) || acta._overall_key(space.policy -> 'limits'),
+                                  now_ms)
         FROM unnest(leases) l;
     END IF;
     IF turns IS NOT NULL THEN

@@ -84,20 +84,39 @@ LANGUAGE sql STABLE AS $$
     WHERE t.ns = ANY (spaces) AND t.limit_key = acta._tagged(of_key, 'turn') AND t.until_us > now_ms * 1000
 $$;
 
+CREATE OR REPLACE FUNCTION acta._key_of_place(stored_key text) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$ SELECT substring(stored_key FROM '^[0-9]+ (.*) turn$') $$;
+
 -- Whether one of a quota's rivals is ahead in the line for a partition.
 CREATE OR REPLACE FUNCTION acta._gives_way(of_ns integer, rivals jsonb, of_key text, now_ms bigint) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
         SELECT FROM acta._places(ARRAY(SELECT jsonb_array_elements(rivals)::integer), of_key, now_ms) rival
-        WHERE rival.interval_us < ALL (SELECT own.interval_us FROM acta._places(ARRAY[of_ns], of_key, now_ms) own));
+        WHERE rival.interval_us / 1000 <= now_ms
+          AND rival.interval_us < ALL (SELECT own.interval_us FROM acta._places(ARRAY[of_ns], of_key, now_ms) own));
 END $$;
 
-CREATE OR REPLACE FUNCTION acta._leave_lines(of_ns integer, keys text[]) RETURNS void
+CREATE OR REPLACE FUNCTION acta._rest(of_ns integer, of_key text, end_of_offer_us bigint, taken_us bigint) RETURNS void
 LANGUAGE sql AS $$
-    DELETE FROM acta.throttles t
-    WHERE t.ns = of_ns AND t.limit_key = ANY (ARRAY(SELECT acta._tagged(k, 'turn') FROM unnest(keys) k))
+    SELECT acta._save_throttle(of_ns, acta._tagged(of_key, 'rest'),
+                               taken_us + (taken_us - (end_of_offer_us - {OFFER_US})) * {REST_FACTOR}, 0)
 $$;
+
+CREATE OR REPLACE FUNCTION acta._leave_lines(of_ns integer, keys text[], now_ms bigint) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    place record;
+BEGIN
+    FOR place IN
+        DELETE FROM acta.throttles t
+        WHERE t.ns = of_ns AND t.limit_key = ANY (ARRAY(SELECT acta._tagged(k, 'turn') FROM unnest(keys) k))
+        RETURNING acta._key_of_place(t.limit_key) AS key, t.until_us
+    LOOP
+        CONTINUE WHEN place.until_us - now_ms * 1000 NOT BETWEEN 1 AND {OFFER_US};
+        PERFORM acta._rest(of_ns, place.key, place.until_us, now_ms * 1000);
+    END LOOP;
+END $$;
 
 -- After an empty claim, puts its queue in line for the shared partitions that have refused its jobs.
 CREATE OR REPLACE FUNCTION acta._get_in_line(of_ns integer, limits jsonb, numbers integer[], now_ms bigint)
@@ -112,13 +131,18 @@ BEGIN
             SELECT DISTINCT CASE WHEN g.limit_key NOT LIKE '~%' THEN g.limit_key ELSE (
                 SELECT acta._limit_key(limits, j.name, j.payload) FROM acta.jobs j WHERE j.job = p.job) END
             FROM acta._parked_groups(of_ns, numbers) g, acta._parked(of_ns, g.name, g.limit_key, 1, now_ms) p);
-        PERFORM acta._leave_lines(of_ns, ARRAY[overall]) WHERE refused <> '{}';
+        PERFORM acta._leave_lines(of_ns, ARRAY[overall], now_ms) WHERE refused <> '{}';
     ELSIF EXISTS (SELECT FROM acta._candidates(of_ns, numbers, 1, now_ms))
           OR EXISTS (SELECT FROM acta._parked_groups(of_ns, numbers)) THEN
         refused := ARRAY[overall];
     END IF;
     PERFORM acta._save_throttle(of_ns, acta._tagged(k.key, 'turn'), now_ms * 1000 + {WAITING_US}, coalesce(
-        own.interval_us, (SELECT max(p.interval_us) + 1 FROM acta._places(spaces, k.key, now_ms) p), 1))
+        own.interval_us,
+        greatest(now_ms * 1000,
+                 (SELECT t.until_us FROM acta.throttles t
+                  WHERE t.ns = of_ns AND t.limit_key = acta._tagged(k.key, 'rest')),
+                 (SELECT max(p.interval_us) + 1 FROM acta._places(spaces, k.key, now_ms) p
+                  WHERE p.interval_us / 1000 <= now_ms))))
     FROM unnest(refused) k (key) CROSS JOIN acta._sharers(of_ns, acta._quota(limits, k.key)) spaces
          LEFT JOIN LATERAL acta._places(ARRAY[of_ns], k.key, now_ms) own ON true
     WHERE cardinality(spaces) > 1 AND coalesce(own.until_us, 0) <= now_ms * 1000 + {WAITING_US} / 2;
@@ -132,12 +156,13 @@ DECLARE
     place record;
 BEGIN
     FOR place IN
-        SELECT t.*, substring(t.limit_key FROM '^[0-9]+ (.*) turn$') AS key FROM acta.throttles t
+        SELECT t.*, acta._key_of_place(t.limit_key) AS key FROM acta.throttles t
         WHERE t.ns = ANY (ARRAY(SELECT n.ns FROM acta._other_queues(limits) n))
-          AND t.limit_key LIKE '% turn' AND t.until_us > until
+          AND t.limit_key LIKE '% turn' AND t.until_us > until AND t.interval_us / 1000 <= now_ms
     LOOP
         CONTINUE WHEN place.ns <> ALL (acta._sharers(of_ns, acta._quota(limits, place.key)))
                    OR (acta._room(of_ns, limits, place.key, 1, now_ms)).room = 0;
-        PERFORM acta._save_throttle(place.ns, place.limit_key, until, place.interval_us), acta._wake(ARRAY[place.ns]);
+        PERFORM acta._save_throttle(place.ns, place.limit_key, until, place.interval_us),
+                acta._rest(place.ns, place.key, until, until), acta._wake(ARRAY[place.ns]);
     END LOOP;
 END $$;
