@@ -16,7 +16,6 @@ def test_a_shared_limit_holds_through_a_rolling_upgrade(fleet):
     fleet.create_empty(old)
     numbers = "--concurrency=1", f"--window={WINDOW}/1d"
     fleet.cli(old, "limits", "set", "api", f"--queue={QUEUES[0]}", f"--share-with={QUEUES[1]}", *numbers)
-    (fleet.folder / "job.json").write_text(json.dumps({"name": "work", "command": ["sh", "-c", JOB]}))
     (fleet.folder / "rows.jsonl").write_text('{"payload": 1}\n' * 400)
     log = fleet.folder / "log"
     log.touch()
@@ -24,7 +23,9 @@ def test_a_shared_limit_holds_through_a_rolling_upgrade(fleet):
         fleet.cli(old, "buildout", "add", f"--queue={queue}", "--from=rows.jsonl", "--name=work")
 
     def start(binary, queue):
-        return fleet.start(binary, "worker", f"--queue={queue}", "--jobdefs=job.json", "--robots=2")
+        jobdef = fleet.folder / f"{queue[-1]}.json"
+        jobdef.write_text(json.dumps({"name": "work", "queue": queue, "command": ["sh", "-c", JOB]}))
+        return fleet.start(binary, "worker", f"--jobdefs={jobdef}", "--robots=2")
 
     def run_some_jobs():
         before = log.read_text().count("started")
