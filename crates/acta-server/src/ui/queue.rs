@@ -3,8 +3,9 @@
 use acta::internal::drains::{self, Drain, DrainState};
 use acta::internal::grants::Right;
 use acta::ops::{Alert, Import, ImportMapping, LanePage, LimitView, QueueSummary, SummaryOptions};
+use acta_core::internal::failure_queue;
 use acta_core::policy::{MAX_LOST_LEASES, RETENTION, TOMBSTONE, WORKER_LOST};
-use acta_core::{Backoff, Label, Name, Namespace, OnLaneFailure, Span, Timestamp};
+use acta_core::{Backoff, Label, Name, Namespace, OnLaneFailure, QueueConfig, Span, Timestamp};
 use askama::Template;
 use axum::extract::State;
 use futures_util::future::try_join_all;
@@ -33,6 +34,8 @@ struct QueuePage {
     query: Query,
     namespace: Namespace,
     queue: QueueSummary,
+    /// The settings of an on-failure queue's source, which give its defaults.
+    source: QueueConfig,
     needs_worker: bool,
     charts: Vec<Chart>,
     mapping: ImportMapping,
@@ -70,23 +73,29 @@ fn setting(label: &'static str, field: &'static str, value: Option<impl ToString
 impl QueuePage {
     fn settings(&self) -> [Setting; 17] {
         let (config, family) = (&self.queue.settings, self.namespace.family());
+        let (source, retention) = (&self.source, self.source.retention.unwrap_or(RETENTION));
         let number = |setting| Setting { input: "number", ..setting };
         let delays = |backoff| match backoff {
             Backoff::None => "none".into(),
             Backoff::Doubling { initial, max } => format!("{initial} to {max}"),
         };
         [
-            setting("Lease", "lease", config.lease, &Span::from_millis(family.lease_ms())),
-            setting("Timeout", "timeout", config.timeout, &"none"),
+            setting("Lease", "lease", config.lease, &source.lease.unwrap_or(Span::from_millis(family.lease_ms()))),
+            setting(
+                "Timeout",
+                "timeout",
+                config.timeout,
+                &source.timeout.map_or("none".into(), |span| span.to_string()),
+            ),
             number(setting("Max attempts", "maxAttempts", config.max_attempts, &family.max_attempts())),
             setting("Back-off", "backoff", config.backoff.map(delays), &delays(Backoff::default())),
             number(setting("Max lost leases", "maxLostLeases", config.max_lost_leases, &MAX_LOST_LEASES)),
-            setting("Retention", "retention", config.retention, &RETENTION),
+            setting("Retention", "retention", config.retention, &retention),
             setting(
                 "Success retention",
                 "successRetention",
                 config.success_retention,
-                &config.retention.unwrap_or(RETENTION),
+                &config.retention.or(source.success_retention).unwrap_or(retention),
             ),
             setting("Key retention", "keyRetention", config.key_retention, &TOMBSTONE),
             setting("Job name", "jobName", config.job_name.as_ref(), &"none"),
@@ -140,8 +149,11 @@ pub(super) async fn show(
     let mut drains = drains::list(&app.ledger).await?;
     drains.retain(|drain| drain.queue == namespace);
     drains.truncate(RECENT_DRAINS);
+    let source = Vec::from_iter(failure_queue::source(&namespace));
+    let source = if source.is_empty() { None } else { app.ledger.store().policies(source).await?.pop() };
     let page = page.about(&namespace);
     render(&QueuePage {
+        source: source.unwrap_or_default(),
         needs_worker: queue.needs_worker(&app.ledger).await?,
         charts: charts(&[&handle.trend(query.range.minutes()).await?], query.range),
         mapping: if page.may_add() { handle.mapping().await?.unwrap_or_default() } else { ImportMapping::default() },

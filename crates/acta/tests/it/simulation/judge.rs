@@ -192,7 +192,9 @@ impl World {
         let is_bounded = self.is_bounded(job, endings)
             && (task.act != Act::Crash || self.has(Feature::Batches) || runs.len() <= 10 * LOST_LEASES);
         guarantee!(self, journal, is_bounded, "a job runs a bounded number of times: {about}");
-        for run in runs.iter().filter(|run| state != State::Succeeded || run.job.standing.fence < job.standing.fence) {
+        // In a paused queue, the last claim may not have ended.
+        let is_last_unrecorded = state == State::Succeeded || state.is_held();
+        for run in runs.iter().filter(|run| !is_last_unrecorded || run.job.standing.fence < job.standing.fence) {
             let (fence, end) = (run.job.standing.fence, endings.get(&run.job.standing.fence));
             guarantee!(
                 self,

@@ -138,3 +138,12 @@ fn a_robots_token_sees_only_its_own_failures() {
     let reason = |token| send("GET Q", token, "").json["suspensions"][0]["reason"].take();
     assert_eq!([reason(&failing), reason(&other)], ["account 4711", "that of another robot"]);
 }
+
+#[test]
+fn the_page_of_an_on_failure_queue_shows_what_it_takes_from_its_source() {
+    let fixture = Fixture::new();
+    fixture.ok("queues set plain/orders --timeout 47m");
+    fixture.put("plain/orders.on-failure", "1");
+    let page = Served::start(&fixture, &[]).send("GET /ui/queues/plain/orders.on-failure", &[], "").text;
+    assert!(page.contains("47m <small>default</small>"), "{page}");
+}

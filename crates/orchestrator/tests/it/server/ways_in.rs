@@ -8,7 +8,7 @@ use acta_testkit::postgres::sql;
 use serde_json::json;
 
 use super::Served;
-use crate::common::Fixture;
+use crate::common::{Fixture, Running, until};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
@@ -100,7 +100,12 @@ impl Bench {
                     "INSERT INTO acta_outbox (namespace, name, payload) VALUES ('{queue}', 'work', '{payload}')"
                 );
                 sql(url, &row).unwrap();
-                run(&format!("outbox relay --source {url} --until-idle"));
+                let mut relay = fixture.command(&["outbox", "relay", "--source", url, "--until-idle"]);
+                let log = std::fs::File::create(fixture.path().join("relay.log")).unwrap();
+                let mut relay = Running(relay.stderr(log).spawn().unwrap());
+                until("the relay has ended, or waits for room", || {
+                    relay.0.try_wait().unwrap().is_some() || fixture.read("relay.log").contains("the queue is full")
+                });
                 sql(url, "DELETE FROM acta_outbox").unwrap();
             }
             Way::Schedule => {
