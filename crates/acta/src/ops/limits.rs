@@ -157,7 +157,8 @@ impl Limits {
                 if !joining.is_empty() {
                     let theirs =
                         joining.iter().zip(&theirs).filter_map(|(queue, its)| Some((queue, its.limit(&given.name)?)));
-                    limit = completed(&given, &Vec::from_iter(theirs.chain(own.map(|own| (&self.0.namespace, own)))))?;
+                    let replaced: Vec<_> = theirs.chain(own.map(|own| (&self.0.namespace, own))).collect();
+                    limit = completed(&given, &replaced)?;
                 }
                 limit.partitions =
                     own.filter(|own| own.by == limit.by).map(|own| own.partitions.clone()).unwrap_or_default();
