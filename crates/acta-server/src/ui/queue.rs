@@ -149,11 +149,12 @@ pub(super) async fn show(
     let mut drains = drains::list(&app.ledger).await?;
     drains.retain(|drain| drain.queue == namespace);
     drains.truncate(RECENT_DRAINS);
-    let source = Vec::from_iter(failure_queue::source(&namespace));
-    let source = if source.is_empty() { None } else { app.ledger.store().policies(source).await?.pop() };
+    let source = match failure_queue::source(&namespace).map(|source| app.ledger.queue_at(&source)) {
+        Some(source) if source.exists().await? => source.config().await?,
+        _ => QueueConfig::default(),
+    };
     let page = page.about(&namespace);
     render(&QueuePage {
-        source: source.unwrap_or_default(),
         needs_worker: queue.needs_worker(&app.ledger).await?,
         charts: charts(&[&handle.trend(query.range.minutes()).await?], query.range),
         mapping: if page.may_add() { handle.mapping().await?.unwrap_or_default() } else { ImportMapping::default() },
@@ -165,6 +166,7 @@ pub(super) async fn show(
         query,
         namespace,
         queue,
+        source,
         lanes,
         next_lane,
         drains,
