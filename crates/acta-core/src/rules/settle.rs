@@ -43,10 +43,14 @@ impl<R: Rows> Rules<'_, R> {
         claim: &Claim,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         // Validate both requests first, because a rollback would not restore the random values that retries consume.
-        check_wave(settlements)?;
-        self.check_claim(claim)?;
+        self.check_exchange(settlements, claim)?;
         let settled = self.settle(settlements)?;
         Ok((settled, self.claim_checked(claim)?))
+    }
+
+    pub(crate) fn check_exchange(&mut self, settlements: &[Settlement], claim: &Claim) -> Result<()> {
+        check_wave(settlements)?;
+        self.check_claim(claim)
     }
 
     fn settle_one(&mut self, settlement: &Settlement) -> Result<SettleAnswer> {

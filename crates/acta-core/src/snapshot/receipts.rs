@@ -6,7 +6,7 @@ use crate::interface::receipt::Receipt;
 use crate::interface::{Claim, ClaimAnswer, ClaimOptions, Record, RecordKind, SettleAnswer, Wave, receipt};
 use crate::memory::MemoryQueue;
 use crate::rules::{Rows as _, Rules};
-use crate::value::{Namespace, Result, Timestamp};
+use crate::value::{Result, Timestamp};
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
     pub(super) fn exchange_with(
@@ -18,8 +18,8 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         receipt::check_same_queue(wave, claim)?;
         let key = options.receipt.as_deref();
         let has_receipt = key.is_some() && !self.records(receipt::KIND, key)?.is_empty();
-        if !has_receipt && wave.check().and_then(|()| claim.check()).is_ok() {
-            self.recover_sharers(&wave.namespace)?;
+        if !has_receipt {
+            self.recover_sharers(wave, claim)?;
         }
         let Some(mut loaded) = self.find(&wave.namespace)? else {
             return Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim)));
@@ -49,10 +49,15 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         Ok((settled, answer))
     }
 
-    /// See [`Rules::sharers`].
+    /// See [`Rules::sharers`]. Each queue is saved on its own, so an exchange that will be refused must not get this far.
     #[expect(clippy::redundant_closure_for_method_calls, reason = "the method is not general enough in its lifetimes")]
-    fn recover_sharers(&mut self, namespace: &Namespace) -> Result<()> {
-        for sharer in self.keeper.common()?.policy_of(namespace)?.sharers() {
+    fn recover_sharers(&mut self, wave: &Wave, claim: &Claim) -> Result<()> {
+        let policy = self.keeper.view_common()?.policy_of(&wave.namespace)?;
+        let sharers = policy.sharers();
+        if !sharers.is_empty() {
+            self.on(&wave.namespace, |rules| rules.check_exchange(&wave.settlements, claim))?;
+        }
+        for sharer in sharers {
             match self.on_linked(sharer, (false, false), |rules| rules.recover_leases()) {
                 Err(error) if error.is_unavailable() => return Err(error),
                 // Calls for that queue report why it cannot be read.
