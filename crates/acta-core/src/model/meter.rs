@@ -10,7 +10,7 @@
 //! | `hold` | No job may start | |
 //! | `need/NAME` | No job may start | The units that a costly job of that name is waiting for |
 //! | `turn` | The queue waits for its turn at a shared limit | Since when, which is its place in line |
-//! | `rest` | The queue gets no further turn | |
+//! | `rest` | The queue gets no further turn | The end of the last offer of a turn to it |
 //!
 //! A need keeps cheap jobs from starving a costly one. Only a claim that could take that job lifts it: to start the job,
 //! or to see whether it is still waiting. Without such claims, the need soon expires.

@@ -43,13 +43,15 @@ impl Load {
         self.own(key, TURN).is_none_or(|own| place.interval_us < own.interval_us)
     }
 
-    fn is_offered(&self, place: Throttle) -> bool {
-        place.until_us <= self.now_us + OFFER_US
+    /// Whether a queue's place ends with an offer. Renewing the place declines the offer.
+    fn is_offered(&self, queue: &Namespace, key: &str, place: Throttle) -> bool {
+        self.stored[queue].get(&tagged(key, REST)).is_some_and(|rest| rest.interval_us == place.until_us)
     }
 
     /// The partitions in which a queue ahead of this one has been offered its turn, with the end of that offer.
     pub(super) fn offers(&self) -> impl Iterator<Item = (&str, i64)> {
-        let offered = self.rivals().filter(|(_, key, place)| self.is_offered(*place) && self.is_behind(key, *place));
+        let ahead = self.rivals().filter(|(_, key, place)| self.is_behind(key, *place));
+        let offered = ahead.filter(|(queue, key, place)| self.is_offered(queue, key, *place));
         offered.map(|(_, key, place)| (key, place.until_us))
     }
 
@@ -58,7 +60,7 @@ impl Load {
         let mut changed = BTreeMap::new();
         for (key, place) in keys.filter_map(|key| Some((key, self.own(key, TURN)?))) {
             changed.insert(tagged(key, TURN), Throttle::ENDED);
-            if self.is_offered(place) {
+            if self.is_offered(&self.queue, key, place) {
                 changed.insert(tagged(key, REST), rest(place.until_us, self.now_us));
             }
         }
@@ -69,7 +71,7 @@ impl Load {
 /// The rest of a queue that takes its turn at `taken_us`.
 fn rest(end_of_offer_us: i64, taken_us: i64) -> Throttle {
     let waited_us = taken_us - (end_of_offer_us - OFFER_US);
-    Throttle::new(taken_us + waited_us * REST_FACTOR, 0)
+    Throttle::new(taken_us + waited_us * REST_FACTOR, end_of_offer_us)
 }
 
 impl<R: Rows> Rules<'_, R> {
@@ -154,7 +156,7 @@ impl<R: Rows> Rules<'_, R> {
     fn offer_turns(&mut self, load: &Load) -> Result<()> {
         let (until_us, mut offers) = (load.now_us + OFFER_US, BTreeMap::<_, BTreeMap<_, _>>::new());
         for (queue, key, place) in load.rivals() {
-            if !load.is_offered(place) && load.free_room(key) > 0 {
+            if !load.is_offered(queue, key, place) && load.free_room(key) > 0 {
                 let offer = [
                     (tagged(key, TURN), Throttle { until_us, ..place }),
                     (tagged(key, REST), rest(until_us, until_us)),

@@ -191,6 +191,8 @@ macro_rules! conformance {
                 a_dead_workers_slot_comes_back,
                 queues_with_work_and_a_worker_take_turns,
                 a_queue_whose_worker_has_gone_loses_its_turn,
+                a_queue_that_comes_without_an_offer_does_not_rest,
+                a_refused_claim_leaves_the_other_queues_alone,
                 a_busy_worker_costs_the_others_a_tenth_of_the_time,
             ],
             quotas: [

@@ -1,8 +1,8 @@
 //! Limits that several queues share.
 
 use acta_core::explain::CauseCode;
-use acta_core::store::{EmptyReason, Hold};
-use acta_core::{Namespace, State};
+use acta_core::store::{Claim, EmptyReason, Hold};
+use acta_core::{Name, Namespace, State};
 
 use crate::fixture::{Fixture, in_lane, json, label, namespace, new_job};
 use crate::spec;
@@ -126,6 +126,34 @@ pub async fn a_queue_whose_worker_has_gone_loses_its_turn(fixture: Fixture) {
     assert!(usage.to_string().contains("waits for another queue to take its turn"), "{usage}");
     fixture.pass(5);
     fixture.claim_one("a", "r").await;
+}
+
+/// Its place is about to expire, which does not mean that it has kept the others waiting.
+pub async fn a_queue_that_comes_without_an_offer_does_not_rest(fixture: Fixture) {
+    join(&fixture, "a", "b", r#""concurrency": 1"#).await;
+    for queue in ["a", "b"] {
+        fixture.add(queue, vec![new_job(); 3]).await;
+    }
+    let job = fixture.claim_one("a", "a").await;
+    assert!(fixture.claim("b", "b", 1).await.is_empty());
+    fixture.pass(29);
+    fixture.done("a", &job).await;
+    fixture.done("b", &fixture.claim_one("b", "b").await).await;
+    let job = fixture.claim_one("a", "a").await;
+    assert!(fixture.claim("b", "b", 1).await.is_empty());
+    fixture.done("a", &job).await;
+    assert!(fixture.claim("a", "a", 1).await.is_empty(), "it gives way");
+}
+
+/// Another queue's slot comes back only with a claim that the ledger accepts.
+pub async fn a_refused_claim_leaves_the_other_queues_alone(fixture: Fixture) {
+    join(&fixture, "a", "b", r#""concurrency": 1"#).await;
+    let lost = fixture.add_one("a", spec! { name: Some(Name::trusted("report")), ..new_job() }).await;
+    fixture.claim_for("a", "killed", 10).await;
+    fixture.pass(10);
+    let claim = Claim { names: Some(vec![Name::trusted("Report")]), ..Claim::one(namespace("b"), label("r")) };
+    assert!(fixture.store.claim(claim).await.unwrap_err().is_invalid());
+    assert_eq!(fixture.state(&lost).await, State::Claimed);
 }
 
 /// The worker of `b` asks, is refused, and then runs a job of another queue for four seconds.

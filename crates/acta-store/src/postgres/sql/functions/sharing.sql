@@ -100,7 +100,14 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._rest(of_ns integer, of_key text, end_of_offer_us bigint, taken_us bigint) RETURNS void
 LANGUAGE sql AS $$
     SELECT acta._save_throttle(of_ns, acta._tagged(of_key, 'rest'),
-                               taken_us + (taken_us - (end_of_offer_us - {OFFER_US})) * {REST_FACTOR}, 0)
+                               taken_us + (taken_us - (end_of_offer_us - {OFFER_US})) * {REST_FACTOR}, end_of_offer_us)
+$$;
+
+-- Whether a place ends with an offer.
+CREATE OR REPLACE FUNCTION acta._is_offered(of_ns integer, of_key text, end_of_place_us bigint) RETURNS boolean
+LANGUAGE sql STABLE AS $$
+    SELECT EXISTS (SELECT FROM acta.throttles t
+                   WHERE t.ns = of_ns AND t.limit_key = acta._tagged(of_key, 'rest') AND t.interval_us = end_of_place_us)
 $$;
 
 CREATE OR REPLACE FUNCTION acta._leave_lines(of_ns integer, keys text[], now_ms bigint) RETURNS void
@@ -113,7 +120,7 @@ BEGIN
         WHERE t.ns = of_ns AND t.limit_key = ANY (ARRAY(SELECT acta._tagged(k, 'turn') FROM unnest(keys) k))
         RETURNING acta._key_of_place(t.limit_key) AS key, t.until_us
     LOOP
-        CONTINUE WHEN place.until_us - now_ms * 1000 NOT BETWEEN 1 AND {OFFER_US};
+        CONTINUE WHEN place.until_us <= now_ms * 1000 OR NOT acta._is_offered(of_ns, place.key, place.until_us);
         PERFORM acta._rest(of_ns, place.key, place.until_us, now_ms * 1000);
     END LOOP;
 END $$;
@@ -158,9 +165,10 @@ BEGIN
     FOR place IN
         SELECT t.*, acta._key_of_place(t.limit_key) AS key FROM acta.throttles t
         WHERE t.ns = ANY (ARRAY(SELECT n.ns FROM acta._other_queues(limits) n))
-          AND t.limit_key LIKE '% turn' AND t.until_us > until AND t.interval_us / 1000 <= now_ms
+          AND t.limit_key LIKE '% turn' AND t.until_us > now_ms * 1000 AND t.interval_us / 1000 <= now_ms
     LOOP
-        CONTINUE WHEN place.ns <> ALL (acta._sharers(of_ns, acta._quota(limits, place.key)))
+        CONTINUE WHEN acta._is_offered(place.ns, place.key, place.until_us)
+                   OR place.ns <> ALL (acta._sharers(of_ns, acta._quota(limits, place.key)))
                    OR (acta._room(of_ns, limits, place.key, 1, now_ms)).room = 0;
         PERFORM acta._save_throttle(place.ns, place.limit_key, until, place.interval_us),
                 acta._rest(place.ns, place.key, until, until), acta._wake(ARRAY[place.ns]);
