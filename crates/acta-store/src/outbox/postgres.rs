@@ -257,6 +257,11 @@ impl Source for PostgresOutbox {
         Ok(self.count(&self.statements.correct, params).await? > 0)
     }
 
+    async fn quarantined_with(&self, keys: &[&str]) -> Result<Vec<(String, String, i64)>> {
+        let rows = self.all(&self.statements.quarantined_with, params![keys => TEXT_ARRAY]).await?;
+        rows.iter().map(|row| Ok((get(row, 0)?, get(row, 1)?, get(row, 2)?))).collect()
+    }
+
     async fn requeue(&self, rows: &[Requeue]) -> Result<u64> {
         let mut done = 0;
         for Requeue { id, message, anew } in rows {

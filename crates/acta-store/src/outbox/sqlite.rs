@@ -163,8 +163,8 @@ impl Inner {
     }
 }
 
-fn list(ids: &[i64]) -> String {
-    serde_json::Value::from(ids).to_string()
+fn list(values: &[impl Clone + Into<serde_json::Value>]) -> String {
+    serde_json::Value::from(values).to_string()
 }
 
 fn execute(db: &Connection, sql: &str, params: impl Params) -> rusqlite::Result<u64> {
@@ -400,6 +400,14 @@ impl Source for SqliteOutbox {
         let correct =
             self.change(move |db, queries| execute(db, &queries.correct, params![id, message, payload.as_str()]));
         Ok(correct.await? > 0)
+    }
+
+    async fn quarantined_with(&self, keys: &[&str]) -> Result<Vec<(String, String, i64)>> {
+        let keys = list(keys);
+        self.run(move |db, queries, _| {
+            db.prepare_cached(&queries.common.quarantined_with)?.query_map([&keys], |row| row.try_into())?.collect()
+        })
+        .await
     }
 
     async fn requeue(&self, rows: &[Requeue]) -> Result<u64> {

@@ -132,9 +132,10 @@ impl Dialect {
         }
     }
 
-    /// Expands a statement template for this database. `{in 1}` tests membership in the list parameter `$1`. `{free 1}`
-    /// selects the rows with those ids for an update, skipping locked rows on PostgreSQL. `{queue}` is the canonical
-    /// name of a row's queue. Deferred and parked rows get it, so that they hold back their lane in every spelling.
+    /// Expands a statement template for this database. `{in 1}` tests membership in the list of ids `$1`, and
+    /// `{in texts 1}` in a list of texts. `{free 1}` selects the rows with those ids for an update, skipping locked rows
+    /// on PostgreSQL. `{queue}` is the canonical name of a row's queue. Deferred and parked rows get it, so that they
+    /// hold back their lane in every spelling.
     fn statement(self, table: &TableName, text: &str) -> String {
         const QUEUE: &str = "CASE substr(@, 1, 5) WHEN 'jobs/' THEN replace(@, 'jobs/', 'queues/') \
                              ELSE CASE substr(@, 1, 6) WHEN 'plain/' THEN substr(@, 7) ELSE @ END END";
@@ -149,6 +150,7 @@ impl Dialect {
                 Self::Sqlite => format!("IN (SELECT value FROM json_each(${number}))"),
             };
             filled = filled.replace(&format!("{{in {number}}}"), &given);
+            filled = filled.replace(&format!("{{in texts {number}}}"), &given.replace("bigint", "text"));
             let free = match self {
                 Self::Postgres => format!(
                     "id = ANY (ARRAY(SELECT f.id FROM {{table}} f WHERE f.id {given} ORDER BY f.id FOR UPDATE SKIP LOCKED))"
@@ -203,7 +205,7 @@ statements! {
     /// The statements that all databases share.
     Statements in "outbox/":
     source_id, hold, let_go, holder, release, park, unpark, defer, quarantine, standing, quarantined, requeue, keep, correct,
-    discard, discarded, sweep, postpone, waiting_keys,
+    discard, discarded, sweep, postpone, waiting_keys, quarantined_with,
 }
 
 #[cfg(feature = "postgres")]

@@ -1,10 +1,11 @@
 //! Delivers the rows of one poll to the ledger.
 
+use std::collections::HashMap;
 use std::future::Future;
 use std::time::Duration;
 
 use acta_core::internal::{Deliverable, Delivery, Polled, cut, take_followers};
-use acta_core::relay::{Cut, Reason, RejectionAction, Row, Source, after_refusal};
+use acta_core::relay::{Cut, DiscardAudit, Reason, RejectionAction, Row, Source, after_refusal};
 use acta_core::store::Delivered;
 use acta_core::{Error, Random, Result, Seeded, Span, Store};
 use acta_store::failpoint::failpoint;
@@ -168,6 +169,7 @@ impl Round<'_> {
     }
 
     async fn settle(&self, batch: Deliverable, results: Vec<Delivered>, outcome: &mut RoundResult) -> Result<()> {
+        self.discard_replaced(&batch, &results).await?;
         let (mut closed, before) = (Vec::new(), outcome.to_remove.len() as u64);
         for ((row, _), result) in batch.into_iter().zip(results) {
             match result {
@@ -181,6 +183,32 @@ impl Round<'_> {
             self.quarantine(&row, &Reason::Closed, outcome).await?;
         }
         Ok(())
+    }
+
+    /// Discards the quarantined rows that these delivered rows replace. Requeued, they would undo the newer payloads.
+    async fn discard_replaced(&self, batch: &Deliverable, results: &[Delivered]) -> Result<()> {
+        let arrived = batch.iter().zip(results).filter(|(_, result)| !matches!(result, Delivered::Closed));
+        let replacing = arrived.map(|(row, _)| row).filter(|(_, delivery)| delivery.job.attributes.replaces());
+        // The last row of a key is its newest.
+        let newest: HashMap<_, _> =
+            replacing.filter_map(|(row, _)| Some((row.dedup_key.as_deref()?, row.id))).collect();
+        if newest.is_empty() {
+            return Ok(());
+        }
+        let (queue, keys) = (batch[0].1.namespace.to_string(), Vec::from_iter(newest.keys().copied()));
+        let mut replaced = self.source.quarantined_with(&keys).await?;
+        replaced.retain(|(of, key, id)| *of == queue && newest.get(key.as_str()).is_some_and(|newest| id < newest));
+        let ids: Vec<_> = replaced.iter().map(|(.., id)| *id).collect();
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let reason = "a later row with its key has replaced it";
+        tracing::info!(rows = ?ids, reason, "discarding quarantined outbox rows");
+        // A relay needs no privilege on the archive.
+        if let Err(error) = self.source.keep(&ids, &DiscardAudit { actor: None, reason: Some(reason.into()) }).await {
+            tracing::warn!(rows = ?ids, %error, "could not archive the replaced outbox rows");
+        }
+        self.source.discard(&ids).await.map(drop)
     }
 
     /// Quarantines rows. Closes their deliveries first, so that another relay cannot deliver a stale copy.

@@ -281,6 +281,31 @@ fn a_rejected_row_does_not_replace_a_newer_payload() {
     }
 }
 
+/// Only the earlier row with its queue and key goes.
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_replacing_row_discards_the_quarantined_row_that_it_replaces() {
+    for kind in KINDS {
+        let fixture = Fixture::on("sqlite");
+        let shop = Shop::new(&fixture, kind);
+        let stage = |payload: &str, key: &str, on_duplicate: &str| {
+            let values = format!(r#"'{payload}', '{key}', '{key}', '{{"onDuplicate": "{on_duplicate}"}}'"#);
+            shop.stage(", lane, dedup_key, options", &values);
+        };
+        for key in ["a", "b", "A", "a"] {
+            stage("{malformed}", key, "replace");
+        }
+        shop.run("UPDATE acta_outbox SET namespace = 'transactions/other' WHERE id = 4");
+        let _relay = Relay::start(&fixture, &shop);
+        until("the rows are quarantined", || shop.count("status = 3") == 4);
+        stage(r#"{"order": 1}"#, "a", "replace");
+        stage(r#"{"order": 2}"#, "b", "skip");
+        until("the valid rows are delivered", || arrived(&fixture).len() == 2 && shop.left() == 3);
+        assert_eq!(shop.count("id IN (2, 3, 4) AND message NOT IN (SELECT message FROM acta_outbox_discarded)"), 3);
+        assert_eq!(shop.count("1 IN (SELECT d.id FROM acta_outbox_discarded d)"), 3, "{kind}");
+    }
+}
+
 /// The relay polls for the next batch while it delivers the current one.
 #[test]
 fn prefetched_row_does_not_overtake_a_rejected_row() {

@@ -134,6 +134,11 @@ pub trait Source: Send + Sync + std::fmt::Debug {
     async fn standing(&self) -> Result<OutboxStats>;
     /// Lists quarantined rows, ordered by id.
     async fn quarantined(&self, filter: &QuarantineFilter) -> Result<Vec<Quarantined>>;
+    /// The quarantined rows with one of these deduplication keys: the stored name of the queue, the key, and the id.
+    async fn quarantined_with(&self, keys: &[&str]) -> Result<Vec<(String, String, i64)>> {
+        let _ = keys;
+        Ok(Vec::new())
+    }
     /// Requeues quarantined rows under new message ids. Returns the number requeued.
     async fn requeue(&self, rows: &[Requeue]) -> Result<u64>;
     /// Replaces the payload of a row that is still in quarantine. Returns whether it did.

@@ -342,6 +342,11 @@ impl Source for MysqlOutbox {
         Ok(self.db.attempts(|| self.change_once(&self.statements.correct, &params)).await? > 0)
     }
 
+    async fn quarantined_with(&self, keys: &[&str]) -> Result<Vec<(String, String, i64)>> {
+        let rows = self.all(&self.statements.quarantined_with, &[texts(keys.iter().copied())]).await?;
+        self.read(&rows, |row| Ok((get(row, 0)?, get(row, 1)?, get(row, 2)?)))
+    }
+
     async fn requeue(&self, rows: &[Requeue]) -> Result<u64> {
         let mut done = 0;
         for Requeue { id, message, anew } in rows {

@@ -58,6 +58,9 @@ WHERE status = 3 AND id > $1 AND ($2 IS NULL OR namespace = $2) AND ($3 IS NULL 
 ORDER BY id
 LIMIT $6
 
+-- name: quarantined_with
+SELECT {queue}, dedup_key, id FROM {table} WHERE status = 3 AND dedup_key {in texts 1}
+
 -- name: release
 UPDATE {table} SET status = 0, until_ms = NULL WHERE {free 1} AND status = 1 AND until_ms <= {now}
 
