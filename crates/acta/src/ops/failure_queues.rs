@@ -1,5 +1,6 @@
 //! Turning final failures into the jobs of [failure queues](failure_queue).
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use acta_core::internal::failure_queue::{self, ALL_JOBS, Notice, Withdrawal};
@@ -109,10 +110,18 @@ impl Ledger {
         Ok(())
     }
 
-    /// Whether a queue has failures that its failure queue has yet to get.
-    pub(super) async fn has_pending_failures(&self, queue: &Namespace) -> Result<bool> {
-        let mut query = RecordQuery::new(RecordKind::Failure, 1);
-        query.prefix = format!("{queue} ");
-        Ok(!if_supported(self.store().record_page(query).await)?.is_empty())
+    /// Those of these queues that have failures which their failure queues have yet to get.
+    pub(super) async fn with_pending_failures<'q>(&self, queues: &[&'q Namespace]) -> Result<Vec<&'q Namespace>> {
+        let (mut query, mut found) = (RecordQuery::new(RecordKind::Failure, PAGE), Vec::new());
+        let mut prefixes: BTreeMap<_, _> = queues.iter().map(|queue| (format!("{queue} "), *queue)).collect();
+        // Each page starts at the next queue in question, which skips the rest of a queue's backlog.
+        while let Some(first) = prefixes.keys().next() {
+            query.after = Some(first.clone());
+            let page = if_supported(self.store().record_page(query.clone()).await)?;
+            let is_in_page = |prefix: &String| page.iter().any(|record| record.key.starts_with(prefix));
+            found.extend(prefixes.extract_if(.., |prefix, _| is_in_page(prefix)).map(|(_, queue)| queue));
+            prefixes.retain(|prefix, _| page.get(PAGE - 1).is_some_and(|last| *prefix > last.key));
+        }
+        Ok(found)
     }
 }

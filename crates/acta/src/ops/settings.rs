@@ -1,10 +1,10 @@
 //! Changing a queue's settings.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use acta_core::internal::{failure_queue, feature_of_config, feature_of_definition, if_supported};
 use acta_core::limit::Limit;
-use acta_core::store::{Define, JobQuery};
+use acta_core::store::{Define, JobQuery, QueueFilter};
 use acta_core::{Definition, Error, JobState, Namespace, QueueConfig, Result, State};
 use serde_json::json;
 
@@ -247,18 +247,20 @@ impl Session<'_> {
 
     /// Warns of the queues that a change of shared limits creates, and of those whose limit it loosens or redirects.
     async fn review_sharing(&self, own: &Namespace, before: &QueueConfig, after: &QueueConfig) -> Result<Vec<String>> {
-        let mut warnings = Vec::new();
+        let overview = self.ledger.store().queues(QueueFilter::default()).await?;
+        let existing: Vec<_> = overview.queues.into_iter().map(|(queue, _)| queue.namespace).collect();
+        let policies = self.ledger.store().policies(existing.clone()).await?;
+        let (configs, mut warnings) = (BTreeMap::from_iter(existing.iter().zip(policies)), Vec::new());
         for limit in after.limits.iter().filter(|limit| !limit.shared_with.is_empty() && !before.limits.contains(limit))
         {
-            let listed = before.limit(&limit.name).map(|old| &old.shared_with[..]).unwrap_or_default();
             for other in limit.shared_with.iter().chain([own]) {
                 let (path, name) = (other.path(), &limit.name);
-                if !listed.contains(other) && !self.ledger.queue_at(other).exists().await? {
+                let Some(config) = configs.get(other) else {
                     warnings.push(format!(
                         "{path} did not exist, and was created; if it is misspelt, `queues delete {path}`"
                     ));
-                }
-                let config = self.ledger.policy(other).await?.0;
+                    continue;
+                };
                 let Some(old) = config.limit(name).filter(|_| other != own) else { continue };
                 if (&old.job, &old.by) != (&limit.job, &limit.by) {
                     warnings.push(format!("the limit {name} of {path} now has another job name or pointer too"));

@@ -200,11 +200,14 @@ impl Ledger {
             }
         }
         // The next claim delivers the pending failures.
-        for (index, queue) in queues.iter().enumerate() {
+        let source_of = |(index, queue): (usize, &Namespace)| {
             let source = failure_queue::source(queue).or_else(|| sources.contains(&index).then(|| queue.clone()));
-            if let Some(source) = source.filter(|_| demand[index] == 0) {
-                demand[index] = self.has_pending_failures(&source).await?.into();
-            }
+            Some((index, source.filter(|_| demand[index] == 0)?))
+        };
+        let idle: Vec<_> = queues.iter().enumerate().filter_map(source_of).collect();
+        let pending = self.with_pending_failures(&Vec::from_iter(idle.iter().map(|(_, source)| source))).await?;
+        for (index, source) in &idle {
+            demand[*index] = pending.contains(&source).into();
         }
         // The next claim releases the jobs whose dependencies or children have ended.
         let notified =

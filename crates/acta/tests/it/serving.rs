@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use acta::ops::{Action, AddRequest, Amendment, ClaimRequest, JobQuery, JobSpec, SummaryOptions};
 use acta::{Context, Definition, JobError, JobId, Json, Label, Ledger, Limit, Name, Outcome, Quota, State, Worker};
-use acta_core::store::Operation;
+use acta_core::job::FailureKind;
+use acta_core::store::{Failure, Operation};
 
 use crate::common::{Bench, Order, Running, drain, memory};
 
@@ -15,6 +16,7 @@ on_every_store!(
     each_final_failure_reaches_its_handler,
     a_restart_cancels_the_on_failure_job,
     a_failure_queue_counts_towards_its_source_and_is_deleted_with_it,
+    pending_failures_count_behind_the_backlog_of_another_queue,
     a_handler_holds_its_partition_without_using_an_attempt,
 );
 
@@ -190,6 +192,21 @@ async fn a_failure_queue_counts_towards_its_source_and_is_deleted_with_it(bench:
     queue.delete(true).await.unwrap();
     ledger.maintain().await.unwrap();
     assert!(ledger.queues(SummaryOptions::counts()).await.unwrap().queues.is_empty());
+}
+
+async fn pending_failures_count_behind_the_backlog_of_another_queue(bench: Bench) {
+    let ledger = &bench.direct;
+    let failures = [("a", 0), ("b", 60), ("c", 0), ("d", 1), ("e", 1), ("f", 0)];
+    for (name, count) in failures {
+        ledger.queue(name).unwrap().report_failures(None).await.unwrap();
+        if count > 0 {
+            fill(ledger, name, count).await;
+            let fail = |_| async { Outcome::Failed(Failure::new(FailureKind::Business, "no")) };
+            drain(Worker::new(ledger, name).handle_raw(Definition::new(Name::trusted("any")), fail)).await;
+        }
+    }
+    let queues = failures.map(|(name, _)| name.parse().unwrap());
+    assert_eq!(ledger.demand(queues.into()).await, Ok(vec![0, 1, 0, 1, 1, 0]));
 }
 
 async fn a_handler_holds_its_partition_without_using_an_attempt(bench: Bench) {
