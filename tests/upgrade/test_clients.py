@@ -32,6 +32,11 @@ CHANGED_PYTHON_TESTS = [
     # Only a failed call shrinks a batch.
     "test_batches.py::test_a_job_that_ends_the_call_uses_no_attempt_of_the_others[sleep-scheduled]",
 ]
+# Tests that still run, with one expectation replaced: the file, its old text and the new one.
+CHANGED_PYTHON_EXPECTATIONS = [
+    # An input that a Robocorp loop leaves open is retried.
+    ("test_robocorp_endings.py", '("business", "left-open"', '("system", "left-open"'),
+]
 CHANGED_TYPESCRIPT_TESTS = [
     # Only a failed call shrinks a batch.
     "a batch stops waiting when its claim brings a job that cannot join it",
@@ -60,6 +65,14 @@ def run_python_tests(release, python, *options, **variables):
     run_suite(python, "-m", "pytest", "--quiet", "--tb=short", *options, cwd=release / "clients/python", **variables)
 
 
+def change_python_expectations(release):
+    for name, old, new in CHANGED_PYTHON_EXPECTATIONS:
+        file = release / "clients/python/tests" / name
+        source = file.read_text()
+        assert old in source
+        file.write_text(source.replace(old, new))
+
+
 def build_typescript(package):
     (package / "node_modules").symlink_to(REPOSITORY / "clients/typescript/node_modules")
     run("npm", "run", "build", "--", "--noCheck", cwd=package)
@@ -85,6 +98,7 @@ def test_the_old_python_client_works_with_the_new_server(release):
 def test_the_new_python_client_passes_the_old_tests(release):
     # This interpreter has the new client. Without the old source, no test can import that by accident.
     shutil.rmtree(release / "clients/python/src")
+    change_python_expectations(release)
     ignored = [f"--ignore=tests/{name}" for name in PRIVATE_PYTHON_FILES]
     ignored += [f"--deselect=tests/{name}" for name in CHANGED_PYTHON_TESTS]
     plugins = Path(__file__).with_name("plugins")

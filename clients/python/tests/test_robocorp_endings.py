@@ -1,12 +1,13 @@
 """What each way of ending a Robocorp task records."""
 
+import subprocess
 import sys
 import textwrap
 from pathlib import Path
 
 import pytest
 
-from support import run
+from support import TIMEOUT, run
 
 HEAD = """import itertools, signal, sys
 from robocorp.tasks import task
@@ -21,7 +22,7 @@ CAUGHT = "try:\n  for item in inputs: 1 / 0\nexcept Exception: pass\n"
 
 DIVISION = ("system", "ZeroDivisionError", "division by zero")
 EXIT = ("system", "SystemExit", "sys.exit(3)")
-LEFT = ("business", "left-open", "item.done()")
+LEFT = ("system", "left-open", "item.done()")
 
 
 @pytest.fixture
@@ -90,6 +91,48 @@ def test_a_failure_reaches_no_other_input(robot, queue, body, status, states):
     queue.enqueue_many([{"max_attempts": 1}] * 2)
     robot(body, status)
     assert [job.state for job in queue.find()] == states
+
+
+def assert_retried_after(robot, queue, body, runner=TASK):
+    queue.enqueue_many([{"max_attempts": 2, "backoff": "none"}] * 2)
+    robot(body, 0, runner)
+    assert [(job.state, job.attempts) for job in queue.find()] == [("ready", 0), ("ready", 1)]
+    robot(LOOP + "pass")
+    assert [(job.state, job.attempts) for job in queue.find()] == [("succeeded", 1), ("succeeded", 2)]
+
+
+def test_an_input_is_retried_after_break(robot, queue):
+    assert_retried_after(robot, queue, LOOP + "break")
+
+
+@pytest.mark.parametrize(
+    ("runner", "body"),
+    [
+        (TASK, LOOP + "return"),
+        (TASK, LOOP + "sys.exit()"),
+        (TASK, LOOP + "with item: sys.exit(0)"),
+        (TASK, "inputs.current; sys.exit(0)"),
+        (TASK, "for number, item in enumerate(inputs): break"),
+        (TASK, "for item in itertools.islice(inputs, 1): pass"),
+        (TASK, "kept = iter(inputs); next(kept); kept.close()"),
+        (TASK, "any(True for item in inputs)"),
+        (TASK, "def each():\n  for item in inputs:\n    with item: yield item\nfor item in each(): break"),
+        (SCRIPT, LOOP + "break"),
+        (SCRIPT, LOOP + "sys.exit(0)"),
+    ],
+)
+@pytest.mark.full
+def test_an_input_is_retried_after_any_other_early_end(robot, queue, runner, body):
+    assert_retried_after(robot, queue, body, runner)
+
+
+@pytest.mark.parametrize("ending", ["break", "sys.exit(0)"])
+@pytest.mark.full
+def test_a_task_that_passes_warns_of_the_input_that_it_left_open(robot, queue, ending):
+    job = queue.enqueue()
+    Path("tasks.py").write_text(HEAD + textwrap.indent(LOOP + ending, "  "))
+    done = subprocess.run([sys.executable, *TASK], capture_output=True, text=True, timeout=TIMEOUT, check=True)
+    assert f"{job.id} has failed its attempt" in done.stderr and "item.done()" in done.stderr
 
 
 def test_a_start_input_reports_its_exception_and_keeps_its_outputs(robot, queue):

@@ -105,6 +105,10 @@ def traceback_details(error: BaseException) -> dict[str, str]:
     return {"traceback": text("".join(traceback.format_exception(error)))[-_MAX_TEXT:]}
 
 
+def stack_details() -> dict[str, str]:
+    return {"traceback": text("".join(traceback.format_stack()))[-_MAX_TEXT:]}
+
+
 def from_exception(error: BaseException) -> Outcome:
     if isinstance(error, BusinessException):
         return failure(str(error) or type(error).__name__, True, error.code, error.details)

@@ -4,13 +4,17 @@ import dis
 import inspect
 from typing import Any
 
+from robocorp import log
 from robocorp.workitems import ApplicationException, BusinessException
+
+from ._http import logger
+from ._outcome import stack_details
 
 Failure = dict[str, Any]
 
-# The work may be done or not, so the input must neither succeed nor be retried.
+# The library reports a loop that ends early as an application failure, which is retried.
 LEFT_OPEN: Failure = {
-    "type": "BUSINESS",
+    "type": "APPLICATION",
     "code": "left-open",
     "message": "the robot stopped without saying whether the item is done; "
     "call item.done() or item.fail() before break, return or sys.exit",
@@ -31,6 +35,19 @@ def from_exception(error: BaseException | None) -> Failure:
     if failure["code"] is None and not isinstance(error, ApplicationException | BusinessException):
         failure["code"] = name
     return failure | {"message": failure["message"] or name}
+
+
+def from_early_end() -> Failure:
+    """Call it while the loop closes. `break` has no traceback, but the stack shows which loop it was."""
+    return LEFT_OPEN | {"details": stack_details()}
+
+
+def warn_if_left_open(item_id: str, failure: Failure) -> None:
+    """The task passes, so nothing else tells its author that the work may be repeated."""
+    if failure.get("code") == LEFT_OPEN["code"]:
+        message = f"{item_id} has failed its attempt: {failure['message']}"
+        logger.warning("%s", message)
+        log.warn(message)
 
 
 def as_reported(error: BaseException) -> Failure:

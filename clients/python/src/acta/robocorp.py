@@ -20,7 +20,7 @@ from ._middleware import Encryption
 from ._process import Owner, PerProcess
 from ._queue import Queue
 from ._remainder import Remainder, suggest
-from ._robocorp_failures import LEFT_OPEN, Failure, as_reported, from_exception, is_deliberate
+from ._robocorp_failures import Failure, as_reported, from_early_end, from_exception, is_deliberate, warn_if_left_open
 from ._robocorp_files import Spool
 from ._robocorp_inputs import ClaimedInput, Input, StartInput, json_setting
 from ._robocorp_outputs import Output, Outputs
@@ -101,7 +101,7 @@ class ActaAdapter(BaseAdapter):
             elif not isinstance(error, GeneratorExit):
                 self._release(from_exception(error), error)
             elif is_deliberate(error):
-                self._release(LEFT_OPEN)
+                self._release(from_early_end())
             elif self._input:
                 self._input.awaits_cause = True
         finally:
@@ -203,7 +203,8 @@ class ActaAdapter(BaseAdapter):
             item._settle(item._outcome_of_error(cause))
         else:
             business = failure.get("type") == "BUSINESS"
-            details = _outcome.traceback_details(cause) if cause and not business else None
+            details = _outcome.traceback_details(cause) if cause and not business else failure.get("details")
+            warn_if_left_open(item.id, failure)
             item.fail(_message(failure), business=business, code=failure.get("code"), details=details)
 
     def _release_start(self, start: StartInput, failure: Failure | None) -> None:
