@@ -3,7 +3,7 @@ from robocorp.workitems._context import Context
 
 import acta
 import acta.robocorp
-from support import TIMEOUT, background, eventually
+from support import TIMEOUT, background, eventually, run
 
 KINDS = ["jobs", "transactions", "plain"]
 SPELLINGS = [
@@ -105,6 +105,17 @@ def test_a_job_names_its_queue_in_every_state(client, name, kind):
 def test_a_missing_queue_alone_is_no_warning(drain, queue, warnings):
     remainder = drain(queue)()
     assert (remainder.reason, remainder.other_queues, warnings()) == ("no-such-queue", (), [])
+
+
+@pytest.mark.parametrize("other_kinds", [[], ["jobs", "plain"]])
+def test_a_created_queue_without_jobs_is_empty_and_no_warning(
+    drain, server, client, queue, name, warnings, other_kinds
+):
+    run(*server.command, "queues", "create", queue.name)
+    for kind in other_kinds:
+        client.queue(f"{kind}/{name}").enqueue()
+    remainder = drain(queue)()
+    assert (remainder.reason, remainder.unfinished, remainder.other_queues, warnings()) == ("empty", 0, (), [])
 
 
 def test_an_existing_queue_is_not_taken_for_a_mistake(drain, client, queue, name, warnings):
