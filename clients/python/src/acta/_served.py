@@ -29,6 +29,10 @@ class Served:
     def __str__(self) -> str:
         return ", ".join(self._names)
 
+    def at_start(self) -> "Served":
+        """The queues of a run that starts now. A subclass may have found more since the worker was made."""
+        return self
+
     def choose(self, queue: BaseQueue | None) -> BaseQueue:
         """The queue of a task."""
         if queue is None and len(self.weights) == 1:

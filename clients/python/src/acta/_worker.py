@@ -254,7 +254,7 @@ class Worker:
         refuse_while_loading()
         self._handlers.check()
         if self._handlers.names(on_failure=True) != []:
-            self._served.check_failure_queues()
+            self._served.at_start().check_failure_queues()
         if self._isolation:
             check_isolation(self._served.first._http.verify)
             self._handlers.pickled()
@@ -305,7 +305,7 @@ class Worker:
             middleware=self._handlers.middleware,
             **options,
         )
-        return Sessions(self._served.weights, self._handlers, open_session)
+        return Sessions(self._served.at_start().weights, self._handlers, open_session)
 
     def _start_health(self, stack: ExitStack, loop: asyncio.AbstractEventLoop | None) -> Health | None:
         probe = self._shared_probe or (self._health_address and stack.enter_context(Probe(self._health_address)))

@@ -33,6 +33,10 @@ def configured(**options):
     return override_settings(TASKS={"default": {**settings.TASKS["default"], "OPTIONS": options}})
 
 
+def with_any_queue(**options):
+    return override_settings(TASKS={"default": {"BACKEND": "acta.django.Backend", "QUEUES": [], "OPTIONS": options}})
+
+
 def work(*arguments):
     tasks.calls.clear()
     call_command("acta_worker", "--until-idle", *arguments)
@@ -71,6 +75,46 @@ def test_priorities_and_queues_set_the_order():
         tasks.echo.using(priority=priority).enqueue(priority)
     tasks.echo.using(queue_name="mail").enqueue("mail")
     assert work("mail", "default") == ["mail", *reversed(priorities)]
+
+
+@pytest.mark.parametrize("prefix", ["", "shop-"])
+def test_empty_queues_serve_those_that_tasks_name(acta_client, caplog, prefix):
+    foreign = acta_client.queue(f"plain/{prefix}foreign").enqueue(name="chores.tasks.version")
+    with with_any_queue(QUEUE_PREFIX=prefix):
+        tasks.echo.enqueue("default")
+        tasks.send.enqueue("declared")
+        tasks.echo.using(queue_name="mail").enqueue("moved")
+        assert not caplog.messages
+        assert sorted(work()) == ["declared", "default", "moved"]
+    assert f"has imported (plain/{prefix}default, plain/{prefix}mail); to serve others" in caplog.text
+    assert acta_client.job(foreign.id).state == "ready"
+
+
+def test_empty_queues_warn_once_of_a_queue_that_no_task_names(caplog):
+    with with_any_queue():
+        for number in range(2):
+            tasks.echo.using(queue_name="tenant-1").enqueue(number)
+        tasks.send.enqueue("not asked for")
+        (warning,) = caplog.messages
+        assert "list the queues in QUEUES, or run `manage.py acta_worker tenant-1`" in warning
+        assert work("tenant-1") == [0, 1]
+    assert "to serve others" not in caplog.text
+
+
+def test_empty_queues_include_tasks_that_are_imported_after_the_worker_is_made(acta_server, monkeypatch):
+    with with_any_queue():
+        worker = acta.django.worker()
+        monkeypatch.setattr(tasks, "late", tasks.echo.using(queue_name="late"), raising=False)
+        monkeypatch.setattr(tasks, "invalid", tasks.echo.using(queue_name="not a name"), raising=False)
+
+        @worker.task
+        def needs_no_queue():
+            return "done"
+
+        result, job = tasks.late.enqueue(), needs_no_queue.enqueue()
+        driver = acta_server.driver(worker)
+        driver.run_due()
+        assert (fresh(result).status, driver.finish(job.id).output) == ("SUCCESSFUL", "done")
 
 
 @pytest.mark.parametrize("has_zones", [True, False])

@@ -56,6 +56,7 @@ class Backend(BaseTaskBackend):
             raise InvalidTask(f"a worker could not import this task: {error}") from error
         result = _results.ready(task, _results.new_id(task.queue_name), args, kwargs, self.alias)
         target, items = self._settings.queue(task.queue_name), [_jobs.to_item(result, self._settings.job)]
+        self._settings.warn_if_unserved(task.queue_name)
         if self._settings.database:
             connection = connections[self._settings.database]
             target.enqueue_many_in(connection, items)

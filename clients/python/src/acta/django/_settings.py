@@ -10,10 +10,12 @@ from django.core.signals import setting_changed
 from django.utils.module_loading import import_string
 
 from .._client import Client
+from .._http import logger
 from .._options import ItemOptions
-from .._queue import Queue
+from .._queue import BaseQueue, Queue
 from .._wire import NAME_RULE, is_name
 from .._worker import Worker
+from ._any_queue import DeclaredQueues, queues_known_to_every_worker, queues_of_imported_tasks
 from ._jobs import check_task_options
 from ._running import TaskHandler
 
@@ -48,6 +50,10 @@ class Settings:
         with self._reading("WORKER"):
             self.worker = Worker(dict.fromkeys(queues, 1), **options.get("WORKER", {}))
         self.worker._handlers.add(None, TaskHandler(alias))
+        self._accepts_any_queue = not entry.get("QUEUES", ["default"])
+        self._checked_queues: set[str] = set()
+        if self._accepts_any_queue:
+            self.worker._served = DeclaredQueues(queues[0], self._other_declared_queues)
 
     def queue(self, name: str) -> Queue:
         if not is_name(self._prefix + name):
@@ -58,6 +64,25 @@ class Settings:
         """Django's name for a qualified queue, if it has one."""
         start = f"plain/{self._prefix}"
         return queue.removeprefix(start) if queue.startswith(start) else None
+
+    def warn_if_unserved(self, name: str) -> None:
+        """Not an error, because a worker may have been given this queue by name."""
+        if not self._accepts_any_queue or name in self._checked_queues:
+            return
+        self._checked_queues.add(name)
+        if name not in queues_known_to_every_worker(self._alias):
+            logger.warning(
+                "tasks in the queue %r may never run, because QUEUES of TASKS[%r] is empty and no task in an "
+                "application's tasks module names it; list the queues in QUEUES, or run `manage.py acta_worker %s`",
+                name,
+                self._alias,
+                name if self._alias == "default" else f"--backend {self._alias} {name}",
+            )
+
+    def _other_declared_queues(self) -> list[BaseQueue]:
+        names = sorted(queues_of_imported_tasks(self._alias) - {"default"})
+        # Nothing can be enqueued under an invalid name, so it must not stop the worker.
+        return [self.queue(name) for name in names if is_name(self._prefix + name)]
 
     @contextmanager
     def _reading(self, name: str) -> Iterator[None]:

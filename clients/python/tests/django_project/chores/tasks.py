@@ -33,6 +33,11 @@ def echo(*args, **kwargs):
     return [args, kwargs]
 
 
+@task(queue_name="mail")
+def send(text):
+    calls.append(text)
+
+
 @task
 def version():
     return "first"

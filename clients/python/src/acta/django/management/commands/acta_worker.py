@@ -13,6 +13,7 @@ from django.core.management.base import BaseCommand, CommandError
 from django.utils.module_loading import autodiscover_modules
 
 from .... import _command
+from ...._http import logger
 from ...._logging import configure_logging
 from ...._served import Served
 from ...._supervisor import MISCONFIGURED
@@ -30,7 +31,7 @@ class Command(BaseCommand):
             "queues",
             nargs="*",
             metavar="QUEUE[=WEIGHT]",
-            help="in strict order, or by weight; by default, all of QUEUES with equal weights",
+            help="in strict order, or by weight; by default, all of QUEUES, or if that is empty those of the tasks",
         )
         parser.add_argument("--backend", default="default", help="the entry of TASKS")
         parser.add_argument(
@@ -69,7 +70,15 @@ def _run_with_reloads(load: _command.Load, arguments: argparse.Namespace) -> int
 
 def _load(alias: str, queues: list[str]) -> list[Worker]:
     autodiscover_modules("tasks")
-    return [worker(alias)._serving(_choose_queues(alias, queues))]
+    served = _choose_queues(alias, queues).at_start()
+    if not queues and not task_backends[alias].queues:
+        logger.warning(
+            "QUEUES of TASKS[%r] is empty, so this worker serves only the queues of the tasks that it has imported "
+            "(%s); to serve others, list the queues in QUEUES or after acta_worker",
+            alias,
+            served,
+        )
+    return [worker(alias)._serving(served)]
 
 
 def _choose_queues(alias: str, queues: list[str]) -> Served:
