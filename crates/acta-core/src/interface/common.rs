@@ -7,14 +7,14 @@ use crate::interface::{Openness, Record};
 use crate::model::{Definition, QueueConfig};
 use crate::value::{Error, Format, Name, Namespace, Result, Timestamp};
 
-/// The data that all queues of a ledger share.
+/// The data that all queues of a ledger share. Every operation clones it, so its larger parts are in an `Arc`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Common {
     /// The last number that was used as a row number or a position.
     pub last_number: u64,
     /// Every job name that has been used, keyed by its lower-case form.
-    names: BTreeMap<String, Name>,
-    pub(crate) definitions: BTreeMap<Name, Definition>,
+    names: Arc<BTreeMap<String, Name>>,
+    pub(crate) definitions: Arc<BTreeMap<Name, Definition>>,
     /// Whether the ledger accepts writes.
     pub openness: Openness,
     /// Which releases may use the ledger.
@@ -23,7 +23,7 @@ pub struct Common {
     pub policies: BTreeMap<Namespace, QueueConfig>,
     /// The state of rate limits, by queue and limit key.
     pub throttles: BTreeMap<Namespace, BTreeMap<String, crate::model::Throttle>>,
-    /// The records, by kind and key. They are in an `Arc` because every operation clones this struct.
+    /// The records, by kind and key.
     records: Arc<BTreeMap<(String, String), Record>>,
 }
 
@@ -56,7 +56,7 @@ impl Common {
     pub fn define(&mut self, definition: Definition) -> Result<()> {
         self.check_name(&definition.name)?;
         self.add_name(&definition.name);
-        self.definitions.insert(definition.name.clone(), definition);
+        Arc::make_mut(&mut self.definitions).insert(definition.name.clone(), definition);
         Ok(())
     }
 
@@ -72,7 +72,7 @@ impl Common {
 
     /// Records that a name is in use.
     pub fn add_name(&mut self, name: &Name) {
-        self.names.insert(name.as_str().to_ascii_lowercase(), name.clone());
+        Arc::make_mut(&mut self.names).insert(name.as_str().to_ascii_lowercase(), name.clone());
     }
 
     pub(crate) fn check_name(&self, name: &Name) -> Result<()> {

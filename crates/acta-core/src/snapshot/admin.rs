@@ -126,7 +126,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         let is_wanted = |record: &&Record| {
             record.kind == kind && key.is_none_or(|key| record.key == key) && record.expires_at > now
         };
-        let records: Vec<_> = self.keeper.common()?.records().filter(is_wanted).cloned().collect();
+        let records: Vec<_> = self.keeper.view_common()?.records().filter(is_wanted).cloned().collect();
         if kind == RecordKind::Failure.name() { self.true_notices(&records) } else { Ok(records) }
     }
 

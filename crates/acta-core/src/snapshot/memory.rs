@@ -1,5 +1,6 @@
 //! A ledger in memory.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -139,6 +140,10 @@ impl SnapshotBackend for Memory {
 
     fn common(&mut self) -> Result<Common> {
         Ok(self.common.clone())
+    }
+
+    fn view_common(&mut self) -> Result<Cow<'_, Common>> {
+        Ok(Cow::Borrowed(&self.common))
     }
 
     fn save_common(&mut self, common: &Common) -> Result<()> {

@@ -11,6 +11,7 @@ mod transfer;
 mod void;
 mod workflows;
 
+use std::borrow::Cow;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -66,6 +67,11 @@ pub trait SnapshotBackend {
     }
     /// The ledger-wide data shared by all namespaces.
     fn common(&mut self) -> Result<Common>;
+    /// [`SnapshotBackend::common`], without a copy if the backend has it in memory.
+    #[doc(hidden)]
+    fn view_common(&mut self) -> Result<Cow<'_, Common>> {
+        self.common().map(Cow::Owned)
+    }
     /// The ledger's name, for errors.
     fn place(&self) -> String;
     /// Copies all data to `path`, which must not exist.

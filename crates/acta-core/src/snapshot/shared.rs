@@ -45,7 +45,8 @@ async fn change<S: Shared, T: Send + 'static>(
     operation: impl FnOnce(&mut SnapshotStore<S::Keeper>) -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let checked = |store: &mut SnapshotStore<S::Keeper>| {
-        store.keeper.common()?.format.check_admitted(store.keeper.place())?;
+        let format = store.keeper.view_common()?.format;
+        format.check_admitted(store.keeper.place())?;
         store.finish_spawns()?;
         operation(store)
     };
@@ -262,7 +263,7 @@ impl<S: Shared> Store for S {
     }
 
     async fn format(&self) -> Result<Format> {
-        read(self, |store| Ok(store.keeper.common()?.format)).await
+        read(self, |store| Ok(store.keeper.view_common()?.format)).await
     }
 
     async fn finalize(&self) -> Result<()> {

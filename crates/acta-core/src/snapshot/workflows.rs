@@ -44,7 +44,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
             other.lend_vitals(self.keeper.vitals(&other.contents().queue.namespace)?);
         }
         // Loading a manually edited file may have allocated row numbers to its jobs.
-        loaded.common_mut().last_number = self.keeper.common()?.last_number;
+        loaded.common_mut().last_number = self.keeper.view_common()?.last_number;
         Ok(())
     }
 

@@ -60,7 +60,7 @@ fn one_simulated_seed() {
 #[ignore = "runs in ./test long"]
 fn many_simulated_seeds() {
     let (first, threads) = (acta_testkit::seed(), std::thread::available_parallelism().unwrap().get());
-    let count = std::env::var("ACTA_SEEDS").map_or(5_000, |count| count.parse().unwrap());
+    let count = std::env::var("ACTA_SEEDS").map_or(10_000, |count| count.parse().unwrap());
     let next = AtomicU64::new(1);
     let work = || {
         for number in std::iter::repeat_with(|| next.fetch_add(1, Relaxed)).take_while(|number| *number <= count) {
