@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use acta::ops::AlertKind;
+use acta::ops::{AlertKind, JobView};
 use acta::{Job as _, JobId, State};
 use acta_core::Job;
 use acta_core::explain::{CauseCode, Diagnosis};
 use acta_core::history::EndReason;
+use acta_core::store::JobQuery;
 
 use super::handlers::{Act, BATCH_SIZE, Batched, Elsewhere, Journal, Run, Single};
 use super::process::Fault;
@@ -39,6 +40,15 @@ impl World {
     fn endings(&self, job: &Job) -> Endings {
         let history = self.io.block_on(self.ledger.jobs().history(&job.identity.id)).unwrap();
         history.iter().filter_map(|entry| entry.fence.zip(entry.ended())).collect()
+    }
+
+    /// Whether a failure's on-failure job has lost more leases than any job may, and so need not have run.
+    fn has_lost_its_report(&self, failed: &Job) -> bool {
+        let query = JobQuery::new().state(State::Failed).limit(1_000);
+        let all = self.io.block_on(self.ledger.jobs().list(query)).unwrap().jobs;
+        let is_own = |job: &&JobView| job.attributes().failure.is_some_and(|failure| failure.id == failed.identity.id);
+        let lost = |job: &JobView| self.endings(&job.job).values().filter(|end| **end == EndReason::WorkerLost).count();
+        all.iter().filter(is_own).any(|report| lost(report) > LOST_LEASES)
     }
 
     /// Checks what must hold at any time. Returns whether the faults have stopped, and nothing is left to wait for.
@@ -83,6 +93,7 @@ impl World {
                 || is_batched(job)
                 || is_elsewhere(job)
                 || journal.reported.contains(&job.identity.id)
+                || self.has_lost_its_report(job)
         };
         // The first job is explained at any time.
         unfinished.iter().all(awaits_operator)
