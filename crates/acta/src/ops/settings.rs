@@ -250,7 +250,7 @@ impl Session<'_> {
         let overview = self.ledger.store().queues(QueueFilter::default()).await?;
         let existing: Vec<_> = overview.queues.into_iter().map(|(queue, _)| queue.namespace).collect();
         let policies = self.ledger.store().policies(existing.clone()).await?;
-        let (configs, mut warnings) = (BTreeMap::from_iter(existing.iter().zip(policies)), Vec::new());
+        let (configs, mut warnings) = (existing.iter().zip(policies).collect::<BTreeMap<_, _>>(), Vec::new());
         for limit in after.limits.iter().filter(|limit| !limit.shared_with.is_empty() && !before.limits.contains(limit))
         {
             for other in limit.shared_with.iter().chain([own]) {

@@ -205,7 +205,7 @@ impl Ledger {
             Some((index, source.filter(|_| demand[index] == 0)?))
         };
         let idle: Vec<_> = queues.iter().enumerate().filter_map(source_of).collect();
-        let pending = self.with_pending_failures(&Vec::from_iter(idle.iter().map(|(_, source)| source))).await?;
+        let pending = self.with_pending_failures(&idle.iter().map(|(_, source)| source).collect::<Vec<_>>()).await?;
         for (index, source) in &idle {
             demand[*index] = pending.contains(&source).into();
         }

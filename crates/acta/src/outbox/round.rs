@@ -195,7 +195,7 @@ impl Round<'_> {
         if newest.is_empty() {
             return Ok(());
         }
-        let (queue, keys) = (batch[0].1.namespace.to_string(), Vec::from_iter(newest.keys().copied()));
+        let (queue, keys) = (batch[0].1.namespace.to_string(), newest.keys().copied().collect::<Vec<_>>());
         let mut replaced = self.source.quarantined_with(&keys).await?;
         replaced.retain(|(of, key, id)| *of == queue && newest.get(key.as_str()).is_some_and(|newest| id < newest));
         let ids: Vec<_> = replaced.iter().map(|(.., id)| *id).collect();
