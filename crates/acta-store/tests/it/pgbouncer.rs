@@ -35,7 +35,8 @@ impl Bouncer {
         let server = Server::shared_url().rsplit_once('/').unwrap().0.rsplit_once(':').unwrap().1;
         let settings = format!(
             "[databases]\n* = host=127.0.0.1 port={server} user=postgres\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
-             listen_port = {port}\nunix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 2\n"
+             listen_port = {port}\nunix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 2\n\
+             application_name_add_host = 1\n"
         );
         let path = folder.path().join("pgbouncer.ini");
         fs::write(&path, settings).unwrap();
@@ -142,4 +143,20 @@ fn sixteen_tasks_share_four_client_and_two_server_connections() {
     drop(store);
     drop(runtime);
     drop(bouncer);
+}
+
+/// The store asks the server after eight quiet seconds, and would give up two seconds later.
+#[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer; runs in ./test full"]
+async fn a_slow_statement_is_not_cut_although_the_pooler_renames_each_client() {
+    let (bouncer, database) = (Bouncer::start(), ledger());
+    let url = database.url();
+    let pooled = format!("postgres://postgres@127.0.0.1:{}/{}", bouncer.port, url.rsplit_once('/').unwrap().1);
+    let store = PostgresStore::new(&pooled.parse().unwrap(), postgres::Options::default()).unwrap();
+    let session = Session::open(&url).await;
+    session
+        .run("CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(12); RETURN NEW; END'")
+        .await;
+    session.run("CREATE TRIGGER slow BEFORE INSERT ON acta.jobs FOR EACH ROW EXECUTE FUNCTION slow()").await;
+    assert_eq!(add(&store, vec![numbered(1)]).await.map(|ids| ids.len()), Ok(1));
 }

@@ -49,7 +49,8 @@ LIMIT 20
 SELECT NOT current_setting('track_activities')::boolean OR EXISTS (
     SELECT FROM pg_stat_activity a
     WHERE a.usename = session_user AND a.datname = current_database()
-      AND a.application_name = current_setting('application_name')
+      -- PgBouncer may append " - " and the address of each client.
+      AND split_part(a.application_name, ' - ', 1) = split_part(current_setting('application_name'), ' - ', 1)
       AND a.state = 'active' AND a.wait_event_type IS DISTINCT FROM 'Client'
       AND extract(epoch FROM clock_timestamp() - a.query_start) BETWEEN $1 AND $2)
 
