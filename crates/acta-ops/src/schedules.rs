@@ -15,6 +15,9 @@ pub struct ScheduleView {
     pub schedule: String,
     /// The same in words.
     pub description: String,
+    /// Present if the expression has another meaning in the scheduler that it seems to come from.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
     pub timezone: String,
     #[serde(flatten)]
     pub calendar: Calendar,
@@ -40,13 +43,14 @@ fn view(status: ScheduleStatus, now: Timestamp) -> Result<ScheduleView> {
     let (next, description, overdue) =
         (status.upcoming(3)?, status.schedule.describe()?, status.overdue_ms(now).is_some());
     let ScheduleStatus { schedule, paused, last_job, skipped, stored_by, .. } = status;
-    let job = schedule.job_name().clone();
+    let (job, warning) = (schedule.job_name().clone(), schedule.warning());
     let Schedule { name, queue, expression, timezone, calendar, missed, overlap, .. } = schedule;
     Ok(ScheduleView {
         name,
         queue,
         schedule: expression,
         description,
+        warning,
         timezone,
         calendar,
         missed,

@@ -142,6 +142,23 @@ impl Schedule {
         Ok(self.timetable()?.describe())
     }
 
+    /// Warns of an expression that was probably written for a scheduler which gives it another meaning.
+    pub fn warning(&self) -> Option<String> {
+        let [.., "?", _, weekday] = self.expression.split_whitespace().collect::<Vec<_>>()[..] else { return None };
+        let has_number = weekday.split([',', '-']).any(|day| day.starts_with(|first: char| first.is_ascii_digit()));
+        let words = self.describe().ok().filter(|_| has_number)?;
+        Some(format!(
+            "{:?} means {words:?}, because Monday is 1 here. In Quartz and UiPath, Sunday is 1, and it fires a day \
+             earlier. Write the days' names, such as MON",
+            self.expression
+        ))
+    }
+
+    /// Logs [`Schedule::warning`].
+    pub(super) fn warn(&self) {
+        self.warning().inspect(|warning| tracing::warn!(schedule = self.name.as_str(), "{warning}"));
+    }
+
     pub(super) fn timetable(&self) -> Result<Timetable<'_>> {
         Timetable::parse(&self.expression, &self.timezone, &self.calendar)
     }

@@ -160,6 +160,22 @@ mod tests {
     }
 
     #[test]
+    fn a_weekday_that_quartz_counts_differently_gets_a_warning() {
+        let warning = |expression| {
+            let (definition, queue) = (acta_core::Definition::new(acta_core::Name::trusted("a")), "a".parse().unwrap());
+            crate::Schedule::raw(definition, queue, expression, acta_core::Json::null()).unwrap().warning()
+        };
+        for (expression, day) in
+            [("0 0 9 ? * 2", "Tuesday"), ("0 0 9 ? * 2-6", "Saturday"), ("0 0 9 ? * 6#3", "Saturday")]
+        {
+            assert!(warning(expression).is_some_and(|warning| warning.contains(day)), "{expression}");
+        }
+        for expression in ["0 9 * * 2", "0 0 9 ? * MON#2", "0 0 9 ? * *", "0 0 9 1 * ?", "@every 5m"] {
+            assert_eq!(warning(expression), None);
+        }
+    }
+
+    #[test]
     fn ticks_across_daylight_saving_and_leap_years() {
         for (expression, from, expected) in [
             ("30 2 * * *", "2027-03-27T12:00:00Z", ["2027-03-28T01:00:00Z", "2027-03-29T00:30:00Z"]),

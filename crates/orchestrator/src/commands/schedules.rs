@@ -34,6 +34,9 @@ pub(crate) async fn schedules(settings: &Settings, printer: &Printer, command: S
             return printer.result(&serde_json::json!({ "name": name, "removed": true }), &text);
         }
     };
+    for (name, warning) in views.iter().filter_map(|view| Some((&view.name, view.warning.as_ref()?))) {
+        printer.complain(&format!("warning: {name}: {warning}"));
+    }
     let empty = "no schedules; `orchestrator serve` registers the jobdefs that have a \"schedule\"";
     printer.list(&views, empty, &["NAME", "SCHEDULE", "TIME ZONE", "NEXT", "SKIPPED", "LAST JOB"], |view| {
         let next = match view.next.first() {
