@@ -1,5 +1,6 @@
 //! Runs a job definition's command for a claimed job.
 
+mod escapes;
 mod folders;
 mod heartbeat;
 mod input;

@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use acta_core::Json;
 use acta_core::internal::Interruption;
 use acta_core::store::Outcome;
+use acta_core::{JobId, Json};
 use anyhow::Result;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::escapes;
 use crate::exit::{CliError, Exit};
 use crate::jobdef::Variable;
 use crate::settings::with_home;
@@ -23,7 +23,10 @@ const MASK: &str = "***";
 const MIN_CHARS: usize = 4;
 /// A longer value would not fit into an environment variable on every platform.
 const MAX_BYTES: usize = 32_000;
-const IN_URLS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+/// Inside a longer word or number of an output, the short mask could pass for a part of the value.
+const MASK_IN_WORD: &str = "[masked secret]";
+/// In a secret that is JSON, the members whose names have one of these words are secrets of their own.
+const SECRET_WORDS: [&str; 6] = ["pass", "pw", "pin", "secret", "token", "key"];
 
 /// Where a robot finds a secret.
 #[derive(Clone, Debug, Deserialize)]
@@ -57,21 +60,13 @@ pub(crate) struct Secrets {
     /// The program's variables.
     pub(super) variables: Vec<(String, String)>,
     spellings: BTreeSet<String>,
+    /// The other values in a secret that is JSON. An output may well repeat a user name, so only text loses them.
+    in_text: BTreeSet<String>,
 }
 
-/// The ways in which a program may print a value. Logs are masked line by line, so each line counts too.
+/// The ways in which a program may print a value, apart from escapes. Logs are masked line by line, so each line counts.
 fn spellings(value: &str) -> Vec<String> {
-    let quoted = Value::from(value).to_string();
-    let in_json = &quoted[1..quoted.len() - 1];
-    let ascii = |unit: u16| {
-        u8::try_from(unit)
-            .ok()
-            .filter(u8::is_ascii)
-            .map_or_else(|| format!("\\u{unit:04x}"), |byte| char::from(byte).into())
-    };
-    let in_url = utf8_percent_encode(value, IN_URLS).to_string();
-    let mut all = vec![in_json.into(), in_json.encode_utf16().map(ascii).collect(), in_url.replace("%20", "+"), in_url];
-    all.extend([value.into(), BASE64_STANDARD_NO_PAD.encode(value)]);
+    let mut all = vec![value.into(), BASE64_STANDARD_NO_PAD.encode(value)];
     // Within a longer text in Base64, such as `user:password`, only the whole groups of three bytes are predictable.
     let groups = (0..3).map(|skipped| value.as_bytes()[skipped..].as_chunks::<3>().0).filter(|groups| groups.len() > 1);
     all.extend(groups.map(|groups| BASE64_STANDARD_NO_PAD.encode(groups.as_flattened())));
@@ -90,21 +85,43 @@ impl Secrets {
     }
 
     fn of(variables: Vec<(String, String)>) -> Self {
-        Self { spellings: variables.iter().flat_map(|(_, value)| spellings(value)).collect(), variables }
+        let spellings = variables.iter().flat_map(|(_, value)| spellings(value)).collect();
+        let documents: Vec<Value> =
+            variables.iter().filter_map(|(_, value)| serde_json::from_str(value).ok()).collect();
+        let mut secrets = Self { variables, spellings, in_text: BTreeSet::new() };
+        for document in documents.iter().filter(|document| document.is_object() || document.is_array()) {
+            secrets.add_members(document, false);
+        }
+        secrets
+    }
+
+    fn add_members(&mut self, value: &Value, is_secret: bool) {
+        let text = match value {
+            Value::Object(members) => {
+                for (name, value) in members {
+                    self.add_members(value, SECRET_WORDS.iter().any(|word| name.to_lowercase().contains(word)));
+                }
+                return;
+            }
+            Value::Array(values) => return values.iter().for_each(|value| self.add_members(value, is_secret)),
+            Value::String(text) => text.clone(),
+            Value::Number(number) if is_secret => number.to_string(),
+            _ => return,
+        };
+        if text.trim().chars().count() >= MIN_CHARS {
+            if is_secret { &mut self.spellings } else { &mut self.in_text }.extend(spellings(&text));
+        }
     }
 
     pub(super) fn mask(&self, text: &str) -> String {
-        let mut found: Vec<_> = self.spellings.iter().flat_map(|secret| text.match_indices(secret)).collect();
-        found.sort_unstable();
-        let (mut masked, mut done) = (String::new(), 0);
-        for (start, secret) in found {
-            // Secrets that overlap share a mask.
-            if start >= done {
-                masked.extend([&text[done..start], MASK]);
-            }
-            done = done.max(start + secret.len());
-        }
-        masked + &text[done..]
+        masked(text, self.spellings.iter().chain(&self.in_text), MASK)
+    }
+
+    /// The line for the log of a job whose output will be masked.
+    pub(super) fn note_on(&self, job: &JobId, outcome: &Outcome) -> Option<String> {
+        let Outcome::Succeeded(Some(output)) = outcome else { return None };
+        (self.mask_json(output.as_str()) != output.as_str())
+            .then(|| format!("[the output of {job} was changed: it had the text of a secret, which is now masked]"))
     }
 
     /// Masks the strings of valid JSON, and the numbers that are a secret. Every other byte stays.
@@ -126,7 +143,7 @@ impl Secrets {
         }
         // Half a surrogate pair cannot be decoded.
         let text = serde_json::from_str::<String>(token).unwrap_or_else(|_| token[1..token.len() - 1].into());
-        let masked = self.mask(&text);
+        let masked = masked(&text, self.spellings.iter(), MASK_IN_WORD);
         if masked == text { token.into() } else { Value::from(masked).to_string() }
     }
 
@@ -148,6 +165,24 @@ impl Secrets {
         }
         outcome
     }
+}
+
+/// `in_word` is the mask of a secret that has a letter or a digit beside it.
+fn masked<'s>(text: &str, secrets: impl Iterator<Item = &'s String>, in_word: &str) -> String {
+    let mut found: Vec<_> = secrets.flat_map(|secret| escapes::find(text, secret)).collect();
+    found.sort_unstable();
+    let (mut masked, mut done, mut found) = (String::new(), 0, found.into_iter().peekable());
+    while let Some((start, mut end)) = found.next() {
+        // Secrets that overlap share a mask.
+        while let Some((_, later_end)) = found.next_if(|(later, _)| *later < end) {
+            end = end.max(later_end);
+        }
+        let is_in_word =
+            text[..start].ends_with(char::is_alphanumeric) || text[end..].starts_with(char::is_alphanumeric);
+        masked.extend([&text[done..start], if is_in_word { in_word } else { MASK }]);
+        done = end;
+    }
+    masked + &text[done..]
 }
 
 #[cfg(test)]
@@ -173,6 +208,35 @@ mod tests {
             assert_eq!(secrets().mask(&format!("{{{text}}} {text}")), "{***} ***");
         }
         assert_eq!(secrets().mask(&BASE64_STANDARD_NO_PAD.encode("user:word-4711")), "dXNlcjp3***MTE");
+    }
+
+    #[test]
+    fn each_character_may_be_plain_or_escaped() {
+        let secrets = Secrets::of(vec![(String::new(), r"a/b&c(d)~ é😀%\".into())]);
+        for text in [
+            // encodeURIComponent, URLSearchParams and Python's quote
+            "a%2Fb%26c(d)~%20%C3%A9%F0%9F%98%80%25%5C",
+            "a%2Fb%26c%28d%29%7E+%C3%A9%F0%9F%98%80%25%5C",
+            "a/b%26c%28d%29~%20%c3%a9%f0%9f%98%80%25%5c",
+            // JSON from Go and from PHP
+            r"a/b\u0026c(d)~ é😀%\\",
+            r"a\/b&c(d)~ \u00e9\ud83d\ude00%\\",
+            // Python's bytes, and HTML
+            r"a/b&c(d)~ \xc3\xa9\xf0\x9f\x98\x80%\\",
+            r"a&#x2F;b&amp;c(d)~ &#233;😀%\",
+        ] {
+            assert_eq!(secrets.mask(&format!("<{text}>")), "<***>");
+        }
+        assert_eq!(secrets.mask("a%2Fb%26c(d) % \\ & &#; %é \\u12"), "a%2Fb%26c(d) % \\ & &#; %é \\u12");
+    }
+
+    #[test]
+    fn the_values_of_a_credentials_file_are_masked() {
+        let file = r#"{"user": "robot", "erp": {"Password": "hunter\u00322", "pin": 4711, "kennwort": "geheim"}}"#;
+        let secrets = Secrets::of(vec![(String::new(), file.into())]);
+        assert_eq!(secrets.mask("hunter22 4711 geheim"), "*** *** ***");
+        let output = r#"["robot", "hunter22", "5100471123"]"#;
+        assert_eq!(secrets.mask_json(output), r#"["robot", "***", "5100[masked secret]23"]"#);
     }
 
     #[test]

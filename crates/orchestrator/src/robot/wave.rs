@@ -69,7 +69,13 @@ async fn run_process(
     let mut output = |line: &Line| {
         if line.is_error || !line.text.trim_start().starts_with('{') {
             log.line(&secrets.mask(&line.text));
-        } else if let Err(error) = accept(&line.text, &mut open).and_then(answer) {
+            return;
+        }
+        let accepted = accept(&line.text, &mut open);
+        if let Some(note) = accepted.as_ref().ok().and_then(|(id, outcome)| secrets.note_on(id, outcome)) {
+            log.line(&note);
+        }
+        if let Err(error) = accepted.and_then(answer) {
             let error = super::refusal(work.ledger, &error);
             // The line may hold an output that was to be encrypted.
             let text = if work.ledger.encrypts() { "" } else { &line.text };

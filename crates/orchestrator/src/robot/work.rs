@@ -80,7 +80,15 @@ impl Work<'_> {
     ) -> Result<Worked> {
         let secrets = self.jobdef.secrets()?;
         match self.run_with(&secrets, job, scratch, orders, show).await {
-            Ok(Worked::Ended(outcome)) => Ok(Worked::Ended(secrets.mask_outcome(outcome))),
+            Ok(Worked::Ended(outcome)) => {
+                if let Some(note) = secrets.note_on(&job.identity.id, &outcome) {
+                    let mut log = JobLog::open(self.ledger, self.namespace, job);
+                    log.line(&note);
+                    log.finish().await;
+                    show.inspect(|printer| printer.live(&note));
+                }
+                Ok(Worked::Ended(secrets.mask_outcome(outcome)))
+            }
             Err(error) => {
                 let outcome = error.downcast_ref().and_then(|error| undecrypted(error, job, self.ledger.clock().now()));
                 outcome.map(Worked::Ended).ok_or(error)
