@@ -1,5 +1,6 @@
 """A real mail server on the loopback address."""
 
+import asyncio
 import email
 import email.policy
 import socket
@@ -19,6 +20,7 @@ class MailServer:
 
     def __init__(self):
         self.messages, self.logins, self.refused, self.controller = [], [], set(), None
+        self.delay_s = 0
         self.holder = socket.socket()
         self.holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         self.holder.bind((HOST, 0))
@@ -54,15 +56,17 @@ class MailServer:
         message = email.message_from_bytes(envelope.content, policy=email.policy.default)
         message.envelope = envelope
         self.messages.append(message)
+        await asyncio.sleep(self.delay_s)
         return "250 OK"
 
 
-def tls_context(folder):
-    """A server's context, with a certificate from a new authority whose own is `ca.pem` in the folder."""
+def tls_context(folder, *, is_self_signed=False, address=HOST):
+    """A server's context. `ca.pem` in the folder is its certificate, or that of the new authority that has issued it."""
     request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
-    run(*f"{request} -subj /CN=authority -out ca.pem -keyout ca.key".split(), cwd=folder)
-    request += f" -CA ca.pem -CAkey ca.key -addext subjectAltName=IP:{HOST} -addext basicConstraints=CA:FALSE"
+    names = f"-addext subjectAltName=IP:{address}"
+    run(*f"{request} {names} -subj /CN=authority -out ca.pem -keyout ca.key".split(), cwd=folder)
+    request += f" -CA ca.pem -CAkey ca.key {names} -addext basicConstraints=CA:FALSE"
     run(*f"{request} -subj /CN=mail -out mail.pem -keyout mail.key".split(), cwd=folder)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(folder / "mail.pem", folder / "mail.key")
+    context, name = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), "ca" if is_self_signed else "mail"
+    context.load_cert_chain(folder / f"{name}.pem", folder / f"{name}.key")
     return context

@@ -133,6 +133,41 @@ def test_a_wrong_password_is_recorded_as_the_cause(ledger, mail, serve):
     assert mail.messages == []
 
 
+def test_a_stale_password_is_tried_once_for_all_messages_and_their_retries(ledger, mail, serve):
+    mail.start(tls_context=tls_context(ledger.folder), auth_required=True)
+    serve(**SECURE | {"password_env": "OLD_PASSWORD", "to": [f"{name}@example.com" for name in "abc"]})
+
+    def failed_twice():
+        return sum(int(job["attempts"].text) > 1 and job["status"] != "in-progress" for job in deliveries(ledger)) == 3
+
+    wait_for("a retry of each message", failed_twice, interval_s=0.3)
+    assert mail.logins == [(USER, "expired")]
+
+
+def test_the_servers_own_certificate_can_be_the_trusted_one(ledger, mail, serve):
+    mail.start(tls_context=tls_context(ledger.folder, is_self_signed=True), auth_required=True)
+    serve(**SECURE)
+    assert mail.wait_for(1)[0]["Subject"] == ALERT
+
+
+@pytest.mark.parametrize("fault", ["authority", "name"])
+def test_a_certificate_that_the_ca_file_does_not_cover_gets_no_password(ledger, mail, serve, fault):
+    mail.start(tls_context=tls_context(ledger.folder, address="127.0.0.2" if fault == "name" else HOST))
+    if fault == "authority":
+        tls_context(ledger.folder)
+    serve(**SECURE)
+    assert "certificate" in first_failure(ledger)["message"]
+    assert (mail.messages, mail.logins) == ([], [])
+
+
+def test_a_slow_acknowledgement_sends_no_second_message(ledger, mail, serve):
+    mail.delay_s = 18
+    mail.start()
+    serve()
+    done = wait_for("the delivery", lambda: [job for job in deliveries(ledger) if "finishedAt" in job], interval_s=1)
+    assert ("exception" in done[0], len(mail.messages)) == (False, 1)
+
+
 def test_a_message_waits_for_a_mail_server_that_is_down(ledger, mail, serve):
     serve()
     assert first_failure(ledger)["code"] == "unreachable"

@@ -26,15 +26,21 @@ pub(crate) struct Verifier {
     pub(crate) checks_key: bool,
 }
 
-/// The settings of an HTTPS client that trusts these certificates, as issuers or as the server's own.
+/// A verifier that trusts these certificates, as issuers or as the server's own.
+#[allow(deprecated, reason = "ring builds wherever a C compiler does")]
+pub fn verifier(trusted: Vec<CertificateDer<'static>>) -> Arc<dyn ServerCertVerifier> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(trusted.iter().cloned());
+    let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+    Arc::new(Verifier { algorithms, roots: Some(roots), own_roots: trusted, checks_host: true, checks_key: true })
+}
+
+/// The settings of an HTTPS client with that [`verifier`].
 #[allow(deprecated, reason = "ring builds wherever a C compiler does")]
 pub fn https_config(trusted: Vec<CertificateDer<'static>>) -> Result<ClientConfig, Error> {
-    let (provider, mut roots) = (Arc::new(rustls::crypto::ring::default_provider()), RootCertStore::empty());
-    roots.add_parsable_certificates(trusted.iter().cloned());
-    let algorithms = provider.signature_verification_algorithms;
-    let verifier = Verifier { algorithms, roots: Some(roots), own_roots: trusted, checks_host: true, checks_key: true };
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
+    Ok(builder.dangerous().with_custom_certificate_verifier(verifier(trusted)).with_no_client_auth())
 }
 
 fn decode(certificate: &CertificateDer<'_>) -> Result<TbsCertificate, Error> {

@@ -9,7 +9,7 @@ use acta_core::snapshot::MemoryStore;
 use acta_core::{Clock, Seeded, Store};
 
 #[cfg(feature = "postgres")]
-pub use crate::certificate::https_config;
+pub use crate::certificate::{https_config, verifier};
 pub use crate::platform::host_name;
 
 /// An empty store in memory, with repeatable ids.

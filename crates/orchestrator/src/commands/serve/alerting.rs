@@ -12,12 +12,11 @@ use acta_ops::outbox::OutboxStatus;
 use acta_store::internal::health::Health;
 use tokio::time::{Instant, sleep};
 
-use super::recipient::Recipient;
+use super::recipient::{Recipient, SLOTS};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// On a large ledger, the pause is this many times as long as the evaluation.
 const REST_FACTOR: u32 = 20;
-const DELIVERIES_PER_RECIPIENT: usize = 2;
 
 pub(super) async fn watch(ledger: Ledger, recipients: Vec<Arc<Recipient>>, outboxes: BTreeMap<Name, Arc<dyn Source>>) {
     let mut health = Health::new("watching the alerts");
@@ -61,8 +60,7 @@ async fn evaluate(
 }
 
 pub(super) fn deliverer(ledger: &Ledger, recipients: &[Arc<Recipient>]) -> Result<Worker> {
-    let mut worker =
-        Worker::new(ledger, &notifications::queue().path()).concurrency(DELIVERIES_PER_RECIPIENT * recipients.len());
+    let mut worker = Worker::new(ledger, &notifications::queue().path()).concurrency(SLOTS * recipients.len());
     for recipient in recipients.iter().cloned() {
         let mut definition = Definition::new(recipient.subscription.job_name()?);
         // Short, so that another server soon takes over from one that was killed.

@@ -1,6 +1,7 @@
 //! Events as plain-text e-mail.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use acta::internal::notifications::{Delivery, Subscription};
 use acta::internal::sha256;
@@ -8,59 +9,26 @@ use acta::internal::text::TextExt;
 use acta_core::Name;
 use acta_core::job::FailureKind;
 use acta_core::store::Failure;
+use lettre::Message;
 use lettre::message::header::{HeaderName, HeaderValue};
 use lettre::message::{Mailbox, SinglePart};
-use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsParameters};
-use lettre::{Message, SmtpTransport, Transport as _};
 use serde_json::Value;
 
-use super::recipient::{Channel, DELAY, Recipient, TIMEOUT, failure, variable};
-use crate::settings::{EmailSettings, MailSecurity, with_home};
+use super::recipient::{Channel, DELAY, Recipient, failure};
+use super::smtp::MailServer;
+use crate::settings::EmailSettings;
 
 const MAX_ADDRESSES: usize = 20;
 
 pub(super) struct Email {
     from: Mailbox,
     to: Mailbox,
-    transport: SmtpTransport,
+    server: Arc<MailServer>,
     server_url: Option<String>,
 }
 
 fn mailbox(text: &str) -> Result<Mailbox, String> {
     text.parse().map_err(|_| format!("{text:?} is not one address like ops@example.com or Ops <ops@example.com>"))
-}
-
-fn tls(settings: &EmailSettings) -> anyhow::Result<TlsParameters> {
-    let mut tls = TlsParameters::builder(settings.host.clone());
-    if let Some(path) = &settings.ca_file {
-        tls = tls.certificate_store(CertificateStore::None);
-        for certificate in crate::http::read_certificates(&with_home(path))? {
-            tls = tls.add_root_certificate(Certificate::from_der(certificate.to_vec())?);
-        }
-    }
-    Ok(tls.build()?)
-}
-
-fn transport(settings: &EmailSettings) -> Result<SmtpTransport, String> {
-    if rustls::pki_types::ServerName::try_from(settings.host.as_str()).is_err() {
-        return Err("host must be like smtp.example.com; the port has its own setting".into());
-    }
-    let tls = || tls(settings).map_err(|error| error.to_string());
-    let (usual_port, tls) = match settings.security {
-        MailSecurity::Starttls => (587, Tls::Required(tls()?)),
-        MailSecurity::Tls => (465, Tls::Wrapper(tls()?)),
-        MailSecurity::None => (25, Tls::None),
-    };
-    let port = settings.port.unwrap_or(usual_port);
-    let builder = SmtpTransport::builder_dangerous(&settings.host).port(port).tls(tls).timeout(Some(TIMEOUT));
-    match (&settings.user, &settings.password_env) {
-        (None, None) => Ok(builder.build()),
-        _ if settings.security == MailSecurity::None => {
-            Err("a password needs security = \"starttls\" or \"tls\"".into())
-        }
-        (Some(user), Some(name)) => Ok(builder.credentials((user, variable(name, "password_env")?).into()).build()),
-        _ => Err("set both user and password_env, or neither".into()),
-    }
 }
 
 impl Email {
@@ -69,7 +37,8 @@ impl Email {
         if !(1..=MAX_ADDRESSES).contains(&settings.to.len()) {
             return Err(format!("to must list 1 to {MAX_ADDRESSES} addresses"));
         }
-        let (from, transport, mut recipients) = (mailbox(&settings.from)?, transport(settings)?, BTreeMap::new());
+        let (from, server) = (mailbox(&settings.from)?, Arc::new(MailServer::new(settings)?));
+        let mut recipients = BTreeMap::new();
         for address in &settings.to {
             let to = mailbox(address)?;
             let name = Name::trusted(format!("{}-{:.8}", settings.name, sha256(to.email.to_string())));
@@ -81,8 +50,8 @@ impl Email {
                 delay: settings.delay.unwrap_or(DELAY),
             };
             let email =
-                Self { from: from.clone(), to, transport: transport.clone(), server_url: settings.server_url.clone() };
-            recipients.insert(name, Recipient { subscription, keys: Vec::new(), channel: Box::new(email) });
+                Self { from: from.clone(), to, server: Arc::clone(&server), server_url: settings.server_url.clone() };
+            recipients.insert(name, Recipient::new(subscription, Vec::new(), Box::new(email)));
         }
         Ok(recipients.into_values().collect())
     }
@@ -115,9 +84,10 @@ impl Channel for Email {
     fn send(&self, delivery: &Delivery, _: i64) -> Result<(), Failure> {
         let message =
             self.message(delivery).map_err(|error| failure(FailureKind::Business, "message", error.to_string()))?;
-        self.transport.send(&message).map(drop).map_err(|error| {
-            let code = error.status().map_or("unreachable".into(), |status| format!("smtp-{status}"));
-            failure(FailureKind::System, &code, format!("mail to {}: {error}", self.to.email))
-        })
+        let addressed = |failure: Failure| Failure {
+            message: format!("mail to {}: {}", self.to.email, failure.message),
+            ..failure
+        };
+        self.server.send(&message).map_err(addressed)
     }
 }

@@ -37,6 +37,7 @@ mod email;
 mod listener;
 mod openid;
 mod recipient;
+mod smtp;
 mod stalls;
 mod webhook;
 

@@ -13,6 +13,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
+use tokio::sync::Semaphore;
 
 use super::email::Email;
 use super::webhook::Webhook;
@@ -22,6 +23,10 @@ use crate::settings::Settings;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 /// How long an alert must last before it is sent, by default.
 pub(super) const DELAY: Span = Span::of(Duration::from_secs(30));
+/// How many deliveries a recipient has in flight. A slow one must leave the others their share of the worker.
+pub(super) const SLOTS: usize = 2;
+/// How long a delivery waits before it looks for a free slot again.
+const SLOT_PAUSE_MS: i64 = 2_000;
 
 pub(super) type Key = Hmac<Sha256>;
 
@@ -33,11 +38,16 @@ pub(super) trait Channel: Send + Sync {
 pub(super) struct Recipient {
     pub(super) subscription: Subscription,
     /// The keys that seal its events.
-    pub(super) keys: Vec<Key>,
-    pub(super) channel: Box<dyn Channel>,
+    keys: Vec<Key>,
+    channel: Box<dyn Channel>,
+    slots: Semaphore,
 }
 
 impl Recipient {
+    pub(super) fn new(subscription: Subscription, keys: Vec<Key>, channel: Box<dyn Channel>) -> Self {
+        Self { subscription, keys, channel, slots: Semaphore::new(SLOTS) }
+    }
+
     pub(super) fn all(settings: &Settings) -> Result<Vec<Self>> {
         let webhooks =
             settings.webhooks.iter().map(|one| ("webhook", &one.name, Webhook::recipient(one).map(|one| vec![one])));
@@ -80,11 +90,15 @@ impl Recipient {
     }
 
     pub(super) async fn deliver(self: Arc<Self>, context: Context) -> Outcome {
+        let Ok(_slot) = self.slots.try_acquire() else { return Outcome::Snooze(context.now().plus_ms(SLOT_PAUSE_MS)) };
         let (recipient, seconds) = (Arc::clone(&self), context.now().as_millis() / 1_000);
         let sent = match serde_json::from_str(context.job().identity.payload.as_str()) {
             Ok(delivery) if self.is_sealed(&delivery) => {
-                let sent = tokio::task::spawn_blocking(move || recipient.channel.send(&delivery, seconds)).await;
-                sent.unwrap_or_else(|error| Err(failure(FailureKind::System, "panic", error.to_string())))
+                // A mail server may take minutes, and must not delay the end of this process.
+                let sent = async {
+                    anyhow::Ok(crate::detached::run(move || recipient.channel.send(&delivery, seconds))?.await?)
+                };
+                sent.await.unwrap_or_else(|error| Err(failure(FailureKind::System, "panic", error.to_string())))
             }
             _ => {
                 let why = "no server with this recipient's secret wrote this event; if a webhook's secret was replaced, list the old one too";

@@ -58,7 +58,7 @@ impl Webhook {
         let is_chat_host = url.host().is_some_and(|host| CHAT_HOSTS.iter().any(|chat| host.eq_ignore_ascii_case(chat)));
         let is_chat = settings.format.map_or(is_chat_host, |format| format == WebhookFormat::Chat);
         let webhook = Self { headers: headers(settings, &url)?, is_chat, url, keys: keys.clone(), agent };
-        Ok(Recipient { subscription, keys, channel: Box::new(webhook) })
+        Ok(Recipient::new(subscription, keys, Box::new(webhook)))
     }
 
     fn signature(&self, id: &str, seconds: i64, body: &str) -> String {
