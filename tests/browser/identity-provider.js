@@ -19,6 +19,7 @@ export class IdentityProvider {
   accounts = {};
   /** If set, each ID token is signed anew, with any of `{ claims, kid, privateKey }` replaced. */
   changes = null;
+  isUserinfoDown = false;
   /** Why the token endpoint has refused requests. */
   refusals = [];
   #clients;
@@ -66,6 +67,7 @@ export class IdentityProvider {
     provider.on("grant.error", (_, error) => this.refusals.push(error.error_detail));
     provider.use(async (context, next) => {
       if (context.path.startsWith("/interaction/")) return interact(provider, context);
+      if (this.isUserinfoDown && context.path === "/me") return (context.status = 503);
       await next();
       if (this.changes && context.body?.id_token) context.body.id_token = signAnew(context.body.id_token, { ...this.#key, ...this.changes });
     });

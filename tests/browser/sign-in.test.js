@@ -30,7 +30,8 @@ function configured(settings, options) {
   const server = new Server({ env: { CLIENT_SECRET }, ...options });
   const lines = Object.entries({ issuer: provider.issuer, ...settings }).map(([name, value]) => `${name} = "${value}"`);
   const groups = 'groups = { ops = ["operate"], audit = ["read"], monitoring = ["metrics"], billing = ["operate=plain/invoices"] }';
-  writeFileSync(join(server.folder, "orchestrator.toml"), ["[sign_in]", ...lines, groups].join("\n"));
+  const addresses = 'addresses = { "Owner@example.com" = ["operate"] }';
+  writeFileSync(join(server.folder, "orchestrator.toml"), ["[sign_in]", ...lines, groups, addresses].join("\n"));
   return server;
 }
 
@@ -228,6 +229,8 @@ test("an ID token that is signed anew", async (t) => {
     "no nonce": { claims: { nonce: undefined } },
     "a wrong issuer": { claims: { iss: `${provider.issuer}/other` } },
     "a wrong audience": { claims: { aud: "public" } },
+    "several audiences and no azp": { claims: { aud: ["acta", "project"] } },
+    "several audiences and another azp": { claims: { aud: ["acta", "public"], azp: "public" } },
     "an expiry in the past": { claims: { exp: now - 600 } },
     "an unknown key": { kid, privateKey },
     "an unknown key under a known id": { privateKey },
@@ -237,6 +240,15 @@ test("an ID token that is signed anew", async (t) => {
   await t.test("is accepted with no change", async () => {
     await signInWith({});
     await assertSignedIn(page, "clerk@example.com");
+  });
+  await t.test("is accepted with several audiences and its own azp", async () => {
+    await signInWith({ claims: { aud: ["project", "acta"], azp: "acta" } });
+    await assertSignedIn(page, "clerk@example.com");
+  });
+  await t.test("names group overage as the cause of a refusal", async () => {
+    account("clerk", { groups: undefined });
+    await assertRefused(page, 403, /group overage/, () => signInWith({ claims: { _claim_names: { groups: "src1" } } }));
+    account("clerk");
   });
   await t.test("is refused with the old key after a rotation, while the new key needs no restart", async () => {
     await assertRefused(page, 502, NO_ANSWER, () => signInWith(provider.rotateKey()));
@@ -335,4 +347,33 @@ test("an e-mail address that is not verified", async (t) => {
     await signInWith({ preferred_username: email });
     assert.notEqual(await page.innerText("#sign-out"), `Sign out ${email}`);
   });
+});
+
+test("the cookie of another application does not hide the session", async (t) => {
+  const { page } = await open(t, server);
+  await signInAs(page, account("clerk"));
+  await page.evaluate(() => (document.cookie = "city=München; path=/"));
+  await page.goto("/sign-in");
+  await assertSignedIn(page, "clerk@example.com");
+});
+
+test("an address has its grants only if it is verified", async (t) => {
+  const { page } = await open(t, server);
+  for (const claims of [{ email_verified: false }, { email_verified: undefined }]) {
+    await assertRefused(page, 403, /is in no group/, () => signInAs(page, account("owner", { groups: undefined, ...claims })));
+  }
+  await assertRefused(page, 403, /is in no group/, () => signInAs(page, account("other", { groups: ["acta:owner@example.com"] })));
+  await signInAs(page, account("owner", { groups: undefined }));
+  await assertSignedIn(page, "owner@example.com");
+});
+
+test("userinfo may fail if the ID token gives access, and an empty address is no name", async (t) => {
+  const { page } = await open(t, server);
+  provider.isUserinfoDown = true;
+  t.after(() => (provider.isUserinfoDown = false));
+  await signInAs(page, account("owner", { groups: undefined }));
+  await assertSignedIn(page, "owner@example.com");
+  await signInAs(page, account("subject-18", { email: "" }));
+  await assertSignedIn(page, "subject-18@localhost");
+  await assertRefused(page, 502, NO_ANSWER, () => signInAs(page, account("clerk", { groups: undefined })));
 });

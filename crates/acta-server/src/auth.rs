@@ -288,6 +288,9 @@ pub(crate) fn session_cookie(request: &Parts) -> Option<&str> {
 }
 
 pub(crate) fn cookie<'r>(request: &'r Parts, name: &str) -> Option<&'r str> {
-    let lines = request.headers.get_all("cookie").iter().filter_map(|line| line.to_str().ok());
-    lines.flat_map(|line| line.split(';')).find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
+    // The cookies of other applications on this host can have any bytes.
+    let pairs = request.headers.get_all("cookie").iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    pairs
+        .filter_map(|pair| str::from_utf8(pair).ok())
+        .find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
 }

@@ -14,6 +14,15 @@ use crate::Ledger;
 
 const SESSIONS: Records<SignedIn> = Records::of(RecordKind::Session);
 pub const SECRET_PREFIX: &str = "session_";
+/// The start of the groups that Acta itself gives a person. A provider's group of such a name does not count.
+pub const OWN_GROUPS: &str = "acta:";
+/// The group of a person whose provider has left out their groups, because they are in too many.
+pub const TOO_MANY_GROUPS: &str = "acta:too-many-groups";
+
+/// The group whose only member has this verified e-mail address.
+pub fn group_of_address(address: &str) -> String {
+    format!("{OWN_GROUPS}{}", address.to_ascii_lowercase())
+}
 
 /// Someone whom an identity provider has vouched for.
 #[derive(Debug)]
@@ -66,10 +75,15 @@ impl SessionPolicy {
         // The holder of a claim is written `CALLER/ROBOT`.
         let person = Label::new("person", &name.replace('/', "%2F"))?;
         if !self.grants(&groups).any(|grant| grant.right.includes(Right::Read)) {
-            tracing::warn!(%person, ?groups, "refused a sign-in, because [sign_in.groups] lets none of these groups read");
-            return Err(Error::forbidden(format!(
-                "the account {person} is in no group that may use this server; ask its operator for access"
-            )));
+            tracing::warn!(%person, ?groups, "refused a sign-in, because [sign_in] lets none of these groups read");
+            return Err(Error::forbidden(if groups.iter().any(|group| group == TOO_MANY_GROUPS) {
+                format!(
+                    "the identity provider has sent no groups for {person}, who is in too many (group overage); ask its \
+                     administrator to send only the groups that are assigned to this application"
+                )
+            } else {
+                format!("the account {person} is in no group that may use this server; ask its operator for access")
+            }));
         }
         groups.retain(|group| self.groups.contains_key(group));
         let (ledger, now) = (ledger.acting_as(person.as_str(), None)?, ledger.clock().now());

@@ -54,7 +54,11 @@ pub(crate) struct SignInSettings {
     /// The server's address for people, to which the provider sends them back.
     pub(crate) server_url: String,
     /// The grants of each group.
+    #[serde(default)]
     pub(crate) groups: BTreeMap<String, Vec<String>>,
+    /// The grants of each e-mail address, if the provider has verified it.
+    #[serde(default)]
+    pub(crate) addresses: BTreeMap<String, Vec<String>>,
     /// A claim's name, or a JSON pointer into the claims.
     pub(crate) groups_claim: Option<String>,
     pub(crate) scopes: Option<Vec<String>>,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta::internal::sessions::{Person, SessionPolicy};
+use acta::internal::sessions::{OWN_GROUPS, Person, SessionPolicy, TOO_MANY_GROUPS, group_of_address};
 use acta_core::Span;
 use acta_server::sign_in::{Attempt, IdentityProvider, RETURN_PATH, SignIn};
 use anyhow::{Context as _, Result, ensure};
@@ -49,6 +49,8 @@ struct Provider {
     return_url: RedirectUrl,
     scopes: Option<Vec<String>>,
     groups_claim: String,
+    /// The groups of the addresses that have grants.
+    addresses: Vec<String>,
     ca_file: Option<PathBuf>,
 }
 
@@ -61,11 +63,15 @@ fn checked(settings: SignInSettings) -> Result<SignIn> {
         let is_valid = !url.contains(['?', '#', '@']) && url.parse().is_ok_and(|url| is_private(&url));
         ensure!(is_valid, "{name} must be like https://HOST/PATH; only localhost may use http");
     }
-    ensure!(
-        !settings.groups.is_empty(),
-        "nobody could sign in; add a line like ops = [\"operate\"] to [sign_in.groups]"
-    );
-    let policy = SessionPolicy::new(&settings.groups, settings.session_length.unwrap_or(SESSION_LENGTH))?;
+    let (mut groups, mut addresses) = (settings.groups, Vec::new());
+    for (address, grants) in settings.addresses {
+        let is_address = address.split_once('@').is_some_and(|(user, _)| !user.is_empty() && user != "*");
+        ensure!(is_address, "{address:?} in [sign_in.addresses] is not one address like \"anna@example.com\"");
+        addresses.push(group_of_address(&address));
+        groups.entry(group_of_address(&address)).or_default().extend(grants);
+    }
+    ensure!(!groups.is_empty(), "nobody could sign in; add a line like ops = [\"operate\"] to [sign_in.groups]");
+    let policy = SessionPolicy::new(&groups, settings.session_length.unwrap_or(SESSION_LENGTH))?;
     let secret = settings.client_secret_env.map(|name| variable(&name, "client_secret_env")).transpose();
     let (url, ca_file) = (settings.server_url.trim_end_matches('/'), settings.ca_file.as_deref().map(with_home));
     ca_file.as_deref().map(crate::http::read_certificates).transpose()?;
@@ -76,6 +82,7 @@ fn checked(settings: SignInSettings) -> Result<SignIn> {
         return_url: RedirectUrl::new(format!("{url}{RETURN_PATH}"))?,
         scopes: settings.scopes,
         groups_claim: settings.groups_claim.unwrap_or_else(|| "groups".into()),
+        addresses,
         ca_file,
     };
     tracing::info!(redirect_uri = provider.return_url.as_str(), "people sign in at {}", provider.issuer.as_str());
@@ -136,39 +143,70 @@ impl Provider {
         let request = request.set_pkce_verifier(PkceCodeVerifier::new(attempt.verifier.clone()));
         let tokens = request.request(self).context("cannot redeem the code")?;
         let token: IdToken = tokens.id_token().context("the provider sent no ID token")?.to_string().parse()?;
-        let claims = token
-            .claims(&client.id_token_verifier(), &Nonce::new(attempt.nonce.clone()))
-            .context("the ID token is not valid")?;
+        let verifier = client.id_token_verifier().set_other_audience_verifier_fn(|_| true);
+        let claims =
+            token.claims(&verifier, &Nonce::new(attempt.nonce.clone())).context("the ID token is not valid")?;
+        let is_only_ours = claims.audiences().iter().all(|audience| **audience == *self.id);
+        ensure!(
+            is_only_ours || claims.authorized_party() == Some(&self.id),
+            "the ID token has several audiences, and its `azp` is not this client"
+        );
         let (subject, claims) = (claims.subject(), serde_json::to_value(claims)?);
-        let (mut name, mut groups) = (name_in(&claims), self.groups_in(&claims));
+        let (mut name, mut groups, mut address) = (name_in(&claims), self.groups_in(&claims), address_in(&claims));
+        let needs_address = address.is_none() && !self.addresses.is_empty();
+        let has_too_many_groups =
+            claims["_claim_names"].get(&self.groups_claim).is_some() || claims["hasgroups"] == true;
         // A provider may keep the claims of the scopes out of the ID token.
-        if (name.is_none() || groups.is_none())
+        if (name.is_none() || groups.is_none() || needs_address)
             && let Ok(request) = client.user_info(tokens.access_token().clone(), Some(subject.clone()))
         {
-            let claims: UserInfoClaims<OtherClaims, CoreGenderClaim> =
-                request.request(self).context("cannot read the user's claims")?;
-            let claims = serde_json::to_value(claims)?;
-            (name, groups) = (name.or(name_in(&claims)), groups.or(self.groups_in(&claims)));
+            let is_granted = address.as_ref().is_some_and(|address| self.addresses.contains(address));
+            let claims: Result<UserInfoClaims<OtherClaims, CoreGenderClaim>, _> = request.request(self);
+            match claims.context("cannot read the user's claims") {
+                Ok(claims) => {
+                    let claims = serde_json::to_value(claims)?;
+                    (name, groups) = (name.or(name_in(&claims)), groups.or(self.groups_in(&claims)));
+                    address = address.or(address_in(&claims));
+                }
+                Err(error) if groups.is_some() || is_granted || has_too_many_groups => {
+                    tracing::warn!(error = format!("{error:#}"), "a sign-in has only the claims of its ID token");
+                }
+                Err(error) => return Err(error),
+            }
         }
+        let mut groups = groups.unwrap_or_else(|| Vec::from_iter(has_too_many_groups.then(|| TOO_MANY_GROUPS.into())));
+        groups.extend(address);
         let mut name = name.unwrap_or_else(|| subject.to_string());
         if !name.contains('@') {
             name = format!("{name}@{}", self.issuer.url().host_str().unwrap_or_default());
         }
-        Ok(Person { name, subject: subject.to_string(), groups: groups.unwrap_or_default() })
+        Ok(Person { name, subject: subject.to_string(), groups })
     }
 
     fn groups_in(&self, claims: &Value) -> Option<Vec<String>> {
         let claim = claims.get(&self.groups_claim).or(claims.pointer(&self.groups_claim))?;
-        let groups = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
-        Some(groups.iter().filter_map(Value::as_str).map(Into::into).collect())
+        if self.groups_claim.trim_start_matches('/') == "email" && address_in(claims).is_none() {
+            return None;
+        }
+        let groups =
+            claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice).iter().filter_map(Value::as_str);
+        Some(groups.filter(|group| !group.starts_with(OWN_GROUPS)).map(Into::into).collect())
     }
+}
+
+/// The group of the person's address, if the provider says that it has verified it.
+fn address_in(claims: &Value) -> Option<String> {
+    claims["email"]
+        .as_str()
+        .filter(|address| claims["email_verified"] == true && address.contains('@'))
+        .map(group_of_address)
 }
 
 /// An address that is not verified may be someone else's, also where it is repeated as the user name.
 fn name_in(claims: &Value) -> Option<String> {
     let is_verified = claims["email_verified"] != false;
     let mut names = ["email", "preferred_username"].into_iter().filter_map(|claim| claims[claim].as_str());
-    names.find(|name| is_verified || !name.contains('@')).map(Into::into)
+    names.find(|name| !name.trim().is_empty() && (is_verified || !name.contains('@'))).map(Into::into)
 }
 
 impl IdentityProvider for Provider {
