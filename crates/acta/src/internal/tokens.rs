@@ -11,6 +11,9 @@ use super::records::Records;
 const TOKENS: Records<StoredToken> = Records::of(RecordKind::Token);
 /// The records that outlast tokens: one without a key, and one for each name that was revoked.
 const CLOSED: Records<bool> = Records::of(RecordKind::TokensRequired);
+/// Only a backup has this record. No token's name has a space.
+const BACKUP: Records<Timestamp> = Records::of(RecordKind::TokensRequired);
+const BACKUP_KEY: &str = "backup taken";
 /// The digest prefix of a token with grants or an expiry. A release that supports neither would let such a token read
 /// everything for ever; the prefix keeps that release from recognising the token.
 const RESTRICTED: &str = "restricted:";
@@ -138,6 +141,34 @@ pub async fn revoke(ledger: &Ledger, name: &str) -> Result<()> {
     // Tokens never change, so a failed swap means that this one is already gone.
     TOKENS.remove(ledger, name, record.version).await?;
     ledger.audit(format!("revoke token {name}")).await;
+    Ok(())
+}
+
+/// Records in a new backup when it was taken.
+pub async fn mark_backup(backup: &Ledger, taken_at: Timestamp) -> Result<()> {
+    let read = BACKUP.get(backup, BACKUP_KEY).await?.map(|stored| stored.version);
+    BACKUP.put(backup, BACKUP_KEY, read, &taken_at, Timestamp::MAX).await.map(drop)
+}
+
+/// If the ledger is a backup that no server has used yet: the warning that it does not know of later revocations.
+pub async fn restore_warning(ledger: &Ledger) -> Result<Option<String>> {
+    let Some(mark) = BACKUP.get(ledger, BACKUP_KEY).await? else { return Ok(None) };
+    let names: Vec<_> = list(ledger).await?.into_iter().map(|stored| stored.token.name.to_string()).collect();
+    Ok(Some(format!(
+        "this ledger is a backup from {}, so the tokens that were revoked and the sessions that were ended since then \
+         work again. Revoke them again with `tokens revoke` and `sessions end`. Its tokens are: {}",
+        mark.value,
+        if names.is_empty() { "none".into() } else { names.join(", ") }
+    )))
+}
+
+/// Logs and audits the [`restore_warning`], once.
+pub async fn note_restore(ledger: &Ledger) -> Result<()> {
+    if let Some((warning, mark)) = restore_warning(ledger).await?.zip(BACKUP.get(ledger, BACKUP_KEY).await?) {
+        tracing::warn!("{warning}");
+        ledger.audit(format!("restore: {warning}")).await;
+        BACKUP.remove(ledger, BACKUP_KEY, mark.version).await?;
+    }
     Ok(())
 }
 

@@ -22,7 +22,11 @@ pub(crate) async fn tokens(settings: &Settings, printer: &Printer, command: Toke
             printer.result(&serde_json::json!({ "name": name, "token": secret }), &secret)
         }
         TokensCommand::List => {
-            let stored = tokens::list(&settings.open(printer).await?).await?;
+            let ledger = settings.open(printer).await?;
+            if let Some(warning) = tokens::restore_warning(&ledger).await? {
+                printer.complain(&format!("warning: {warning}"));
+            }
+            let stored = tokens::list(&ledger).await?;
             let all: Vec<_> = stored.into_iter().map(|stored| stored.token).collect();
             printer.list(&all, "no tokens", &["NAME", "ROLES", "QUEUES", "CREATED", "GRANTS", "EXPIRES"], |token| {
                 row(token, settings.now())

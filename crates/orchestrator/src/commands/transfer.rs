@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use acta::internal::tokens;
 use acta_core::Error;
 use acta_store::Address;
 use anyhow::Result;
@@ -66,7 +67,17 @@ pub(crate) async fn backup(settings: &Settings, printer: &Printer, path: &Path) 
         // The PostgreSQL store refuses, and explains how to back up the database.
         Address::File(_) | Address::Postgres(_) => path.to_owned(),
     };
-    let unreadable = ledger.storage().backup(&file).await?;
+    let (taken_at, unreadable) = (settings.now(), ledger.storage().backup(&file).await?);
+    if tokens::were_revoked(&ledger).await.unwrap_or(false)
+        || !tokens::list(&ledger).await.unwrap_or_default().is_empty()
+    {
+        let copy =
+            if let Address::Sqlite(_) = settings.address() { Address::Sqlite(file) } else { Address::File(file) };
+        let marked = async { anyhow::Ok(tokens::mark_backup(&settings.open_at(&copy).await?, taken_at).await?) };
+        if let Err(error) = marked.await {
+            printer.complain(&format!("warning: a restore will not remind you of the tokens revoked since: {error}"));
+        }
+    }
     if printer.is_json() {
         printer.json(&serde_json::json!({ "path": path.display().to_string() }))?;
     } else {

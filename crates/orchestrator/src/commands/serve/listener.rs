@@ -42,6 +42,7 @@ impl Listener {
             // Nor must a server that is started without the settings file by mistake.
             tokens::close(ledger).await?;
         }
+        tokens::note_restore(ledger).await?;
         let (address, has_tokens) = (args.listen, !tokens::list(ledger).await?.is_empty());
         if has_tokens && args.allow_anonymous {
             let error = CliError::new(Exit::Usage, "--allow-anonymous needs a ledger without tokens");
