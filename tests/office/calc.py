@@ -65,6 +65,8 @@ class Calc:
 def _file(path, csv_options):
     if path.suffix == ".xlsx":
         return path.as_uri(), "Calc MS Excel 2007 XML", ""
+    if path.suffix == ".xls":
+        return path.as_uri(), "MS Excel 97", ""
     return path.as_uri(), "Text - txt - csv (StarCalc)", csv_options
 
 

@@ -1,8 +1,10 @@
 """However a sample sheet is saved, it gives the same items, or a message that names the cause."""
 
 import re
+from datetime import date
 from decimal import Decimal
 
+import openpyxl
 import pytest
 
 from support import REPOSITORY
@@ -128,3 +130,28 @@ def test_an_ambiguous_cell_is_refused_with_the_option_that_settles_it(ledger, sc
     assert all(part in error for part in ("line 2", "entry", cell, option[0])), error
     ledger.add(file, *option)
     assert ledger.payloads() == [{"entry": value}]
+
+
+@pytest.mark.parametrize("name", ["rows.xlsx", "padded-masks.xlsx", "filtered-rows.xlsx", "unlabelled-sum.xlsx"])
+def test_an_xls_workbook_reads_like_its_xlsx(ledger, calc, name):
+    files = [calc.resave(INPUTS / name, ledger.folder / f"saved.{extension}") for extension in ("xlsx", "xls")]
+    new, old = (ledger.add(file, "--dry-run", "--json") for file in files)
+    assert records(new)
+    assert (old.stdout, old.stderr) == (new.stdout, new.stderr)
+
+
+def test_an_xls_workbook_with_long_texts_is_read_within_the_limit_and_refused_past_it(ledger, calc):
+    def saved(rows):
+        book = openpyxl.Workbook()
+        for row in [["key", "note", "day"], *rows]:
+            book.active.append(row)
+        book.save(ledger.folder / "long.xlsx")
+        return calc.resave(ledger.folder / "long.xlsx", ledger.folder / "long.xls")
+
+    notes = [letters * 5_000 for letters in ("ab", "äö", "請求")]
+    ledger.add(saved([[f"A-{nth}", note, date(2031, 3, 4)] for nth, note in enumerate(notes)]))
+    assert ledger.payloads() == [{"note": note, "day": "2031-03-04"} for note in notes]
+    assert "256 MiB unpacked" in ledger.add(saved([["A", "x" * 30_000, "x" * 30_000]] * 1_600), status=2).stderr
+    damaged = ledger.folder / "cut.xls"
+    damaged.write_bytes((ledger.folder / "long.xls").read_bytes()[:3_000])
+    assert "not a readable workbook" in ledger.add(damaged, status=2).stderr

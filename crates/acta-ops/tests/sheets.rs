@@ -120,3 +120,85 @@ fn a_schema_types_a_cell_or_names_its_line_column_and_rule() {
     let options = Options { decimal_mark: Some("comma".into()), date_format: Some("dmy".into()), ..options };
     assert_eq!(outcome("a;b\n1.200;03.04.2031", &options), r#"{"a":1200,"b":"2031-04-03"}"#);
 }
+
+/// The values of the column `a`, or the error.
+fn column(schema: &Value, cells: &str, options: Options) -> String {
+    let options = Options { schema: with_schema(json!({ "properties": { "a": schema } })).schema, ..options };
+    let found = outcome(&format!("key;a\nk;{}", cells.replace('|', "\nk;")), &options);
+    found.replace(r#"}{"a":"#, "|").trim_start_matches(r#"{"a":"#).trim_end_matches('}').into()
+}
+
+#[test]
+fn a_cell_is_read_as_stated_or_as_its_whole_column_shows_or_is_refused() {
+    let (number, date) = (json!({ "type": "number" }), json!({ "format": "date" }));
+    let decimal = json!({ "anyOf": [{ "type": "number" }, { "type": "string" }] });
+    let positive = json!({ "anyOf": [{ "type": "number", "minimum": 0 }, { "type": "string" }] });
+    for (schema, option, cells, expected) in [
+        (&number, "comma", "1.250|7", "1250|7"),
+        (
+            &number,
+            "comma",
+            "19.99|1.250",
+            r#"line 2: column "a": "19.99" has another decimal mark than --decimal-mark"#,
+        ),
+        (&number, "", "19.99|1.250", "19.99|1.250"),
+        (&number, "", "$1,250.40 |($80.25)|-$3|7", "1250.40|-80.25|-3|7"),
+        (&number, "", "1.250,40 €|-80,25 €", "1250.40|-80.25"),
+        (&number, "", "CHF 1'250.40|12.50- CHF", "1250.40|-12.50"),
+        (&number, "", "$5|5 €", r#"line 3: column "a": "5 €" is not in $"#),
+        (&number, "", "100 CR", r#"line 2: column "a": "100 CR" is not a number"#),
+        (&number, "", "1$2", r#"line 2: column "a": "1$2" is not a number"#),
+        (&decimal, "comma", "1.200|12,50|0041|none", r#""1200"|"12.50"|"0041"|"none""#),
+        (&decimal, "", "1.200", r#"line 2: column "a": "1.200" is not a number with one meaning"#),
+        (&positive, "", "-3,50", "line 2: the payload does not fit"),
+        (&json!({ "minimum": 0 }), "", "3,50", "3.50"),
+        (&json!({ "minimum": 0 }), "", "-3", "line 2: the payload does not fit"),
+        (&date, "", "03/04/2027|25/04/2027", r#""2027-04-03"|"2027-04-25""#),
+        (&date, "", "25/04/2027|03/04/2027|04/25/2027", r#"line 4: column "a": "04/25/2027" has another order"#),
+        (&date, "", "27-03-25", r#"line 2: column "a": "27-03-25" is not a date like 2031-03-04; give its form"#),
+        (&date, "", "4-Mar-27|March 4th, 2027|4. März 2027|20270304", &[r#""2027-03-04""#; 4].join("|")),
+        (&date, "dmy", "25.03.27|4/3/65", r#""2027-03-25"|"1965-03-04""#),
+        (&date, "dmy", "03/25/2027", r#"line 2: column "a": "03/25/2027" has another order of day and month than"#),
+        (&date, "dmy", "31.02.27", r#"line 2: column "a": "31.02.27" is not a date like 2031-03-04, nor in the form"#),
+    ] {
+        let stated = |values: [&str; 2]| values.contains(&option).then(|| option.to_owned());
+        let (decimal_mark, date_format) = (stated(["point", "comma"]), stated(["dmy", "mdy"]));
+        let found = column(schema, cells, Options { decimal_mark, date_format, ..Options::default() });
+        assert!(found == expected || (expected.starts_with("line") && found.starts_with(expected)), "{cells}: {found}");
+    }
+    for (schema, first, filler, last, expected) in [
+        (&number, "1.200", "7", "4,10", "1200|7|"),
+        (&date, "03/04/2027", "05/05/2027", "04/25/2027", r#""2027-03-04"|"#),
+    ] {
+        let found = column(schema, &format!("{first}|{}{last}", format!("{filler}|").repeat(100)), Options::default());
+        assert!(found.starts_with(expected), "{found}");
+    }
+}
+
+#[test]
+fn the_layouts_of_exports_give_their_rows_or_name_the_option_that_does() {
+    let schema =
+        with_schema(json!({ "required": ["Invoice", "Amount"], "properties": { "Amount": { "type": "number" } } }));
+    let bank = "\"Card:\";\"0000\";\n\n\"Period:\";\"March\";\n\"Date:\";\"31.03.2027\";\n\n\
+                \"Invoice\";\"Amount\";\"Text\";\n\"A-1\";\"-1,00\";\"\";\n";
+    for (text, options, expected) in [
+        (bank, &schema, r#"{"Invoice":"A-1","Amount":-1.00,"Text":""}"#),
+        (
+            "Name:,Alder\nAccount:,001\n\nInvoice,Amount\nA-1,1",
+            &Options::default(),
+            r#"{"Invoice":"A-1","Amount":"1"}"#,
+        ),
+        ("Name:,Amount:\nAlder,1", &Options::default(), r#"{"Name:":"Alder","Amount:":"1"}"#),
+        ("Invoice,Amount \nA-1,12.50", &schema, r#"{"Invoice":"A-1","Amount":12.50}"#),
+        ("a;b;a;a_2;a\n1;2;3;4;5", &Options::default(), r#"{"a":"1","b":"2","a_3":"3","a_2":"4","a_4":"5"}"#),
+        ("key,key\n1,2", &Options::default(), "appears twice"),
+        ("04.03.2027;Alder;04.03.2027\n05.03.2027;Birch;06.03.2027", &schema, "name the columns with --columns"),
+        ("Invoice,Sum\nA-1,1", &schema, r#"line 1: "Amount" is required by the queue's schema, but the headings are"#),
+        ("<html><table><tr><td>1", &Options::default(), "this is HTML"),
+    ] {
+        let found = outcome(text, options);
+        assert!(found == expected || (!expected.starts_with('{') && found.contains(expected)), "{text}: {found}");
+    }
+    let doubtful = read("Name,Alder\nAccount,001\n\nInvoice,Amount\nA-1,1", &Options::default()).unwrap();
+    assert!(doubtful.warnings.concat().contains("set --header-row 4"), "{:?}", doubtful.warnings);
+}

@@ -120,6 +120,12 @@ impl Jobdef {
         !self.folder.is_dir()
     }
 
+    /// The machine and the path of its file.
+    pub(crate) fn origin(&self) -> String {
+        let path = std::path::absolute(&self.path).unwrap_or_else(|_| self.path.clone());
+        format!("{} {}", acta_store::internal::host_name(), path.display())
+    }
+
     /// The queue that `run` and the schedule add jobs to. It defaults to the job queue with the jobdef's name.
     pub(crate) fn home(&self) -> Namespace {
         self.queue

@@ -68,6 +68,12 @@ pub enum Amendment {
     /// Changes nothing, and is refused if `Erase` would be.
     #[doc(hidden)]
     CheckErase,
+    /// Like `CancelUnclaimed`, and frees the job's deduplication key unless the job may have had an effect.
+    #[doc(hidden)]
+    Withdraw,
+    /// Deletes what the limits have counted for the partition of a job that can be erased.
+    #[doc(hidden)]
+    ForgetPartition,
 }
 
 impl Amendment {
@@ -76,7 +82,8 @@ impl Amendment {
         match self {
             Self::Restart(_) => super::Action::Restart.applies_to(state),
             Self::SignalOnce { .. } | Self::CancelUnclaimed => !state.is_final(),
-            Self::Erase | Self::CheckErase => state.is_final(),
+            Self::Withdraw => !state.is_final() || state == State::Cancelled,
+            Self::Erase | Self::CheckErase | Self::ForgetPartition => state.is_final(),
             Self::Handle | Self::Reopen => state == State::Failed,
             Self::Edit { .. } => !state.is_final() && !state.is_held(),
         }

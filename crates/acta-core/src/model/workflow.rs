@@ -34,8 +34,22 @@ pub(crate) const LANE_PREFIX: &str = "child:";
 pub const DEPENDENCY_FAILED: &str = "dependency-failed";
 /// The exception code of a job that was cancelled with its parent.
 pub const PARENT_CANCELLED: &str = "parent-cancelled";
+/// The exception code of a job that was cancelled with its import. Another job may take its key.
+const IMPORT_CANCELLED: &str = "import-cancelled";
 
 impl Detail {
+    /// Whether the job was cancelled with its import, so that a row of another file may take its place.
+    #[doc(hidden)]
+    pub fn is_withdrawn(&self) -> bool {
+        self.exception.as_ref().is_some_and(|exception| exception.code.as_deref() == Some(IMPORT_CANCELLED))
+    }
+
+    pub(crate) fn withdraw(&mut self) {
+        if let Some(exception) = &mut self.exception {
+            exception.code = Some(IMPORT_CANCELLED.into());
+        }
+    }
+
     /// Whether the job's dependencies keep it from starting.
     pub fn awaits_dependencies(&self) -> bool {
         self.wait.as_ref().is_some_and(|signal| signal.as_str() == DEPENDENCIES_SIGNAL)

@@ -38,6 +38,8 @@ impl<R: Rows> Rules<'_, R> {
                 Amendment::SignalOnce { name, payload, key } => rules.signal_once(id, (name, payload), key, amendments),
                 Amendment::Edit { payload, fence } => rules.edit(id, payload, *fence, amendments),
                 Amendment::CancelUnclaimed => rules.cancel_unclaimed(id, amendments),
+                Amendment::Withdraw => rules.withdraw(id, amendments),
+                Amendment::ForgetPartition => rules.forget_partition(id),
                 Amendment::Erase => rules.erase(id),
                 Amendment::CheckErase => rules.erasable(id).map(|(_, job, _)| Operated {
                     state: job.state,
@@ -102,6 +104,26 @@ impl<R: Rows> Rules<'_, R> {
         self.act(id, &operation)
     }
 
+    fn withdraw(&mut self, id: &JobId, by: &Amendments) -> Result<Operated> {
+        let (row, before) = self.find(id)?;
+        let cancelled = self.cancel_unclaimed(id, by)?;
+        // A job that was cancelled earlier may have been running then.
+        if before.fence > 0 && (before.state == State::Cancelled || !self.rows.step_names(row)?.is_empty()) {
+            return Ok(cancelled);
+        }
+        let mut detail = self.rows.detail(row)?;
+        if detail.exception.is_some() {
+            detail.withdraw();
+            self.rows.save_detail(row, &detail)?;
+        }
+        if let Some(key) = self.rows.outline(row)?.dedup_key
+            && self.rows.key(&key)?.is_some_and(|record| record.id == *id)
+        {
+            self.rows.remove_key(&key)?;
+        }
+        Ok(cancelled)
+    }
+
     fn restart_as(&mut self, id: &JobId, restart: &Restart, by: &Amendments) -> Result<Operated> {
         let (row, mut job_state) = self.find(id)?;
         if job_state.state.is_final() && restart.fence.is_some_and(|fence| fence != job_state.fence) {
@@ -144,7 +166,7 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Gives a restarted job its deduplication key back. A live owner prevents the restart; a finished or pruned owner
     /// keeps the key. A debounced job may run before its successor, but not after it, which would undo the newer payload.
-    fn take_key_again(&mut self, identity: &Identity, key: &Label, job: &JobState) -> Result<()> {
+    fn take_key_again(&mut self, row: u64, identity: &Identity, key: &Label, job: &JobState) -> Result<()> {
         if let Some(record) = self.rows.key(key)?
             && record.id != identity.id
             && record.expires_at.is_none_or(|expires| expires > self.now)
@@ -162,6 +184,8 @@ impl<R: Rows> Rules<'_, R> {
                 format!("the later job {} has replaced it; mark it as handled, or add its payload again", record.id)
             } else if is_live {
                 format!("its key {:?} is in use by the unfinished job {}", key.as_str(), record.id)
+            } else if self.rows.detail(row)?.is_withdrawn() {
+                format!("its import was cancelled, and {} has taken its place", record.id)
             } else {
                 return Ok(());
             };
@@ -195,7 +219,7 @@ impl<R: Rows> Rules<'_, R> {
         payload.map_or(Ok(()), |payload| check_stays_encrypted(&identity, job_state, payload))?;
         let previous = payload.map(|payload| std::mem::replace(&mut identity.payload, payload.clone()));
         if let Some(key) = &identity.dedup_key {
-            self.take_key_again(&identity, key, job_state)?;
+            self.take_key_again(row, &identity, key, job_state)?;
         }
         if let Some(payload) = payload {
             self.rows.save_payload(row, payload)?;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::claim::Candidate;
 use super::limits::Slot;
 use super::{Rows, Rules};
+use crate::interface::Operated;
 use crate::model::sharing::owner_among;
 use crate::model::{
     HOLD, Identity, LimitUsage, MAX_PERIOD_MS, Meter, NEED, QueueConfig, Throttle, current_slice, tagged, untagged,
@@ -308,6 +309,21 @@ impl<R: Rows> Rules<'_, R> {
         };
         let save = |rows: &mut dyn Rows| rows.save_throttles([(tagged(key, HOLD), hold)].into(), load.now_us);
         queues.into_iter().try_for_each(|queue| self.in_queue(queue, save))
+    }
+
+    /// See [`Amendment::ForgetPartition`](crate::store::Amendment::ForgetPartition). Expired throttles go too.
+    pub(super) fn forget_partition(&mut self, id: &JobId) -> Result<Operated> {
+        let (row, job, _) = self.erasable(id)?;
+        if let Some(load) = self.limit_load()?
+            && let Some(key) = load.policy.limit_key(&self.rows.identity(row)?)
+        {
+            for (queue, stored) in load.stored.iter().filter(|(queue, _)| load.counts(&key, queue)) {
+                let own = stored.keys().filter(|stored| untagged(stored).0 == key);
+                let ended: BTreeMap<_, _> = own.map(|stored| (stored.clone(), Throttle::ENDED)).collect();
+                self.in_queue(queue, |rows| rows.save_throttles(ended.clone(), load.now_us))?;
+            }
+        }
+        Ok(Operated { state: job.state, changed: false, cancel_requested: false })
     }
 
     /// The partitions that have running jobs, recent starts or a hold.

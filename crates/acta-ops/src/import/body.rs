@@ -1,41 +1,69 @@
 //! The rows below a table's header.
 
-use super::columns::Columns;
+use std::collections::VecDeque;
+
+use acta::internal::spelling::{KEPT_DIGITS, is_rounded};
+
+use super::columns::{self, Columns};
+use super::notation::Notation;
 use super::report::Report;
-use super::syntax::{DELIMITER, KEEP, SKIP_TOTALS};
+use super::syntax::{AS_WRITTEN, COLUMNS, DELIMITER, HEADER_ROW, KEEP, SKIP_TOTALS};
 use super::table::Row;
 use super::totals::{Totals, Verdict};
-use super::{Collector, ImportError, Options, Result, at};
+use super::{Collector, ImportError, MAX_TOTAL_BYTES, Options, Result, at, types};
 
 /// With a schema, this many faulty rows are named at once.
 const MAX_FAULTS: usize = 10;
 
 type Rows<'r> = &'r mut dyn Iterator<Item = Result<Row>>;
 
+/// The rows of a table. It reads ahead until each column has shown the notation of its ambiguous cells.
+struct Ahead<'r> {
+    rest: std::iter::Fuse<&'r mut (dyn Iterator<Item = Result<Row>> + 'r)>,
+    read: VecDeque<Row>,
+    bytes: usize,
+}
+
+impl<'r> Ahead<'r> {
+    fn new(rows: Rows<'r>) -> Self {
+        Self { rest: rows.fuse(), read: VecDeque::new(), bytes: 0 }
+    }
+
+    fn next(&mut self, notation: &mut Notation<'_>, observe: impl Fn(&Row, &mut Notation<'_>)) -> Result<Option<Row>> {
+        let size =
+            |row: &Row| size_of::<Row>() + row.cells.iter().map(|cell| size_of::<String>() + cell.len()).sum::<usize>();
+        while self.read.is_empty() || (notation.awaits_evidence() && self.bytes < MAX_TOTAL_BYTES / 2) {
+            let Some(row) = self.rest.next().transpose()? else { break };
+            observe(&row, notation);
+            self.bytes += size(&row);
+            self.read.push_back(row);
+        }
+        Ok(self.read.pop_front().inspect(|row| self.bytes -= size(row)))
+    }
+}
+
 /// Reads a table that is not a report. `first` are the rows that were read ahead.
 pub(super) fn read_items(header: &Row, first: Vec<Row>, rest: Rows<'_>, collector: &mut Collector<'_>) -> Result<()> {
     let options = collector.options;
-    let mut columns = Columns::new(&header.cells, options, collector.family).map_err(|why| at(header.line, why))?;
+    let (names, renamed) = columns::distinct_names(&header.cells, options).map_err(|why| at(header.line, why))?;
+    let mut columns = Columns::new(&names, options, collector.family).map_err(|why| at(header.line, why))?;
     for row in &first {
         columns.adopt_unnamed(&row.cells);
-        columns.observe(row, &mut collector.notation);
     }
     collector.imported.notes.push(columns.describe());
     for heading in columns.padded() {
         collector.warn(at(header.line, format!("the space at the start of {heading:?} is part of the member's name")));
     }
-    for heading in &header.cells {
-        if let Some(member) = super::types::resembled_member(heading, options) {
-            collector
-                .warn(at(header.line, format!("{heading:?} is not checked, because the schema calls it {member:?}")));
-        }
+    for warning in renamed {
+        collector.warn(at(header.line, warning));
     }
     // Some programs end every row but the header with a delimiter.
     let width = first.iter().map(|row| row.cells.len()).filter(|width| *width >= header.cells.len()).min();
     let width = width.unwrap_or(header.cells.len());
     let (mut totals, mut faults) = (Totals::new(header.cells.len(), columns.index_of("key")), Vec::new());
-    for row in first.into_iter().map(Ok).chain(rest) {
-        let row = row?;
+    let mut rows = first.into_iter().map(Ok).chain(rest);
+    let mut rows = Ahead::new(&mut rows);
+    while let Some(row) = rows.next(&mut collector.notation, |row, notation| columns.observe(row, notation))? {
         if row.filled().map(|cell| cell.trim_start_matches('\u{feff}')).eq(header.filled()) {
             collector.warn(at(row.line, "repeats the header and was skipped"));
             continue;
@@ -67,11 +95,22 @@ pub(super) fn read_items(header: &Row, first: Vec<Row>, rest: Rows<'_>, collecto
         totals.count(row, verdict);
     }
     if !faults.is_empty() {
-        return Err(ImportError(faults.join("\n")));
+        let missing = missing_heading(&names, options).filter(|_| columns.index_of("payload").is_none());
+        return Err(missing.map_or_else(|| ImportError(faults.join("\n")), |why| at(header.line, why)));
     }
     let doubt = columns.check_names(options, &collector.imported.jobs).map_err(|why| at(header.line, why))?;
     collector.imported.warnings.splice(..0, totals.warning(options).into_iter().chain(doubt));
     Ok(())
+}
+
+/// The cause of every row's fault, if the schema requires a column that the table lacks.
+fn missing_heading(headings: &[String], options: &Options) -> Option<String> {
+    let member = types::required_members(options).find(|member| headings.iter().all(|heading| heading != member))?;
+    let [header_row, columns] = [HEADER_ROW, COLUMNS].map(|option| options.syntax.name(option));
+    Some(format!(
+        "{member:?} is required by the queue's schema, but the headings are {headings:?}; rename one, give the header's \
+         line with {header_row}, or if the file has no header, name the columns with {columns}"
+    ))
 }
 
 fn read_item(row: &Row, columns: &Columns, collector: &mut Collector<'_>) -> Result<(), String> {
@@ -79,13 +118,21 @@ fn read_item(row: &Row, columns: &Columns, collector: &mut Collector<'_>) -> Res
     if [&item.key, &item.lane].into_iter().flatten().any(|text| text != text.trim()) {
         collector.warn(at(row.line, "the spaces around the key or lane are part of it"));
     }
-    if let Some(key) = item.key.as_ref().filter(|key| acta::internal::spelling::is_rounded(key)) {
+    let heading = columns.heading_of("key").unwrap_or_default();
+    let is_long_number = |key: &str| {
+        let is_digits = key.len() > KEPT_DIGITS && key.bytes().all(|byte| byte.is_ascii_digit());
+        is_digits && columns.index_of("key").is_some_and(|index| row.is_typed(index))
+    };
+    if let Some(key) = item.key.as_ref().filter(|key| is_rounded(key) || is_long_number(key))
+        && !collector.notation.is_as_written(heading)
+    {
         return Err(format!(
-            "a spreadsheet has rounded the key {key:?}; format its column as text, and write it in full"
+            "a spreadsheet has rounded the key {key:?}; format its column as text, and write it in full, or add {}",
+            collector.options.syntax.with(AS_WRITTEN, heading)
         ));
     }
     collector.push(item)?;
-    collector.imported.rows.extend(collector.notation.finish_row(row));
+    collector.imported.rows.push(collector.notation.finish_row(row, heading));
     if collector.imported.jobs.last().and_then(|job| job.expires_at).is_some_and(|expiry| expiry < collector.now)
         && let Some(heading) = columns.guessed_expiry(collector.options)
     {
@@ -111,8 +158,8 @@ pub(super) fn read_report(
         collector.warn(at(header.line, why));
     }
     report.has_plain_numbers = collector.delimiter == Some(b',') && collector.options.decimal_mark.is_none();
-    for row in rows {
-        let row = row?;
+    let mut rows = Ahead::new(rows);
+    while let Some(row) = rows.next(&mut collector.notation, |row, notation| report.observe(row, notation))? {
         if has_extra_values(&row, header) {
             return Err(at(row.line, "has more cells than the header; quote cells that contain the delimiter"));
         }
@@ -120,7 +167,7 @@ pub(super) fn read_report(
             .and_then(|()| report.item(&row, &mut collector.notation))
             .and_then(|item| collector.push_reported(item))
             .map_err(|why| at(row.line, why))?;
-        collector.imported.rows.extend(collector.notation.finish_row(&row));
+        collector.imported.rows.push(collector.notation.finish_row(&row, "key"));
     }
     Ok(())
 }

@@ -1,14 +1,15 @@
 //! Which columns become fields of an item, and which its payload.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use acta_core::store::JobSpec;
 use acta_core::{Error, Family, Json, Name, Span};
 
-use super::Options;
+use super::notation::{self, Given, Notation};
 use super::syntax::{HEADER_ROW, JOB_NAME, KEEP, MAP, Syntax};
 use super::table::Row;
-use super::types::{self, ColumnType, Kind, Notation};
+use super::types::{self, ColumnType, Kind};
+use super::{Options, TIMES};
 use crate::items::NewItem;
 
 /// Fields that a heading sets regardless of its case and spacing.
@@ -35,12 +36,48 @@ pub(super) fn is_known(heading: &str, options: &Options) -> bool {
         || mapped.chain(options.keep.iter().map(String::as_str)).any(|named| normalized(named) == normalized(heading))
 }
 
+/// The headings under which the columns are read, and a warning for each that differs from the file's.
+pub(super) fn distinct_names(headings: &[String], options: &Options) -> Result<(Vec<String>, Vec<String>), String> {
+    let (mut names, mut warnings) = (Vec::new(), Vec::new());
+    let (mut taken, mut counts) = (headings.iter().cloned().collect::<HashSet<_>>(), HashMap::new());
+    for heading in headings {
+        let (mut name, count) = (heading.clone(), counts.entry(heading).or_insert(0));
+        *count += 1;
+        if *count > 1 && !heading.trim().is_empty() {
+            if is_known(heading, options) {
+                return Err(format!("the column {heading:?} appears twice; rename one"));
+            }
+            while !taken.insert(name.clone()) {
+                name = format!("{heading}_{count}");
+                *count += usize::from(taken.contains(&name));
+            }
+            warnings.push(format!("the column {heading:?} appears again, and is read as {name:?}"));
+        } else if let Some(member) = types::resembled_member(heading, options) {
+            let is_required = ColumnType::of(member, options).is_some_and(|of| of.is_required);
+            if is_required && taken.insert(member.clone()) {
+                name.clone_from(member);
+                warnings.push(format!("{heading:?} is read as {member:?}, which the schema requires"));
+            } else {
+                warnings.push(format!("{heading:?} is not checked, because the schema calls it {member:?}"));
+            }
+        }
+        names.push(name);
+    }
+    Ok((names, warnings))
+}
+
 struct Column {
     heading: String,
     in_payload: bool,
     /// The heading as JSON.
     member: String,
     declared: Option<ColumnType>,
+}
+
+impl Column {
+    fn kind(&self) -> Kind {
+        self.declared.map_or(Kind::Text, |of| of.kind)
+    }
 }
 
 pub(super) struct Columns {
@@ -53,10 +90,7 @@ pub(super) struct Columns {
 
 impl Columns {
     pub(super) fn new(headings: &[String], options: &Options, family: Family) -> Result<Self, String> {
-        let (mut seen, syntax) = (HashSet::new(), options.syntax);
-        if let Some(twice) = headings.iter().find(|heading| !heading.trim().is_empty() && !seen.insert(*heading)) {
-            return Err(format!("the column {twice:?} appears twice; rename one"));
-        }
+        let syntax = options.syntax;
         let find = |option, wanted: &str| {
             let loosely = || headings.iter().position(|heading| normalized(heading) == normalized(wanted));
             let found = headings.iter().position(|heading| heading == wanted).or_else(loosely);
@@ -109,7 +143,7 @@ impl Columns {
             let is_consumed = fields.iter().any(|(field, at)| *at == index && (field == heading || has_payload));
             Column {
                 heading: heading.clone(),
-                member: types::quoted(heading),
+                member: notation::quoted(heading),
                 declared: ColumnType::of(heading, options),
                 in_payload: kept.contains(&index)
                     || (is_declared(heading) && !has_payload)
@@ -131,19 +165,23 @@ impl Columns {
         self.fields.iter().find(|(own, _)| *own == field).map(|(_, index)| *index)
     }
 
-    /// Lets a row's numbers show the decimal marks of their columns.
+    pub(super) fn heading_of(&self, field: &str) -> Option<&str> {
+        self.index_of(field).map(|index| self.all[index].heading.as_str())
+    }
+
+    /// Lets a row's cells show the notations of their columns.
     pub(super) fn observe(&self, row: &Row, notation: &mut Notation<'_>) {
-        for (index, column) in self.all.iter().enumerate() {
-            if column.declared.is_some_and(|of| matches!(of.kind, Kind::Number | Kind::Integer)) && !row.is_typed(index)
-            {
-                notation.observe(index, row.cell(index));
-            }
+        for (index, column) in self.all.iter().enumerate().filter(|(index, _)| !row.is_typed(*index)) {
+            notation.observe(index, column.kind(), row.cell(index));
+        }
+        for (field, column) in TIMES {
+            notation.observe(column, Kind::DateTime, self.index_of(field).map_or("", |index| row.cell(index)));
         }
     }
 
     /// A heading that sets the expiry only by resemblance, and may be business data.
     pub(super) fn guessed_expiry(&self, options: &Options) -> Option<&str> {
-        let heading = &self.all[self.index_of("expiresAt")?].heading;
+        let heading = self.heading_of("expiresAt")?;
         let is_mapped = options.map.iter().any(|entry| normalized(entry).starts_with("expiresat="));
         (heading != "expiresAt" && !is_mapped).then_some(heading)
     }
@@ -207,17 +245,17 @@ impl Columns {
     fn payload(&self, row: &Row, notation: &mut Notation<'_>) -> Result<Json, String> {
         let mut json = String::from("{");
         for (index, column) in self.all.iter().enumerate().filter(|(_, column)| column.in_payload) {
-            let cell = row.cell(index);
-            let value = match column.declared.filter(|_| cell.trim().is_empty()) {
-                Some(ColumnType { is_nullable: true, .. }) => Ok("null".into()),
+            let (member, text) = (column.heading.as_str(), row.cell(index));
+            let (kind, is_plain, is_literal) = (column.kind(), row.is_typed(index), row.is_literal(index));
+            let value = match column.declared.filter(|_| text.trim().is_empty()) {
+                Some(ColumnType { is_nullable: true, .. }) => "null".into(),
                 // The rule `required` then finds the empty cell.
                 Some(_) => continue,
                 None => {
-                    notation.convert(index, cell, column.declared.map_or(Kind::Text, |of| of.kind), row.is_typed(index))
+                    let cell = Given { column: index, member, text, kind, is_plain, is_literal };
+                    notation.value(cell, |why| format!("column {member:?}: {why}"))?
                 }
             };
-            let value = value.map_err(|why| format!("column {:?}: {why}", column.heading));
-            let value = notation.unless_respelt((&column.heading, cell), row.is_literal(index), value)?;
             json.extend([if json.len() > 1 { "," } else { "" }, &column.member, ":", &value]);
         }
         Json::new(json + "}").map_err(|error| error.to_string())
@@ -226,7 +264,7 @@ impl Columns {
     fn set(&self, item: &mut NewItem, field: &str, cell: &str) -> Result<(), Error> {
         let text = cell.trim();
         let wrong = |expected: &str| Error::invalid("value", cell, format!("is not {expected}"));
-        let boolean = || types::boolean(text).map(Some).ok_or_else(|| wrong("true or false"));
+        let boolean = || notation::boolean(text).map(Some).ok_or_else(|| wrong("true or false"));
         let whole = text.strip_suffix(".0").unwrap_or(text);
         match field {
             "payload" => item.payload = Some(Json::new(cell)?),

@@ -1,15 +1,33 @@
-//! Times as people type them. The order of day and month and the time zone are never guessed.
+//! Times as people type them. The time zone is never guessed.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use acta::internal::spelling::date_readings;
 use acta_core::{Span, Timestamp};
 use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::strtime::{self, BrokenDownTime};
 use jiff::tz::TimeZone;
 
+use super::evidence::{Doubt, Evidence};
 use super::syntax::{DATE_FORMAT, TIMEZONE};
 use super::{ImportError, Options, Syntax};
 
+/// How the user has said that dates are written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stated {
+    Nothing,
+    /// The index of the order among a date's readings.
+    Order(usize),
+    Pattern,
+}
+
 pub(super) struct Dates {
+    stated: Stated,
+    /// The user's pattern, and those that start with the year.
     formats: Vec<String>,
+    /// The order of day and month that each column has shown.
+    orders: BTreeMap<usize, Evidence>,
     zone: Option<TimeZone>,
     syntax: Syntax,
 }
@@ -17,12 +35,11 @@ pub(super) struct Dates {
 impl Dates {
     pub(super) fn new(options: &Options) -> super::Result<Self> {
         let syntax = options.syntax;
-        let separated = |parts: [&str; 3]| ["/", ".", "-"].map(|separator| parts.join(separator)).to_vec();
-        let dates = match options.date_format.as_deref() {
-            None => Vec::new(),
-            Some("dmy") => separated(["%d", "%m", "%Y"]),
-            Some("mdy") => separated(["%m", "%d", "%Y"]),
-            Some(pattern) if pattern.contains('%') => vec![pattern.to_owned()],
+        let (stated, pattern) = match options.date_format.as_deref() {
+            None => (Stated::Nothing, None),
+            Some("dmy") => (Stated::Order(0), None),
+            Some("mdy") => (Stated::Order(1), None),
+            Some(pattern) if pattern.contains('%') => (Stated::Pattern, Some(pattern)),
             Some(other) => {
                 return Err(ImportError(format!(
                     "{} {other:?} is not dmy, mdy or a pattern like %d.%m.%Y",
@@ -31,14 +48,50 @@ impl Dates {
             }
         };
         let times = ["", " %H:%M", " %H:%M:%S", " %I:%M %p", " %I:%M:%S %p"];
-        let dates = dates.into_iter().chain(separated(["%Y", "%m", "%d"]));
+        let dates = pattern.into_iter().chain(["%Y-%m-%d", "%Y/%m/%d", "%Y.%m.%d"]);
         let formats = dates.flat_map(|date| times.map(|time| format!("{date}{time}"))).collect();
         let zone = |name: &str| {
             TimeZone::get(name).map_err(|_| {
                 ImportError(format!("{} {name:?} is not a zone like Europe/Berlin or UTC", syntax.name(TIMEZONE)))
             })
         };
-        Ok(Self { formats, syntax, zone: options.timezone.as_deref().map(zone).transpose()? })
+        let zone = options.timezone.as_deref().map(zone).transpose()?;
+        Ok(Self { stated, formats, orders: BTreeMap::new(), zone, syntax })
+    }
+
+    pub(super) fn observe(&mut self, column: usize, cell: &str) {
+        if self.stated == Stated::Nothing && self.orders.get(&column).is_none_or(Evidence::is_blank) {
+            self.orders.entry(column).or_default().observe(&date_readings(cell.trim(), false));
+        }
+    }
+
+    pub(super) fn awaits_evidence(&self) -> bool {
+        self.orders.values().any(Evidence::is_awaited)
+    }
+
+    /// Puts the year first, unless the text is left to the formats.
+    fn with_year_first<'t>(&mut self, column: usize, text: &'t str) -> Result<Cow<'t, str>, String> {
+        let order = match self.stated {
+            Stated::Pattern if self.parse(text, 1000).is_some() => return Ok(text.into()),
+            _ if text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_digit()) => {
+                return Ok(format!("{}-{}-{}", &text[..4], &text[4..6], &text[6..]).into());
+            }
+            Stated::Pattern => return Ok(text.into()),
+            Stated::Order(order) => Some(order),
+            Stated::Nothing => None,
+        };
+        match self.orders.entry(column).or_default().decide(date_readings(text, order.is_some()), order) {
+            Ok(date) => Ok(date.into()),
+            Err(Doubt::Unreadable) => Ok(text.into()),
+            Err(Doubt::Ambiguous(..)) => Err(self.unknown_form("2031-03-04")),
+            Err(Doubt::Mixed) => {
+                Err("has another order of day and month than the dates above it; write all alike".into())
+            }
+            Err(Doubt::NotAsStated) => Err(format!(
+                "has another order of day and month than {} gives; correct one",
+                self.syntax.name(DATE_FORMAT)
+            )),
+        }
     }
 
     fn parse(&self, text: &str, first_year: i16) -> Option<BrokenDownTime> {
@@ -48,16 +101,28 @@ impl Dates {
     }
 
     fn unknown_form(&self, example: &str) -> String {
-        let option = self.syntax.with(DATE_FORMAT, "dmy");
-        format!("is not a date like {example}; give its form with {option}, mdy or a pattern like %d.%m.%y")
+        if self.stated == Stated::Nothing {
+            let option = self.syntax.with(DATE_FORMAT, "dmy");
+            return format!(
+                "is not a date like {example}; give its form with {option}, mdy or a pattern like %d.%m.%y"
+            );
+        }
+        format!("is not a date like {example}, nor in the form that {} gives", self.syntax.name(DATE_FORMAT))
+    }
+
+    /// The day that a text names, if the options or its column settle that.
+    pub(super) fn day_of_text(&mut self, column: usize, text: &str) -> Option<String> {
+        let text = self.with_year_first(column, text.trim()).ok()?;
+        self.parse(&text, 1000)?.to_date().ok().map(|day| day.to_string())
     }
 
     /// Rewrites a date as ISO 8601.
-    pub(super) fn day(&self, text: &str) -> Result<String, String> {
+    pub(super) fn day(&mut self, column: usize, text: &str) -> Result<String, String> {
         if text.len() == 10 && text.as_bytes()[4] == b'-' && text.parse::<Date>().is_ok() {
             return Ok(text.into());
         }
-        match self.parse(text, 1000).and_then(|time| time.to_datetime().ok()) {
+        let text = self.with_year_first(column, text)?;
+        match self.parse(&text, 1000).and_then(|time| time.to_datetime().ok()) {
             Some(time) if time.time() == Time::MIN => Ok(time.date().to_string()),
             Some(_) => Err("has a time, but the schema asks for a date".into()),
             None => Err(self.unknown_form("2031-03-04")),
@@ -65,12 +130,12 @@ impl Dates {
     }
 
     /// Rewrites a time as RFC 3339. A duration stays as it is.
-    pub(super) fn resolve(&self, text: &str) -> Result<String, String> {
+    pub(super) fn resolve(&mut self, column: usize, text: &str) -> Result<String, String> {
         let text = text.trim();
-        if text.parse::<Span>().is_ok() { Ok(text.into()) } else { self.instant(text) }
+        if text.parse::<Span>().is_ok() { Ok(text.into()) } else { self.instant(column, text) }
     }
 
-    pub(super) fn instant(&self, text: &str) -> Result<String, String> {
+    pub(super) fn instant(&mut self, column: usize, text: &str) -> Result<String, String> {
         if text.parse::<Timestamp>().is_ok() {
             return Ok(text.replacen(' ', "T", 1));
         }
@@ -80,7 +145,8 @@ impl Dates {
                 .map(|time| time.timestamp().to_string())
                 .map_err(|_| "is not a time like 2031-03-04T09:00[Asia/Tokyo]".into());
         }
-        let local = match self.parse(text, 1970) {
+        let text = self.with_year_first(column, text)?;
+        let local = match self.parse(&text, 1970) {
             Some(time) if time.offset().is_some() => {
                 return time.to_timestamp().map(|time| time.to_string()).map_err(|_| "is not a valid time".into());
             }

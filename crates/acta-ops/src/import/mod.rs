@@ -1,12 +1,15 @@
 //! Reads items from CSV, workbooks and JSON. A file is accepted whole or not at all.
 
+mod biff;
 mod body;
 mod columns;
 mod dates;
 mod delimited;
 mod encoding;
+mod evidence;
 mod json;
 mod masks;
+mod notation;
 mod package;
 mod report;
 mod syntax;
@@ -14,11 +17,12 @@ mod table;
 mod totals;
 mod types;
 mod workbook;
+mod xls;
 
 use std::fmt::Display;
 use std::io::{Cursor, Read};
 
-use acta::internal::{Schema, SheetRow};
+use acta::internal::{GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, RESPELT, Schema, SheetRow, TAKE_AS_WRITTEN};
 use acta::ops::{AddRequest, Exported, ImportMapping, Queue};
 use acta_core::policy::MAX_ENQUEUED;
 use acta_core::store::JobSpec;
@@ -29,7 +33,7 @@ use sha2::{Digest as _, Sha256};
 use utoipa::ToSchema;
 
 pub use syntax::Syntax;
-use syntax::{KEEP, MAP};
+use syntax::{AS_WRITTEN, DATE_FORMAT, DECIMAL_MARK, KEEP, MAP};
 
 use crate::items::NewItem;
 
@@ -38,6 +42,9 @@ const MAX_ROW_BYTES: usize = 4 << 20;
 /// All items are in memory until they are added in one transaction.
 const MAX_TOTAL_BYTES: usize = 512 << 20;
 const MAX_COLUMNS: usize = 16_384;
+/// The fields that hold times, each with a number that no column has, under which its notation is followed.
+const TIMES: [(&str, usize); 3] =
+    [("runAt", MAX_COLUMNS), ("expiresAt", MAX_COLUMNS + 1), ("scheduledAt", MAX_COLUMNS + 2)];
 const MAX_WARNINGS: usize = 20;
 /// How much of a file is used to detect its format.
 const SAMPLE_BYTES: u64 = 256 << 10;
@@ -62,8 +69,9 @@ impl Format {
 
     pub fn of_extension(extension: &str) -> Option<Self> {
         match extension.to_ascii_lowercase().as_str() {
-            "csv" | "tsv" => Some(Self::Csv),
-            "xlsx" | "xlsm" | "xls" | "ods" => Some(Self::Xlsx),
+            // Some programs give text the name of a workbook. A real one is known by its first bytes.
+            "csv" | "tsv" | "xls" => Some(Self::Csv),
+            "xlsx" | "xlsm" | "ods" => Some(Self::Xlsx),
             "jsonl" | "ndjson" | "json" => Some(Self::Jsonl),
             _ => None,
         }
@@ -90,7 +98,7 @@ pub struct Options {
     pub skips_totals: bool,
     /// Whether the rows correct failed jobs.
     pub replaces_failed: bool,
-    /// The columns whose cells then replace a value even if they only respell it.
+    /// The columns whose cells count even if they only respell a value or a key.
     pub as_written: Vec<String>,
     /// The queue's schema.
     pub schema: Option<Schema>,
@@ -131,7 +139,7 @@ pub struct Imported {
     pub jobs: Vec<JobSpec>,
     /// For a report: the job that each item was exported from. Otherwise empty.
     pub origins: Vec<Option<Exported>>,
-    /// For a table that corrects failed jobs: the row of each item.
+    /// For a table: the row of each item.
     pub rows: Vec<SheetRow>,
     /// The name under which the file is recorded as an import.
     pub file_name: Option<String>,
@@ -194,12 +202,17 @@ impl Imported {
     }
 }
 
-/// The warning that a correction keeps respelt values, with the way to change them.
-pub fn with_advice(warning: String, syntax: Syntax) -> String {
-    if !warning.starts_with(acta::internal::RESPELT) {
-        return warning;
+/// A warning or a reason for skipping a row, with the options that its remedies need.
+pub fn with_advice(mut message: String, syntax: Syntax) -> String {
+    if message.starts_with(RESPELT) {
+        message = format!("{message}; if the new spelling is the correction, {TAKE_AS_WRITTEN}");
     }
-    format!("{warning}; if the new spelling is the correction, name the column in {}", syntax.name(syntax::AS_WRITTEN))
+    for (remedy, option) in
+        [(TAKE_AS_WRITTEN, AS_WRITTEN), (GIVE_DATE_ORDER, DATE_FORMAT), (GIVE_DECIMAL_MARK, DECIMAL_MARK)]
+    {
+        message = message.replace(remedy, &format!("{remedy} with {}", syntax.name(option)));
+    }
+    message
 }
 
 /// An import error. Its message gives the location, the cause and the fix.
@@ -224,7 +237,7 @@ struct Collector<'o> {
     options: &'o Options,
     family: Family,
     now: Timestamp,
-    notation: types::Notation<'o>,
+    notation: notation::Notation<'o>,
     /// The delimiter, if the file is CSV.
     delimiter: Option<u8>,
     bytes: usize,
@@ -237,11 +250,11 @@ impl Collector<'_> {
         if self.imported.jobs.len() == MAX_ENQUEUED {
             return Err(format!("item {} is past the limit of {MAX_ENQUEUED} items; split the file", MAX_ENQUEUED + 1));
         }
-        for (field, text) in
-            [("runAt", &mut item.run_at), ("expiresAt", &mut item.expires_at), ("scheduledAt", &mut item.scheduled_at)]
+        for ((field, column), text) in
+            TIMES.into_iter().zip([&mut item.run_at, &mut item.expires_at, &mut item.scheduled_at])
         {
             if let Some(text) = text {
-                *text = self.notation.dates.resolve(text).map_err(|why| {
+                *text = self.notation.dates.resolve(column, text).map_err(|why| {
                     format!(
                         "{}; {} leaves a column as business data",
                         acta_core::Error::invalid(field, text, why),
@@ -314,7 +327,7 @@ pub fn read(input: &mut dyn Read, options: &Options, family: Family, now: Timest
         options,
         family,
         now,
-        notation: types::Notation::new(options)?,
+        notation: notation::Notation::new(options)?,
         delimiter: None,
         bytes: 0,
         dependencies: 0,
@@ -329,15 +342,17 @@ fn read_any_format(input: impl Read, collector: &mut Collector<'_>) -> Result<()
     let options = collector.options;
     let (start, input) = sample(input)?;
     if start.starts_with(&[0xd0, 0xcf, 0x11, 0xe0]) {
-        return Err(ImportError(
-            "this is an .xls or password-protected workbook; save it as .xlsx without a password".into(),
-        ));
+        return xls::read(input, collector);
     }
     if start.starts_with(b"PK\x03\x04") || options.format == Some(Format::Xlsx) {
         return workbook::read(input, collector);
     }
     let (start, input) = sample(encoding::transcoded(&start, input, options)?)?;
-    let first = start.trim_ascii_start().first();
+    let opening = start.trim_ascii_start().iter().take(10).map(u8::to_ascii_lowercase).collect::<Vec<_>>();
+    if ["<html", "<!doctype", "<table", "<?xml"].iter().any(|tag| opening.starts_with(tag.as_bytes())) {
+        return Err(ImportError("this is HTML or XML; open it in a spreadsheet program, and save it as .xlsx".into()));
+    }
+    let first = opening.first();
     let is_json = options.format.map_or(matches!(first, Some(b'{' | b'[')), |format| format == Format::Jsonl);
     if !is_json {
         delimited::read(&start, input, collector)?;

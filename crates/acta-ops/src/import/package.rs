@@ -9,18 +9,26 @@ use zip::ZipArchive;
 use super::{ImportError, Result};
 
 const MAX_FILE_BYTES: u64 = 32 << 20;
-const MAX_UNPACKED_BYTES: u64 = 256 << 20;
+pub(super) const MAX_UNPACKED_BYTES: u64 = 256 << 20;
 
 pub(super) fn damaged(error: impl std::fmt::Display) -> ImportError {
-    ImportError(format!("this is not a readable .xlsx workbook ({error}); save it again as .xlsx or CSV"))
+    ImportError(format!("this is not a readable workbook ({error}); save it again as .xlsx or CSV"))
 }
 
-pub(super) fn read(input: impl Read) -> Result<Arc<[u8]>> {
-    let too_large = || ImportError("a workbook may have 32 MiB, and 256 MiB unpacked; save the sheet as CSV".into());
+pub(super) fn too_large() -> ImportError {
+    ImportError("a workbook may have 32 MiB, and 256 MiB unpacked; save the sheet as CSV".into())
+}
+
+pub(super) fn read_file(input: impl Read) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     if input.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
         return Err(too_large());
     }
+    Ok(bytes)
+}
+
+pub(super) fn read(input: impl Read) -> Result<Arc<[u8]>> {
+    let mut bytes = read_file(input)?;
     align_time_stamps(&mut bytes)?;
     // The sizes that an archive declares may be false, so unpack it once to count.
     let mut archive = ZipArchive::new(Cursor::new(&bytes)).map_err(damaged)?;

@@ -8,8 +8,9 @@ use indexmap::IndexMap;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use super::notation::{Given, Notation};
 use super::table::Row;
-use super::types::{ColumnType, Kind, Notation};
+use super::types::{ColumnType, Kind};
 use super::{Imported, Options};
 use crate::items::NewItem;
 use crate::report::{FIXED, SAMPLES, TRUNCATED, TYPES, WORKBOOK_TYPES, dropped_separators, unguarded};
@@ -148,8 +149,16 @@ impl Report {
         Ok(Some(types))
     }
 
+    /// Lets a row's dates show the order of day and month in their columns.
+    pub(super) fn observe(&self, row: &Row, notation: &mut Notation<'_>) {
+        for (member, column) in &self.members {
+            let is_date = self.declared.get(member).is_some_and(|of| matches!(of.kind, Kind::Date | Kind::DateTime));
+            notation.observe(*column, if is_date { Kind::Date } else { Kind::Text }, row.cell(*column));
+        }
+    }
+
     pub(super) fn item(&mut self, row: &Row, notation: &mut Notation<'_>) -> Result<Reported, String> {
-        notation.forget_marks();
+        notation.begin_row_of_report();
         notation.dropped = dropped_separators(|column| self.cell(&row.cells, column));
         // A workbook's numbers get the first spreadsheet's decimal mark, so the next may drop it whichever it was.
         if self.began_as_workbook(row) && notation.dropped.as_ref().is_some_and(|dropped| !dropped.is_empty()) {
@@ -206,7 +215,10 @@ impl Report {
         // As in any table, an empty cell is left out where the schema allows no null.
         values.retain(|member, value| {
             value.as_str() != "null"
-                || self.declared.get(*member).is_none_or(|of| of.is_nullable || of.kind == Kind::Text)
+                || self
+                    .declared
+                    .get(*member)
+                    .is_none_or(|of| of.is_nullable || matches!(of.kind, Kind::Text | Kind::NumberOrText))
         });
         Json::new(serde_json::to_string(&values).map_err(|error| error.to_string())?).map_err(|error| error.to_string())
     }
@@ -235,8 +247,11 @@ impl Report {
                 )));
             }
         };
-        let declared =
-            self.declared.get(member).filter(|of| of.kind != Kind::Text || (of.is_only_text && own != Kind::Json));
+        let declared = self.declared.get(member).filter(|of| match of.kind {
+            Kind::Text => of.is_only_text && own != Kind::Json,
+            Kind::NumberOrText => own == Kind::Text && !cell.trim().is_empty(),
+            _ => true,
+        });
         let kind = declared.map_or(own, |of| of.kind);
         if cell.trim().is_empty() && (kind, own) != (Kind::Text, Kind::Text) {
             return Ok(Json::null());
@@ -246,18 +261,20 @@ impl Report {
             notation.refuse_if_changed(member, located(why.into()));
         }
         let is_plain = self.has_plain_numbers || row.is_typed(column);
-        let value = notation.convert(column, cell, kind, is_plain).map_err(|why| match declared {
+        let locate = |why| match declared {
             Some(_) => located(why),
             None => located(format!("{why}; correct it, or change its type to \"text\" in {TYPES:?}")),
-        });
+        };
         // Only a person makes 1200 of a workbook's 1.200, unless it was saved as CSV and opened again.
         let is_typed_in = own == Kind::Number
             && cell.parse::<i32>().is_ok()
             && self.began_as_workbook(row)
             && notation.dropped.as_ref().is_none_or(String::is_empty);
         // Text without the export's format may have come through CSV, from another spreadsheet.
-        let is_literal = row.formatted_as_text.binary_search(&column).is_ok();
-        let json = notation.unless_respelt((member, cell), is_typed_in || is_literal, value)?;
+        let is_text = row.formatted_as_text.binary_search(&column).is_ok();
+        // An amount that the export has written as text must not be read anew unless it was edited.
+        let is_literal = is_typed_in || (is_text && kind != Kind::NumberOrText);
+        let json = notation.value(Given { column, member, text: cell, kind, is_plain, is_literal }, locate)?;
         let is_unchanged = |entry: &&Json| json.parse::<f64>().is_ok_and(|number| entry.as_str().parse() == Ok(number));
         Json::new(entry.filter(is_unchanged).map_or(&*json, Json::as_str)).map_err(|error| located(error.to_string()))
     }

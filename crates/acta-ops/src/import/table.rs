@@ -1,9 +1,11 @@
 //! The layout of a table, from CSV or a workbook: title, header and blank rows.
 
+use std::collections::HashSet;
+
 use super::columns;
 use super::report::Report;
 use super::syntax::{COLUMNS, HEADER_ROW};
-use super::{Collector, Options, Result, at, body, types};
+use super::{Collector, Options, Result, at, body, notation};
 
 /// How many rows are examined to find the header.
 pub(super) const LOOKAHEAD: usize = 30;
@@ -46,6 +48,15 @@ impl Row {
         self.filled().any(|cell| cell.contains(|character: char| character.is_ascii_digit() || character == '@'))
     }
 
+    /// Whether it is a line such as `Account: | 001`, of which banks put several above a table.
+    fn is_label(&self) -> bool {
+        match self.filled().collect::<Vec<_>>()[..] {
+            [label] => label.ends_with(':'),
+            [label, value] => label.ends_with(':') && !value.ends_with(':'),
+            _ => false,
+        }
+    }
+
     /// Whether a space follows every delimiter, as it follows a comma in prose.
     pub(super) fn is_spaced(&self) -> bool {
         !self.is_sparse && self.cells.len() > 1 && self.cells[1..].iter().all(|cell| cell.starts_with(' '))
@@ -62,12 +73,16 @@ pub(super) fn names_a_field(row: &Row, options: &Options) -> bool {
 
 /// The index of the header: the first row, unless there is evidence that it belongs to a title.
 pub(super) fn header_index(rows: &[Row], options: &Options) -> usize {
-    let Some(first) = rows
-        .first()
-        .filter(|first| options.header_row.is_none() && options.columns.is_empty() && !names_a_field(first, options))
-    else {
+    if options.header_row.is_some() || !options.columns.is_empty() {
         return 0;
-    };
+    }
+    let preamble = rows.iter().take_while(|row| row.is_label() || row.filled().count() == 1).count();
+    if let Some(next) = rows.get(preamble).filter(|_| rows[..preamble].iter().any(Row::is_label))
+        && (next.line > rows[preamble - 1].line + 1 || next.filled().count() > 2)
+    {
+        return preamble + header_index(&rows[preamble..], options);
+    }
+    let Some(first) = rows.first().filter(|first| !names_a_field(first, options)) else { return 0 };
     let is_header = |index: usize| {
         let (row, above, below) = (&rows[index], &rows[..index], &rows[index + 1..]);
         let width = row.filled().count();
@@ -104,7 +119,7 @@ pub(super) fn read(rows: &mut dyn Iterator<Item = Result<Row>>, collector: &mut 
             ),
         ));
     }
-    types::check_as_written(&header.cells, options).map_err(|why| at(header.line, why))?;
+    notation::check_as_written(&header.cells, options).map_err(|why| at(header.line, why))?;
     if let Some(report) = Report::recognise(&header.cells, first.as_slice(), options) {
         return body::read_report(report, &header, &mut first.map(Ok).chain(rows), collector);
     }
@@ -135,10 +150,32 @@ fn looks_like_data(header: &Row, body: &[Row]) -> bool {
     })
 }
 
+/// The line of a row that has words alone, after a blank line and above rows that all have numbers.
+fn later_header(header: &Row, body: &[Row]) -> Option<u64> {
+    let is_header = |index: &usize| {
+        let (row, below) = (&body[*index], &body[index + 1..]);
+        let above = index.checked_sub(1).map_or(header, |above| &body[above]);
+        let is_new = !row.filled().eq(header.filled()) && row.filled().count() >= header.filled().count();
+        row.line > above.line + 1
+            && is_new
+            && !row.has_number()
+            && !below.is_empty()
+            && below.iter().all(Row::has_number)
+    };
+    (0..body.len()).find(is_header).map(|index| body[index].line)
+}
+
 /// Refuses or warns about a header that may be a title or a row of data.
 fn check_header(header: &Row, body: &[Row], collector: &mut Collector<'_>) -> Result<()> {
     let options = collector.options;
-    if options.header_row.is_some() || !options.columns.is_empty() || names_a_field(header, options) {
+    if options.header_row.is_some() || !options.columns.is_empty() {
+        return Ok(());
+    }
+    if let Some(line) = later_header(header, body) {
+        let option = options.syntax.with(HEADER_ROW, &line.to_string());
+        collector.warn(at(line, format!("is read as an item but looks like a header; if it is one, set {option}")));
+    }
+    if names_a_field(header, options) {
         return Ok(());
     }
     let is_split = |row: &Row| row.filled().count() > 1 || row.filled().any(|cell| cell.contains([';', '\t', '|']));
@@ -160,21 +197,14 @@ fn check_header(header: &Row, body: &[Row], collector: &mut Collector<'_>) -> Re
             ),
         ));
     }
-    if let Some((next, rest @ [_, ..])) = body.split_first()
-        && next.line > header.line + 1
-        && !next.has_number()
-        && rest.iter().all(Row::has_number)
-    {
-        let option = options.syntax.with(HEADER_ROW, &next.line.to_string());
-        collector
-            .warn(at(next.line, format!("is read as an item but looks like a header; if it is one, set {option}")));
-    }
     if looks_like_data(header, body) {
         let option = options.syntax.name(COLUMNS);
-        collector.warn(at(
-            header.line,
-            format!("is used as the header but looks like data; if the file has none, name the columns with {option}"),
-        ));
+        let doubt =
+            format!("is used as the header but looks like data; if the file has none, name the columns with {option}");
+        if header.filled().collect::<HashSet<_>>().len() < header.filled().count() {
+            return Err(at(header.line, doubt));
+        }
+        collector.warn(at(header.line, doubt));
     }
     Ok(())
 }

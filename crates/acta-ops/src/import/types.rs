@@ -1,26 +1,20 @@
-//! Cells as the numbers, booleans and dates that the queue's schema asks for.
+//! The type that the queue's schema asks of a column.
 
-use std::collections::BTreeMap;
-
-use acta::internal::spelling::{self, DecimalMark};
-use acta::internal::text::TextExt;
-use acta::internal::{Cell, SheetRow};
-use acta_core::Json;
 use serde_json::Value;
 
+use super::Options;
 use super::columns::normalized;
-use super::dates::Dates;
-use super::syntax::{AS_WRITTEN, DECIMAL_MARK};
-use super::table::Row;
-use super::{ImportError, Options};
 
 /// How many parts of a schema are read for one column. References can form a cycle.
 const MAX_PARTS: usize = 200;
+const BOUNDS: [&str; 5] = ["minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Text,
     Number,
+    /// Text that holds a number in plain notation, if the cell is one. Models of exact decimals ask for this.
+    NumberOrText,
     Integer,
     Boolean,
     Date,
@@ -76,9 +70,14 @@ impl ColumnType {
         let parts = Some(expanded(root, own.collect())).filter(|parts| !parts.is_empty())?;
         let allows = |name| parts.iter().any(|part| type_names(part).contains(&name));
         let has_format = |name| parts.iter().any(|part| part["format"] == name);
+        // A bound says nothing about a string, so only a number can be held to it.
+        let is_bounded = parts.iter().any(|part| BOUNDS.iter().any(|bound| part.get(bound).is_some()));
+        let is_untyped = parts.iter().all(|part| type_names(part).is_empty());
         let kinds = [
             (Kind::Date, has_format("date")),
             (Kind::DateTime, has_format("date-time")),
+            (Kind::Number, is_bounded && (is_untyped || allows("number"))),
+            (Kind::NumberOrText, allows("number") && allows("string")),
             (Kind::Text, allows("string")),
             (Kind::Number, allows("number")),
             (Kind::Integer, allows("integer")),
@@ -99,179 +98,8 @@ pub(super) fn resembled_member<'o>(heading: &str, options: &'o Options) -> Optio
     members.find_map(|(member, _)| (normalized(member) == normalized(heading)).then_some(member))
 }
 
-pub(super) fn boolean(text: &str) -> Option<bool> {
-    match text.to_lowercase().as_str() {
-        "yes" | "y" | "ja" | "1" => Some(true),
-        "no" | "n" | "nein" | "0" => Some(false),
-        word => spelling::boolean(word),
-    }
-}
-
-pub(super) fn quoted(text: &str) -> String {
-    serde_json::to_string(text).unwrap_or_default()
-}
-
-/// The decimal marks that a column has shown so far.
-#[derive(Default)]
-struct Marks {
-    seen: Vec<DecimalMark>,
-    /// Whether they have decided how a number is read.
-    are_relied_on: bool,
-}
-
-/// Reads the cells of one file.
-pub(super) struct Notation<'o> {
-    options: &'o Options,
-    pub(super) dates: Dates,
-    given_mark: Option<DecimalMark>,
-    marks: BTreeMap<usize, Marks>,
-    /// The cells of the current row that may be respelt, if it can replace a failed job.
-    loose: Vec<Cell>,
-    /// The separators of thousands that the current row has lost in a spreadsheet, if a report shows that.
-    pub(super) dropped: Option<String>,
-}
-
-impl<'o> Notation<'o> {
-    pub(super) fn new(options: &'o Options) -> super::Result<Self> {
-        let given_mark = match options.decimal_mark.as_deref() {
-            None => None,
-            Some("point" | ".") => Some(DecimalMark::Point),
-            Some("comma" | ",") => Some(DecimalMark::Comma),
-            Some(other) => {
-                return Err(ImportError(format!(
-                    "{} {other:?} is not point or comma",
-                    options.syntax.name(DECIMAL_MARK)
-                )));
-            }
-        };
-        Ok(Self {
-            options,
-            dates: Dates::new(options)?,
-            given_mark,
-            marks: BTreeMap::new(),
-            loose: Vec::new(),
-            dropped: None,
-        })
-    }
-
-    /// The number under each decimal mark. One that can be read in only one way shows its column's mark.
-    pub(super) fn observe(&mut self, column: usize, text: &str) -> [Option<String>; 2] {
-        let readings = spelling::readings(text.trim());
-        let mark = match readings {
-            [Some(_), None] => DecimalMark::Point,
-            [None, Some(_)] => DecimalMark::Comma,
-            _ => return readings,
-        };
-        let seen = &mut self.marks.entry(column).or_default().seen;
-        if !seen.contains(&mark) {
-            seen.push(mark);
-        }
-        readings
-    }
-
-    /// Forgets the marks. In a report, an edited cell can have another notation than the others.
-    pub(super) fn forget_marks(&mut self) {
-        self.marks.clear();
-    }
-
-    fn number(&mut self, column: usize, text: &str, is_plain: bool) -> Result<String, String> {
-        if is_plain && spelling::number(text, DecimalMark::Point).is_some_and(|number| number == text) {
-            return Ok(text.into());
-        }
-        if spelling::is_rounded(text) {
-            return Err("was rounded by a spreadsheet; write it in full".into());
-        }
-        let (readings, syntax) = (self.observe(column, text), self.options.syntax);
-        let marks = self.marks.entry(column).or_default();
-        let advice = || format!("set {} to point or comma", syntax.name(DECIMAL_MARK));
-        if marks.seen.len() > 1 && std::mem::take(&mut marks.are_relied_on) {
-            return Err(format!("has another decimal mark than the numbers above it; {}", advice()));
-        }
-        match readings {
-            [Some(point), Some(comma)] if point != comma => {
-                let mark = self.given_mark.or(marks.seen.first().copied().filter(|_| marks.seen.len() == 1));
-                let mark = mark
-                    .ok_or_else(|| format!("is not a number with one meaning, but {point} or {comma}; {}", advice()))?;
-                marks.are_relied_on = self.given_mark.is_none();
-                Ok(if mark == DecimalMark::Point { point } else { comma })
-            }
-            [point, comma] => point.or(comma).ok_or_else(|| "is not a number like 1250.5".into()),
-        }
-    }
-
-    /// A cell as the JSON of a value of this kind. `is_plain` says that a number has a decimal point and no separators.
-    pub(super) fn convert(&mut self, column: usize, cell: &str, kind: Kind, is_plain: bool) -> Result<String, String> {
-        let text = cell.trim();
-        let without_zeros = |number: String| match number.split_once('.') {
-            Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole.into(),
-            _ => number,
-        };
-        let json = match kind {
-            Kind::Text => Ok(quoted(cell)),
-            Kind::Number => self.number(column, text, is_plain),
-            Kind::Integer => self.number(column, text, is_plain).map(without_zeros),
-            Kind::Boolean => boolean(text).map(|value| value.to_string()).ok_or_else(|| "is not true or false".into()),
-            Kind::Date => self.dates.day(text).map(|day| quoted(&day)),
-            Kind::DateTime => self.dates.instant(text).map(|time| quoted(&time)),
-            Kind::Json => Json::new(text).map(|json| json.to_string()).map_err(|_| "is not valid JSON".into()),
-        };
-        json.map_err(|why| format!("{:?} {why}", text.excerpt()))
-    }
-
-    /// Passes on the `value` of a cell. If a spreadsheet may have respelt that cell, only the job that the row corrects
-    /// shows whether it was edited, so the cell is noted and its error is put off until then.
-    pub(super) fn unless_respelt(
-        &mut self,
-        (member, text): (&str, &str),
-        is_literal: bool,
-        value: Result<String, String>,
-    ) -> Result<String, String> {
-        let may_be_respelt = self.options.replaces_failed
-            && (text.contains(|character: char| character.is_ascii_digit() || "?\r\n".contains(character))
-                || spelling::boolean(text).is_some())
-            && (!is_literal || text.contains(['\r', '\n']))
-            && !self.is_as_written(member);
-        if !may_be_respelt {
-            return value;
-        }
-        self.loose.push(Cell { member: member.into(), text: text.into(), fault: value.as_ref().err().cloned() });
-        Ok(value.unwrap_or_else(|_| quoted(text)))
-    }
-
-    fn is_as_written(&self, member: &str) -> bool {
-        self.options.as_written.iter().any(|column| names_member(column, member))
-    }
-
-    /// Refuses an empty cell, unless the job that the row corrects has the same.
-    pub(super) fn refuse_if_changed(&mut self, member: &str, why: String) {
-        if self.options.replaces_failed && !self.is_as_written(member) {
-            self.loose.push(Cell { member: member.into(), text: String::new(), fault: Some(why) });
-        }
-    }
-
-    /// What the ledger needs to know of the row that was just read.
-    pub(super) fn finish_row(&mut self, row: &Row) -> Option<SheetRow> {
-        let given = self.given_mark.map(|mark| if mark == DecimalMark::Point { "," } else { "." });
-        self.options.replaces_failed.then(|| SheetRow {
-            line: row.line,
-            cells: std::mem::take(&mut self.loose),
-            dropped: self.dropped.take().or(given.map(Into::into)),
-        })
-    }
-}
-
-/// A report's column can be named with or without its prefix.
-fn names_member(column: &str, member: &str) -> bool {
-    let bare =
-        |name: &str| normalized(if name == "payload" { "" } else { name.strip_prefix("payload.").unwrap_or(name) });
-    bare(column) == bare(member)
-}
-
-pub(super) fn check_as_written(headings: &[String], options: &Options) -> Result<(), String> {
-    match options.as_written.iter().find(|column| !headings.iter().any(|heading| names_member(column, heading))) {
-        Some(column) => {
-            Err(format!("{} names {column:?}, but the columns are {headings:?}", options.syntax.name(AS_WRITTEN)))
-        }
-        None => Ok(()),
-    }
+/// The members that every payload must have.
+pub(super) fn required_members(options: &Options) -> impl Iterator<Item = &str> {
+    let required = options.schema.as_ref().and_then(|schema| schema.document()["required"].as_array());
+    required.into_iter().flatten().filter_map(Value::as_str)
 }

@@ -3,7 +3,7 @@
 use std::io::{Cursor, Read};
 use std::sync::Arc;
 
-use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx};
+use calamine::{DataRef, Dimensions, Reader, Sheet, SheetType, SheetVisible, Xlsx};
 
 use super::package::{self, damaged};
 use super::table::{self, Row};
@@ -14,38 +14,22 @@ type Workbook = Xlsx<Cursor<Arc<[u8]>>>;
 pub(super) fn read(input: impl Read, collector: &mut Collector<'_>) -> Result<()> {
     let bytes = package::read(input)?;
     let mut workbook = Xlsx::new(Cursor::new(Arc::clone(&bytes))).map_err(damaged)?;
-    let Some(sheet) = choose_sheet(&mut workbook, collector.options)? else { return Ok(()) };
+    let sheets = workbook.sheets_metadata().to_vec();
+    let Some(sheet) = choose_sheet(sheets, collector.options, |name| has_data(&mut workbook, name))? else {
+        return Ok(());
+    };
     check_cells(&mut workbook, &sheet, collector)?;
-    if let Some((first, count)) = package::hidden_rows(&bytes, &sheet)? {
-        let why =
-            format!("rows that are hidden or filtered out are read too: {count}; delete those that are not items");
-        collector.warn(at(first, why));
-    }
+    warn_of_hidden_rows(package::hidden_rows(&bytes, &sheet)?, collector);
     let mut reader = workbook.worksheet_cells_reader(&sheet).map_err(damaged)?;
     let mut next = reader.next_cell_with_style_id().map_err(damaged)?;
     let mut read_row = || {
         let Some(index) = next.as_ref().map(|(cell, _)| cell.get_position().0) else { return Ok(None) };
-        let (mut row, mut bytes) = (Row { line: u64::from(index) + 1, is_sparse: true, ..Row::default() }, 0);
+        let (mut row, mut bytes) = (sparse_row(index), 0);
         while let Some((cell, style)) = next.take_if(|(cell, _)| cell.get_position().0 == index) {
             let column = cell.get_position().1 as usize;
             let format = reader.styles().get(style).and_then(|style| style.number_format.as_ref());
             let format = format.map_or("", |format| &format.format_code);
-            let text = text(cell.get_value(), format).map_err(|error| {
-                at(row.line, format!("cell {} holds the error {error}; correct its formula", column + 1))
-            })?;
-            bytes += text.len();
-            if column >= MAX_COLUMNS || bytes > MAX_ROW_BYTES {
-                return Err(at(row.line, "the row has more than 4 MiB or 16,384 cells"));
-            }
-            if !text.is_empty() {
-                row.cells.resize(row.cells.len().max(column + 1), String::new());
-                row.cells[column] = text;
-                if !matches!(cell.get_value(), DataRef::String(_) | DataRef::SharedString(_)) {
-                    row.typed.push(column);
-                } else if format == "@" {
-                    row.formatted_as_text.push(column);
-                }
-            }
+            put(&mut row, &mut bytes, (column, cell.get_value(), format))?;
             next = reader.next_cell_with_style_id().map_err(damaged)?;
         }
         Ok(Some(row))
@@ -53,16 +37,55 @@ pub(super) fn read(input: impl Read, collector: &mut Collector<'_>) -> Result<()
     table::read(&mut std::iter::from_fn(|| read_row().transpose()), collector)
 }
 
-/// Reports cells that a spreadsheet program shows with a value although the file stores none.
-fn check_cells(workbook: &mut Workbook, sheet: &str, collector: &mut Collector<'_>) -> Result<()> {
-    for range in
-        workbook.merge_cells_by_sheet_name(sheet).map_err(damaged)?.iter().filter(|range| range.start.0 < range.end.0)
-    {
+pub(super) fn sparse_row(index: u32) -> Row {
+    Row { line: u64::from(index) + 1, is_sparse: true, ..Row::default() }
+}
+
+/// Adds a cell with its number format to a row, whose cells have `bytes` so far.
+pub(super) fn put(
+    row: &mut Row,
+    bytes: &mut usize,
+    (column, value, format): (usize, &DataRef<'_>, &str),
+) -> Result<()> {
+    let text = text(value, format)
+        .map_err(|error| at(row.line, format!("cell {} holds the error {error}; correct its formula", column + 1)))?;
+    *bytes += text.len();
+    if column >= MAX_COLUMNS || *bytes > MAX_ROW_BYTES {
+        return Err(at(row.line, "the row has more than 4 MiB or 16,384 cells"));
+    }
+    if !text.is_empty() {
+        row.cells.resize(row.cells.len().max(column + 1), String::new());
+        row.cells[column] = text;
+        if !matches!(value, DataRef::String(_) | DataRef::SharedString(_)) {
+            row.typed.push(column);
+        } else if format == "@" {
+            row.formatted_as_text.push(column);
+        }
+    }
+    Ok(())
+}
+
+/// `hidden` is the line of the first such row that has a value, and their count.
+pub(super) fn warn_of_hidden_rows(hidden: Option<(u64, usize)>, collector: &mut Collector<'_>) {
+    if let Some((first, count)) = hidden {
+        let why =
+            format!("rows that are hidden or filtered out are read too: {count}; delete those that are not items");
+        collector.warn(at(first, why));
+    }
+}
+
+pub(super) fn warn_of_merged_cells(ranges: &[Dimensions], collector: &mut Collector<'_>) {
+    for range in ranges.iter().filter(|range| range.start.0 < range.end.0) {
         collector.warn(at(
             u64::from(range.start.0) + 1,
             "a merged cell gives its value only to this row; unmerge and fill it if the rows below need it",
         ));
     }
+}
+
+/// Reports cells that a spreadsheet program shows with a value although the file stores none.
+fn check_cells(workbook: &mut Workbook, sheet: &str, collector: &mut Collector<'_>) -> Result<()> {
+    warn_of_merged_cells(&workbook.merge_cells_by_sheet_name(sheet).map_err(damaged)?, collector);
     let mut reader = workbook.worksheet_cells_reader(sheet).map_err(damaged)?;
     while let Some(cell) = reader.next_cell_with_formula().map_err(damaged)? {
         if cell.formula.is_some() && cell.value == DataRef::Empty {
@@ -78,27 +101,35 @@ fn check_cells(workbook: &mut Workbook, sheet: &str, collector: &mut Collector<'
     Ok(())
 }
 
+fn has_data(workbook: &mut Workbook, sheet: &str) -> Result<bool> {
+    let mut reader = workbook.worksheet_cells_reader(sheet).map_err(damaged)?;
+    while let Some(cell) = reader.next_cell().map_err(damaged)? {
+        if *cell.get_value() != DataRef::Empty {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// The named sheet, or the only visible one that has data.
-fn choose_sheet(workbook: &mut Workbook, options: &super::Options) -> Result<Option<String>> {
+pub(super) fn choose_sheet(
+    sheets: Vec<Sheet>,
+    options: &super::Options,
+    mut has_data: impl FnMut(&str) -> Result<bool>,
+) -> Result<Option<String>> {
     let option = options.syntax.name(super::syntax::SHEET);
     if let Some(wanted) = &options.sheet {
-        let names = workbook.sheet_names();
+        let names: Vec<_> = sheets.into_iter().map(|sheet| sheet.name).collect();
         let found = names.iter().find(|name| name.to_lowercase() == wanted.to_lowercase());
         return found
             .cloned()
             .map(Some)
             .ok_or_else(|| ImportError(format!("{option} {wanted:?} is not one of {names:?}")));
     }
-    let mut sheets = workbook.sheets_metadata().to_vec();
-    sheets.retain(|sheet| sheet.visible == SheetVisible::Visible && sheet.typ == SheetType::WorkSheet);
     let mut filled = Vec::new();
     for sheet in sheets {
-        let mut reader = workbook.worksheet_cells_reader(&sheet.name).map_err(damaged)?;
-        while let Some(cell) = reader.next_cell().map_err(damaged)? {
-            if *cell.get_value() != DataRef::Empty {
-                filled.push(sheet.name);
-                break;
-            }
+        if sheet.visible == SheetVisible::Visible && sheet.typ == SheetType::WorkSheet && has_data(&sheet.name)? {
+            filled.push(sheet.name);
         }
     }
     if filled.len() > 1 {

@@ -91,7 +91,7 @@ struct ImportParams {
     decimal_mark: Option<String>,
     /// Leave out the rows that are totals of other rows.
     skip_totals: Option<bool>,
-    /// With `replaceFailed`: a column whose cells replace a value even if they only respell it. May be repeated.
+    /// A column whose cells count even if they only respell a stored value or key. May be repeated.
     #[serde(default)]
     as_written: Vec<String>,
     /// The name under which the file is recorded as an import. JSON without one is not recorded.
@@ -167,6 +167,9 @@ async fn add(
         outcome.warnings.push("the mapping was not remembered: only an operator may replace the queue's".into());
     }
     outcome.warnings = joined(imported.warnings, outcome.warnings);
+    for item in &mut outcome.items {
+        item.skipped = item.skipped.take().map(|why| import::with_advice(why, Syntax::QueryParameters));
+    }
     Ok(Json(outcome))
 }
 
@@ -220,6 +223,9 @@ async fn preview(
     let mut outcome = caller.session(&app, None)?.preview(&namespace, &imported.request(intent.replace_failed)).await?;
     let Imported { columns, notes, warnings, .. } = imported;
     let warnings = joined(warnings, std::mem::take(&mut outcome.warnings));
+    for skip in &mut outcome.skip_reasons {
+        skip.reason = import::with_advice(std::mem::take(&mut skip.reason), Syntax::QueryParameters);
+    }
     Ok(Json(PreviewedItems { count, outcome, items, columns, notes, warnings }))
 }
 
@@ -256,7 +262,7 @@ async fn read(
         "application/json" | "application/jsonl" | "application/x-jsonlines" | JSONL => Some(Format::Jsonl),
         "text/csv" | "text/tab-separated-values" => Some(Format::Csv),
         XLSX => Some(Format::Xlsx),
-        "application/octet-stream" => None,
+        "application/octet-stream" | "application/vnd.ms-excel" => None,
         _ => {
             let detail = format!(
                 "send Content-Type application/json, text/csv or {JSONL}, or application/octet-stream for any file"

@@ -38,7 +38,7 @@ impl PostgresStore {
 
     pub(super) async fn amend_jobs(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
         let writes_keys = amendments.jobs.iter().any(|(_, amendment)| {
-            matches!(amendment, Amendment::Restart(_) | Amendment::Edit { .. } | Amendment::Erase)
+            matches!(amendment, Amendment::Restart(_) | Amendment::Edit { .. } | Amendment::Erase | Amendment::Withdraw)
         });
         let ids = amendments.jobs.iter().map(|(id, _)| id.clone()).collect();
         let jobs = Locked { namespace: amendments.namespace.clone(), ids, writes_keys };

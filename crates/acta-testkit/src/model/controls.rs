@@ -40,7 +40,9 @@ pub(super) async fn amend(store: &dyn Store, path: usize, pick: Pick, number: u8
         3 => Amendment::Handle,
         4 => Amendment::Reopen,
         5 | 6 => Amendment::Edit { payload, fence: None },
+        7 if number < 128 => Amendment::Withdraw,
         7 => Amendment::CancelUnclaimed,
+        8 if number < 64 => Amendment::ForgetPartition,
         8 => Amendment::Erase,
         _ => Amendment::SignalOnce { name: name(0), payload, key: label("signal") },
     };

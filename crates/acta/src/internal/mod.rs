@@ -18,7 +18,7 @@ pub mod tokens;
 
 pub use crate::encryption::{misfit, undecrypted};
 pub use crate::ops::remote::api as remote;
-pub use crate::ops::replacing::{Cell, RESPELT, SheetRow};
+pub use crate::ops::replacing::{Cell, GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, RESPELT, SheetRow, TAKE_AS_WRITTEN};
 pub use crate::ops::session::Session;
 pub use crate::schema::Schema;
 pub use acta_core::internal::sha256;

@@ -7,7 +7,7 @@ use acta_core::{Error, JobId, Label, Namespace, QueueConfig, Result, State, rule
 use serde::Serialize;
 
 use super::imports::SourceFile;
-use super::replacing::SheetRow;
+use super::replacing::{Fate, SheetRow};
 use super::{Exported, Import, Queue, Session};
 use crate::Middleware as _;
 use crate::internal::grants::Right;
@@ -44,7 +44,7 @@ impl AddRequest {
         Self { file: Some(SourceFile { name: name.into(), sha256: sha256.into(), rows: Vec::new() }), ..self }
     }
 
-    /// For an imported table that replaces failed jobs: the row of each job.
+    /// For an imported table: the row of each job.
     #[doc(hidden)]
     pub fn with_rows(self, rows: Vec<SheetRow>) -> Self {
         Self { file: self.file.map(|file| SourceFile { rows, ..file }), ..self }
@@ -95,6 +95,11 @@ pub struct Added {
 }
 
 impl Added {
+    /// Whether it answers a request that was sent before under the same idempotency key.
+    pub(super) fn is_repeat(&self) -> bool {
+        self.state.is_none() && self.skipped.is_none()
+    }
+
     pub(super) fn existing(id: JobId, state: Option<State>) -> Self {
         Self { id, created: false, state, payload_differs: false, replaced: false, skipped: None }
     }
@@ -163,11 +168,13 @@ impl Queue {
     }
 
     pub(super) async fn add_or_replace(&self, request: AddRequest) -> Result<AddOutcome> {
-        if request.origins.is_some() {
-            Box::pin(self.replace_failed(request)).await
-        } else {
-            self.add_new(request).await
+        if request.origins.is_some() || request.file.is_some() {
+            let fates = Box::pin(self.fates(&request)).await?;
+            if request.origins.is_some() || fates.iter().any(|fate| !matches!(fate, Fate::New)) {
+                return Box::pin(self.carry_out(request, fates)).await;
+            }
         }
+        self.add_new(request).await
     }
 
     pub(super) async fn add_new(&self, AddRequest { mut jobs, key_and_digest, .. }: AddRequest) -> Result<AddOutcome> {

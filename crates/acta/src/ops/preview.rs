@@ -1,6 +1,6 @@
 //! What adding jobs would do.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use acta_core::internal::is_replaced_by;
 use acta_core::policy::MAX_ENQUEUED;
@@ -8,7 +8,8 @@ use acta_core::store::JobSpec;
 use acta_core::{Label, Name, Namespace, Result};
 use serde::Serialize;
 
-use super::adding::keyless_warning;
+use super::adding::{MAX_WARNINGS, keyless_warning};
+use super::imports::{SourceFile, repeated_key};
 use super::replacing::{self, Fate};
 use super::{AddRequest, BATCH, Change, JobView, Queue, Session};
 use crate::schema::Schema;
@@ -118,7 +119,8 @@ impl Session<'_> {
                 (Fate::New, None) => others.push(job),
             }
         }
-        let (mut seen, now) = (HashSet::new(), self.ledger.clock().now());
+        let (mut seen, now) = (HashMap::new(), self.ledger.clock().now());
+        let lines = request.file.as_ref().map(SourceFile::lines);
         for some in unique.chunks(BATCH) {
             let keys = some.iter().map(|(_, key)| key.clone()).collect();
             let owners = if exists {
@@ -131,15 +133,18 @@ impl Session<'_> {
             let ids: Vec<_> = holders.map(|owner| &owner.id).collect();
             let holders = self.ledger.jobs().by_ids(&ids, false).await?;
             for ((index, key), owner) in some.iter().zip(owners) {
+                let first = *seen.entry(key).or_insert(*index);
                 if request.jobs[*index].attributes.replaces() {
                     let new = config.complete(&request.jobs[*index]);
                     let is_replaced = |held: &JobView| is_replaced_by(&held.job.identity, &held.job.standing, &new);
                     let holder = owner.and_then(|owner| holders.get(&owner.id));
-                    preview.replaced += usize::from(!seen.insert(key) || holder.is_some_and(is_replaced));
+                    preview.replaced += usize::from(first < *index || holder.is_some_and(is_replaced));
                 } else if owner.is_some_and(|owner| owner.expires_at.is_none_or(|end| end > now)) {
                     preview.skip(*index, &request.jobs[*index], "its key is taken");
-                } else if !seen.insert(key) {
+                } else if first < *index {
                     preview.skip(*index, &request.jobs[*index], "an earlier row has its key");
+                    let lines = lines.as_ref().filter(|_| preview.warnings.len() < MAX_WARNINGS);
+                    preview.warnings.extend(lines.map(|lines| repeated_key(lines, first, *index)));
                 }
             }
         }

@@ -75,3 +75,17 @@ async fn a_recipient_hears_of_each_finish_once() {
     fixture.done("q", &fixture.claim_one("q", "r").await).await;
     assert_eq!((events().await, events().await), (2, 2));
 }
+
+#[tokio::test]
+async fn an_import_whose_failure_was_pruned_does_not_claim_to_have_none() {
+    let (fixture, ledger) = open();
+    fixture.configure("q", r#"{"retention": "1h", "successRetention": "9d"}"#).await;
+    let id = import(&ledger, 2).await.id;
+    fixture.done("q", &fixture.claim_one("q", "r").await).await;
+    let failure = Outcome::Failed(Failure::new(FailureKind::Business, "no"));
+    fixture.settle("q", &fixture.claim_one("q", "r").await, failure).await.unwrap();
+    fixture.pass(7_200);
+    ledger.maintain().await.unwrap();
+    let counts = ledger.imports().get(id.as_str()).await.unwrap().counts;
+    assert_eq!(counts.to_string(), "1 succeeded, 1 pruned with an unknown outcome");
+}

@@ -75,8 +75,8 @@ pub(crate) struct ImportArgs {
     #[arg(long, requires = "from", help_heading = "Reading files")]
     pub(crate) skip_totals: bool,
 
-    /// With --replace-failed: take this column's cells even where they only respell a value, as 42 does 0042; may be repeated
-    #[arg(long, value_name = "COLUMN", requires_all = ["from", "replace_failed"], help_heading = "Reading files")]
+    /// Take this column's cells even where they only respell a stored value or key, as 42 does 0042; may be repeated
+    #[arg(long, value_name = "COLUMN", requires = "from", help_heading = "Reading files")]
     pub(crate) as_written: Vec<String>,
 
     /// Keep --map, --keep, --date-format, --timezone, --skip-totals, --unique and --job-name for the queue, as the dashboard does

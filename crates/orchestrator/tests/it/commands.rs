@@ -256,7 +256,7 @@ fn bad_items_are_named_by_line_and_column_and_add_nothing() {
         ("attempts.jsonl", "{\"payload\": 1}\n{\"payload\": 1, \"maxAttempts\": 0}\n"),
         ("empty.jsonl", "\n"),
         ("short.csv", "a,b\n1,2\n3\n"),
-        ("twice.csv", "a,a\n1,2\n"),
+        ("twice.csv", "key,key\n1,2\n"),
         ("cell.csv", "a,retryable\n1,true\n2,maybe\n"),
         ("all.csv", "payload,other\n1,2\n"),
         ("what.txt", "1\n"),

@@ -45,7 +45,9 @@ impl Moment {
             let is_name = rest.starts_with(char::is_alphabetic);
             let ends = |next: char| if is_name { !next.is_alphabetic() } else { !next.is_ascii_digit() };
             let (part, after) = rest.split_at(rest.find(ends).unwrap_or(rest.len()));
-            moment.parts.push(if is_name { *moment.month.insert(month(part)?) } else { part.parse().ok()? });
+            if !["st", "nd", "rd", "th"].contains(&part) {
+                moment.parts.push(if is_name { *moment.month.insert(month(part)?) } else { part.parse().ok()? });
+            }
             rest = after.trim_start_matches([' ', '.', ',', '/', '-']);
         }
         (matches!(moment.parts.len(), 2 | 3) || (date.is_empty() && !time.is_empty())).then_some(moment)
@@ -118,6 +120,60 @@ fn clock(text: &str) -> Option<Vec<u32>> {
         *hour = *hour % 12 + offset;
     }
     Some(time)
+}
+
+/// A date such as `04/03/2031 9:30` in ISO 8601: if its day comes first, and if its month does. A year that comes first
+/// leaves nothing to decide, and gives neither.
+///
+/// Without a month's name, `27-03-25` may start with its year too. It is read only if the order `is_stated`.
+pub fn date_readings(text: &str, is_stated: bool) -> [Option<String>; 2] {
+    let Some(Moment { parts, month: named, time, .. }) = Moment::parse(text) else { return [None, None] };
+    let [one @ ..100, other, year] = parts[..] else { return [None, None] };
+    let year = match year {
+        ..100 if !is_stated && named.is_none() => return [None, None],
+        ..50 => year + 2000,
+        50..100 => year + 1900,
+        _ => year,
+    };
+    let time: Vec<_> = time.iter().map(|part| format!("{part:02}")).collect();
+    let reading = |(day, month): (u32, u32)| {
+        let is_valid = (1..=31).contains(&day) && (1..=12).contains(&month);
+        is_valid.then(|| format!("{year:04}-{month:02}-{day:02} {}", time.join(":")).trim_end().to_owned())
+    };
+    match named {
+        Some(month) => [(if one == month { other } else { one }, month); 2].map(reading),
+        None => [(one, other), (other, one)].map(reading),
+    }
+}
+
+/// Whether `cell` is the ISO date `stored` in one order of day and month, and another date in the other order.
+pub fn depends_on_order(stored: &str, cell: &str) -> bool {
+    let Some((was, is)) = Moment::parse(stored).zip(Moment::parse(cell)) else { return false };
+    let is_swappable = matches!(is.parts[..], [one @ ..=12, other @ ..=12, _] if one != other);
+    matches!(was.parts[..], [(100..), _, _]) && is.is_local() && !is.has_dots && is_swappable
+}
+
+/// The texts in digits of which a spreadsheet may have made this date, such as `2031-03` for `Mar-31`.
+pub(super) fn origins(cell: &str) -> Vec<String> {
+    let mut orders = Vec::new();
+    for (year, month, day) in Moment::parse(cell).map(|moment| moment.readings()).unwrap_or_default() {
+        orders.extend([vec![month, day], vec![day, month]]);
+        for year in year.into_iter().flat_map(|year| [year % 100, year % 100 + 2000]) {
+            orders.extend([vec![year, month], vec![month, year]]);
+            orders.extend([vec![year, month, day], vec![day, month, year], vec![month, day, year]]);
+        }
+    }
+    let mut texts = Vec::new();
+    for (order, width) in orders.iter().flat_map(|order| [(order, 1), (order, 2)]) {
+        let parts: Vec<_> = order.iter().map(|part| format!("{part:0width$}")).collect();
+        texts.extend(["-", "/", "."].map(|separator| parts.join(separator)));
+    }
+    texts.retain(|text| is_respelling(text, cell));
+    texts
+}
+
+pub(super) fn is_same_day(stored: &str, cell: &str) -> bool {
+    Moment::parse(stored).zip(Moment::parse(cell)).is_some_and(|(was, is)| is.has_date_of(&was))
 }
 
 pub(super) fn is_respelling(stored: &str, cell: &str) -> bool {

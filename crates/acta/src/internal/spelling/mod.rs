@@ -4,7 +4,10 @@
 mod dates;
 mod numbers;
 
-pub use numbers::{DecimalMark, is_rounded, lone_separator, lost_separator, number, readings};
+pub use dates::{date_readings, depends_on_order};
+pub use numbers::{
+    DecimalMark, KEPT_DIGITS, is_rounded, lone_separator, lost_separator, number, readings, split_currency,
+};
 
 const TRUE: [&str; 10] =
     ["true", "wahr", "vrai", "verdadero", "verdadeiro", "vero", "waar", "prawda", "sant", "истина"];
@@ -24,6 +27,23 @@ pub fn is_respelling(stored: &str, cell: &str) -> bool {
         || boolean(stored).is_some_and(|value| boolean(cell) == Some(value))
         || numbers::is_respelling(stored.trim(), cell.trim())
         || dates::is_respelling(stored.trim(), cell.trim())
+}
+
+/// Whether a plain number or an ISO date is the value `stored`, as far as a spreadsheet keeps that.
+pub(crate) fn is_same_value(stored: &str, read: &str) -> bool {
+    stored == read || numbers::shows(read, stored, 1.0).unwrap_or_else(|| dates::is_same_day(stored, read))
+}
+
+/// The other texts that a key may have been before a spreadsheet saved it, or may have become afterwards.
+pub(crate) fn other_spellings(key: &str) -> Vec<String> {
+    let mut spellings = numbers::with_other_zeros(key);
+    if spellings.is_empty() {
+        spellings = dates::origins(key);
+    }
+    spellings.retain(|other| !other.is_empty() && other != key);
+    spellings.sort();
+    spellings.dedup();
+    spellings
 }
 
 /// Whether the texts are equal, except for the characters that a legacy encoding saves as question marks.
@@ -91,6 +111,17 @@ mod tests {
         }
         for (stored, cell) in [("1.200", "1.2"), ("1.234", "1,234"), ("0.000", "0"), ("1.200.000", "1200000")] {
             assert_eq!(lost_separator(stored, cell), None, "{stored} as {cell}");
+        }
+    }
+
+    #[test]
+    fn a_key_is_found_in_its_other_spellings() {
+        let respelt = [("0041", "41"), ("41", "0041"), ("7.10", "7,1"), ("2031-03", "Mar-31"), ("12-01", "1-Dec")];
+        for (stored, key) in respelt.into_iter().chain([("2031-03-04", "3/4/2031"), ("1/2", "01/02/27")]) {
+            assert!(other_spellings(key).contains(&stored.into()), "{stored} as {key}");
+        }
+        for (stored, key) in [("410", "41"), ("A-01", "A-1"), ("2031-04-03", "2031-03-04"), ("2-1", "1-2")] {
+            assert!(!other_spellings(key).contains(&stored.into()), "{stored} as {key}");
         }
     }
 

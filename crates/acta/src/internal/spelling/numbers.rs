@@ -1,11 +1,15 @@
 //! Numbers in the notations of different locales.
 
 /// A spreadsheet keeps this many significant digits.
-const KEPT_DIGITS: usize = 15;
+pub const KEPT_DIGITS: usize = 15;
 /// It shows a long fraction with at least this many characters.
 const SHOWN_CHARACTERS: usize = 11;
 const SPACES: [char; 3] = [' ', '\u{a0}', '\u{202f}'];
 const UNITS: [char; 5] = ['%', '$', '€', '£', '¥'];
+const CURRENCY_SIGNS: [char; 12] = ['$', '€', '£', '¥', '₹', '₩', '₽', '₺', '₪', '₫', '฿', '₴'];
+/// Other letters beside a number may be a unit or a sign, as `CR` is.
+const CURRENCIES: &str = "AED AUD BRL CAD CHF CNY CZK DKK EUR GBP HKD HUF ILS INR JPY KRW MXN NOK NZD PLN RON SAR SEK SGD \
+    TRY USD ZAR Ft Kč kr zł";
 
 /// The character before a number's fraction. The other one may separate its thousands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,6 +105,38 @@ pub fn is_rounded(text: &str) -> bool {
     text.contains("E+") && DecimalMark::BOTH.into_iter().any(|mark| number(text, mark).is_some())
 }
 
+/// The currency of an amount such as `($1,250.40)` or `-80,25 EUR`, and the amount without it.
+pub fn split_currency(text: &str) -> Option<(&str, String)> {
+    let is_numeric = |character: char| character.is_ascii_digit() || "+-−(),.'’".contains(character);
+    let words = text.split(|character: char| is_numeric(character) || character.is_whitespace());
+    let currency = words.into_iter().find(|word| !word.is_empty())?;
+    // Such as US$ and R$.
+    let sign = currency.trim_start_matches(|letter: char| letter.is_ascii_uppercase());
+    let is_sign = sign.chars().count() == 1 && sign.starts_with(CURRENCY_SIGNS) && currency.len() <= sign.len() + 2;
+    let (before, after) = text.split_once(currency)?;
+    let has_digits = |part: &str| part.contains(|character: char| character.is_ascii_digit());
+    let is_currency = is_sign || CURRENCIES.split(' ').any(|known| known == currency);
+    (is_currency && has_digits(before) != has_digits(after))
+        .then(|| (currency, format!("{}{}", before.trim(), after.trim())))
+}
+
+/// The same digits with other leading zeros, or the same fraction with other trailing ones.
+pub(super) fn with_other_zeros(text: &str) -> Vec<String> {
+    const MAX_LEADING: usize = 10;
+    const MAX_TRAILING: usize = 3;
+    match text.split_once(['.', ',']) {
+        None if is_digits(text) => {
+            (0..=MAX_LEADING).map(|zeros| "0".repeat(zeros) + text.trim_start_matches('0')).collect()
+        }
+        Some((whole, fraction)) if is_digits(whole) && is_digits(fraction) => {
+            let fractions =
+                (0..=MAX_TRAILING).map(|zeros| fraction.trim_end_matches('0').to_owned() + &"0".repeat(zeros));
+            fractions.flat_map(|fraction| ['.', ','].map(|mark| format!("{whole}{mark}{fraction}"))).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
 pub(super) fn is_respelling(stored: &str, cell: &str) -> bool {
     let unit = |text: &str| text.chars().find(|character| UNITS.contains(character));
     let readings = |text: &str, leading| {
@@ -137,7 +173,7 @@ fn is_in_cents(shown: &str, exact: &str) -> bool {
 }
 
 /// Whether `shown` is `exact` times `scale`, as far as a spreadsheet keeps and shows it. Both are JSON numbers.
-fn shows(shown: &str, exact: &str, scale: f64) -> Option<bool> {
+pub(super) fn shows(shown: &str, exact: &str, scale: f64) -> Option<bool> {
     let (is, was) = (shown.parse::<f64>().ok()?, exact.parse::<f64>().ok()? * scale);
     let digits = |number: &str| -> String {
         number.split(['e', 'E']).next().unwrap_or_default().chars().filter(char::is_ascii_digit).collect()

@@ -20,6 +20,7 @@ use crate::internal::grants::Right;
 use crate::internal::records::{Records, Stored};
 use crate::internal::text::CountExt;
 pub(crate) use recording::SourceFile;
+pub(super) use recording::repeated_key;
 
 const IMPORTS: Records<Import> = Records::of(RecordKind::Import);
 const KEPT_MS: i64 = 90 * 86_400_000;
@@ -104,13 +105,12 @@ impl std::fmt::Display for ImportCounts {
             (self.failed, "failed"),
             (self.handled, "handled"),
             (self.cancelled, "cancelled"),
-            (self.pruned, "finished and pruned"),
+            (self.pruned, "pruned with an unknown outcome"),
             (self.remaining, "remaining"),
         ];
-        // No failures is news, but no successes would mislead if they were pruned.
-        let shown = counts
-            .iter()
-            .filter(|(count, word)| *count > 0 || *word == "failed" || (*word == "succeeded" && self.pruned == 0));
+        // None of these is news, unless the pruned jobs may have been some.
+        let is_news = |word: &str| matches!(word, "succeeded" | "failed") && self.pruned == 0;
+        let shown = counts.iter().filter(|(count, word)| *count > 0 || is_news(word));
         f.write_str(&shown.map(|(count, word)| format!("{} {word}", count.grouped())).collect::<Vec<_>>().join(", "))
     }
 }
@@ -162,6 +162,9 @@ impl Imports {
     }
 
     /// Cancels an import's remaining jobs. Running ones are not stopped, and count as refused.
+    ///
+    /// The cancelled jobs give up their keys, so that the right file can be imported. Those that have saved steps, or
+    /// that ran before an earlier cancellation, keep them.
     pub async fn cancel(&self, id: &str) -> Result<BulkOutcome> {
         self.0.perform().cancel_import(id.into()).await
     }
@@ -222,10 +225,10 @@ impl Session<'_> {
             )));
         }
         let query = JobQuery::new().import(&id).without_payloads();
-        let mut targets = jobs.select(query, Amendment::CancelUnclaimed, |_| true).await?.targets;
+        let mut targets = jobs.select(query, Amendment::Withdraw, |_| true).await?.targets;
         // From the end, because cancelling the head of a lane would hand the next job to a robot.
         targets.reverse();
-        let mut outcome = jobs.apply_all(targets, Amendment::CancelUnclaimed).await?;
+        let mut outcome = jobs.apply_all(targets, Amendment::Withdraw).await?;
         let count = (outcome.changed as u64).of("job");
         self.ledger.audit(format!("cancel {count} of import {id} ({}) in {:#}", import.file, import.queue)).await;
         // Most of the jobs that refused have finished meanwhile.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use acta_core::internal::if_supported;
+use acta_core::internal::{if_supported, sha256};
 use acta_core::store::{JobQuery, RecordKind};
 use acta_core::{Name, Namespace, Result};
 
@@ -12,7 +12,10 @@ use crate::internal::records::Records;
 use crate::ops::{BATCH, Queue, Session};
 
 /// The jobdefs that workers have started with, by queue and name. A robot may be switched off when a file arrives.
+/// The value is the jobdef's current name, which differs from that in the key once it was renamed.
 const JOBDEFS: Records<Name> = Records::of(RecordKind::Request);
+/// The name that each jobdef file had when a worker last started with it, by queue and file.
+const FILES: Records<Name> = Records::of(RecordKind::Request);
 
 impl Queue {
     fn jobdef_key(&self, name: &str) -> String {
@@ -20,19 +23,32 @@ impl Queue {
     }
 
     pub(in crate::ops) async fn note_jobdef(&self, name: &Name) -> Result<()> {
-        let key = self.jobdef_key(name.as_str());
-        let (stored, now) = (JOBDEFS.get(&self.ledger, &key).await?, self.ledger.clock().now());
-        if stored.as_ref().is_none_or(|stored| stored.expires_at < now.plus_ms(KEPT_MS / 2)) {
-            JOBDEFS.put(&self.ledger, &key, stored.map(|stored| stored.version), name, now.plus_ms(KEPT_MS)).await?;
+        self.keep_name(&JOBDEFS, &self.jobdef_key(name.as_str()), name).await
+    }
+
+    async fn keep_name(&self, records: &Records<Name>, key: &str, name: &Name) -> Result<()> {
+        let (stored, now) = (records.get(&self.ledger, key).await?, self.ledger.clock().now());
+        if stored.as_ref().is_none_or(|stored| stored.value != *name || stored.expires_at < now.plus_ms(KEPT_MS / 2)) {
+            records.put(&self.ledger, key, stored.map(|stored| stored.version), name, now.plus_ms(KEPT_MS)).await?;
         }
         Ok(())
     }
 
+    /// Records that a worker starts with the jobdef `name` from `file`, which identifies it across machines. If the file
+    /// had another name before, imports no longer count that one.
+    #[doc(hidden)]
+    pub async fn note_jobdef_file(&self, name: &Name, file: &str) -> Result<()> {
+        let noted = self.ledger.perform().note_jobdef_file(self.namespace.clone(), name.clone(), sha256(file)).await;
+        self.ledger.unless_unknown_call(noted)
+    }
+
     /// The names that the queue's workers run, or have run lately.
     async fn served_names(&self) -> Result<BTreeSet<Name>> {
-        let noted =
-            JOBDEFS.first(&self.ledger, &self.jobdef_key(""), BATCH).await?.into_iter().map(|stored| stored.value);
-        Ok(noted.chain(self.config().await?.jobdefs.into_keys()).chain(self.names_of_workers().await?).collect())
+        let noted = JOBDEFS.first(&self.ledger, &self.jobdef_key(""), BATCH).await?;
+        let mut bound = self.config().await?.jobdefs;
+        bound.retain(|name, _| noted.iter().all(|stored| stored.key != self.jobdef_key(name.as_str())));
+        let noted = noted.into_iter().map(|stored| stored.value);
+        Ok(noted.chain(bound.into_keys()).chain(self.names_of_workers().await?).collect())
     }
 
     /// The queue's default name, or the only one that its workers run. If they run several, it adds a warning.
@@ -45,11 +61,16 @@ impl Queue {
             return Ok(names.pop_first());
         }
         let names = names.iter().map(Name::as_str).collect::<Vec<_>>().join(", ");
-        warnings.push(format!("the queue's workers skip items without a job name; they run {names}"));
+        warnings.push(format!(
+            "the queue's workers skip items without a job name; they run {names}. To have one of them run these items, \
+             use `orchestrator queues set {} --job-name NAME`, and start its worker again",
+            self.namespace.path()
+        ));
         Ok(None)
     }
 
-    /// Whether an import that found no worker has left rows without a name, which only this jobdef can be meant for.
+    /// Whether an import has left rows without a name, which are meant for this jobdef: it is the
+    /// queue's default, or the only one.
     #[doc(hidden)]
     pub async fn has_unnamed_rows(&self, name: &Name) -> Result<bool> {
         self.ledger
@@ -78,6 +99,20 @@ impl Session<'_> {
                 && job.job.identity.attributes().import().is_none()
                 && !job.state().is_final()
         });
-        Ok(!has_others && queue.served_names().await?.iter().all(|served| *served == name))
+        let is_default = queue.config().await?.job_name.as_ref() == Some(&name);
+        Ok(is_default || (!has_others && queue.served_names().await?.iter().all(|served| *served == name)))
+    }
+
+    pub(crate) async fn note_jobdef_file(&self, namespace: Namespace, name: Name, digest: String) -> Result<()> {
+        let queue = self.queue(Right::Consume, &namespace)?;
+        let key = format!("jobdef-file {namespace} {}", Name::new("digest", &digest)?);
+        if let Some(old) = FILES.get(&self.ledger, &key).await?.filter(|old| old.value != name) {
+            let noted = JOBDEFS.first(&self.ledger, &queue.jobdef_key(""), BATCH).await?;
+            let earlier = noted.into_iter().filter(|stored| stored.value == old.value).map(|stored| stored.key);
+            for key in earlier.chain([queue.jobdef_key(old.value.as_str())]) {
+                queue.keep_name(&JOBDEFS, &key, &name).await?;
+            }
+        }
+        queue.keep_name(&FILES, &key, &name).await
     }
 }

@@ -1,6 +1,6 @@
 //! Adding the jobs of a file. The import is recorded first, so that no job names one that a crash has lost.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use acta_core::internal::set_import;
@@ -11,6 +11,7 @@ use super::{IMPORTS, Import, ImportCounts, KEPT_MS};
 use crate::internal::random_hex;
 use crate::internal::records::Records;
 use crate::internal::text::TimeExt;
+use crate::ops::adding::MAX_WARNINGS;
 use crate::ops::replacing::SheetRow;
 use crate::ops::{AddOutcome, AddRequest, Added, Queue, Session};
 
@@ -23,8 +24,33 @@ const MAX_CORRECTED: usize = 20;
 pub(crate) struct SourceFile {
     pub(crate) name: String,
     pub(crate) sha256: String,
-    /// If a table replaces failed jobs: the row of each job.
+    /// For a table: the row of each job.
     pub(crate) rows: Vec<SheetRow>,
+}
+
+impl SourceFile {
+    pub(in crate::ops) fn lines(&self) -> Vec<u64> {
+        self.rows.iter().map(|row| row.line).collect()
+    }
+}
+
+/// The warning about a row that is left out because an earlier one has its key. The rows are given by their indexes.
+pub(in crate::ops) fn repeated_key(lines: &[u64], first: usize, again: usize) -> String {
+    let place = |index: usize| lines.get(index).map_or(format!("item {}", index + 1), |line| format!("line {line}"));
+    format!(
+        "{} is left out, because {} has the same key; if it is another item, give it a key of its own",
+        place(again),
+        place(first)
+    )
+}
+
+/// [`repeated_key`] for the first rows that were duplicates of a job that the same file has added.
+fn repeated_keys(lines: &[u64], items: &[Added]) -> Vec<String> {
+    let created = items.iter().enumerate().filter(|(_, item)| item.created);
+    let first_rows: HashMap<_, _> = created.map(|(index, item)| (&item.id, index)).collect();
+    let left_out = items.iter().enumerate().filter(|(_, item)| !item.created && !item.replaced);
+    let repeats = left_out.filter_map(|(again, item)| Some(repeated_key(lines, *first_rows.get(&item.id)?, again)));
+    repeats.take(MAX_WARNINGS).collect()
 }
 
 fn file_key(queue: &Namespace, sha256: &str) -> Result<String> {
@@ -115,6 +141,7 @@ impl Session<'_> {
             self.remember_file(&import).await?;
         }
         let corrects = request.origins.is_some();
+        let lines = request.file.as_ref().map(SourceFile::lines).unwrap_or_default();
         let mut outcome = match queue.add_or_replace(request).await {
             Err(error) if !error.is_outcome_unknown() => {
                 // If this fails too, the first error says why.
@@ -128,12 +155,13 @@ impl Session<'_> {
             Ok(import) => outcome.import = import,
             Err(error) => warnings.push(format!("the import {id} was not recorded in full: {error}")),
         }
-        if outcome.items.iter().all(|item| item.state.is_none() && item.skipped.is_none()) {
+        if outcome.items.iter().all(|item| item.state.is_none()) && outcome.items.iter().any(Added::is_repeat) {
             // The same request was sent again, after its answer was lost.
             outcome.import = earlier.filter(|earlier| earlier.actor == self.ledger.author().actor);
         } else {
             warnings.extend(earlier.map(|earlier| self.describe_repeat(&earlier)));
         }
+        warnings.extend(repeated_keys(&lines, &outcome.items));
         outcome.warnings.splice(..0, warnings);
         Ok(outcome)
     }

@@ -56,6 +56,7 @@ calls! {
         ImportRecord: import_record(id: String) -> Import;
         CancelImport: cancel_import(id: String) -> BulkOutcome;
         HasUnnamedRows: has_unnamed_rows(queue: Namespace, name: Name) -> bool;
+        NoteJobdefFile: note_jobdef_file(queue: Namespace, name: Name, file: String) -> ();
         Troubles: troubles(only: Option<Namespace>) -> Troubles;
     }
 
@@ -220,8 +221,8 @@ wire_structs! {
     Troubles { gates, stuck }
     Exported { id, finished_at }
     SourceFile { name, sha256, rows }
-    SheetRow { line, cells, dropped }
-    Cell { member, text, fault }
+    SheetRow { line, cells, dropped, has_exact_key }
+    Cell { member, text, read, fault }
     Change { index, key, member, before, after, kept }
     AddOutcome { items, warnings, import }
     Added { id, created, state, payload_differs, replaced, skipped }

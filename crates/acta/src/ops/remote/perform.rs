@@ -8,7 +8,7 @@ use super::calls::{Call, UploadStep};
 use crate::Ledger;
 use crate::internal::random_hex;
 use crate::internal::rights::Rights;
-use crate::ops::{AddOutcome, AddPreview, AddRequest, Session};
+use crate::ops::{AddOutcome, AddPreview, AddRequest, Added, Session};
 
 /// See [`Ledger::perform`]. Most of its methods are generated from the table in `calls.rs`.
 #[derive(Clone, Copy)]
@@ -36,9 +36,9 @@ impl Performer<'_> {
         let key = key_and_digest.map_or_else(|| random_hex::<16>().map(|key| (key, String::new())), Ok)?;
         let mut outcome: AddOutcome = remote.act(self.ledger, Call::Add { queue, jobs, origins, key, file }).await?;
         // The key is new, so only an earlier attempt of this same call can have added these jobs.
-        if is_new && outcome.items.iter().any(|item| item.state.is_none()) {
+        if is_new && outcome.items.iter().any(Added::is_repeat) {
             for item in &mut outcome.items {
-                item.created |= item.state.is_none() && !item.payload_differs;
+                item.created |= item.is_repeat() && !item.payload_differs;
             }
             let doubt = "an answer was lost, so an item with a unique key may count as added although it existed";
             outcome.warnings.extend(has_keys.then(|| doubt.into()));

@@ -43,14 +43,6 @@ pub(super) fn dedup_key(row: &JobSpec) -> Option<&Label> {
     row.dedup.as_ref().map(|dedup| &dedup.key).or(row.key.as_ref())
 }
 
-/// The keys from which a spreadsheet would have made the key of this row, by dropping leading zeros.
-pub(super) fn padded_keys(row: Row<'_>) -> impl Iterator<Item = Label> {
-    const MAX_ZEROS: usize = 10;
-    let is_number = |key: &&Label| key.as_str().parse::<u64>().is_ok() && !key.as_str().starts_with('0');
-    let key = row.job.key.as_ref().filter(|_| row.sheet.is_some() && row.origin.is_none()).filter(is_number);
-    key.into_iter().flat_map(|key| (1..=MAX_ZEROS).map(move |zeros| Label::trusted("0".repeat(zeros) + key.as_str())))
-}
-
 impl Queue {
     pub(super) async fn candidates(&self, rows: &[Row<'_>]) -> Result<Candidates> {
         let found = self.existing_candidates(rows).await;
@@ -61,11 +53,7 @@ impl Queue {
         let mut by_key = self.jobs_by_key(rows.iter().filter_map(|row| row.job.key.as_ref())).await?;
         let without_ids = || rows.iter().filter(|row| row.origin.is_none()).map(|row| row.job);
         let keys: Vec<Label> = without_ids().filter_map(dedup_key).cloned().collect();
-        let records = self.ledger.store().key_records(self.namespace.clone(), keys.clone()).await?;
-        let now = self.ledger.clock().now();
-        let is_taken = |owner: &KeyRecord| owner.expires_at.is_none_or(|end| end > now);
-        let owners: HashMap<_, _> =
-            keys.into_iter().zip(records).filter_map(|(key, owner)| Some((key, owner.filter(is_taken)?))).collect();
+        let owners = self.owners(keys).await?;
 
         let mut ids: Vec<&JobId> = rows.iter().filter_map(|row| Some(&row.origin?.id)).collect();
         ids.extend(owners.values().filter(|owner| owner.expires_at.is_none()).map(|owner| &owner.id));
@@ -78,10 +66,7 @@ impl Queue {
         let failures = self.ledger.jobs().by_ids(&failures, true).await?;
         // A spreadsheet may have respelt a row's key.
         let keys = failures.values().filter_map(|job| job.job.identity.key.as_ref());
-        let mut unread: Vec<_> = keys.filter(|key| !by_key.contains_key(*key)).cloned().collect();
-        for row in rows.iter().filter(|row| row.job.key.as_ref().is_some_and(|key| !by_key.contains_key(key))) {
-            unread.extend(padded_keys(*row));
-        }
+        let unread: Vec<_> = keys.filter(|key| !by_key.contains_key(*key)).cloned().collect();
         if !unread.is_empty() {
             by_key.extend(self.jobs_by_key(unread.iter()).await?);
         }
@@ -89,8 +74,16 @@ impl Queue {
         Ok(Candidates { by_key, owners, by_id, schema: None })
     }
 
-    /// Only a key that several jobs share costs a query of its own.
-    async fn jobs_by_key(&self, keys: impl Iterator<Item = &Label>) -> Result<HashMap<Label, Vec<JobView>>> {
+    /// The owners of those of these deduplication keys that are taken.
+    pub(super) async fn owners(&self, keys: Vec<Label>) -> Result<HashMap<Label, KeyRecord>> {
+        let records = self.ledger.store().key_records(self.namespace.clone(), keys.clone()).await?;
+        let now = self.ledger.clock().now();
+        let is_taken = |owner: &KeyRecord| owner.expires_at.is_none_or(|end| end > now);
+        Ok(keys.into_iter().zip(records).filter_map(|(key, owner)| Some((key, owner.filter(is_taken)?))).collect())
+    }
+
+    /// Leaves out the jobs of cancelled imports. Only a key that several jobs share costs a query of its own.
+    pub(super) async fn jobs_by_key(&self, keys: impl Iterator<Item = &Label>) -> Result<HashMap<Label, Vec<JobView>>> {
         let (store, jobs) = (self.ledger.store(), self.ledger.jobs());
         let newest = store.newest_by_key(self.namespace.clone(), keys.map(|key| (key.clone(), None)).collect()).await?;
         let ids: Vec<&JobId> = newest.iter().flatten().map(|job| &job.id).collect();
@@ -102,6 +95,9 @@ impl Queue {
         for key in older.into_iter().filter_map(|job| job?.key) {
             let query = JobQuery::new().queue(&self.namespace).key(key.as_str()).without_payloads().limit(BATCH);
             by_key.insert(key, jobs.list(query).await?.jobs);
+        }
+        for jobs in by_key.values_mut() {
+            jobs.retain(|job| !job.job.detail.is_withdrawn());
         }
         Ok(by_key)
     }

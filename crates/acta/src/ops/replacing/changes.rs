@@ -6,13 +6,19 @@ use indexmap::IndexMap;
 use serde::Serialize;
 
 use super::candidates::Row;
-use crate::internal::spelling::{is_respelling, is_rounded, lost_separator};
+use crate::internal::spelling::{depends_on_order, is_respelling, is_rounded, is_same_value, lost_separator};
 use crate::ops::JobView;
 use crate::ops::adding::CORRECT_ENCRYPTED;
 use crate::schema::Schema;
 
 /// The start of the warning about the values that a correction leaves as they were.
 pub const RESPELT: &str = "a cell that is only respelt keeps its value";
+/// A remedy that messages name. The command line and the server add the name of its option.
+pub const TAKE_AS_WRITTEN: &str = "take the column as written";
+/// Like [`TAKE_AS_WRITTEN`].
+pub const GIVE_DATE_ORDER: &str = "give the order of day and month";
+/// Like [`TAKE_AS_WRITTEN`].
+pub const GIVE_DECIMAL_MARK: &str = "give the spreadsheet's decimal mark";
 
 /// The row of a table that a job was read from.
 #[derive(Clone, Debug)]
@@ -23,36 +29,45 @@ pub struct SheetRow {
     pub cells: Vec<Cell>,
     /// The separators of thousands that the program which saved the file drops, if that is known.
     pub dropped: Option<String>,
+    /// Present if the sender has stated that its key is spelt as it should be.
+    pub has_exact_key: Option<bool>,
 }
 
 impl SheetRow {
     /// Whether a spreadsheet has made the member's cell of the text `was`. Fails if it could as well be an edit.
     ///
-    /// A value that `breaks_schema` may need nothing but another spelling, so it is never kept.
-    fn respells(&self, member: &str, was: &str, breaks_schema: bool) -> Result<bool, String> {
-        let Some(Cell { text, .. }) = self.cells.iter().find(|cell| cell.member == member) else { return Ok(false) };
+    /// A value that `breaks_schema` may need nothing but another spelling, so it is never kept. Only the cells of a
+    /// report began as the stored values. Those of another table have the spelling of its author.
+    fn respells(&self, member: &str, was: &str, breaks_schema: bool, is_report: bool) -> Result<bool, String> {
+        let Some(Cell { text, read, .. }) = self.cells.iter().find(|cell| cell.member == member) else {
+            return Ok(false);
+        };
         // A workbook that is saved as CSV leaves such a text unguarded.
         let was_parsed = self.dropped.as_ref().is_some_and(|dropped| !dropped.is_empty());
         if was_parsed && was.starts_with('=') && !text.starts_with('=') {
             return Err(format!(
-                "{member:?} was {was} and is now {text}, which a spreadsheet may have calculated; restore it, or take \
-                 the column as written"
+                "{member:?} was {was} and is now {text}, which a spreadsheet may have calculated; restore it, or \
+                 {TAKE_AS_WRITTEN}"
             ));
         }
         if !is_respelling(was, text) {
             return Ok(false);
         }
+        let is_untouched = is_report && text == was;
+        let has_new_value = !is_untouched && read.as_ref().is_some_and(|read| !is_same_value(was, read));
+        let in_doubt = |remedy: &str| {
+            Err(format!("{member:?} was {was} and is now {text}, by an edit or by a spreadsheet; {remedy}"))
+        };
         match (lost_separator(was, text), &self.dropped) {
-            (None, _) => Ok(!breaks_schema),
+            (None, _) if read.is_none() && depends_on_order(was, text) => in_doubt(GIVE_DATE_ORDER),
+            (None, _) => Ok(!has_new_value && !breaks_schema),
             (Some(separator), Some(dropped)) if !dropped.contains(separator) => Ok(false),
+            (Some(_), _) if has_new_value && !is_report => in_doubt(&format!("restore it, or {TAKE_AS_WRITTEN}")),
             (Some(_), Some(_)) if !breaks_schema => Ok(true),
             (Some(_), Some(_)) => Err(format!(
-                "a spreadsheet has made {text} of {member:?}, which was {was}; correct it, or take the column as written"
+                "a spreadsheet has made {text} of {member:?}, which was {was}; correct it, or {TAKE_AS_WRITTEN}"
             )),
-            (Some(_), None) => Err(format!(
-                "{member:?} was {was} and is now {text}, by an edit or by a spreadsheet; give the spreadsheet's \
-                 decimal mark, or take the column as written"
-            )),
+            (Some(_), None) => in_doubt(&format!("{GIVE_DECIMAL_MARK}, or {TAKE_AS_WRITTEN}")),
         }
     }
 }
@@ -64,6 +79,8 @@ pub struct Cell {
     pub member: String,
     /// What the cell holds.
     pub text: String,
+    /// The plain number or the ISO date that the text means, if the options or its column settle that.
+    pub read: Option<String>,
     /// Why the text is not a value of the member's type. That does not matter if the stored value is kept.
     pub fault: Option<String>,
 }
@@ -160,7 +177,9 @@ impl Correction {
         for (member, value) in new.iter_mut().filter(|(member, value)| old.get(*member) != Some(*value)) {
             let was = old.get(member).map(|before| text_of(before.as_str()));
             let kept = match (&was, row.sheet) {
-                (Some(was), Some(sheet)) => sheet.respells(member, was, wrong.contains(member))?,
+                (Some(was), Some(sheet)) => {
+                    sheet.respells(member, was, wrong.contains(member), row.origin.is_some())?
+                }
                 _ => false,
             };
             // Only the schema or an edit of the report's types makes another type of a text.

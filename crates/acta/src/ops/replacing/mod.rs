@@ -2,6 +2,7 @@
 
 mod candidates;
 mod changes;
+mod keys;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -14,9 +15,9 @@ use super::{AddOutcome, AddRequest, Added, BATCH, JobView, Queue};
 use crate::internal::spelling::is_respelling;
 use crate::internal::text::CountExt;
 use crate::schema::Schema;
-use candidates::{Candidates, Row, dedup_key, padded_keys};
+use candidates::{Candidates, Row, dedup_key};
 use changes::Correction;
-pub use changes::{Cell, Change, RESPELT, SheetRow};
+pub use changes::{Cell, Change, GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, RESPELT, SheetRow, TAKE_AS_WRITTEN};
 
 /// The most rows in one request.
 const MAX_ROWS: usize = 50_000;
@@ -173,10 +174,7 @@ impl Candidates {
     /// Matches a row by its deduplication key, which may have outlived its job.
     fn fate_by_owner(&self, row: Row<'_>) -> Fate {
         match dedup_key(row.job).and_then(|key| self.owners.get(key)) {
-            None => padded_keys(row).find_map(|key| self.with_key(Some(&key)).first()).map_or(Fate::New, |job| {
-                let why = "a job has its key with leading zeros; restore them, or correct it through a report";
-                Fate::Skipped(skipped(job.id(), Some(job.state()), why))
-            }),
+            None => Fate::New,
             Some(owner) if owner.expires_at.is_none() => self.fate_by_id(row, &Exported::new(owner.id.clone(), None)),
             Some(owner) => Fate::Skipped(skipped(&owner.id, Some(owner.state), "its job has finished and was pruned")),
         }
@@ -186,18 +184,22 @@ impl Candidates {
 impl Queue {
     /// Decides whether each job of a request is added, replaces a failed job or is skipped.
     pub(super) async fn fates(&self, AddRequest { jobs, origins, file, .. }: &AddRequest) -> Result<Vec<Fate>> {
-        let Some(origins) = origins else { return Ok(jobs.iter().map(|_| Fate::New).collect()) };
-        if jobs.len() > MAX_ROWS {
+        if origins.is_some() && jobs.len() > MAX_ROWS {
             let why = format!("is more than the {MAX_ROWS} that can replace failed ones at once; split the file");
             return Err(Error::invalid("number of items", &jobs.len().to_string(), why));
         }
         let row = |(index, job): (usize, _)| Row {
             index,
             job,
-            origin: origins.get(index).and_then(Option::as_ref),
+            origin: origins.as_ref().and_then(|origins| origins.get(index)?.as_ref()),
             sheet: file.as_ref().and_then(|file| file.rows.get(index)),
         };
         let rows: Vec<_> = jobs.iter().enumerate().map(row).collect();
+        let mut respelt = self.respelt_keys(&rows, origins.is_some()).await?;
+        let mut if_respelt = |row: &Row<'_>| respelt.remove(&row.index).map(Fate::Skipped);
+        if origins.is_none() {
+            return Ok(rows.iter().map(|row| if_respelt(row).unwrap_or(Fate::New)).collect());
+        }
         for &Row { index, job, origin, .. } in &rows {
             job.check(self.namespace.family(), None).map_err(|error| error.at(index))?;
             if origin.is_none() && job.key.is_none() && job.dedup.is_none() {
@@ -210,7 +212,7 @@ impl Queue {
         let (_, schema) = self.ledger.policy(&self.namespace).await?;
         for some in rows.chunks(ROWS_PER_READ) {
             let candidates = Candidates { schema: schema.clone(), ..self.candidates(some).await? };
-            fates.extend(some.iter().map(|row| candidates.fate(*row)));
+            fates.extend(some.iter().map(|row| if_respelt(row).unwrap_or_else(|| candidates.fate(*row))));
         }
         for (fate, row) in fates.iter_mut().zip(rows) {
             let mut repeated = |key: &Option<Label>| key.clone().filter(|key| !keys.insert(key.clone()));
@@ -232,9 +234,8 @@ impl Queue {
     }
 
     /// Corrects failed jobs and then adds the new ones, so that corrected jobs come first in their lanes.
-    pub(super) async fn replace_failed(&self, request: AddRequest) -> Result<AddOutcome> {
+    pub(super) async fn carry_out(&self, request: AddRequest, fates: Vec<Fate>) -> Result<AddOutcome> {
         self.ledger.check_dependencies(&request.jobs).await?;
-        let fates = self.fates(&request).await?;
         let first_sent = match &request.key_and_digest {
             Some((key, digest)) => self.request_key(key, digest)?.take(&**self.ledger.store()).await?,
             None => None,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use acta::internal::Schema;
 use acta::ops::{AddRequest, Added, Change, ImportMapping, JobSpec};
-use acta_core::{Error, Family, Namespace};
+use acta_core::{Error, Family, Namespace, State};
 use acta_ops::import::{self, Format, Imported, Options, Syntax};
 use acta_ops::items::{NewItem, Preview};
 use anyhow::{Context, Result};
@@ -49,7 +49,7 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     if args.dry_run {
         imported.jobs.iter().try_for_each(|job| job.check(namespace.family(), None))?;
         // The values of a correction are not final before they are compared with the jobs.
-        if imported.origins.is_empty() || imported.rows.is_empty() || printer.is_json() {
+        if imported.origins.is_empty() || imported.rows.is_empty() || !args.replace_failed || printer.is_json() {
             preview(printer, &imported.jobs)?;
         } else {
             printer.complain("dry run: nothing was changed");
@@ -155,7 +155,11 @@ fn print_warnings(printer: &Printer, warnings: Vec<String>) {
 
 fn print_skip(printer: &Printer, count: usize, index: usize, reason: &str) {
     let more = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
-    printer.complain(&format!("skipped item {}{more}: {reason}", index + 1));
+    printer.complain(&format!(
+        "skipped item {}{more}: {}",
+        index + 1,
+        import::with_advice(reason.into(), Syntax::Flags)
+    ));
 }
 
 /// Adds the file name and item number to a batch error.
@@ -171,9 +175,13 @@ fn with_location(error: Error, source: Option<&str>) -> anyhow::Error {
 }
 
 fn print_added(printer: &Printer, added: &[Added]) -> Result<()> {
-    let mut differing = 0;
+    let (mut differing, mut cancelled) = (0, 0);
     for item in added {
-        differing += usize::from(item.payload_differs);
+        if item.state == Some(State::Cancelled) {
+            cancelled += 1;
+        } else {
+            differing += usize::from(item.payload_differs);
+        }
         printer.result(item, item.id.as_str())?;
     }
     let mut skips = BTreeMap::new();
@@ -191,6 +199,12 @@ fn print_added(printer: &Printer, added: &[Added]) -> Result<()> {
     let duplicates = added.iter().filter(|item| !item.created && !item.replaced && item.skipped.is_none()).count();
     if duplicates > 0 {
         printer.complain(&format!("skipped as duplicate keys: {duplicates} of {}", added.len()));
+    }
+    if cancelled > 0 {
+        printer.complain(&format!(
+            "skipped because a cancelled item has their key: {cancelled}; `jobs restart` runs such an item again, and \
+             `imports cancel` frees the keys of a wrong file"
+        ));
     }
     if differing > 0 {
         printer.complain(&format!("duplicates whose payload differs from the existing item: {differing}; --replace-failed corrects those that have failed"));

@@ -183,8 +183,12 @@ async fn register(
 
 /// Lets the queue's only jobdef run the rows that were imported before any worker could give them its name.
 pub(super) async fn with_unnamed(worker: Worker, queue: &Queue, printer: &Printer, jobdefs: &[Jobdef]) -> Worker {
-    let [Jobdef { name, .. }] = jobdefs else { return worker };
-    match queue.has_unnamed_rows(name).await {
+    let [jobdef @ Jobdef { name, .. }] = jobdefs else { return worker };
+    let has_rows = async {
+        queue.note_jobdef_file(name, &jobdef.origin()).await?;
+        queue.has_unnamed_rows(name).await
+    };
+    match has_rows.await {
         Ok(true) => {
             printer.complain(&format!(
                 "{name} also runs the imported items of {} that have no job name",

@@ -179,3 +179,102 @@ fn a_worker_that_runs_imported_rows_leaves_other_items_without_a_name() {
         assert_eq!((states()[1], fixture.jobs()[1].job.standing.attempts), ("ready", 0), "{provider}");
     }
 }
+
+/// Imports a table with unique keys into `transactions/t`, and returns the messages.
+fn import(fixture: &Fixture, table: &str, options: &str) -> String {
+    fixture.write("rows.csv", table);
+    run(fixture, format!("jobs import rows.csv --transactions t --unique {options}").trim()).err
+}
+
+fn payloads(fixture: &Fixture, status: &str) -> serde_json::Value {
+    let jobs = fixture.json(&format!("jobs export --status {status} --format jsonl"));
+    jobs.iter().map(|job| json!([job["key"], job["payload"]["a"]])).collect()
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_key_in_another_spelling_is_not_added_again() {
+    for provider in PROVIDERS.into_iter().chain(["server"]) {
+        let fixture = Fixture::on(provider);
+        import(&fixture, "key,a\n0041,1\n42,1\n2027-03,1", "");
+        let saved = "key,a\n41,2\n0042,2\nMar-27,2\n43,2";
+        for options in ["--dry-run", ""] {
+            let said = import(&fixture, saved, options);
+            assert!(said.contains("1 new, 0 replaced, 3 skipped") && said.contains("--as-written"), "{said}");
+        }
+        assert_eq!(fixture.jobs().len(), 4, "{provider}");
+        import(&fixture, saved, "--as-written key");
+        assert_eq!(fixture.jobs().len(), 7, "{provider}");
+        for options in ["--dry-run", ""] {
+            let said = import(&fixture, "key,a\nB,1\n\nC,1\nB,2", options);
+            assert!(said.contains("line 5 is left out, because line 2 has the same key"), "{said}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn the_right_file_replaces_the_cancelled_rows_of_a_wrong_one_but_not_the_booked() {
+    for (provider, options) in [("sqlite", ""), ("file", "--replace-failed"), ("postgres", ""), ("server", "")] {
+        let fixture = Fixture::on(provider);
+        import(&fixture, "key,a\nA,1\nB,1\nC,1", "");
+        let booked = fixture.json("buildout claim --transactions t --robot r")[0]["id"].take();
+        fixture.ok(&format!("buildout complete {} --fence 1", booked.as_str().unwrap()));
+        fixture.ok("jobs cancel C");
+        let right = "key,a\nA,2\nB,2\nC,2";
+        assert!(import(&fixture, right, options).contains("`imports cancel` frees the keys"), "{provider}");
+        let wrong = fixture.json("imports list")[0]["id"].take();
+        let cancelled = fixture.jobs()[1].job.identity.id.clone();
+        assert!(fixture.ok(&format!("imports cancel {} --yes", wrong.as_str().unwrap())).contains("1 cancelled"));
+        import(&fixture, right, options);
+        assert_eq!(payloads(&fixture, "pending"), json!([["B", "2"], ["C", "2"]]), "{provider}");
+        let again = fixture.json("buildout claim --transactions t --robot r")[0]["id"].take();
+        fixture.ok(&format!("buildout complete {} --fence 1", again.as_str().unwrap()));
+        assert!(run(&fixture, &format!("jobs restart {cancelled}")).err.contains("has taken its place"), "{provider}");
+    }
+}
+
+#[test]
+fn a_correction_that_the_options_or_the_column_settle_is_never_taken_for_a_respelling() {
+    let (number, date) = (r#"{"type": "number"}"#, r#"{"format": "date"}"#);
+    let decimal = r#"{"type": ["number", "string"]}"#;
+    for (schema, (first, first_options), (second, options), expected) in [
+        (number, ("1.200", "--decimal-mark point"), ("1.200", "--decimal-mark comma"), "changes from 1.200 to 1200"),
+        (number, ("1,200", "--decimal-mark comma"), ("1,200", "--decimal-mark point"), "changes from 1.200 to 1200"),
+        (decimal, ("1.200", "--decimal-mark point"), ("1.200", "--decimal-mark comma"), r#"to "1200""#),
+        (number, ("1,200", "--decimal-mark comma"), ("1200", "--decimal-mark comma"), "--as-written"),
+        (number, ("4,10", ""), ("4,1", ""), "stays 4.10"),
+        (date, ("03/04/2027", "--date-format mdy"), ("03/04/2027", "--date-format dmy"), r#"to "2027-04-03""#),
+        (date, ("03/04/2027", "--date-format mdy"), ("04/03/2027", "--date-format mdy"), r#"to "2027-04-03""#),
+        (date, ("2027-03-04", ""), ("04/03/2027\nB;04/25/2027", ""), r#"to "2027-04-03""#),
+        (date, ("2027-03-04", ""), ("04/03/2027", ""), "give the order of day and month with --date-format"),
+        ("{}", ("2027-03-04", ""), ("4/3/27", "--date-format mdy"), r#"to "4/3/27""#),
+        ("{}", ("2027-03-04", ""), ("4/3/27", "--date-format dmy"), r#"stays "2027-03-04""#),
+    ] {
+        let fixture = Fixture::new();
+        fixture.write("schema.json", &format!(r#"{{"properties": {{"a": {schema}}}}}"#));
+        fixture.ok("queues set --transactions t --schema schema.json");
+        import(&fixture, &format!("key;a\nA;{first}"), first_options);
+        let id = fixture.json("buildout claim --transactions t --robot r")[0]["id"].take();
+        fixture.ok(&format!("buildout fail {} --fence 1 --reason no --business", id.as_str().unwrap()));
+        let said = import(&fixture, &format!("key;a\nA;{second}"), &format!("--replace-failed --dry-run {options}"));
+        assert!(said.contains(expected), "{first} as {second} {options}: {said}");
+    }
+}
+
+#[test]
+fn rows_get_the_new_name_of_a_renamed_jobdef_or_are_rescued_by_the_queues_default() {
+    let fixture = Fixture::new();
+    let work = |file: &str, name: &str| {
+        fixture.write(file, &json!({ "name": name, "queue": "transactions/t", "command": ["true"] }).to_string());
+        run(&fixture, &format!("worker --transactions t --jobdefs {file} --robots 1 --once")).code
+    };
+    for name in ["old", "newer", "new"] {
+        work("job.json", name);
+    }
+    assert!(import(&fixture, "key,a\nA,1", "").contains("have the job name new\n"));
+    assert_eq!((work("job.json", "new"), work("moved.json", "moved")), (Some(0), Some(4)));
+    assert!(import(&fixture, "key,a\nB,1", "").contains("queues set transactions/t --job-name NAME"));
+    fixture.ok("queues set transactions/t --job-name moved");
+    assert_eq!((work("job.json", "new"), work("moved.json", "moved")), (Some(4), Some(0)));
+}

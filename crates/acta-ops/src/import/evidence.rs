@@ -1,0 +1,68 @@
+//! The one rule for a cell that can be read in two ways: what the user has stated, else what its column shows, else a
+//! refusal. It decides the decimal mark, and the order of day and month.
+
+/// A cell's value in each of two notations, if it has one there.
+pub(super) type Readings = [Option<String>; 2];
+
+/// Why a cell has no value.
+pub(super) enum Doubt {
+    /// It fits neither notation.
+    Unreadable,
+    /// It fits only the notation that the user has ruled out.
+    NotAsStated,
+    /// It has these two values, and its column shows no notation, or both.
+    Ambiguous(String, String),
+    /// Its notation is not the one in which an ambiguous cell above it was read.
+    Mixed,
+}
+
+/// What the cells of a column have shown so far.
+#[derive(Default)]
+pub(super) struct Evidence {
+    /// For each notation, whether a cell fits only that.
+    shown: [bool; 2],
+    has_ambiguous_cell: bool,
+    is_relied_on: bool,
+}
+
+impl Evidence {
+    pub(super) fn is_blank(&self) -> bool {
+        self.shown == [false; 2]
+    }
+
+    /// Whether a cell needs evidence that only later rows can give.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.has_ambiguous_cell && self.is_blank()
+    }
+
+    pub(super) fn observe(&mut self, readings: &Readings) {
+        match readings {
+            [Some(_), None] => self.shown[0] = true,
+            [None, Some(_)] => self.shown[1] = true,
+            [one, other] => self.has_ambiguous_cell |= one != other,
+        }
+    }
+
+    /// `stated` is the index of the notation that the user has given.
+    pub(super) fn decide(&mut self, mut readings: Readings, stated: Option<usize>) -> Result<String, Doubt> {
+        if readings == [None, None] {
+            return Err(Doubt::Unreadable);
+        } else if let Some(notation) = stated {
+            return readings[notation].take().ok_or(Doubt::NotAsStated);
+        }
+        self.observe(&readings);
+        if self.shown == [true; 2] && std::mem::take(&mut self.is_relied_on) {
+            return Err(Doubt::Mixed);
+        }
+        match readings {
+            [Some(one), Some(other)] if one != other => {
+                if self.shown[0] == self.shown[1] {
+                    return Err(Doubt::Ambiguous(one, other));
+                }
+                self.is_relied_on = true;
+                Ok(if self.shown[0] { one } else { other })
+            }
+            [one, other] => one.or(other).ok_or(Doubt::Unreadable),
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! Cells as the numbers, booleans and dates that the queue's schema asks for.
+
+use std::collections::BTreeMap;
+
+use acta::internal::spelling::{self, DecimalMark};
+use acta::internal::text::TextExt;
+use acta::internal::{Cell, SheetRow};
+use acta_core::Json;
+
+use super::columns::normalized;
+use super::dates::Dates;
+use super::evidence::{Doubt, Evidence, Readings};
+use super::syntax::{AS_WRITTEN, DECIMAL_MARK};
+use super::table::Row;
+use super::types::Kind;
+use super::{ImportError, Options};
+
+/// The index of each decimal mark among a number's readings.
+const POINT: usize = 0;
+const COMMA: usize = 1;
+
+pub(super) fn boolean(text: &str) -> Option<bool> {
+    match text.to_lowercase().as_str() {
+        "yes" | "y" | "ja" | "1" => Some(true),
+        "no" | "n" | "nein" | "0" => Some(false),
+        word => spelling::boolean(word),
+    }
+}
+
+pub(super) fn quoted(text: &str) -> String {
+    serde_json::to_string(text).unwrap_or_default()
+}
+
+/// An amount's currency, and its value under each decimal mark.
+fn amount(text: &str) -> (Option<&str>, Readings) {
+    match (spelling::readings(text), text) {
+        ([None, None], text) => match spelling::split_currency(text) {
+            Some((currency, bare)) => (Some(currency), spelling::readings(&bare)),
+            None => (None, [None, None]),
+        },
+        (readings, _) => (None, readings),
+    }
+}
+
+/// What the numbers of a column have shown so far.
+#[derive(Default)]
+struct Numbers {
+    marks: Evidence,
+    currency: Option<String>,
+}
+
+/// A cell, and what is known of its value.
+#[derive(Clone, Copy)]
+pub(super) struct Given<'c> {
+    pub(super) column: usize,
+    /// Its member of the payload.
+    pub(super) member: &'c str,
+    pub(super) text: &'c str,
+    pub(super) kind: Kind,
+    /// A number in it has a decimal point and no separators.
+    pub(super) is_plain: bool,
+    /// No spreadsheet has respelt it.
+    pub(super) is_literal: bool,
+}
+
+/// Reads the cells of one file.
+pub(super) struct Notation<'o> {
+    options: &'o Options,
+    pub(super) dates: Dates,
+    given_mark: Option<usize>,
+    numbers: BTreeMap<usize, Numbers>,
+    is_report: bool,
+    /// The cells of the current row that may be respelt, if it can replace a failed job.
+    loose: Vec<Cell>,
+    /// The separators of thousands that the current row has lost in a spreadsheet, if a report shows that.
+    pub(super) dropped: Option<String>,
+}
+
+impl<'o> Notation<'o> {
+    pub(super) fn new(options: &'o Options) -> super::Result<Self> {
+        let given_mark = match options.decimal_mark.as_deref() {
+            None => None,
+            Some("point" | ".") => Some(POINT),
+            Some("comma" | ",") => Some(COMMA),
+            Some(other) => {
+                let option = options.syntax.name(DECIMAL_MARK);
+                return Err(ImportError(format!("{option} {other:?} is not point or comma")));
+            }
+        };
+        let (dates, numbers) = (Dates::new(options)?, BTreeMap::new());
+        Ok(Self { options, dates, given_mark, numbers, is_report: false, loose: Vec::new(), dropped: None })
+    }
+
+    /// Lets a cell of a later row show the notation of its column.
+    pub(super) fn observe(&mut self, column: usize, kind: Kind, cell: &str) {
+        match kind {
+            Kind::Number | Kind::NumberOrText | Kind::Integer if self.given_mark.is_none() => {
+                let marks = &mut self.numbers.entry(column).or_default().marks;
+                if marks.is_blank() {
+                    marks.observe(&amount(cell.trim()).1);
+                }
+            }
+            Kind::Date | Kind::DateTime => self.dates.observe(column, cell),
+            Kind::Text if self.options.replaces_failed => self.dates.observe(column, cell),
+            _ => {}
+        }
+    }
+
+    /// Whether a column has yet to show the notation of an ambiguous cell.
+    pub(super) fn awaits_evidence(&self) -> bool {
+        self.numbers.values().any(|numbers| numbers.marks.is_awaited()) || self.dates.awaits_evidence()
+    }
+
+    /// In a report, a number that was edited can have another notation than the others, so each stands alone.
+    pub(super) fn begin_row_of_report(&mut self) {
+        self.is_report = true;
+        self.numbers.clear();
+    }
+
+    /// Returns `None` if the text is no number in any notation.
+    fn number(&mut self, column: usize, text: &str, is_plain: bool) -> Result<Option<String>, String> {
+        if is_plain && spelling::number(text, DecimalMark::Point).is_some_and(|number| number == text) {
+            return Ok(Some(text.into()));
+        }
+        if spelling::is_rounded(text) {
+            return Err("was rounded by a spreadsheet; write it in full".into());
+        }
+        let ((currency, readings), numbers) = (amount(text), self.numbers.entry(column).or_default());
+        if let Some(currency) = currency {
+            let usual = numbers.currency.get_or_insert_with(|| currency.into());
+            if usual != currency {
+                return Err(format!("is not in {usual} like the amounts above it; give the currency its own column"));
+            }
+        }
+        let stated = self.given_mark.filter(|mark| !self.is_report || readings[*mark].is_some());
+        let option = || self.options.syntax.name(DECIMAL_MARK);
+        match numbers.marks.decide(readings, stated) {
+            Ok(number) => Ok(Some(number)),
+            Err(Doubt::Unreadable) => Ok(None),
+            Err(Doubt::NotAsStated) => Err(format!("has another decimal mark than {} gives; correct one", option())),
+            Err(Doubt::Mixed) => Err("has another decimal mark than the numbers above it; write all alike".into()),
+            Err(Doubt::Ambiguous(point, comma)) => Err(format!(
+                "is not a number with one meaning, but {point} or {comma}; set {} to point or comma",
+                option()
+            )),
+        }
+    }
+
+    /// A cell as JSON.
+    fn convert(&mut self, Given { column, text: cell, kind, is_plain, .. }: Given<'_>) -> Result<String, String> {
+        let text = cell.trim();
+        let required = |number: Option<String>| number.ok_or_else(|| "is not a number like 1250.5".to_owned());
+        let without_zeros = |number: String| match number.split_once('.') {
+            Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole.into(),
+            _ => number,
+        };
+        match kind {
+            Kind::Text => Ok(quoted(cell)),
+            // It may be a code with leading zeros.
+            Kind::NumberOrText if text.bytes().all(|byte| byte.is_ascii_digit()) => Ok(quoted(cell)),
+            Kind::NumberOrText => Ok(quoted(self.number(column, text, is_plain)?.as_deref().unwrap_or(cell))),
+            Kind::Number => required(self.number(column, text, is_plain)?),
+            Kind::Integer => required(self.number(column, text, is_plain)?).map(without_zeros),
+            Kind::Boolean => boolean(text).map(|value| value.to_string()).ok_or_else(|| "is not true or false".into()),
+            Kind::Date => self.dates.day(column, text).map(|day| quoted(&day)),
+            Kind::DateTime => self.dates.instant(column, text).map(|time| quoted(&time)),
+            Kind::Json => Json::new(text).map(|json| json.to_string()).map_err(|_| "is not valid JSON".into()),
+        }
+    }
+
+    /// A cell as JSON. `locate` completes the message of its fault.
+    ///
+    /// If a spreadsheet may have respelt the cell, only the job that the row corrects shows whether it was edited. The
+    /// cell is then noted, and its fault is put off.
+    pub(super) fn value(&mut self, cell: Given<'_>, locate: impl Fn(String) -> String) -> Result<String, String> {
+        let Given { column, member, text, kind, is_literal, .. } = cell;
+        let value = self.convert(cell).map_err(|why| locate(format!("{:?} {why}", text.trim().excerpt())));
+        let may_be_respelt = self.options.replaces_failed
+            && (text.contains(|character: char| character.is_ascii_digit() || "?\r\n".contains(character))
+                || spelling::boolean(text).is_some())
+            && (!is_literal || text.contains(['\r', '\n']))
+            && !self.is_as_written(member);
+        if !may_be_respelt {
+            return value;
+        }
+        let read = match (kind, &value) {
+            (Kind::Text, _) => self.dates.day_of_text(column, text),
+            (Kind::Boolean | Kind::Json, _) | (_, Err(_)) => None,
+            (_, Ok(json)) => Some(json.trim_matches('"').to_owned()),
+        };
+        self.loose.push(Cell { member: member.into(), text: text.into(), read, fault: value.clone().err() });
+        Ok(value.unwrap_or_else(|_| quoted(text)))
+    }
+
+    pub(super) fn is_as_written(&self, member: &str) -> bool {
+        self.options.as_written.iter().any(|column| names_member(column, member))
+    }
+
+    /// Refuses an empty cell, unless the job that the row corrects has the same.
+    pub(super) fn refuse_if_changed(&mut self, member: &str, why: String) {
+        if self.options.replaces_failed && !self.is_as_written(member) {
+            self.loose.push(Cell { member: member.into(), text: String::new(), read: None, fault: Some(why) });
+        }
+    }
+
+    /// What the ledger needs to know of the row that was just read. `key` is the heading of its keys.
+    pub(super) fn finish_row(&mut self, row: &Row, key: &str) -> SheetRow {
+        let given = self.given_mark.filter(|_| self.options.replaces_failed);
+        SheetRow {
+            line: row.line,
+            cells: std::mem::take(&mut self.loose),
+            dropped: self.dropped.take().or(given.map(|mark| if mark == POINT { "," } else { "." }.into())),
+            has_exact_key: self.is_as_written(key).then_some(true),
+        }
+    }
+}
+
+/// A report's column can be named with or without its prefix.
+fn names_member(column: &str, member: &str) -> bool {
+    let bare =
+        |name: &str| normalized(if name == "payload" { "" } else { name.strip_prefix("payload.").unwrap_or(name) });
+    bare(column) == bare(member)
+}
+
+pub(super) fn check_as_written(headings: &[String], options: &Options) -> Result<(), String> {
+    match options.as_written.iter().find(|column| !headings.iter().any(|heading| names_member(column, heading))) {
+        Some(column) => {
+            Err(format!("{} names {column:?}, but the columns are {headings:?}", options.syntax.name(AS_WRITTEN)))
+        }
+        None => Ok(()),
+    }
+}
