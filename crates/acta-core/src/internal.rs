@@ -18,6 +18,7 @@ pub use crate::model::history::is_known_event;
 pub use crate::model::holder::{is_named, robot_of};
 pub use crate::model::queue_config::{feature_of_config, has_partitions, join_config, split_config};
 pub use crate::model::retention::{SCHEDULE_PREFIX, STALE_STATS_MS, is_request_key, request_key, request_retention};
+pub use crate::model::search::{Hit, Search};
 pub use crate::model::{bounded, failure_queue, gate, log, sharing, successor_lanes, unknown, waits};
 pub use crate::rules::debounce::is_replaced_by;
 pub use crate::rules::deliver::delivery_record;
@@ -29,7 +30,7 @@ pub use crate::value::digest::{hex, sha256};
 pub use crate::value::envelope;
 pub use crate::value::error::{MAX_TIME_BYTES, check_length, check_size, if_supported};
 pub use crate::value::format::{CALENDARS, FOLLOWERS, Feature, PAUSED_ROBOTS, SCHEDULE_ATTRIBUTES, STORED_SCHEDULES};
-pub use crate::value::pointer::has_value_at;
+pub use crate::value::pointer::{has_value_at, scalar_at};
 
 pub mod links {
     pub use crate::rules::links::*;

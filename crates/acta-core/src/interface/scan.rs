@@ -28,11 +28,6 @@ impl Scan {
         *self == Self::default()
     }
 
-    /// Whether a text is searched for.
-    pub fn has_text(&self) -> bool {
-        self.text.is_some()
-    }
-
     /// The id of the import whose jobs are wanted.
     pub fn import(&self) -> Option<&str> {
         self.import.as_deref()
@@ -147,6 +142,12 @@ impl JobQuery {
     /// Whether the store must read payloads and outputs.
     pub fn needs_payloads(&self) -> bool {
         !self.without_payloads || self.scan.text.is_some()
+    }
+
+    /// Removes the search text from the query.
+    #[doc(hidden)]
+    pub fn take_search(&mut self) -> Option<Search> {
+        self.scan.text.take()
     }
 
     /// Splits the query into an indexed query and the conditions to check on its results.

@@ -267,6 +267,12 @@ impl Gate {
         self.circuits = recent.into_iter().take(MAX_CIRCUITS).collect();
     }
 
+    /// The job whose failure is the reason for a suspension.
+    pub fn job_of(&self, Suspension { name, robot, trial_at, .. }: &Suspension) -> Option<&JobId> {
+        let own = key(name.as_ref().map_or("", Name::as_str), robot.as_ref().map_or("", Label::as_str));
+        self.circuits.get(&own).filter(|_| trial_at.is_some())?.job.as_ref()
+    }
+
     /// Removes the error messages of jobs that were erased.
     pub fn forget_errors(&mut self, is_erased: impl Fn(&JobId) -> bool) {
         for circuit in self.circuits.values_mut().filter(|circuit| circuit.job.as_ref().is_some_and(&is_erased)) {

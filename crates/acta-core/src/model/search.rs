@@ -1,7 +1,7 @@
 //! Text search in a job.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
@@ -12,7 +12,7 @@ pub(crate) const MAX_BYTES: usize = 1_024;
 
 /// A search text, case-folded.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Search {
+pub struct Search {
     text: String,
     /// The two sides of `field=value`.
     field: Option<(String, String)>,
@@ -69,6 +69,83 @@ impl Search {
     }
 }
 
+/// Where a search has matched a text or a JSON value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hit {
+    /// The dotted path of the member that has matched, with a leading dot. Empty for a text.
+    pub path: String,
+    /// The match with its surroundings, in lower case.
+    pub excerpt: String,
+    /// Whether the match is more than a part of a longer word or number.
+    pub is_whole: bool,
+}
+
+/// The better of two hits: a whole one, or else the first.
+fn better(first: Option<Hit>, second: Option<Hit>) -> Option<Hit> {
+    match (first, second) {
+        (Some(first), Some(second)) if !first.is_whole && second.is_whole => Some(second),
+        (first, second) => first.or(second),
+    }
+}
+
+/// # Matches in detail
+impl Search {
+    /// Whether the search is for this text alone.
+    pub fn is_exactly(&self, text: &str) -> bool {
+        folded(text) == self.text
+    }
+
+    /// The first whole match in a text, or else the first match.
+    pub fn find_in_text(&self, text: &str) -> Option<Hit> {
+        const CONTEXT: usize = 20;
+        let text = folded(text);
+        let is_whole = |start: &usize| {
+            let (before, after) = (&text[..*start], &text[start + self.text.len()..]);
+            !self.continues(self.text.chars().next(), before.chars().rev())
+                && !self.continues(self.text.chars().next_back(), after.chars())
+        };
+        let mut starts = text.match_indices(&self.text).map(|(start, _)| start).peekable();
+        let first = *starts.peek()?;
+        let whole = starts.find(is_whole);
+        let start = whole.unwrap_or(first);
+        let from = text.floor_char_boundary(start.saturating_sub(CONTEXT));
+        let to = text.ceil_char_boundary(start + self.text.len() + CONTEXT);
+        let cut = |is_cut: bool| if is_cut { "…" } else { "" };
+        let excerpt = format!("{}{}{}", cut(from > 0), &text[from..to], cut(to < text.len()));
+        Some(Hit { path: String::new(), excerpt, is_whole: whole.is_some() })
+    }
+
+    /// Whether the characters `beyond` a match's `edge` belong to the same word, number or address.
+    fn continues(&self, edge: Option<char>, mut beyond: impl Iterator<Item = char>) -> bool {
+        let Some((edge, next)) = edge.filter(|edge| edge.is_alphanumeric()).zip(beyond.next()) else { return false };
+        let further = beyond.next().unwrap_or(' ');
+        match next {
+            '.' => further.is_alphanumeric(),
+            ',' | '\'' => edge.is_numeric() && further.is_numeric(),
+            '-' | '_' | '+' => self.text.contains('@') && further.is_alphanumeric(),
+            _ => next.is_alphanumeric(),
+        }
+    }
+
+    /// Like [`Search::find_in_text`], for the values in JSON. `field=value` matches a member that has exactly that value.
+    pub fn find_in_json(&self, json: &Json) -> Option<Hit> {
+        let text = unescaped(json.as_str());
+        let wanted = self.field.as_ref().map_or(&self.text, |(_, value)| value);
+        if !folded(&text).contains(wanted) {
+            return None;
+        }
+        let mut best = None;
+        each_scalar(json.as_str(), "", &mut |path, value| {
+            let exact = self.field.as_ref().filter(|(name, wanted)| is_member(path, value, name, wanted));
+            let hit = exact.map(|(_, wanted)| Hit { path: String::new(), excerpt: wanted.clone(), is_whole: true });
+            let hit = hit.or_else(|| self.find_in_text(value)).map(|hit| Hit { path: path.into(), ..hit });
+            best = better(best.take(), hit);
+        });
+        // The text may be a member's name, or span several values.
+        better(best, self.find_in_text(&text))
+    }
+}
+
 /// Folds letter case. Converting to upper case first makes `ß` equal `SS`, and the two lower-case sigmas equal.
 fn folded(text: &str) -> String {
     if text.is_ascii() {
@@ -108,19 +185,31 @@ fn scalar(json: &str) -> String {
     serde_json::from_str(json).unwrap_or_else(|_| json.trim_matches('"').into())
 }
 
-/// Whether a value whose dotted path ends in `name` equals `wanted`. Array elements share the path of their array.
+/// Whether the payload has a value whose dotted path ends in `name`, and which equals `wanted`.
 fn has_member(json: &str, path: &str, name: &str, wanted: &str) -> bool {
+    let mut is_found = false;
+    each_scalar(json, path, &mut |path, value| is_found |= is_member(path, value, name, wanted));
+    is_found
+}
+
+fn is_member(path: &str, value: &str, name: &str, wanted: &str) -> bool {
+    path.strip_suffix(name).is_some_and(|start| start.ends_with('.')) && folded(value.trim()) == wanted
+}
+
+/// Visits each value that is no object or array, with its dotted path. Array elements share the path of their array.
+fn each_scalar(json: &str, path: &str, visit: &mut dyn FnMut(&str, &str)) {
     match json.as_bytes().first() {
         Some(b'{') => {
-            let members: HashMap<String, &RawValue> = serde_json::from_str(json).unwrap_or_default();
-            let below = |key: &str| format!("{path}.{}", folded(key.trim()));
-            members.iter().any(|(key, value)| has_member(value.get(), &below(key), name, wanted))
+            for (key, value) in serde_json::from_str::<BTreeMap<String, &RawValue>>(json).unwrap_or_default() {
+                each_scalar(value.get(), &format!("{path}.{}", folded(key.trim())), visit);
+            }
         }
         Some(b'[') => {
-            let elements: Vec<&RawValue> = serde_json::from_str(json).unwrap_or_default();
-            elements.iter().any(|element| has_member(element.get(), path, name, wanted))
+            for element in serde_json::from_str::<Vec<&RawValue>>(json).unwrap_or_default() {
+                each_scalar(element.get(), path, visit);
+            }
         }
-        _ => path.strip_suffix(name).is_some_and(|start| start.ends_with('.')) && folded(scalar(json).trim()) == wanted,
+        _ => visit(path, &scalar(json)),
     }
 }
 
@@ -132,5 +221,22 @@ mod tests {
     fn a_quoted_value_finds_itself_with_the_spaces_around_it() {
         let (name, value) = Search::new(r#"note=" a b ""#).unwrap().field.unwrap();
         assert!(has_member(r#"{"note": " a b "}"#, "", &name, &value));
+    }
+
+    #[test]
+    fn a_match_inside_a_longer_word_or_number_is_not_whole() {
+        for (search, json, expected) in [
+            ("4711", r#"{"a": "47110", "b": [1,4711,2]}"#, Some(true)),
+            ("4711", r#""INV-4711, paid. See 4711.""#, Some(true)),
+            ("4711", r#"["47110", 14711.50, 4711.50, "4711,50", "0.4711", "A4711"]"#, Some(false)),
+            ("anna@example.com", r#"["hanna@example.com", "jo.anna@example.com", "jo-anna@example.com"]"#, Some(false)),
+            ("anna@example.com", r#""<Anna@example.com>""#, Some(true)),
+            ("Müller", r#"{"M\u00fcller": 1}"#, Some(true)),
+            ("customer=4711", r#"{"order": {"Customer": 4711}}"#, Some(true)),
+            ("customer=4711", r#"{"customer": 47110, "amount": 4711}"#, None),
+        ] {
+            let hit = Search::new(search).unwrap().find_in_json(&Json::new(json).unwrap());
+            assert_eq!(hit.map(|hit| hit.is_whole), expected, "{search} in {json}");
+        }
     }
 }

@@ -23,7 +23,7 @@ pub(crate) fn check(what: &'static str, pointer: &str) -> Result<()> {
 }
 
 /// The string, number or boolean at `pointer`. It agrees with PostgreSQL's `#>>`, negative array indexes included.
-pub(crate) fn scalar_at(mut json: &str, pointer: &str) -> Option<String> {
+pub fn scalar_at(mut json: &str, pointer: &str) -> Option<String> {
     for token in pointer.split('/').skip(1) {
         json = if json.trim_start().starts_with('[') {
             let (elements, index): (Vec<&RawValue>, isize) = (serde_json::from_str(json).ok()?, token.parse().ok()?);

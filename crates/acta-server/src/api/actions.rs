@@ -1,7 +1,7 @@
 //! Operator actions on one job, or on all that match a filter.
 
 use acta::internal::grants::{Right, Scope};
-use acta::ops::{Amendment, BulkOutcome, JobAction, Jobs, Restart, Selection};
+use acta::ops::{Amendment, BulkOutcome, JobAction, Jobs, Match, Restart, Selection};
 use acta_core::store::{Action, Operated};
 use acta_core::{Error, JobId, Label, Name, Timestamp};
 use acta_ops::filter::Filter;
@@ -53,6 +53,7 @@ struct Named {
 
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "they are the options of different actions")]
 struct ActionRequest {
     /// Recorded in the job's history. For `handle`, it is the note.
     #[schema(max_length = 4_096)]
@@ -85,6 +86,9 @@ struct ActionRequest {
     /// The earlier name of `filter.group`.
     #[schema(max_length = 100)]
     failure_group: Option<String>,
+    /// For `erase` with `filter.q`: also the jobs that have the text only inside a longer word or number.
+    #[serde(default)]
+    partial: bool,
     /// In bulk: only count the matches.
     #[serde(default)]
     dry_run: bool,
@@ -110,6 +114,7 @@ impl ActionRequest {
             ("priority", self.priority.is_some(), "reprioritise"),
             ("name", self.name.is_some(), "signal"),
             ("payload", self.payload.as_ref().is_some_and(|payload| payload.as_str() != "null"), "signal"),
+            ("partial", self.partial, "erase"),
             ("keepSteps", self.keep_steps, "restart"),
             ("fence", self.fence.is_some(), "restart with a payload"),
         ];
@@ -142,12 +147,24 @@ impl ActionRequest {
         }))
     }
 
-    async fn select(&self, app: &App, caller: &Caller, jobs: &Jobs, action: &JobAction) -> Result<Selection, Problem> {
+    async fn select(
+        &self,
+        app: &App,
+        caller: &Caller,
+        jobs: &Jobs,
+        action: &JobAction,
+    ) -> Result<(Selection, Option<Searched>), Problem> {
         let mut filter = self.filter.clone().unwrap_or_default();
         filter.group = filter.group.or(self.failure_group.clone());
         match (self.ids.as_deref(), filter.selects()) {
+            (None, true) if *action == Amendment::Erase.into() && filter.q.is_some() => {
+                let mut erasure = jobs.select_to_erase(caller.query(app, &filter, 1)?, self.partial).await?;
+                let listed = erasure.selection.targets.iter().take(LISTED);
+                let matches = listed.filter_map(|target| erasure.matches.remove(&target.id)).collect();
+                Ok((erasure.selection, Some(Searched { matches, partial: erasure.partial.len() })))
+            }
             (None, true) => {
-                Ok(jobs.select(caller.query(app, &filter, 1)?.without_payloads(), action, |_| true).await?)
+                Ok((jobs.select(caller.query(app, &filter, 1)?.without_payloads(), action, |_| true).await?, None))
             }
             (None | Some([]), false) => {
                 Err(Problem::invalid("filter", "give a filter with at least one condition, or ids"))
@@ -157,7 +174,7 @@ impl ActionRequest {
             }
             (Some(ids), _) => {
                 let may_operate = |queue: &_| caller.may(Right::Operate, Scope::Queue(queue));
-                Ok(jobs.select_ids(ids, action, |job| may_operate(&job.namespace)).await?)
+                Ok((jobs.select_ids(ids, action, |job| may_operate(&job.namespace)).await?, None))
             }
         }
     }
@@ -216,6 +233,14 @@ async fn edit(
 }
 
 #[derive(Serialize, ToSchema)]
+struct Searched {
+    /// What has matched in the first 100 jobs.
+    matches: Vec<Match>,
+    /// How many jobs are left out, because they have the text only inside a longer word or number.
+    partial: usize,
+}
+
+#[derive(Serialize, ToSchema)]
 struct BulkResult {
     /// The matching jobs whose state allows the action.
     matched: usize,
@@ -225,6 +250,9 @@ struct BulkResult {
     refused: usize,
     /// The first 100 matches.
     ids: Vec<JobId>,
+    /// For `erase` with `filter.q`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    search: Option<Searched>,
     /// The first 100 refusals.
     refusals: Vec<ItemResult>,
     /// The server's time. Send it as `filter.until` after a dry run, to leave out newer jobs.
@@ -244,7 +272,7 @@ async fn bulk(
     let (at, ignored) = (app.now(), request.ignored(&named.action));
     let (action, jobs) =
         (request.action(&named.action, key, at)?, caller.acting(&app, request.reason.as_deref())?.jobs());
-    let selection = request.select(&app, &caller, &jobs, &action).await?;
+    let (selection, search) = request.select(&app, &caller, &jobs, &action).await?;
     let (cancelled, Selection { targets, mut unreadable, .. }) = (selection.cancelled(), selection);
     unreadable.pop().map_or(Ok(()), Err)?;
     let ids = targets.iter().take(LISTED).map(|target| target.id.clone()).collect();
@@ -252,5 +280,5 @@ async fn bulk(
     let BulkOutcome { changed, refused, refusals, .. } =
         if request.dry_run { BulkOutcome::default() } else { jobs.apply_all(targets, &action).await? };
     let refusals = refusals.into_iter().map(|(id, error)| ItemResult::of(&id, Err(error))).collect();
-    Ok(Json(BulkResult { matched, cancelled, changed, refused, ids, refusals, at, ignored }))
+    Ok(Json(BulkResult { matched, cancelled, changed, refused, ids, search, refusals, at, ignored }))
 }

@@ -34,7 +34,7 @@ struct Query {
 fn link(alert: &Alert) -> String {
     let Some(queue) = alert.queue.as_ref().map(acta_core::Namespace::path) else { return "outbox".into() };
     match (alert.kind, &alert.lane, &alert.job) {
-        (_, _, Some(job)) => format!("jobs/{}", encode(job.as_str())),
+        (kind, _, Some(job)) if kind != AlertKind::Suspended => format!("jobs/{}", encode(job.as_str())),
         (_, Some(lane), _) => format!("queues/{queue}?lane={}#lanes", encode(lane.as_str())),
         (AlertKind::StuckLane, ..) => format!("queues/{queue}#lanes"),
         (AlertKind::FailureRate | AlertKind::OpenFailures, ..) => format!("failures?queue={queue}"),

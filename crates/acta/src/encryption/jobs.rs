@@ -77,14 +77,19 @@ impl Encryption {
             return Cow::Borrowed(job);
         }
         let mut job = job.clone();
-        let _ = self.decrypt_job(&mut job);
         for value in job.detail.output.iter_mut().chain([&mut job.identity.payload]) {
-            if let Some(Envelope { mut readable, .. }) = Envelope::of(value) {
-                readable.insert(MEMBER.into(), RawValue::NULL);
-                *value = Json::trusted(serde_json::to_string(&readable).unwrap_or_default());
-            }
+            let (Ok(readable) | Err(readable)) = self.readable_value(value);
+            *value = readable;
         }
         Cow::Owned(job)
+    }
+
+    /// A value in plain text. If it cannot be decrypted, the error is its readable members.
+    pub(crate) fn readable_value(&self, value: &Json) -> Result<Json, Json> {
+        let plain = self.decrypt(value).unwrap_or_else(|_| value.clone());
+        let Some(Envelope { mut readable, .. }) = Envelope::of(&plain) else { return Ok(plain) };
+        readable.insert(MEMBER.into(), RawValue::NULL);
+        Err(Json::trusted(serde_json::to_string(&readable).unwrap_or_default()))
     }
 
     /// Decrypts a step, or the signal that it has logged.

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use acta_core::internal::if_supported;
 use acta_core::store::{Dedup, JobSpec, RecordKind};
 use acta_core::{Backoff, Family, Json, Label, Name, Namespace, Result, Span, Timestamp};
 use acta_store::internal::health::Recurring;
@@ -20,6 +21,8 @@ use crate::ops::{AddRequest, Alert, AlertKind, Import};
 
 const WATCHES: Records<Watch> = Records::of(RecordKind::Alerts);
 const SECRETS: Records<String> = Records::of(RecordKind::Alerts);
+/// No recipient's name has a space.
+const SECRET_KEY: &str = "shared secret";
 /// The record of a webhook that no server has any more is removed after this time.
 const KEPT_MS: i64 = 90 * 86_400_000;
 /// How often an ongoing condition is written again.
@@ -40,13 +43,11 @@ pub fn queue() -> Namespace {
 
 /// A secret that all servers of the ledger share, and that no request can read. It seals the events of e-mail.
 pub async fn shared_secret(ledger: &Ledger) -> Result<String> {
-    // No recipient's name has a space.
-    const KEY: &str = "shared secret";
     loop {
-        if let Some(stored) = SECRETS.get(ledger, KEY).await? {
+        if let Some(stored) = SECRETS.get(ledger, SECRET_KEY).await? {
             return Ok(stored.value);
         }
-        SECRETS.put(ledger, KEY, None, &random_hex::<32>()?, Timestamp::MAX).await?;
+        SECRETS.put(ledger, SECRET_KEY, None, &random_hex::<32>()?, Timestamp::MAX).await?;
     }
 }
 
@@ -231,6 +232,26 @@ impl Watch {
         self.conditions.retain(|key, _| !over.contains(key));
         Ok(())
     }
+}
+
+/// Removes the figures and messages of the chosen alerts from what the recipients' records keep.
+pub(crate) async fn forget_quotes(ledger: &Ledger, is_chosen: impl Fn(&Value) -> bool) -> Result<()> {
+    let records = if_supported(ledger.store().records(RecordKind::Alerts.name().into(), None).await)?;
+    for name in records.iter().filter(|record| record.key != SECRET_KEY).map(|record| &record.key) {
+        while let Some(stored) = WATCHES.get(ledger, name).await? {
+            let mut watch = stored.value.clone();
+            watch.pending.retain(|event| !is_chosen(&event.body["data"]));
+            for condition in watch.conditions.values_mut().filter(|condition| is_chosen(&condition.alert)) {
+                condition.alert["detail"] = "Its job was erased.".into();
+            }
+            if watch == stored.value
+                || WATCHES.put(ledger, name, Some(stored.version), &watch, stored.expires_at).await?
+            {
+                break;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// A webhook's record as it was before an evaluation.

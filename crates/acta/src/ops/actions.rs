@@ -206,14 +206,14 @@ impl Jobs {
         if matches!(
             action,
             JobAction::Operate(Action::Cancel { .. } | Action::Skip | Action::Restart | Action::Resume)
-                | JobAction::Amend(Amendment::Restart(_) | Amendment::CancelUnclaimed)
+                | JobAction::Amend(Amendment::Restart(_) | Amendment::CancelUnclaimed | Amendment::Withdraw)
         ) {
             self.ledger.follow_links().await.unwrap_or_else(|error| DELAYED.warn(&error));
         }
     }
 
     /// Selects the matching jobs that allow `action` and that `keep` accepts. This changes nothing, so it is a dry run.
-    /// It refuses a query with a blank condition.
+    /// It refuses a query with a blank condition. For erasing, a search works as in [`Jobs::select_to_erase`].
     pub async fn select(
         &self,
         query: JobQuery,
@@ -222,6 +222,11 @@ impl Jobs {
     ) -> Result<Selection> {
         query.check_for_action()?;
         let (action, mut targets) = (action.into(), Vec::new());
+        if action == Amendment::Erase.into() && query.clone().take_search().is_some() {
+            let Selection { targets, unreadable } = Box::pin(self.select_to_erase(query, false)).await?.selection;
+            let ids: Vec<_> = targets.into_iter().map(|target| target.id).collect();
+            return Ok(Selection { unreadable, ..self.select_ids(&ids, action, keep).await? });
+        }
         let visit = |job: JobView| {
             targets.extend((action.applies_to(&job.job) && keep(&job)).then(|| Target::from(&job)));
             Ok(())

@@ -63,6 +63,7 @@ pub use attachments::{Download, Upload};
 pub(crate) use audit::Author;
 pub use audit::{AuditEntry, AuditPage};
 pub use claims::{ClaimRequest, Claims, EmptyDetails, Renewal};
+pub use erasing::{Erasure, Match};
 pub use failures::{FailureExample, FailureGroup, FailureVariant, Failures};
 pub(crate) use following::Followers;
 pub use following::Following;

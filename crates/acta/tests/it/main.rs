@@ -9,6 +9,7 @@ mod controlling;
 mod deploying;
 mod encryption;
 mod enqueuing;
+mod erasing;
 mod fixing;
 mod footprint;
 mod guide;

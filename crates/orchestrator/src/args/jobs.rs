@@ -80,8 +80,9 @@ pub(crate) enum JobsCommand {
     Reopen(ActArgs),
     /// Delete finished jobs now, with their steps, logs and files, but not their children
     #[command(after_help = "Example:
-  orchestrator jobs erase --search customer-4711 --reason 'request for erasure' --yes")]
-    Erase(ActArgs),
+  orchestrator jobs erase --search customer=4711 --dry-run
+  orchestrator jobs erase --search customer=4711 --reason 'request for erasure' --yes")]
+    Erase(EraseArgs),
     /// Send a signal to jobs; a job that is not waiting for it yet receives it later
     #[command(after_help = "Example:
   orchestrator jobs signal \"$ID\" --name approved --payload '{\"limit\": 500}'")]
@@ -175,6 +176,16 @@ pub(crate) struct ActArgs {
 
     #[command(flatten)]
     pub(crate) why: WhyArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct EraseArgs {
+    #[command(flatten)]
+    pub(crate) act: ActArgs,
+
+    /// Also erase the jobs that have the search text only inside a longer word or number, as 47110 has 4711
+    #[arg(long, requires = "search")]
+    pub(crate) partial: bool,
 }
 
 #[derive(Debug, clap::Args)]

@@ -21,7 +21,7 @@ pub(crate) use buildout::{
 };
 pub(crate) use files::{ExportArgs, ImportArgs, ImportsCommand};
 pub(crate) use jobs::{
-    ActArgs, AttachmentsArgs, ChildrenArgs, EditArgs, FilterArgs, JobArgs, JobsCommand, ListArgs, PatchArgs,
+    ActArgs, AttachmentsArgs, ChildrenArgs, EditArgs, EraseArgs, FilterArgs, JobArgs, JobsCommand, ListArgs, PatchArgs,
     RestartArgs, RetryArgs,
 };
 pub(crate) use limits::LimitsCommand;
@@ -299,13 +299,13 @@ impl Command {
             Self::Serve(_) => "serve",
             Self::Drain(_) => "drain",
             Self::Drains { .. } => "drains",
-            Self::Alerts => "alerts",
             Self::Audit { .. } => "audit",
             Self::Tokens(_) => "tokens",
             Self::Sessions(_) => "sessions",
             Self::Schedules(SchedulesCommand::Reencrypt) => "schedules reencrypt",
             Self::Outbox(OutboxCommand::Ddl(_) | OutboxCommand::Status(_))
             | Self::Init(_)
+            | Self::Alerts
             | Self::Worker(_)
             | Self::Workers { .. }
             | Self::Demo(_)

@@ -1,14 +1,14 @@
 //! The commands that act on jobs, by id or by filter.
 
 use acta::Ledger;
-use acta::ops::{Amendment, JobAction, JobView, Restart, Target};
+use acta::ops::{Amendment, JobAction, JobQuery, JobView, Match, Restart, Selection, Target};
 use acta_core::store::{Action, Operated};
 use acta_core::{Error, JobId, Json, State};
 use anyhow::Result;
 use serde::Serialize;
 
 use super::confirm;
-use crate::args::{ActArgs, EditArgs, RestartArgs};
+use crate::args::{ActArgs, EditArgs, EraseArgs, RestartArgs};
 use crate::exit::{CliError, Exit, exit_of};
 use crate::printer::Printer;
 use crate::settings::Settings;
@@ -21,14 +21,64 @@ struct ActionOutput<'a> {
 }
 
 pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActArgs, action: JobAction) -> Result<Exit> {
-    let by_filter = args.ids.is_empty();
-    let mut unreadable = Vec::new();
-    let (ledger, targets) = if by_filter {
-        filtered(settings, printer, args, &action, &mut unreadable).await?
-    } else {
-        named(settings, printer, args).await?
-    };
-    let jobs = args.why.on(&ledger)?.jobs();
+    if !args.ids.is_empty() {
+        let (ledger, targets) = named(settings, printer, args).await?;
+        return apply(&ledger, printer, args, action, (targets, Vec::new())).await;
+    }
+    let query = filter(settings, args)?.without_payloads();
+    let ledger = settings.open(printer).await?;
+    let is_affected =
+        |job: &JobView| !matches!(action, JobAction::Operate(Action::Postpone(_))) || job.state() == State::Scheduled;
+    let selection = ledger.jobs().select(query, &action, is_affected).await?;
+    warn_of_cancelled(printer, args, &selection);
+    apply(&ledger, printer, args, action, (selection.targets, selection.unreadable)).await
+}
+
+pub(super) async fn erase(settings: &Settings, printer: &mut Printer, args: &EraseArgs) -> Result<Exit> {
+    const LISTED: usize = 10;
+    let (EraseArgs { act: args, partial }, action) = (args, Amendment::Erase.into());
+    if !args.ids.is_empty() {
+        return act(settings, printer, args, action).await;
+    }
+    let query = filter(settings, args)?;
+    let ledger = settings.open(printer).await?;
+    let erasure = ledger.jobs().select_to_erase(query, *partial).await?;
+    let describe = |Match { place, excerpt, .. }: &Match| format!("{place} has {excerpt:?}");
+    for (count, warning) in [
+        (erasure.unfinished, "unfinished jobs among the matches: {}; cancel them first to erase them too"),
+        (erasure.encrypted, "encrypted jobs that could not be searched without their keys: {}"),
+        (erasure.partial.len(), "jobs that match only inside a longer word or number: {}; --partial erases them too"),
+    ] {
+        if count > 0 {
+            printer.complain(&format!("warning: {}", warning.replace("{}", &count.to_string())));
+        }
+    }
+    for left_out in erasure.partial.iter().take(LISTED) {
+        printer.complain(&format!("left out {}: {}", left_out.id, describe(left_out)));
+    }
+    warn_of_cancelled(printer, args, &erasure.selection);
+    let Selection { targets, unreadable, .. } = erasure.selection;
+    if !args.dry_run || erasure.matches.is_empty() {
+        return apply(&ledger, printer, args, action, (targets, unreadable)).await;
+    }
+    for (Target { id, state, .. }, found) in targets.iter().filter_map(|job| Some((job, erasure.matches.get(&job.id)?)))
+    {
+        let json = serde_json::json!({ "id": id, "state": state, "place": found.place, "excerpt": found.excerpt });
+        printer.result(&json, &format!("{id}: {state}; {}", describe(found)))?;
+    }
+    printer.complain(&format!("{} would be erased; nothing was changed", jobs(targets.len())));
+    Ok(super::unreadable(printer, &unreadable))
+}
+
+/// Confirms and applies an action. Beside its targets come the errors of the queues that could not be read.
+async fn apply(
+    ledger: &Ledger,
+    printer: &mut Printer,
+    args: &ActArgs,
+    action: JobAction,
+    (targets, unreadable): (Vec<Target>, Vec<Error>),
+) -> Result<Exit> {
+    let (by_filter, jobs) = (args.ids.is_empty(), args.why.on(ledger)?.jobs());
     let mut exit = super::unreadable(printer, &unreadable);
     if args.dry_run {
         print_dry_run(printer, &action, &targets)?;
@@ -99,28 +149,15 @@ async fn named(settings: &Settings, printer: &Printer, args: &ActArgs) -> Result
     Ok((ledger, targets))
 }
 
-/// The jobs that match the filters and allow the action, oldest first.
-async fn filtered(
-    settings: &Settings,
-    printer: &Printer,
-    args: &ActArgs,
-    action: &JobAction,
-    unreadable: &mut Vec<Error>,
-) -> Result<(Ledger, Vec<Target>)> {
+fn filter(settings: &Settings, args: &ActArgs) -> Result<JobQuery> {
     if !args.which.conditions()?.selects() {
         let hint = "pass job ids, or filter with --queue, --status, --lane, --key, --since, --search or --group";
         return Err(CliError::new(Exit::Usage, "no jobs specified").hint(hint).into());
     }
-    let query = args.which.filter(settings, 1)?;
-    let ledger = settings.open(printer).await?;
-    let is_affected =
-        |job: &JobView| !matches!(action, JobAction::Operate(Action::Postpone(_))) || job.state() == State::Scheduled;
-    if *action == Amendment::Erase.into() {
-        for warning in ledger.jobs().erasure_gaps(query.clone()).await? {
-            printer.complain(&format!("warning: {warning}"));
-        }
-    }
-    let selection = ledger.jobs().select(query.without_payloads(), action, is_affected).await?;
+    args.which.filter(settings, 1)
+}
+
+fn warn_of_cancelled(printer: &Printer, args: &ActArgs, selection: &Selection) {
     if selection.cancelled() > 0 && args.which.status.as_deref() != Some("cancelled") && args.which.cancelled.is_none()
     {
         let (cancelled, all) = (selection.cancelled(), selection.targets.len());
@@ -128,8 +165,6 @@ async fn filtered(
             "cancelled jobs among the matches: {cancelled} of {all}; --cancelled false leaves them out"
         ));
     }
-    unreadable.extend(selection.unreadable);
-    Ok((ledger, selection.targets))
 }
 
 fn print_dry_run(printer: &Printer, action: &JobAction, targets: &[Target]) -> Result<Exit> {

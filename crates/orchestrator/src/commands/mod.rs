@@ -121,7 +121,7 @@ async fn jobs(settings: &Settings, printer: &mut Printer, command: JobsCommand) 
         JobsCommand::RunNow(args) => (args, JobAction::Operate(Action::Postpone(Timestamp::MIN))),
         JobsCommand::Handle(args) => (args, Amendment::Handle.into()),
         JobsCommand::Reopen(args) => (args, Amendment::Reopen.into()),
-        JobsCommand::Erase(args) => (args, Amendment::Erase.into()),
+        JobsCommand::Erase(args) => return act::erase(settings, printer, &args).await,
         JobsCommand::Signal(args) => {
             let name = Name::new("signal", &args.name)?;
             let key = acta_ops::items::label("idempotency key", args.idempotency_key.as_deref())?;

@@ -39,7 +39,7 @@ fn of_suspension(queue: &QueueSummary, suspension: &Suspension) -> Alert {
     let name = suspension.name.as_ref().map(ToString::to_string);
     let parts = [Some(alert.subject.clone()), suspension.robot.as_ref().map(ToString::to_string), name];
     let subject = parts.into_iter().flatten().collect::<Vec<_>>().join(" / ");
-    Alert { subject, robot: suspension.robot.clone(), ..alert }
+    Alert { subject, robot: suspension.robot.clone(), job: queue.gate.job_of(suspension).cloned(), ..alert }
 }
 
 async fn of_suspects(ledger: &Ledger, queue: &QueueSummary, now: Timestamp) -> Result<Option<Alert>> {

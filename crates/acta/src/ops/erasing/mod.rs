@@ -1,15 +1,19 @@
 //! Deleting finished jobs before their retention ends.
 
+mod finding;
+mod traces;
+
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use acta_core::internal::failure_queue;
 use acta_core::internal::gate::Gate;
-use acta_core::internal::{envelope, failure_queue};
 use acta_core::store::{Amendment, JobQuery, Operated};
 use acta_core::{Error, JobId, Namespace, Result};
 
 use super::failure_queues::if_handler_is_gone;
 use super::{BATCH, JobView, Jobs, Target};
 use crate::maintenance::purge_step;
+pub use finding::{Erasure, Match};
 
 /// How many jobs one write erases. It makes several statements for each, while it holds their locks.
 const PER_WRITE: usize = 100;
@@ -19,25 +23,6 @@ impl Jobs {
     /// handler. Its children stay, and its deduplication key stays taken. The audit log records only its id.
     pub async fn erase(&self, id: &JobId) -> Result<Operated> {
         self.apply(id, Amendment::Erase).await
-    }
-
-    /// What erasing the matches of a query would miss.
-    #[doc(hidden)]
-    pub async fn erasure_gaps(&self, query: JobQuery) -> Result<Vec<String>> {
-        let (query, mut gaps) = (query.without_payloads(), Vec::new());
-        let unfinished = self.select(query.clone(), Amendment::CancelUnclaimed, |_| true).await?.targets.len();
-        gaps.extend(
-            (unfinished > 0).then(|| {
-                format!("unfinished jobs among the matches: {unfinished}; cancel them first to erase them too")
-            }),
-        );
-        if query.clone().split().1.has_text() {
-            let hidden = self.select(query.search(envelope::MEMBER), Amendment::Erase, |_| true).await?.targets.len();
-            gaps.extend(
-                (hidden > 0).then(|| format!("encrypted jobs that could not be searched without their keys: {hidden}")),
-            );
-        }
-        Ok(gaps)
     }
 
     /// Erases jobs, and returns their results in order. A job can go only after those that need it, so the refused ones
@@ -68,6 +53,7 @@ impl Jobs {
         // The copies go first, because nothing would lead to them afterwards.
         let refusals = self.erase_copies(queue, ids).await?;
         let free: Vec<_> = ids.iter().filter(|id| !refusals.contains_key(*id)).cloned().collect();
+        Box::pin(self.forget_tenants(queue, &free)).await?;
         let mut erased = self.erase_and_audit(queue, &free).await?.into_iter();
         while purge_step(&**self.ledger.store()).await? {}
         Ok(ids.iter().filter_map(|id| refusals.get(id).cloned().map(Err).or_else(|| erased.next())).collect())
@@ -109,18 +95,20 @@ impl Jobs {
     }
 
     async fn erase_and_audit(&self, queue: &Namespace, ids: &[JobId]) -> Result<Vec<Result<Operated>>> {
-        let mut all = Vec::with_capacity(ids.len());
+        let (jobs, mut all) = (self.by_ids(&Vec::from_iter(ids), false).await?, Vec::with_capacity(ids.len()));
         for ids in ids.chunks(PER_WRITE) {
             let results = self.amend(queue, ids.iter().map(|id| (id.clone(), Amendment::Erase)).collect()).await?;
             self.audit_changed("erase", queue, ids, &results).await;
             all.extend(results);
         }
-        let is_erased = |job: &JobId| ids.iter().zip(&all).any(|(id, result)| id == job && result.is_ok());
+        let erased: HashSet<_> = ids.iter().zip(&all).filter(|(_, result)| result.is_ok()).map(|(id, _)| id).collect();
         let forget = |gate: &mut Gate| {
-            gate.forget_errors(is_erased);
+            gate.forget_errors(|job| erased.contains(job));
             Ok(())
         };
         self.ledger.queue_at(queue).change_gate(forget).await?;
+        let erased = erased.into_iter().filter_map(|id| jobs.get(id)).collect::<Vec<_>>();
+        Box::pin(self.erase_alerts(queue, &erased)).await?;
         Ok(all)
     }
 }
