@@ -10,6 +10,7 @@ use acta::Ledger;
 use acta::internal::remote::{self, Transport, Undelivered};
 use acta_core::{Clock, Error, Label};
 use anyhow::Result;
+use serde::de::DeserializeOwned;
 use ureq::http::{HeaderValue, StatusCode, Uri};
 use ureq::{Agent, Timeout};
 
@@ -69,6 +70,22 @@ impl ServerSettings {
             has_answered: false.into(),
         }));
         Ok(remote::connect(Box::new(connection), clock, self.patience, worker))
+    }
+
+    /// Reads a route of the HTTP API.
+    pub(crate) async fn get<T: DeserializeOwned>(&self, route: &str) -> Result<T> {
+        let url: Uri = format!("{}{route}", self.url).parse()?;
+        let mut request = http::agent(&url, self.ca_file.as_deref(), DOWNLOAD_TIMEOUT)?.get(&url);
+        if let Some(authorization) = self.authorization()? {
+            request = request.header("authorization", authorization);
+        }
+        let read = move || {
+            let mut response = request.call()?;
+            anyhow::ensure!(response.status().is_success(), "it answered {}", response.status());
+            Ok(response.body_mut().with_config().limit(MAX_ANSWER_BYTES).read_to_vec()?)
+        };
+        let unavailable = |error: anyhow::Error| Error::Unavailable { place: self.url.clone(), why: error.to_string() };
+        Ok(serde_json::from_slice(&crate::detached::run(read)?.await?.map_err(unavailable)?)?)
     }
 
     fn authorization(&self) -> Result<Option<HeaderValue>> {

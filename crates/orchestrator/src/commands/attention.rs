@@ -2,25 +2,52 @@
 
 use acta::internal::text::TextExt;
 use acta::ops::{Alert, FailureGroup, SummaryOptions};
+use acta_core::Namespace;
 use acta_core::job::FailureKind;
 use acta_ops::outbox::OutboxStatus;
 use anyhow::Result;
+use serde::Deserialize;
+use serde_json::value::RawValue;
 
 use crate::args::QueueArgs;
 use crate::exit::Exit;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
+#[derive(Deserialize)]
+struct Listed {
+    items: Vec<Box<RawValue>>,
+}
+
+/// The columns of an alert, which may be of a kind that only a later server knows.
+#[derive(Default, Deserialize)]
+struct Shown {
+    title: String,
+    subject: String,
+    detail: String,
+    queue: Option<Namespace>,
+    job: Option<String>,
+}
+
 pub(super) async fn alerts(settings: &Settings, printer: &Printer) -> Result<Exit> {
-    let mut alerts = settings.open(printer).await?.alerts().await?;
-    for (name, source) in super::serve::outboxes(settings, &[])? {
-        alerts.extend(OutboxStatus::read(name.as_str(), &*source).await.alerts());
-    }
-    Alert::sort(&mut alerts);
+    let ledger = settings.open(printer).await?;
+    let alerts = if let Some(server) = settings.server() {
+        // This waits for the server, and explains a wrong address or token, as in every other command.
+        ledger.queues(SummaryOptions::counts()).await?;
+        // Only the server knows its outboxes.
+        server.get::<Listed>("/alerts").await?.items
+    } else {
+        let mut alerts = ledger.alerts().await?;
+        for (name, source) in super::serve::outboxes(settings, &[])? {
+            alerts.extend(OutboxStatus::read(name.as_str(), &*source).await.alerts());
+        }
+        Alert::sort(&mut alerts);
+        alerts.iter().map(serde_json::value::to_raw_value).collect::<Result<_, _>>()?
+    };
     printer.list(&alerts, "nothing needs attention", &["ALERT", "SUBJECT", "QUEUE", "DETAIL"], |alert| {
-        let queue = alert.queue.as_ref().map_or_else(|| "-".into(), acta_core::Namespace::path);
-        let job = alert.job.as_ref().map(|id| format!(" See {id}.")).unwrap_or_default();
-        vec![alert.title.into(), alert.subject.clone(), queue, format!("{}{job}", alert.detail)]
+        let Shown { title, subject, detail, queue, job } = serde_json::from_str(alert.get()).unwrap_or_default();
+        let job = job.map(|id| format!(" See {id}.")).unwrap_or_default();
+        vec![title, subject, queue.map_or_else(|| "-".into(), |queue| queue.path()), format!("{detail}{job}")]
     })
 }
 

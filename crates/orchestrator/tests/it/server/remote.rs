@@ -338,7 +338,7 @@ fn a_wrong_set_up_names_its_fix() {
         let said = desktop.expect(code, &line);
         assert!(said.contains(fix), "{line}: {said}");
     }
-    for line in ["serve", "run job.json", "doctor", "migrate", "backup b", "tokens list", "alerts", "audit"] {
+    for line in ["serve", "run job.json", "doctor", "migrate", "backup b", "tokens list", "audit"] {
         assert!(desktop.expect(2, line).contains("needs the ledger itself"), "{line}");
     }
     assert!(desktop.expect(0, "config show").contains(url));

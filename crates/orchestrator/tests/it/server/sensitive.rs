@@ -243,3 +243,63 @@ fn a_stored_schedule_follows_a_rotation() {
     until("the server has done it", || fixture.ok("audit").matches("re-encrypt schedule pay").count() == 2);
     assert_eq!(triggered(&newest), json!(["north", MARKER]));
 }
+
+#[test]
+fn erasing_shows_each_match_and_takes_longer_values_only_on_request() {
+    let fixture = Fixture::new();
+    for payload in [r#"{"customer":4711}"#, r#"{"customer":47110}"#, r#"{"amount":14711.50}"#] {
+        fixture.ok(&format!("jobs cancel {}", fixture.put("q", payload)));
+    }
+    let server = Served::start(&fixture, &[]);
+    let body = json!({ "filter": { "q": "4711" }, "dryRun": true }).to_string();
+    let answer = server.send("POST /jobs/bulk/erase", &[("content-type", "application/json")], &body).json;
+    let search = &answer["search"];
+    assert_eq!(
+        json!([answer["matched"], search["partial"], search["matches"][0]["place"]]),
+        json!([1, 2, "payload.customer"])
+    );
+    let Ended { out, err, .. } = run(&fixture, "jobs erase --search 4711 --dry-run");
+    assert!(out.ends_with("cancelled; payload.customer has \"4711\"\n") && out.lines().count() == 1, "{out}");
+    assert!(err.contains("number: 2; --partial") && err.contains(r#"payload.amount has "14711.50""#), "{err}");
+    for (options, left) in [("", 2), (" --partial", 0)] {
+        fixture.ok(&format!("jobs erase --search 4711 --yes{options}"));
+        assert_eq!(fixture.jobs().len(), left);
+    }
+}
+
+#[test]
+fn an_output_that_was_masked_says_so() {
+    let fixture = Fixture::new();
+    fixture.write("pin", "4711");
+    fixture.shell(r#"echo '"5100471123"' > $ACTA_RESULT_FILE"#, r#", "secrets": {"PIN": {"file": "pin"}}"#);
+    let job = fixture.json("run job.json").remove(0);
+    assert_eq!(job["output"], "5100[masked secret]23");
+    assert!(fixture.ok(&format!("jobs logs {}", job["id"].as_str().unwrap())).contains("was changed"));
+}
+
+#[test]
+fn a_restored_backup_says_that_revoked_tokens_work_again() {
+    for fixture in ["sqlite", "file"].map(Fixture::on) {
+        fixture.ok("tokens create leaver --role operator");
+        fixture.ok("backup copy");
+        fixture.ok("tokens revoke leaver");
+        assert!(!run(&fixture, "tokens list").err.contains("backup"));
+        std::fs::remove_dir_all(fixture.path().join("root")).unwrap();
+        std::fs::rename(fixture.path().join("copy"), fixture.path().join("root")).unwrap();
+        assert!(run(&fixture, "tokens list").err.contains("Its tokens are: leaver"));
+        drop(Served::start(&fixture, &[]));
+        assert!(fixture.ok("audit --json").contains("restore: this ledger is a backup"));
+        assert!(!run(&fixture, "tokens list").err.contains("backup"));
+    }
+}
+
+#[test]
+fn alerts_are_the_same_through_a_server() {
+    let [local, remote] = ["sqlite", "server"].map(|provider| {
+        let fixture = Fixture::on(provider);
+        fixture.ok("jobs add --queue q");
+        fixture.ok("queues pause q");
+        (fixture.ok("alerts"), fixture.ok("alerts --json"))
+    });
+    assert!(local.0.contains("Queue paused") && local == remote, "{local:?} {remote:?}");
+}
