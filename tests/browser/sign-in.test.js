@@ -362,7 +362,7 @@ test("an address has its grants only if it is verified", async (t) => {
   for (const claims of [{ email_verified: false }, { email_verified: undefined }]) {
     await assertRefused(page, 403, /is in no group/, () => signInAs(page, account("owner", { groups: undefined, ...claims })));
   }
-  await assertRefused(page, 403, /is in no group/, () => signInAs(page, account("other", { groups: ["acta:owner@example.com"] })));
+  await assertRefused(page, 403, /is in no group/, () => signInAs(page, account("other", { groups: ["(acta) owner@example.com"] })));
   await signInAs(page, account("owner", { groups: undefined }));
   await assertSignedIn(page, "owner@example.com");
 });

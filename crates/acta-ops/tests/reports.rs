@@ -114,3 +114,12 @@ fn a_table_whose_columns_are_mapped_is_not_taken_for_a_trimmed_report() {
     let imported = import::read(&mut &b"id,payload.x\nINV 1,2"[..], &options, Family::TransactionQueue, Timestamp::MIN);
     assert_eq!(imported.unwrap().jobs[0].key, Some(Label::trusted("INV 1")));
 }
+
+#[tokio::test]
+async fn a_decimal_comma_in_any_row_puts_the_points_of_a_report_in_doubt() {
+    let payloads = [&[r#"{"amount":-777}"#][..], &[r#"{"amount":1}"#; 40], &[r#"{"amount":-888}"#]].concat();
+    let report = String::from_utf8(export(&payloads, Format::Csv).await).unwrap().replace(",-777,", ",2.500,");
+    assert_eq!(read(report.as_bytes()).unwrap().jobs[0].payload.as_str(), r#"{"amount":2.500}"#);
+    let error = read(report.replace(",-888,", r#","1.250,40","#).as_bytes()).unwrap_err();
+    assert!(error.starts_with("line 2") && error.contains("--decimal-mark"), "{error}");
+}

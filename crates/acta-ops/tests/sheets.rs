@@ -149,6 +149,7 @@ fn a_cell_is_read_as_stated_or_as_its_whole_column_shows_or_is_refused() {
         (&number, "", "100 CR", r#"line 2: column "a": "100 CR" is not a number"#),
         (&number, "", "1$2", r#"line 2: column "a": "1$2" is not a number"#),
         (&decimal, "comma", "1.200|12,50|0041|none", r#""1200"|"12.50"|"0041"|"none""#),
+        (&decimal, "", "01.10|+4930|(030)|$5", r#""01.10"|"+4930"|"(030)"|"5""#),
         (&decimal, "", "1.200", r#"line 2: column "a": "1.200" is not a number with one meaning"#),
         (&positive, "", "-3,50", "line 2: the payload does not fit"),
         (&json!({ "minimum": 0 }), "", "3,50", "3.50"),
@@ -157,7 +158,7 @@ fn a_cell_is_read_as_stated_or_as_its_whole_column_shows_or_is_refused() {
         (&date, "", "25/04/2027|03/04/2027|04/25/2027", r#"line 4: column "a": "04/25/2027" has another order"#),
         (&date, "", "27-03-25", r#"line 2: column "a": "27-03-25" is not a date like 2031-03-04; give its form"#),
         (&date, "", "4-Mar-27|March 4th, 2027|4. März 2027|20270304", &[r#""2027-03-04""#; 4].join("|")),
-        (&date, "dmy", "25.03.27|4/3/65", r#""2027-03-25"|"1965-03-04""#),
+        (&date, "dmy", "25.03.27|4/3/65|04032027", r#""2027-03-25"|"1965-03-04"|"2027-03-04""#),
         (&date, "dmy", "03/25/2027", r#"line 2: column "a": "03/25/2027" has another order of day and month than"#),
         (&date, "dmy", "31.02.27", r#"line 2: column "a": "31.02.27" is not a date like 2031-03-04, nor in the form"#),
     ] {

@@ -71,6 +71,9 @@ pub enum Amendment {
     /// Like `CancelUnclaimed`, and frees the job's deduplication key unless the job may have had an effect.
     #[doc(hidden)]
     Withdraw,
+    /// Lets a job be restarted after `Withdraw`. The caller has checked that no other job has taken its place.
+    #[doc(hidden)]
+    Reinstate,
     /// Deletes what the limits have counted for the partition of a job that can be erased.
     #[doc(hidden)]
     ForgetPartition,
@@ -82,6 +85,7 @@ impl Amendment {
         match self {
             Self::Restart(_) => super::Action::Restart.applies_to(state),
             Self::SignalOnce { .. } | Self::CancelUnclaimed => !state.is_final(),
+            Self::Reinstate => state == State::Cancelled,
             Self::Withdraw => !state.is_final() || state == State::Cancelled,
             Self::Erase | Self::CheckErase | Self::ForgetPartition => state.is_final(),
             Self::Handle | Self::Reopen => state == State::Failed,

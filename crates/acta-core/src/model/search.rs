@@ -122,7 +122,8 @@ impl Search {
         match next {
             '.' => further.is_alphanumeric(),
             ',' | '\'' => edge.is_numeric() && further.is_numeric(),
-            '-' | '_' | '+' => self.text.contains('@') && further.is_alphanumeric(),
+            '-' if edge.is_numeric() && further.is_numeric() => true,
+            '-' | '_' | '+' => self.text.contains(['@', '=']) && further.is_alphanumeric(),
             _ => next.is_alphanumeric(),
         }
     }
@@ -134,15 +135,19 @@ impl Search {
         if !folded(&text).contains(wanted) {
             return None;
         }
+        // A search for a member finds a text that only looks like it, such as a URL's query, in part.
+        let in_text = |text: &str| {
+            self.find_in_text(text).map(|hit| Hit { is_whole: hit.is_whole && self.field.is_none(), ..hit })
+        };
         let mut best = None;
         each_scalar(json.as_str(), "", &mut |path, value| {
             let exact = self.field.as_ref().filter(|(name, wanted)| is_member(path, value, name, wanted));
             let hit = exact.map(|(_, wanted)| Hit { path: String::new(), excerpt: wanted.clone(), is_whole: true });
-            let hit = hit.or_else(|| self.find_in_text(value)).map(|hit| Hit { path: path.into(), ..hit });
+            let hit = hit.or_else(|| in_text(value)).map(|hit| Hit { path: path.into(), ..hit });
             best = better(best.take(), hit);
         });
         // The text may be a member's name, or span several values.
-        better(best, self.find_in_text(&text))
+        better(best, in_text(&text))
     }
 }
 
@@ -228,12 +233,13 @@ mod tests {
         for (search, json, expected) in [
             ("4711", r#"{"a": "47110", "b": [1,4711,2]}"#, Some(true)),
             ("4711", r#""INV-4711, paid. See 4711.""#, Some(true)),
-            ("4711", r#"["47110", 14711.50, 4711.50, "4711,50", "0.4711", "A4711"]"#, Some(false)),
+            ("4711", r#"["47110", 14711.50, 4711.50, "4711,50", "0.4711", "A4711", "4711-02"]"#, Some(false)),
             ("anna@example.com", r#"["hanna@example.com", "jo.anna@example.com", "jo-anna@example.com"]"#, Some(false)),
             ("anna@example.com", r#""<Anna@example.com>""#, Some(true)),
             ("Müller", r#"{"M\u00fcller": 1}"#, Some(true)),
             ("customer=4711", r#"{"order": {"Customer": 4711}}"#, Some(true)),
             ("customer=4711", r#"{"customer": 47110, "amount": 4711}"#, None),
+            ("customer=4711", r#"{"url": "/x?customer=4711"}"#, Some(false)),
         ] {
             let hit = Search::new(search).unwrap().find_in_json(&Json::new(json).unwrap());
             assert_eq!(hit.map(|hit| hit.is_whole), expected, "{search} in {json}");

@@ -44,9 +44,10 @@ impl Detail {
         self.exception.as_ref().is_some_and(|exception| exception.code.as_deref() == Some(IMPORT_CANCELLED))
     }
 
-    pub(crate) fn withdraw(&mut self) {
+    /// Changes the code of a cancelled job.
+    pub(crate) fn set_withdrawn(&mut self, is_withdrawn: bool) {
         if let Some(exception) = &mut self.exception {
-            exception.code = Some(IMPORT_CANCELLED.into());
+            exception.code = Some(if is_withdrawn { IMPORT_CANCELLED } else { "cancelled" }.into());
         }
     }
 

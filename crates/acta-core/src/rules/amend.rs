@@ -39,6 +39,7 @@ impl<R: Rows> Rules<'_, R> {
                 Amendment::Edit { payload, fence } => rules.edit(id, payload, *fence, amendments),
                 Amendment::CancelUnclaimed => rules.cancel_unclaimed(id, amendments),
                 Amendment::Withdraw => rules.withdraw(id, amendments),
+                Amendment::Reinstate => rules.reinstate(id),
                 Amendment::ForgetPartition => rules.forget_partition(id),
                 Amendment::Erase => rules.erase(id),
                 Amendment::CheckErase => rules.erasable(id).map(|(_, job, _)| Operated {
@@ -113,7 +114,7 @@ impl<R: Rows> Rules<'_, R> {
         }
         let mut detail = self.rows.detail(row)?;
         if detail.exception.is_some() {
-            detail.withdraw();
+            detail.set_withdrawn(true);
             self.rows.save_detail(row, &detail)?;
         }
         if let Some(key) = self.rows.outline(row)?.dedup_key
@@ -122,6 +123,17 @@ impl<R: Rows> Rules<'_, R> {
             self.rows.remove_key(&key)?;
         }
         Ok(cancelled)
+    }
+
+    fn reinstate(&mut self, id: &JobId) -> Result<Operated> {
+        let (row, job) = self.find(id)?;
+        let mut detail = self.rows.detail(row)?;
+        let changed = job.state == State::Cancelled && detail.is_withdrawn();
+        if changed {
+            detail.set_withdrawn(false);
+            self.rows.save_detail(row, &detail)?;
+        }
+        Ok(Operated { state: job.state, changed, cancel_requested: false })
     }
 
     fn restart_as(&mut self, id: &JobId, restart: &Restart, by: &Amendments) -> Result<Operated> {
@@ -166,7 +178,7 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Gives a restarted job its deduplication key back. A live owner prevents the restart; a finished or pruned owner
     /// keeps the key. A debounced job may run before its successor, but not after it, which would undo the newer payload.
-    fn take_key_again(&mut self, row: u64, identity: &Identity, key: &Label, job: &JobState) -> Result<()> {
+    fn take_key_again(&mut self, identity: &Identity, key: &Label, job: &JobState) -> Result<()> {
         if let Some(record) = self.rows.key(key)?
             && record.id != identity.id
             && record.expires_at.is_none_or(|expires| expires > self.now)
@@ -184,8 +196,6 @@ impl<R: Rows> Rules<'_, R> {
                 format!("the later job {} has replaced it; mark it as handled, or add its payload again", record.id)
             } else if is_live {
                 format!("its key {:?} is in use by the unfinished job {}", key.as_str(), record.id)
-            } else if self.rows.detail(row)?.is_withdrawn() {
-                format!("its import was cancelled, and {} has taken its place", record.id)
             } else {
                 return Ok(());
             };
@@ -214,12 +224,15 @@ impl<R: Rows> Rules<'_, R> {
             return Err(refused(id, job_state, "it is marked as handled; reopen it first"));
         }
         let mut identity = job.identity;
+        if job_state.state == State::Cancelled && identity.key.is_some() && self.rows.detail(row)?.is_withdrawn() {
+            return Err(refused(id, job_state, "its import was cancelled, and another job has taken its place"));
+        }
         self.check_restart(row, job_state, &identity, *keep_steps)?;
         let payload = payload.as_ref().filter(|payload| **payload != identity.payload);
         payload.map_or(Ok(()), |payload| check_stays_encrypted(&identity, job_state, payload))?;
         let previous = payload.map(|payload| std::mem::replace(&mut identity.payload, payload.clone()));
         if let Some(key) = &identity.dedup_key {
-            self.take_key_again(row, &identity, key, job_state)?;
+            self.take_key_again(&identity, key, job_state)?;
         }
         if let Some(payload) = payload {
             self.rows.save_payload(row, payload)?;

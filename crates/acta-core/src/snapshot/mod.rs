@@ -12,6 +12,7 @@ mod void;
 mod workflows;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ use crate::interface::{
 };
 use crate::memory::MemoryQueue;
 use crate::model::{
-    Entry, LaneView, MAX_BYTES_PER_CALL, MeasuresByMinute, Queue, QueueSettings, Vitals, failure_queue,
+    Entry, Identity, LaneView, MAX_BYTES_PER_CALL, MeasuresByMinute, Queue, QueueSettings, Vitals, failure_queue,
 };
 use crate::rules::{Rows, Rules};
 use crate::value::{Clock, Error, JobId, Json, Label, Namespace, Random, Result};
@@ -303,6 +304,21 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     /// [`crate::Store::recover`].
     pub fn recover(&mut self, namespace: &Namespace) -> Result<usize> {
         self.on_linked(namespace, (false, false), |rules| Ok(rules.recover()?.len()))
+    }
+
+    /// [`crate::Store::newest_by_key`].
+    fn newest_by_key(&mut self, queue: &Namespace, keys: &[(Label, Option<u64>)]) -> Result<Vec<Option<Identity>>> {
+        let Some(loaded) = self.find(queue)? else { return Ok(vec![None; keys.len()]) };
+        let jobs = loaded.contents().jobs.values();
+        let by_key: BTreeMap<_, _> =
+            jobs.filter_map(|job| Some(((job.identity.key.as_ref()?, job.row), job))).collect();
+        let newest = |(key, before): &(Label, Option<u64>)| {
+            let (_, job) = by_key.range((key, 0)..(key, before.unwrap_or(u64::MAX))).next_back()?;
+            Some(Identity { payload: Json::null(), ..job.identity.clone() })
+        };
+        let found = keys.iter().map(newest).collect();
+        self.keeper.put_back(loaded.into_contents());
+        Ok(found)
     }
 
     /// [`crate::Store::prune`].

@@ -11,7 +11,9 @@ use crate::interface::{
     Heartbeats, Hold, JobBatch, JobQuery, LaneFilter, LinkPage, LinkQuery, Mark, Operated, Operation, Overview, Page,
     QueueFilter, Record, Report, SettleAnswer, Spawn, Spawned, Store, Wave,
 };
-use crate::model::{ChildCounts, Diagnosis, Entry, JobSpec, KeyRecord, LaneView, LimitUsage, QueueConfig, Trend};
+use crate::model::{
+    ChildCounts, Diagnosis, Entry, Identity, JobSpec, KeyRecord, LaneView, LimitUsage, QueueConfig, Trend,
+};
 use crate::value::{Format, JobId, Json, Label, Namespace, Result, Timestamp};
 
 /// The access that an operation needs.
@@ -112,6 +114,10 @@ impl<S: Shared> Store for S {
 
     async fn key_holder(&self, namespace: Namespace, key: Label) -> Result<Option<JobId>> {
         read(self, move |store| store.key_holder(&namespace, &key)).await
+    }
+
+    async fn newest_by_key(&self, queue: Namespace, keys: Vec<(Label, Option<u64>)>) -> Result<Vec<Option<Identity>>> {
+        read(self, move |store| store.newest_by_key(&queue, &keys)).await
     }
 
     async fn history(&self, id: JobId) -> Result<Vec<Entry>> {

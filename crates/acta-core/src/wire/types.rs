@@ -99,7 +99,7 @@ wire_enums! {
     }
     Amendment {
         Restart(options), SignalOnce { name, payload, key }, Handle, Reopen, Edit { payload, fence }, CancelUnclaimed,
-        Erase, CheckErase, Withdraw, ForgetPartition,
+        Erase, CheckErase, Withdraw, Reinstate, ForgetPartition,
     }
     CauseCode {
         Next, BehindOthers, BehindHead, QueuePaused, LanePaused, Paused, Deferred, WaitingForSignal, Expired, Held,

@@ -142,6 +142,13 @@ pub(super) fn survey(records: &mut [u8]) -> Result<Vec<SheetFacts>> {
         let Some(record) = records.get_mut(offset..end) else { break };
         match kind {
             PASSWORD => return Err(super::xls::protected()),
+            SEVERAL_NUMBER_CELLS
+                if number(record, record.len() - 2, 2)
+                    .checked_sub(number(record, 6, 2))
+                    .is_none_or(|more| more > 0xff) =>
+            {
+                return Err(damaged("a row has cells out of order"));
+            }
             STRINGS if !survey.strings.is_empty() => return Err(damaged("it has two tables of strings")),
             CONTINUE if previous == STRINGS => survey.strings.push(record[4..].to_vec()),
             BEGIN => (start, depth) = (if depth == 0 { offset } else { start }, depth + 1),

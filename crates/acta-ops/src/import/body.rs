@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use acta::internal::spelling::{KEPT_DIGITS, is_rounded};
 
 use super::columns::{self, Columns};
-use super::notation::Notation;
 use super::report::Report;
 use super::syntax::{AS_WRITTEN, COLUMNS, DELIMITER, HEADER_ROW, KEEP, SKIP_TOTALS};
 use super::table::Row;
@@ -22,19 +21,21 @@ struct Ahead<'r> {
     rest: std::iter::Fuse<&'r mut (dyn Iterator<Item = Result<Row>> + 'r)>,
     read: VecDeque<Row>,
     bytes: usize,
+    needs_more: bool,
 }
 
 impl<'r> Ahead<'r> {
     fn new(rows: Rows<'r>) -> Self {
-        Self { rest: rows.fuse(), read: VecDeque::new(), bytes: 0 }
+        Self { rest: rows.fuse(), read: VecDeque::new(), bytes: 0, needs_more: false }
     }
 
-    fn next(&mut self, notation: &mut Notation<'_>, observe: impl Fn(&Row, &mut Notation<'_>)) -> Result<Option<Row>> {
+    /// `observe` is given each row as it is read, and returns whether it needs to see further ones.
+    fn next(&mut self, mut observe: impl FnMut(&Row) -> bool) -> Result<Option<Row>> {
         let size =
             |row: &Row| size_of::<Row>() + row.cells.iter().map(|cell| size_of::<String>() + cell.len()).sum::<usize>();
-        while self.read.is_empty() || (notation.awaits_evidence() && self.bytes < MAX_TOTAL_BYTES / 2) {
+        while self.read.is_empty() || (self.needs_more && self.bytes < MAX_TOTAL_BYTES / 2) {
             let Some(row) = self.rest.next().transpose()? else { break };
-            observe(&row, notation);
+            self.needs_more = observe(&row);
             self.bytes += size(&row);
             self.read.push_back(row);
         }
@@ -63,7 +64,7 @@ pub(super) fn read_items(header: &Row, first: Vec<Row>, rest: Rows<'_>, collecto
     let (mut totals, mut faults) = (Totals::new(header.cells.len(), columns.index_of("key")), Vec::new());
     let mut rows = first.into_iter().map(Ok).chain(rest);
     let mut rows = Ahead::new(&mut rows);
-    while let Some(row) = rows.next(&mut collector.notation, |row, notation| columns.observe(row, notation))? {
+    while let Some(row) = rows.next(|row| columns.observe(row, &mut collector.notation))? {
         if row.filled().map(|cell| cell.trim_start_matches('\u{feff}')).eq(header.filled()) {
             collector.warn(at(row.line, "repeats the header and was skipped"));
             continue;
@@ -159,7 +160,7 @@ pub(super) fn read_report(
     }
     report.has_plain_numbers = collector.delimiter == Some(b',') && collector.options.decimal_mark.is_none();
     let mut rows = Ahead::new(rows);
-    while let Some(row) = rows.next(&mut collector.notation, |row, notation| report.observe(row, notation))? {
+    while let Some(row) = rows.next(|row| report.observe(row, &mut collector.notation))? {
         if has_extra_values(&row, header) {
             return Err(at(row.line, "has more cells than the header; quote cells that contain the delimiter"));
         }

@@ -169,14 +169,15 @@ impl Columns {
         self.index_of(field).map(|index| self.all[index].heading.as_str())
     }
 
-    /// Lets a row's cells show the notations of their columns.
-    pub(super) fn observe(&self, row: &Row, notation: &mut Notation<'_>) {
+    /// Lets a row's cells show the notations of their columns. Returns whether a cell so far depends on later rows.
+    pub(super) fn observe(&self, row: &Row, notation: &mut Notation<'_>) -> bool {
         for (index, column) in self.all.iter().enumerate().filter(|(index, _)| !row.is_typed(*index)) {
             notation.observe(index, column.kind(), row.cell(index));
         }
         for (field, column) in TIMES {
             notation.observe(column, Kind::DateTime, self.index_of(field).map_or("", |index| row.cell(index)));
         }
+        notation.awaits_evidence()
     }
 
     /// A heading that sets the expiry only by resemblance, and may be business data.

@@ -71,16 +71,23 @@ impl Dates {
 
     /// Puts the year first, unless the text is left to the formats.
     fn with_year_first<'t>(&mut self, column: usize, text: &'t str) -> Result<Cow<'t, str>, String> {
+        let is_compact = text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_digit());
+        // No month is 19 or 20, so a compact date shows where its year is.
+        let dotted =
+            (is_compact && matches!(&text[4..6], "19" | "20")).then(|| [&text[..2], &text[2..4], &text[4..]].join("."));
         let order = match self.stated {
             Stated::Pattern if self.parse(text, 1000).is_some() => return Ok(text.into()),
-            _ if text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_digit()) => {
-                return Ok(format!("{}-{}-{}", &text[..4], &text[4..6], &text[6..]).into());
-            }
+            _ if is_compact && dotted.is_none() => return Ok([&text[..4], &text[4..6], &text[6..]].join("-").into()),
             Stated::Pattern => return Ok(text.into()),
             Stated::Order(order) => Some(order),
             Stated::Nothing => None,
         };
-        match self.orders.entry(column).or_default().decide(date_readings(text, order.is_some()), order) {
+        match self
+            .orders
+            .entry(column)
+            .or_default()
+            .decide(date_readings(dotted.as_deref().unwrap_or(text), order.is_some()), order)
+        {
             Ok(date) => Ok(date.into()),
             Err(Doubt::Unreadable) => Ok(text.into()),
             Err(Doubt::Ambiguous(..)) => Err(self.unknown_form("2031-03-04")),

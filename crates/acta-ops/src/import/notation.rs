@@ -69,7 +69,6 @@ pub(super) struct Notation<'o> {
     pub(super) dates: Dates,
     given_mark: Option<usize>,
     numbers: BTreeMap<usize, Numbers>,
-    is_report: bool,
     /// The cells of the current row that may be respelt, if it can replace a failed job.
     loose: Vec<Cell>,
     /// The separators of thousands that the current row has lost in a spreadsheet, if a report shows that.
@@ -88,7 +87,7 @@ impl<'o> Notation<'o> {
             }
         };
         let (dates, numbers) = (Dates::new(options)?, BTreeMap::new());
-        Ok(Self { options, dates, given_mark, numbers, is_report: false, loose: Vec::new(), dropped: None })
+        Ok(Self { options, dates, given_mark, numbers, loose: Vec::new(), dropped: None })
     }
 
     /// Lets a cell of a later row show the notation of its column.
@@ -113,7 +112,6 @@ impl<'o> Notation<'o> {
 
     /// In a report, a number that was edited can have another notation than the others, so each stands alone.
     pub(super) fn begin_row_of_report(&mut self) {
-        self.is_report = true;
         self.numbers.clear();
     }
 
@@ -132,9 +130,8 @@ impl<'o> Notation<'o> {
                 return Err(format!("is not in {usual} like the amounts above it; give the currency its own column"));
             }
         }
-        let stated = self.given_mark.filter(|mark| !self.is_report || readings[*mark].is_some());
         let option = || self.options.syntax.name(DECIMAL_MARK);
-        match numbers.marks.decide(readings, stated) {
+        match numbers.marks.decide(readings, self.given_mark) {
             Ok(number) => Ok(Some(number)),
             Err(Doubt::Unreadable) => Ok(None),
             Err(Doubt::NotAsStated) => Err(format!("has another decimal mark than {} gives; correct one", option())),
@@ -156,9 +153,12 @@ impl<'o> Notation<'o> {
         };
         match kind {
             Kind::Text => Ok(quoted(cell)),
-            // It may be a code with leading zeros.
-            Kind::NumberOrText if text.bytes().all(|byte| byte.is_ascii_digit()) => Ok(quoted(cell)),
-            Kind::NumberOrText => Ok(quoted(self.number(column, text, is_plain)?.as_deref().unwrap_or(cell))),
+            // It may be a code such as 0041 or (030), so it changes only where it would be misread as it is.
+            Kind::NumberOrText if !text.contains(['.', ',']) && amount(text).0.is_none() => Ok(quoted(cell)),
+            Kind::NumberOrText => {
+                let number = self.number(column, text, is_plain)?;
+                Ok(quoted(number.as_deref().filter(|number| number.parse::<f64>() != text.parse()).unwrap_or(cell)))
+            }
             Kind::Number => required(self.number(column, text, is_plain)?),
             Kind::Integer => required(self.number(column, text, is_plain)?).map(without_zeros),
             Kind::Boolean => boolean(text).map(|value| value.to_string()).ok_or_else(|| "is not true or false".into()),

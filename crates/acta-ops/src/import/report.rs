@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use acta::internal::spelling::lone_separator;
 use acta::ops::Exported;
 use acta_core::{JobId, Json, Name};
 use indexmap::IndexMap;
@@ -82,6 +83,7 @@ pub(super) struct Report {
     declared: HashMap<String, ColumnType>,
     /// Whether the file is still in the notation of the export, so that `1.200` has a decimal point.
     pub(super) has_plain_numbers: bool,
+    has_ambiguous_number: bool,
 }
 
 fn is_below(heading: &str, name: &str) -> bool {
@@ -117,6 +119,7 @@ impl Report {
             ignored,
             declared,
             has_plain_numbers: false,
+            has_ambiguous_number: false,
         };
         for row in first.iter().filter(|_| is_report) {
             // A bad cell is reported when its row is read.
@@ -149,12 +152,22 @@ impl Report {
         Ok(Some(types))
     }
 
-    /// Lets a row's dates show the order of day and month in their columns.
-    pub(super) fn observe(&self, row: &Row, notation: &mut Notation<'_>) {
+    /// Lets a row show the notation of the file. Returns whether a cell so far depends on what later rows show.
+    pub(super) fn observe(&mut self, row: &Row, notation: &mut Notation<'_>) -> bool {
+        // A bad cell is reported when its row is read.
+        let _ = self.member_types(&row.cells);
         for (member, column) in &self.members {
-            let is_date = self.declared.get(member).is_some_and(|of| matches!(of.kind, Kind::Date | Kind::DateTime));
-            notation.observe(*column, if is_date { Kind::Date } else { Kind::Text }, row.cell(*column));
+            let (kind, cell) = (self.declared.get(member).map(|of| of.kind), row.cell(*column));
+            let is_date = matches!(kind, Some(Kind::Date | Kind::DateTime));
+            notation.observe(*column, if is_date { Kind::Date } else { Kind::Text }, cell);
+            if matches!(kind, Some(Kind::Number | Kind::NumberOrText | Kind::Integer))
+                || self.known_types.get(member).is_some_and(|name| name == "number")
+            {
+                self.has_plain_numbers &= !cell.contains(',');
+                self.has_ambiguous_number |= lone_separator(cell).is_some();
+            }
         }
+        (self.has_plain_numbers && self.has_ambiguous_number) || notation.awaits_evidence()
     }
 
     pub(super) fn item(&mut self, row: &Row, notation: &mut Notation<'_>) -> Result<Reported, String> {
@@ -188,9 +201,6 @@ impl Report {
             let column = self.headings.iter().position(|heading| heading == "payload").unwrap_or(usize::MAX);
             return self.value(row, ("", column), (&name, whole_type.as_ref()), notation);
         }
-        let is_number = |member: &String| self.known_types.get(member).is_some_and(|name| name == "number");
-        self.has_plain_numbers &=
-            !self.members.iter().any(|(member, column)| is_number(member) && row.cell(*column).contains(','));
         let mut values = IndexMap::new();
         for (member, column) in &self.members {
             let (cell, own) = (row.cell(*column), types.as_ref().and_then(|types| types.get(member)));

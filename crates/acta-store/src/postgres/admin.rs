@@ -32,7 +32,8 @@ impl Attempts {
 impl PostgresStore {
     pub(super) async fn operate_on(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
         let writes_keys = operation.action == Action::Restart;
-        let jobs = Locked { namespace: operation.namespace.clone(), ids: operation.ids.clone(), writes_keys };
+        let jobs =
+            Locked { namespace: operation.namespace.clone(), ids: operation.ids.clone(), writes_keys, erases: false };
         self.on_locked(jobs, move |rules| rules.operate(&operation)).await
     }
 
@@ -41,7 +42,8 @@ impl PostgresStore {
             matches!(amendment, Amendment::Restart(_) | Amendment::Edit { .. } | Amendment::Erase | Amendment::Withdraw)
         });
         let ids = amendments.jobs.iter().map(|(id, _)| id.clone()).collect();
-        let jobs = Locked { namespace: amendments.namespace.clone(), ids, writes_keys };
+        let erases = amendments.jobs.iter().any(|(_, amendment)| *amendment == Amendment::Erase);
+        let jobs = Locked { namespace: amendments.namespace.clone(), ids, writes_keys, erases };
         self.on_locked(jobs, move |rules| rules.amend(&amendments)).await
     }
 
@@ -100,6 +102,7 @@ struct Locked {
     ids: Vec<JobId>,
     /// Whether the action restarts or edits jobs, and so may write their deduplication keys.
     writes_keys: bool,
+    erases: bool,
 }
 
 /// Returns `None` if the transaction only attached pending jobs to the lanes; call again.
@@ -107,20 +110,24 @@ fn operate(
     session: &Session,
     clock: Option<&dyn Clock>,
     given: Option<i64>,
-    Locked { namespace, ids, writes_keys }: &Locked,
+    Locked { namespace, ids, writes_keys, erases }: &Locked,
     act: impl FnOnce(&mut Rules<'_, PgRows<'_>>) -> Result<Vec<Result<Operated>>>,
 ) -> Result<Option<Vec<Result<Operated>>>> {
-    existing(namespace, session.namespace(namespace)?)?;
+    let (ns, _) = existing(namespace, session.namespace(namespace)?)?;
     let path = namespace.to_string();
     let rows: Vec<Option<i64>> = ids.iter().map(|id| id.row().map(u64::cast_signed)).collect();
     let ids: Vec<&str> = ids.iter().map(JobId::as_str).collect();
     let locked = session.one(
         statement!("hold_jobs"),
-        params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY, *writes_keys => BOOL, given => INT8],
+        params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY, *writes_keys => BOOL, given => INT8, ns => INT4],
     )?;
     let act = || existing(namespace, with_rules(session, clock, namespace, act)?);
     let done = get::<bool>(&locked, 0)?.then(act).transpose()?;
     session.all(statement!("let_go"), params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY])?;
+    if *erases {
+        let (keys, lanes): (Option<Vec<String>>, Option<Vec<String>>) = (get(&locked, 1)?, get(&locked, 2)?);
+        session.all(statement!("let_go_of_erased"), params![ns => INT4, keys => TEXT_ARRAY, lanes => TEXT_ARRAY])?;
+    }
     Ok(done)
 }
 

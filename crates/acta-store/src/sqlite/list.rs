@@ -155,8 +155,13 @@ pub(super) fn newest_by_key(
     namespace: &Namespace,
     keys: &[(Label, Option<u64>)],
 ) -> Result<Vec<Option<Identity>>> {
+    let Some((ns, _)) = session.namespace(namespace)? else { return Ok(vec![None; keys.len()]) };
     let mut indexes = Indexes(session);
     let newest = |(key, before): &(Label, Option<u64>)| {
+        // An import asks for many keys, of which few exist.
+        if indexes.0.db.first(statement!("has_business_key"), (ns, key.as_str()), |_| Ok(()))?.is_none() {
+            return Ok(None);
+        }
         let page = search::page(&mut indexes, &JobQuery::newest_by_key(namespace, key, *before))?;
         Ok(page.jobs.into_iter().next().map(|found| found.job.identity))
     };

@@ -38,6 +38,7 @@ pub(super) async fn amend(store: &dyn Store, path: usize, pick: Pick, number: u8
         0 => Amendment::Restart(Restart::with_payload(payload)),
         1 | 2 => Amendment::Restart(Restart::default().keeping_steps(true)),
         3 => Amendment::Handle,
+        4 if number < 64 => Amendment::Reinstate,
         4 => Amendment::Reopen,
         5 | 6 => Amendment::Edit { payload, fence: None },
         7 if number < 128 => Amendment::Withdraw,

@@ -15,9 +15,9 @@ use crate::Ledger;
 const SESSIONS: Records<SignedIn> = Records::of(RecordKind::Session);
 pub const SECRET_PREFIX: &str = "session_";
 /// The start of the groups that Acta itself gives a person. A provider's group of such a name does not count.
-pub const OWN_GROUPS: &str = "acta:";
+pub const OWN_GROUPS: &str = "(acta) ";
 /// The group of a person whose provider has left out their groups, because they are in too many.
-pub const TOO_MANY_GROUPS: &str = "acta:too-many-groups";
+pub const TOO_MANY_GROUPS: &str = "(acta) too many groups";
 
 /// The group whose only member has this verified e-mail address.
 pub fn group_of_address(address: &str) -> String {

@@ -329,6 +329,31 @@ impl Session<'_> {
         action: JobAction,
     ) -> Result<Vec<Result<Operated>>> {
         self.rights.require(if action.is_signal() { Right::Signal } else { Right::Operate }, Scope::Queue(&queue))?;
+        if !matches!(action, JobAction::Operate(Action::Restart) | JobAction::Amend(Amendment::Restart(_))) {
+            return self.operate_once(queue, ids, action).await;
+        }
+        let mut results = self.operate_once(queue.clone(), ids.clone(), action.clone()).await?;
+        // The ledger refuses the rows of a cancelled import until their keys are known to be free.
+        let is_cancelled = |result: &Result<_>| matches!(result, Err(Error::Refused { state: State::Cancelled, .. }));
+        let refused: Vec<_> =
+            ids.iter().zip(&results).filter(|(_, result)| is_cancelled(result)).map(|(id, _)| id).collect();
+        if !refused.is_empty() {
+            let free = Box::pin(self.ledger.queue_at(&queue).reinstate(&refused)).await?;
+            let (indexes, free): (Vec<_>, Vec<_>) =
+                ids.into_iter().enumerate().filter(|(_, id)| free.contains(id)).unzip();
+            for (index, result) in indexes.into_iter().zip(self.operate_once(queue, free, action).await?) {
+                results[index] = result;
+            }
+        }
+        Ok(results)
+    }
+
+    async fn operate_once(
+        &self,
+        queue: Namespace,
+        ids: Vec<JobId>,
+        action: JobAction,
+    ) -> Result<Vec<Result<Operated>>> {
         let amendment = match action {
             JobAction::Amend(Amendment::Erase) => {
                 return Box::pin(self.ledger.jobs().erase_with_copies(&queue, &ids)).await;

@@ -78,11 +78,11 @@ async fn a_search_says_where_it_matched_and_leaves_out_longer_values() {
 
 /// All that a copy of the ledger would hold.
 async fn dump((fixture, ledger): &(Fixture, Ledger)) -> String {
-    let mut dump = format!("{:?}", fixture.store.export(None).await.unwrap());
+    let mut parts = vec![fixture.store.export(None).await.unwrap()];
     for queue in ledger.queues(acta::ops::SummaryOptions::counts()).await.unwrap().queues {
-        dump += &format!("{:?}", fixture.store.export(Some(queue.namespace)).await.unwrap());
+        parts.push(fixture.store.export(Some(queue.namespace)).await.unwrap());
     }
-    dump
+    format!("{parts:?}")
 }
 
 async fn no_copy_remains(both: &(Fixture, Ledger)) {

@@ -1,8 +1,28 @@
 //! Finds a text of which each character may be plain or escaped. Libraries differ in which characters they escape.
 
-/// The start and the end of each place where `text` has `wanted`.
+/// The start and the end of each place where `text` has `wanted`. It may be escaped twice, as in JSON within JSON.
 pub(super) fn find(text: &str, wanted: &str) -> Vec<(usize, usize)> {
-    if !text.contains(['%', '+', '\\', '&']) {
+    let mut found = find_once(text, wanted);
+    if has_escapes(text) {
+        // For each byte of the unescaped text, where its character starts in `text`.
+        let (mut unescaped, mut origins, mut start) = (String::new(), Vec::new(), 0);
+        while let Some((character, length)) = readings(&text[start..]).last() {
+            unescaped.push(character);
+            origins.resize(unescaped.len(), start);
+            start += length;
+        }
+        origins.push(start);
+        found.extend(find_once(&unescaped, wanted).into_iter().map(|(start, end)| (origins[start], origins[end])));
+    }
+    found
+}
+
+fn has_escapes(text: &str) -> bool {
+    text.contains(['%', '+', '\\', '&'])
+}
+
+fn find_once(text: &str, wanted: &str) -> Vec<(usize, usize)> {
+    if !has_escapes(text) {
         return text.match_indices(wanted).map(|(start, found)| (start, start + found.len())).collect();
     }
     let first = wanted.chars().next();
@@ -53,11 +73,12 @@ fn numbers(text: &str, prefix: &str, digits: usize) -> impl Iterator<Item = u16>
     (0..4).map_while(number)
 }
 
-/// A character as its bytes in UTF-8, such as `%C3%A9`.
+/// A character as its bytes in UTF-8, such as `%C3%A9`, or else in Latin-1.
 fn bytes(text: &str, prefix: &str) -> Option<(char, usize)> {
     let bytes: Vec<_> = numbers(text, prefix, 2).filter_map(|byte| u8::try_from(byte).ok()).collect();
-    let character = bytes.utf8_chunks().next()?.valid().chars().next()?;
-    Some((character, character.len_utf8() * (prefix.len() + 2)))
+    let in_utf8 = bytes.utf8_chunks().next()?.valid().chars().next();
+    let (character, count) = in_utf8.map_or((char::from(bytes[0]), 1), |character| (character, character.len_utf8()));
+    Some((character, count * (prefix.len() + 2)))
 }
 
 /// A character as its units in UTF-16, such as `\u00e9`.

@@ -25,8 +25,9 @@ const MIN_CHARS: usize = 4;
 const MAX_BYTES: usize = 32_000;
 /// Inside a longer word or number of an output, the short mask could pass for a part of the value.
 const MASK_IN_WORD: &str = "[masked secret]";
-/// In a secret that is JSON, the members whose names have one of these words are secrets of their own.
-const SECRET_WORDS: [&str; 6] = ["pass", "pw", "pin", "secret", "token", "key"];
+/// In a secret that is JSON, a member is a secret of its own if its name has one of these words, or one of these ends.
+const SECRET_WORDS: [&str; 5] = ["passw", "passphrase", "pwd", "secret", "token"];
+const SECRET_ENDS: [&str; 4] = ["pass", "pw", "pin", "key"];
 
 /// Where a robot finds a secret.
 #[derive(Clone, Debug, Deserialize)]
@@ -99,7 +100,9 @@ impl Secrets {
         let text = match value {
             Value::Object(members) => {
                 for (name, value) in members {
-                    self.add_members(value, SECRET_WORDS.iter().any(|word| name.to_lowercase().contains(word)));
+                    let name = name.to_lowercase();
+                    let has_word = SECRET_WORDS.iter().any(|word| name.contains(word));
+                    self.add_members(value, is_secret || has_word || SECRET_ENDS.iter().any(|end| name.ends_with(end)));
                 }
                 return;
             }
@@ -114,7 +117,8 @@ impl Secrets {
     }
 
     pub(super) fn mask(&self, text: &str) -> String {
-        masked(text, self.spellings.iter().chain(&self.in_text), MASK)
+        let words = places(text, &self.in_text).filter(|place| !is_in_word(text, *place));
+        masked(text, places(text, &self.spellings).chain(words), MASK)
     }
 
     /// The line for the log of a job whose output will be masked.
@@ -143,7 +147,7 @@ impl Secrets {
         }
         // Half a surrogate pair cannot be decoded.
         let text = serde_json::from_str::<String>(token).unwrap_or_else(|_| token[1..token.len() - 1].into());
-        let masked = masked(&text, self.spellings.iter(), MASK_IN_WORD);
+        let masked = masked(&text, places(&text, &self.spellings), MASK_IN_WORD);
         if masked == text { token.into() } else { Value::from(masked).to_string() }
     }
 
@@ -155,7 +159,7 @@ impl Secrets {
             Outcome::Succeeded(output) => output.as_mut(),
             Outcome::Failed(failure) => {
                 failure.message = self.mask(&failure.message);
-                failure.code = failure.code.as_deref().map(|code| self.mask(code));
+                failure.code = failure.code.as_deref().map(|code| masked(code, places(code, &self.spellings), MASK));
                 failure.details.as_mut()
             }
             _ => None,
@@ -167,9 +171,17 @@ impl Secrets {
     }
 }
 
-/// `in_word` is the mask of a secret that has a letter or a digit beside it.
-fn masked<'s>(text: &str, secrets: impl Iterator<Item = &'s String>, in_word: &str) -> String {
-    let mut found: Vec<_> = secrets.flat_map(|secret| escapes::find(text, secret)).collect();
+fn places(text: &str, secrets: &BTreeSet<String>) -> impl Iterator<Item = (usize, usize)> {
+    secrets.iter().flat_map(|secret| escapes::find(text, secret))
+}
+
+fn is_in_word(text: &str, (start, end): (usize, usize)) -> bool {
+    text[..start].ends_with(char::is_alphanumeric) || text[end..].starts_with(char::is_alphanumeric)
+}
+
+/// `in_word` is the mask of a place that has a letter or a digit beside it.
+fn masked(text: &str, places: impl Iterator<Item = (usize, usize)>, in_word: &str) -> String {
+    let mut found: Vec<_> = places.collect();
     found.sort_unstable();
     let (mut masked, mut done, mut found) = (String::new(), 0, found.into_iter().peekable());
     while let Some((start, mut end)) = found.next() {
@@ -177,9 +189,7 @@ fn masked<'s>(text: &str, secrets: impl Iterator<Item = &'s String>, in_word: &s
         while let Some((_, later_end)) = found.next_if(|(later, _)| *later < end) {
             end = end.max(later_end);
         }
-        let is_in_word =
-            text[..start].ends_with(char::is_alphanumeric) || text[end..].starts_with(char::is_alphanumeric);
-        masked.extend([&text[done..start], if is_in_word { in_word } else { MASK }]);
+        masked.extend([&text[done..start], if is_in_word(text, (start, end)) { in_word } else { MASK }]);
         done = end;
     }
     masked + &text[done..]
@@ -221,6 +231,10 @@ mod tests {
             // JSON from Go and from PHP
             r"a/b\u0026c(d)~ é😀%\\",
             r"a\/b&c(d)~ \u00e9\ud83d\ude00%\\",
+            // Escaped twice, and Latin-1
+            r"a\\/b\\u0026c(d)~ é😀%\\\\",
+            "a%252Fb%2526c(d)~%2520%25C3%25A9😀%2525%255C",
+            r"a/b&c(d)~ \xe9😀%\\",
             // Python's bytes, and HTML
             r"a/b&c(d)~ \xc3\xa9\xf0\x9f\x98\x80%\\",
             r"a&#x2F;b&amp;c(d)~ &#233;😀%\",
@@ -235,6 +249,11 @@ mod tests {
         let file = r#"{"user": "robot", "erp": {"Password": "hunter\u00322", "pin": 4711, "kennwort": "geheim"}}"#;
         let secrets = Secrets::of(vec![(String::new(), file.into())]);
         assert_eq!(secrets.mask("hunter22 4711 geheim"), "*** *** ***");
+        let nested = Secrets::of(vec![(String::new(), r#"{"shipping": "test", "secret": {"value": "xyz1"}}"#.into())]);
+        assert_eq!(
+            (nested.mask("latest test"), nested.mask_json(r#"["test","xyz1"]"#)),
+            ("latest ***".into(), r#"["test","***"]"#.into())
+        );
         let output = r#"["robot", "hunter22", "5100471123"]"#;
         assert_eq!(secrets.mask_json(output), r#"["robot", "***", "5100[masked secret]23"]"#);
     }

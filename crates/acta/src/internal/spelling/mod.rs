@@ -36,7 +36,7 @@ pub(crate) fn is_same_value(stored: &str, read: &str) -> bool {
 
 /// The other texts that a key may have been before a spreadsheet saved it, or may have become afterwards.
 pub(crate) fn other_spellings(key: &str) -> Vec<String> {
-    let mut spellings = numbers::with_other_zeros(key);
+    let mut spellings = numbers::other_spellings(key);
     if spellings.is_empty() {
         spellings = dates::origins(key);
     }
@@ -117,7 +117,9 @@ mod tests {
     #[test]
     fn a_key_is_found_in_its_other_spellings() {
         let respelt = [("0041", "41"), ("41", "0041"), ("7.10", "7,1"), ("2031-03", "Mar-31"), ("12-01", "1-Dec")];
-        for (stored, key) in respelt.into_iter().chain([("2031-03-04", "3/4/2031"), ("1/2", "01/02/27")]) {
+        let numbers = [("2027.00", "2027"), ("007.1", "7.1"), ("+4917", "4917"), ("1,234", "1234"), ("0041", "41.0")];
+        for (stored, key) in respelt.into_iter().chain(numbers).chain([("2031-03-04", "3/4/2031"), ("1/2", "01/02/27")])
+        {
             assert!(other_spellings(key).contains(&stored.into()), "{stored} as {key}");
         }
         for (stored, key) in [("410", "41"), ("A-01", "A-1"), ("2031-04-03", "2031-03-04"), ("2-1", "1-2")] {

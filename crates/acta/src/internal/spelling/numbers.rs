@@ -120,21 +120,34 @@ pub fn split_currency(text: &str) -> Option<(&str, String)> {
         .then(|| (currency, format!("{}{}", before.trim(), after.trim())))
 }
 
-/// The same digits with other leading zeros, or the same fraction with other trailing ones.
-pub(super) fn with_other_zeros(text: &str) -> Vec<String> {
-    const MAX_LEADING: usize = 10;
-    const MAX_TRAILING: usize = 3;
-    match text.split_once(['.', ',']) {
-        None if is_digits(text) => {
-            (0..=MAX_LEADING).map(|zeros| "0".repeat(zeros) + text.trim_start_matches('0')).collect()
+/// The usual spellings of the numbers that a text can be: with other zeros, another mark, a sign or separators.
+pub(super) fn other_spellings(text: &str) -> Vec<String> {
+    let mut spellings = Vec::new();
+    let mut values: Vec<_> = readings(text).into_iter().flatten().filter(|value| !value.starts_with('-')).collect();
+    values.dedup();
+    for mut value in values {
+        if value.contains(['e', 'E']) {
+            value = value.parse::<f32>().map(|number| number.to_string()).unwrap_or_default();
         }
-        Some((whole, fraction)) if is_digits(whole) && is_digits(fraction) => {
-            let fractions =
-                (0..=MAX_TRAILING).map(|zeros| fraction.trim_end_matches('0').to_owned() + &"0".repeat(zeros));
-            fractions.flat_map(|fraction| ['.', ','].map(|mark| format!("{whole}{mark}{fraction}"))).collect()
+        let (whole, fraction) = value.split_once('.').unwrap_or((&value, ""));
+        let fraction = fraction.trim_end_matches('0');
+        if fraction.is_empty() {
+            spellings.extend((0..=10).map(|zeros| "0".repeat(zeros) + whole));
+            spellings.extend([".0", ".00", ",00"].map(|decimals| format!("{whole}{decimals}")));
+            spellings.push(format!("+{whole}"));
+            let thousands =
+                whole.split_at_checked(whole.len().saturating_sub(3)).filter(|_| (4..=6).contains(&whole.len()));
+            spellings.extend(
+                thousands.into_iter().flat_map(|(high, low)| ['.', ','].map(|mark| format!("{high}{mark}{low}"))),
+            );
+            continue;
         }
-        _ => Vec::new(),
+        for (leading, trailing) in (0..4).flat_map(|leading| (0..4).map(move |trailing| (leading, trailing))) {
+            let (leading, trailing) = ("0".repeat(leading), "0".repeat(trailing));
+            spellings.extend(['.', ','].map(|mark| format!("{leading}{whole}{mark}{fraction}{trailing}")));
+        }
     }
+    spellings
 }
 
 pub(super) fn is_respelling(stored: &str, cell: &str) -> bool {

@@ -12,6 +12,7 @@ use acta_core::{Error, JobId, Namespace, Result};
 
 use super::failure_queues::if_handler_is_gone;
 use super::{BATCH, JobView, Jobs, Target};
+use crate::internal::notifications;
 use crate::maintenance::purge_step;
 pub use finding::{Erasure, Match};
 
@@ -29,8 +30,9 @@ impl Jobs {
     /// are tried again, in reverse, for as long as that helps.
     pub(super) async fn erase_all(&self, targets: &[Target]) -> Result<Vec<Result<Operated>>> {
         let (mut open, mut results) = (targets.iter().enumerate().collect::<Vec<_>>(), BTreeMap::new());
-        // The job of a failure queue would be gone once its original is erased.
-        open.sort_by_key(|(_, target)| failure_queue::source(&target.namespace).is_none());
+        // An on-failure job or an alert would be gone once its original is erased.
+        let is_copy = |queue: &Namespace| failure_queue::source(queue).is_some() || *queue == notifications::queue();
+        open.sort_by_key(|(_, target)| !is_copy(&target.namespace));
         loop {
             let queues = open.chunk_by(|(_, one), (_, other)| one.namespace == other.namespace);
             let batches: Vec<_> = queues.flat_map(|queue| queue.chunks(BATCH)).collect();

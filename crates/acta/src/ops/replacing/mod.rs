@@ -195,10 +195,10 @@ impl Queue {
             sheet: file.as_ref().and_then(|file| file.rows.get(index)),
         };
         let rows: Vec<_> = jobs.iter().enumerate().map(row).collect();
-        let mut respelt = self.respelt_keys(&rows, origins.is_some()).await?;
-        let mut if_respelt = |row: &Row<'_>| respelt.remove(&row.index).map(Fate::Skipped);
+        let mut known = self.known_keys(&rows, origins.is_some()).await?;
+        let mut if_known = |row: &Row<'_>| known.remove(&row.index).map(Fate::Skipped);
         if origins.is_none() {
-            return Ok(rows.iter().map(|row| if_respelt(row).unwrap_or(Fate::New)).collect());
+            return Ok(rows.iter().map(|row| if_known(row).unwrap_or(Fate::New)).collect());
         }
         for &Row { index, job, origin, .. } in &rows {
             job.check(self.namespace.family(), None).map_err(|error| error.at(index))?;
@@ -212,7 +212,7 @@ impl Queue {
         let (_, schema) = self.ledger.policy(&self.namespace).await?;
         for some in rows.chunks(ROWS_PER_READ) {
             let candidates = Candidates { schema: schema.clone(), ..self.candidates(some).await? };
-            fates.extend(some.iter().map(|row| if_respelt(row).unwrap_or_else(|| candidates.fate(*row))));
+            fates.extend(some.iter().map(|row| if_known(row).unwrap_or_else(|| candidates.fate(*row))));
         }
         for (fate, row) in fates.iter_mut().zip(rows) {
             let mut repeated = |key: &Option<Label>| key.clone().filter(|key| !keys.insert(key.clone()));

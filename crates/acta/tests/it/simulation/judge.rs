@@ -135,12 +135,15 @@ impl World {
         }
         if let (Some(only), None) = (recent.next(), recent.next()) {
             let is_well = only.process.has_key && !only.process.had(None, only.started_at, self.now());
-            guarantee!(
-                self,
-                journal,
-                only.started_at >= since || only.ended_at.is_some() || !is_well,
-                "a worker uses its slots"
-            );
+            let why = || {
+                self.io.block_on(
+                    self.ledger.jobs().explain(&unfinished.iter().find(|job| has_waited(job)).unwrap().identity.id),
+                )
+            };
+            // A job forgets its losses when it makes progress, but its probation goes on.
+            let is_suspect = only.job.standing.lost_leases > 2;
+            let is_used = only.started_at >= since || only.ended_at.is_some() || !is_well || is_suspect;
+            guarantee!(self, journal, is_used, "a worker uses its slots: {:?}", why());
         }
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use acta::internal::Schema;
 use acta::ops::{AddRequest, Added, Change, ImportMapping, JobSpec};
-use acta_core::{Error, Family, Namespace, State};
+use acta_core::{Error, Family, Label, Namespace, State};
 use acta_ops::import::{self, Format, Imported, Options, Syntax};
 use acta_ops::items::{NewItem, Preview};
 use anyhow::{Context, Result};
@@ -68,11 +68,11 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     for file in &files {
         imported.jobs[0].attributes.attachments.push(file.upload(&queue).await?.id);
     }
-    let waiting = spinner(count);
+    let (keys, waiting) = (imported.jobs.iter().map(|job| job.key.clone()).collect::<Vec<_>>(), spinner(count));
     let added = queue.add(imported.request(args.replace_failed)).await;
     waiting.finish_and_clear();
     let mut added = added.map_err(|error| with_location(error, source.as_deref()))?;
-    print_added(printer, &added.items).context("the items were added, but their ids could not be printed")?;
+    print_added(printer, &added.items, &keys).context("the items were added, but their ids could not be printed")?;
     if !files.is_empty() && added.items.iter().all(|item| !item.created) {
         added.warnings.push("the existing item keeps its own files".into());
     }
@@ -174,7 +174,8 @@ fn with_location(error: Error, source: Option<&str>) -> anyhow::Error {
     }
 }
 
-fn print_added(printer: &Printer, added: &[Added]) -> Result<()> {
+fn print_added(printer: &Printer, added: &[Added], keys: &[Option<Label>]) -> Result<()> {
+    const NAMED_KEYS: usize = 10;
     let (mut differing, mut cancelled) = (0, 0);
     for item in added {
         if item.state == Some(State::Cancelled) {
@@ -186,15 +187,20 @@ fn print_added(printer: &Printer, added: &[Added]) -> Result<()> {
     }
     let mut skips = BTreeMap::new();
     for (index, reason) in added.iter().enumerate().filter_map(|(index, item)| Some((index, item.skipped.as_ref()?))) {
-        skips.entry(reason).or_insert((0, index)).0 += 1;
+        skips.entry(reason).or_insert_with(Vec::new).push(index);
     }
     let [new, replaced] = [|item: &Added| item.created, |item: &Added| item.replaced]
         .map(|is| added.iter().filter(|item| is(item)).count());
     if replaced > 0 || !skips.is_empty() {
         printer.complain(&format!("{new} new, {replaced} replaced, {} skipped", added.len() - new - replaced));
     }
-    for (reason, (count, index)) in skips {
-        print_skip(printer, count, index, reason);
+    for (reason, indexes) in skips {
+        print_skip(printer, indexes.len(), indexes[0], reason);
+        let named: Vec<_> = indexes.iter().filter_map(|index| Some(keys.get(*index)?.as_ref()?.as_str())).collect();
+        if !named.is_empty() {
+            let more = if named.len() > NAMED_KEYS { ", …" } else { "" };
+            printer.complain(&format!("their keys: {}{more}", named[..named.len().min(NAMED_KEYS)].join(", ")));
+        }
     }
     let duplicates = added.iter().filter(|item| !item.created && !item.replaced && item.skipped.is_none()).count();
     if duplicates > 0 {

@@ -278,3 +278,33 @@ fn rows_get_the_new_name_of_a_renamed_jobdef_or_are_rescued_by_the_queues_defaul
     fixture.ok("queues set transactions/t --job-name moved");
     assert_eq!((work("job.json", "new"), work("moved.json", "moved")), (Some(4), Some(0)));
 }
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_cancelled_row_is_restarted_only_if_no_other_has_taken_its_place() {
+    for provider in PROVIDERS.into_iter().chain(["server"]) {
+        let fixture = Fixture::on(provider);
+        fixture.write("wrong.csv", "key,a\nA,1\n0041,1\nB,1\n7,1\n007,1");
+        fixture.ok("jobs import wrong.csv --transactions t");
+        let booked = fixture.json("buildout claim --transactions t --robot r")[0]["id"].take();
+        fixture.ok(&format!("buildout complete {} --fence 1", booked.as_str().unwrap()));
+        let wrong = fixture.json("imports list")[0]["id"].as_str().unwrap().to_owned();
+        fixture.ok(&format!("imports cancel {wrong} --yes"));
+        let said = import(&fixture, "key,a\nA,2\n41,2\nB,2", "");
+        assert!(said.contains("2 new, 0 replaced, 1 skipped") && said.contains("their keys: A\n"), "{said}");
+        let restarted = run(&fixture, &format!("jobs restart --import {wrong} --yes"));
+        assert_eq!(restarted.err.matches("has taken its place").count(), 2, "{provider}: {restarted:?}");
+        assert_eq!(payloads(&fixture, "pending"), json!([["7", "1"], ["007", "1"], ["41", "2"], ["B", "2"]]));
+    }
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn erasing_a_cancelled_row_leaves_neither_its_lane_nor_its_key_on_postgres() {
+    let fixture = Fixture::on("postgres");
+    import(&fixture, "key,lane,a\nA,Alder,1", "");
+    fixture.ok(&format!("imports cancel {} --yes", fixture.json("imports list")[0]["id"].as_str().unwrap()));
+    fixture.ok("jobs erase --transactions t --yes");
+    let left = sql(&fixture.database_url().unwrap(), "SELECT name FROM acta.lanes UNION ALL SELECT key FROM acta.keys");
+    assert_eq!(left.unwrap().len(), 0);
+}

@@ -52,7 +52,10 @@ WHERE job = $1
 ORDER BY event
 
 -- name: hold_jobs
-SELECT acta._lock_for_action($1, $2, $3, $4, $5)
+-- Also returns the keys and the lanes of the jobs, which cannot be found any more once a job is erased.
+SELECT acta._lock_for_action($1, $2, $3, $4, $5), n.keys, n.lanes
+FROM (SELECT array_remove(array_agg(j.dedup_key), NULL) AS keys, array_remove(array_agg(j.lane), NULL) AS lanes
+      FROM unnest($2::bigint[], $3::text[]) i (job, id), acta._find($6, i.job, i.id) j) n
 
 -- name: identity
 SELECT j.id, j.name, j.lane, j.key, j.dedup_key, CASE WHEN $2 THEN j.payload ELSE 'null' END, j.created_at,
@@ -77,6 +80,10 @@ SELECT CASE WHEN is_called THEN last_value ELSE 0 END FROM acta.numbers
 
 -- name: let_go
 SELECT acta._let_go($1, $2, $3)
+
+-- name: let_go_of_erased
+WITH keys_gone AS (DELETE FROM acta.keys k WHERE k.ns = $1 AND k.key = ANY ($2::text[]) AND k.id = '')
+SELECT acta._drop_unused_lanes($1, $3)
 
 -- name: locate
 SELECT n.path, j.job FROM acta.jobs j JOIN acta.namespaces n ON n.ns = j.ns

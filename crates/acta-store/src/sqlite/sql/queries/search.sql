@@ -29,6 +29,9 @@ WHERE d.exception IS NOT NULL AND d.job < ?2 AND d.handled_in IS NULL
   AND s.state NOT IN (5, 6, 8) AND +s.ns IN (SELECT value FROM json_each(?1))
 ORDER BY d.job DESC LIMIT ?3
 
+-- name: has_business_key
+SELECT 1 FROM acta_jobs WHERE ns = ?1 AND key = ?2 LIMIT 1
+
 -- name: search_key
 SELECT j.job FROM json_each(?4) q CROSS JOIN acta_jobs j
 WHERE j.job IN (SELECT job FROM acta_jobs k INDEXED BY acta_jobs_key
