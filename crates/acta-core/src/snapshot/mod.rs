@@ -308,7 +308,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// [`crate::Store::newest_by_key`].
     fn newest_by_key(&mut self, queue: &Namespace, keys: &[(Label, Option<u64>)]) -> Result<Vec<Option<Identity>>> {
-        let Some(loaded) = self.find(queue)? else { return Ok(vec![None; keys.len()]) };
+        let loaded = self.load(queue)?;
         let jobs = loaded.contents().jobs.values();
         let by_key: BTreeMap<_, _> =
             jobs.filter_map(|job| Some(((job.identity.key.as_ref()?, job.row), job))).collect();

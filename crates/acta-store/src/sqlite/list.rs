@@ -155,7 +155,7 @@ pub(super) fn newest_by_key(
     namespace: &Namespace,
     keys: &[(Label, Option<u64>)],
 ) -> Result<Vec<Option<Identity>>> {
-    let Some((ns, _)) = session.namespace(namespace)? else { return Ok(vec![None; keys.len()]) };
+    let (ns, _) = session.namespace(namespace)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))?;
     let mut indexes = Indexes(session);
     let newest = |(key, before): &(Label, Option<u64>)| {
         // An import asks for many keys, of which few exist.

@@ -107,7 +107,8 @@ $$;
 CREATE OR REPLACE FUNCTION acta._is_offered(of_ns integer, of_key text, end_of_place_us bigint) RETURNS boolean
 LANGUAGE sql STABLE AS $$
     SELECT EXISTS (SELECT FROM acta.throttles t
-                   WHERE t.ns = of_ns AND t.limit_key = acta._tagged(of_key, 'rest') AND t.interval_us = end_of_place_us)
+                   WHERE t.ns = of_ns AND t.limit_key = acta._tagged(of_key, 'rest')
+                     AND t.interval_us = end_of_place_us)
 $$;
 
 CREATE OR REPLACE FUNCTION acta._leave_lines(of_ns integer, keys text[], now_ms bigint) RETURNS void

@@ -52,8 +52,8 @@ WHERE job = $1
 ORDER BY event
 
 -- name: hold_jobs
--- Also returns the keys and the lanes of the jobs, which cannot be found any more once a job is erased.
 SELECT acta._lock_for_action($1, $2, $3, $4, $5), n.keys, n.lanes
+-- The keys and the lanes of the jobs cannot be found any more once a job is erased.
 FROM (SELECT array_remove(array_agg(j.dedup_key), NULL) AS keys, array_remove(array_agg(j.lane), NULL) AS lanes
       FROM unnest($2::bigint[], $3::text[]) i (job, id), acta._find($6, i.job, i.id) j) n
 
