@@ -104,6 +104,7 @@ class Session:
         self._suspects: set[Item] = set()
         self._unanswered: set[Claim] = set()
         self._next_heartbeat = 0.0
+        self._reporter: threading.Thread | None = None
         self._sign_on()
 
     @property
@@ -248,6 +249,8 @@ class Session:
                 # The server keeps a keyed claim's items after a disconnect. Only a repeat tells which they are.
                 self._send_claim("claim", self._fields_of(claim), claim, timeout=RECOVERY_TIMEOUT)
             self._thread.join()
+            if self._reporter:
+                self._reporter.join()
             self.renew([])
         except (ActaError, RuntimeError) as error:  # httpx raises RuntimeError once the client is closed.
             logger.debug("could not sign off: %s", error)
@@ -370,12 +373,19 @@ class Session:
             del items, late
 
     def _report_timeouts(self, late: list[Item], items: list[Item]) -> None:
-        """Without retries, which would hold up the heartbeats. Each of those tries again."""
+        """On another thread, because a slow settle must not hold up the heartbeats. Each of those tries again."""
         for item in late:
             item._failure_log.note(_outcome_of(item), AttemptTimedOut(f"{item.id} has timed out"))
-        if unreported := [item for item in items if item._imposed]:
-            with suppress(ActaError):
-                self._settle(unreported[:MAX_PER_REQUEST], 0, timeout=RECOVERY_TIMEOUT, retry_while=lambda: False)
+        is_reporting = self._reporter is not None and self._reporter.is_alive()
+        if (late or not is_reporting) and (unreported := [item for item in items if item._imposed]):
+            reporter = threading.Thread(target=self._try_settle, args=[unreported], name="acta-timeouts", daemon=True)
+            with suppress(RuntimeError):  # The process may have no room for a thread.
+                reporter.start()
+                self._reporter = reporter
+
+    def _try_settle(self, items: list[Item]) -> None:
+        with suppress(ActaError, RuntimeError):  # httpx raises RuntimeError once the client is closed.
+            self._settle(items[:MAX_PER_REQUEST], 0, timeout=RECOVERY_TIMEOUT, retry_while=lambda: False)
 
 
 def _outcome_of(item: Item) -> Outcome:
