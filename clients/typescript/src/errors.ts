@@ -51,7 +51,7 @@ export class QueueFullError extends ApiError {
 
 /**
  * The server did not answer a request that is not safe to repeat: `cancel`, `restart` or `retry`. It may have been
- * applied.
+ * applied. So may an enqueue whose shared request lost its answer and could not be repeated.
  */
 export class UnavailableError extends ActaError {
   override name = "UnavailableError";

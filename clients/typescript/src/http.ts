@@ -14,6 +14,8 @@ export interface Request extends Exchange {
   retry?: ((error: ActaError, tries: number) => boolean) | undefined;
   /** Sees the error of each try first. It may throw, to end the request, or prepare the next try. */
   onError?: ((error: ActaError) => void) | undefined;
+  /** Hears of each failed try that the server may have applied, or may still apply. */
+  onDoubt?: (() => void) | undefined;
   /** Hears that the request has to wait for the server. */
   onOutage?: (() => void) | undefined;
 }
@@ -73,13 +75,17 @@ export class Http {
           return { body, headers: result.headers, repeated };
         }
         // This ends, because each such try uses up one kept-alive socket.
-        if (result.why === "stale") continue;
+        if (result.why === "stale") {
+          request.onDoubt?.();
+          continue;
+        }
         error = result.error;
         unsent = result.why === "unsent";
       } catch (thrown) {
         if (scope.signal.aborted || !(thrown instanceof ActaError)) throw thrown;
         error = thrown;
       }
+      if (!unsent && !isRefusal(error)) request.onDoubt?.();
       request.onError?.(error);
       const isSafe = unsent || !request.unrepeatable;
       if (!(request.retry ? request.retry(error, tries) : isSafe && error instanceof UnavailableError)) throw error;
@@ -136,6 +142,11 @@ export class Http {
     if (problem.code === "lease-lost") throw new LeaseLostError(detail);
     throw new ApiError(detail, status, said(problem.code) ?? "unexpected", said(problem.field));
   }
+}
+
+/** Whether the try that got this error has changed nothing. */
+export function isRefusal(error: unknown): boolean {
+  return error instanceof ApiError && error.status >= 400 && error.status < 500;
 }
 
 function objectIn(text: string): object | undefined {

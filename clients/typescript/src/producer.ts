@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { uploadInputs } from "./attachments/upload.js";
 import { type Batch, prepare, type Target } from "./batch.js";
-import { bounded, CALL_OPTIONS, checkSignal, type Scope } from "./bounds.js";
+import { bounded, CALL_OPTIONS, checkSignal } from "./bounds.js";
 import { writeThrough, writeThroughAtOnce } from "./enqueue-hooks.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 import { ActaError, explainOlderServer, refuseUnknown, ValidationError } from "./errors.js";
@@ -11,6 +11,8 @@ import { batchTryMs, type Http } from "./http.js";
 import { type CheckedItem, formatItems, JOB_OPTIONS, type NamedItem } from "./items.js";
 import type { Hooks } from "./middleware.js";
 import { checkFlag, keyHeader } from "./names.js";
+import type { Post } from "./sharing/caller.js";
+import { Lines } from "./sharing/lines.js";
 import { limitMs } from "./time.js";
 import { activeTraceparent, traceHeaders } from "./tracing.js";
 import { adapt, type Database } from "./transaction/connection.js";
@@ -27,12 +29,16 @@ const SINGLE_OPTIONS = [...JOB_OPTIONS, ...OPTIONS];
 const NAMED_SINGLE_OPTIONS = ["name", ...SINGLE_OPTIONS];
 
 export class Producer {
+  readonly #lines: Lines;
+
   constructor(
     private readonly http: Http,
     private readonly outbox: string | undefined,
     private readonly wake: boolean,
     private readonly hooks: Hooks["enqueue"],
-  ) {}
+  ) {
+    this.#lines = new Lines(http);
+  }
 
   one(target: Target, payload: unknown, options: Options & NamedItem): Promise<Added | Staged> {
     const results = this.#enqueue(target, options, () => {
@@ -70,7 +76,8 @@ export class Producer {
         if (items.length === 0) return [];
         // After a timeout the caller may have ended the transaction, and a statement would run outside it.
         scope.signal.throwIfAborted();
-        if (!database) return this.#post(queue, items, options.idempotencyKey, scope);
+        if (!database)
+          return this.#lines.add(queue, items, options.idempotencyKey, scope, (...all) => this.#post(queue, ...all));
         if (database.dialect !== "postgres") return stage(database, this.outbox, queue, items, Date.now());
         return enqueueOnPostgres(database, { queue, items, outbox: this.outbox, wake }, scope.signal);
       });
@@ -89,9 +96,9 @@ export class Producer {
     });
   }
 
-  async #post(queue: string, items: CheckedItem[], key: string | undefined, scope: Scope): Promise<Added[]> {
+  async #post(queue: string, ...[items, scope, key, shared]: Parameters<Post>): Promise<Added[]> {
     // First, so that an invalid key is refused before any upload.
-    const headers = { "idempotency-key": keyHeader(key ?? randomUUID()), ...traceHeaders() };
+    const headers = { "idempotency-key": keyHeader(key ?? randomUUID()), ...(shared ? {} : traceHeaders()) };
     if (items.some(({ files }) => files)) await uploadInputs(this.http.send.bind(this.http), queue, items, scope, key);
     const usesNewFields = items.some(({ fields }) => fields.metadata ?? fields.cost);
     const { body } = await this.http
@@ -102,6 +109,7 @@ export class Producer {
           body: `{"items":${formatItems(items)}}`,
           headers,
           tryMs: batchTryMs(items.length),
+          ...shared,
         },
         scope,
       )

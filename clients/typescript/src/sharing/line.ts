@@ -1,0 +1,87 @@
+// The single enqueues of one lane, or those of a queue that have none. Calls that come while a request is in flight
+// wait for it, and then go together. Lanes do not share, so that a locked one holds up only its own callers.
+
+import type { Scope } from "../bounds.js";
+import type { Added } from "../enqueued.js";
+import type { CheckedItem } from "../items.js";
+import { clearTimeout, setImmediate, setTimeout } from "../timers.js";
+import { Caller, type Post } from "./caller.js";
+import type { Caps } from "./caps.js";
+import { SharedRequest } from "./request.js";
+
+// Far below the server's limits: more would gain little, and a refused request is repeated for each caller.
+const MAX_ITEMS = 100;
+const MAX_PAYLOAD_CHARACTERS = 256 * 1024;
+// How long a slow request may hold up later calls. Those of a lane wait longer, to keep their order.
+const MAX_WAIT_MS = 25;
+const MAX_WAIT_IN_LANE_MS = 250;
+
+export class Line {
+  readonly #waiting: Caller[] = [];
+  /** Of the waiting jobs. Two with one key would get other results from one request than from two. */
+  readonly #keys = new Set<string>();
+  #characters = 0;
+  #overdue: NodeJS.Timeout | undefined;
+  /** The latest request. */
+  #ahead: Promise<unknown> | undefined;
+
+  constructor(
+    private readonly queue: string,
+    private readonly post: Post,
+    private readonly caps: Caps,
+    private readonly onIdle: () => void,
+  ) {}
+
+  add(item: CheckedItem, scope: Scope): Promise<Added[]> {
+    if (this.#ahead) this.caps.refresh(this.queue);
+    if (this.#ahead && !this.caps.mayHaveCap(this.queue)) return this.#join(item, scope);
+    this.flush();
+    return this.#follow(this.post([item], scope), false);
+  }
+
+  /** Sends the waiting calls now. */
+  flush(): void {
+    if (this.#waiting.length === 0) return;
+    const { queue, post, caps } = this;
+    const callers = this.#waiting.splice(0).filter(({ hasLeft }) => !hasLeft);
+    clearTimeout(this.#overdue);
+    this.#keys.clear();
+    this.#characters = 0;
+    const sent =
+      callers.length > 1 && caps.mayHaveCap(queue) === false
+        ? new SharedRequest(callers, post, () => caps.note(queue, true)).send()
+        : Promise.all(callers.map((caller) => caller.sendAlone(post)));
+    void this.#follow<unknown>(sent, callers.length > 1);
+  }
+
+  #join(item: CheckedItem, scope: Scope): Promise<Added[]> {
+    const { key, dedupKey, lane } = item.fields;
+    const keys = [key ?? [], dedupKey ?? []].flat();
+    const isFull =
+      this.#waiting.length === MAX_ITEMS || this.#characters + item.payload.length > MAX_PAYLOAD_CHARACTERS;
+    if (isFull || keys.some((each) => this.#keys.has(each))) this.flush();
+    if (this.#waiting.length === 0)
+      this.#overdue = setTimeout(() => this.flush(), lane ? MAX_WAIT_IN_LANE_MS : MAX_WAIT_MS);
+    const caller = new Caller(item, scope);
+    this.#waiting.push(caller);
+    for (const each of keys) this.#keys.add(each);
+    this.#characters += item.payload.length;
+    return caller.result;
+  }
+
+  #follow<T>(request: Promise<T>, hasSeveralCallers: boolean): Promise<T> {
+    const advance = () => {
+      if (this.#ahead !== request) return;
+      if (this.#waiting.length > 0) this.flush();
+      else this.onIdle();
+    };
+    const onEnd = () => {
+      if (!hasSeveralCallers && this.#waiting.length === 0) advance();
+      // The callers that were just answered may enqueue again in this turn of the event loop.
+      else setImmediate(() => void this.caps.known(this.queue).then(advance));
+    };
+    this.#ahead = request;
+    request.then(onEnd, onEnd);
+    return request;
+  }
+}

@@ -1,0 +1,102 @@
+// One request for several callers, and how each gets an answer of its own if that request fails.
+
+import { randomUUID } from "node:crypto";
+import { onAbort, type Scope } from "../bounds.js";
+import { type ActaError, ApiError, QueueFullError, UnavailableError } from "../errors.js";
+import { isRefusal } from "../http.js";
+import { untraced } from "../opentelemetry.js";
+import { messageOf } from "../thrown.js";
+import type { Caller, Post } from "./caller.js";
+
+// The server refuses another body under the same key for an hour.
+const KEY_GUARD_MS = 50 * 60_000;
+
+export class SharedRequest {
+  readonly #key = randomUUID();
+  // On the wall clock, which also counts the time that this machine sleeps.
+  readonly #startMs = Date.now();
+  readonly #scope: Scope;
+
+  constructor(
+    private readonly callers: readonly Caller[],
+    private readonly post: Post,
+    private readonly onQueueFull: () => void,
+  ) {
+    this.#scope = jointScope(callers.map(({ scope }) => scope));
+  }
+
+  /** Ends every call, and never rejects. */
+  async send(): Promise<void> {
+    const doubt = new Doubt();
+    const items = this.callers.map(({ item }) => item);
+    // While nothing can have been added, each caller can wait for the server alone, and leave without a job.
+    const retry = (error: ActaError) => doubt.exists && error instanceof UnavailableError;
+    try {
+      const added = await untraced(() => this.post(items, this.#scope, this.#key, { retry, onDoubt: doubt.note }));
+      this.callers.forEach((caller, index) => caller.resolve(added.slice(index, index + 1)));
+    } catch (error) {
+      if (error instanceof QueueFullError) this.onQueueFull();
+      if (doubt.exists) await this.#takeOverKey(error);
+      else await this.#split(this.callers, isRefusal(error));
+    }
+  }
+
+  async #split(callers: readonly Caller[], isServerUp: boolean): Promise<void> {
+    const keepsOrder = isServerUp && callers[0]?.item.fields.lane !== undefined;
+    if (keepsOrder) for (const caller of callers) await caller.sendAlone(this.post);
+    else await Promise.all(callers.map((caller) => caller.sendAlone(this.post)));
+  }
+
+  /**
+   * An earlier try may have added all jobs, or may still do so, and new keys would add them again. So one job goes alone
+   * under the same key. The server accepts it only if no try has arrived, and from then on refuses any that is late.
+   */
+  async #takeOverKey(failure: unknown): Promise<void> {
+    for (const [index, caller] of this.callers.entries()) {
+      if (caller.hasLeft) continue;
+      if (Date.now() - this.#startMs > KEY_GUARD_MS) break;
+      const doubt = new Doubt();
+      try {
+        caller.resolve(await untraced(() => this.post([caller.item], this.#scope, this.#key, { onDoubt: doubt.note })));
+        return await this.#split(this.callers.slice(index + 1), true);
+      } catch (error) {
+        const mayBeTaken = error instanceof ApiError && error.status === 409;
+        caller.reject(mayBeTaken ? unconfirmed(failure) : error);
+        // The key may now belong to this job, and the next one could pass for its repeat.
+        if (doubt.exists) break;
+      }
+    }
+    for (const caller of this.callers) caller.reject(unconfirmed(failure));
+  }
+}
+
+/** Whether a try of a request may have been applied. */
+class Doubt {
+  exists = false;
+  readonly note = (): void => void (this.exists = true);
+}
+
+function unconfirmed(cause: unknown): UnavailableError {
+  const message = `the job may have been added: its request had no answer, and a repeat failed (${messageOf(cause)})`;
+  return new UnavailableError(message, { cause });
+}
+
+/** Lasts until the last of the calls has ended, and tells each what it waits for. */
+function jointScope(scopes: readonly Scope[]): Scope {
+  const controller = new AbortController();
+  let left = scopes.length;
+  for (const { signal } of scopes) {
+    onAbort(signal, () => {
+      if (--left === 0) controller.abort(signal.reason);
+    });
+  }
+  return {
+    signal: controller.signal,
+    set obstacle(obstacle: string | undefined) {
+      for (const scope of scopes) scope.obstacle = obstacle;
+    },
+    set outage(outage: Error | undefined) {
+      for (const scope of scopes) scope.outage = outage;
+    },
+  };
+}
