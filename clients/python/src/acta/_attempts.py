@@ -34,7 +34,7 @@ class Attempts:
     def __init__(self, endpoint: Endpoint, request: Request, retry_while: Callable[[], bool]) -> None:
         self._endpoint = endpoint
         self._request = request
-        self._content = None if request.body is None else encode(request.body)
+        self._content = request.body if isinstance(request.body, bytes | None) else encode(request.body)
         self._retry_while = retry_while
         self._patience = min(request.patience + len(self._content or b"") / _BYTES_PER_SECOND, MAX_PATIENCE)
         # A slow server gets more time with each attempt, but a long outage must not delay the recovery.
@@ -55,7 +55,7 @@ class Attempts:
     @classmethod
     def of_call(cls, endpoint: Endpoint, request: Request, retry_for: float, timeout: float | None) -> "Attempts":
         """For an application's call, which ends by a deadline."""
-        start = monotonic()
+        start = monotonic() if request.started is None else request.started
         if request.source or request.sink:
             # A file takes as long as it takes, so its retries are counted from the first failure.
             retry_end = cache(lambda: monotonic() + retry_for)
@@ -64,7 +64,9 @@ class Attempts:
             self._max_patience = self._patience
             return self
         retry_until = start + retry_for if request.deadline is None else request.deadline
-        self = cls(endpoint, request, lambda: request.is_repeatable and monotonic() < retry_until)
+        self = cls(
+            endpoint, request, lambda: request.is_repeatable and monotonic() < retry_until and request.is_wanted()
+        )
         if request.deadline is not None:
             self._deadline = min(request.deadline, FOREVER if timeout is None else start + timeout)
         else:
@@ -104,6 +106,9 @@ class Attempts:
             self._endpoint.has_answered = True
             return outcome
         error = _error_of(outcome, self._endpoint.host)
+        is_unsent = isinstance(outcome, httpx.ConnectError | httpx.ConnectTimeout)
+        if not (is_unsent or (isinstance(error, ApiError) and 400 <= error.status < 500)):
+            self._request.is_in_doubt = True
         if self._request.source and isinstance(error, ApiError) and error.field == "attachments":
             # The server noticed late that an earlier attempt was cut, and removed the upload that both share.
             error = Unavailable(f"the upload of {self._request.source.name} was interrupted")

@@ -14,7 +14,9 @@ from ._connections import Connections
 from ._contact import expecting_answer
 from ._endpoint import Endpoint
 from ._loops import loops
+from ._process import PerProcess
 from ._request import LONG_PATIENCE, Listing, Local, Operation, Pause, Request
+from ._sharing import Sharing
 from ._transfers import is_file
 from ._trust import Verify
 
@@ -37,6 +39,7 @@ class Http:
         self.endpoint = endpoint
         self.verify = verify
         self.connections = Connections(endpoint, verify)
+        self.sharing = PerProcess(Sharing)
         self._holding: set[object] = set()
         instances.add(self)
 
@@ -89,10 +92,14 @@ class Http:
             self._holding.discard(operation)
             operation.close()
 
+    def call(self, request: Request) -> Any:
+        """Make one request of an application, and return the response's JSON."""
+        return _json(self._perform(self._attempts(request)))
+
     def iterate(self, listing: Listing[T]) -> Iterator[T]:
         request = listing.first()
         while request:
-            page = _json(self._perform(self._attempts(request)))
+            page = self.call(request)
             yield from map(listing.parse, page["items"])
             request = listing.after(request, page)
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from ._cipher import Cipher
-from ._job import Added, Job
+from ._job import Added, Job, parse_added
 from ._new_items import encode_items
 from ._options import NewItem
 from ._request import MAX_PATIENCE, PATIENCE, Listing, Operation, Request
@@ -18,17 +18,19 @@ _ITEMS_PER_SECOND = 1_000
 
 
 def enqueue_many(path: str, items: Iterable[NewItem], idempotency_key: str | None) -> Operation[list[Added]]:
-    batch = encode_items(items)
+    return (yield from add(path, encode_items(items), idempotency_key))
+
+
+def add(
+    path: str, batch: list[dict[str, Any]], idempotency_key: str | None, started: float | None = None
+) -> Operation[list[Added]]:
     if not batch:
         return []
     headers = {"Idempotency-Key": segment("key", idempotency_key or uuid.uuid4().hex), **trace_headers()}
     yield from upload_inputs(path, batch, idempotency_key)
     patience = PATIENCE + len(batch) / _ITEMS_PER_SECOND
-    reply = yield Request("POST", f"{path}/items", {"items": batch}, headers=headers, patience=patience)
-    return [
-        Added(added["id"], added["created"], added.get("payloadDiffers", False), added.get("replaced", False))
-        for added in reply["items"]
-    ]
+    request = Request("POST", f"{path}/items", {"items": batch}, headers=headers, patience=patience, started=started)
+    return parse_added((yield request))
 
 
 def find(cipher: Cipher, path: str, **selection: Any) -> Listing[Job]:

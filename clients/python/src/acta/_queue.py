@@ -16,6 +16,7 @@ from ._intake import Intake
 from ._item import Item
 from ._job import Added, Job, Staged
 from ._middleware import Chain
+from ._new_items import encode_items
 from ._options import ItemOptions, NewItem
 from ._process import PerProcess
 from ._remainder import Remainder
@@ -50,13 +51,23 @@ class BaseQueue:
 
     def _add(self, items: Iterable[NewItem], idempotency_key: str | None = None) -> list[Added]:
         def send(items: list[NewItem]) -> list[Added]:
-            return self._http.run(_operations.enqueue_many(self._path, items, idempotency_key))
+            batch = encode_items(items)
+            with self._http.sharing.get().enter(self._http, self._path, batch, idempotency_key) as caller:
+                if caller and (added := caller.wait()):
+                    return [added]
+                started = caller.started if caller else None
+                return self._http.run(_operations.add(self._path, batch, idempotency_key, started))
 
         return self._middleware.enqueue(self.name, items, send)
 
     async def _add_async(self, items: Iterable[NewItem], idempotency_key: str | None = None) -> list[Added]:
         async def send(items: list[NewItem]) -> list[Added]:
-            return await self._http.run_async(_operations.enqueue_many(self._path, items, idempotency_key))
+            batch = encode_items(items)
+            with self._http.sharing.get().enter(self._http, self._path, batch, idempotency_key) as caller:
+                if caller and (added := await caller.wait_async()):
+                    return [added]
+                started = caller.started if caller else None
+                return await self._http.run_async(_operations.add(self._path, batch, idempotency_key, started))
 
         return await self._middleware.enqueue_async(self.name, items, send)
 

@@ -23,6 +23,7 @@ _PAGE_SIZE = 200
 class Request:
     method: str
     path: str
+    # A value, or bytes of JSON.
     body: Any = None
     params: dict[str, Any] | None = None
     headers: dict[str, str] = field(default_factory=dict)
@@ -37,6 +38,12 @@ class Request:
     # The file that is the request's body, or that takes the response's.
     source: Source | None = None
     sink: Sink | None = None
+    # When its call began, if that has already waited.
+    started: float | None = None
+    # Asked before each repeat.
+    is_wanted: Callable[[], bool] = field(default=lambda: True)
+    # Set once an attempt has failed that the server may have applied, or may still apply.
+    is_in_doubt: bool = False
 
 
 @dataclass

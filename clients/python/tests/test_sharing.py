@@ -1,0 +1,140 @@
+"""Concurrent enqueues that share a request."""
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import httpx
+import pytest
+from opentelemetry import trace
+
+import acta
+from acta._shared_request import SharedRequest
+from support import TIMEOUT, eventually
+
+NUMBERS = {"schema": {"type": "number"}}
+
+
+@pytest.fixture(autouse=True)
+def shared(monkeypatch):
+    """The number of callers of each shared request."""
+    sizes, send = [], SharedRequest.send
+    monkeypatch.setattr(SharedRequest, "send", lambda self: sizes.append(len(self._callers)) or send(self))
+    return sizes
+
+
+@pytest.fixture
+def configure(server, plain):
+    return lambda settings: httpx.put(f"{server.url}/queues/{plain.name}", json=settings).raise_for_status()
+
+
+@pytest.fixture
+def burst(proxy, plain, monkeypatch):
+    """Runs `call(queue, payload)` for each payload behind two calls in flight, and then `meanwhile(tasks)`."""
+    # So the group is sent when the two calls end, after all have joined it.
+    monkeypatch.setattr("acta._sharing._MAX_WAIT", TIMEOUT)
+
+    async def run(payloads, call, meanwhile):
+        async with acta.AsyncClient(proxy.url) as client:
+            queue = client.queue(plain.name)
+            sharing, path = client._http.sharing.get(), queue._path
+            with sharing.enter(client._http, path, [{}], None), sharing.enter(client._http, path, [{}], None):
+                tasks = [asyncio.create_task(call(queue, payload)) for payload in payloads]
+                await asyncio.sleep(0)
+                meanwhile(tasks)
+                await asyncio.sleep(0)
+            return await asyncio.gather(*tasks, return_exceptions=True)
+
+    def burst(payloads, call=lambda queue, payload: queue.enqueue(payload), meanwhile=lambda _: None):
+        return asyncio.run(run(payloads, call, meanwhile))
+
+    return burst
+
+
+def kinds(results):
+    return [type(result).__name__ for result in results]
+
+
+def stored(queue):
+    return sorted((job.payload for job in queue.find()), key=str)
+
+
+def test_a_lone_caller_makes_one_request_for_each_job(proxy, proxied):
+    for payload in range(3):
+        proxied.enqueue(payload)
+    assert proxy.operations == ["items"] * 3
+
+
+def test_threads_share_requests_and_get_their_own_results(client, plain, shared):
+    def has_shared():
+        with ThreadPoolExecutor(8) as pool:
+            added = list(pool.map(plain.enqueue, range(24)))
+        assert [client.job(each.id).payload for each in added] == list(range(24))
+        return shared
+
+    eventually(has_shared)
+
+
+def test_each_caller_keeps_its_trace(client, burst, shared):
+    async def call(queue, n):
+        with trace.use_span(trace.NonRecordingSpan(trace.SpanContext(n, n, False))):
+            return await queue.enqueue(n)
+
+    parents = [client.job(added.id).raw.get("traceparent") for added in burst([1, 0, 2], call)]
+    assert (shared, parents) == ([3], [f"00-{n:032x}-{n:016x}-00" if n else None for n in (1, 0, 2)])
+
+
+def test_a_request_is_bounded(burst, shared):
+    burst(range(102))
+    burst(["x" * 200_000] * 4)
+    assert shared == [100, 2, 2, 2]
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_an_invalid_job_fails_only_its_caller(plain, proxy, burst, configure, is_lost):
+    configure(NUMBERS)
+    proxy.drop = {"items"} if is_lost else set()
+    assert kinds(burst(["zero", 1, object(), 3])) == ["ApiError", "Added", "TypeError", "Added"]
+    assert stored(plain) == [1, 3]
+
+
+@pytest.mark.parametrize("options", [{"lane": "a"}, {"key": "a"}, {"dedup_key": "a"}, {"ref": "a"}])
+def test_calls_go_alone_if_sharing_could_change_their_results(burst, shared, options):
+    assert kinds(burst(range(3), lambda queue, n: queue.enqueue(n, **options))) == ["Added"] * 3
+    assert not shared
+
+
+def test_a_cap_on_the_backlog_holds(burst, configure):
+    configure({"maxBacklog": 2})
+    assert sorted(kinds(burst(range(4)))) == ["Added", "Added", "QueueFull", "QueueFull"]
+
+
+def test_a_cancelled_call_that_was_waiting_adds_nothing(plain, burst):
+    assert kinds(burst(range(3), meanwhile=lambda tasks: tasks[0].cancel())) == ["CancelledError", "Added", "Added"]
+    assert stored(plain) == [1, 2]
+
+
+def test_a_lost_reply_adds_nothing_twice(client, plain, proxy, burst, shared):
+    proxy.drop = {"items"}
+    assert [client.job(added.id).payload for added in burst(range(3))] == stored(plain) == [0, 1, 2]
+    assert (shared, proxy.drop) == ([3], set())
+
+
+def test_a_refused_repeat_adds_nothing_twice(plain, proxy, burst):
+    proxy.drop = {"items"}
+    proxy.on_sent = lambda piece, _: piece.replace(b"items", b"wrong") if len(proxy.seen("items")) == 1 else piece
+    assert kinds(burst(range(3))) == ["Unavailable"] * 3
+    assert stored(plain) == [0, 1, 2]
+
+
+def test_a_slow_request_does_not_hold_up_later_calls(proxy, proxied):
+    release = threading.Event()
+    proxy.on_request = lambda *_: len(proxy.operations) <= 2 and release.wait(2 * TIMEOUT)
+    with ThreadPoolExecutor() as pool:
+        try:
+            for count in (1, 2):
+                pool.submit(proxied.enqueue)
+                eventually(lambda count=count: len(proxy.operations) == count)
+            pool.submit(proxied.enqueue).result(TIMEOUT)
+        finally:
+            release.set()
