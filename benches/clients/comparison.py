@@ -1,4 +1,4 @@
-"""What the benchmarks of drain rates share."""
+"""What the benchmarks of rates share."""
 
 import argparse
 import statistics
@@ -35,3 +35,14 @@ def compare(rate: Callable[[str, V], float], languages: Iterable[str], variants:
         base_rate, other_rate = map(statistics.median, zip(*pairs, strict=True))
         ratio = statistics.median(second / first for first, second in pairs)
         print(f"| {language} | {base_rate:,.0f} | {other_rate:,.0f} | {ratio:.2f} |")
+
+
+def compare_with_peer(rows: Mapping[str, tuple[Callable[[], float], Callable[[], float]]], rounds: int) -> None:
+    """Run each row's peer and Acta in turns, and print their median rates and the ratios of the rounds."""
+    print("| Row | Peer, jobs/s | Acta, jobs/s | Ratio | Range |\n| --- | ---: | ---: | ---: | ---: |")
+    for title, (peer, own) in rows.items():
+        pairs = [(peer(), own()) for _ in range(rounds)]
+        peer_rate, own_rate = map(statistics.median, zip(*pairs, strict=True))
+        ratios = [second / first for first, second in pairs]
+        summary = f"{statistics.median(ratios):.2f} | {min(ratios):.2f} to {max(ratios):.2f}"
+        print(f"| {title} | {peer_rate:,.0f} | {own_rate:,.0f} | {summary} |", flush=True)
