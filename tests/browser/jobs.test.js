@@ -112,6 +112,38 @@ test("a bulk action covers all pages, and only the jobs that it counted", async 
   assert.equal((await queue.list("status=ready")).length, 2);
 });
 
+test("a bulk action shows its progress page by page, and says how far it got if it fails", async (t) => {
+  const { server, page } = await open(t);
+  const queue = new Queue(server, "plain/orders");
+  for (let batch = 0; batch < 3; batch++) await queue.add(...times(400, () => ({})));
+  const requests = [];
+  let interrupt;
+  const interrupted = new Promise((resolve) => (interrupt = resolve));
+  await page.route("**/jobs/bulk/cancel", async (route) => {
+    const body = route.request().postDataJSON();
+    if (body.dryRun || requests.push(body) !== 2) return route.continue();
+    await interrupted;
+    return route.fulfill({ status: 503, json: { detail: "the ledger is busy" } });
+  });
+
+  await page.goto("/ui/jobs?status=ready");
+  await button(page, "Cancel matching").click();
+  await button(page, "Cancel 1,200 jobs").click();
+  const bar = page.getByRole("progressbar", { name: "500 of 1,200 jobs done" });
+  assert.deepEqual(await bar.evaluate(({ value, max }) => [value, max]), [500, 1200]);
+  await assertAccessible(page);
+  interrupt();
+  await page.getByText("Stopped after changing at least 500 of 1,200 jobs: the ledger is busy").waitFor();
+  assert.equal(await page.locator("#bulk-progress").count(), 0);
+  assert.ok(requests[0].filter.until);
+  assert.deepEqual(requests[1].filter, requests[0].filter);
+
+  await button(page, "Cancel matching").click();
+  await button(page, "Cancel 700 jobs").click();
+  await page.getByText("700 jobs changed").waitFor();
+  assert.deepEqual(await queue.list("status=ready"), []);
+});
+
 test("restarting a group of failures leaves the others", async (t) => {
   const { server, page } = await open(t);
   const queue = new Queue(server, "transactions/invoices");

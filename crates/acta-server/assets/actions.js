@@ -10,9 +10,12 @@
 //   data-done, data-then     the message to show or the page to open afterwards
 
 import { api, parseExactly, root } from "./api.js";
-import { count, find, onClick, toast, toastDone, whileBusy } from "./dom.js";
+import { count, element, find, messageOf, onClick, toast, toastDone, whileBusy } from "./dom.js";
 import { refresh } from "./live.js";
 import { clearSelection, selectedIds } from "./selection.js";
+
+/** The most jobs that one request of a bulk action by filter changes. */
+const BULK_PAGE = 500;
 
 /**
  * Resolves to the fields to add to the request, or to null if the user declines.
@@ -86,6 +89,54 @@ async function confirmBulk(button, { matched, cancelled }) {
   return confirmed && { confirmed: { ...confirmed, keepSteps: keepSteps.checked }, leavesOutCancelled: box.checked };
 }
 
+/**
+ * Shows a progress bar until it is removed. It is not among the toasts, where each update would be read aloud.
+ * @param {number} total
+ */
+function showProgress(total) {
+  const text = element("span", {});
+  const bar = element("progress", { class: "accent", max: String(total) });
+  const notice = element("label", { id: "bulk-progress", class: "notice" }, text, bar);
+  /** @param {number} done */
+  const update = (done) => {
+    // More jobs may match by now than the dry run counted.
+    const shown = Math.min(done, total);
+    bar.setAttribute("value", String(shown));
+    text.textContent = `${shown.toLocaleString("en")} of ${count(total, "job")} done. Keep this page open.`;
+  };
+  update(0);
+  find("#toasts", HTMLElement).before(notice);
+  return { update, remove: () => notice.remove() };
+}
+
+/**
+ * Sends a bulk action, page by page if it has a filter, and adds up the results. It stops at the first error.
+ * @param {string} path
+ * @param {{filter?: object}} request
+ * @param {number} total The number of jobs that the dry run counted.
+ */
+async function actInPages(path, request, total) {
+  /** @type {{changed: number, refused: number, firstRefusal?: string, error?: string}} */
+  const result = { changed: 0, refused: 0 };
+  const progress = request.filter ? showProgress(total) : undefined;
+  let [done, after] = [0, undefined];
+  try {
+    do {
+      const page = await api("POST", path, request.filter ? { ...request, limit: BULK_PAGE, after } : request);
+      result.changed += page.changed;
+      result.refused += page.refused;
+      result.firstRefusal ??= page.refusals[0]?.detail;
+      done += page.matched;
+      progress?.update(done);
+      after = page.next;
+    } while (after !== undefined);
+  } catch (error) {
+    result.error = messageOf(error);
+  }
+  progress?.remove();
+  return result;
+}
+
 /** @param {HTMLElement} button */
 async function postInBulk(button) {
   const { post: path = "", body = "{}", target } = button.dataset;
@@ -100,10 +151,16 @@ async function postInBulk(button) {
   // Jobs that were added after the count are left alone.
   if (request.filter && !(Date.parse(request.filter.until) <= Date.parse(at))) request.filter.until = at;
   if (answer.leavesOutCancelled) request.filter.cancelled = false;
-  const { changed, refused, refusals } = await api("POST", path, { ...request, ...answer.confirmed });
+  const total = matched - (answer.leavesOutCancelled ? cancelled : 0);
+  const { changed, refused, firstRefusal, error } = await actInPages(path, { ...request, ...answer.confirmed }, total);
+  if (error !== undefined) {
+    // The request that failed may have changed some jobs too.
+    toast(changed ? `Stopped after changing at least ${changed.toLocaleString("en")} of ${count(total, "job")}: ${error}` : error, "bad");
+    return refresh();
+  }
   const summary = `${count(changed, "job")} changed${target ? `: ${target}` : ""}`;
   clearSelection();
-  if (refused) toast(`${summary}, ${refused} refused. The first: ${refusals[0].detail}`, "warn");
+  if (refused) toast(`${summary}, ${refused} refused. The first: ${firstRefusal}`, "warn");
   else toast(summary);
   await refresh();
 }
