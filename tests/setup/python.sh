@@ -30,7 +30,9 @@ lint_python() {
     local ruff=(--no-cache --config "$config" --config 'extend-exclude = ["target", "*.md"]')
     "$python" -m ruff check "${ruff[@]}" . &&
         "$python" -m ruff format --check "${ruff[@]}" . &&
-        "$python" -m mypy --config-file "$config" --cache-dir "$python_client/mypy-cache" clients/python/src
+        "$python" -m mypy --config-file "$config" --cache-dir "$python_client/mypy-cache" clients/python/src &&
+        MYPYPATH=tests "$python" -m mypy --strict --follow-imports=silent --implicit-reexport --untyped-calls-exclude=support \
+            --cache-dir "$python_client/mypy-cache-benches" benches/round_trips.py benches/trips tests/support/postgres_proxy.py
 }
 
 # Usage: test_python_client MARKERS. Needs the debug binary and PostgreSQL, and MariaDB for the marker `full`.
