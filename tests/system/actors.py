@@ -22,6 +22,8 @@ STOP = Path("stop-producing")
 BACKLOG = 20
 # Stretches the clients' pauses, for a run whose database needs more of the machine.
 SLOWDOWN = int(os.environ.get("SYSTEM_SLOWDOWN", "1"))
+# Makes the HTTP workers claim only the workload's jobs, for a run that puts others into their queues.
+CLAIMS_BY_NAME = "SYSTEM_CLAIMS_BY_NAME" in os.environ
 
 
 class Actor:
@@ -97,6 +99,8 @@ class HttpWorker(Actor):
         rng, pool, settlements = random.Random(f"{self.seed} {self.name}"), futures.ThreadPoolExecutor(3), []
         while True:
             key, claim = uuid.uuid4().hex, {"count": rng.randint(1, 3)}
+            if CLAIMS_BY_NAME:
+                claim["names"] = [workload.name(self.queue)]
             items = self.exchange(key, settlements, claim)
             if rng.random() < 0.25:
                 # As if the response had been lost.

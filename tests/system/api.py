@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import os
 import time
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException
@@ -12,6 +13,8 @@ from .history import record
 
 SERVERS = "server-1", "server-2"
 BYTES = "application/octet-stream"
+# Impatient at first, so that a frozen server wakes up to requests that were since repeated elsewhere.
+FIRST_TIMEOUT_S = float(os.environ.get("SYSTEM_FIRST_TIMEOUT_S", "0.7"))
 
 
 class Conflict(Exception):
@@ -24,15 +27,15 @@ class Api:
 
     def call(self, path, body=None, key=None, conflict=None, tolerated=None, fixed_timeout_s=None):
         deadline = time.monotonic() + DEADLINE_S
-        # Impatient at first, so that a frozen server wakes up to requests that were since repeated elsewhere.
-        timeout_s = 0.7
+        timeout_s = FIRST_TIMEOUT_S
         while time.monotonic() < deadline:
             try:
                 status, answer = self.send(path, body, key, fixed_timeout_s or timeout_s)
             except TimeoutError:
                 timeout_s *= 1.5
-            except (OSError, HTTPException):
-                pass
+                status, answer = None, "no answer in time"
+            except (OSError, HTTPException) as error:
+                status, answer = None, repr(error)
             else:
                 if status < 300 or (tolerated and answer.get("code") == tolerated):
                     return answer
@@ -40,6 +43,8 @@ class Api:
                     raise Conflict(answer)
                 if status not in (408, 429, 503):
                     record(self.folder, "error", what=f"{path}: {answer}")
+            if body is not None and path.partition("?")[0].endswith("/items"):
+                record(self.folder, "add-failed", path=path, status=status, answer=answer)
             time.sleep(0.05)
         raise TimeoutError(f"no server accepted {path} in {DEADLINE_S} s")
 

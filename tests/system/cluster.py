@@ -3,7 +3,7 @@
 import itertools
 import signal
 import subprocess
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from pathlib import Path
 
 from support import DEADLINE_S, ENVIRONMENT, Server, spawn, wait_for
@@ -59,6 +59,10 @@ class Cluster:
 
     def server_environment(self, _name):
         return self.environment
+
+    def working(self):
+        """The context in which the clients and workers run, after the set-up and before the evidence is read."""
+        return nullcontext()
 
     def add_server(self, name, *arguments):
         """Starts a server, which keeps its address through restarts."""

@@ -14,6 +14,8 @@ from support import BINARY
 
 from . import scenario
 from .cluster import Cluster
+from .crowd import scenario as crowd
+from .crowd.cluster import DistantCluster
 from .failover import faults as failovers
 from .failover.cluster import ReplicatedCluster
 
@@ -24,6 +26,8 @@ folders, pauses = [], []
 
 if PATRONI:
     from .failover import corruptions  # noqa: F401 (registers the checks and corruptions)
+
+    collect_ignore = ["test_crowd.py"]
 
 
 @pytest.fixture(scope="session", params=["patroni"] if PATRONI else ["sqlite", "postgres"])
@@ -36,6 +40,16 @@ def run(request):
             evidence = scenario.run(cluster, SEED, ROUNDS, failovers.inject_all if PATRONI else None)
         finally:
             pauses.extend(failovers.report(folder))
+    (folder / "evidence.json").write_text(json.dumps(vars(evidence)))
+    return evidence
+
+
+@pytest.fixture(scope="session")
+def crowded_run():
+    folder = Path(tempfile.mkdtemp(prefix="acta-system-crowd-"))
+    folders.append(folder)
+    with closing(DistantCluster(BINARY, folder)) as cluster:
+        evidence = crowd.run(cluster, SEED, crowd.FULL if os.environ.get("ACTA_LONG") else crowd.SMALL)
     (folder / "evidence.json").write_text(json.dumps(vars(evidence)))
     return evidence
 

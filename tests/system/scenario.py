@@ -16,12 +16,14 @@ from .history import Evidence, read, record
 from .workload import CONTROLLED, CORRECTED, DRAINED, FLOWS, LIMITED, MIXED, PRUNED, QUEUES, SCANS, SHARING, flag, name
 
 
-def run(cluster, seed, rounds, last_faults=None):
+def run(cluster, seed, rounds, last_faults=None, prepare=None):
     cluster.create_databases()
     configure_queues(cluster)
     for server in SERVERS:
         cluster.add_server(server, "--jobdefs=server", "--robots=2")
     define_processes(cluster, seed)
+    if prepare:
+        prepare(cluster, seed)
 
     # The drain must not count the first item. It has to wait for the second, and so meets every fault.
     complete(cluster, add_and_claim(cluster, "before-the-drain"))
@@ -30,9 +32,16 @@ def run(cluster, seed, rounds, last_faults=None):
     assert status < 300, drain
     drain_path = f"/queues/{DRAINED}/drains/{drain['id']}"
     before = wait_for("the schedules", lambda: schedules(cluster))
+    with cluster.working():
+        after = work(cluster, faults.plan(seed, rounds), last_faults, anchor, drain_path)
+    return collect(cluster, schedules=[before, after], drain=cluster.api.call(drain_path))
+
+
+def work(cluster, plan, last_faults, anchor, drain_path):
+    """Returns the last status of the schedules, once everything has finished."""
     cluster.start(*cluster.commands)
 
-    for number, fault in enumerate(faults.plan(seed, rounds)):
+    for number, fault in enumerate(plan):
         bad_jobs.add_before_fault(cluster, number)
         faults.inject(cluster, *fault)
     if last_faults:
@@ -52,7 +61,7 @@ def run(cluster, seed, rounds, last_faults=None):
     except TimeoutError as error:
         # The checks say what is left.
         record(cluster.folder, "error", what=str(error))
-    return collect(cluster, schedules=[before, after], drain=cluster.api.call(drain_path))
+    return after
 
 
 def configure_queues(cluster):
@@ -180,7 +189,8 @@ def reports(cluster, queue):
 
 def with_history(cluster, queue):
     for job in export(cluster, queue):
-        yield job | {"queue": queue, "history": cluster.api.call(f"/jobs/{job['id']}/history")["items"]}
+        if job.get("name") != workload.BULK:
+            yield job | {"queue": queue, "history": cluster.api.call(f"/jobs/{job['id']}/history")["items"]}
 
 
 def collect(cluster, **facts):

@@ -27,6 +27,9 @@ FLOWS = "plain/flows", "transactions/subflows"
 SHARING = "plain/quota", "transactions/subquota"
 SHARED_SLOTS, SHARED_WINDOWS = 2, {1: 5, 4: 14}
 
+# The name of the jobs that only bulk actions touch. See `crowd`.
+BULK = "bulk"
+
 # Jobs at once for each tenant; and claims a second, with the burst.
 CONCURRENCY = {LIMITED: 2}
 RATES = {LIMITED: (10, 3), DRAINED: (20, 1)}
