@@ -62,6 +62,8 @@ def alone(rig: Rig) -> Iterator[None]:
 def each_second(rig: Rig) -> Result:
     """The median of a sliding window, which ignores rare timers and does not depend on where a second begins."""
     time.sleep(WARM_UP_S)
+    # A process with many queues may still be starting.
+    rig.wait_until_quiet()
     with rig.recording() as trips:
         began = time.monotonic()
         time.sleep(WATCH_S)

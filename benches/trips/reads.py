@@ -28,11 +28,11 @@ def read(route: str, path: str = "", *, case: str = "", cached: bool = False) ->
     return Figure(f"GET {route}{case and ', '}{case}", measure, f"GET {route}")
 
 
-CACHED = "/alerts", "/events", "/metrics", "/queues", "/readyz", "/ui", "/ui/queues"
+CACHED = "/alerts", "/events", "/metrics", "/queues", "/readyz", "/ui", "/ui/queues", "/ui/workers"
 OF_THE_LEDGER = "audit failures healthz imports jobs openapi.json outbox schedules workers"
 OF_A_QUEUE = "demand drains items items/mapping lanes limits trend"
 OF_A_JOB = "attachments attachments/{attachment} children children/counts explanation graph history logs steps"
-PAGES = "api audit drains failures imports jobs lab outbox schedules workers"
+PAGES = "api audit drains failures imports jobs lab outbox schedules"
 
 FIGURES = [
     *(read(route, cached=True) for route in CACHED),

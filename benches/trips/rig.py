@@ -20,6 +20,7 @@ from support.postgres_proxy import PostgresProxy, Trip
 DELAY_MS = 1
 # A call's last trip, such as a notification, may follow its response. It has ended after this much silence.
 QUIET_S = 0.025
+MAX_BUSY_S = 15
 ROUNDS = 3
 # Above this, the few trips of the server's own timers are within the budget's tolerance, so one round is enough.
 MANY_TRIPS = 400
@@ -89,9 +90,9 @@ class Rig(Client):
         return Server(self.root, *arguments, maintenance=maintenance, **options)
 
     def wait_until_quiet(self) -> None:
-        deadline, seen = time.monotonic() + DEADLINE_S, -1
-        while seen != len(self.proxy.trips):
-            assert time.monotonic() < deadline, "the database is never left alone"
+        """Gives up on a process that never pauses, whose figure then shows that."""
+        deadline, seen = time.monotonic() + MAX_BUSY_S, -1
+        while seen != len(self.proxy.trips) and time.monotonic() < deadline:
             seen = len(self.proxy.trips)
             time.sleep(QUIET_S)
 
