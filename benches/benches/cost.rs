@@ -1,10 +1,10 @@
-//! `./test cost`: instructions per job and statements per HTTP call, compared with the budget in `cost.txt`.
+//! `./test cost`: instructions per job, statements per HTTP call and round trips, compared with the budget in `cost.txt`.
 
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, bail};
-use benches::cost::{budget, calls, phases};
+use benches::cost::{budget, calls, phases, trips};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
@@ -17,7 +17,7 @@ async fn main() -> Result<()> {
     };
     let (http, postgres) = calls::on_postgres(Path::new(orchestrator)).await?;
     let sqlite = phases::on_sqlite(Command::new(std::env::current_exe()?).arg("--sqlite"))?;
-    let figures = [phases::on_postgres().await?, sqlite, http].concat();
+    let figures = [phases::on_postgres().await?, sqlite, http, trips::on_postgres(Path::new(orchestrator))?].concat();
     let compiler = String::from_utf8(Command::new("rustc").arg("--version").output()?.stdout)?;
     let versions = format!(
         "rustc {} on {}, PostgreSQL {postgres}, SQLite {}",

@@ -3,6 +3,7 @@
 pub mod budget;
 pub mod calls;
 pub mod phases;
+pub mod trips;
 
 /// Figures by name, in the order of the table.
 pub type Figures = Vec<(String, f64)>;

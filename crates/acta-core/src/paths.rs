@@ -67,10 +67,12 @@ pub mod store {
     pub use crate::compat::jobs::{Deliver, Deliveries, Enqueue, NewJob};
     pub use crate::compat::names::store::*;
     pub use crate::interface::claim::{
-        Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace,
+        Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Outlook, Trace,
     };
     pub use crate::interface::deliver::Delivered;
     pub use crate::interface::list::{Found, LaneFilter, Overview, Page, QueueFilter};
+    #[doc(hidden)]
+    pub use crate::interface::scan::{Sieve, Sifted};
     pub use crate::interface::{
         amend::*, enqueue::*, failures::*, files::*, operate::*, parts::*, query::*, record::*, report::*,
         request::RequestKey, settle::*, store::Store, transfer::*,

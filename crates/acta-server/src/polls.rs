@@ -2,14 +2,17 @@
 //!
 //! Polls for the same queues and names wait in line, and only the first one queries the ledger. A robot that is
 //! suspended or isolating a job leaves the line, so that it does not block the others.
+//!
+//! A waiting poll makes only the claims that the ledger does not find idle. Idle polls look again at the same moment,
+//! so that they share one statement.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use acta::ops::{ClaimRequest, Claims, JobView};
-use acta_core::store::{ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Outcome, SettleAnswer, Settlement};
+use acta_core::store::{ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Outcome, Outlook, SettleAnswer, Settlement};
 use acta_core::{Job, Label, Name, Namespace, Result, Span};
 use acta_store::internal::health::Recurring;
 use futures_util::future::{select_all, try_join_all};
@@ -37,7 +40,7 @@ struct Waiters {
     front: tokio::sync::Mutex<()>,
     /// Wakes the polls that wait with an idempotency key.
     repeats: Mutex<HashMap<Label, Weak<Notify>>>,
-    /// Why the latest claim was empty; `None` if it was not.
+    /// Why the latest claim was empty, if it was and that is known.
     empty: watch::Sender<Option<EmptyClaim>>,
 }
 
@@ -90,28 +93,57 @@ struct Poll<'a> {
     claims: Vec<(Claims, &'a ClaimRequest)>,
 }
 
-/// The index and the jobs of the first claim that has any, or else the reason of each claim.
-type Attempt = Result<(usize, ClaimOutcome), Vec<Option<EmptyClaim>>>;
+/// Why a claim has taken nothing.
+#[derive(Clone, Copy)]
+enum Empty {
+    /// It was not worth making. A job may be due after this time.
+    Idle(Option<Span>),
+    Claimed(Option<EmptyClaim>),
+}
 
-impl Poll<'_> {
-    /// The claim in which an earlier request with this key has taken jobs.
-    async fn repeated(&self) -> Result<Option<usize>> {
-        for (index, (claims, claim)) in self.claims.iter().enumerate() {
-            if claims.is_repeat(claim).await? {
-                return Ok(Some(index));
-            }
+impl Empty {
+    fn reason(self) -> Option<EmptyClaim> {
+        match self {
+            Self::Idle(_) => None,
+            Self::Claimed(reason) => reason,
         }
-        Ok(None)
     }
 
-    async fn attempt(&self) -> Result<Attempt, Problem> {
+    /// The time until the claim may have a job.
+    fn due_in(self) -> Duration {
+        let due_ms = match self {
+            Self::Idle(next_in) => next_in.map(Span::as_millis),
+            Self::Claimed(reason) => reason.and_then(|empty| Some(empty.next_at?.since_ms(empty.at))),
+        };
+        due_ms.map_or(Duration::MAX, |due_ms| Duration::from_millis(due_ms.max(10).unsigned_abs()))
+    }
+}
+
+/// The index and the jobs of the first claim that has any, or else why each has none.
+type Attempt = Result<(usize, ClaimOutcome), Vec<Empty>>;
+
+impl Poll<'_> {
+    async fn outlooks(&self) -> Result<Vec<Outlook>> {
+        self.app.ledger.outlooks(&self.claims).await
+    }
+
+    /// Whether an earlier request with this key has taken jobs.
+    async fn is_repeat(&self) -> Result<bool> {
+        Ok(self.claims[0].1.idempotency_key.is_some()
+            && self.outlooks().await?.iter().any(|outlook| outlook.has_receipt))
+    }
+
+    /// Makes the claims that are not idle, starting with one in which an earlier request with this key has taken jobs.
+    async fn claim(&self, outlooks: &[Outlook], explains: bool) -> Result<Attempt, Problem> {
         self.caller.check_current(self.app).await?;
-        let repeated = if self.claims.len() > 1 { self.repeated().await? } else { None };
-        let (mut reasons, mut fault) = (vec![None; self.claims.len()], None::<acta_core::Error>);
-        for index in repeated.into_iter().chain(0..self.claims.len()) {
-            let (claims, claim) = self.claims[index].clone();
-            match exchange(claims, Vec::new(), claim.clone()).await? {
-                Ok((_, ClaimOutcome::Nothing(empty))) => reasons[index] = empty,
+        let repeated = outlooks.iter().position(|outlook| outlook.has_receipt);
+        let mut empties: Vec<_> = outlooks.iter().map(|outlook| Empty::Idle(outlook.next_in)).collect();
+        let mut fault = None::<acta_core::Error>;
+        for index in repeated.into_iter().chain((0..outlooks.len()).filter(|index| !outlooks[*index].is_idle)) {
+            let (claims, mut claim) = (self.claims[index].0.clone(), self.claims[index].1.clone());
+            claim.explain = explains;
+            match exchange(claims, Vec::new(), claim).await? {
+                Ok((_, ClaimOutcome::Nothing(reason))) => empties[index] = Empty::Claimed(reason),
                 Ok((_, outcome)) => {
                     fault.inspect(|error| tracing::warn!(%error, "a claim has passed over a queue"));
                     return Ok(Ok((index, outcome)));
@@ -120,12 +152,33 @@ impl Poll<'_> {
                 Err(error) => fault = fault.or(Some(error)),
             }
         }
-        fault.map_or(Ok(Err(reasons)), |error| Err(error.into()))
+        fault.map_or(Ok(Err(empties)), |error| Err(error.into()))
     }
 
-    async fn once(&self) -> Result<(usize, ClaimOutcome), Problem> {
-        Ok(self.attempt().await?.unwrap_or_else(|reasons| (0, ClaimOutcome::Nothing(reasons[0]))))
+    /// An attempt of a waiting poll. If it `expects_jobs` in its only queue, it does not ask for an outlook first.
+    async fn attempt(&self, expects_jobs: bool) -> Result<Attempt, Problem> {
+        let (is_single, has_outlooks) = (self.claims.len() == 1, self.app.ledger.has_outlooks());
+        if is_single && (expects_jobs || !has_outlooks) {
+            let attempt = self.claim(&[Outlook::default()], !has_outlooks).await?;
+            if attempt.is_ok() || !has_outlooks {
+                return Ok(attempt);
+            }
+        }
+        self.claim(&self.outlooks().await?, true).await
     }
+
+    /// Claims without waiting, and gives the reason if the request asks for it.
+    async fn once(&self) -> Result<(usize, ClaimOutcome), Problem> {
+        let outlooks = if self.claims.len() == 1 { vec![Outlook::default()] } else { self.outlooks().await? };
+        let attempt = self.claim(&outlooks, self.claims[0].1.explain).await?;
+        Ok(attempt.unwrap_or_else(|empties| (0, ClaimOutcome::Nothing(empties[0].reason()))))
+    }
+}
+
+/// The time until the next whole second of this process.
+fn next_tick() -> Duration {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    SECOND.saturating_sub(Duration::from_nanos(ORIGIN.elapsed().subsec_nanos().into()))
 }
 
 /// Claims from the first of these queues that has jobs, waiting up to `wait` for one, and returns its index too.
@@ -151,51 +204,51 @@ pub(crate) async fn claim(
             biased;
             _ = &mut over => {
                 let empty = *waiters.empty.borrow();
-                let is_known = empty.is_some() && poll.repeated().await?.is_none();
+                let is_known = (empty.is_some() || !asked[0].1.explain) && !poll.is_repeat().await?;
                 return if is_known { Ok((0, ClaimOutcome::Nothing(empty))) } else { poll.once().await };
             }
             front = &mut turn => break Some(front),
             _ = tokio::time::timeout(pause, repeats.notified()) => pause = RECEIPT_INTERVAL,
         }
         // A repeated request must not wait in line for the jobs that it already holds.
-        if poll.repeated().await?.is_some()
-            && let Ok(held) = poll.attempt().await?
+        if poll.is_repeat().await?
+            && let Ok(held) = poll.attempt(true).await?
         {
             repeats.notify_one();
             return Ok(held);
         }
     };
+    let mut expects_jobs = true;
     loop {
         // Read the versions first, so that a job added during the claim wakes the poll.
         let seen = try_join_all(poll.claims.iter().map(|(claims, _)| claims.changed(None))).await;
-        let reasons = match poll.attempt().await? {
+        let empties = match poll.attempt(expects_jobs).await? {
             Ok(claimed) => {
                 waiters.empty.send_replace(None);
                 repeats.notify_one();
                 return Ok(claimed);
             }
-            Err(reasons) => reasons,
+            Err(empties) => empties,
         };
-        let (mut pause, mut apart_for) = (SECOND, Duration::MAX);
-        for ((claims, claim), empty) in poll.claims.iter().zip(&reasons) {
-            let due_ms = empty.and_then(|empty| Some(empty.next_at?.since_ms(empty.at).max(10).unsigned_abs()));
-            let due = due_ms.map_or(Duration::MAX, Duration::from_millis);
-            pause = pause.min(due);
-            if let Some(hold) = hold_of(claims, claim, *empty).await? {
+        let is_idle = empties.iter().all(|empty| matches!(empty, Empty::Idle(_)));
+        let (mut pause, mut apart_for) = (if is_idle { next_tick() } else { SECOND }, Duration::MAX);
+        for ((claims, claim), empty) in poll.claims.iter().zip(&empties) {
+            pause = pause.min(empty.due_in());
+            if let Some(hold) = hold_of(claims, claim, empty.reason()).await? {
                 front = None;
-                apart_for = if hold == Hold::Apart { apart_for.min(due) } else { apart_for };
+                apart_for = if hold == Hold::Apart { apart_for.min(empty.due_in()) } else { apart_for };
             }
         }
-        let (held_at, nothing) = (Instant::now(), Ok((0, ClaimOutcome::Nothing(reasons[0]))));
-        waiters.empty.send_replace(reasons[0].filter(|_| front.is_some()));
+        let (held_at, nothing) = (Instant::now(), Ok((0, ClaimOutcome::Nothing(empties[0].reason()))));
+        waiters.empty.send_replace(empties[0].reason().filter(|_| front.is_some()));
         let changed =
             select_all(poll.claims.iter().zip(seen?).map(|((claims, _), seen)| Box::pin(claims.changed(Some(seen)))));
-        tokio::select! {
+        expects_jobs = tokio::select! {
             biased;
-            _ = &mut over => return nothing,
-            (changed, ..) = changed => { changed?; }
-            () = sleep(pause) => {}
-        }
+            _ = &mut over => return if is_idle && asked[0].1.explain { poll.once().await } else { nothing },
+            (changed, ..) = changed => changed.map(|_| true)?,
+            () = sleep(pause) => false,
+        };
         // The isolated job may have frozen its worker. If this poll claimed the next job, that lease would be lost too.
         if held_at.elapsed() + MARGIN >= apart_for {
             return nothing;

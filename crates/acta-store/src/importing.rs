@@ -4,21 +4,25 @@ use std::collections::BTreeMap;
 
 use acta_core::QueueConfig;
 use acta_core::job::LaneNumber;
+use acta_core::limit::Throttle;
 use acta_core::memory::Common;
 use acta_core::memory::Contents;
 use acta_core::rows::{Lane, Rows};
-use acta_core::{Detail, Job, Result};
+use acta_core::{Detail, Job, Namespace, Result};
 
 /// The numbers that the source's lanes have in this ledger.
 pub(crate) type LaneNumbers = BTreeMap<LaneNumber, LaneNumber>;
 
 /// Adds a queue's policy and the usage of its limits to an export.
-pub(crate) fn read_limits(rows: &mut impl Rows, common: &mut Common) -> Result<()> {
-    let (queue, policy) = (rows.queue().namespace.clone(), rows.policy()?);
-    let throttles = if policy.limits.is_empty() { BTreeMap::new() } else { rows.throttles(0)? };
-    common.throttles.extend((!throttles.is_empty()).then(|| (queue.clone(), throttles)));
+pub(crate) fn add_limits(
+    common: &mut Common,
+    queue: Namespace,
+    policy: QueueConfig,
+    throttles: BTreeMap<String, Throttle>,
+) {
+    let is_used = !policy.limits.is_empty() && !throttles.is_empty();
+    common.throttles.extend(is_used.then(|| (queue.clone(), throttles)));
     common.policies.extend((policy != QueueConfig::default()).then_some((queue, policy)));
-    Ok(())
 }
 
 /// Writes a queue's pause, the usage of its limits, and its lanes.

@@ -11,6 +11,8 @@ macro_rules! query {
 
 #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
 mod address;
+#[cfg(any(feature = "sqlite", feature = "postgres"))]
+mod bulk;
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
 #[cfg(feature = "postgres")]

@@ -1,11 +1,16 @@
 //! Job search for the SQL providers: pick the most selective index, read row numbers from it, then load and check them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use acta_core::internal::page_bytes;
 use acta_core::policy::MAX_BYTES_PER_CALL;
-use acta_core::store::{FailurePage, Found, JobQuery, OpenFailure, Page};
+use acta_core::store::{FailurePage, Found, JobQuery, OpenFailure, Page, Sieve, Sifted};
 use acta_core::{Error, Job, Namespace, Result, State, Timestamp};
+
+/// The largest job whose text the database searches.
+pub(crate) const MAX_SIFTED_BYTES: i64 = 8 << 10;
+/// How many jobs one call sifts.
+const MAX_SIFTED: usize = 10_000;
 
 /// An index, and what to look up in it. Lists are JSON, which both databases can unnest.
 pub(crate) enum Index<'q> {
@@ -38,6 +43,15 @@ pub(crate) struct Window {
 }
 
 impl Window {
+    /// Moves past a row.
+    fn pass(&mut self, row: Option<i64>) {
+        match row {
+            Some(row) if self.ascending => self.low = self.low.max(row.saturating_add(1)),
+            Some(row) => self.high = self.high.min(row - 1),
+            None => {}
+        }
+    }
+
     fn select(self, rows: &[u64]) -> Vec<i64> {
         let rows = rows.iter().filter_map(|row| i64::try_from(*row).ok());
         let rows: std::collections::BTreeSet<_> = rows.filter(|row| (self.low..=self.high).contains(row)).collect();
@@ -61,7 +75,12 @@ pub(crate) trait Searchable {
     /// The jobs in the order of `rows`, each with its queue's number, up to the one that reaches the byte budget.
     fn load(&mut self, rows: &[i64], without_payloads: bool) -> Result<Vec<(i64, Job)>>;
     /// Up to `limit` open failures of these queues below the row `before`, newest first, within the byte budget.
-    fn failures(&mut self, queues: &[i64], before: i64, limit: i64) -> Result<Vec<FailureRow>>;
+    /// `among` may list the only rows in question.
+    fn failures(&mut self, queues: &[i64], before: i64, limit: i64, among: Option<&[i64]>) -> Result<Vec<FailureRow>>;
+    /// Those of these rows whose state and finish time pass the sieve, in any order.
+    fn sift_states(&mut self, rows: &[i64], sieve: &Sieve) -> Result<Vec<i64>>;
+    /// Those of these rows that pass a [`Sieve::text`] or are larger than [`MAX_SIFTED_BYTES`], in any order.
+    fn sift_texts(&mut self, rows: &[i64], text: &str) -> Result<Vec<i64>>;
 }
 
 /// An open failure as it is stored.
@@ -77,9 +96,20 @@ pub(crate) fn failures(db: &mut impl Searchable, wanted: &[Namespace], after: Op
     /// Small enough that other reads do not wait long.
     const PAGE: usize = 10_000;
     let (wanted, mut queues) = (std::collections::BTreeSet::from_iter(wanted), db.queues()?);
+    let has_others = queues.values().any(|queue| !wanted.contains(queue));
     queues.retain(|_, queue| wanted.contains(queue));
-    let before = after.and_then(|row| row.try_into().ok()).unwrap_or(i64::MAX);
-    let rows = db.failures(&queues.keys().copied().collect::<Vec<_>>(), before, PAGE.try_into().unwrap_or(i64::MAX))?;
+    let (before, limit) =
+        (after.and_then(|row| row.try_into().ok()).unwrap_or(i64::MAX), PAGE.try_into().unwrap_or(i64::MAX));
+    // The index of exceptions spans all queues. It is the shorter way only if these have a large backlog.
+    let mut among = None;
+    if has_others {
+        let may_be_open =
+            |_: &Namespace, state, _| !matches!(state, State::Waiting | State::Succeeded | State::Cancelled);
+        let index = Index::Status { groups: status_groups(&queues, may_be_open), name: None };
+        among = Some(db.rows(&index, Window { low: 0, high: before - 1, limit, ascending: false })?);
+        among.take_if(|rows| rows.len() == PAGE);
+    }
+    let rows = db.failures(&queues.keys().copied().collect::<Vec<_>>(), before, limit, among.as_deref())?;
     let is_full = rows.len() == PAGE || rows.iter().map(|row| row.exception.len()).sum::<usize>() >= MAX_BYTES_PER_CALL;
     let mut page = FailurePage::default();
     page.next = rows.last().filter(|_| is_full).map(|last| last.row.cast_unsigned());
@@ -95,7 +125,8 @@ pub(crate) fn failures(db: &mut impl Searchable, wanted: &[Namespace], after: Op
     Ok(page)
 }
 
-pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
+/// The queues that a query covers, by number.
+fn queues_of(db: &mut impl Searchable, query: &JobQuery) -> Result<BTreeMap<i64, Namespace>> {
     query.check()?;
     let mut queues = match &query.filter.namespace {
         Some(queue) => {
@@ -105,24 +136,65 @@ pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
         None => db.queues()?,
     };
     queues.retain(|_, namespace| query.covers(namespace));
-    let mut indexes = choose(query, &queues);
-    let mut page = Page { jobs: Vec::new(), next: None, unreadable: Vec::new() };
+    Ok(queues)
+}
+
+/// The first `limit` rows after the query's cursor, within its period.
+fn first_window(db: &mut impl Searchable, query: &JobQuery, limit: usize) -> Result<Window> {
     let (low, high) = match (query.filter.since, query.until) {
         (None, None) => (0, i64::MAX),
         (since, until) => db
             .created_between(since.map_or(0, Timestamp::as_millis), until.map_or(i64::MAX, Timestamp::as_millis))?
             .unwrap_or((1, 0)),
     };
-    let limit = i64::try_from(query.page_size()).unwrap_or(1);
-    let mut window = Window { low, high, limit, ascending: query.oldest_first };
-    let mut cursor = query.filter.after_row.map(|row| i64::try_from(row).unwrap_or(i64::MAX));
+    let mut window = Window { low, high, limit: limit.try_into().unwrap_or(1), ascending: query.oldest_first };
+    window.pass(query.filter.after_row.map(|row| i64::try_from(row).unwrap_or(i64::MAX)));
+    Ok(window)
+}
+
+/// See [`Store::sift`](acta_core::Store::sift).
+pub(crate) fn sift(db: &mut impl Searchable, query: &JobQuery, sieve: &Sieve) -> Result<Sifted> {
+    let queues = queues_of(db, query)?;
+    let ([index], []) = (&choose(query, &queues)[..], &query.rows[..]) else {
+        return page_of(db, query, &queues).map(Sifted::from);
+    };
+    let limit = query.filter.limit.clamp(1, MAX_SIFTED);
+    let window = first_window(db, query, limit)?;
+    let rows = db.rows(index, window)?;
+    let mut passed = rows.clone();
+    if sieve.finished_since.is_some() || sieve.finished_until.is_some() || sieve.is_cancelled.is_some() {
+        passed = db.sift_states(&passed, sieve)?;
+    }
+    if let Some(text) = sieve.text.as_ref().filter(|_| !passed.is_empty()) {
+        passed = db.sift_texts(&passed, text)?;
+    }
+    // The last job tells how far the search has got.
+    let passed: HashSet<_> = passed.into_iter().chain(rows.last().copied()).collect();
+    let wanted: Vec<_> = rows.iter().copied().filter(|row| passed.contains(row)).collect();
+    let (mut sifted, mut positions) =
+        (Sifted::from(Page { jobs: Vec::new(), next: None, unreadable: Vec::new() }), rows.iter().zip(1..));
+    for (queue, job) in db.load(&wanted, !query.needs_payloads())? {
+        sifted.checked = positions.find(|(row, _)| row.cast_unsigned() == job.row).map_or(0, |(_, position)| position);
+        (sifted.reached, sifted.page.next) = (Some(job.identity.created_at), Some(job.row));
+        if let Some(namespace) = queues.get(&queue).filter(|namespace| query.matches(namespace, &job)) {
+            sifted.positions.push(sifted.checked);
+            sifted.page.jobs.push(Found { namespace: namespace.clone(), job });
+        }
+    }
+    sifted.page.next.take_if(|_| rows.len() < limit && sifted.checked == rows.len() as u64);
+    Ok(sifted)
+}
+
+pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
+    let queues = queues_of(db, query)?;
+    page_of(db, query, &queues)
+}
+
+fn page_of(db: &mut impl Searchable, query: &JobQuery, queues: &BTreeMap<i64, Namespace>) -> Result<Page> {
+    let (mut indexes, mut window) = (choose(query, queues), first_window(db, query, query.page_size())?);
+    let mut page = Page { jobs: Vec::new(), next: None, unreadable: Vec::new() };
     let mut bytes = 0;
     loop {
-        match cursor {
-            Some(row) if window.ascending => window.low = window.low.max(row.saturating_add(1)),
-            Some(row) => window.high = window.high.min(row - 1),
-            None => {}
-        }
         let rows = if query.rows.is_empty() { db.rows(&indexes[0], window)? } else { window.select(&query.rows) };
         let is_full = visit(db, &rows, !query.needs_payloads(), |queue, job| {
             if let Some(namespace) = queues.get(&queue).filter(|namespace| query.matches(namespace, &job)) {
@@ -140,7 +212,7 @@ pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
         // The index does not cover every condition, so continue in larger steps. Each index lists all matches, so
         // alternating between them costs at most about twice as much as using the more selective one.
         indexes.rotate_left(1);
-        cursor = rows.last().copied();
+        window.pass(rows.last().copied());
         window.limit = (window.limit * 4).min(1_000);
     }
 }
@@ -192,15 +264,20 @@ fn choose<'q>(query: &'q JobQuery, queues: &BTreeMap<i64, Namespace>) -> Vec<Ind
             return vec![Index::All];
         }
     }
-    let groups = queues.iter().flat_map(|(number, namespace)| {
-        let counters = State::ALL.into_iter().map(|state| (state, false)).chain([(State::Failed, true)]);
-        counters
-            .filter(|(state, business)| filter.takes_status(namespace, *state, *business))
-            .map(|(state, business)| [*number, i64::from(state.code()) + 16 * i64::from(business)])
-    });
     indexes.push(Index::Status {
-        groups: groups.collect::<serde_json::Value>().to_string(),
+        groups: status_groups(queues, |namespace, state, business| filter.takes_status(namespace, state, business)),
         name: query.name.as_ref().map(acta_core::Name::as_str),
     });
     indexes
+}
+
+/// The `groups` of an [`Index::Status`]. `takes` gets a queue, a state and whether that is a business exception.
+fn status_groups(queues: &BTreeMap<i64, Namespace>, takes: impl Fn(&Namespace, State, bool) -> bool) -> String {
+    let groups = queues.iter().flat_map(|(number, namespace)| {
+        let counters = State::ALL.into_iter().map(|state| (state, false)).chain([(State::Failed, true)]);
+        counters
+            .filter(|(state, business)| takes(namespace, *state, *business))
+            .map(|(state, business)| [*number, i64::from(state.code()) + 16 * i64::from(business)])
+    });
+    groups.collect::<serde_json::Value>().to_string()
 }

@@ -14,10 +14,10 @@ use acta_core::internal::gate::Gate;
 use acta_core::job::FailureKind;
 use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{
-    Action, Claim, ClaimAnswer, ClaimOutcome, Claimant, Dedup, Define, Failure, Heartbeats, Hold, JobBatch, JobSpec,
-    JobUpdate, LaneFilter, Operation, Outcome, QueueFilter, RecordKind, Report, Settlement, Wave,
+    Action, Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, Claimant, Dedup, Define, Failure, Heartbeats, Hold,
+    JobBatch, JobSpec, JobUpdate, LaneFilter, Operation, Outcome, QueueFilter, RecordKind, Report, Settlement, Wave,
 };
-use acta_core::{Backoff, Definition, Item, JobId, Name, QueueSettings, Span, Store, Timestamp};
+use acta_core::{Backoff, Definition, Error, Item, JobId, Name, QueueSettings, Span, Store, Timestamp};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
 
@@ -184,7 +184,7 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
         Step::Finish => workflows::finish(fixture).await,
         Step::Wave(path, shapes) => claim_and_settle(fixture, *path, shapes).await,
         Step::Work(path, shape, outcomes) => work(fixture, claim(fixture, *path, shape).await, outcomes).await,
-        Step::Claim(path, shape) => format!("{:?}", store.claim(claim(fixture, *path, shape).await).await),
+        Step::Claim(path, shape) => format!("{:?}", claim_as_foreseen(store, claim(fixture, *path, shape).await).await),
         Step::Settle(path, wave, then) => {
             let ids = jobs_of(store).await;
             let mut settlements = Vec::new();
@@ -266,11 +266,23 @@ async fn operate(fixture: &Fixture, path: usize, picks: &[Pick], action: u8, num
     format!("{:?}", fixture.store.operate(operation).await)
 }
 
+/// Claims, and fails if the store's outlook would have kept a waiting worker from jobs or from an error.
+async fn claim_as_foreseen(store: &dyn Store, claim: Claim) -> acta_core::Result<ClaimAnswer> {
+    let outlooks = store.outlooks(vec![(claim.clone(), ClaimOptions::default())]).await?;
+    match store.claim(claim).await {
+        Ok(ClaimAnswer { outcome: ClaimOutcome::Claimed(_), .. }) | Err(Error::CaseDiffers { .. })
+            if outlooks[0].is_idle =>
+        {
+            Err(Error::conflict("the outlook has taken this claim for idle"))
+        }
+        answer => answer,
+    }
+}
+
 async fn claim_twice(store: &dyn Store, claim: Claim, key: &str) -> String {
     use acta_core::internal::receipt::{KIND, Receipt};
     let wave = Wave { namespace: claim.namespace.clone(), settlements: Vec::new() };
-    let first =
-        store.exchange_with(None, claim.clone(), acta_core::store::ClaimOptions::new(Some(key.into()), true)).await;
+    let first = store.exchange_with(None, claim.clone(), ClaimOptions::new(Some(key.into()), true)).await;
     if first.is_err() {
         return format!("{first:?}");
     }
@@ -292,7 +304,7 @@ async fn claim_and_settle(fixture: &Fixture, path: usize, shapes: &[(ClaimantSha
 
 async fn work(fixture: &Fixture, claim: Claim, outcomes: &[OutcomeShape]) -> String {
     let namespace = claim.namespace.clone();
-    let answer = fixture.store.claim(claim).await;
+    let answer = claim_as_foreseen(fixture.store.as_ref(), claim).await;
     let Ok(ClaimAnswer { outcome: ClaimOutcome::Claimed(jobs), .. }) = &answer else { return format!("{answer:?}") };
     let settlements = jobs.iter().zip(outcomes).map(|(job, how)| Settlement {
         id: job.identity.id.clone(),

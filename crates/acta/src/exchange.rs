@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta_core::history::EndReason;
-use acta_core::store::{Claim, ClaimOptions, ClaimOutcome, EmptyClaim, EmptyReason, Settlement, Wave};
+use acta_core::store::{
+    Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, EmptyClaim, EmptyReason, Outlook, SettleAnswer, Settlement, Wave,
+};
 use acta_core::worker::Exchanged;
 use acta_core::{JobId, Label, Name, Result};
 use acta_store::internal::health::Recurring;
@@ -31,6 +33,8 @@ pub(crate) struct Exchange {
     pub(crate) is_idle: bool,
     /// The time until an empty claim may ask for its reason.
     pub(crate) reason_in: Duration,
+    /// Whether to ask the store which claims are idle, once the first has found nothing.
+    pub(crate) uses_outlooks: bool,
 }
 
 /// The claims that an exchange has made. Any jobs are from the last.
@@ -85,24 +89,48 @@ impl Exchange {
             answers.push((index, unless_deleted(settled, count)?));
         }
         let (mut claimed, mut next_in_ms, mut refusals) = (Vec::new(), None, Vec::new());
-        for ask in &self.asks {
-            let (settlements, served) = (with_claim.take().unwrap_or_default(), &self.queues[ask.queue]);
-            let (queue, settles) = (&served.queue, !settlements.is_empty());
+        let (mut outlooks, wants_reasons) = (None, self.reason_in.is_zero());
+        for (index, ask) in self.asks.iter().enumerate() {
+            let served = &self.queues[ask.queue];
             tried.asks.push(ask.clone());
-            queue.ledger.fill_failure_queue(&queue.namespace).await;
-            // An exchange gives up sooner at a lock or a backlog, so that the results of running jobs do not wait.
-            let wave = (settles || !self.is_idle).then(|| Wave { namespace: queue.namespace.clone(), settlements });
-            let answer = queue.store.exchange_with(wave, self.claim(ask), ClaimOptions::new(None, true)).await;
-            let (settled, answer) = match answer {
-                // One queue that is locked, damaged or forbidden must not keep the worker from the others.
-                Err(error) if !settles && (error.is_busy() || !error.is_unavailable()) => {
-                    refusals.push((&queue.namespace, error));
+            let mut outcome = None;
+            // The first claim most often has jobs, so it is made at once.
+            if index == 0 || !self.uses_outlooks {
+                let (settlements, why) = (with_claim.take().unwrap_or_default(), wants_reasons && !self.uses_outlooks);
+                let settles = !settlements.is_empty();
+                outcome = Some(match self.claim(ask, settlements, why).await {
+                    Ok((settled, answer)) => {
+                        answers.extend(settles.then_some((ask.queue, settled)));
+                        Ok(answer.outcome)
+                    }
+                    Err(error) if settles => return Err(error),
+                    Err(error) => Err(error),
+                });
+                outcome.take_if(|outcome| {
+                    self.uses_outlooks && wants_reasons && matches!(outcome, Ok(ClaimOutcome::Nothing(_)))
+                });
+            }
+            if outcome.is_none() && outlooks.is_none() {
+                outlooks = Some(self.outlooks().await);
+            }
+            let outcome = match (outcome, outlooks.as_ref().and_then(|all| all.get(index))) {
+                (Some(outcome), _) => outcome,
+                (None, Some(Outlook { is_idle: true, next_in, .. })) => {
+                    next_in_ms =
+                        next_in_ms.into_iter().chain(next_in.map(|span| span.as_millis().unsigned_abs())).min();
                     continue;
                 }
-                answer => answer?,
+                (None, _) => self.claim(ask, Vec::new(), wants_reasons).await.map(|(_, answer)| answer.outcome),
             };
-            answers.extend(settles.then_some((ask.queue, settled)));
-            match answer.outcome {
+            let outcome = match outcome {
+                // One queue that is locked, damaged or forbidden must not keep the worker from the others.
+                Err(error) if error.is_busy() || !error.is_unavailable() => {
+                    refusals.push((&served.queue.namespace, error));
+                    continue;
+                }
+                outcome => outcome?,
+            };
+            match outcome {
                 ClaimOutcome::Claimed(jobs) => {
                     let first = jobs.first().map(|job| &job.identity);
                     let unreadable = first
@@ -135,11 +163,31 @@ impl Exchange {
         Ok(Exchanged { settled: self.settlements.join(answers), claimed, next_in_ms })
     }
 
-    fn claim(&self, ask: &Ask) -> Claim {
+    fn request(&self, ask: &Ask) -> (Claim, ClaimOptions) {
         let served = &self.queues[ask.queue];
         let names = Some(ask.fills.clone().map_or_else(|| served.claimed_names(), |name| vec![name]));
         let one = Claim::one(served.queue.namespace.clone(), self.robot.clone());
-        Claim { count: ask.count, names, why: self.reason_in.is_zero(), ..one }
+        (Claim { count: ask.count, names, ..one }, ClaimOptions::new(None, true))
+    }
+
+    async fn claim(
+        &self,
+        ask: &Ask,
+        settlements: Vec<Settlement>,
+        why: bool,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        let (queue, (claim, options)) = (&self.queues[ask.queue].queue, self.request(ask));
+        queue.ledger.fill_failure_queue(&queue.namespace).await;
+        // An exchange gives up sooner at a lock or a backlog, so that the results of running jobs do not wait.
+        let wave = (!settlements.is_empty() || !self.is_idle)
+            .then(|| Wave { namespace: queue.namespace.clone(), settlements });
+        queue.store.exchange_with(wave, Claim { why, ..claim }, options).await
+    }
+
+    /// One for each claim. After an error there are none, so that the claims themselves report it.
+    async fn outlooks(&self) -> Vec<Outlook> {
+        let claims = self.asks.iter().map(|ask| self.request(ask)).collect();
+        self.queues[0].queue.store.outlooks(claims).await.unwrap_or_default()
     }
 
     /// When to claim again after an empty claim, if that is known.

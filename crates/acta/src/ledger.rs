@@ -34,7 +34,7 @@ pub struct Ledger {
 struct Inner {
     store: Arc<dyn Store>,
     clock: Arc<dyn Clock>,
-    enqueues: Arc<Batcher<JobSpec, Enqueued>>,
+    enqueues: Arc<Batcher<Namespace, JobSpec, Enqueued>>,
     inheritance: Arc<Inheritance>,
     /// The same store as its concrete type, if the ledger is behind a server.
     remote: Option<Arc<Remote>>,

@@ -8,7 +8,6 @@ use acta_core::{Definition, Namespace, Random, Result, Seeded, Store};
 use acta_store::internal::health::Health;
 use tokio::time::{Instant, sleep};
 
-use crate::context::QueueHandle;
 use crate::ledger::Ledger;
 use crate::pruning::Pruner;
 
@@ -32,17 +31,20 @@ impl Pace {
 }
 
 /// Periodically processes due jobs and prunes old ones, until aborted.
-pub(crate) async fn maintain(queue: QueueHandle, mut pace: Pace) {
-    let mut health = Health::new(format!("maintenance of {:#}", queue.namespace));
+pub(crate) async fn maintain(ledger: Ledger, queues: Vec<Namespace>, mut pace: Pace) {
+    let mut health = Health::new(match &queues[..] {
+        [queue] => format!("maintenance of {queue:#}"),
+        several => format!("maintenance of {} queues", several.len()),
+    });
     for number in (0..PASSES_PER_PURGE).cycle() {
         sleep(pace.next()).await;
-        health.observe(pass(&queue.ledger, Some(&queue.namespace), number == 0).await);
+        health.observe(pass(&ledger, Some(&queues), number == 0).await);
     }
 }
 
 /// Recovers due jobs, and prunes until nothing is past its retention: in `only`, or else in all queues, which take
 /// turns. One queue's error does not stop the others.
-async fn pass(ledger: &Ledger, only: Option<&Namespace>, mut purges: bool) -> Result<()> {
+async fn pass(ledger: &Ledger, only: Option<&[Namespace]>, mut purges: bool) -> Result<()> {
     let (store, delivers) = (&**ledger.store(), purges);
     let (mut pruners, mut result) = (VecDeque::<Pruner>::new(), Ok(()));
     // A queue that does not exist needs nothing.
@@ -53,7 +55,8 @@ async fn pass(ledger: &Ledger, only: Option<&Namespace>, mut purges: bool) -> Re
     };
     loop {
         let due = match only {
-            Some(queue) => vec![Ok(queue.clone())],
+            Some([queue]) => vec![Ok(queue.clone())],
+            Some(queues) => store.due_among(queues.to_vec()).await?.into_iter().map(Ok).collect(),
             None => store.due_queues().await?,
         };
         for queue in due {
@@ -64,6 +67,7 @@ async fn pass(ledger: &Ledger, only: Option<&Namespace>, mut purges: bool) -> Re
             }
         }
         if delivers {
+            let only = only.filter(|queues| queues.len() == 1).map(|queues| &queues[0]);
             ledger.deliver_failures(only, RECOVERY_INTERVAL).await.unwrap_or_else(&mut note);
         }
         let recovered = Instant::now();

@@ -232,6 +232,7 @@ impl WorkerLoop {
     }
 
     fn start_background(&mut self) {
+        let mut maintained = Vec::new();
         for (served, registration) in self.queues.iter().zip(&*self.registrations) {
             // A server maintains its own ledger, and a remote worker has registered what its token allows.
             if !self.ledger.is_remote() {
@@ -242,12 +243,13 @@ impl WorkerLoop {
                 }
                 // Jobs must expire and time out even if only their on-failure handlers have a worker.
                 let is_unserved = |source: &&_| self.queues.iter().all(|other| other.queue.namespace != **source);
-                for namespace in served.source.iter().filter(is_unserved).chain([&served.queue.namespace]) {
-                    let pace = maintenance::Pace::new(self.random.next_u64());
-                    self.background.spawn(maintenance::maintain(self.ledger.queue_handle(namespace.clone()), pace));
-                }
+                maintained.extend(served.source.iter().filter(is_unserved).chain([&served.queue.namespace]).cloned());
             }
             self.background.spawn(registration.clone().keep(served.queue.clone()));
+        }
+        if !maintained.is_empty() {
+            let pace = maintenance::Pace::new(self.random.next_u64());
+            self.background.spawn(maintenance::maintain(self.ledger.clone(), maintained, pace));
         }
     }
 

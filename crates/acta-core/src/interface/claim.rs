@@ -57,6 +57,18 @@ impl ClaimOptions {
     }
 }
 
+/// What can be told about a claim without making it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Outlook {
+    /// The claim would take nothing, and has no due job to process and no error to report.
+    pub is_idle: bool,
+    /// For an idle claim, the time until a job of its queue is due.
+    pub next_in: Option<Span>,
+    /// An earlier claim with the same [`ClaimOptions::receipt`] has taken jobs.
+    pub has_receipt: bool,
+}
+
 /// The result of a claim.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClaimAnswer {

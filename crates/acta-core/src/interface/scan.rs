@@ -1,6 +1,6 @@
 //! The search conditions that no index covers.
 
-use super::{JobQuery, OpenFailure};
+use super::{JobQuery, OpenFailure, Page};
 use crate::model::grouping::Signature;
 use crate::model::search::{MAX_BYTES, Search};
 use crate::model::{Job, grouping};
@@ -22,7 +22,56 @@ pub struct Scan {
     is_cancelled: Option<bool>,
 }
 
+/// The part of a [`Scan`] that a database can check without returning the jobs. Every match passes it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Sieve {
+    /// See [`JobQuery::finished_since`].
+    pub finished_since: Option<Timestamp>,
+    /// See [`JobQuery::finished_until`].
+    pub finished_until: Option<Timestamp>,
+    /// See [`JobQuery::cancelled`].
+    pub is_cancelled: Option<bool>,
+    /// A text in lower case. A job passes if its id, keys, payload, output or stored exception has it in any case, and
+    /// also if one of them is encrypted, has an escape or is not ASCII.
+    pub text: Option<String>,
+}
+
+/// What [`Store::sift`](crate::Store::sift) has checked.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Sifted {
+    /// The jobs that have passed.
+    pub page: Page,
+    /// For each of them, how many jobs were checked up to and including it.
+    pub positions: Vec<u64>,
+    /// How many jobs were checked.
+    pub checked: u64,
+    /// When the last of those was created.
+    pub reached: Option<Timestamp>,
+}
+
+impl From<Page> for Sifted {
+    fn from(page: Page) -> Self {
+        let (checked, reached) = (page.jobs.len() as u64, page.jobs.last().map(|last| last.job.identity.created_at));
+        Self { page, positions: (1..=checked).collect(), checked, reached }
+    }
+}
+
 impl Scan {
+    /// The conditions that a database can check first.
+    pub fn sieve(&self) -> Sieve {
+        let code = self.code.as_deref().and_then(Search::new);
+        // A database takes no NUL. Only a job with an escape can have one.
+        let text = self.text.as_ref().or(code.as_ref()).map(|search| search.essence().replace('\0', "\\"));
+        Sieve {
+            finished_since: self.finished_since,
+            finished_until: self.finished_until,
+            is_cancelled: self.is_cancelled,
+            text,
+        }
+    }
+
     /// Whether there are no conditions.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 
 use super::forward::forwardable;
 use super::parts::{PartReceiver, PartSender};
+use super::scan::{Sieve, Sifted};
 #[allow(clippy::wildcard_imports, reason = "the calls use every type of this folder")]
 use super::*;
 use crate::compat::store::{self as released, Deliver, Enqueue, Explanation};
@@ -101,6 +102,16 @@ forwardable!(
             }
         }
 
+        /// Tells for each of these claims whether it is worth making, and changes nothing. The default finds none idle.
+        async fn outlooks(&self, claims: Vec<(Claim, ClaimOptions)>) -> Result<Vec<Outlook>> {
+            let mut outlooks = Vec::with_capacity(claims.len());
+            for (_, ClaimOptions { receipt: key, .. }) in claims {
+                let has_receipt = key.is_some() && !self.records(receipt::KIND.into(), key).await?.is_empty();
+                outlooks.push(Outlook { has_receipt, ..Outlook::default() });
+            }
+            Ok(outlooks)
+        }
+
         /// Extends leases, and registers or deregisters the worker. Returns one result per lease, in order.
         async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>>;
 
@@ -122,11 +133,14 @@ forwardable!(
         // Operating.
 
         /// Applies an operator action to each job. Returns one result per job, in order.
+        ///
+        /// So that other writers get a turn, a store may commit the jobs in parts. If a later part fails, its error is
+        /// the result of all remaining jobs.
         async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
             Err(Error::unsupported("operate"))
         }
 
-        /// Corrects jobs, or marks them as handled or open. Returns one result per job, in order.
+        /// Like [`Store::operate`]: corrects jobs, or marks them as handled or open.
         async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
             Err(Error::unsupported("amend"))
         }
@@ -221,6 +235,13 @@ forwardable!(
         /// A page of the matching jobs.
         async fn search(&self, query: JobQuery) -> Result<Page> {
             released::search(self, query).await
+        }
+
+        /// Like [`Store::search`], with a limit of up to 10,000. It may pass over jobs that cannot pass the sieve.
+        #[doc(hidden)]
+        async fn sift(&self, query: JobQuery, sieve: Sieve) -> Result<Sifted> {
+            let size = query.page_size();
+            self.search(query.limit(size)).await.map(Sifted::from)
         }
 
         /// The job that owns a deduplication key, unless it has been pruned.
@@ -359,6 +380,11 @@ forwardable!(
                 .map(Err)
                 .chain(queues.into_iter().map(|(queue, _)| Ok(queue.namespace)))
                 .collect())
+        }
+
+        /// Like [`Store::due_queues`], for these queues only. The default lists them all.
+        async fn due_among(&self, queues: Vec<Namespace>) -> Result<Vec<Namespace>> {
+            Ok(queues)
         }
 
         /// The queues in which [`Store::recover`] has jobs to check because a related job has changed.

@@ -48,6 +48,11 @@ impl Search {
         }
     }
 
+    /// The text that every match contains.
+    pub(crate) fn essence(&self) -> &str {
+        self.field.as_ref().map_or(&self.text, |(_, value)| value)
+    }
+
     pub(crate) fn matches(&self, job: &Job) -> bool {
         let in_text = |text: &str| folded(text).contains(&self.text);
         let in_json = |json: &Json| in_text(&unescaped(json.as_str()));
@@ -131,8 +136,7 @@ impl Search {
     /// Like [`Search::find_in_text`], for the values in JSON. `field=value` matches a member that has exactly that value.
     pub fn find_in_json(&self, json: &Json) -> Option<Hit> {
         let text = unescaped(json.as_str());
-        let wanted = self.field.as_ref().map_or(&self.text, |(_, value)| value);
-        if !folded(&text).contains(wanted) {
+        if !folded(&text).contains(self.essence()) {
             return None;
         }
         // A search for a member finds a text that only looks like it, such as a URL's query, in part.

@@ -29,10 +29,21 @@ fn check_stays_encrypted(identity: &Identity, job: &JobState, payload: &Json) ->
 impl<R: Rows> Rules<'_, R> {
     /// Applies each amendment. Returns one result per job, in order.
     pub fn amend(&mut self, amendments: &Amendments) -> Result<Vec<Result<Operated>>> {
+        self.amend_while(amendments, &|| true)
+    }
+
+    /// Like [`Rules::amend`], but it leaves out the rest of the jobs once it has no time.
+    #[doc(hidden)]
+    pub fn amend_while(
+        &mut self,
+        amendments: &Amendments,
+        has_time: &dyn Fn() -> bool,
+    ) -> Result<Vec<Result<Operated>>> {
         check_reason(amendments.reason.as_deref())?;
         self.on_each(
             &amendments.jobs,
             |(id, _)| id,
+            has_time,
             |rules, (id, amendment)| match amendment {
                 Amendment::Restart(restart) => rules.restart_as(id, restart, amendments),
                 Amendment::SignalOnce { name, payload, key } => rules.signal_once(id, (name, payload), key, amendments),
@@ -241,7 +252,7 @@ impl<R: Rows> Rules<'_, R> {
         let is_linked = self.rows.links().map_or(Ok(false), |links| links.is_linked(row))?;
         // The holder of a lane runs first, because a dependency may have been restarted behind it.
         let waits = !identity.attributes().after.is_empty() && !job_state.holds_lane();
-        let place = if job_state.holds_lane() || is_linked { job_state.place } else { self.rows.next_number()? };
+        let place = if job_state.holds_lane() || is_linked { job_state.place } else { self.next_place()? };
         let mut event = Event::RestartNow;
         if job_state.holds_lane() {
             let lane = self.end_hold(row)?;

@@ -72,12 +72,23 @@ pub struct Rules<'a, R: Rows> {
     gate: Option<Gate>,
     is_cut_short: bool,
     reports_timeouts: bool,
+    places: operate::Places,
 }
 
 impl<'a, R: Rows> Rules<'a, R> {
     /// The operations over `rows` at the time `now`.
     pub fn new(rows: &'a mut R, now: Timestamp, random: &'a mut dyn Random) -> Self {
-        Self { rows, now, random, policy: None, format: None, gate: None, is_cut_short: false, reports_timeouts: false }
+        Self {
+            rows,
+            now,
+            random,
+            policy: None,
+            format: None,
+            gate: None,
+            is_cut_short: false,
+            reports_timeouts: false,
+            places: operate::Places::default(),
+        }
     }
 
     /// Sets the time for the following operations.

@@ -25,11 +25,29 @@ impl Action {
     }
 }
 
+/// The queue positions for the jobs that one operation restarts. They are allocated together.
+#[derive(Default)]
+pub(super) struct Places {
+    /// How many more the operation may need.
+    wanted: usize,
+    spare: std::vec::IntoIter<u64>,
+}
+
 impl<R: Rows> Rules<'_, R> {
     /// Applies an operator action to each job. Returns one result per job, in order.
     pub fn operate(&mut self, operation: &Operation) -> Result<Vec<Result<Operated>>> {
+        self.operate_while(operation, &|| true)
+    }
+
+    /// Like [`Rules::operate`], but it leaves out the rest of the jobs once it has no time.
+    #[doc(hidden)]
+    pub fn operate_while(
+        &mut self,
+        operation: &Operation,
+        has_time: &dyn Fn() -> bool,
+    ) -> Result<Vec<Result<Operated>>> {
         check_reason(operation.reason.as_deref())?;
-        self.on_each(&operation.ids, |id| id, |rules, id| rules.act(id, operation))
+        self.on_each(&operation.ids, |id| id, has_time, |rules, id| rules.act(id, operation))
     }
 
     /// Applies `act` to the job of each request. An error that concerns only one job is that job's result.
@@ -37,18 +55,32 @@ impl<R: Rows> Rules<'_, R> {
         &mut self,
         requests: &[T],
         id_of: fn(&T) -> &JobId,
+        has_time: &dyn Fn() -> bool,
         act: impl Fn(&mut Self, &T) -> Result<Operated>,
     ) -> Result<Vec<Result<Operated>>> {
         crate::value::check_size("number of jobs", requests.len(), MAX_PER_CALL)?;
         self.rows.prefetch(&mut requests.iter().map(id_of))?;
+        self.places = Places::default();
         let mut answers = Vec::with_capacity(requests.len());
         for request in requests {
+            self.places.wanted = requests.len() - answers.len();
             match act(self, request) {
                 Err(error) if !error.is_job_specific() => return Err(error),
                 answer => answers.push(answer),
             }
+            if !has_time() {
+                break;
+            }
         }
         Ok(answers)
+    }
+
+    /// A position at the back of the queue.
+    pub(super) fn next_place(&mut self) -> Result<u64> {
+        if self.places.spare.len() == 0 {
+            self.places.spare = self.rows.next_numbers(self.places.wanted)?.into_iter();
+        }
+        self.places.spare.next().map_or_else(|| self.rows.next_number(), Ok)
     }
 
     pub(super) fn act(&mut self, id: &JobId, operation: &Operation) -> Result<Operated> {

@@ -33,6 +33,10 @@ pub trait Rows {
     fn definition(&mut self, name: &Name) -> Result<Option<Definition>>;
     /// Allocates a row number or queue position, unique in the ledger.
     fn next_number(&mut self) -> Result<u64>;
+    /// [`Rows::next_number`] several times.
+    fn next_numbers(&mut self, count: usize) -> Result<Vec<u64>> {
+        (0..count).map(|_| self.next_number()).collect()
+    }
 
     /// Inserts a new job that has never been claimed.
     fn insert(&mut self, job: Job) -> Result<()>;

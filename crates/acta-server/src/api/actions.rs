@@ -89,6 +89,11 @@ struct ActionRequest {
     /// For `erase` with `filter.q`: also the jobs that have the text only inside a longer word or number.
     #[serde(default)]
     partial: bool,
+    /// With a filter, except for `erase`: act on one page of at most this many matches, oldest first.
+    #[schema(minimum = 1, maximum = 1_000)]
+    limit: Option<usize>,
+    /// With `limit`: the `next` of the page before.
+    after: Option<u64>,
     /// In bulk: only count the matches.
     #[serde(default)]
     dry_run: bool,
@@ -147,6 +152,32 @@ impl ActionRequest {
         }))
     }
 
+    /// The page that the request asks for, and the cursor of the next.
+    async fn select_page(
+        &self,
+        app: &App,
+        caller: &Caller,
+        jobs: &Jobs,
+        action: &JobAction,
+    ) -> Result<Option<(Selection, Option<u64>)>, Problem> {
+        let filter = self.filter();
+        match self.limit {
+            Some(0 | 1_001..) => Err(Problem::invalid("limit", "limit must be between 1 and 1,000")),
+            None if self.after.is_some() => Err(Problem::invalid("after", "after needs a limit")),
+            Some(limit) if self.ids.is_none() && filter.selects() && *action != Amendment::Erase.into() => {
+                let query = caller.query(app, &filter, limit)?.without_payloads().after(self.after);
+                Ok(Some(jobs.select_page(query, action).await?))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    fn filter(&self) -> Filter {
+        let mut filter = self.filter.clone().unwrap_or_default();
+        filter.group = filter.group.or(self.failure_group.clone());
+        filter
+    }
+
     async fn select(
         &self,
         app: &App,
@@ -154,8 +185,7 @@ impl ActionRequest {
         jobs: &Jobs,
         action: &JobAction,
     ) -> Result<(Selection, Option<Searched>), Problem> {
-        let mut filter = self.filter.clone().unwrap_or_default();
-        filter.group = filter.group.or(self.failure_group.clone());
+        let filter = self.filter();
         match (self.ids.as_deref(), filter.selects()) {
             (None, true) if *action == Amendment::Erase.into() && filter.q.is_some() => {
                 let mut erasure = jobs.select_to_erase(caller.query(app, &filter, 1)?, self.partial).await?;
@@ -195,6 +225,9 @@ async fn one(
     if request.dry_run || request.filter.is_some() || request.failure_group.is_some() || has_ids {
         return Err(Problem::invalid("body", "dryRun, filter, ids and failureGroup belong to /jobs/bulk"));
     }
+    if request.limit.is_some() || request.after.is_some() {
+        return Err(Problem::invalid("body", "limit and after belong to /jobs/bulk"));
+    }
     // Clients write null for a field that they do not use.
     request.payload.take_if(|payload| payload.as_str() == "null" && request.fence.is_none());
     let action = match request.payload.take_if(|_| named.action == "restart") {
@@ -204,7 +237,7 @@ async fn one(
         None => request.action(&named.action, key, app.now())?,
     };
     let ignored = request.ignored(&named.action);
-    let operated = caller.acting(&app, request.reason.as_deref())?.jobs().apply(found.id(), &action).await?;
+    let operated = caller.acting(&app, request.reason.as_deref())?.jobs().apply_to(&found, action).await?;
     let hint = if named.action == "restart" { app.ledger.jobs().retry_hint(&[found.id().clone()]).await } else { None };
     Ok(Json(ActionResult { operated, ignored, hint }))
 }
@@ -257,6 +290,9 @@ struct BulkResult {
     refusals: Vec<ItemResult>,
     /// The server's time. Send it as `filter.until` after a dry run, to leave out newer jobs.
     at: Timestamp,
+    /// With `limit`: the `after` of the next page, if there may be one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<u64>,
     /// The request's fields that do not apply to this action and had no effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ignored: Vec<&'static str>,
@@ -272,7 +308,10 @@ async fn bulk(
     let (at, ignored) = (app.now(), request.ignored(&named.action));
     let (action, jobs) =
         (request.action(&named.action, key, at)?, caller.acting(&app, request.reason.as_deref())?.jobs());
-    let (selection, search) = request.select(&app, &caller, &jobs, &action).await?;
+    let ((selection, search), next) = match request.select_page(&app, &caller, &jobs, &action).await? {
+        Some((selection, next)) => ((selection, None), next),
+        None => (request.select(&app, &caller, &jobs, &action).await?, None),
+    };
     let (cancelled, Selection { targets, mut unreadable, .. }) = (selection.cancelled(), selection);
     unreadable.pop().map_or(Ok(()), Err)?;
     let ids = targets.iter().take(LISTED).map(|target| target.id.clone()).collect();
@@ -280,5 +319,5 @@ async fn bulk(
     let BulkOutcome { changed, refused, refusals, .. } =
         if request.dry_run { BulkOutcome::default() } else { jobs.apply_all(targets, &action).await? };
     let refusals = refusals.into_iter().map(|(id, error)| ItemResult::of(&id, Err(error))).collect();
-    Ok(Json(BulkResult { matched, cancelled, changed, refused, ids, search, refusals, at, ignored }))
+    Ok(Json(BulkResult { matched, cancelled, changed, refused, ids, search, refusals, at, next, ignored }))
 }

@@ -211,9 +211,7 @@ async fn claim_first(
     for (index, QueueClaim { queue, names, count }) in request.queues.into_iter().enumerate() {
         let one = ClaimRequest { robot: None, count, lease: request.lease, names, wait: None };
         let claim = one.into_claim(&app.ledger.queue_at(&queue).claims(), robot.clone(), headers.clone());
-        let mut claim = caller.require_queue(&queue).and(claim).map_err(|problem| problem.within("queues", index))?;
-        // The reason says when to look again.
-        claim.explain = !wait.is_zero();
+        let claim = caller.require_queue(&queue).and(claim).map_err(|problem| problem.within("queues", index))?;
         asked.push((queue, claim));
     }
     if asked.is_empty() {

@@ -1,9 +1,10 @@
 //! Batches concurrent requests: those that arrive while a call is in flight go together in the next one.
 
 use std::collections::HashMap;
+use std::hash::Hash;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use acta_core::{Error, Namespace, Result};
+use acta_core::{Error, Result};
 use tokio::sync::oneshot;
 
 const MAX_REQUESTS: usize = 1_000;
@@ -17,29 +18,29 @@ struct Pending<T, R> {
     reply: oneshot::Sender<Result<R>>,
 }
 
-type Queues<T, R> = HashMap<Namespace, Vec<Pending<T, R>>>;
+type Queues<K, T, R> = HashMap<K, Vec<Pending<T, R>>>;
 
-/// The waiting requests. A namespace has an entry exactly while a task is sending for it.
+/// The waiting requests, by a key such as their queue. A key has an entry exactly while a task is sending for it.
 #[derive(Debug)]
-pub struct Batcher<T, R>(Mutex<Queues<T, R>>);
+pub struct Batcher<K, T, R>(Mutex<Queues<K, T, R>>);
 
-impl<T, R> Default for Batcher<T, R> {
+impl<K, T, R> Default for Batcher<K, T, R> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<T, R> Batcher<T, R> {
-    fn queues(&self) -> MutexGuard<'_, Queues<T, R>> {
+impl<K, T, R> Batcher<K, T, R> {
+    fn queues(&self) -> MutexGuard<'_, Queues<K, T, R>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
+impl<K: Clone + Eq + Hash + Send + 'static, T: Send + 'static, R: Send + 'static> Batcher<K, T, R> {
     /// Submits a request. `send` returns one result per request, and may be used for other callers' requests too.
     pub async fn submit<F>(
         self: &Arc<Self>,
-        namespace: Namespace,
+        key: K,
         request: T,
         bytes: usize,
         send: impl Fn(Vec<T>) -> F + Send + 'static,
@@ -49,14 +50,14 @@ impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
     {
         let ((reply, result), mut is_first) = (oneshot::channel(), false);
         self.queues()
-            .entry(namespace.clone())
+            .entry(key.clone())
             .or_insert_with(|| {
                 is_first = true;
                 Vec::new()
             })
             .push(Pending { request, bytes, reply });
         if is_first {
-            let mut sender = Sender { batcher: Arc::clone(self), namespace: Some(namespace) };
+            let mut sender = Sender { batcher: Arc::clone(self), key: Some(key) };
             // Use a separate task, so that a caller that stops waiting does not fail the others.
             tokio::spawn(async move {
                 while let Some(batch) = sender.next_batch() {
@@ -75,18 +76,18 @@ impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
     }
 }
 
-struct Sender<T, R> {
-    batcher: Arc<Batcher<T, R>>,
+struct Sender<K: Eq + Hash, T, R> {
+    batcher: Arc<Batcher<K, T, R>>,
     /// `None` once the entry is removed.
-    namespace: Option<Namespace>,
+    key: Option<K>,
 }
 
-impl<T, R> Sender<T, R> {
+impl<K: Eq + Hash, T, R> Sender<K, T, R> {
     fn next_batch(&mut self) -> Option<Vec<Pending<T, R>>> {
         let mut queues = self.batcher.queues();
-        let waiting = queues.get_mut(self.namespace.as_ref()?)?;
+        let waiting = queues.get_mut(self.key.as_ref()?)?;
         if waiting.is_empty() {
-            queues.remove(&self.namespace.take()?);
+            queues.remove(&self.key.take()?);
             return None;
         }
         let mut total = 0;
@@ -103,10 +104,10 @@ impl<T, R> Sender<T, R> {
 }
 
 /// After a panic or a runtime shutdown, the next request starts a new task.
-impl<T, R> Drop for Sender<T, R> {
+impl<K: Eq + Hash, T, R> Drop for Sender<K, T, R> {
     fn drop(&mut self) {
-        if let Some(namespace) = &self.namespace {
-            self.batcher.queues().remove(namespace);
+        if let Some(key) = &self.key {
+            self.batcher.queues().remove(key);
         }
     }
 }

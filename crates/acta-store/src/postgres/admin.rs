@@ -8,15 +8,17 @@ use acta_core::Rules;
 use acta_core::internal::sharing::{self, Change, Plan};
 use acta_core::internal::{join_config, split_config, unknown};
 use acta_core::rows::Queue;
-use acta_core::store::{Action, Amendment, Amendments, Define, Hold, Operated, Operation};
-use acta_core::{Clock, Error, Format, JobId, Namespace, Result};
+use acta_core::store::{Action, Amendment, Define, Hold, Operated};
+use acta_core::{Clock, Error, Format, Namespace, Result, SystemClock};
 
 use super::PostgresStore;
 use super::codec::{self, get};
+use super::connection::Param;
 use super::migrate::raise_format;
 use super::rows::PgRows;
 use super::session::{NamespaceNumber, Session, params, statement};
-use super::transaction::{existing, with_rules};
+use super::transaction::{ROW_BY_ROW, existing, with_context, with_rules};
+use crate::bulk::Bulk;
 
 /// Counts attempts to lock the whole ledger. All writers, even heartbeats, queue behind such a request, so it waits in
 /// several attempts whose timeouts grow until they outlast ordinary transactions.
@@ -24,40 +26,23 @@ use super::transaction::{existing, with_rules};
 pub(super) struct Attempts(AtomicU32);
 
 impl Attempts {
-    fn bound_next(&self, session: &Session) -> Result<()> {
-        session.command(&format!("SET LOCAL lock_timeout = {}", 500 << self.0.fetch_add(1, Ordering::Relaxed).min(2)))
+    fn bound_next(&self, session: &Session) {
+        session.command(format!("SET LOCAL lock_timeout = {}", 500 << self.0.fetch_add(1, Ordering::Relaxed).min(2)));
     }
 }
 
 impl PostgresStore {
-    pub(super) async fn operate_on(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
-        let writes_keys = operation.action == Action::Restart;
-        let jobs =
-            Locked { namespace: operation.namespace.clone(), ids: operation.ids.clone(), writes_keys, erases: false };
-        self.on_locked(jobs, move |rules| rules.operate(&operation)).await
+    pub(super) async fn operate_on(&self, bulk: &Bulk) -> Result<Vec<Result<Operated>>> {
+        /// How many jobs one transaction locks, with their keys and lanes.
+        const MAX_LOCKED: usize = 250;
+        bulk.in_parts(MAX_LOCKED, |part| self.operate_on_part(Arc::new(part))).await
     }
 
-    pub(super) async fn amend_jobs(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
-        let writes_keys = amendments.jobs.iter().any(|(_, amendment)| {
-            matches!(amendment, Amendment::Restart(_) | Amendment::Edit { .. } | Amendment::Erase | Amendment::Withdraw)
-        });
-        let ids = amendments.jobs.iter().map(|(id, _)| id.clone()).collect();
-        let erases = amendments.jobs.iter().any(|(_, amendment)| *amendment == Amendment::Erase);
-        let jobs = Locked { namespace: amendments.namespace.clone(), ids, writes_keys, erases };
-        self.on_locked(jobs, move |rules| rules.amend(&amendments)).await
-    }
-
-    async fn on_locked(
-        &self,
-        jobs: Locked,
-        act: impl Fn(&mut Rules<'_, PgRows<'_>>) -> Result<Vec<Result<Operated>>> + Send + Sync + 'static,
-    ) -> Result<Vec<Result<Operated>>> {
-        let work = Arc::new((jobs, act));
+    async fn operate_on_part(&self, part: Arc<Bulk>) -> Result<Vec<Result<Operated>>> {
         loop {
-            let (work, clock, given) = (Arc::clone(&work), self.clock.clone(), self.given_now());
-            if let Some(done) =
-                self.write(move |session| operate(session, clock.as_deref(), given, &work.0, &work.1)).await?
-            {
+            let (work, clock) = (Arc::clone(&part), self.clock.clone());
+            if let Some(done) = self.write(move |session| operate(session, clock.as_deref(), &work)).await? {
+                self.notifier.notify(part.namespace());
                 return Ok(done);
             }
         }
@@ -66,7 +51,7 @@ impl PostgresStore {
     pub(super) async fn hold_or_resume(&self, hold: Hold) -> Result<()> {
         let clock = self.clock.clone();
         self.write(move |session| {
-            session.all(statement!("begin"), &[])?;
+            session.defer(statement!("begin"), &[])?;
             let (ns, _) = existing(&hold.namespace, session.namespace(&hold.namespace)?)?;
             if let Some(lane) = &hold.lane {
                 let params = params![ns => INT4, lane.as_str() => TEXT];
@@ -86,7 +71,7 @@ impl PostgresStore {
 
     pub(super) async fn define_one(&self, define: Define) -> Result<()> {
         self.write(move |session| {
-            session.all(statement!("begin"), &[])?;
+            session.defer(statement!("begin"), &[])?;
             match &define {
                 Define::Job(definition) => session.define(definition),
                 Define::Queue(namespace, settings) => session.configure(namespace, settings).map(|_| ()),
@@ -96,37 +81,38 @@ impl PostgresStore {
     }
 }
 
-/// The jobs that an operator action locks.
-struct Locked {
-    namespace: Namespace,
-    ids: Vec<JobId>,
-    /// Whether the action restarts or edits jobs, and so may write their deduplication keys.
-    writes_keys: bool,
-    erases: bool,
+/// Whether the action restarts or edits jobs, and so may write their deduplication keys.
+fn writes_keys(bulk: &Bulk) -> bool {
+    match bulk {
+        Bulk::Operate(operation) => operation.action == Action::Restart,
+        Bulk::Amend(amendments) => amendments.jobs.iter().any(|(_, amendment)| {
+            matches!(amendment, Amendment::Restart(_) | Amendment::Edit { .. } | Amendment::Erase | Amendment::Withdraw)
+        }),
+    }
 }
 
 /// Returns `None` if the transaction only attached pending jobs to the lanes; call again.
-fn operate(
-    session: &Session,
-    clock: Option<&dyn Clock>,
-    given: Option<i64>,
-    Locked { namespace, ids, writes_keys, erases }: &Locked,
-    act: impl FnOnce(&mut Rules<'_, PgRows<'_>>) -> Result<Vec<Result<Operated>>>,
-) -> Result<Option<Vec<Result<Operated>>>> {
-    let (ns, _) = existing(namespace, session.namespace(namespace)?)?;
-    let path = namespace.to_string();
-    let rows: Vec<Option<i64>> = ids.iter().map(|id| id.row().map(u64::cast_signed)).collect();
-    let ids: Vec<&str> = ids.iter().map(JobId::as_str).collect();
-    let locked = session.one(
-        statement!("hold_jobs"),
-        params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY, *writes_keys => BOOL, given => INT8, ns => INT4],
-    )?;
-    let act = || existing(namespace, with_rules(session, clock, namespace, act)?);
-    let done = get::<bool>(&locked, 0)?.then(act).transpose()?;
-    session.all(statement!("let_go"), params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY])?;
-    if *erases {
-        let (keys, lanes): (Option<Vec<String>>, Option<Vec<String>>) = (get(&locked, 1)?, get(&locked, 2)?);
-        session.all(statement!("let_go_of_erased"), params![ns => INT4, keys => TEXT_ARRAY, lanes => TEXT_ARRAY])?;
+fn operate(session: &Session, clock: Option<&dyn Clock>, bulk: &Bulk) -> Result<Option<Vec<Result<Operated>>>> {
+    let (namespace, given) = (bulk.namespace(), clock.map(|clock| clock.now().as_millis()));
+    let (rows, ids): (Vec<_>, Vec<_>) =
+        bulk.ids().into_iter().map(|id| (id.row().map(u64::cast_signed), id.as_str())).unzip();
+    let (path, writes_keys) = (namespace.to_string(), writes_keys(bulk));
+    let jobs: &[Param<'_>] =
+        params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY, writes_keys => BOOL, given => INT8];
+    session.command(ROW_BY_ROW);
+    let [locked, mut context] =
+        session.together([(statement!("hold_jobs"), jobs), (statement!("context"), &jobs[..1])])?;
+    let (locked, context) = (&locked[0], existing(namespace, context.pop())?);
+    let ns: NamespaceNumber = get(&context, 0)?;
+    let mut done = None;
+    if get(locked, 0)? {
+        let act = |rules: &mut Rules<'_, PgRows<'_>>| bulk.apply(rules, clock.unwrap_or(&SystemClock));
+        done = with_context(session, clock, namespace, Some(context), act)?;
+    }
+    session.defer(statement!("let_go"), &jobs[..3])?;
+    if matches!(bulk, Bulk::Amend(all) if all.jobs.iter().any(|(_, amendment)| *amendment == Amendment::Erase)) {
+        let (keys, lanes): (Option<Vec<&str>>, Option<Vec<&str>>) = (get(locked, 1)?, get(locked, 2)?);
+        session.defer(statement!("let_go_of_erased"), params![ns => INT4, keys => TEXT_ARRAY, lanes => TEXT_ARRAY])?;
     }
     Ok(done)
 }
@@ -136,8 +122,10 @@ pub(super) fn config(session: &Session, namespace: &Namespace) -> Result<QueueCo
 }
 
 pub(super) fn stored_config(session: &Session, namespace: &Namespace) -> Result<QueueConfig> {
-    let settings = session.namespace(namespace)?.map(|(_, queue)| queue.settings).unwrap_or_default();
-    Ok(join_config(&settings, session.policy(namespace)?))
+    let context = session.first(statement!("context"), params![namespace.to_string() => TEXT])?;
+    let Some(context) = context else { return Ok(QueueConfig::default()) };
+    let (_, queue) = session.queue_named(namespace, &context)?;
+    Ok(join_config(&queue.settings, session.decode_policy(get(&context, 5)?)?))
 }
 
 pub(super) fn swap_config(
@@ -156,18 +144,19 @@ pub(super) fn swap_config(
         }
     }
     if !plan.regroupings.is_empty() || plan.changes.iter().any(affects_writes) {
-        attempts.bound_next(session)?;
+        attempts.bound_next(session);
         session.all(statement!("lock_out_claims"), &[])?;
     }
-    session.all(statement!("begin"), &[])?;
-    session.command("SAVEPOINT plan")?;
+    session.defer(statement!("begin"), &[])?;
+    session.command("SAVEPOINT plan");
     for change in &plan.changes {
         let (ns, _) = session.ensure_namespace(&change.queue)?;
         session.all(statement!("lock_namespace"), params![ns => INT4])?;
     }
     for change in &plan.changes {
         if config(session, &change.queue)? != change.before {
-            return session.command("ROLLBACK TO plan").map(|()| false);
+            session.command("ROLLBACK TO plan");
+            return Ok(false);
         }
     }
     carry_out(session, clock, namespace, plan).map(|()| true)
@@ -213,11 +202,12 @@ pub(super) fn write_config(
 
 /// Finalizes the format. It waits for writes in progress, so that no write of an older release commits afterwards.
 pub(super) fn finalize(session: &Session, attempts: &Attempts) -> Result<()> {
-    attempts.bound_next(session)?;
+    attempts.bound_next(session);
     session.all(statement!("exclude_own_writers"), &[])?;
-    session.all(statement!("begin"), &[])?;
+    session.defer(statement!("begin"), &[])?;
     let Format { version, oldest, .. } = codec::format(&session.one(statement!("format"), &[])?)?.finalized();
-    session.command(&raise_format(version, oldest))
+    session.command(raise_format(version, oldest));
+    Ok(())
 }
 
 /// Hides the queue, and frees its name. `acta._purge` deletes its data.
@@ -228,9 +218,9 @@ pub(super) fn delete_queue(
     force: bool,
 ) -> Result<()> {
     // Exclude all writers: an enqueue in progress would otherwise leave jobs without a queue.
-    attempts.bound_next(session)?;
+    attempts.bound_next(session);
     session.all(statement!("close"), &[])?;
-    session.all(statement!("begin"), &[])?;
+    session.defer(statement!("begin"), &[])?;
     let (ns, _) = session.namespace(namespace)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))?;
     with_rules(session, None, namespace, |rules| rules.check_deletion(force))?;
     let (before, format) = (config(session, namespace)?, codec::format(&session.one(statement!("format"), &[])?)?);

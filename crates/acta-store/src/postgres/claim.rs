@@ -10,7 +10,7 @@ use super::codec::get;
 use super::connection::Param;
 use super::session::{Session, params, statement};
 use super::settle::SettleParams;
-use super::transaction::with_rules;
+use super::transaction::{with_context, with_rules};
 use super::{PostgresStore, codec, records};
 
 pub(super) type Exchanged = (Vec<Result<SettleAnswer>>, ClaimAnswer);
@@ -184,10 +184,11 @@ impl PostgresStore {
             }
             let (asked, clock) = (claim.clone(), self.clock.clone());
             let found = self.read_rows(move |session| {
-                let arrivals =
-                    session.one(statement!("queue_has_arrivals"), params![asked.namespace.to_string() => TEXT])?;
-                with_rules(session, clock.as_deref(), &asked.namespace, |rules| {
-                    Ok((get(&arrivals, 0)? || rules.is_candidate_there(&asked)?, rules.why_nothing(&asked)?))
+                let queue: &[Param<'_>] = params![asked.namespace.to_string() => TEXT];
+                let [arrivals, mut context] =
+                    session.together([(statement!("queue_has_arrivals"), queue), (statement!("context"), queue)])?;
+                with_context(session, clock.as_deref(), &asked.namespace, context.pop(), |rules| {
+                    Ok((get(&arrivals[0], 0)? || rules.is_candidate_there(&asked)?, rules.why_nothing(&asked)?))
                 })
             });
             match found.await? {
@@ -228,14 +229,14 @@ fn claim_inspected(
     let recovered = with_rules(session, clock, &claim.namespace, |rules| rules.states(&recovered))?.unwrap_or_default();
     // Serialise these claims: one that will be undone must not hide the head from a claim that expects that job.
     session.all(statement!("lock_claims"), params![ns => INT4])?;
-    session.command("SAVEPOINT claim")?;
+    session.command("SAVEPOINT claim");
     let mut outcome = call.result(&session.all(statement!("claim"), &call.params())?)?.outcome;
     let found =
         if let ClaimOutcome::Claimed(jobs) = &outcome { jobs.first().map(|job| job.identity.id.clone()) } else { None };
     let is_cut_short = matches!(outcome, ClaimOutcome::Nothing(Some(_)));
     if let Some(expected) = claim.expect.clone().filter(|_| claim.expect != found && !is_cut_short) {
         if found.is_some() {
-            session.command("ROLLBACK TO claim")?;
+            session.command("ROLLBACK TO claim");
             // The rollback also undid the recovery of other queues, and the tidying of the gate.
             session.all(statement!("tidy_gate"), params![call.queue => TEXT, call.now => INT8])?;
         }

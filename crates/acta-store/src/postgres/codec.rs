@@ -12,7 +12,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::FromSql;
 
 /// The number of leading columns in `acta.whole` for the row number and the mutable state.
-const STATE_WIDTH: usize = 21;
+pub(super) const STATE_WIDTH: usize = 21;
 /// The number of immutable columns that follow.
 const IDENTITY_WIDTH: usize = 11;
 /// The index of the namespace id in `acta.whole`.
@@ -239,7 +239,11 @@ pub(super) fn known_entry(row: &Row) -> Result<Option<Entry>> {
 }
 
 pub(super) fn format(row: &Row) -> Result<acta_core::Format> {
-    Ok(acta_core::Format::of(get::<i32>(row, 0)?.unsigned_abs(), get::<i32>(row, 1)?.unsigned_abs()))
+    format_at(row, 0)
+}
+
+pub(super) fn format_at(row: &Row, from: usize) -> Result<acta_core::Format> {
+    Ok(acta_core::Format::of(get::<i32>(row, from)?.unsigned_abs(), get::<i32>(row, from + 1)?.unsigned_abs()))
 }
 
 /// The offset from a state's counter to its business failure counter.

@@ -13,14 +13,14 @@ use super::session::{Session, params, statement};
 use super::transaction::{existing, now, with_rules};
 
 pub(super) fn slots(rows: &PgRows<'_>) -> Result<Vec<(JobId, Option<String>)>> {
-    let slots = rows.session.all(statement!("slots"), params![rows.ns => INT4])?;
+    let slots = rows.db()?.all(statement!("slots"), params![rows.ns => INT4])?;
     slots.iter().map(|slot| Ok((JobId::trusted(get::<&str>(slot, 0)?), get(slot, 1)?))).collect()
 }
 
 pub(super) fn keys(rows: &PgRows<'_>, jobs: &[u64], config: &QueueConfig) -> Result<Vec<Option<String>>> {
     let jobs: Vec<_> = jobs.iter().map(|row| row.cast_signed()).collect();
     let limits = serde_json::json!(config.limits).to_string();
-    rows.session
+    rows.db()?
         .all(statement!("limit_keys"), params![jobs => INT8_ARRAY, limits => TEXT])?
         .iter()
         .map(|row| get(row, 0))
@@ -43,13 +43,13 @@ pub(super) fn demand(session: &Session, clock: Option<&dyn Clock>, queues: &[Nam
 }
 
 pub(super) fn parked(
-    rows: &PgRows<'_>,
+    rows: &mut PgRows<'_>,
     now: Timestamp,
     names: Option<&[Name]>,
     room: &dyn Fn(&str) -> usize,
 ) -> Result<Vec<(u64, JobState, Option<String>)>> {
     let wanted = rows.numbers(names)?;
-    let groups = rows.session.all(statement!("parked_groups"), params![rows.ns => INT4, wanted => INT4_ARRAY])?;
+    let groups = rows.db()?.all(statement!("parked_groups"), params![rows.ns => INT4, wanted => INT4_ARRAY])?;
     let (mut numbers, mut keys, mut rooms) = (Vec::<i32>::new(), Vec::<&str>::new(), Vec::new());
     for group in &groups {
         let key = get(group, 1)?;
@@ -69,15 +69,15 @@ pub(super) fn parked(
         let (row, state) = codec::row_and_state(job, 0)?;
         Ok((row, state, get(job, job.len() - 1)?))
     };
-    rows.session.all(statement!("parked"), params)?.iter().map(decode).collect()
+    rows.db()?.all(statement!("parked"), params)?.iter().map(decode).collect()
 }
 
 pub(super) fn save_throttles(rows: &PgRows<'_>, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
     for (key, Throttle { until_us, interval_us, .. }) in throttles {
         let params = params![rows.ns => INT4, key => TEXT, until_us => INT8, interval_us => INT8];
-        rows.session.all(statement!("save_throttle"), params)?;
+        rows.db()?.defer(statement!("save_throttle"), params)?;
     }
-    rows.session.execute(statement!("remove_throttles"), params![rows.ns => INT4, now_us => INT8]).map(drop)
+    rows.db()?.execute(statement!("remove_throttles"), params![rows.ns => INT4, now_us => INT8]).map(drop)
 }
 
 pub(super) fn hold(
@@ -87,7 +87,7 @@ pub(super) fn hold(
     key: &str,
     until: Option<Timestamp>,
 ) -> Result<()> {
-    session.all(statement!("begin"), &[])?;
+    session.defer(statement!("begin"), &[])?;
     let (ns, _) = existing(queue, session.namespace(queue)?)?;
     session.all(statement!("lock_claims"), params![ns => INT4])?;
     session.all(statement!("lock_shared_limits"), params![queue.to_string() => TEXT])?;

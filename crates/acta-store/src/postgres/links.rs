@@ -53,7 +53,7 @@ impl PostgresStore {
     pub(super) async fn count_children(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
         self.read_rows(move |session| {
             let ((_, job), last) = (locate(session, &id)?, links::last_position(first));
-            let rows = session.all(statement!("child_counts"), params![job => INT8, last => INT8])?;
+            let rows = session.last(statement!("child_counts"), params![job => INT8, last => INT8])?;
             rows.iter().map(|row| Ok((LinkStatus::from_code(get(row, 0)?), codec::number(row, 1)?))).collect()
         })
         .await
@@ -61,7 +61,8 @@ impl PostgresStore {
 
     pub(super) async fn list_cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
         self.read_in_order(|session| {
-            let rows = session.all(statement!("cancelled_dependents"), params![most(MAX_LISTED_DEPENDENTS) => INT8])?;
+            let rows =
+                session.last(statement!("cancelled_dependents"), params![most(MAX_LISTED_DEPENDENTS) => INT8])?;
             rows.iter().map(|row| Ok((get::<&str>(row, 0)?.parse()?, JobId::trusted(get::<&str>(row, 1)?)))).collect()
         })
         .await
@@ -116,13 +117,13 @@ impl PgRows<'_> {
     pub(super) fn flush_links(&mut self) -> Result<()> {
         let Announcements { changed, waiters } = std::mem::take(&mut self.announcements);
         if !changed.is_empty() || !waiters.is_empty() {
-            self.session.all(statement!("announce"), params![changed => INT8_ARRAY, waiters => INT8_ARRAY])?;
+            self.db()?.defer(statement!("announce"), params![changed => INT8_ARRAY, waiters => INT8_ARRAY])?;
         }
         Ok(())
     }
 
     fn of_job(&mut self, sql: &str, row: u64) -> Result<Vec<Row>> {
-        self.session.all(sql, params![row.cast_signed() => INT8])
+        self.db()?.all(sql, params![row.cast_signed() => INT8])
     }
 }
 
@@ -138,16 +139,15 @@ fn in_sql<T>() -> Result<T> {
 impl Links for PgRows<'_> {
     fn peer(&mut self, id: &JobId) -> Result<Option<Peer>> {
         let found = self
-            .session
+            .db()?
             .first(statement!("peer"), params![id.row().map(u64::cast_signed) => INT8, id.as_str() => TEXT])?;
         found.map(|row| get(&row, 0).map(Peer::of_attributes)).transpose()
     }
 
     fn index(&mut self, rows: RangeInclusive<u64>, step: Option<&str>) -> Result<()> {
         let (first, last) = (rows.start().cast_signed(), rows.end().cast_signed());
-        self.session
-            .all(statement!("index_links"), params![first => INT8, last => INT8, step => TEXT, self.ns => INT4])
-            .map(drop)
+        self.known.are_linked = None;
+        self.db()?.defer(statement!("index_links"), params![first => INT8, last => INT8, step => TEXT, self.ns => INT4])
     }
 
     fn announce(&mut self, row: u64) -> Result<()> {
@@ -173,7 +173,7 @@ impl Links for PgRows<'_> {
     fn unfinished(&mut self, row: u64, are_children: bool, limit: usize) -> Result<Vec<JobId>> {
         self.flush_links()?;
         let params = params![row.cast_signed() => INT8, are_children => BOOL, most(limit) => INT8];
-        self.session.all(statement!("unfinished"), params)?.iter().map(id_in).collect()
+        self.db()?.all(statement!("unfinished"), params)?.iter().map(id_in).collect()
     }
 
     fn child_count(&mut self, _row: u64) -> Result<u64> {
@@ -185,15 +185,18 @@ impl Links for PgRows<'_> {
     }
 
     fn is_linked(&mut self, row: u64) -> Result<bool> {
-        self.of_job(statement!("is_linked"), row)?.first().map_or(Ok(false), |row| get(row, 0))
+        self.has_links(row)
     }
 
     fn keyed_child(&mut self, row: u64) -> Result<Option<JobId>> {
+        if !self.has_links(row)? {
+            return Ok(None);
+        }
         self.of_job(statement!("keyed_child"), row)?.first().map(id_in).transpose()
     }
 
     fn outside_waiter(&mut self) -> Result<Option<JobId>> {
-        self.session.first(statement!("outside_waiter"), params![self.ns => INT4])?.as_ref().map(id_in).transpose()
+        self.db()?.first(statement!("outside_waiter"), params![self.ns => INT4])?.as_ref().map(id_in).transpose()
     }
 
     fn needs(&mut self, _rows: &[u64]) -> Result<Vec<(u64, Option<EndedWaiter>)>> {
@@ -201,8 +204,9 @@ impl Links for PgRows<'_> {
     }
 
     fn is_needed(&mut self, row: u64) -> Result<bool> {
-        self.of_job(statement!("lock_out_links"), row)?;
-        self.of_job(statement!("is_needed"), row)?.first().map_or(Ok(false), |row| get(row, 0))
+        self.lock_out_links(row)?;
+        Ok(self.has_links(row)?
+            && self.of_job(statement!("is_needed"), row)?.first().map_or(Ok(false), |row| get(row, 0))?)
     }
 
     fn step(&mut self, _row: u64, _name: &str) -> Result<(usize, Option<Json>)> {

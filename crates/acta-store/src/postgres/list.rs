@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use acta_core::store::Found;
+use acta_core::policy::MAX_BYTES_PER_CALL;
+use acta_core::store::{Found, Sieve};
 use acta_core::{Job, Namespace, Result};
 
+use super::cells::millis;
 use super::codec::{self, NAMESPACE, get};
 use super::connection::Param;
 use super::rows::most;
@@ -55,8 +57,9 @@ impl Searchable for Indexes<'_> {
         self.0.all(&window.ordered(&sql), params)?.iter().map(|row| get(row, 0)).collect()
     }
 
-    fn failures(&mut self, queues: &[i64], before: i64, limit: i64) -> Result<Vec<FailureRow>> {
-        let rows = self.0.all(statement!("failures"), params![queues => INT8_ARRAY, before => INT8, limit => INT8])?;
+    fn failures(&mut self, queues: &[i64], before: i64, limit: i64, among: Option<&[i64]>) -> Result<Vec<FailureRow>> {
+        let params = params![queues => INT8_ARRAY, before => INT8, limit => INT8, among => INT8_ARRAY];
+        let rows = self.0.all(statement!("failures"), params)?;
         let failure = |row| {
             Ok(FailureRow {
                 row: get(row, 0)?,
@@ -69,8 +72,20 @@ impl Searchable for Indexes<'_> {
         rows.iter().map(failure).collect()
     }
 
+    fn sift_states(&mut self, rows: &[i64], sieve: &Sieve) -> Result<Vec<i64>> {
+        let (since, until) = (millis(sieve.finished_since), millis(sieve.finished_until));
+        let params = params![rows => INT8_ARRAY, since => INT8, until => INT8, sieve.is_cancelled => BOOL];
+        self.0.all(statement!("sift_states"), params)?.iter().map(|row| get(row, 0)).collect()
+    }
+
+    fn sift_texts(&mut self, rows: &[i64], text: &str) -> Result<Vec<i64>> {
+        let params = params![rows => INT8_ARRAY, text => TEXT, search::MAX_SIFTED_BYTES => INT8];
+        self.0.all(statement!("sift_texts"), params)?.iter().map(|row| get(row, 0)).collect()
+    }
+
     fn load(&mut self, rows: &[i64], without_payloads: bool) -> Result<Vec<(i64, Job)>> {
-        let rows = self.0.all(statement!("load"), params![rows => INT8_ARRAY, !without_payloads => BOOL])?;
+        let params = params![rows => INT8_ARRAY, most(MAX_BYTES_PER_CALL) => INT8, !without_payloads => BOOL];
+        let rows = self.0.all(statement!("load"), params)?;
         rows.iter().map(|row| Ok((get::<i32>(row, NAMESPACE)?.into(), codec::job(row, 0)?))).collect()
     }
 }

@@ -33,9 +33,10 @@ impl PostgresStore {
         self.db.all(None, sql, params).await?.first().map_or(Ok(false), |row| get(row, 0))
     }
 
-    pub(super) async fn list_due_queues(&self) -> Result<Vec<Result<Namespace>>> {
+    pub(super) async fn list_due_queues(&self, among: Option<&[Namespace]>) -> Result<Vec<Result<Namespace>>> {
         self.maintain(None).await?;
-        let params = params![self.given_now() => INT8, STALE_STATS_MS => INT8];
+        let among = among.map(|queues| queues.iter().map(ToString::to_string).collect::<Vec<_>>());
+        let params = params![self.given_now() => INT8, STALE_STATS_MS => INT8, among => TEXT_ARRAY];
         let rows = self.db.all(None, statement!("due_queues"), params).await?;
         let parse = |path: &str| path.parse().map_err(|error| self.db.unreadable("namespaces", error));
         Ok(rows.iter().map(|row| parse(get(row, 0)?)).collect())

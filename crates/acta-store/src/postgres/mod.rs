@@ -30,7 +30,10 @@ mod logs;
 mod maintenance;
 mod migrate;
 mod notify;
+mod outlook;
 mod passfile;
+mod pipeline;
+mod prefetch;
 mod query;
 mod random;
 mod records;
@@ -44,6 +47,7 @@ mod tls;
 mod transaction;
 mod transfer;
 mod url;
+mod writes;
 
 /// Shared with the PostgreSQL outbox.
 pub(crate) mod client {
@@ -65,7 +69,8 @@ use acta_core::rows::KeyRecord;
 use acta_core::store::{
     Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Define, Delivered, Enqueued, ExportChunk, FailurePage,
     FileWrite, Finding, Found, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation,
-    Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, RequestKey, SettleAnswer, Wave,
+    Outlook, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, RequestKey,
+    SettleAnswer, Sieve, Sifted, Wave,
 };
 use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
@@ -74,6 +79,7 @@ use acta_core::{Clock, Error, Format, JobId, Json, Label, Namespace, Result, See
 use async_trait::async_trait;
 use tokio::sync::Mutex;
 
+use crate::bulk::Bulk;
 use crate::internal::batcher::Batcher;
 use crate::log_files::LogFiles;
 use crate::migration::{MigrateOptions, Migration, Pending};
@@ -117,7 +123,8 @@ pub struct PostgresStore {
     randoms: Option<Mutex<RandomBuffer>>,
     /// Generates ids when no random source is injected. It is locked only briefly.
     rng: std::sync::Mutex<Seeded>,
-    reports: Arc<Batcher<Report, ()>>,
+    reports: Arc<Batcher<Namespace, Report, ()>>,
+    outlooks: Arc<Batcher<(), outlook::Claims, Vec<Outlook>>>,
     /// Whether the last trial write succeeded.
     has_room: AtomicBool,
     pub(crate) log_files: LogFiles,
@@ -136,6 +143,7 @@ impl PostgresStore {
             randoms: options.random.map(|random| Mutex::new(RandomBuffer::new(random))),
             rng: std::sync::Mutex::new(system_random()?),
             reports: Arc::default(),
+            outlooks: Arc::default(),
             has_room: AtomicBool::new(false),
             log_files: LogFiles::default(),
         })
@@ -249,10 +257,7 @@ impl Store for PostgresStore {
     }
 
     async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
-        let namespace = operation.namespace.clone();
-        let answers = self.operate_on(operation).await?;
-        self.notifier.notify(&namespace);
-        Ok(answers)
+        self.operate_on(&Bulk::Operate(operation)).await
     }
 
     async fn hold(&self, hold: Hold) -> Result<()> {
@@ -351,6 +356,10 @@ impl Store for PostgresStore {
         self.read_in_order(move |session| crate::search::page(&mut list::Indexes(session), &query)).await
     }
 
+    async fn sift(&self, query: JobQuery, sieve: Sieve) -> Result<Sifted> {
+        self.read_in_order(move |session| crate::search::sift(&mut list::Indexes(session), &query, &sieve)).await
+    }
+
     async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
         batch.check()?;
         self.enqueue_jobs(batch).await
@@ -442,6 +451,10 @@ impl Store for PostgresStore {
         self.exchange_jobs(wave.as_ref(), claim, &options).await
     }
 
+    async fn outlooks(&self, claims: Vec<(Claim, ClaimOptions)>) -> Result<Vec<Outlook>> {
+        self.outlooks_of(claims).await
+    }
+
     async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
         transaction::existing(&namespace, self.query(&namespace, move |rules| rules.key_records(&keys)).await?)
     }
@@ -472,7 +485,11 @@ impl Store for PostgresStore {
     }
 
     async fn due_queues(&self) -> Result<Vec<Result<Namespace>>> {
-        self.list_due_queues().await
+        self.list_due_queues(None).await
+    }
+
+    async fn due_among(&self, queues: Vec<Namespace>) -> Result<Vec<Namespace>> {
+        self.list_due_queues(Some(&queues)).await?.into_iter().collect()
     }
 
     async fn purge(&self) -> Result<bool> {
@@ -521,8 +538,7 @@ impl Store for PostgresStore {
     }
 
     async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
-        let answers = self.amend_jobs(amendments.clone()).await?;
-        self.notifier.notify(&amendments.namespace);
+        let answers = self.operate_on(&Bulk::Amend(amendments.clone())).await?;
         self.log_files.erase(&amendments, &answers).await;
         Ok(answers)
     }

@@ -11,22 +11,15 @@ use acta_core::{Error, Identity, JobId, Label, Namespace, QueueConfig, Result, R
 
 use super::PostgresStore;
 use super::codec::{self, get};
-use super::list::Indexes;
 use super::rows::PgRows;
 use super::session::{NamespaceNumber, Session, params, statement};
 use super::stats::Figures;
 use super::transaction::{now, with_rules};
-use crate::search::Searchable as _;
 
 /// The namespace and the row of the job with this id.
 pub(super) fn locate(session: &Session, id: &JobId) -> Result<(Namespace, i64)> {
-    let mut found = None;
-    if let Some(row) = id.row() {
-        found = session.first(statement!("locate"), params![row.cast_signed() => INT8, id.as_str() => TEXT])?;
-    }
-    if found.is_none() {
-        found = session.first(statement!("locate_foreign"), params![id.as_str() => TEXT])?;
-    }
+    let found =
+        session.first(statement!("locate"), params![id.row().map(u64::cast_signed) => INT8, id.as_str() => TEXT])?;
     let row = found.ok_or_else(|| Error::not_found("job", id.as_str()))?;
     let queue = get::<&str>(&row, 0)?.parse().map_err(|error| session.unreadable("namespaces", error))?;
     Ok((queue, get(&row, 1)?))
@@ -60,9 +53,12 @@ impl PostgresStore {
 
     pub(super) async fn find(&self, id: JobId, without_payload: bool) -> Result<Found> {
         self.read_rows(move |session| {
-            let (namespace, row) = locate(session, &id)?;
-            let found = Indexes(session).load(&[row], without_payload)?.pop();
-            Ok(Found { namespace, job: found.ok_or_else(|| Error::not_found("job", id.as_str()))?.1 })
+            let params = params![id.row().map(u64::cast_signed) => INT8, id.as_str() => TEXT, !without_payload => BOOL];
+            let row =
+                session.last(statement!("job"), params)?.pop().ok_or_else(|| Error::not_found("job", id.as_str()))?;
+            let namespace = get::<&str>(&row, codec::NAMESPACE + 1)?.parse();
+            let namespace = namespace.map_err(|error| session.unreadable("namespaces", error))?;
+            Ok(Found { namespace, job: codec::job(&row, 0)? })
         })
         .await
     }
@@ -129,7 +125,7 @@ impl PostgresStore {
     pub(super) async fn history_of(&self, id: JobId) -> Result<Vec<Entry>> {
         self.read_rows(move |session| {
             let (_, row) = locate(session, &id)?;
-            let rows = session.all(statement!("history"), params![row => INT8])?;
+            let rows = session.last(statement!("history"), params![row => INT8])?;
             rows.iter().filter_map(|row| codec::known_entry(row).transpose()).collect()
         })
         .await

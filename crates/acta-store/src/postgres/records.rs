@@ -32,17 +32,17 @@ pub(super) async fn page(db: &Connections, query: &RecordQuery, now: Option<i64>
 pub(super) fn put(session: &Session, record: &Record) -> Result<()> {
     let (value, expires_at) = (record.value.as_str(), record.expires_at.as_millis());
     let params = params![record.kind => TEXT, record.key => TEXT, value => TEXT, expires_at => INT8];
-    session.execute(statement!("put_record"), params).map(drop)
+    session.defer(statement!("put_record"), params)
 }
 
 pub(super) fn swap(session: &Session, expected: Option<&Json>, record: &Record, now: Option<i64>) -> Result<bool> {
-    session.all(statement!("lock_record"), params![record.key => TEXT])?;
+    session.defer(statement!("lock_record"), params![record.key => TEXT])?;
     let current =
         session.first(statement!("hold_record"), params![record.kind => TEXT, now => INT8, record.key => TEXT])?;
     if current.map(|row| codec::json(&row, 2)).transpose()?.as_ref() != expected {
         return Ok(false);
     }
     put(session, record)?;
-    session.execute(statement!("remove_expired_records"), params![now => INT8])?;
+    session.defer(statement!("remove_expired_records"), params![now => INT8])?;
     Ok(true)
 }

@@ -1,6 +1,7 @@
 //! Implements the rules' reads and writes in SQL.
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use acta_core::history::Entry;
 use acta_core::job::{LaneNumber, Tally};
@@ -9,8 +10,8 @@ use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use acta_core::stats::{Flow, Minute, Registered};
 use acta_core::store::{Record, RecordKind};
 use acta_core::{
-    Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, Namespace, QueueConfig, Result, Span,
-    Timestamp, Traceparent,
+    Definition, Detail, Format, Identity, Job, JobId, JobState, Json, Label, Name, Namespace, QueueConfig, Result,
+    Span, Timestamp, Traceparent,
 };
 
 use super::cells::{Cells, millis};
@@ -18,15 +19,26 @@ use super::codec::{self, get};
 use super::connection::Param;
 use super::limits;
 use super::links::Announcements;
+use super::prefetch::{Prefetched, update};
 use super::session::{NamespaceNumber, Session, params, statement, written};
 use super::stats::Figures;
+use super::writes::{Write, Writes};
 
 /// One namespace inside one transaction.
 pub(super) struct PgRows<'s> {
-    pub(super) session: &'s Session,
+    /// Statements must go through [`PgRows::db`], so that they see the writes.
+    session: &'s Session,
     pub(super) ns: NamespaceNumber,
     queue: Queue,
     now: Timestamp,
+    /// The queue's stored policy and the ledger's format, if they were read with the queue.
+    pub(super) settings: Option<(String, Format)>,
+    pub(super) known: Prefetched,
+    writes: RefCell<Writes>,
+    /// The job names that were looked up last, with their numbers.
+    numbers: Option<(Vec<Name>, Option<Vec<i32>>)>,
+    /// The job names that are known to be registered.
+    registered: BTreeSet<Name>,
     counts: BTreeMap<Tally, i64>,
     pub(super) announcements: Announcements,
     /// The statistics that an overview has prefetched.
@@ -44,14 +56,29 @@ impl<'s> PgRows<'s> {
             ns,
             queue,
             now,
+            settings: None,
+            known: Prefetched::default(),
+            writes: RefCell::default(),
+            numbers: None,
+            registered: BTreeSet::new(),
             counts: BTreeMap::new(),
             announcements: Announcements::default(),
             figures: None,
         }
     }
 
-    /// Writes the count deltas and the notices. Call it last.
+    /// The session, for a statement that follows all writes so far.
+    pub(super) fn db(&self) -> Result<&'s Session> {
+        self.writes.borrow_mut().hand_over(self.session).map(|()| self.session)
+    }
+
+    fn write(&self, kind: Write, row: &[Param<'_>]) -> Result<()> {
+        self.writes.borrow_mut().add(self.session, kind, row)
+    }
+
+    /// Defers the remaining writes, the count deltas and the notices. Call it last.
     pub(super) fn finish(&mut self) -> Result<()> {
+        self.db()?;
         self.flush_links()?;
         let counts = std::mem::take(&mut self.counts);
         if counts.values().all(|change| *change == 0) {
@@ -59,8 +86,7 @@ impl<'s> PgRows<'s> {
         }
         let amounts = codec::amounts(counts.iter());
         let sql = statement!("add_changes");
-        self.session.execute(sql, params![self.ns => INT4, self.now.as_millis() => INT8, amounts => INT4_ARRAY])?;
-        Ok(())
+        self.db()?.defer(sql, params![self.ns => INT4, self.now.as_millis() => INT8, amounts => INT4_ARRAY])
     }
 
     /// Inserts a job in any state.
@@ -69,8 +95,8 @@ impl<'s> PgRows<'s> {
         let backoff = identity.backoff.as_ref().map(written).transpose();
         let backoff = backoff.map_err(|error| self.session.unreadable("a back-off", error))?;
         let name = identity.name.as_ref().map(Name::as_str);
-        self.session.execute(
-            statement!("insert_job"),
+        self.write(
+            Write::NewJob,
             params![
                 row.cast_signed() => INT8,
                 self.ns => INT4,
@@ -90,67 +116,71 @@ impl<'s> PgRows<'s> {
         )?;
         let cells = Cells::of(job_state);
         let first = params![row.cast_signed() => INT8, self.ns => INT4, name => TEXT];
-        self.session.execute(statement!("insert_standing"), &cells.behind(first))?;
-        Ok(())
+        self.write(Write::NewState, &cells.behind(first))
     }
 
     pub(super) fn index_handled(&self, row: u64, is_handled: bool) -> Result<()> {
-        let params = params![row.cast_signed() => INT8, is_handled.then_some(self.ns) => INT4];
-        self.session.execute(statement!("index_handled"), params).map(drop)
+        self.write(Write::Handled, params![row.cast_signed() => INT8, is_handled.then_some(self.ns) => INT4])
     }
 
     fn states(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<(u64, JobState)>> {
-        self.session.all(sql, params)?.iter().map(|row| codec::row_and_state(row, 0)).collect()
+        self.db()?.all(sql, params)?.iter().map(|row| codec::row_and_state(row, 0)).collect()
     }
 
     fn one_state(&self, sql: &str, params: &[Param<'_>]) -> Result<Option<(u64, JobState)>> {
-        self.session.first(sql, params)?.map(|row| codec::row_and_state(&row, 0)).transpose()
+        self.db()?.first(sql, params)?.map(|row| codec::row_and_state(&row, 0)).transpose()
     }
 
-    pub(super) fn numbers(&self, names: Option<&[Name]>) -> Result<Option<Vec<i32>>> {
+    pub(super) fn numbers(&mut self, names: Option<&[Name]>) -> Result<Option<Vec<i32>>> {
         let Some(names) = names else { return Ok(None) };
-        let names: Vec<&str> = names.iter().map(Name::as_str).collect();
-        get(&self.session.one(statement!("numbers"), params![names => TEXT_ARRAY])?, 0)
+        if let Some((_, numbers)) = self.numbers.as_ref().filter(|(known, _)| known == names) {
+            return Ok(numbers.clone());
+        }
+        let texts: Vec<&str> = names.iter().map(Name::as_str).collect();
+        let numbers = get(&self.db()?.one(statement!("numbers"), params![texts => TEXT_ARRAY])?, 0)?;
+        Ok(self.numbers.insert((names.to_vec(), numbers)).1.clone())
     }
 
-    fn earliest(&self, sql: &str, names: Option<&[Name]>) -> Result<Option<Timestamp>> {
+    fn earliest(&mut self, sql: &str, names: Option<&[Name]>) -> Result<Option<Timestamp>> {
         let numbers = self.numbers(names)?;
-        let found = self.session.first(sql, params![self.ns => INT4, numbers => INT4_ARRAY])?;
+        let found = self.db()?.first(sql, params![self.ns => INT4, numbers => INT4_ARRAY])?;
         found.map_or(Ok(None), |row| codec::instant(&row, 0))
     }
 
-    fn immutable(&self, row: u64, with_payload: bool) -> Result<Identity> {
+    fn save_attribute(&mut self, row: u64, name: &str, value: Option<&str>) -> Result<()> {
+        self.known.drop_identity(row);
+        self.write(Write::Attribute, params![row.cast_signed() => INT8, name => TEXT, value => TEXT])
+    }
+
+    /// A lane's row, also if it has no members.
+    fn lane_row(&mut self, name: &Label) -> Result<Option<Lane>> {
+        if let Some(lane) = self.known_lanes()?.values().find(|lane| lane.name == *name) {
+            return Ok(Some(lane.clone()));
+        }
         let found =
-            self.session.first(statement!("identity"), params![row.cast_signed() => INT8, with_payload => BOOL])?;
-        codec::identity(&found.ok_or_else(|| self.missing(row))?, 0)
+            self.db()?.first(statement!("named_lanes"), params![self.ns => INT4, vec![name.as_str()] => TEXT_ARRAY])?;
+        found.as_ref().map(codec::lane).transpose()
     }
 
-    fn save_attribute(&self, row: u64, name: &str, value: Option<&str>) -> Result<()> {
-        let params = params![row.cast_signed() => INT8, name => TEXT, value => TEXT];
-        self.session.execute(statement!("save_attribute"), params).map(drop)
-    }
-
-    fn one_lane(&self, sql: &str, params: &[Param<'_>]) -> Result<Option<Lane>> {
-        self.session.first(sql, params)?.as_ref().map(codec::lane).transpose()
+    /// Saves a key's owner, or frees the key.
+    fn write_key(&mut self, key: &Label, record: Option<&KeyRecord>) -> Result<()> {
+        self.known.keys.iter_mut().for_each(|keys| update(keys, key, &record.cloned()));
+        self.write(
+            Write::Key,
+            params![
+                key.as_str() => TEXT,
+                self.ns => INT4,
+                record.map(|record| record.id.as_str()) => TEXT,
+                record.map(|record| i16::from(record.state.code())) => INT2,
+                record.map(|record| record.digest) => INT8,
+                millis(record.and_then(|record| record.expires_at)) => INT8,
+                record.and_then(|record| record.id.row()).map(u64::cast_signed) => INT8,
+            ],
+        )
     }
 
     fn missing(&self, row: u64) -> acta_core::Error {
         self.session.unreadable(&format!("job row {row}"), "does not exist")
-    }
-
-    /// The row of the job with this id, in this namespace.
-    fn row_of(&self, id: &JobId) -> Result<Option<i64>> {
-        Ok(self.find_row(id)?.map(|(row, _)| row.cast_signed()))
-    }
-
-    fn find_row(&self, id: &JobId) -> Result<Option<(u64, JobState)>> {
-        if let Some(row) = id.row() {
-            let params = params![row.cast_signed() => INT8, id.as_str() => TEXT, self.ns => INT4];
-            if let Some(found) = self.one_state(statement!("find"), params)? {
-                return Ok(Some(found));
-            }
-        }
-        self.one_state(statement!("find_foreign"), params![id.as_str() => TEXT, self.ns => INT4])
     }
 }
 
@@ -173,7 +203,7 @@ impl Rows for PgRows<'_> {
 
     fn costs(&mut self, rows: &[u64]) -> Result<Vec<i64>> {
         let jobs: Vec<_> = rows.iter().map(|row| row.cast_signed()).collect();
-        self.session.all(statement!("costs"), params![jobs => INT8_ARRAY])?.iter().map(|row| get(row, 0)).collect()
+        self.db()?.all(statement!("costs"), params![jobs => INT8_ARRAY])?.iter().map(|row| get(row, 0)).collect()
     }
 
     fn parked_keys(
@@ -187,7 +217,7 @@ impl Rows for PgRows<'_> {
     }
 
     fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
-        let rows = self.session.all(statement!("throttles"), params![self.ns => INT4, now_us => INT8])?;
+        let rows = self.db()?.all(statement!("throttles"), params![self.ns => INT4, now_us => INT8])?;
         rows.iter().map(|row| Ok((get(row, 0)?, Throttle::new(get(row, 1)?, get(row, 2)?)))).collect()
     }
 
@@ -200,20 +230,26 @@ impl Rows for PgRows<'_> {
     }
 
     fn config_of(&mut self, queue: &Namespace) -> Result<QueueConfig> {
-        super::admin::stored_config(self.session, queue)
+        super::admin::stored_config(self.db()?, queue)
     }
 
     fn in_other(&mut self, other: &Namespace, act: &mut dyn FnMut(&mut dyn Rows) -> Result<()>) -> Result<()> {
-        let Some((ns, queue)) = self.session.namespace(other)? else { return Ok(()) };
+        let Some((ns, queue)) = self.db()?.namespace(other)? else { return Ok(()) };
         act(&mut PgRows::new(self.session, ns, queue, self.now))
     }
 
     fn policy(&mut self) -> Result<QueueConfig> {
-        self.session.policy(&self.queue.namespace)
+        match &self.settings {
+            Some((policy, _)) => self.session.decode_policy(policy),
+            None => self.db()?.policy(&self.queue.namespace),
+        }
     }
 
-    fn format(&mut self) -> Result<acta_core::Format> {
-        codec::format(&self.session.one(statement!("format"), &[])?)
+    fn format(&mut self) -> Result<Format> {
+        match self.settings {
+            Some((_, format)) => Ok(format),
+            None => codec::format(&self.db()?.one(statement!("format"), &[])?),
+        }
     }
 
     fn queue(&self) -> &Queue {
@@ -221,81 +257,99 @@ impl Rows for PgRows<'_> {
     }
 
     fn set_queue_paused(&mut self, paused: bool) -> Result<()> {
-        self.session.execute(statement!("save_namespace_paused"), params![self.ns => INT4, paused => BOOL])?;
+        self.db()?.execute(statement!("save_namespace_paused"), params![self.ns => INT4, paused => BOOL])?;
         self.queue.paused = paused;
         Ok(())
     }
 
     fn definition(&mut self, name: &Name) -> Result<Option<Definition>> {
-        Ok(self.session.name(name)?.and_then(|(_, definition)| definition))
+        Ok(self.db()?.name(name)?.and_then(|(_, definition)| definition))
     }
 
     fn next_number(&mut self) -> Result<u64> {
-        codec::number(&self.session.one(statement!("next_number"), &[])?, 0)
+        self.next_numbers(1)?.pop().ok_or_else(|| self.session.unreadable("acta.numbers", "gave no number"))
+    }
+
+    fn next_numbers(&mut self, count: usize) -> Result<Vec<u64>> {
+        let rows = self.db()?.all(statement!("next_numbers"), params![most(count) => INT8])?;
+        rows.iter().map(|row| codec::number(row, 0)).collect()
     }
 
     fn insert(&mut self, job: Job) -> Result<()> {
-        if let Some(name) = &job.identity.name {
-            self.session.ensure_name(name)?;
+        if let Some(name) = job.identity.name.as_ref().filter(|name| !self.registered.contains(*name)) {
+            self.db()?.ensure_name(name)?;
+            self.registered.insert(name.clone());
         }
         self.insert_whole(&job)
     }
 
     fn find(&mut self, id: &JobId) -> Result<Option<(u64, JobState)>> {
-        self.find_row(id)
+        if !self.known.rows.contains_key(id) {
+            self.load_jobs(&[id])?;
+        }
+        Ok(self.known.rows.get(id).and_then(|row| Some((*row, self.known.states.get(row)?.clone()))))
+    }
+
+    fn prefetch(&mut self, ids: &mut dyn Iterator<Item = &JobId>) -> Result<()> {
+        self.announce_jobs(&ids.collect::<Vec<_>>())
     }
 
     fn identity(&mut self, row: u64) -> Result<Identity> {
-        self.immutable(row, true)
+        if !self.known.identities.contains_key(&row) {
+            self.load_identities(row)?;
+        }
+        self.known.identities.get(&row).cloned().ok_or_else(|| self.missing(row))
     }
 
     fn outline(&mut self, row: u64) -> Result<Identity> {
-        self.immutable(row, false)
+        if let Some(outline) = self.known.outlines.get(&row) {
+            return Ok(outline.clone());
+        }
+        let found = self.db()?.first(statement!("outline"), params![row.cast_signed() => INT8])?;
+        codec::identity(&found.ok_or_else(|| self.missing(row))?, 0)
     }
 
     fn standing(&mut self, row: u64) -> Result<JobState> {
+        if let Some(job_state) = self.known.states.get(&row) {
+            return Ok(job_state.clone());
+        }
         let found = self.one_state(statement!("standing"), params![row.cast_signed() => INT8])?;
         found.map(|(_, job_state)| job_state).ok_or_else(|| self.missing(row))
     }
 
     fn detail(&mut self, row: u64) -> Result<Detail> {
-        let found = self.session.first(statement!("detail"), params![row.cast_signed() => INT8])?;
-        found.map_or(Ok(Detail::default()), |row| codec::detail(&row, 0))
+        if !self.known.details.contains_key(&row) {
+            self.load_details(row)?;
+        }
+        self.known.details.get(&row).cloned().ok_or_else(|| self.missing(row))
     }
 
     fn save(&mut self, row: u64, job_state: &JobState) -> Result<()> {
-        let cells = Cells::of(job_state);
-        match self.session.execute(statement!("save"), &cells.behind(params![row.cast_signed() => INT8]))? {
-            0 => Err(self.missing(row)),
-            _ => Ok(()),
-        }
+        // Also a job that was not read before, which may now be the first blocked member of its lane.
+        self.known.states.insert(row, job_state.clone());
+        self.write(Write::State, &Cells::of(job_state).behind(params![row.cast_signed() => INT8]))
     }
 
     fn save_detail(&mut self, row: u64, detail: &Detail) -> Result<()> {
-        let row = row.cast_signed();
-        if *detail == Detail::default() {
-            self.session.execute(statement!("delete_detail"), params![row => INT8])?;
-            return Ok(());
-        }
+        update(&mut self.known.details, &row, detail);
         let exception = detail.exception.as_ref().map(serde_json::to_string).transpose();
         let exception = exception.map_err(|error| self.session.unreadable("an exception", error))?;
-        self.session.execute(
-            statement!("save_detail"),
+        self.write(
+            Write::Detail,
             params![
-                row => INT8,
+                row.cast_signed() => INT8,
                 detail.wait.as_ref().map(Name::as_str) => TEXT,
                 detail.progress => TEXT,
                 millis(detail.started_at) => INT8,
                 detail.output.as_ref().map(Json::as_str) => TEXT,
                 exception => TEXT,
             ],
-        )?;
-        Ok(())
+        )
     }
 
     fn save_payload(&mut self, row: u64, payload: &Json) -> Result<()> {
-        let params = params![row.cast_signed() => INT8, payload.as_str() => TEXT];
-        self.session.execute(statement!("save_payload"), params).map(drop)
+        self.known.identities.remove(&row);
+        self.write(Write::Payload, params![row.cast_signed() => INT8, payload.as_str() => TEXT])
     }
 
     fn save_handled(&mut self, row: u64, mark: Option<&acta_core::Handled>) -> Result<()> {
@@ -309,8 +363,9 @@ impl Rows for PgRows<'_> {
     }
 
     fn delete(&mut self, row: u64) -> Result<()> {
-        self.session.execute(statement!("forget"), params![row.cast_signed() => INT8])?;
-        Ok(())
+        self.known.states.remove(&row);
+        self.known.drop_links();
+        self.write(Write::Deletion, params![row.cast_signed() => INT8])
     }
 
     fn count(&mut self, from: Option<Tally>, to: Option<Tally>) {
@@ -386,41 +441,37 @@ impl Rows for PgRows<'_> {
 
     fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
         let params = params![self.ns => INT4, robot.as_str() => TEXT, now.as_millis() => INT8];
-        get(&self.session.one(statement!("is_busy"), params)?, 0)
+        get(&self.db()?.one(statement!("is_busy"), params)?, 0)
     }
 
     fn busy_queues(&mut self, robot: &Label, now: Timestamp) -> Result<Vec<Namespace>> {
         let params = params![robot.as_str() => TEXT, now.as_millis() => INT8];
-        let rows = self.session.all(statement!("busy_queues"), params)?;
+        let rows = self.db()?.all(statement!("busy_queues"), params)?;
         rows.iter().map(|row| get::<&str>(row, 0)?.parse()).collect()
     }
 
     fn count_leases(&mut self, now: Timestamp) -> Result<u64> {
         let params = params![self.ns => INT4, now.as_millis() => INT8];
-        codec::number(&self.session.one(statement!("count_leases"), params)?, 0)
+        codec::number(&self.db()?.one(statement!("count_leases"), params)?, 0)
     }
 
     fn names(&mut self) -> Result<Vec<Name>> {
-        self.session
-            .all(statement!("job_names"), &[])?
-            .iter()
-            .map(|row| get::<&str>(row, 0).map(Name::trusted))
-            .collect()
+        self.db()?.all(statement!("job_names"), &[])?.iter().map(|row| get::<&str>(row, 0).map(Name::trusted)).collect()
     }
 
     fn save_shared(&mut self, record: Record) -> Result<()> {
-        super::records::put(self.session, &record)
+        super::records::put(self.db()?, &record)
     }
 
     fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {
         let params = params![kind.name() => TEXT, now.as_millis() => INT8, key => TEXT];
-        self.session.first(statement!("find_record"), params)?.as_ref().map(super::records::decode).transpose()
+        self.db()?.first(statement!("find_record"), params)?.as_ref().map(super::records::decode).transpose()
     }
 
     fn any_head_named(&mut self, names: &[Name]) -> Result<bool> {
         let numbers = self.numbers(Some(names))?;
         let params = params![self.ns => INT4, numbers => INT4_ARRAY];
-        get(&self.session.one(statement!("any_head_named"), params)?, 0)
+        get(&self.db()?.one(statement!("any_head_named"), params)?, 0)
     }
 
     fn first_lapse(&mut self, names: Option<&[Name]>) -> Result<Option<Timestamp>> {
@@ -444,104 +495,109 @@ impl Rows for PgRows<'_> {
         if let (Some(figures), None) = (&mut self.figures, lane) {
             return Ok(figures.hold(self.ns));
         }
+        if let Some(hold) = lane.and_then(|lane| self.known.holds.get(lane)) {
+            return Ok(Some(hold.clone()));
+        }
         let lane = lane.map(Label::as_str);
-        let found = self.session.first(statement!("last_hold"), params![self.ns => INT4, lane => TEXT])?;
+        let found = self.db()?.first(statement!("last_hold"), params![self.ns => INT4, lane => TEXT])?;
         found.as_ref().map(codec::entry).transpose()
     }
 
     fn lanes(&mut self, after: Option<&Label>, limit: usize) -> Result<Vec<Lane>> {
-        let after = after.map_or("", Label::as_str);
-        let params = params![self.ns => INT4, after => TEXT, most(limit) => INT8];
-        self.session.all(statement!("lanes"), params)?.iter().map(codec::lane).collect()
+        self.load_lanes(after.map_or("", Label::as_str), limit)
     }
 
     fn lane(&mut self, name: &Label) -> Result<Option<Lane>> {
-        let found = self.one_lane(statement!("lane"), params![self.ns => INT4, name.as_str() => TEXT])?;
-        Ok(found.filter(|lane| lane.live > 0 || lane.paused))
+        Ok(self.lane_row(name)?.filter(|lane| lane.live > 0 || lane.paused))
     }
 
     fn lane_numbered(&mut self, number: LaneNumber) -> Result<Lane> {
-        let found = self.one_lane(statement!("lane_numbered"), params![number.0.cast_signed() => INT8])?;
-        found.ok_or_else(|| self.session.unreadable(&format!("lane {}", number.0), "does not exist"))
+        if let Some(lane) = self.known_lanes()?.get(&number) {
+            return Ok(lane.clone());
+        }
+        let found = self.db()?.first(statement!("lane_numbered"), params![number.0.cast_signed() => INT8])?;
+        codec::lane(&found.ok_or_else(|| self.session.unreadable(&format!("lane {}", number.0), "does not exist"))?)
     }
 
     fn add_lane(&mut self, name: &Label) -> Result<Lane> {
-        let params = params![self.ns => INT4, name.as_str() => TEXT];
-        self.session.execute(statement!("add_lane"), params)?;
-        let made = self.one_lane(statement!("lane"), params)?;
-        made.ok_or_else(|| self.session.unreadable(&format!("lane {name}"), "was not created"))
+        if !self.known_lanes()?.values().any(|lane| lane.name == *name) {
+            self.db()?.defer(statement!("add_lane"), params![self.ns => INT4, name.as_str() => TEXT])?;
+        }
+        self.lane_row(name)?.ok_or_else(|| self.session.unreadable(&format!("lane {name}"), "was not created"))
     }
 
     fn save_lane(&mut self, lane: &Lane) -> Result<()> {
-        let params = params![lane.number.0.cast_signed() => INT8, lane.live.cast_signed() => INT8, lane.paused => BOOL];
-        self.session.execute(statement!("save_lane"), params)?;
-        Ok(())
+        self.known.lanes.iter_mut().for_each(|lanes| update(lanes, &lane.number, lane));
+        self.write(
+            Write::Lane,
+            params![lane.number.0.cast_signed() => INT8, lane.live.cast_signed() => INT8, lane.paused => BOOL],
+        )
     }
 
     fn remove_lane(&mut self, number: LaneNumber) -> Result<()> {
-        self.session.execute(statement!("remove_lane"), params![number.0.cast_signed() => INT8])?;
-        Ok(())
+        self.known.lanes.iter_mut().for_each(|lanes| drop(lanes.remove(&number)));
+        self.write(Write::LaneRemoval, params![number.0.cast_signed() => INT8])
     }
 
     fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
+        if let Some(front) = self.known.fronts.get(&number) {
+            return Ok(front.clone().filter(|(_, job)| !job.state.is_final()));
+        }
         self.one_state(statement!("lane_head"), params![number.0.cast_signed() => INT8])
     }
 
     fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
-        self.one_state(statement!("lane_next"), params![number.0.cast_signed() => INT8])
+        if let Some(next) = self.known_next(number)? {
+            return Ok(Some(next));
+        }
+        self.one_state(
+            statement!("blocked"),
+            params![vec![number.0.cast_signed()] => INT8_ARRAY, vec![1_i64] => INT8_ARRAY],
+        )
     }
 
     fn lane_holder(&mut self, lane: &Label) -> Result<Option<(u64, JobState)>> {
+        let listed = self.known.lanes.iter().flatten().find(|(_, listed)| listed.name == *lane);
+        if let Some(Some(front)) = listed.and_then(|(number, _)| self.known.fronts.get(number)) {
+            return Ok(front.1.state.is_final().then(|| front.clone()));
+        }
         self.one_state(statement!("lane_holder"), params![self.ns => INT4, lane.as_str() => TEXT])
     }
 
     fn save_lane_holder(&mut self, lane: &Label, row: Option<u64>) -> Result<()> {
-        let params = params![self.ns => INT4, lane.as_str() => TEXT, row.map(u64::cast_signed) => INT8];
-        self.session.execute(statement!("save_lane_holder"), params).map(drop)
+        self.write(
+            Write::LaneHolder,
+            params![lane.as_str() => TEXT, self.ns => INT4, row.map(u64::cast_signed) => INT8],
+        )
     }
 
     fn key(&mut self, key: &Label) -> Result<Option<KeyRecord>> {
-        let found = self.session.first(statement!("key"), params![self.ns => INT4, key.as_str() => TEXT])?;
-        found.map(|row| codec::key_record(&row, 0)).transpose()
+        Ok(self.known_keys(&[key])?.remove(key).flatten())
     }
 
     fn keys(&mut self, keys: &[&Label]) -> Result<Vec<Option<KeyRecord>>> {
-        let records = super::deliver::key_records(self.session, self.ns, keys.iter().copied())?;
-        Ok(keys.iter().map(|key| records.get(*key).cloned()).collect())
+        let records = self.known_keys(keys)?;
+        Ok(keys.iter().map(|key| records.get(*key).cloned().flatten()).collect())
     }
 
     fn save_key(&mut self, key: &Label, record: &KeyRecord) -> Result<()> {
-        let row = self.row_of(&record.id)?;
-        self.session.execute(
-            statement!("save_key"),
-            params![
-                self.ns => INT4,
-                key.as_str() => TEXT,
-                record.id.as_str() => TEXT,
-                i16::from(record.state.code()) => INT2,
-                record.digest => INT8,
-                millis(record.expires_at) => INT8,
-                row => INT8,
-            ],
-        )?;
-        Ok(())
+        self.write_key(key, Some(record))
     }
 
     fn remove_key(&mut self, key: &Label) -> Result<()> {
-        self.session.execute(statement!("remove_key"), params![self.ns => INT4, key.as_str() => TEXT])?;
-        Ok(())
+        self.write_key(key, None)
     }
 
     fn remove_expired_keys(&mut self, now: Timestamp, limit: usize) -> Result<usize> {
         let params = params![self.ns => INT4, now.as_millis() => INT8, most(limit) => INT8];
-        let gone = self.session.execute(statement!("remove_expired_keys"), params)?;
+        let gone = self.db()?.execute(statement!("remove_expired_keys"), params)?;
         Ok(usize::try_from(gone).unwrap_or(usize::MAX))
     }
 
     fn record(&mut self, entry: &Entry) -> Result<()> {
         let kind = serde_json::to_string(&entry.event).unwrap_or_default();
-        self.session.execute(
-            statement!("record"),
+        self.write(
+            Write::Event,
             params![
                 self.ns => INT4,
                 entry.row.map(u64::cast_signed) => INT8,
@@ -554,44 +610,42 @@ impl Rows for PgRows<'_> {
                 millis(entry.run_at) => INT8,
                 entry.exception.as_ref().map(Json::as_str) => TEXT,
             ],
-        )?;
-        Ok(())
+        )
     }
 
     fn push_signal(&mut self, row: u64, name: &Name, payload: &Json) -> Result<()> {
-        let params = params![row.cast_signed() => INT8, name.as_str() => TEXT, payload.as_str() => TEXT];
-        self.session.execute(statement!("push_signal"), params)?;
-        Ok(())
+        self.write(Write::Signal, params![row.cast_signed() => INT8, name.as_str() => TEXT, payload.as_str() => TEXT])
     }
 
     fn pop_signal(&mut self, row: u64, name: &Name) -> Result<Option<Json>> {
         let params = params![row.cast_signed() => INT8, name.as_str() => TEXT];
-        self.session.first(statement!("pop_signal"), params)?.map(|row| codec::json(&row, 0)).transpose()
+        self.db()?.first(statement!("pop_signal"), params)?.map(|row| codec::json(&row, 0)).transpose()
     }
 
     fn steps(&mut self, row: u64) -> Result<Vec<(String, Json)>> {
-        let found = self.session.all(statement!("steps"), params![row.cast_signed() => INT8])?;
+        let found = self.db()?.all(statement!("steps"), params![row.cast_signed() => INT8])?;
         found.iter().map(|row| Ok((get(row, 0)?, codec::json(row, 1)?))).collect()
     }
 
     fn step_names(&mut self, row: u64) -> Result<Vec<String>> {
-        self.session
-            .all(statement!("step_names"), params![row.cast_signed() => INT8])?
-            .iter()
-            .map(|row| get(row, 0))
-            .collect()
+        if !self.known.step_names.contains_key(&row) {
+            self.load_step_names(row)?;
+        }
+        self.known.step_names.get(&row).cloned().ok_or_else(|| self.missing(row))
     }
 
     fn save_step(&mut self, row: u64, name: &str, value: &Json) -> Result<()> {
-        let params = params![row.cast_signed() => INT8, name => TEXT, value.as_str() => TEXT];
-        self.session.execute(statement!("save_step"), params)?;
-        Ok(())
+        self.known.step_names.get_mut(&row).into_iter().for_each(|names| names.push(name.into()));
+        self.write(Write::Step, params![row.cast_signed() => INT8, name => TEXT, value.as_str() => TEXT])
     }
 
     fn forget(&mut self, row: u64) -> Result<()> {
-        self.session.execute(statement!("delete_signals"), params![row.cast_signed() => INT8])?;
-        self.session.execute(statement!("delete_child_links"), params![row.cast_signed() => INT8])?;
-        self.session.execute(statement!("delete_steps"), params![row.cast_signed() => INT8])?;
-        Ok(())
+        if [Write::Signal, Write::Step].into_iter().any(|kind| self.writes.borrow().has(kind)) {
+            // They would be sent after this deletion.
+            self.db()?;
+        }
+        update(&mut self.known.step_names, &row, &Vec::new());
+        self.known.drop_links();
+        self.write(Write::Forgetting, params![row.cast_signed() => INT8])
     }
 }

@@ -1,6 +1,10 @@
 //! A transaction with blocking calls, for operations that run the rules of `acta-core` row by row.
 //!
 //! Enqueue, claim, settle and heartbeat do not use it: each is one call of a function in the database.
+//!
+//! A statement whose result is not needed is deferred, and shares the round trip of the next.
+
+use std::cell::{Cell, RefCell};
 
 use acta_core::rows::Queue;
 use acta_core::store::Openness;
@@ -8,11 +12,13 @@ use acta_core::{
     Backoff, Definition, Error, Family, Label, Name, Namespace, QueueConfig, QueueSettings, Result, Span, Timestamp,
 };
 use futures_util::TryStreamExt as _;
+use futures_util::future::join;
 use tokio::runtime::Handle;
 use tokio_postgres::Row;
 
 use super::codec::{self, get};
-use super::connection::{Client, Param};
+use super::connection::{Client, Param, Statement};
+use super::pipeline::{Deferred, Encoded, in_order};
 
 /// A named statement from `sql/queries`.
 macro_rules! statement {
@@ -38,11 +44,15 @@ pub(super) struct Session {
     handle: Handle,
     client: Client,
     place: String,
+    deferred: RefCell<Vec<Deferred>>,
+    has_ended: Cell<bool>,
 }
 
 impl Session {
-    pub(super) fn new(handle: Handle, client: Client, place: &str) -> Self {
-        Self { handle, client, place: place.to_owned() }
+    /// The transaction begins with its first statement.
+    pub(super) fn new(handle: Handle, client: Client, place: &str, begin: String) -> Self {
+        let deferred = RefCell::new(vec![Deferred::Command(begin)]);
+        Self { handle, client, place: place.to_owned(), deferred, has_ended: Cell::new(false) }
     }
 
     /// The database's URL, without credentials.
@@ -50,17 +60,62 @@ impl Session {
         &self.place
     }
 
-    fn wait<T>(&self, statement: impl Future<Output = T>) -> T {
-        self.handle.block_on(self.client.watch(statement))
+    /// Sends the deferred statements and then `call`, and waits for all. The first error aborts the transaction.
+    fn wait<T>(
+        &self,
+        call: impl Future<Output = Result<T, tokio_postgres::Error>>,
+    ) -> Result<T, tokio_postgres::Error> {
+        let deferred = self.deferred.take();
+        let earlier = in_order(deferred.iter().map(|statement| statement.run(&self.client)));
+        let (earlier, result) = self.handle.block_on(self.client.watch(join(earlier, call)));
+        earlier.and(result)
     }
 
-    /// Runs a command that has no parameters and returns no rows.
-    pub(super) fn command(&self, sql: &str) -> Result<()> {
-        self.wait(self.client.batch_execute(sql)).map_err(|error| self.client.error(None, &error))
+    pub(super) fn encode(&self, param: &Param<'_>) -> Result<Encoded> {
+        Encoded::of(param).map_err(|error| self.unreadable("a parameter", error))
+    }
+
+    pub(super) fn defer(&self, sql: &'static str, params: &[Param<'_>]) -> Result<()> {
+        let values = params.iter().map(|param| Ok((self.encode(param)?, param.1.clone()))).collect::<Result<_>>()?;
+        self.deferred.borrow_mut().push(Deferred::Statement(sql, values));
+        Ok(())
+    }
+
+    /// Defers a command, which has no parameters and returns no rows.
+    pub(super) fn command(&self, sql: impl Into<String>) {
+        self.deferred.borrow_mut().push(Deferred::Command(sql.into()));
     }
 
     pub(super) fn commit(&self, sql: &str) -> Result<()> {
+        if self.has_ended.get() {
+            return Ok(());
+        }
         self.wait(self.client.batch_execute(sql)).map_err(|error| self.client.commit_error(None, &error))
+    }
+
+    /// If this fails, the connection is gone and the server has rolled back.
+    pub(super) fn roll_back(&self) {
+        self.deferred.take();
+        if !self.has_ended.get() {
+            self.wait(self.client.batch_execute("ROLLBACK")).unwrap_or_default();
+        }
+    }
+
+    /// Runs the last statement of a read-only transaction, and ends that in the same round trip.
+    pub(super) fn last(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<Row>> {
+        let both = async {
+            let (rows, ended) = join(self.client.query_typed(sql, params), self.client.batch_execute("COMMIT")).await;
+            self.has_ended.set(ended.is_ok());
+            rows
+        };
+        self.wait(both).map_err(|error| self.client.error(None, &error))
+    }
+
+    /// Runs several statements in one round trip.
+    pub(super) fn together<const N: usize>(&self, statements: [Statement<'_>; N]) -> Result<[Vec<Row>; N]> {
+        let calls = in_order(statements.into_iter().map(|(sql, params)| self.client.query_typed(sql, params)));
+        let mut results = self.wait(calls).map_err(|error| self.client.error(None, &error))?.into_iter();
+        Ok(std::array::from_fn(|_| results.next().unwrap_or_default()))
     }
 
     /// Streams a statement's rows.
@@ -112,13 +167,17 @@ impl Session {
 
     /// The namespace's number and row, if it exists.
     pub(super) fn namespace(&self, namespace: &Namespace) -> Result<Option<(NamespaceNumber, Queue)>> {
-        let path = namespace.to_string();
-        let Some(row) = self.first(statement!("namespace"), params![path => TEXT])? else { return Ok(None) };
-        let existing: &str = get(&row, 1)?;
-        if existing != path {
-            return Err(Error::CaseDiffers { what: "queue", given: path, existing: existing.to_owned() });
+        let row = self.first(statement!("namespace"), params![namespace.to_string() => TEXT])?;
+        row.map(|row| self.queue_named(namespace, &row)).transpose()
+    }
+
+    /// Decodes the queue that was found for `namespace`, whose name may differ by case.
+    pub(super) fn queue_named(&self, namespace: &Namespace, row: &Row) -> Result<(NamespaceNumber, Queue)> {
+        let (given, existing) = (namespace.to_string(), get::<&str>(row, 1)?);
+        if existing != given {
+            return Err(Error::CaseDiffers { what: "queue", given, existing: existing.to_owned() });
         }
-        self.queue(&row).map(Some)
+        self.queue(row)
     }
 
     /// Creates the namespace if it is missing.
@@ -226,8 +285,11 @@ impl Session {
 
     pub(super) fn policy(&self, namespace: &Namespace) -> Result<QueueConfig> {
         let row = self.first(statement!("policy"), params![namespace.to_string() => TEXT])?;
-        serde_json::from_str(row.as_ref().map_or(Ok("{}"), |row| get(row, 0))?)
-            .map_err(|error| self.unreadable("policy", error))
+        self.decode_policy(row.as_ref().map_or(Ok("{}"), |row| get(row, 0))?)
+    }
+
+    pub(super) fn decode_policy(&self, text: &str) -> Result<QueueConfig> {
+        serde_json::from_str(text).map_err(|error| self.unreadable("policy", error))
     }
 
     /// Whether the ledger accepts writes.

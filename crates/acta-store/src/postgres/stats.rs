@@ -155,38 +155,38 @@ impl PgRows<'_> {
     pub(super) fn kept_tallies(&mut self) -> Result<Vec<(Tally, u64)>> {
         Ok(match &mut self.figures {
             Some(figures) => figures.tallies.take(self.ns),
-            None => tallies(self.session, &[self.ns])?.take(self.ns),
+            None => tallies(self.db()?, &[self.ns])?.take(self.ns),
         })
     }
 
     pub(super) fn kept_minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>> {
         Ok(match &mut self.figures {
             Some(figures) => figures.minutes.take(self.ns),
-            None => minutes(self.session, &[self.ns], from)?.take(self.ns),
+            None => minutes(self.db()?, &[self.ns], from)?.take(self.ns),
         })
     }
 
     pub(super) fn forget_minutes(&mut self, before: Timestamp, limit: usize) -> Result<()> {
         let params = params![self.ns => INT4, before.as_millis() / MINUTE_MS => INT8, most(limit) => INT8];
-        self.session.execute(statement!("remove_minutes"), params)?;
+        self.db()?.execute(statement!("remove_minutes"), params)?;
         Ok(())
     }
 
     pub(super) fn kept_worker(&mut self, id: &Label) -> Result<Option<Registered>> {
         let params = params![self.ns => INT4, id.as_str() => TEXT];
-        self.session.first(statement!("worker"), params)?.as_ref().map(worker).transpose()
+        self.db()?.first(statement!("worker"), params)?.as_ref().map(worker).transpose()
     }
 
     pub(super) fn kept_workers(&mut self, limit: usize) -> Result<Vec<Registered>> {
         Ok(match &mut self.figures {
             Some(figures) => figures.workers.take(self.ns),
-            None => workers(self.session, &[self.ns], limit)?.take(self.ns),
+            None => workers(self.db()?, &[self.ns], limit)?.take(self.ns),
         })
     }
 
     pub(super) fn keep_worker(&mut self, worker: &Registered) -> Result<()> {
         let Registered { card, started_at, seen_at } = worker;
-        self.session.execute(
+        self.db()?.execute(
             statement!("save_worker"),
             params![
                 self.ns => INT4,
@@ -205,13 +205,13 @@ impl PgRows<'_> {
     }
 
     pub(super) fn forget_worker(&mut self, id: &Label) -> Result<()> {
-        self.session.execute(statement!("remove_worker"), params![self.ns => INT4, id.as_str() => TEXT])?;
+        self.db()?.execute(statement!("remove_worker"), params![self.ns => INT4, id.as_str() => TEXT])?;
         Ok(())
     }
 
     pub(super) fn forget_workers(&mut self, before: Timestamp, limit: usize) -> Result<()> {
         let params = params![self.ns => INT4, before.as_millis() => INT8, most(limit) => INT8];
-        self.session.execute(statement!("remove_workers"), params)?;
+        self.db()?.execute(statement!("remove_workers"), params)?;
         Ok(())
     }
 }

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use acta_core::{Clock, Error, Namespace, Result, Rules, Seeded, Timestamp};
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
+use tokio_postgres::Row;
 
 use super::PostgresStore;
 use super::capacity::Call;
+use super::codec::{self, get};
 use super::connection::Client;
 use super::rows::PgRows;
-use super::session::Session;
+use super::session::{Session, params, statement};
 use crate::erased::Erased;
 
 /// The idle timeout releases the transaction's locks if this process freezes.
@@ -18,7 +20,7 @@ pub(super) const BEGIN_WRITE: &str =
     "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '15s'";
 /// A queue's statistics are always stale, and the rules read only a few rows at a time.
 const NO_SCANS: &str = "SET LOCAL enable_seqscan = off; SET LOCAL jit = off";
-const ROW_BY_ROW: &str =
+pub(super) const ROW_BY_ROW: &str =
     "SET LOCAL enable_bitmapscan = off; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off";
 /// Stale statistics must not turn an ordered index scan into a scan and a sort.
 const IN_INDEX_ORDER: &str = "SET LOCAL enable_bitmapscan = off; SET LOCAL enable_sort = off";
@@ -48,9 +50,23 @@ pub(super) fn with_rules<T>(
     namespace: &Namespace,
     operation: impl FnOnce(&mut Rules<'_, PgRows<'_>>) -> Result<T>,
 ) -> Result<Option<T>> {
-    let Some((ns, queue)) = session.namespace(namespace)? else { return Ok(None) };
-    let now = now(session, clock)?;
+    let context = session.first(statement!("context"), params![namespace.to_string() => TEXT])?;
+    with_context(session, clock, namespace, context, operation)
+}
+
+/// Like [`with_rules`], with the result of the statement `context`.
+pub(super) fn with_context<T>(
+    session: &Session,
+    clock: Option<&dyn Clock>,
+    namespace: &Namespace,
+    context: Option<Row>,
+    operation: impl FnOnce(&mut Rules<'_, PgRows<'_>>) -> Result<T>,
+) -> Result<Option<T>> {
+    let Some(context) = context else { return Ok(None) };
+    let (ns, queue) = session.queue_named(namespace, &context)?;
+    let now = clock.map_or_else(|| get(&context, 6).map(Timestamp::from_millis), |clock| Ok(clock.now()))?;
     let mut rows = PgRows::new(session, ns, queue, now);
+    rows.settings = Some((get(&context, 5)?, codec::format_at(&context, 7)?));
     // These operations use no random values.
     let mut random = Seeded::new(0);
     let result = operation(&mut Rules::new(&mut rows, now, &mut random))?;
@@ -82,9 +98,8 @@ impl PostgresStore {
         (begin, commit): (String, &'static str),
         work: Work,
     ) -> Result<Erased> {
-        let session = Session::new(Handle::current(), client.clone(), self.db.place());
+        let session = Session::new(Handle::current(), client.clone(), self.db.place(), begin);
         let run = move || {
-            session.command(&begin)?;
             let result =
                 std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work(&session))).unwrap_or_else(|_| {
                     // A panic must not return an open transaction to the pool.
@@ -92,8 +107,7 @@ impl PostgresStore {
                 });
             let result = result.and_then(|value| session.commit(commit).map(|()| value));
             if result.is_err() {
-                // If the rollback fails, the connection is gone and the server has rolled back.
-                session.command("ROLLBACK").unwrap_or_default();
+                session.roll_back();
             }
             result
         };

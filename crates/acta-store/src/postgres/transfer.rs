@@ -1,6 +1,7 @@
 //! Export and import, for copies between ledgers.
 
 use acta_core::internal::join_config;
+use acta_core::limit::Throttle;
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::Rows;
 use acta_core::store::{CopyPreconditions, ExportChunk, Mark, Openness, PartSender, PartWriter};
@@ -82,15 +83,19 @@ fn common(session: &Session) -> Result<Common> {
     for row in session.all(statement!("export_records"), &[])? {
         common.put_record(records::decode(&row)?);
     }
-    for (ns, queue) in session.namespaces()? {
-        importing::read_limits(&mut PgRows::new(session, ns, queue, Timestamp::MIN), &mut common)?;
+    for row in session.all(statement!("export_limits"), &[])? {
+        let queue = get::<&str>(&row, 0)?.parse().map_err(|error| session.unreadable("namespaces", error))?;
+        let times = |column| get::<Option<Vec<i64>>>(&row, column).map(Option::unwrap_or_default);
+        let throttles = times(3)?.into_iter().zip(times(4)?).map(|(until, interval)| Throttle::new(until, interval));
+        let throttles = get::<Option<Vec<String>>>(&row, 2)?.into_iter().flatten().zip(throttles).collect();
+        importing::add_limits(&mut common, queue, session.decode_policy(get(&row, 1)?)?, throttles);
     }
     Ok(common)
 }
 
 /// Advances the copy phase while excluding other writers.
 pub(super) fn mark(session: &Session, mark: &Mark, clock: Option<&dyn Clock>) -> Result<()> {
-    session.command("SET LOCAL lock_timeout = '10s'")?;
+    session.command("SET LOCAL lock_timeout = '10s'");
     session.all(statement!("close"), &[])?;
     let now = now(session, clock)?;
     let mut evidence = CopyPreconditions { is_used: get(&session.one(statement!("is_used"), &[])?, 0)?, held: None };
@@ -174,7 +179,7 @@ fn import_part(session: &Session, ns: NamespaceNumber, contents: &Contents, lane
 fn import_foreign(session: &Session, ns: NamespaceNumber, contents: &Contents) -> Result<()> {
     let add = |row: Option<i64>, (name, value): &(String, Json)| {
         let params = params![ns => INT4, row => INT8, name => TEXT, value.as_str() => TEXT];
-        session.execute(statement!("add_foreign"), params).map(|_| ())
+        session.defer(statement!("add_foreign"), params)
     };
     contents.foreign.of_queue.iter().try_for_each(|member| add(None, member))?;
     for (row, members) in &contents.foreign.of_jobs {

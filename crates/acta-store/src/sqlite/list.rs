@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use acta_core::internal::page_bytes;
 use acta_core::policy::MAX_BYTES_PER_CALL;
-use acta_core::store::{Found, JobQuery};
-use acta_core::{Detail, Error, Identity, Job, JobId, Label, Namespace, Result};
+use acta_core::store::{Found, JobQuery, Sieve};
+use acta_core::{Detail, Error, Identity, Job, JobId, Label, Namespace, Result, Timestamp};
 use rusqlite::Params;
 
 use super::codec;
@@ -112,10 +112,12 @@ impl Searchable for Indexes<'_, '_> {
         }
     }
 
-    fn failures(&mut self, queues: &[i64], before: i64, limit: i64) -> Result<Vec<FailureRow>> {
+    fn failures(&mut self, queues: &[i64], before: i64, limit: i64, among: Option<&[i64]>) -> Result<Vec<FailureRow>> {
+        let (sql, list) =
+            among.map_or((query!("sqlite/failures"), queues), |rows| (query!("sqlite/failures_among"), rows));
         let read = || {
-            let mut statement = self.0.db.raw.prepare_cached(query!("sqlite/failures"))?;
-            let mut rows = statement.query((serde_json::json!(queues).to_string(), before, limit))?;
+            let mut statement = self.0.db.raw.prepare_cached(sql)?;
+            let mut rows = statement.query((serde_json::json!(list).to_string(), before, limit))?;
             let (mut failures, mut bytes) = (Vec::new(), 0);
             while bytes < MAX_BYTES_PER_CALL
                 && let Some(found) = rows.next()?
@@ -128,6 +130,18 @@ impl Searchable for Indexes<'_, '_> {
             Ok(failures)
         };
         read().map_err(|error| self.0.db.fault(&error))
+    }
+
+    fn sift_states(&mut self, rows: &[i64], sieve: &Sieve) -> Result<Vec<i64>> {
+        let [since, until] = [sieve.finished_since, sieve.finished_until].map(|time| time.map(Timestamp::as_millis));
+        self.numbers(
+            query!("sqlite/sift_states"),
+            (serde_json::json!(rows).to_string(), since, until, sieve.is_cancelled),
+        )
+    }
+
+    fn sift_texts(&mut self, rows: &[i64], text: &str) -> Result<Vec<i64>> {
+        self.numbers(query!("sqlite/sift_texts"), (serde_json::json!(rows).to_string(), text, search::MAX_SIFTED_BYTES))
     }
 
     fn load(&mut self, rows: &[i64], without_payloads: bool) -> Result<Vec<(i64, Job)>> {

@@ -4,6 +4,7 @@ mod admin;
 mod attachments;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite"))]
 mod caller;
+mod changes;
 mod claim;
 mod codec;
 mod connection;
@@ -42,7 +43,8 @@ use acta_core::rows::KeyRecord;
 use acta_core::store::{
     Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Define, Delivered, Enqueued, ExportChunk, FailurePage,
     FileWrite, Finding, Found, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation,
-    Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, RequestKey, SettleAnswer, Wave,
+    Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, RequestKey, SettleAnswer,
+    Sieve, Sifted, Wave,
 };
 use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
@@ -59,6 +61,7 @@ use rows::SqlRows;
 use session::{Environment, Session};
 use threads::ConnectionThread;
 
+use crate::bulk::Bulk;
 use crate::filesystem;
 use crate::log_files::LogFiles;
 use crate::migration::{MigrateOptions, Migration, Pending};
@@ -197,6 +200,14 @@ impl SqliteStore {
         self.write(move |session| existing(session, &namespace, operation)).await
     }
 
+    async fn operate_on(&self, bulk: &Bulk) -> Result<Vec<Result<Operated>>> {
+        let write = |part: Bulk| {
+            let clock = Arc::clone(&self.environment.clock);
+            self.change(part.namespace().clone(), move |rules| part.apply(rules, &*clock))
+        };
+        bulk.in_parts(usize::MAX, write).await
+    }
+
     /// Like `change`, and creates the namespace if needed.
     async fn create_and_change<T: Send + 'static>(
         &self,
@@ -257,7 +268,7 @@ impl Store for SqliteStore {
     }
 
     async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
-        self.change(operation.namespace.clone(), move |rules| rules.operate(&operation)).await
+        self.operate_on(&Bulk::Operate(operation)).await
     }
 
     async fn hold(&self, hold: Hold) -> Result<()> {
@@ -359,6 +370,10 @@ impl Store for SqliteStore {
 
     async fn search(&self, query: JobQuery) -> Result<Page> {
         self.reader.run(move |session| crate::search::page(&mut list::Indexes(session), &query)).await
+    }
+
+    async fn sift(&self, query: JobQuery, sieve: Sieve) -> Result<Sifted> {
+        self.reader.run(move |session| crate::search::sift(&mut list::Indexes(session), &query, &sieve)).await
     }
 
     async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
@@ -547,8 +562,7 @@ impl Store for SqliteStore {
     }
 
     async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
-        let sent = amendments.clone();
-        let answers = self.change(sent.namespace.clone(), move |rules| rules.amend(&sent)).await?;
+        let answers = self.operate_on(&Bulk::Amend(amendments.clone())).await?;
         self.log_files.erase(&amendments, &answers).await;
         Ok(answers)
     }

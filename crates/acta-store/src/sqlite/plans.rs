@@ -50,6 +50,7 @@ const MAY_SCAN: &[&str] = &[
     "namespaces",  // one row per queue
     "policies",    // one row per queue
     "busy_queues", // one row per queue
+    "outlooks",    // a few rows per queue
     "is_used",     // the first row, if there is one
     "openness",    // a single row
     "format",

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use acta_core::{Changes, Error, Result};
 use tokio::sync::oneshot;
 
+use super::changes::{Lookout, POLL_INTERVAL};
 use super::connection::{Db, Synchronous};
 use super::session::{Environment, Memory, Session};
 use super::wal::{self, Wal};
@@ -119,7 +120,7 @@ impl ConnectionThread {
     /// The thread that reads; it sees what was committed before each operation.
     pub(super) fn reader(path: &Path, environment: Arc<Environment>, changes: Arc<Changes>) -> Result<Self> {
         let db = Db::open(path, Synchronous::Full, false)?;
-        let reader = Reader { version: db.data_version()?, db, environment, changes, looked: Instant::now() };
+        let reader = Reader { lookout: Lookout::new(&db)?, db, environment, changes };
         Self::spawn(path, "acta-reader", move |receiver| reader.work(&receiver))
     }
 
@@ -259,16 +260,11 @@ impl Writer {
     }
 }
 
-/// How often the reader polls for other processes' commits while a worker is waiting.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
 struct Reader {
     db: Db,
     environment: Arc<Environment>,
     changes: Arc<Changes>,
-    /// The last `data_version` seen.
-    version: i64,
-    looked: Instant,
+    lookout: Lookout,
 }
 
 impl Reader {
@@ -286,8 +282,8 @@ impl Reader {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            if is_awaited && self.looked.elapsed() >= POLL_INTERVAL {
-                self.poll();
+            if is_awaited {
+                self.lookout.poll(&self.db, &self.changes);
             }
         }
     }
@@ -298,17 +294,5 @@ impl Reader {
         // Nothing was written; this only releases the snapshot.
         let _ = self.db.command("ROLLBACK");
         work.answer(outcome);
-    }
-
-    /// Notifies waiters if the database changed. This process's own commits count too, which causes spurious wake-ups.
-    fn poll(&mut self) {
-        self.looked = Instant::now();
-        // Ignore errors: workers also poll.
-        if let Ok(version) = self.db.data_version()
-            && version != self.version
-        {
-            self.version = version;
-            self.changes.note_all();
-        }
     }
 }

@@ -93,7 +93,8 @@ fn common(session: &mut Session<'_>) -> Result<Common> {
     }
     for columns in session.db.all(statement!("namespaces"), [], super::session::queue_columns)? {
         let (ns, queue) = session.queue_of(columns)?;
-        importing::read_limits(&mut SqlRows::new(session, ns, queue), &mut common)?;
+        let (namespace, mut rows) = (queue.namespace.clone(), SqlRows::new(session, ns, queue));
+        importing::add_limits(&mut common, namespace, rows.policy()?, rows.throttles(0)?);
     }
     Ok(common)
 }

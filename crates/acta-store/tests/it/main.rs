@@ -1,6 +1,7 @@
 //! The integration tests of this crate, in one binary so that they link once.
 
 mod blocking;
+mod bulk;
 mod by_hand;
 mod common;
 mod contention;
@@ -30,6 +31,7 @@ mod sql_settle;
 mod sql_style;
 mod sqlite;
 mod transfer;
+mod waiting;
 mod wal;
 mod work;
 mod workflows;

@@ -179,10 +179,28 @@ pub async fn a_search_finds_any_part_in_any_case(fixture: Fixture) {
     fixture.pass(60);
     let done = fixture.add_one("q", JobSpec::new(json(r#"{"sku": 421, "url": "x?a=b"}"#))).await;
     fixture.settle("q", &fixture.claim_one("q", "r").await, Outcome::Succeeded(Some(json(r#""ΟΔΟΣ""#)))).await.unwrap();
+    let plain = JobSpec::new(json(r#"{"Order" : " A-17 ", "large": false}"#));
+    let plain = fixture.add_one("q", spec! { key: Some(label("Ref-9")), ..plain }).await;
+    let large = fixture.add_one("q", JobSpec::new(json(&format!(r#""{} Tail""#, "z".repeat(20_000))))).await;
+    fixture.add_one("q", new_job()).await;
     let find = async |query: JobQuery| {
-        let jobs = fixture.store.search(query.without_payloads()).await.unwrap().jobs;
+        let jobs = fixture.store.search(query.clone().without_payloads()).await.unwrap().jobs;
+        // The sieve must let every match through. It lets the last job through in any case, so try both orders.
+        for query in [query.clone(), query.oldest_first()] {
+            let (query, scan) = query.split();
+            let sifted = fixture.store.sift(query, scan.sieve()).await.unwrap();
+            assert_eq!(
+                sifted.page.jobs.iter().filter(|found| scan.matches(&found.job)).count(),
+                jobs.len(),
+                "{scan:?}"
+            );
+        }
         jobs.into_iter().map(|found| found.job.identity.id).collect::<Vec<_>>()
     };
+    for text in ["order=a-17", "REF-9", "\"order\" :", plain.as_str()] {
+        assert_eq!(find(JobQuery::new().search(text)).await, std::slice::from_ref(&plain), "{text}");
+    }
+    assert_eq!(find(JobQuery::new().search("z tail")).await, [large]);
     let (first, second, none) = (&[failed][..], &[done][..], &[][..]);
     for (text, expected) in [
         ("inv-", first),
@@ -197,6 +215,7 @@ pub async fn a_search_finds_any_part_in_any_case(fixture: Fixture) {
         ("ku=42", none),
         ("a=b", second),
         ("%", none),
+        ("a\0b", none),
     ] {
         assert_eq!(find(JobQuery::new().search(text)).await, expected, "{text}");
     }

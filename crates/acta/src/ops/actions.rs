@@ -4,7 +4,7 @@ use acta_core::store::{Action, Amendment, Amendments, JobQuery, Operated, Operat
 use acta_core::{Error, Job, JobId, Json, Label, Name, Namespace, Result, State};
 use acta_store::internal::health::Recurring;
 
-use super::{Author, BATCH, JobView, Jobs, Session};
+use super::{Author, BATCH, JobPage, JobView, Jobs, Session};
 use crate::internal::grants::{Right, Scope};
 use crate::internal::text::CountExt;
 
@@ -180,7 +180,13 @@ impl Jobs {
 
     /// Applies any action to a job, and records who did it.
     pub async fn apply(&self, id: &JobId, action: impl Into<JobAction>) -> Result<Operated> {
-        let (found, action) = (self.outline(id).await?, action.into());
+        self.apply_to(&self.outline(id).await?, action.into()).await
+    }
+
+    /// Like [`Jobs::apply`], for a job that has been read.
+    #[doc(hidden)]
+    pub async fn apply_to(&self, found: &JobView, action: JobAction) -> Result<Operated> {
+        let id = found.id();
         let sent = self.ledger.encryption().encrypt_action(id, action.clone())?;
         let result =
             self.ledger.perform().operate(found.namespace.clone(), vec![found.id().clone()], sent).await?.pop();
@@ -235,6 +241,15 @@ impl Jobs {
         Ok(Selection { targets, unreadable })
     }
 
+    /// Like [`Jobs::select`], from one page of the query, oldest first. Also returns the cursor of the next page.
+    #[doc(hidden)]
+    pub async fn select_page(&self, query: JobQuery, action: &JobAction) -> Result<(Selection, Option<u64>)> {
+        query.check_for_action()?;
+        let JobPage { jobs, next, unreadable, .. } = self.list(query.oldest_first()).await?;
+        let targets = jobs.iter().filter(|job| action.applies_to(&job.job)).map(Target::from).collect();
+        Ok((Selection { targets, unreadable }, next))
+    }
+
     /// Like [`Jobs::select`], from a list. Ids that do not exist are left out.
     pub async fn select_ids(
         &self,
@@ -268,8 +283,7 @@ impl Jobs {
         let action = action.into();
         targets.sort_by(|one, other| one.namespace.cmp(&other.namespace));
         if action == Amendment::Erase.into() {
-            let results = Box::pin(self.erase_all(&targets)).await?;
-            return targets.iter().zip(results).try_for_each(|(target, result)| report(&target.id, result));
+            return Box::pin(self.erase_all(&targets, report)).await;
         }
         let queues = targets.chunk_by(|one, other| one.namespace == other.namespace);
         // A signal is encrypted for each job.

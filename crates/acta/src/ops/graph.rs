@@ -75,20 +75,26 @@ pub struct GraphEdge {
 #[derive(Default)]
 struct Walk {
     seen: BTreeSet<JobId>,
-    pending: VecDeque<(JobId, Option<Found>)>,
+    /// Each with whether it may have children or dependents.
+    pending: VecDeque<(JobId, Option<Found>, bool)>,
     edges: BTreeSet<GraphEdge>,
     is_truncated: bool,
 }
 
 impl Walk {
-    fn reach(&mut self, id: &JobId, found: Option<Found>, (from, to, child): (&JobId, &JobId, bool)) {
+    fn reach(
+        &mut self,
+        id: &JobId,
+        (found, leads_on): (Option<Found>, bool),
+        (from, to, child): (&JobId, &JobId, bool),
+    ) {
         if !self.seen.contains(id) {
             if self.seen.len() == MAX_NODES {
                 self.is_truncated = true;
                 return;
             }
             self.seen.insert(id.clone());
-            self.pending.push_back((id.clone(), found));
+            self.pending.push_back((id.clone(), found, leads_on));
         }
         self.edges.insert(GraphEdge { from: from.clone(), to: to.clone(), child });
     }
@@ -99,8 +105,8 @@ impl Jobs {
     pub async fn graph(&self, id: &JobId, sees: impl Fn(&Namespace) -> bool) -> Result<Graph> {
         let (mut walk, mut nodes) = (Walk::default(), BTreeMap::new());
         walk.seen.insert(id.clone());
-        walk.pending.push_back((id.clone(), Some(self.outline(id).await?.into_stored())));
-        while let Some((id, found)) = walk.pending.pop_front() {
+        walk.pending.push_back((id.clone(), Some(self.outline(id).await?.into_stored()), true));
+        while let Some((id, found, leads_on)) = walk.pending.pop_front() {
             let mut node = GraphNode {
                 id: id.clone(),
                 queue: None,
@@ -113,7 +119,7 @@ impl Jobs {
             };
             let row = found.as_ref().map_or(0, |found| found.job.row);
             if let Some(found) = found.filter(|found| sees(&found.namespace))
-                && let Err(error) = self.expand(&found, &mut node, &mut walk).await
+                && let Err(error) = self.expand(&found, leads_on, &mut node, &mut walk).await
                 && !error.is_not_found()
                 && !error.is_unsupported()
             {
@@ -128,7 +134,13 @@ impl Jobs {
         })
     }
 
-    async fn expand(&self, Found { namespace, job }: &Found, node: &mut GraphNode, walk: &mut Walk) -> Result<()> {
+    async fn expand(
+        &self,
+        Found { namespace, job }: &Found,
+        leads_on: bool,
+        node: &mut GraphNode,
+        walk: &mut Walk,
+    ) -> Result<()> {
         let (identity, id, store) = (&job.identity, &job.identity.id, self.ledger.store());
         let label = identity.key.as_ref().map(Label::to_string);
         (node.queue, node.state, node.name) =
@@ -139,15 +151,22 @@ impl Jobs {
         let query = |relation, limit| LinkQuery::new(id.clone(), relation).limit(limit).without_payloads();
         if let Some(parent) = identity.awaiting_parent() {
             let found = if walk.seen.contains(parent) { None } else { self.find_parent(parent).await? };
-            walk.reach(parent, found, (parent, id, true));
+            walk.reach(parent, (found, true), (parent, id, true));
         }
-        if !identity.attributes().after.is_empty() {
+        let after = &identity.attributes().after;
+        if walk.seen.len() == MAX_NODES || after.iter().all(|dependency| walk.seen.contains(dependency)) {
+            // None of them can be new to the graph, so they need not be read.
+            after.iter().for_each(|dependency| walk.reach(dependency, (None, false), (dependency, id, false)));
+        } else {
             for link in store.links(query(Relation::Dependencies, MAX_NODES)).await?.links {
-                walk.reach(&link.id, link.found, (&link.id, id, false));
+                walk.reach(&link.id, (link.found, link.leads_on), (&link.id, id, false));
             }
         }
+        if !leads_on {
+            return Ok(());
+        }
         for link in store.links(query(Relation::Dependents, MAX_NODES)).await?.links {
-            walk.reach(&link.id, link.found, (id, &link.id, false));
+            walk.reach(&link.id, (link.found, link.leads_on), (id, &link.id, false));
         }
         // Only a job that has run can have children.
         if job.standing.fence == 0 {
@@ -162,7 +181,7 @@ impl Jobs {
         };
         if (if node.folded { counts.failed } else { counts.total() }) > 0 {
             for link in store.links(shown).await?.links {
-                walk.reach(&link.id, link.found, (id, &link.id, true));
+                walk.reach(&link.id, (link.found, link.leads_on), (id, &link.id, true));
             }
         }
         Ok(())

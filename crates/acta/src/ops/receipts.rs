@@ -1,16 +1,35 @@
 //! Claims that are safe to repeat under an idempotency key.
 
 use acta_core::internal::receipt::Receipt;
-use acta_core::store::{Claim, ClaimOptions, ClaimOutcome, Claimant, RecordKind, SettleAnswer, Wave};
+use acta_core::store::{Claim, ClaimOptions, ClaimOutcome, Claimant, Outlook, RecordKind, SettleAnswer, Wave};
 use acta_core::{Job, Label, Result};
 
 use super::{ClaimRequest, Claims, Renewal};
+use crate::Ledger;
 use crate::internal::records::{Records, Stored};
 use crate::internal::sha256;
 
 const RECEIPTS: Records<Receipt> = Records::of(RecordKind::Receipt);
 /// How much longer a receipt lasts once its claim is repeated.
 const GRACE_MS: i64 = 60_000;
+
+impl Ledger {
+    /// Whether [`Ledger::outlooks`] can find a claim idle, at a fraction of the cost of its reason.
+    #[doc(hidden)]
+    pub fn has_outlooks(&self) -> bool {
+        self.store().is_parallel()
+    }
+
+    /// Tells for each of these claims whether it is worth making, and whether it is a [repeat](Claims::is_repeat).
+    #[doc(hidden)]
+    pub async fn outlooks(&self, claims: &[(Claims, &ClaimRequest)]) -> Result<Vec<Outlook>> {
+        let of_store = |(claims, request): &(Claims, &ClaimRequest)| {
+            let receipt = request.idempotency_key.as_ref().map(|key| claims.receipt_key(&request.robot, key));
+            (request.on(&claims.0.namespace), ClaimOptions::new(receipt, false))
+        };
+        self.store().outlooks(claims.iter().map(of_store).collect()).await
+    }
+}
 
 impl Claims {
     pub(super) fn receipt_key(&self, robot: &Label, key: &Label) -> String {

@@ -111,16 +111,23 @@ impl Jobs {
     async fn survey(&self, id: &JobId) -> Result<Survey> {
         let (mut seen, mut survey) = (HashSet::from([id.clone()]), Survey::default());
         let mut pending = Vec::from_iter(visit(&self.outline(id).await?.into_stored(), true, &mut survey));
-        while let Some(Lead { id, parent, relations }) = pending.pop() {
+        while let Some(Lead { id, parent, after, leads_on }) = pending.pop() {
             if let Some(parent) = parent.filter(|parent| seen.insert(parent.clone())) {
                 pending.extend(self.find_parent(&parent).await?.and_then(|found| visit(&found, true, &mut survey)));
             }
+            let mut relations =
+                Vec::from_iter(after.iter().any(|id| !seen.contains(id)).then_some(Relation::Dependencies));
+            relations.extend([Relation::Children, Relation::Dependents].into_iter().filter(|_| leads_on));
             for relation in relations {
                 let mut related = self.related(LinkQuery::new(id.clone(), relation).without_payloads());
                 while let Some(link) = related.next_link().await? {
                     let Some(found) = link.found.filter(|_| seen.insert(link.id)) else { continue };
                     let lead = visit(&found, link.leads_on, &mut survey);
-                    pending.extend(lead.filter(|lead| !lead.relations.is_empty() || lead.parent.as_ref() != Some(&id)));
+                    pending.extend(
+                        lead.filter(|lead| {
+                            lead.leads_on || !lead.after.is_empty() || lead.parent.as_ref() != Some(&id)
+                        }),
+                    );
                     if seen.len() > MAX_JOBS {
                         return Err(Error::conflict(format!(
                             "the workflow has more than {MAX_JOBS} jobs; restart its failed jobs by filter instead"
@@ -137,7 +144,9 @@ impl Jobs {
 struct Lead {
     id: JobId,
     parent: Option<JobId>,
-    relations: Vec<Relation>,
+    after: Vec<JobId>,
+    /// Whether it may have children or dependents.
+    leads_on: bool,
 }
 
 fn visit(Found { namespace, job }: &Found, leads_on: bool, survey: &mut Survey) -> Option<Lead> {
@@ -152,9 +161,8 @@ fn visit(Found { namespace, job }: &Found, leads_on: bool, survey: &mut Survey) 
         let target = Target { namespace: namespace.clone(), id: id.clone(), state };
         survey.deferred.extend(job.standing.run_at.map(|run_at| (target, run_at)));
     }
-    let mut relations = Vec::from_iter((!job.identity.attributes().after.is_empty()).then_some(Relation::Dependencies));
-    relations.extend([Relation::Children, Relation::Dependents].into_iter().filter(|_| leads_on));
-    (parent.is_some() || !relations.is_empty()).then_some(Lead { id, parent, relations })
+    let after = job.identity.attributes().after.clone();
+    (parent.is_some() || !after.is_empty() || leads_on).then_some(Lead { id, parent, after, leads_on })
 }
 
 impl Session<'_> {

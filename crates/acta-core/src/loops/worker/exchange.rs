@@ -1,5 +1,6 @@
 //! Exchanges: store calls that settle finished jobs and claim new ones.
 
+use super::heartbeat::Lease;
 use super::shutdown::Phase;
 use super::{Action, Exchanged, Note, Ticket, Worker};
 use crate::interface::{Interruption, Outcome, SettleAnswer};
@@ -14,8 +15,8 @@ const MIN_POLL_MS: u64 = 10;
 pub(super) struct Pending {
     pub(super) ticket: Ticket,
     pub(super) outcome: Outcome,
-    /// The lease expiry. Settling is retried until then.
-    pub(super) expires_at_ms: u64,
+    /// Settling is retried until it expires.
+    pub(super) lease: Lease,
 }
 
 impl Pending {
@@ -45,8 +46,9 @@ pub(super) struct InFlight {
 
 impl Worker {
     /// Queues a result for the next exchange.
-    pub(super) fn queue_result(&mut self, ticket: Ticket, outcome: Outcome, expires_at_ms: u64) {
-        self.pending.push(Pending { ticket, outcome, expires_at_ms });
+    pub(super) fn queue_result(&mut self, ticket: Ticket, outcome: Outcome, lease: Lease) {
+        self.beats_for(lease);
+        self.pending.push(Pending { ticket, outcome, lease });
     }
 
     /// Starts as many exchanges as are needed and allowed.
@@ -129,8 +131,7 @@ impl Worker {
                 self.start(job, flight.began_ms);
             } else {
                 // The claim was sent before the shutdown began, and the job has not started.
-                let held = super::RunningJob::of(&job, flight.began_ms);
-                self.queue_result(Ticket::of(&job), Outcome::Release, held.expires_at_ms());
+                self.queue_result(Ticket::of(&job), Outcome::Release, Lease::of(&job, flight.began_ms));
             }
         }
     }
@@ -146,9 +147,15 @@ impl Worker {
         self.note(Note::Failing(error.clone(), again_in_ms));
         self.may_have_work |= flight.wanted > 0;
         let mut owed = flight.settlements;
+        if flight.wanted == 0 && !error.is_busy() && !error.is_unavailable() {
+            // The results themselves were refused. Renewing their leases would hold the jobs for ever.
+            for refused in &mut owed {
+                refused.lease.is_renewed = false;
+            }
+        }
         owed.append(&mut self.pending);
         for pending in owed {
-            if now_ms < pending.expires_at_ms {
+            if now_ms < pending.lease.expires_at_ms() {
                 self.pending.push(pending);
             } else {
                 self.note(pending.into_note(Err(error.clone())));

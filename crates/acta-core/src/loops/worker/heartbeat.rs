@@ -1,11 +1,45 @@
 //! Heartbeats. One call extends all of a worker's leases, at least every third of the shortest lease.
+//!
+//! A lease is extended until its job's result is settled, since a settle can be held up for longer than the lease.
+
+use std::collections::BTreeMap;
 
 use super::backoff::Retry;
-use super::running::RunningJob;
 use super::shutdown::Phase;
 use super::{Action, Note, Ticket, Worker};
 use crate::interface::Beat;
+use crate::model::Job;
 use crate::value::{Random, Result};
+
+/// What a worker knows of a lease.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Lease {
+    duration_ms: u64,
+    /// The start of the call that granted or extended it. The lease began no earlier.
+    since_ms: u64,
+    /// False once it is lost or given up.
+    pub(super) is_renewed: bool,
+}
+
+impl Lease {
+    pub(super) fn of(job: &Job, since_ms: u64) -> Self {
+        // Use two of the store's timestamps, because the local clock may differ.
+        let duration_ms = match (job.standing.claimed_at, job.standing.lease_expires_at) {
+            (Some(from), Some(until)) => u64::try_from(until.since_ms(from)).unwrap_or_default(),
+            _ => 0,
+        };
+        Self { duration_ms, since_ms, is_renewed: true }
+    }
+
+    /// When to extend it: after a third of its duration, or after `beat_ms` if that is less.
+    fn beat_due_ms(self, beat_ms: u64) -> u64 {
+        self.since_ms.saturating_add((self.duration_ms / 3).min(beat_ms).max(1))
+    }
+
+    pub(super) fn expires_at_ms(self) -> u64 {
+        self.since_ms.saturating_add(self.duration_ms)
+    }
+}
 
 /// The heartbeat in flight and its retry state.
 #[derive(Debug)]
@@ -35,8 +69,7 @@ impl Worker {
         if now_ms < self.heartbeat.none_before_ms {
             return;
         }
-        let is_ours = self.held.iter().filter(|(_, held)| !held.is_lost);
-        let beats: Vec<Ticket> = is_ours.map(|(ticket, _)| ticket.clone()).collect();
+        let beats: Vec<Ticket> = self.leases().map(|(ticket, _)| ticket.clone()).collect();
         self.heartbeat.flight = Some((beats.clone(), now_ms));
         self.actions.push(Action::Heartbeat(beats));
     }
@@ -51,37 +84,49 @@ impl Worker {
             }
         };
         self.heartbeat.retry.succeeded();
+        let mut are_extended = BTreeMap::new();
         for (ticket, answer) in tickets.iter().zip(answers) {
+            are_extended.insert(ticket, answer.is_ok());
             match answer {
-                Ok(beat) => {
-                    if let Some(held) = self.held.get_mut(ticket) {
-                        held.since_ms = began_ms;
-                    }
-                    if beat.cancel_requested {
-                        self.cancel(ticket);
-                    }
-                }
-                // The lease was lost or the job deleted. Either way this worker no longer owns it.
+                Ok(beat) if beat.cancel_requested => self.cancel(ticket),
+                Ok(_) => {}
+                // The lease was lost or the job deleted. For a job that has returned, its settle tells what happened.
                 Err(error) => self.lose(ticket, error),
+            }
+        }
+        for (ticket, lease) in self.leases() {
+            match are_extended.get(ticket) {
+                Some(true) => lease.since_ms = began_ms,
+                Some(false) => lease.is_renewed = false,
+                None => {}
             }
         }
         self.recompute_next_heartbeat();
     }
 
-    /// Schedules heartbeats for a job that has just started.
-    pub(super) fn beats_for(&mut self, held: &RunningJob) {
-        self.heartbeat.none_before_ms = self.heartbeat.none_before_ms.min(held.beat_due_ms(self.settings.beat_ms));
+    /// The leases to extend: those of running jobs, and of results that are not settled yet.
+    fn leases(&mut self) -> impl Iterator<Item = (&Ticket, &mut Lease)> {
+        let running = self.held.iter_mut().map(|(ticket, held)| (ticket, &mut held.lease));
+        let sent = self.flights.values_mut().flat_map(|flight| &mut flight.settlements);
+        let unsettled = sent.chain(&mut self.pending).map(|owed| (&owed.ticket, &mut owed.lease));
+        running.chain(unsettled).filter(|(_, lease)| lease.is_renewed)
+    }
+
+    /// Schedules heartbeats for a lease.
+    pub(super) fn beats_for(&mut self, lease: Lease) {
+        self.heartbeat.none_before_ms = self.heartbeat.none_before_ms.min(lease.beat_due_ms(self.settings.beat_ms));
     }
 
     fn recompute_next_heartbeat(&mut self) {
-        let is_ours = self.held.values().filter(|held| !held.is_lost);
-        let due_ms = is_ours.map(|held| held.beat_due_ms(self.settings.beat_ms)).min();
-        self.heartbeat.none_before_ms = due_ms.unwrap_or(u64::MAX);
+        let beat_ms = self.settings.beat_ms;
+        self.heartbeat.none_before_ms =
+            self.leases().map(|(_, lease)| lease.beat_due_ms(beat_ms)).min().unwrap_or(u64::MAX);
     }
 
     /// The earliest time at which a heartbeat may be due.
     pub(super) fn heart_alarm_ms(&self) -> Option<u64> {
-        let has_nothing = self.held.is_empty() || self.heartbeat.none_before_ms == u64::MAX;
+        let is_settled = self.pending.is_empty() && self.flights.values().all(|flight| flight.settlements.is_empty());
+        let has_nothing = (self.held.is_empty() && is_settled) || self.heartbeat.none_before_ms == u64::MAX;
         if has_nothing || self.heartbeat.flight.is_some() || self.phase == Phase::Ended {
             return None;
         }

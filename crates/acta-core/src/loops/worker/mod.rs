@@ -295,7 +295,7 @@ impl Worker {
 
     /// Whether the job's lease is known to last beyond `now_ms`.
     pub fn has_lease(&self, ticket: &Ticket, now_ms: u64) -> bool {
-        self.held.get(ticket).is_some_and(|job| now_ms < job.expires_at_ms())
+        self.held.get(ticket).is_some_and(|job| now_ms < job.lease.expires_at_ms())
     }
 
     /// The free slots, less those reserved by claims in flight.

@@ -1,5 +1,6 @@
 //! The jobs whose handlers run.
 
+use super::heartbeat::Lease;
 use super::{Action, Note, StopReason, Ticket, Worker};
 use crate::interface::{Interruption, Outcome};
 use crate::model::{EndReason, FailureKind, Job};
@@ -8,45 +9,19 @@ use crate::value::Error;
 /// A job whose handler runs.
 #[derive(Debug)]
 pub(super) struct RunningJob {
-    /// The lease duration.
-    pub(super) lease_ms: u64,
-    /// The start of the call that granted or extended the lease. The lease began no earlier.
-    pub(super) since_ms: u64,
+    pub(super) lease: Lease,
     /// The handler has been notified of a cancellation.
     is_cancelled: bool,
-    /// The lease was lost.
-    pub(super) is_lost: bool,
     /// The handler was told to stop.
     is_stopped: bool,
-}
-
-impl RunningJob {
-    pub(super) fn of(job: &Job, since_ms: u64) -> Self {
-        let job_state = &job.standing;
-        // Use two of the store's timestamps, because the local clock may differ.
-        let lease_ms = match (job_state.claimed_at, job_state.lease_expires_at) {
-            (Some(from), Some(until)) => u64::try_from(until.since_ms(from)).unwrap_or_default(),
-            _ => 0,
-        };
-        Self { lease_ms, since_ms, is_cancelled: false, is_lost: false, is_stopped: false }
-    }
-
-    /// When to extend the lease: after a third of its duration, or after `beat_ms` if that is less.
-    pub(super) fn beat_due_ms(&self, beat_ms: u64) -> u64 {
-        self.since_ms.saturating_add((self.lease_ms / 3).min(beat_ms).max(1))
-    }
-
-    pub(super) fn expires_at_ms(&self) -> u64 {
-        self.since_ms.saturating_add(self.lease_ms)
-    }
 }
 
 impl Worker {
     /// Runs a job that was claimed by a call begun at `since_ms`.
     pub(super) fn start(&mut self, job: Job, since_ms: u64) {
-        let held = RunningJob::of(&job, since_ms);
-        self.beats_for(&held);
-        self.held.insert(Ticket::of(&job), held);
+        let lease = Lease::of(&job, since_ms);
+        self.beats_for(lease);
+        self.held.insert(Ticket::of(&job), RunningJob { lease, is_cancelled: false, is_stopped: false });
         self.actions.push(Action::Start(Box::new(job)));
     }
 
@@ -62,7 +37,7 @@ impl Worker {
     /// Notifies a handler that its lease was lost. Its result will be dropped.
     pub(super) fn lose(&mut self, ticket: &Ticket, error: Error) {
         if let Some(held) = self.held.get_mut(ticket)
-            && !std::mem::replace(&mut held.is_lost, true)
+            && std::mem::replace(&mut held.lease.is_renewed, false)
         {
             self.actions.push(Action::Tell(ticket.clone(), StopReason::Lost));
             self.note(Note::Lost(ticket.clone(), error));
@@ -81,7 +56,7 @@ impl Worker {
     /// A handler has returned: its slot is free, its outcome waits for the next exchange.
     pub(super) fn take_returned(&mut self, now_ms: u64, ticket: &Ticket, outcome: Outcome) {
         let Some(held) = self.held.remove(ticket) else { return };
-        if held.is_lost {
+        if !held.lease.is_renewed {
             return;
         }
         // A handler that gave up because of the shutdown releases its job without using an attempt.
@@ -93,11 +68,11 @@ impl Worker {
         let outcome = match outcome {
             _ if held.is_stopped && has_given_up => Interruption::shut_down().into(),
             // This process was frozen or cut off for a whole lease, so the time may not have gone to the job.
-            Outcome::Failed(failure) if failure.is_timeout() && now_ms >= held.expires_at_ms() => {
+            Outcome::Failed(failure) if failure.is_timeout() && now_ms >= held.lease.expires_at_ms() => {
                 Interruption::instead_of(EndReason::Interrupted, &failure).into()
             }
             outcome => outcome,
         };
-        self.queue_result(ticket.clone(), outcome, held.expires_at_ms());
+        self.queue_result(ticket.clone(), outcome, held.lease);
     }
 }

@@ -53,9 +53,9 @@ impl Worker {
 
     fn abandon_handlers(&mut self) {
         for (ticket, held) in std::mem::take(&mut self.held) {
-            if !held.is_lost {
+            if held.lease.is_renewed {
                 self.note(Note::Abandoned(ticket.clone()));
-                self.queue_result(ticket, Interruption::shut_down().into(), held.expires_at_ms());
+                self.queue_result(ticket, Interruption::shut_down().into(), held.lease);
             }
         }
     }

@@ -296,7 +296,9 @@ fn heartbeats_that_fail_are_repeated_and_lose_nothing() {
 #[test]
 fn outage_is_retried_with_capped_backoff() {
     let mut harness = Harness::of(1);
-    harness.begin(vec![job("a", 1)]);
+    let mut long = job("a", 1);
+    long.standing.lease_expires_at = long.standing.claimed_at.map(|at| at.plus_ms(10 * LEASE_MS));
+    harness.begin(vec![long]);
     let mut pauses = Vec::new();
     harness.on(vec![returned(&job("a", 1))]);
     for number in 2..12 {
@@ -316,10 +318,37 @@ fn result_is_retried_until_lease_expiry_then_reported_dropped() {
     harness.begin(vec![job("a", 1)]);
     harness.on(vec![returned(&job("a", 1))]);
     harness.now_ms = LEASE_MS.unsigned_abs() - 1;
-    assert_eq!(harness.on(vec![failed(2, unavailable())]), ["failing"]);
+    assert_eq!(harness.on(vec![failed(2, unavailable())]), ["failing", "beat a"]);
     let again_ms = harness.worker.alarm_ms().unwrap();
     assert_eq!(harness.at(again_ms), ["settle [a] claim 1"], "one more, though it is late");
     assert_eq!(harness.on(vec![failed(3, unavailable())]), ["failing", "dropped a"]);
+}
+
+#[test]
+fn the_lease_of_a_result_is_extended_until_it_is_settled() {
+    let mut harness = Harness::of(1);
+    harness.begin(vec![job("a", 1)]);
+    assert_eq!(harness.on(vec![returned(&job("a", 1))]), ["settle [a] claim 1"]);
+    for third in 1..=6 {
+        assert_eq!(harness.at(third * LEASE_MS.unsigned_abs() / 3), ["beat a"]);
+        assert!(harness.on(vec![Event::Beaten(Ok(vec![beat(false)]))]).is_empty());
+    }
+    assert_eq!(harness.on(vec![failed(2, unavailable())]), ["failing"], "the result is kept");
+    assert_eq!(harness.at(7 * LEASE_MS.unsigned_abs() / 3), ["settle [a] claim 1", "beat a"]);
+    let overtaken = Event::Beaten(Ok(vec![Err(lost(&Ticket::of(&job("a", 1))))]));
+    assert!(harness.on(vec![overtaken]).is_empty(), "the settle may have ended the lease");
+    assert_eq!(harness.on(vec![settled(3, vec![done()])]), ["recovered", "settled a"]);
+}
+
+#[test]
+fn a_result_that_the_ledger_refuses_does_not_hold_its_job_for_ever() {
+    let mut harness = Harness::of(1);
+    harness.begin(vec![job("a", 1)]);
+    harness.on(vec![returned(&job("a", 1))]);
+    assert_eq!(harness.on(vec![failed(2, closed())]), ["failing", "settle [a] claim 0"]);
+    assert_eq!(harness.on(vec![failed(3, closed())]), ["failing"]);
+    assert!(!harness.at(LEASE_MS.unsigned_abs()).contains(&"beat a".into()));
+    assert_eq!(harness.on(vec![failed(4, closed())]), ["failing", "dropped a"]);
 }
 
 #[test]

@@ -63,6 +63,7 @@ pub(super) static RELEASE: Release = Release {
         query!("postgres/functions/stats"),
         query!("postgres/functions/prune"),
         query!("postgres/functions/maintenance"),
+        query!("postgres/functions/outlook"),
         query!("postgres/functions/input"),
         query!("postgres/functions/items"),
         query!("postgres/functions/outcomes"),

@@ -158,11 +158,39 @@
 \set HAS_LEASE            (s.attempts >= 0 AND s.state + (s.flags & {BUSINESS}) IN ({CLAIMED}, {RUNNING}))
 \set HOLDS_SLOT           ({IS_HELD} AND s.limit_key IS NOT NULL)
 
+-- A deleted queue keeps its row, under the path `/<ns>`, until its data is purged. Valid paths sort after that.
+\set FIRST_PATH           '0'
+
 -- The columns of `s` that the codec reads.
 \set STATE                s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts,
                           s.fence, s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at,
                           s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at, s.settled,
                           s.settled_run_at
+
+-- Those of `j`, a row of acta.jobs: without its payload, and with it.
+\set OUTLINE              j.id, j.name, j.lane, j.key, j.dedup_key, 'null', j.created_at, j.backoff, j.lease_ms,
+                          j.traceparent, j.attributes
+\set IDENTITY             j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms,
+                          j.traceparent, j.attributes
+-- Those of `w`, a row of acta.whole, with its payload and output if $3.
+\set WHOLE                w.job, w.state, w.place, w.priority, w.lane_number, w.flags, w.attempts, w.max_attempts,
+                          w.fence, w.lost_leases, w.run_at, w.expires_at, w.wait_until, w.lease_expires_at,
+                          w.claimed_by, w.claimed_at, w.finished_at, w.retention_ms, w.prune_at, w.settled,
+                          w.settled_run_at, w.id, w.name, w.lane, w.key, w.dedup_key,
+                          CASE WHEN $3 THEN w.payload ELSE 'null' END, w.created_at, w.backoff, w.lease_ms,
+                          w.traceparent, w.attributes, w.wait, w.progress, w.started_at,
+                          CASE WHEN $3 THEN w.output END, w.exception, w.ns
+-- The columns of acta.standing that the rules write (Cells).
+\set CELLS                state, place, priority, lane, flags, attempts, max_attempts, fence, lost_leases, run_at,
+                          expires_at, wait_until, lease_expires_at, claimed_by, claimed_at, finished_at, retention_ms,
+                          prune_at, settled, settled_run_at, due_at
+
+-- The queue and the row of the job with the id $2, which may carry the row number $1.
+\set LOCATED              (SELECT (SELECT n.path FROM acta.namespaces n WHERE n.ns = j.ns AND n.path >= {FIRST_PATH}),
+                                  j.job
+                           FROM (SELECT o.job, o.ns FROM acta.jobs o WHERE o.job = $1 AND o.id = $2 UNION ALL
+                                 SELECT o.job, o.ns FROM acta.jobs o WHERE o.is_foreign AND o.id = $2) j)
+                          l (path, job)
 
 -- Whether a ready job has the time since which it is ready in `wait_until` (acta-core: Rules::note_ready), and a
 -- released key its last job.
@@ -184,9 +212,6 @@
 -- A condition on the row `g` of acta.ledger. The library declares its format in the setting `acta.format`, or the
 -- highest one to finish jobs that it holds. Callers of the documented functions declare none.
 \set IS_ADMITTED          (g.oldest_format > nullif(current_setting('acta.format', true), '')::integer) IS NOT TRUE
-
--- A deleted queue keeps its row, under the path `/<ns>`, until its data is purged. Valid paths sort after that.
-\set FIRST_PATH           '0'
 
 -- Settings of entry points. A queue's statistics are always stale, so plans must not depend on them. Bitmap scans
 -- would not mark dead index entries.

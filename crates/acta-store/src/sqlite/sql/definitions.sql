@@ -9,6 +9,9 @@
 \set IS_DELETED (n.path < '0')
 \set IS_PRESENT (n.path >= '0')
 
+-- A condition on a row of acta_jobs. Damaged attributes must not fail the statement.
+\set HAS_DEPENDENCIES (CASE WHEN json_valid(attributes) THEN json_type(attributes, '$.after') END = 'array')
+
 -- The status of a link to the job with the row `s` of acta_standing.
 \set LINK_STATUS (CASE WHEN s.state >= 6 THEN s.state WHEN s.state IS NULL THEN 9 ELSE 0 END)
 -- Joins the job `j` with the id `w.id` in a queue that is present, and its state `s`.

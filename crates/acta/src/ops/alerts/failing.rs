@@ -7,9 +7,10 @@ use acta_core::internal::{if_supported, robot_of};
 use acta_core::stats::first_minute;
 use acta_core::store::JobQuery;
 use acta_core::trend::Trend;
-use acta_core::{Label, Result, State};
+use acta_core::{Label, Result, State, Timestamp};
 
-use super::{Alert, AlertKind, optional};
+use super::sampling::Samples;
+use super::{Alert, AlertKind};
 use crate::Ledger;
 use crate::internal::text::CountExt;
 use crate::ops::QueueSummary;
@@ -58,30 +59,28 @@ pub(super) async fn alerts(ledger: &Ledger, queues: &[QueueSummary], trends: &[T
     let mut alerts = Vec::new();
     for queue in queues {
         let recent = recent.get(&queue.namespace).copied().unwrap_or_default();
-        for mut alert in of_queue(queue, recent) {
-            if alert.kind == AlertKind::FailureRate {
-                optional(advise(ledger, queue, recent, &mut alert).await)?;
-            }
-            alerts.push(alert);
-        }
+        alerts.extend(of_queue(queue, recent).into_iter().map(|alert| (alert, queue, recent)));
     }
-    Ok(alerts)
+    let failing = alerts.iter().filter(|(alert, ..)| alert.kind == AlertKind::FailureRate);
+    let failing: Vec<_> = failing.map(|(_, queue, _)| queue.namespace.clone()).collect();
+    let newest = |state| Samples::read(ledger, failing.clone(), JobQuery::new().state(state), SAMPLED_JOBS);
+    let samples = [newest(State::Failed).await?, newest(State::Succeeded).await?];
+    for (alert, queue, recent) in alerts.iter_mut().filter(|(alert, ..)| alert.kind == AlertKind::FailureRate) {
+        advise(alert, queue, &samples, first_minute(ledger.clock().now(), recent.minutes));
+    }
+    Ok(alerts.into_iter().map(|(alert, ..)| alert).collect())
 }
 
 /// Names any robot with most of the system failures but not most of the successes, and suggests the breaker.
-async fn advise(ledger: &Ledger, queue: &QueueSummary, recent: RecentAttempts, alert: &mut Alert) -> Result<()> {
-    let since = first_minute(ledger.clock().now(), recent.minutes);
-    let robots_of = async |state| {
-        let newest = JobQuery::new().queue(&queue.namespace).state(state).without_payloads().limit(SAMPLED_JOBS);
-        let jobs = ledger.jobs().list(newest).await?.jobs.into_iter().map(|found| found.into_stored().job.standing);
+fn advise(alert: &mut Alert, queue: &QueueSummary, samples: &[Samples; 2], since: Timestamp) {
+    let [failed, succeeded] = samples.each_ref().map(|sample| {
+        let jobs = sample.of(&queue.namespace).iter().map(|found| &found.job.standing);
         let jobs = jobs.filter(|job| !job.business && job.finished_at >= Some(since));
-        Ok::<Vec<_>, acta_core::Error>(jobs.filter_map(|job| job.claimed_by.as_ref().map(robot_of)).collect())
-    };
-    let failed = robots_of(State::Failed).await?;
+        jobs.filter_map(|job| job.claimed_by.as_ref().map(robot_of)).collect::<Vec<_>>()
+    });
     if (failed.len() as u64) < MIN_FAILURES {
-        return Ok(());
+        return;
     }
-    let succeeded = robots_of(State::Succeeded).await?;
     let has_most = |all: &[Label], robot: &Label| all.iter().filter(|other| *other == robot).count() * 2 > all.len();
     let is_culprit = |robot: &&Label| has_most(&failed, robot) && !succeeded.is_empty() && !has_most(&succeeded, robot);
     alert.robot = failed.iter().find(is_culprit).cloned();
@@ -89,7 +88,6 @@ async fn advise(ledger: &Ledger, queue: &QueueSummary, recent: RecentAttempts, a
     if queue.settings.breaker.is_none() {
         alert.detail += " Turn the queue's breaker on to stop such a run early.";
     }
-    Ok(())
 }
 
 fn of_queue(queue: &QueueSummary, recent: RecentAttempts) -> Vec<Alert> {

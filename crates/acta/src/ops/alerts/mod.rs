@@ -2,6 +2,7 @@
 
 mod failing;
 mod robots;
+mod sampling;
 mod schedules;
 mod waiting;
 
@@ -194,9 +195,10 @@ impl Ledger {
     /// schedules.
     pub async fn alerts_of(&self, queues: &[QueueSummary], trends: &[Trend]) -> Result<Vec<Alert>> {
         let mut alerts = failing::alerts(self, queues, trends).await?;
-        alerts.extend(robots::alerts(self, queues).await?);
+        let held = sampling::Samples::held(self, queues).await?;
+        alerts.extend(robots::alerts(self, queues, &held).await?);
         alerts.extend(failing::of_dependents(self, queues).await?);
-        alerts.extend(waiting::alerts(self, queues).await?);
+        alerts.extend(waiting::alerts(self, queues, &held).await?);
         alerts.extend(self.schedule_alerts().await?);
         Alert::sort(&mut alerts);
         Ok(alerts)

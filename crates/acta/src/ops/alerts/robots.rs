@@ -4,19 +4,17 @@ use acta_core::history::EndReason;
 use acta_core::internal::robot_of;
 use acta_core::policy::WORKER_LOST;
 use acta_core::stats::Registered;
-use acta_core::store::JobQuery;
 use acta_core::{JobId, JobState, Result, Span, State, Timestamp};
 
+use super::sampling::Samples;
 use super::{Alert, AlertKind, optional};
 use crate::Ledger;
 use crate::internal::text::{CountExt, MillisExt, TimeExt};
 use crate::ops::{JobView, QueueSummary, Suspension};
 
 const SUSPENSIONS_PER_QUEUE: usize = 5;
-/// How many of the oldest claimed jobs, and of the oldest running ones, are checked for their run time.
-const SAMPLED_JOBS: usize = 200;
 
-pub(super) async fn alerts(ledger: &Ledger, queues: &[QueueSummary]) -> Result<Vec<Alert>> {
+pub(super) async fn alerts(ledger: &Ledger, queues: &[QueueSummary], held: &Samples) -> Result<Vec<Alert>> {
     let mut alerts = Vec::new();
     for queue in queues {
         let now = queue.activity.as_ref().map_or_else(|| ledger.clock().now(), |activity| activity.at);
@@ -28,7 +26,7 @@ pub(super) async fn alerts(ledger: &Ledger, queues: &[QueueSummary]) -> Result<V
         }
         alerts.extend(of_stuck_handlers(queue));
         alerts.extend(of_lost_workers(queue, now));
-        alerts.extend(optional(of_long_jobs(ledger, queue, now).await)?.flatten());
+        alerts.extend(of_long_jobs(queue, held.of(&queue.namespace), now));
     }
     Ok(alerts)
 }
@@ -91,7 +89,7 @@ fn of_lost_workers(queue: &QueueSummary, now: Timestamp) -> Option<Alert> {
     Some(Alert { robot: Some(robot.clone()), ..Alert::of_queue(AlertKind::WorkerLost, &queue.namespace, detail) })
 }
 
-async fn of_long_jobs(ledger: &Ledger, queue: &QueueSummary, now: Timestamp) -> Result<Option<Alert>> {
+fn of_long_jobs(queue: &QueueSummary, held: &[JobView], now: Timestamp) -> Option<Alert> {
     let set = queue.settings.alert_run_time;
     let threshold = set.unwrap_or(Span::of(Alert::RUN_TIME));
     let age_ms = |job: &JobState| job.claimed_at.map_or(0, |at| now.since_ms(at));
@@ -99,18 +97,13 @@ async fn of_long_jobs(ledger: &Ledger, queue: &QueueSummary, now: Timestamp) -> 
     let is_long = |job: &JobState| {
         age_ms(job) > threshold.as_millis() && !job.is_lapsed(now) && (set.is_some() || job.timeout_at().is_none())
     };
-    let mut long = Vec::<JobView>::new();
-    for state in [State::Claimed, State::Running].into_iter().filter(|state| queue.states.contains_key(state.word())) {
-        let query = JobQuery::new().queue(&queue.namespace).state(state).oldest_first().without_payloads();
-        let held = ledger.jobs().list(query.limit(SAMPLED_JOBS)).await?.jobs;
-        long.extend(held.into_iter().filter(|found| is_long(&found.job.standing)));
-    }
-    Ok(long.iter().max_by_key(|found| age_ms(&found.job.standing)).map(|longest| {
+    let long: Vec<_> = held.iter().filter(|found| is_long(&found.job.standing)).collect();
+    long.iter().max_by_key(|found| age_ms(&found.job.standing)).map(|longest| {
         let (job, count) = (&longest.job.standing, (long.len() as u64).of("job"));
         let robot = job.claimed_by.as_ref().map(|robot| format!(" on {robot}")).unwrap_or_default();
         let detail =
             format!("{count} running for over {threshold}, the longest for {}{robot}.", age_ms(job).duration());
         let alert = Alert::of_queue(AlertKind::LongJob, &queue.namespace, detail);
         Alert { job: Some(longest.id().clone()), robot: job.claimed_by.clone(), ..alert }
-    }))
+    })
 }

@@ -7,6 +7,7 @@ use acta_core::explain::LaneView;
 use acta_core::store::JobQuery;
 use acta_core::{Namespace, Result, Span, State, Timestamp};
 
+use super::sampling::Samples;
 use super::{Alert, AlertKind, optional};
 use crate::Ledger;
 use crate::internal::text::{CountExt, MillisExt, TimeExt};
@@ -31,27 +32,21 @@ impl QueueSummary {
     /// Whether any worker or robot is active on the queue. An unregistered robot is detected by a recent claim or,
     /// during a long job, by its lease.
     pub async fn has_worker(&self, ledger: &Ledger) -> Result<bool> {
-        if self.live_workers() > 0 || self.has_claims() {
-            return Ok(true);
-        }
-        for state in [State::Claimed, State::Running] {
-            if self.states.contains_key(state.word()) {
-                let oldest =
-                    JobQuery::new().queue(&self.namespace).state(state).oldest_first().without_payloads().limit(5);
-                let held = ledger.jobs().list(oldest).await?.jobs;
-                if held.iter().any(|found| !found.job.standing.is_lapsed(ledger.clock().now())) {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
+        let is_served = |held| self.is_served(&held, ledger.clock().now());
+        Ok(is_served(Samples::default()) || is_served(Samples::held(ledger, std::slice::from_ref(self)).await?))
+    }
+
+    fn is_served(&self, held: &Samples, now: Timestamp) -> bool {
+        self.live_workers() > 0
+            || self.has_claims()
+            || held.of(&self.namespace).iter().any(|found| !found.job.standing.is_lapsed(now))
     }
 }
 
-pub(super) async fn alerts(ledger: &Ledger, queues: &[QueueSummary]) -> Result<Vec<Alert>> {
+pub(super) async fn alerts(ledger: &Ledger, queues: &[QueueSummary], held: &Samples) -> Result<Vec<Alert>> {
     let mut alerts = Vec::new();
     for queue in queues {
-        alerts.extend(optional(of_queue(ledger, queue).await)?.flatten());
+        alerts.extend(optional(of_queue(ledger, queue, held).await)?.flatten());
     }
     let blocked = |queue: &QueueSummary| queue.count(|state| state == State::Blocked);
     // Skip queues with a suspended job name: it has its own alert, and the breaker's trials delay lane heads.
@@ -64,13 +59,14 @@ pub(super) async fn alerts(ledger: &Ledger, queues: &[QueueSummary]) -> Result<V
     Ok(alerts)
 }
 
-async fn of_queue(ledger: &Ledger, queue: &QueueSummary) -> Result<Option<Alert>> {
+async fn of_queue(ledger: &Ledger, queue: &QueueSummary, held: &Samples) -> Result<Option<Alert>> {
     let unfinished = queue.count(|state| !state.is_final());
     let wait_time = queue.settings.alert_wait_time.unwrap_or(Span::of(Alert::WAIT_TIME));
     let (kind, detail) = if queue.paused && unfinished > 0 {
         (AlertKind::QueuePaused, format!("It holds {}.", unfinished.of("unfinished job")))
     } else if let Some(age) = queue.oldest_ready_ms()
-        && queue.needs_worker(ledger).await?
+        && !queue.is_served(held, ledger.clock().now())
+        && !is_throttled(ledger, queue).await?
     {
         let ready = queue.count(|state| state == State::Ready);
         (AlertKind::NoWorker, format!("{} ready, the oldest for {}.", ready.of("job"), age.duration()))

@@ -16,9 +16,6 @@ use crate::internal::notifications;
 use crate::maintenance::purge_step;
 pub use finding::{Erasure, Match};
 
-/// How many jobs one write erases. It makes several statements for each, while it holds their locks.
-const PER_WRITE: usize = 100;
-
 impl Jobs {
     /// Deletes a finished job now, with its history, steps, signals, log and files, and with the jobs of its on-failure
     /// handler. Its children stay, and its deduplication key stays taken. The audit log records only its id.
@@ -26,28 +23,37 @@ impl Jobs {
         self.apply(id, Amendment::Erase).await
     }
 
-    /// Erases jobs, and returns their results in order. A job can go only after those that need it, so the refused ones
-    /// are tried again, in reverse, for as long as that helps.
-    pub(super) async fn erase_all(&self, targets: &[Target]) -> Result<Vec<Result<Operated>>> {
-        let (mut open, mut results) = (targets.iter().enumerate().collect::<Vec<_>>(), BTreeMap::new());
+    /// Erases jobs, and reports each as soon as it is gone. A job can go only after those that need it, so the refused
+    /// ones are tried again, in reverse, for as long as that helps. They are reported last.
+    pub(super) async fn erase_all<E: From<Error>>(
+        &self,
+        targets: &[Target],
+        mut report: impl FnMut(&JobId, Result<Operated>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut open: Vec<_> = targets.iter().enumerate().collect();
         // An on-failure job or an alert would be gone once its original is erased.
         let is_copy = |queue: &Namespace| failure_queue::source(queue).is_some() || *queue == notifications::queue();
         open.sort_by_key(|(_, target)| !is_copy(&target.namespace));
         loop {
             let queues = open.chunk_by(|(_, one), (_, other)| one.namespace == other.namespace);
-            let batches: Vec<_> = queues.flat_map(|queue| queue.chunks(BATCH)).collect();
+            let (batches, mut refusals) =
+                (queues.flat_map(|queue| queue.chunks(BATCH)).collect::<Vec<_>>(), BTreeMap::new());
             for batch in batches {
                 let (queue, ids) =
                     (batch[0].1.namespace.clone(), batch.iter().map(|(_, target)| target.id.clone()).collect());
-                let erased = self.ledger.perform().operate(queue, ids, Amendment::Erase.into()).await?;
-                results.extend(batch.iter().map(|(index, _)| *index).zip(erased));
+                let results = self.ledger.perform().operate(queue, ids, Amendment::Erase.into()).await?;
+                for ((index, target), result) in batch.iter().zip(results) {
+                    match result {
+                        Ok(erased) => report(&target.id, Ok(erased))?,
+                        Err(error) => drop(refusals.insert(*index, error)),
+                    }
+                }
             }
-            let before = open.len();
-            open.retain(|(index, _)| results.get(index).is_some_and(Result::is_err));
+            if refusals.len() == open.len() {
+                return refusals.into_iter().try_for_each(|(index, error)| report(&targets[index].id, Err(error)));
+            }
+            open.retain(|(index, _)| refusals.contains_key(index));
             open.reverse();
-            if open.len() == before {
-                return Ok(results.into_values().collect());
-            }
         }
     }
 
@@ -66,11 +72,9 @@ impl Jobs {
     async fn erase_copies(&self, queue: &Namespace, ids: &[JobId]) -> Result<HashMap<JobId, Error>> {
         let Some(failures) = self.ledger.queue_at(queue).failure_queue().await? else { return Ok(HashMap::new()) };
         let failures = failures.namespace;
-        let mut refusals = HashMap::new();
-        for ids in ids.chunks(PER_WRITE) {
-            let checks = self.amend(queue, ids.iter().map(|id| (id.clone(), Amendment::CheckErase)).collect()).await?;
-            refusals.extend(ids.iter().zip(checks).filter_map(|(id, check)| Some((id.clone(), check.err()?))));
-        }
+        let checks = self.amend(queue, ids.iter().map(|id| (id.clone(), Amendment::CheckErase)).collect()).await?;
+        let refusals: HashMap<_, _> =
+            ids.iter().zip(checks).filter_map(|(id, check)| Some((id.clone(), check.err()?))).collect();
         let wanted: HashSet<_> = ids.iter().collect();
         let mut kept = HashMap::new();
         let (mut originals, mut copies) = (Vec::new(), Vec::new());
@@ -98,7 +102,7 @@ impl Jobs {
 
     async fn erase_and_audit(&self, queue: &Namespace, ids: &[JobId]) -> Result<Vec<Result<Operated>>> {
         let (jobs, mut all) = (self.by_ids(&Vec::from_iter(ids), false).await?, Vec::with_capacity(ids.len()));
-        for ids in ids.chunks(PER_WRITE) {
+        for ids in ids.chunks(BATCH) {
             let results = self.amend(queue, ids.iter().map(|id| (id.clone(), Amendment::Erase)).collect()).await?;
             self.audit_changed("erase", queue, ids, &results).await;
             all.extend(results);

@@ -3,17 +3,24 @@
 use std::collections::{HashMap, HashSet};
 
 use acta_core::internal::{TURN_PREFIX, if_supported, scalar_at};
-use acta_core::store::{Action, Amendment, JobQuery, Operation, RecordKind};
+use acta_core::store::{Action, Amendment, JobQuery, Operated, Operation, RecordKind};
 use acta_core::{JobId, Namespace, QueueConfig, Result};
 use serde_json::Value;
 
-use super::PER_WRITE;
 use crate::internal::notifications;
 use crate::internal::records::Records;
 use crate::ops::{AlertKind, BATCH, JobView, Jobs};
 
 /// The tenant whose turn it is, after a prefix and three digits for the priority, and how many jobs it has started.
 const TURNS: Records<(String, u32)> = Records::of(RecordKind::Turn);
+
+/// How many jobs are held in memory with their payloads.
+const WHOLE_JOBS: usize = 100;
+
+/// Ignores refusals, but not the error of a transaction that has failed.
+fn ignore_refusals(results: Vec<Result<Operated>>) -> Result<()> {
+    results.into_iter().filter_map(Result::err).find(|error| !error.is_job_specific()).map_or(Ok(()), Err)
+}
 
 impl Jobs {
     /// Removes the tenants of jobs that are about to be erased from the state of the queue's limits and turns.
@@ -23,7 +30,7 @@ impl Jobs {
             return Ok(());
         }
         let (mut partitions, mut tenants) = (HashMap::new(), HashSet::new());
-        for some in ids.chunks(PER_WRITE) {
+        for some in ids.chunks(WHOLE_JOBS) {
             for (id, job) in self.by_ids(&Vec::from_iter(some), true).await? {
                 if job.state().is_final() {
                     // A key that ends with the limit's name holds no value.
@@ -37,9 +44,9 @@ impl Jobs {
             partitions.remove(&key);
         }
         let amendments: Vec<_> = partitions.into_values().map(|id| (id, Amendment::ForgetPartition)).collect();
-        for some in amendments.chunks(PER_WRITE) {
+        for some in amendments.chunks(BATCH) {
             // A job that is refused here is refused by the erasure too.
-            self.amend(queue, some.to_vec()).await?;
+            ignore_refusals(self.amend(queue, some.to_vec()).await?)?;
         }
         for turn in TURNS.all(&self.ledger, &format!("{queue} ")).await? {
             let tenant = turn.value.0.strip_prefix(TURN_PREFIX).and_then(|rest| rest.get(3..));
@@ -105,12 +112,13 @@ impl Jobs {
             Ok(())
         };
         self.for_each(JobQuery::new().queue(&deliveries.namespace), note).await?;
-        for ids in quoting.chunks(PER_WRITE) {
+        for ids in quoting.chunks(BATCH) {
             let (namespace, action) = (deliveries.namespace.clone(), Action::Cancel { force: true });
             // The ledger refuses to cancel those that have ended.
             let cancel = Operation { namespace, ids: ids.to_vec(), action, actor: None, reason: None };
-            self.ledger.store().operate(cancel).await?;
-            self.amend(&deliveries.namespace, ids.iter().map(|id| (id.clone(), Amendment::Erase)).collect()).await?;
+            ignore_refusals(self.ledger.store().operate(cancel).await?)?;
+            let erasures = ids.iter().map(|id| (id.clone(), Amendment::Erase)).collect();
+            ignore_refusals(self.amend(&deliveries.namespace, erasures).await?)?;
         }
         Ok(())
     }

@@ -32,6 +32,26 @@ fn concurrent_changes_of_different_settings_are_all_kept() {
 }
 
 #[test]
+fn a_bulk_action_goes_page_by_page_and_meets_each_job_once() {
+    let fixture = Fixture::new();
+    let server = Served::start(&fixture, &[]);
+    server.ok("POST Q/items", &json!({ "items": vec![json!({ "payload": 1 }); 5] }).to_string());
+    let (mut request, mut changed) = (json!({ "filter": { "status": "ready" }, "name": "go", "limit": 2 }), Vec::new());
+    loop {
+        let page = server.ok("POST /jobs/bulk/signal", &request.to_string());
+        changed.push(page["changed"].clone());
+        let Some(next) = page.get("next") else { break };
+        request["after"] = next.clone();
+    }
+    assert_eq!(changed, [2, 2, 1]);
+    for (member, value, field) in [("limit", json!(1_001), "limit"), ("limit", Value::Null, "after")] {
+        request[member] = value;
+        let refused = server.send("POST /jobs/bulk/signal", &[], &request.to_string());
+        assert!(refused.status == 400 && refused.json["field"] == field, "{refused:?}");
+    }
+}
+
+#[test]
 fn a_patch_changes_only_what_it_names() {
     let fixture = Fixture::new();
     let server = Served::start(&fixture, &[]);

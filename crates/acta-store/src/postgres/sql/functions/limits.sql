@@ -137,13 +137,20 @@ BEGIN
                        CASE WHEN scan.parked > 0 AND asked.in_rounds THEN wanted + {MAX_PARKED} - parked END);
     END LOOP;
     picks.has_stopped := stopped_at IS NOT NULL AND parked > 0;
-    WITH pool AS (
+    WITH roomy AS (
+        -- Each of the first partitions with room has a job to take, so the room of later ones does not matter.
+        SELECT k.limit_key, k.names, r.room
+        FROM (SELECT g.limit_key, array_agg(g.name) AS names
+              FROM acta._parked_groups(space.ns, numbers) g, acta._parked(space.ns, g.name, g.limit_key, 1, now_ms) p
+              GROUP BY g.limit_key ORDER BY min(ARRAY[-p.priority, p.place]) OFFSET 0) k,
+             acta._room(space.ns, limits, k.limit_key, wanted, now_ms) r
+        WHERE r.room > 0 LIMIT wanted
+    ), pool AS (
         SELECT f.*, s.* FROM unnest(scan.rows, scan.limit_keys, scan.rooms) f (at, limit_key, room),
                              LATERAL (SELECT o.priority, o.place FROM acta.standing o WHERE o.ctid = f.at LIMIT 1) s
         UNION ALL
-        SELECT p.at, g.limit_key, r.room, p.priority, p.place
-        FROM acta._parked_groups(space.ns, numbers) g, acta._room(space.ns, limits, g.limit_key, wanted, now_ms) r,
-             acta._parked(space.ns, g.name, g.limit_key, r.room, now_ms) p
+        SELECT p.at, g.limit_key, g.room, p.priority, p.place
+        FROM roomy g, unnest(g.names) n, acta._parked(space.ns, n, g.limit_key, g.room, now_ms) p
         -- A parked job must not overtake a candidate that the scan has not reached.
         WHERE stopped_at IS NULL OR ARRAY[-p.priority, p.place] <= stopped_at
     ), ranked AS (

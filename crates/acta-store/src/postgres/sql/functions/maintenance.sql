@@ -69,14 +69,15 @@ BEGIN
 END $$;
 
 -- The queues that have due or pending jobs, or something to prune. Statistics count once they are `stale_ms` old.
-CREATE OR REPLACE FUNCTION acta._due_queues(now_ms bigint, stale_ms bigint) RETURNS SETOF text
+CREATE OR REPLACE FUNCTION acta._due_queues(now_ms bigint, stale_ms bigint, among text[] DEFAULT NULL)
+RETURNS SETOF text
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 BEGIN
     now_ms := _now(now_ms);
     -- With EXISTS, the planner might read each table as a whole.
     RETURN QUERY
     SELECT space.path
-    FROM namespaces space,
+    FROM (SELECT * FROM namespaces n WHERE among IS NULL OR n.path = ANY (among) OFFSET 0) space,
          _since(space.due_from, space.marked_at, now_ms) due,
          _since(space.prune_from, space.marked_at, now_ms) kept
     WHERE space.path >= {FIRST_PATH} AND coalesce(

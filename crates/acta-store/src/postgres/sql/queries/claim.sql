@@ -22,6 +22,9 @@ ORDER BY s.priority DESC, s.place
 -- name: claim
 SELECT * FROM acta._claim($1, ROW($2, $3, $4, $5, $6, $8, true), $9, $7)
 
+-- name: outlooks
+SELECT * FROM acta._outlooks($1, $2, $3, $4, $5)
+
 -- name: queue_has_arrivals
 -- Notices count too: a claim passes over those whose jobs are locked.
 SELECT acta._arrivals(q.ns) IS NOT NULL
@@ -35,8 +38,11 @@ SELECT count(*) FROM acta.standing s WHERE s.ns = $1 AND {HAS_LEASE} AND s.lease
 -- The demand of each queue (acta-core: Rules::demand), or null if limits, turns, its gate or a lane may change it.
 -- And whether a claim would first attach pending jobs to their lanes.
 SELECT CASE WHEN n.ns IS NULL THEN 0
-            WHEN n.policy ? 'limits' OR EXISTS (SELECT FROM acta.standing s WHERE s.ns = n.ns AND {IS_PARKED} OFFSET 0)
-              OR EXISTS (SELECT FROM acta.records r WHERE r.kind = 'gate' AND r.key = n.path OFFSET 0)
+            WHEN EXISTS (SELECT FROM acta.standing s WHERE s.ns = n.ns AND {IS_PARKED} OFFSET 0)
+              OR (n.policy ? 'limits'
+                  OR EXISTS (SELECT FROM acta.records r WHERE r.kind = 'gate' AND r.key = n.path OFFSET 0))
+                 AND (EXISTS (SELECT FROM acta._candidates(n.ns, NULL, 1, $2))
+                      OR EXISTS (SELECT FROM acta.standing s WHERE s.ns = n.ns AND s.due_at <= $2 OFFSET 0))
               OR EXISTS (SELECT FROM (SELECT o.*, $2 AS now_ms FROM acta.standing o WHERE o.ns = n.ns AND o.due_at <= $2
                                       ORDER BY o.due_at LIMIT $3) s
                          WHERE s.lane IS NOT NULL AND ({IS_PAUSED} OR {IS_EXPIRED})) THEN NULL

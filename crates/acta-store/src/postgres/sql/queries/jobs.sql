@@ -3,17 +3,15 @@
 -- name: begin
 SELECT acta._begin(true)
 
--- name: delete_detail
-DELETE FROM acta.details WHERE job = $1
-
--- name: delete_signals
-DELETE FROM acta.signals WHERE job = $1
-
--- name: delete_steps
-DELETE FROM acta.steps WHERE job = $1
-
--- name: detail
-SELECT wait, progress, started_at, output, exception FROM acta.details WHERE job = $1
+-- name: details
+-- This and the other reads for a list of rows stop at the byte budget.
+SELECT job, wait, progress, started_at, output, exception
+FROM (SELECT i.job, d.*, sum(d.bytes) OVER (ORDER BY i.nth) - d.bytes AS before
+      FROM unnest($1) WITH ORDINALITY i (job, nth) LEFT JOIN LATERAL (
+          SELECT wait, progress, started_at, output, exception,
+                 coalesce(octet_length(output), 0) + coalesce(octet_length(exception), 0) AS bytes
+          FROM acta.details WHERE job = i.job LIMIT 1) d ON true) d
+WHERE coalesce(before, 0) < {MAX_BYTES}
 
 -- name: enqueue
 SELECT array_send(acta._add($1, true, $2, $3, $4, $5))
@@ -25,17 +23,10 @@ SELECT array_send(acta._add_request($1, $2, $3, $4, $5, $6, $7, $8))
 SELECT id, created, state, payload_differs FROM acta.enqueue_many($1, $2::text::json)
 
 -- name: find
-SELECT {STATE}, j.id
-FROM acta.standing s JOIN acta.jobs j ON j.job = s.job
-WHERE s.job = $1 AND j.id = $2 AND s.ns = $3
-
--- name: find_foreign
-SELECT {STATE}, j.id
-FROM acta.jobs j JOIN acta.standing s ON s.job = j.job
-WHERE j.is_foreign AND j.id = $1 AND s.ns = $2
-
--- name: forget
-SELECT acta._forget(ARRAY[$1::bigint])
+SELECT {STATE}, {OUTLINE}
+FROM unnest($2, $3) WITH ORDINALITY i (job, id, nth), acta._find($1, i.job, i.id) j,
+     LATERAL (SELECT * FROM acta.standing o WHERE o.job = j.job LIMIT 1) s
+ORDER BY i.nth
 
 -- name: heartbeat
 SELECT fault, state, fence, holder, lease_expires_at, cancel_requested
@@ -55,25 +46,17 @@ ORDER BY event
 SELECT acta._lock_for_action($1, $2, $3, $4, $5), n.keys, n.lanes
 -- The keys and the lanes of the jobs cannot be found any more once a job is erased.
 FROM (SELECT array_remove(array_agg(j.dedup_key), NULL) AS keys, array_remove(array_agg(j.lane), NULL) AS lanes
-      FROM unnest($2::bigint[], $3::text[]) i (job, id), acta._find($6, i.job, i.id) j) n
+      FROM unnest($2::bigint[], $3::text[]) i (job, id),
+           acta._find((SELECT ns FROM acta.namespaces WHERE path = $1), i.job, i.id) j) n
 
--- name: identity
-SELECT j.id, j.name, j.lane, j.key, j.dedup_key, CASE WHEN $2 THEN j.payload ELSE 'null' END, j.created_at,
-       j.backoff, j.lease_ms, j.traceparent, j.attributes
-FROM acta.jobs j
-WHERE j.job = $1
+-- name: identities
+SELECT j.job, {IDENTITY}
+FROM (SELECT o.*, sum(octet_length(o.payload)) OVER (ORDER BY i.nth) - octet_length(o.payload) AS _before
+      FROM unnest($1) WITH ORDINALITY i (job, nth), LATERAL (SELECT * FROM acta.jobs WHERE job = i.job LIMIT 1) o) j
+WHERE j._before < {MAX_BYTES}
 
--- name: insert_job
-INSERT INTO acta.jobs (job, ns, id, is_foreign, name, lane, key, dedup_key, payload, created_at, backoff, lease_ms,
-                       traceparent, attributes)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)
-
--- name: insert_standing
-INSERT INTO acta.standing (job, ns, name, state, place, priority, lane, flags, attempts, max_attempts, fence,
-                           lost_leases, run_at, expires_at, wait_until, lease_expires_at, claimed_by, claimed_at,
-                           finished_at, retention_ms, prune_at, settled, settled_run_at, due_at)
-VALUES ($1, $2, coalesce((SELECT n.number FROM acta.names n WHERE n.name = $3), 0), $4, $5, $6, $7, $8, $9, $10, $11,
-        $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22, $23, $24)
+-- name: outline
+SELECT {OUTLINE} FROM acta.jobs j WHERE j.job = $1
 
 -- name: last_number
 SELECT CASE WHEN is_called THEN last_value ELSE 0 END FROM acta.numbers
@@ -86,15 +69,10 @@ WITH keys_gone AS (DELETE FROM acta.keys k WHERE k.ns = $1 AND k.key = ANY ($2::
 SELECT acta._drop_unused_lanes($1, $3)
 
 -- name: locate
-SELECT n.path, j.job FROM acta.jobs j JOIN acta.namespaces n ON n.ns = j.ns
-WHERE j.job = $1 AND j.id = $2 AND n.path >= {FIRST_PATH}
+SELECT l.path, l.job FROM {LOCATED} WHERE l.path IS NOT NULL
 
--- name: locate_foreign
-SELECT n.path, j.job FROM acta.jobs j JOIN acta.namespaces n ON n.ns = j.ns
-WHERE j.is_foreign AND j.id = $1 AND n.path >= {FIRST_PATH}
-
--- name: next_number
-SELECT nextval('acta.numbers')
+-- name: next_numbers
+SELECT nextval('acta.numbers') FROM generate_series(1, $1)
 
 -- name: notify
 -- A notification need not survive a crash.
@@ -121,34 +99,6 @@ SELECT acta._apply_retention($1, $2, $3)
 -- name: prune
 SELECT pruned, freed FROM acta._prune($1, $2, $3)
 
--- name: push_signal
-INSERT INTO acta.signals (job, name, payload) VALUES ($1, $2, $3)
-
--- name: record
-INSERT INTO acta.events (ns, job, at, kind, lane, fence, actor, reason, run_at, exception)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
-
--- name: save
--- Clears the FRESH flag: the job may now be below its watermark, so claims must find it in `standing_late`, in
--- generation 0. A job that is not held is unparked, since the limits may change before it is a candidate again.
-UPDATE acta.standing
-SET state = $2, place = $3, priority = $4, lane = $5, flags = $6, attempts = $7, max_attempts = $8, fence = $9,
-    lost_leases = $10, run_at = $11, expires_at = $12, wait_until = $13, lease_expires_at = $14, claimed_by = $15,
-    claimed_at = $16, finished_at = $17, retention_ms = $18, prune_at = $19, settled = $20, settled_run_at = $21,
-    due_at = $22, generation = 0, arriving = CASE WHEN $2 >= {SUCCEEDED} THEN NULL ELSE arriving END,
-    limit_key = CASE WHEN $2 IN ({CLAIMED}, {RUNNING}) THEN limit_key END
-WHERE job = $1
-
--- name: save_detail
-INSERT INTO acta.details (job, wait, progress, started_at, output, exception)
-VALUES ($1, $2, $3, $4, $5, $6)
-ON CONFLICT (job) DO UPDATE
-SET wait = excluded.wait, progress = excluded.progress, started_at = excluded.started_at, output = excluded.output,
-    exception = excluded.exception
-
--- name: save_step
-INSERT INTO acta.steps (job, name, value) VALUES ($1, $2, $3)
-
 -- name: settle
 SELECT array_send(acta._end_claims($1, $2, $3, $4, $5))
 
@@ -164,25 +114,21 @@ WHERE s.job = $1
 SELECT name, value FROM acta.steps WHERE job = $1 ORDER BY step
 
 -- name: step_names
-SELECT name FROM acta.steps WHERE job = $1
+SELECT job, coalesce(names, '{}')
+FROM (SELECT i.job, t.names, sum(t.bytes) OVER (ORDER BY i.nth) - t.bytes AS before
+      FROM unnest($1) WITH ORDINALITY i (job, nth), LATERAL (
+          SELECT array_agg(name) AS names, coalesce(sum(octet_length(name)), 0) AS bytes
+          FROM acta.steps WHERE job = i.job) t) t
+WHERE before < {MAX_BYTES}
 
 -- name: maintain
 SELECT acta._maintain($1, $2)
 
 -- name: due_queues
-SELECT acta._due_queues($1, $2)
+SELECT acta._due_queues($1, $2, $3)
 
 -- name: purge
 SELECT bool_or(has_more) FROM (VALUES (acta._purge($1)), (acta._purge_files($2, $3))) p (has_more)
-
--- name: save_payload
-UPDATE acta.jobs SET payload = $2 WHERE job = $1
-
--- name: save_attribute
-SELECT acta._save_attribute($1, $2, $3::jsonb)
-
--- name: index_handled
-UPDATE acta.details SET handled_in = $2 WHERE job = $1
 
 -- name: complete
 -- In a caller's transaction. A refusal is a result and not an error, so that it does not abort the transaction.

@@ -12,9 +12,6 @@ SET id = excluded.id, digest = excluded.digest, state = excluded.state, expires_
     job = excluded.job
 WHERE k.expires_at <= $8
 
--- name: key
-SELECT id, state, digest, expires_at FROM acta.keys WHERE ns = $1 AND key = $2 AND id <> ''
-
 -- name: known_deliveries
 -- The stored keys of these deliveries, with one index lookup each.
 SELECT k.id, k.state, k.digest, k.expires_at, k.key
@@ -24,13 +21,3 @@ CROSS JOIN LATERAL (SELECT * FROM acta.keys o WHERE o.ns = $1 AND o.key = d.key 
 -- name: remove_expired_keys
 DELETE FROM acta.keys k WHERE (k.ns, k.key) IN (
     SELECT e.ns, e.key FROM acta.keys e WHERE e.ns = $1 AND e.expires_at <= $2 ORDER BY e.expires_at, e.key LIMIT $3)
-
--- name: remove_key
-DELETE FROM acta.keys WHERE ns = $1 AND key = $2
-
--- name: save_key
-INSERT INTO acta.keys (ns, key, id, state, digest, expires_at, job)
-VALUES ($1, $2, $3, $4, $5, $6, CASE WHEN $6::bigint IS NULL THEN $7::bigint END)
-ON CONFLICT (ns, key) DO UPDATE
-SET id = excluded.id, state = excluded.state, digest = excluded.digest, expires_at = excluded.expires_at,
-    job = excluded.job

@@ -33,12 +33,14 @@ SELECT status, count(*) FROM acta.links WHERE job = $1 AND is_child AND position
 SELECT (SELECT j.id FROM acta.jobs j WHERE j.job = l.job) FROM acta.links l
 WHERE l.source = $1 AND l.is_child AND (SELECT s.state FROM acta.standing s WHERE s.job = l.job) = {CANCELLED}
 
--- name: is_linked
-SELECT EXISTS (SELECT FROM acta.links WHERE source = $1) OR EXISTS (SELECT FROM acta.links WHERE job = $1)
+-- name: are_linked
+SELECT i.job, coalesce((SELECT true FROM acta.links l WHERE l.source = i.job LIMIT 1),
+                       (SELECT true FROM acta.links l WHERE l.job = i.job LIMIT 1), false)
+FROM unnest($1) i (job)
 
 -- name: lock_out_links
 -- Waits for the transactions that have added dependents; see acta._hold_dependencies.
-SELECT FROM acta.jobs WHERE job = $1 FOR UPDATE
+SELECT FROM acta.jobs WHERE job = ANY ($1) ORDER BY job FOR UPDATE
 
 -- name: is_needed
 SELECT acta._needed_until($1, 0, 0) IS NOT NULL
@@ -65,7 +67,9 @@ SELECT n.path, (SELECT j.id FROM acta.jobs j WHERE j.job = d.job)
 FROM acta.details d,
      LATERAL (SELECT o.ns FROM acta.standing o WHERE o.job = d.job AND o.state = {CANCELLED} LIMIT 1) s,
      LATERAL (SELECT o.path FROM acta.namespaces o WHERE o.ns = s.ns AND o.path >= {FIRST_PATH} LIMIT 1) n
+-- The match of the text is the predicate of the index, which also lists failures with such a code in their details.
 WHERE strpos(d.exception, '"code":"dependency-failed"') > 0
+  AND acta._attributes(d.exception) ->> 'code' = 'dependency-failed'
   AND (SELECT true FROM acta.links l
        WHERE l.job = d.job AND NOT l.is_child AND l.status > {SUCCEEDED} LIMIT 1) IS NULL
 ORDER BY d.job LIMIT $1
@@ -86,9 +90,6 @@ SELECT l.job, (SELECT j.id FROM acta.jobs j WHERE j.job = l.job), {LINK_STATUS},
 FROM (SELECT DISTINCT o.job FROM acta.links o WHERE o.source = $1 AND NOT o.is_child AND o.job > $2 ORDER BY o.job) l,
      LATERAL (SELECT o.state FROM acta.standing o WHERE o.job = l.job LIMIT 1) s
 WHERE $3 IS NULL OR {LINK_STATUS} = $3 ORDER BY l.job LIMIT $4
-
--- name: delete_child_links
-DELETE FROM acta.links WHERE job = $1 AND is_child
 
 -- name: parent_claim
 SELECT * FROM acta._parent_claim($1, $2, $3, $4, $5)

@@ -1,7 +1,7 @@
 -- Job logs.
 
 -- name: log_length
-SELECT coalesce(max(ends_at), 0) FROM acta.logs WHERE job = $1
+SELECT coalesce(max(ends_at), 0) FROM acta.logs WHERE job = (SELECT l.job FROM {LOCATED} WHERE l.path IS NOT NULL)
 
 -- name: append_log
 INSERT INTO acta.logs (job, ends_at, chunk) VALUES ($1, $2, $3)
@@ -15,4 +15,4 @@ WHERE n.path = $1 AND j.job IN (SELECT job FROM acta.logs) ORDER BY j.job
 
 -- name: lock_log
 -- Serialises appends, and keeps the job from being pruned meanwhile.
-SELECT job FROM acta.jobs WHERE job = $1 FOR UPDATE
+SELECT job FROM acta.jobs WHERE job = (SELECT l.job FROM {LOCATED} WHERE l.path IS NOT NULL) FOR UPDATE

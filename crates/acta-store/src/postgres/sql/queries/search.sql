@@ -21,17 +21,34 @@ SELECT job FROM acta.jobs WHERE job BETWEEN $1 AND $2 ORDER BY job DESC LIMIT $3
 SELECT job FROM acta.details WHERE exception IS NOT NULL AND job BETWEEN $1 AND $2 ORDER BY job DESC LIMIT $3
 
 -- name: failures
--- acta-core: OpenFailure.
+-- acta-core: OpenFailure. $4 may list the only rows in question.
 SELECT f.job, f.ns, f.state, f.at, f.exception
 FROM (SELECT d.job, s.ns, s.state, coalesce(s.finished_at, s.claimed_at) AS at, d.exception,
              sum(octet_length(d.exception)) OVER (ORDER BY d.job DESC ROWS UNBOUNDED PRECEDING) AS total
       FROM acta.details d,
            LATERAL (SELECT ns, state, finished_at, claimed_at FROM acta.standing WHERE job = d.job LIMIT 1) s
-      WHERE d.exception IS NOT NULL AND d.job < $2 AND d.handled_in IS NULL
+      WHERE d.exception IS NOT NULL AND d.job < $2 AND d.handled_in IS NULL AND ($4 IS NULL OR d.job = ANY ($4))
         AND s.state NOT IN ({WAITING}, {SUCCEEDED}, {CANCELLED}) AND s.ns = ANY ($1)
       ORDER BY d.job DESC LIMIT $3) f
 WHERE f.total - octet_length(f.exception) < {MAX_BYTES}
 ORDER BY f.job DESC
+
+-- name: sift_states
+SELECT job FROM acta.standing
+WHERE job = ANY ($1) AND ($2 IS NULL OR finished_at >= $2) AND ($3 IS NULL OR finished_at < $3)
+  AND ($4 IS NULL OR (state = {CANCELLED}) = $4)
+
+-- name: sift_texts
+-- acta-core: Sieve. A job of more than $3 bytes passes unread, so that the time of the statement has a bound.
+SELECT j.job FROM acta.jobs j
+LEFT JOIN LATERAL (SELECT output, exception FROM acta.details WHERE job = j.job LIMIT 1) d ON true
+CROSS JOIN LATERAL (
+    SELECT CASE WHEN octet_length(j.payload) + coalesce(octet_length(d.output), 0)
+                     + coalesce(octet_length(d.exception), 0) <= $3
+                THEN lower(concat_ws(' ', j.id, j.key, j.dedup_key, j.payload, d.output, d.exception) COLLATE "C") END
+    OFFSET 0) t (text)
+WHERE j.job = ANY ($1) AND (t.text IS NULL OR strpos(t.text, $2) > 0 OR strpos(t.text, chr(92)) > 0
+                            OR strpos(t.text, 'acta.encrypted') > 0 OR octet_length(t.text) <> length(t.text))
 
 -- name: search_column
 -- By key or lane. The range on the column makes its index the only one that has the order; with an equality the
@@ -82,18 +99,16 @@ SELECT r.job FROM unnest($1) q (ns), LATERAL (
     WHERE g.name >= 0 ORDER BY s.job LIMIT $2) r
 
 -- name: load
--- The columns of acta.whole, with payloads and outputs if $2. Measuring a text does not read it. The underscores
--- avoid the names of columns that a later release may add.
-SELECT w.job, w.state, w.place, w.priority, w.lane_number, w.flags, w.attempts, w.max_attempts, w.fence, w.lost_leases,
-       w.run_at, w.expires_at, w.wait_until, w.lease_expires_at, w.claimed_by, w.claimed_at, w.finished_at,
-       w.retention_ms, w.prune_at, w.settled, w.settled_run_at,
-       w.id, w.name, w.lane, w.key, w.dedup_key, CASE WHEN $2 THEN w.payload ELSE 'null' END, w.created_at, w.backoff,
-       w.lease_ms, w.traceparent, w.attributes,
-       w.wait, w.progress, w.started_at, CASE WHEN $2 THEN w.output END, w.exception, w.ns
+-- Measuring a text does not read it. The underscores avoid the names of columns that a later release may add.
+SELECT {WHOLE}
 FROM (SELECT w.*, i.nth AS _nth, sum(w._bytes) OVER (ORDER BY i.nth) AS _total
       FROM unnest($1) WITH ORDINALITY i (job, nth), LATERAL (
           SELECT *, coalesce(octet_length(exception), 0)
-                    + CASE WHEN $2 THEN octet_length(payload) + coalesce(octet_length(output), 0) ELSE 0 END AS _bytes
+                    + CASE WHEN $3 THEN octet_length(payload) + coalesce(octet_length(output), 0) ELSE 0 END AS _bytes
           FROM acta.whole WHERE job = i.job LIMIT 1) w) w
-WHERE w._total - w._bytes < {MAX_BYTES}
+WHERE w._total - w._bytes < $2
 ORDER BY w._nth
+
+-- name: job
+SELECT {WHOLE}, l.path
+FROM {LOCATED}, LATERAL (SELECT * FROM acta.whole WHERE job = l.job LIMIT 1) w WHERE l.path IS NOT NULL

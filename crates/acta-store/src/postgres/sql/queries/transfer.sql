@@ -23,6 +23,14 @@ SELECT id, state, digest, expires_at, key FROM acta.keys WHERE ns = $1 AND id <>
 -- name: export_lanes
 SELECT lane, name, live, paused FROM acta.sized_lanes WHERE ns = $1 AND (live > 0 OR paused) ORDER BY name
 
+-- name: export_limits
+-- The policy of each queue, with its throttles as three arrays.
+SELECT n.path, n.policy::text, t.*
+FROM acta.namespaces n, LATERAL (
+    SELECT array_agg(limit_key), array_agg(until_us), array_agg(interval_us) FROM acta.throttles
+    WHERE ns = n.ns AND until_us > 0) t
+WHERE n.path >= {FIRST_PATH} AND n.policy <> '{}'
+
 -- name: export_signals
 SELECT g.job, g.name, g.payload FROM acta.signals g JOIN acta.standing s ON s.job = g.job
 WHERE s.ns = $1 ORDER BY g.signal

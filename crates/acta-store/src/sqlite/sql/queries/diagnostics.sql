@@ -16,7 +16,7 @@ SELECT robot || ' on ' || host || ', pid ' || pid FROM acta_workers WHERE seen_a
 -- Counts the jobs that have fewer links than dependencies or awaited children, and names one.
 SELECT count(DISTINCT j.job), min(j.id) FROM (
     SELECT job, 0 AS is_child, json_array_length(attributes, '$.after') AS wanted
-    FROM acta_jobs WHERE attributes LIKE '%"after"%'
+    FROM acta_jobs WHERE {HAS_DEPENDENCIES}
     UNION ALL
     SELECT job, 1, max(value ->> 'children') FROM acta_steps WHERE name GLOB 'acta.spawn:*' GROUP BY job) w
 CROSS JOIN acta_jobs j ON j.job = w.job CROSS JOIN acta_namespaces n ON n.ns = j.ns

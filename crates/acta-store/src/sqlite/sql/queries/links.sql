@@ -7,7 +7,7 @@ SELECT EXISTS (SELECT 1 FROM acta_links) OR EXISTS (SELECT 1 FROM acta_notices)
 SELECT j.attributes FROM (SELECT ?1 AS number, ?2 AS id) w {JOIN_SOURCE} WHERE j.job IS NOT NULL
 
 -- name: waiters
-SELECT job, ns, attributes FROM acta_jobs WHERE job BETWEEN ?1 AND ?2 AND attributes LIKE '%"after"%'
+SELECT job, ns, attributes FROM acta_jobs WHERE job BETWEEN ?1 AND ?2 AND {HAS_DEPENDENCIES}
 
 -- name: spawns
 SELECT t.job, s.ns, t.value FROM acta_steps t CROSS JOIN acta_standing s ON s.job = t.job
@@ -97,7 +97,9 @@ RETURNING ns
 SELECT n.path, j.id
 FROM acta_details d INDEXED BY acta_details_dependents CROSS JOIN acta_standing s ON s.job = d.job
 CROSS JOIN acta_namespaces n ON n.ns = s.ns CROSS JOIN acta_jobs j ON j.job = d.job
-WHERE instr(d.exception, '"code":"dependency-failed"') > 0 AND s.state = 8 AND {IS_PRESENT}
+-- The match of the text is the predicate of the index, which also lists failures with such a code in their details.
+WHERE instr(d.exception, '"code":"dependency-failed"') > 0 AND d.exception ->> 'code' = 'dependency-failed'
+  AND s.state = 8 AND {IS_PRESENT}
   AND NOT EXISTS (SELECT 1 FROM acta_links l INDEXED BY acta_links_failed
                   WHERE l.job = d.job AND l.is_child = 0 AND l.status > 6)
 ORDER BY d.job LIMIT ?1

@@ -1,5 +1,17 @@
 -- Pruning, and the deletion of queues.
 
+-- name: outlooks
+-- For each queue: whether it has ready jobs (state 1), notices or failures to take, and when its next job is due.
+SELECT n.ns, n.path,
+       n.ns IN (SELECT ns FROM acta_counters WHERE counter = 1 AND value > 0)
+           OR (has_notices AND EXISTS (SELECT 1 FROM acta_notices WHERE ns = n.ns))
+           OR (has_failures AND n.path GLOB '*.on-failure'),
+       (SELECT min(due_at) FROM acta_standing INDEXED BY acta_due WHERE ns = n.ns AND due_at IS NOT NULL)
+FROM (SELECT EXISTS (SELECT 1 FROM acta_notices) AS has_notices,
+             EXISTS (SELECT 1 FROM acta_records WHERE kind = 'failure') AS has_failures LIMIT 1)
+CROSS JOIN acta_namespaces n
+WHERE {IS_PRESENT} AND NOT n.paused
+
 -- name: due_queues
 -- The queues that have due jobs at ?1, or something to prune. Flags: 2 lane paused, 4 cancel requested.
 SELECT n.path FROM acta_namespaces n

@@ -29,6 +29,25 @@ WHERE d.exception IS NOT NULL AND d.job < ?2 AND d.handled_in IS NULL
   AND s.state NOT IN (5, 6, 8) AND +s.ns IN (SELECT value FROM json_each(?1))
 ORDER BY d.job DESC LIMIT ?3
 
+-- name: failures_among
+-- Like `failures`, for the rows in ?1, whose queues and states are right.
+SELECT d.job, s.ns, s.state, coalesce(s.finished_at, s.claimed_at), d.exception
+FROM acta_details d CROSS JOIN acta_standing s ON s.job = d.job
+WHERE d.job IN (SELECT value FROM json_each(?1)) AND +d.job < ?2 AND +d.exception IS NOT NULL AND +d.handled_in IS NULL
+ORDER BY d.job DESC LIMIT ?3
+
+-- name: sift_states
+SELECT s.job FROM json_each(?1) e CROSS JOIN acta_standing s ON s.job = e.value
+WHERE (?2 IS NULL OR s.finished_at >= ?2) AND (?3 IS NULL OR s.finished_at < ?3) AND (?4 IS NULL OR (s.state = 8) = ?4)
+
+-- name: sift_texts
+-- acta-core: Sieve. A job of more than ?3 bytes passes unread, so that the time of the statement has a bound.
+SELECT j.job FROM json_each(?1) e CROSS JOIN acta_jobs j ON j.job = e.value LEFT JOIN acta_details d ON d.job = j.job
+WHERE octet_length(j.payload) + coalesce(octet_length(d.output), 0) + coalesce(octet_length(d.exception), 0) > ?3
+   OR (SELECT instr(text, ?2) OR instr(text, char(92)) OR instr(text, 'acta.encrypted')
+              OR octet_length(text) <> length(text)
+       FROM (SELECT lower(concat_ws(' ', j.id, j.key, j.dedup_key, j.payload, d.output, d.exception)) AS text))
+
 -- name: has_business_key
 SELECT 1 FROM acta_jobs WHERE ns = ?1 AND key = ?2 LIMIT 1
 

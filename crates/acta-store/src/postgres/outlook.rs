@@ -1,0 +1,54 @@
+//! Checks many waiting claims in one statement.
+
+use std::sync::Arc;
+
+use acta_core::internal::failure_queue;
+use acta_core::store::{Claim, ClaimOptions, Outlook};
+use acta_core::{Result, Span};
+use tokio_postgres::Row;
+
+use super::PostgresStore;
+use super::codec::get;
+use super::connection::Connections;
+use super::session::{params, statement};
+
+pub(super) type Claims = Vec<(Claim, ClaimOptions)>;
+
+impl PostgresStore {
+    /// Concurrent calls share a statement.
+    pub(super) async fn outlooks_of(&self, claims: Claims) -> Result<Vec<Outlook>> {
+        let (db, clock) = (Arc::clone(&self.db), self.clock.clone());
+        let send = move |calls| answer(Arc::clone(&db), clock.as_ref().map(|clock| clock.now().as_millis()), calls);
+        self.outlooks.submit((), claims, 0, send).await
+    }
+}
+
+async fn answer(db: Arc<Connections>, now: Option<i64>, calls: Vec<Claims>) -> Vec<Result<Vec<Outlook>>> {
+    let (mut queues, mut names, mut sources, mut receipts) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for (claim, options) in calls.iter().flatten() {
+        queues.push(claim.namespace.to_string());
+        names.push(claim.names.as_ref().map(|names| serde_json::json!(names).to_string()));
+        sources.push(failure_queue::source(&claim.namespace).map(|source| source.to_string()));
+        receipts.push(options.receipt.as_deref());
+    }
+    let params =
+        params![queues => TEXT_ARRAY, names => TEXT_ARRAY, sources => TEXT_ARRAY, receipts => TEXT_ARRAY, now => INT8];
+    match db.all(None, statement!("outlooks"), params).await {
+        Ok(rows) => {
+            let mut rows = rows.iter();
+            calls
+                .iter()
+                .map(|claims| rows.by_ref().take(claims.len()).map(decode).collect::<Vec<_>>().into_iter().collect())
+                .collect()
+        }
+        Err(error) => vec![Err(error); calls.len()],
+    }
+}
+
+fn decode(row: &Row) -> Result<Outlook> {
+    let mut outlook = Outlook::default();
+    outlook.is_idle = get(row, 0)?;
+    outlook.next_in = get::<Option<i64>>(row, 1)?.map(Span::from_millis);
+    outlook.has_receipt = get(row, 2)?;
+    Ok(outlook)
+}

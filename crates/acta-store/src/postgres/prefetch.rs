@@ -1,0 +1,238 @@
+//! Reads for the rules in sets. The first read of a kind, such as a key, loads that kind for all announced jobs.
+//!
+//! The values stay true, because the transaction has locked those jobs with their keys and lanes, or reads a snapshot.
+//! Its own writes update them. Whatever is missing here is read from the database.
+
+use std::collections::{BTreeSet, HashMap};
+
+use acta_core::history::Entry;
+use acta_core::job::LaneNumber;
+use acta_core::rows::{KeyRecord, Lane};
+use acta_core::{Detail, Identity, JobId, JobState, Label, Result, State};
+use tokio_postgres::Row;
+
+use super::codec::{self, STATE_WIDTH, get};
+use super::rows::{PgRows, most};
+use super::session::{params, statement};
+
+/// What a transaction has read.
+#[derive(Default)]
+pub(super) struct Prefetched {
+    /// The rows of the announced jobs, in the order in which they will be needed.
+    announced: Vec<i64>,
+    pub(super) rows: HashMap<JobId, u64>,
+    pub(super) states: HashMap<u64, JobState>,
+    pub(super) outlines: HashMap<u64, Identity>,
+    pub(super) identities: HashMap<u64, Identity>,
+    pub(super) details: HashMap<u64, Detail>,
+    pub(super) step_names: HashMap<u64, Vec<String>>,
+    pub(super) keys: Option<HashMap<Label, Option<KeyRecord>>>,
+    /// Also the empty ones, which exist to be locked.
+    pub(super) lanes: Option<HashMap<LaneNumber, Lane>>,
+    /// For each lane, the position up to which `states` has all its blocked members.
+    horizons: Option<HashMap<LaneNumber, u64>>,
+    pub(super) are_linked: Option<HashMap<u64, bool>>,
+    are_links_locked_out: bool,
+    /// The head of each listed lane, or else the failed job that holds it.
+    pub(super) fronts: HashMap<LaneNumber, Option<(u64, JobState)>>,
+    /// The latest pause of each listed lane that is paused.
+    pub(super) holds: HashMap<Label, Entry>,
+}
+
+impl Prefetched {
+    /// This row, and the announced ones that follow it.
+    fn starting_at(&self, row: u64) -> Vec<i64> {
+        let row = row.cast_signed();
+        let index = self.announced.iter().position(|announced| *announced == row);
+        index.map_or_else(|| vec![row], |index| self.announced[index..].to_vec())
+    }
+
+    fn announced_outlines(&self) -> impl Iterator<Item = &Identity> {
+        self.announced.iter().filter_map(|row| self.outlines.get(&row.cast_unsigned()))
+    }
+
+    /// Keeps a job from the columns `{STATE}, {OUTLINE}`.
+    fn keep(&mut self, found: &Row, from: usize) -> Result<(u64, JobState)> {
+        let ((row, job_state), outline) =
+            (codec::row_and_state(found, from)?, codec::identity(found, from + STATE_WIDTH)?);
+        self.rows.insert(outline.id.clone(), row);
+        self.outlines.insert(row, outline);
+        self.states.insert(row, job_state.clone());
+        Ok((row, job_state))
+    }
+
+    /// Drops a job's immutable fields, which a correction or a mark has changed.
+    pub(super) fn drop_identity(&mut self, row: u64) {
+        self.outlines.remove(&row);
+        self.identities.remove(&row);
+    }
+
+    /// Drops what is no longer true once some links are deleted.
+    pub(super) fn drop_links(&mut self) {
+        self.are_linked.iter_mut().for_each(|jobs| jobs.retain(|_, is_linked| !*is_linked));
+    }
+}
+
+/// Replaces a value if it was read.
+pub(super) fn update<K: std::hash::Hash + Eq, V: Clone>(known: &mut HashMap<K, V>, key: &K, value: &V) {
+    known.get_mut(key).into_iter().for_each(|known| known.clone_from(value));
+}
+
+/// Decodes rows whose first column is a job's row number.
+fn by_row<T>(rows: &[Row], decode: impl Fn(&Row) -> Result<T>) -> Result<HashMap<u64, T>> {
+    rows.iter().map(|row| Ok((codec::number(row, 0)?, decode(row)?))).collect()
+}
+
+impl PgRows<'_> {
+    /// Loads those of these jobs that exist, and returns their rows.
+    pub(super) fn load_jobs(&mut self, ids: &[&JobId]) -> Result<Vec<i64>> {
+        let (rows, ids): (Vec<_>, Vec<_>) = ids.iter().map(|id| (id.row().map(u64::cast_signed), id.as_str())).unzip();
+        let found =
+            self.db()?.all(statement!("find"), params![self.ns => INT4, rows => INT8_ARRAY, ids => TEXT_ARRAY])?;
+        found.iter().map(|job| Ok(self.known.keep(job, 0)?.0.cast_signed())).collect()
+    }
+
+    pub(super) fn announce_jobs(&mut self, ids: &[&JobId]) -> Result<()> {
+        self.known = Prefetched::default();
+        self.known.announced = self.load_jobs(ids)?;
+        Ok(())
+    }
+
+    /// Runs a statement for this row and the announced ones after it. It returns as many as the byte budget allows.
+    fn starting_at(&self, sql: &str, row: u64) -> Result<Vec<Row>> {
+        self.db()?.all(sql, params![self.known.starting_at(row) => INT8_ARRAY])
+    }
+
+    pub(super) fn load_identities(&mut self, row: u64) -> Result<()> {
+        let rows = self.starting_at(statement!("identities"), row)?;
+        self.known.identities = by_row(&rows, |row| codec::identity(row, 1))?;
+        Ok(())
+    }
+
+    pub(super) fn load_details(&mut self, row: u64) -> Result<()> {
+        let rows = self.starting_at(statement!("details"), row)?;
+        self.known.details = by_row(&rows, |row| codec::detail(row, 1))?;
+        Ok(())
+    }
+
+    pub(super) fn load_step_names(&mut self, row: u64) -> Result<()> {
+        let rows = self.starting_at(statement!("step_names"), row)?;
+        self.known.step_names = by_row(&rows, |row| get(row, 1))?;
+        Ok(())
+    }
+
+    /// The owners of these keys, and of the announced jobs' keys.
+    pub(super) fn known_keys(&mut self, wanted: &[&Label]) -> Result<HashMap<Label, Option<KeyRecord>>> {
+        let is_first = self.known.keys.is_none();
+        let own = self.known.announced_outlines().filter(|_| is_first).filter_map(|job| job.dedup_key.clone());
+        let own: Vec<Label> = own.collect();
+        let known = self.known.keys.get_or_insert_default();
+        let mut keys: HashMap<_, _> =
+            wanted.iter().filter_map(|key| Some(((*key).clone(), known.get(*key)?.clone()))).collect();
+        let missing: BTreeSet<_> = wanted.iter().copied().filter(|key| !keys.contains_key(*key)).chain(&own).collect();
+        if !missing.is_empty() {
+            let mut records = super::deliver::key_records(self.db()?, self.ns, missing.iter().copied())?;
+            // A key without a job exists only to be locked.
+            records.retain(|_, record| !record.id.as_str().is_empty());
+            keys.extend(
+                wanted
+                    .iter()
+                    .filter(|key| missing.contains(*key))
+                    .map(|key| ((*key).clone(), records.get(*key).cloned())),
+            );
+            self.known
+                .keys
+                .get_or_insert_default()
+                .extend(own.iter().map(|key| (key.clone(), records.get(key).cloned())));
+        }
+        Ok(keys)
+    }
+
+    /// The lanes of the announced jobs.
+    pub(super) fn known_lanes(&mut self) -> Result<&mut HashMap<LaneNumber, Lane>> {
+        if self.known.lanes.is_none() {
+            let names: BTreeSet<_> = self.known.announced_outlines().filter_map(|job| job.lane.as_ref()).collect();
+            let names: Vec<_> = names.into_iter().map(ToString::to_string).collect();
+            if !names.is_empty() {
+                let rows = self.db()?.all(statement!("named_lanes"), params![self.ns => INT4, names => TEXT_ARRAY])?;
+                let lanes = rows.iter().map(|row| codec::lane(row).map(|lane| (lane.number, lane)));
+                self.known.lanes = Some(lanes.collect::<Result<_>>()?);
+            }
+        }
+        Ok(self.known.lanes.get_or_insert_default())
+    }
+
+    /// The first blocked member of a lane, or `None` if that is not known.
+    pub(super) fn known_next(&mut self, lane: LaneNumber) -> Result<Option<(u64, JobState)>> {
+        if self.known.horizons.is_none() {
+            self.known.horizons = Some(self.load_blocked()?);
+        }
+        let Some(horizon) = self.known.horizons.as_ref().and_then(|lanes| lanes.get(&lane)) else { return Ok(None) };
+        let is_next = |job: &JobState| job.lane == Some(lane) && job.state == State::Blocked && job.place <= *horizon;
+        let blocked = self.known.states.iter().filter(|(_, job)| is_next(job));
+        Ok(blocked.min_by_key(|(_, job)| job.place).map(|(row, job)| (*row, job.clone())))
+    }
+
+    /// Loads as many blocked members of each lane as the announced jobs can make way for. Returns the last positions.
+    fn load_blocked(&mut self) -> Result<HashMap<LaneNumber, u64>> {
+        let mut counts = HashMap::<&Label, i64>::new();
+        let names: Vec<Label> = self.known.announced_outlines().filter_map(|job| job.lane.clone()).collect();
+        names.iter().for_each(|name| *counts.entry(name).or_default() += 1);
+        let count_of = |lane: &Lane| Some((lane.number.0.cast_signed(), *counts.get(&lane.name)?));
+        let (lanes, counts): (Vec<_>, Vec<_>) = self.known_lanes()?.values().filter_map(count_of).unzip();
+        let mut horizons = HashMap::new();
+        if !lanes.is_empty() {
+            for found in self.db()?.all(statement!("blocked"), params![lanes => INT8_ARRAY, counts => INT8_ARRAY])? {
+                let (row, job) = codec::row_and_state(&found, 0)?;
+                horizons.extend(job.lane.map(|lane| (lane, job.place)));
+                self.known.states.insert(row, job);
+            }
+        }
+        Ok(horizons)
+    }
+
+    /// Whether a link leads to or from a job.
+    pub(super) fn has_links(&mut self, row: u64) -> Result<bool> {
+        let rows = match &self.known.are_linked {
+            Some(known) if known.contains_key(&row) => return Ok(known[&row]),
+            Some(_) => vec![row.cast_signed()],
+            None => self.known.starting_at(row),
+        };
+        let found = self.db()?.all(statement!("are_linked"), params![rows => INT8_ARRAY])?;
+        let known = self.known.are_linked.get_or_insert_default();
+        known.extend(by_row(&found, |row| get::<bool>(row, 1))?);
+        Ok(known.get(&row) == Some(&true))
+    }
+
+    /// Keeps other transactions from adding dependents to a job, and to the announced ones.
+    pub(super) fn lock_out_links(&mut self, row: u64) -> Result<()> {
+        if !(self.known.are_links_locked_out && self.known.announced.contains(&row.cast_signed())) {
+            let rows = [&self.known.announced[..], &[row.cast_signed()]].concat();
+            self.db()?.defer(statement!("lock_out_links"), params![rows => INT8_ARRAY])?;
+            (self.known.are_links_locked_out, self.known.are_linked) = (true, None);
+        }
+        Ok(())
+    }
+
+    /// Lists lanes, and loads their fronts and pauses.
+    pub(super) fn load_lanes(&mut self, after: &str, limit: usize) -> Result<Vec<Lane>> {
+        /// The number of a lane's own columns.
+        const WIDTH: usize = 4;
+        let mut lanes = Vec::new();
+        for row in self.db()?.all(statement!("lanes"), params![self.ns => INT4, after => TEXT, most(limit) => INT8])? {
+            let (lane, has_front) = (codec::lane(&row)?, get::<Option<i64>>(&row, WIDTH)?.is_some());
+            let front = has_front.then(|| self.known.keep(&row, WIDTH)).transpose()?;
+            self.known.fronts.insert(lane.number, front);
+            lanes.push(lane);
+        }
+        let paused: Vec<_> = lanes.iter().filter(|lane| lane.paused).map(|lane| lane.name.as_str()).collect();
+        if !paused.is_empty() {
+            for row in self.db()?.all(statement!("lane_holds"), params![self.ns => INT4, paused => TEXT_ARRAY])? {
+                let entry = codec::entry(&row)?;
+                self.known.holds.extend(entry.lane.clone().map(|lane| (lane, entry)));
+            }
+        }
+        self.known.lanes = Some(lanes.iter().map(|lane| (lane.number, lane.clone())).collect());
+        Ok(lanes)
+    }
+}

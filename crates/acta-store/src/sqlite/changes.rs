@@ -1,0 +1,56 @@
+//! Finds the queues whose waiting workers a commit concerns. It may come from any process, or from an application's
+//! own transaction, so only the data can tell.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use acta_core::{Changes, Result};
+
+use super::connection::{Db, statement};
+
+/// How often to check for commits while a worker is waiting.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The pause after a look at the queues is at least this many times as long as the look.
+const REST_FACTOR: u32 = 5;
+
+pub(super) struct Lookout {
+    /// The last `data_version` seen.
+    version: i64,
+    /// When the next job of each queue was due at the last look, by the queue's number.
+    due: HashMap<i64, i64>,
+    not_before: Instant,
+}
+
+impl Lookout {
+    pub(super) fn new(db: &Db) -> Result<Self> {
+        Ok(Self { version: db.data_version()?, due: HashMap::new(), not_before: Instant::now() })
+    }
+
+    /// After a commit, wakes the queues that have work, and those whose next job is due at another time.
+    pub(super) fn poll(&mut self, db: &Db, changes: &Changes) {
+        let start = Instant::now();
+        if start >= self.not_before {
+            // The workers' own claims report an error.
+            self.look(db, changes).unwrap_or_else(|_| changes.note_all());
+            self.not_before = start + POLL_INTERVAL.max(start.elapsed() * REST_FACTOR);
+        }
+    }
+
+    fn look(&mut self, db: &Db, changes: &Changes) -> Result<()> {
+        let Some(version) = db.data_version().ok().filter(|version| *version != self.version) else { return Ok(()) };
+        self.version = version;
+        let mut due = HashMap::with_capacity(self.due.len());
+        db.all(statement!("outlooks"), [], |row| {
+            let (ns, has_work, due_at) = (row.get(0)?, row.get::<_, bool>(2)?, row.get::<_, Option<i64>>(3)?);
+            due.extend(due_at.map(|at| (ns, at)));
+            if (has_work || due_at.is_some_and(|at| self.due.get(&ns) != Some(&at)))
+                && let Ok(queue) = row.get_ref(1)?.as_str()?.parse()
+            {
+                changes.note(&queue);
+            }
+            Ok(())
+        })?;
+        self.due = due;
+        Ok(())
+    }
+}
