@@ -24,7 +24,7 @@ enum Product {
 const PRODUCTS: [Product; 4] =
     [Product::Acta, Product::River, Product::Node("graphile.mjs"), Product::Node("pg-boss.mjs")];
 
-const MEASURES: [(&str, Measure); 4] = [
+const MEASURES: [(&str, Measure); 5] = [
     ("Drain, 2,000 empty jobs at a time, jobs/s", Measure::Drain { kind: "empty", jobs: 60_000, at_once: 2_000 }),
     (
         "Drain with outputs and keys, 100 at a time, jobs/s",
@@ -32,7 +32,10 @@ const MEASURES: [(&str, Measure); 4] = [
     ),
     ("Enqueue, one caller, jobs/s", Measure::Enqueue),
     ("Median time from enqueue to start, ms", Measure::Start),
+    ("99th percentile of that time, ms", Measure::LateStart),
 ];
+/// The rows of `MEASURES` that are repeated with a delayed network.
+const DISTANT: [usize; 2] = [1, 3];
 
 const HEADING: &str = "| Measurement | Acta | ÷ River | ÷ graphile-worker | ÷ pg-boss |
 | --- | ---: | ---: | ---: | ---: |";
@@ -47,8 +50,13 @@ async fn main() -> Result<()> {
     peers.build_river()?;
     let server = storage::postgres();
     let mut lines = vec![HEADING.to_owned()];
-    for (database, server) in [("PostgreSQL", Some(server.url("postgres"))), ("SQLite", None)] {
-        for (what, measure) in MEASURES {
+    let (_proxy, distant) = storage::delayed(&server.url("postgres"), 2)?;
+    for (database, server, measures) in [
+        ("PostgreSQL", Some(server.url("postgres")), &MEASURES[..]),
+        ("PostgreSQL 2 ms away", Some(distant), &DISTANT.map(|row| MEASURES[row])),
+        ("SQLite", None, &MEASURES),
+    ] {
+        for &(what, measure) in measures {
             let label = format!("{database}: {what}");
             if arguments.is_empty() || arguments.iter().any(|filter| label.contains(filter)) {
                 let line = format!("| {label} | {} |", compare(measure, server.as_deref(), &peers).await?);
@@ -87,7 +95,7 @@ async fn compare(measure: Measure, server: Option<&str>, peers: &Peers) -> Resul
         }
     }
     let [ours, others @ ..] = &figures;
-    let decimals = usize::from(measure == Measure::Start);
+    let decimals = usize::from(matches!(measure, Measure::Start | Measure::LateStart));
     let ratios = others.iter().map(|theirs| (!theirs.is_empty()).then(|| comparison::ratio(ours, theirs)));
     let ratios: Vec<String> = ratios.map(Option::unwrap_or_default).collect();
     Ok(format!("{:.decimals$} | {}", median(ours.clone()), ratios.join(" | ")))

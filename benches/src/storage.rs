@@ -1,14 +1,33 @@
 //! The database of one measurement.
 
+use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
+use std::process::{Command, Stdio};
 
 use acta_testkit::postgres::{Database, Server, sql};
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use tempfile::TempDir;
+
+use crate::report::Process;
 
 /// Starts the PostgreSQL server of the timed benchmarks.
 pub fn postgres() -> Server {
     Server::start(&["shared_buffers=1GB", "max_wal_size=8GB", "max_connections=200"])
+}
+
+/// Starts a proxy that delays each request to a local server, and returns it with the URL that leads through it.
+pub fn delayed(url: &str, delay_ms: u32) -> Result<(Process, String)> {
+    let port = url.split(['/', ':']).rfind(|part| part.parse::<u16>().is_ok()).context("the URL has no port")?;
+    let mut proxy = Command::new("python3");
+    proxy.args([
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/support/postgres_proxy.py"),
+        port,
+        &delay_ms.to_string(),
+    ]);
+    let mut proxy = Process(proxy.stdout(Stdio::piped()).spawn().context("install python3")?);
+    let mut own_port = String::new();
+    BufReader::new(proxy.0.stdout.take().context("no output")?).read_line(&mut own_port)?;
+    Ok((proxy, url.replacen(&format!(":{port}"), &format!(":{}", own_port.trim()), 1)))
 }
 
 /// A database that is removed with this value.

@@ -6,7 +6,7 @@ import subprocess
 import time
 from bisect import bisect_left
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 
 from support import DEADLINE_S, background, spawn
@@ -16,7 +16,10 @@ from .ledger import ROBOT, SUCCESS, Queue
 from .rig import PROCESSOR, Client, Contents, Figure, Result, Rig, lowest
 
 CLAIMED_QUEUES = 20
-WARM_UP_S, WATCH_S = 4, 6
+QUEUES_PER_WORKER = 100
+WARM_UP_S, WATCH_S = 3, 6
+# A process counts as started after a second with fewer trips than this.
+STARTING_TRIPS, MAX_START_S = 30, 20
 # A multiple of the periods of the frequent timers.
 WINDOW_S = 2
 WINDOW_STEP_S = 0.01
@@ -63,7 +66,11 @@ def each_second(rig: Rig) -> Result:
     """The median of a sliding window, which ignores rare timers and does not depend on where a second begins."""
     time.sleep(WARM_UP_S)
     # A process with many queues may still be starting.
-    rig.wait_until_quiet()
+    for _ in range(MAX_START_S):
+        before = len(rig.proxy.trips)
+        time.sleep(1)
+        if len(rig.proxy.trips) - before < STARTING_TRIPS:
+            break
     with rig.recording() as trips:
         began = time.monotonic()
         time.sleep(WATCH_S)
@@ -74,19 +81,21 @@ def each_second(rig: Rig) -> Result:
 
 
 def idle_worker(rig: Rig, contents: Contents) -> Result:
-    jobdefs = rig.root / "worker"
-    jobdefs.mkdir()
-    for queue in contents.queues:
-        name = queue.removeprefix("jobs/")
-        (jobdefs / f"{name}.json").write_text(json.dumps({"name": name, "queue": name, "command": ["true"]}))
-    command = [*rig.server.command, "worker", f"--jobdefs={jobdefs}"]
-    with alone(rig), spawn(command, env=rig.environment, stdout=subprocess.DEVNULL) as worker:
-        try:
-            result = each_second(rig)
-            assert worker.poll() is None, "the worker has exited"
-        finally:
-            worker.terminate()
-    return result
+    """Of all the workers that it takes to serve the queues."""
+    with alone(rig), ExitStack() as cleanup:
+        workers = []
+        for first in range(0, len(contents.queues), QUEUES_PER_WORKER):
+            jobdefs = rig.root / f"worker-{first}"
+            jobdefs.mkdir()
+            for queue in contents.queues[first : first + QUEUES_PER_WORKER]:
+                name = queue.removeprefix("jobs/")
+                (jobdefs / f"{name}.json").write_text(json.dumps({"name": name, "queue": name, "command": ["true"]}))
+            command = [*rig.server.command, "worker", f"--jobdefs={jobdefs}"]
+            workers.append(cleanup.enter_context(spawn(command, env=rig.environment, stdout=subprocess.DEVNULL)))
+            cleanup.callback(workers[-1].terminate)
+        result = each_second(rig)
+        assert all(worker.poll() is None for worker in workers), "a worker has exited"
+        return result
 
 
 def idle_server(rig: Rig, _: Contents) -> Result:

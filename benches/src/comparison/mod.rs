@@ -40,6 +40,8 @@ pub enum Measure {
     Enqueue,
     /// The median milliseconds from an enqueue to the handler, in an idle worker of another process.
     Start,
+    /// Like `Start`, for the 99th percentile.
+    LateStart,
 }
 
 const ENQUEUED_JOBS: &str = "3000";
@@ -56,13 +58,14 @@ impl Measure {
                 Ok(run(&["drain", &url, &jobs.to_string(), &at_once.to_string()])?.parse()?)
             }
             Self::Enqueue => Ok(run(&["enqueue", &url, ENQUEUED_JOBS])?.parse()?),
-            Self::Start => {
+            Self::Start | Self::LateStart => {
                 // The schema is created first, so that the two processes do not race for it.
                 run(&["fill", &url, "0", "empty"])?;
                 let caller = Process(program().args(["ping", &url]).stdin(Stdio::piped()).spawn()?);
                 let input = caller.0.stdin.as_ref().context("no input")?;
                 let ping = async || Ok(writeln!(&mut &*input)?);
-                Ok(latency::measure(program().args(["waits", &url]), ping).await?.median)
+                let latency = latency::measure(program().args(["waits", &url]), ping).await?;
+                Ok(if self == Self::Start { latency.median } else { latency.p99 })
             }
         }
     }

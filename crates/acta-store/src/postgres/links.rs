@@ -146,11 +146,13 @@ impl Links for PgRows<'_> {
 
     fn index(&mut self, rows: RangeInclusive<u64>, step: Option<&str>) -> Result<()> {
         let (first, last) = (rows.start().cast_signed(), rows.end().cast_signed());
+        self.known.drop_links();
         self.known.are_linked = None;
         self.db()?.defer(statement!("index_links"), params![first => INT8, last => INT8, step => TEXT, self.ns => INT4])
     }
 
     fn announce(&mut self, row: u64) -> Result<()> {
+        self.known.note_change(row);
         self.announcements.changed.push(row.cast_signed());
         Ok(())
     }
@@ -165,9 +167,7 @@ impl Links for PgRows<'_> {
     }
 
     fn failed_dependency(&mut self, row: u64) -> Result<Option<(JobId, LinkStatus)>> {
-        self.flush_links()?;
-        let rows = self.of_job(statement!("failed_dependency"), row)?;
-        rows.first().map(|row| Ok((id_in(row)?, LinkStatus::from_code(get(row, 1)?)))).transpose()
+        Ok(self.obstacles(row)?.iter().find_map(|obstacle| Some((obstacle.id.clone(), obstacle.status?))))
     }
 
     fn unfinished(&mut self, row: u64, are_children: bool, limit: usize) -> Result<Vec<JobId>> {
@@ -181,7 +181,7 @@ impl Links for PgRows<'_> {
     }
 
     fn cancelled_parent(&mut self, row: u64) -> Result<Option<JobId>> {
-        self.of_job(statement!("cancelled_parent"), row)?.first().map(id_in).transpose()
+        Ok(self.obstacles(row)?.iter().find(|obstacle| obstacle.status.is_none()).map(|parent| parent.id.clone()))
     }
 
     fn is_linked(&mut self, row: u64) -> Result<bool> {

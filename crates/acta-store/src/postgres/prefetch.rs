@@ -8,12 +8,21 @@ use std::collections::{BTreeSet, HashMap};
 use acta_core::history::Entry;
 use acta_core::job::LaneNumber;
 use acta_core::rows::{KeyRecord, Lane};
+use acta_core::workflow::LinkStatus;
 use acta_core::{Detail, Identity, JobId, JobState, Label, Result, State};
 use tokio_postgres::Row;
 
 use super::codec::{self, STATE_WIDTH, get};
 use super::rows::{PgRows, most};
 use super::session::{params, statement};
+
+/// A job's dependency that has ended without success, or its cancelled parent.
+pub(super) struct Obstacle {
+    row: Option<i64>,
+    pub(super) id: JobId,
+    /// `None` for a parent.
+    pub(super) status: Option<LinkStatus>,
+}
 
 /// What a transaction has read.
 #[derive(Default)]
@@ -33,6 +42,7 @@ pub(super) struct Prefetched {
     horizons: Option<HashMap<LaneNumber, u64>>,
     pub(super) are_linked: Option<HashMap<u64, bool>>,
     are_links_locked_out: bool,
+    obstacles: HashMap<u64, Vec<Obstacle>>,
     /// The head of each listed lane, or else the failed job that holds it.
     pub(super) fronts: HashMap<LaneNumber, Option<(u64, JobState)>>,
     /// The latest pause of each listed lane that is paused.
@@ -67,8 +77,23 @@ impl Prefetched {
         self.identities.remove(&row);
     }
 
+    /// Takes into account that a job has finished or was restarted.
+    pub(super) fn note_change(&mut self, row: u64) {
+        if self.states.get(&row).is_none_or(|job| job.state.is_final()) {
+            self.obstacles.clear();
+        }
+        for obstacles in self.obstacles.values_mut() {
+            obstacles.retain(|obstacle| obstacle.row != Some(row.cast_signed()));
+        }
+    }
+
+    pub(super) fn may_have_links(&self, row: u64) -> bool {
+        self.are_linked.as_ref().and_then(|jobs| jobs.get(&row)) != Some(&false)
+    }
+
     /// Drops what is no longer true once some links are deleted.
     pub(super) fn drop_links(&mut self) {
+        self.obstacles.clear();
         self.are_linked.iter_mut().for_each(|jobs| jobs.retain(|_, is_linked| !*is_linked));
     }
 }
@@ -98,7 +123,7 @@ impl PgRows<'_> {
         Ok(())
     }
 
-    /// Runs a statement for this row and the announced ones after it. It returns as many as the byte budget allows.
+    /// Runs a statement for this row and the announced ones after it.
     fn starting_at(&self, sql: &str, row: u64) -> Result<Vec<Row>> {
         self.db()?.all(sql, params![self.known.starting_at(row) => INT8_ARRAY])
     }
@@ -202,6 +227,22 @@ impl PgRows<'_> {
         let known = self.known.are_linked.get_or_insert_default();
         known.extend(by_row(&found, |row| get::<bool>(row, 1))?);
         Ok(known.get(&row) == Some(&true))
+    }
+
+    /// What keeps a job from running: its dependencies in order, and its parent.
+    pub(super) fn obstacles(&mut self, row: u64) -> Result<&[Obstacle]> {
+        if !self.known.obstacles.contains_key(&row) {
+            self.flush_links()?;
+            let mut obstacles: HashMap<_, _> =
+                self.known.starting_at(row).into_iter().map(|row| (row.cast_unsigned(), Vec::new())).collect();
+            for found in self.starting_at(statement!("obstacles"), row)? {
+                let (id, status) = (JobId::trusted(get::<&str>(&found, 2)?), get::<Option<i16>>(&found, 3)?);
+                let obstacle = Obstacle { row: get(&found, 1)?, id, status: status.map(LinkStatus::from_code) };
+                obstacles.entry(codec::number(&found, 0)?).or_default().push(obstacle);
+            }
+            self.known.obstacles = obstacles;
+        }
+        Ok(&self.known.obstacles[&row])
     }
 
     /// Keeps other transactions from adding dependents to a job, and to the announced ones.

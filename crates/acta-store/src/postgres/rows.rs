@@ -364,7 +364,9 @@ impl Rows for PgRows<'_> {
 
     fn delete(&mut self, row: u64) -> Result<()> {
         self.known.states.remove(&row);
-        self.known.drop_links();
+        if self.known.may_have_links(row) {
+            self.known.drop_links();
+        }
         self.write(Write::Deletion, params![row.cast_signed() => INT8])
     }
 
@@ -645,7 +647,9 @@ impl Rows for PgRows<'_> {
             self.db()?;
         }
         update(&mut self.known.step_names, &row, &Vec::new());
-        self.known.drop_links();
+        if self.known.may_have_links(row) {
+            self.known.drop_links();
+        }
         self.write(Write::Forgetting, params![row.cast_signed() => INT8])
     }
 }

@@ -172,13 +172,18 @@ pub async fn note_restore(ledger: &Ledger) -> Result<()> {
     Ok(())
 }
 
-/// Whether `name` is that of a token which can no longer add to `queue`, because it has expired or was revoked.
-pub(crate) async fn has_lapsed(ledger: &Ledger, name: &str, queue: &Namespace) -> Result<bool> {
-    match TOKENS.get(ledger, name).await?.map(|record| record.value.token) {
-        Some(token) if token.is_expired(ledger.clock().now()) => Ok(true),
-        Some(token) if token.allows(Right::Add, Scope::Queue(queue)) => Ok(false),
-        _ => Ok(CLOSED.get(ledger, name).await?.is_some()),
-    }
+/// Returns a test for whether a name is that of a token which can no longer add to a queue, because it has expired or
+/// was revoked.
+pub(crate) async fn lapses(ledger: &Ledger) -> Result<impl Fn(&str, &Namespace) -> bool> {
+    const REVOKED: Records<serde_json::Value> = Records::of(RecordKind::TokensRequired);
+    let (tokens, revoked, now) = (TOKENS.all(ledger, "").await?, REVOKED.all(ledger, "").await?, ledger.clock().now());
+    Ok(move |name: &str, queue: &Namespace| {
+        match tokens.iter().find(|token| token.key == name).map(|found| &found.value.token) {
+            Some(token) if token.is_expired(now) => true,
+            Some(token) if token.allows(Right::Add, Scope::Queue(queue)) => false,
+            _ => revoked.iter().any(|record| record.key == name),
+        }
+    })
 }
 
 /// Records that servers of this ledger must not be open.

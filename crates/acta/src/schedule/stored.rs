@@ -1,7 +1,5 @@
 //! Schedules that the ledger keeps, for applications that cannot run a scheduler.
 
-use std::collections::btree_map::{BTreeMap, Entry};
-
 use acta_core::internal::{SCHEDULE_ATTRIBUTES, STORED_SCHEDULES};
 use acta_core::{Error, Label, Name, Namespace, Result, Timestamp};
 use acta_store::internal::health::Health;
@@ -105,16 +103,14 @@ impl Ledger {
 
     /// The stored schedules whose token is revoked or has expired.
     pub(crate) async fn abandoned_schedules(&self) -> Result<Vec<ScheduleStatus>> {
-        let (mut abandoned, mut known) = (Vec::new(), BTreeMap::new());
-        for status in self.stored_schedules().await? {
-            let (Some(token), queue) = (&status.stored_by, &status.schedule.queue) else { continue };
-            let has_lapsed = match known.entry((token.clone(), queue.clone())) {
-                Entry::Occupied(entry) => *entry.get(),
-                Entry::Vacant(entry) => *entry.insert(tokens::has_lapsed(self, token.as_str(), queue).await?),
-            };
-            abandoned.extend(has_lapsed.then_some(status));
+        let mut schedules = self.stored_schedules().await?;
+        if !schedules.is_empty() {
+            let has_lapsed = tokens::lapses(self).await?;
+            schedules.retain(|status| {
+                status.stored_by.as_ref().is_some_and(|token| has_lapsed(token.as_str(), &status.schedule.queue))
+            });
         }
-        Ok(abandoned)
+        Ok(schedules)
     }
 
     async fn stored_schedules(&self) -> Result<Vec<ScheduleStatus>> {

@@ -16,7 +16,10 @@ impl Ledger {
     pub async fn schedule_alerts(&self) -> Result<Vec<Alert>> {
         let (mut alerts, now) = (Vec::new(), self.clock().now());
         let abandoned = self.abandoned_schedules().await?;
-        for status in self.schedules().await?.iter().filter(|status| !status.paused) {
+        let schedules: Vec<_> = self.schedules().await?.into_iter().filter(|status| !status.paused).collect();
+        let last_jobs: Vec<_> = schedules.iter().filter_map(|status| status.last_job.as_ref()).collect();
+        let last_jobs = self.jobs().by_ids(&last_jobs, false).await?;
+        for status in &schedules {
             let alert = |kind, detail| Alert {
                 queue: Some(status.schedule.queue.clone()),
                 ..Alert::new(kind, status.schedule.name.as_str(), detail)
@@ -32,7 +35,8 @@ impl Ledger {
                 let detail = format!("It was due {} ago, and no scheduler has fired it.", late.duration());
                 alerts.push(alert(AlertKind::ScheduleOverdue, detail));
             }
-            let latest = optional(latest_finished(self, status).await)?.flatten();
+            let Some(last) = status.last_job.as_ref().and_then(|id| last_jobs.get(id)) else { continue };
+            let latest = optional(latest_finished(self, status, last).await)?.flatten();
             if let Some(job) = latest.filter(|job| job.state() == State::Failed && job.handled().is_none()) {
                 let when = job.job.standing.finished_at.unwrap_or(now).relative(now);
                 let detail =
@@ -45,11 +49,9 @@ impl Ledger {
 }
 
 /// The latest finished job. Skipping unfinished jobs keeps the alert up, so repeated failures raise it only once.
-async fn latest_finished(ledger: &Ledger, status: &ScheduleStatus) -> Result<Option<JobView>> {
-    let Some(id) = &status.last_job else { return Ok(None) };
-    let last = ledger.jobs().outline(id).await?;
+async fn latest_finished(ledger: &Ledger, status: &ScheduleStatus, last: &JobView) -> Result<Option<JobView>> {
     if last.state().is_final() {
-        return Ok(Some(last));
+        return Ok(Some(last.clone()));
     }
     let mut query =
         JobQuery::new().queue(&last.namespace).after(Some(last.job.row)).without_payloads().limit(SAMPLED_JOBS);

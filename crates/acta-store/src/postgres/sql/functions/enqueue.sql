@@ -14,9 +14,16 @@ DECLARE
     space namespaces := _open(queue, required => false, own => own);
     batch acta.batch;
     wanted record;
+    added acta.added[];
 BEGIN
     IF space.ns IS NULL THEN
         space := _ensure_namespace(queue);
+    END IF;
+    IF own AND cardinality(jobs) = 1 AND stems IS NOT NULL AND lineage IS NULL THEN
+        added := _add_plain(space, jobs[1], stems[1], now_ms);
+        IF added IS NOT NULL THEN
+            RETURN added;
+        END IF;
     END IF;
     IF space.policy ?| '{jobName,uniqueKeys}' THEN
         jobs := _with_queue_options(space.policy, jobs);
@@ -43,6 +50,44 @@ BEGIN
         END IF;
     END IF;
     RETURN _add_unless_known(space, own, jobs, batch, stems, now_ms, are_free);
+END $$;
+
+-- Adds one job that needs none of the stages, which is the most frequent call. Returns null for any other job.
+CREATE OR REPLACE FUNCTION acta._add_plain(space acta.namespaces, new acta.new_job, stem text, now_ms bigint)
+RETURNS acta.added[]
+LANGUAGE plpgsql AS $$
+DECLARE
+    named acta.names;
+    fresh_from bigint;
+    number bigint;
+BEGIN
+    IF num_nonnulls(new.lane, new.priority, new.run_at, new.expires_at, new.lease_ms, new.dedup_key, new.max_attempts,
+                    new.attributes) > 0 OR space.policy ?| '{jobName,uniqueKeys,maxBacklog,limits,fairBy}' THEN
+        RETURN NULL;
+    ELSIF new.name IS NULL THEN
+        named.number := 0;
+    ELSE
+        SELECT * INTO named FROM acta.names n WHERE n.name = new.name AND n.lane IS NULL AND n.priority IS NULL;
+    END IF;
+    SELECT l.floor INTO fresh_from FROM acta.lines l
+    WHERE l.ns = space.ns AND l.name = named.number AND l.priority = {DEFAULT_PRIORITY};
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+    named := acta._with_defaults(space, named);
+    now_ms := acta._now(now_ms);
+    number := nextval('acta.numbers');
+    stem := stem || acta._base36(number);
+    INSERT INTO acta.jobs (job, created_at, ns, id, name, key, backoff, traceparent, payload)
+    VALUES (number, now_ms, space.ns, stem, new.name, new.key, coalesce(new.backoff, named.backoff), new.traceparent,
+            new.payload);
+    INSERT INTO acta.standing (job, place, ns, generation, name, max_attempts, priority, state, retention_ms, flags)
+    VALUES (number, number, space.ns, space.generation, named.number, named.max_attempts, {DEFAULT_PRIORITY}, {READY},
+            named.retention_ms, acta._option_flags(coalesce(new.retryable, named.retryable), NULL, NULL)
+                                | CASE WHEN number >= fresh_from THEN {FRESH} ELSE 0 END);
+    -- One more ready job.
+    INSERT INTO acta.changes (ns, at, amounts) VALUES (space.ns, now_ms, '{0,1}');
+    RETURN ARRAY[ROW(stem, true, {READY}, false)::acta.added];
 END $$;
 
 -- Adds the checked jobs that are no duplicates. It locks keys, then names, then lanes.

@@ -19,19 +19,22 @@ SELECT acta._unlink_queue($1)
 -- name: notified_queues
 SELECT * FROM acta._notified_queues()
 
--- name: failed_dependency
-SELECT source_id, status FROM acta.links WHERE job = $1 AND NOT is_child AND status > {SUCCEEDED}
-ORDER BY position LIMIT 1
+-- name: obstacles
+-- For each job, its dependencies that have ended without success, and then its parent if that is cancelled.
+SELECT i.job, o.source, o.id, o.status FROM unnest($1) i (job), LATERAL (
+    SELECT l.source, l.source_id, l.status, l.position FROM acta.links l
+    WHERE l.job = i.job AND NOT l.is_child AND l.status > {SUCCEEDED}
+    UNION ALL
+    SELECT l.job, (SELECT j.id FROM acta.jobs j WHERE j.job = l.job), NULL, NULL FROM acta.links l
+    WHERE l.source = i.job AND l.is_child AND (SELECT s.state FROM acta.standing s WHERE s.job = l.job) = {CANCELLED}
+) o (source, id, status, position)
+ORDER BY o.position
 
 -- name: unfinished
 SELECT source_id FROM acta.links WHERE job = $1 AND is_child = $2 AND status = {UNFINISHED} ORDER BY position LIMIT $3
 
 -- name: child_counts
 SELECT status, count(*) FROM acta.links WHERE job = $1 AND is_child AND position <= $2 GROUP BY status
-
--- name: cancelled_parent
-SELECT (SELECT j.id FROM acta.jobs j WHERE j.job = l.job) FROM acta.links l
-WHERE l.source = $1 AND l.is_child AND (SELECT s.state FROM acta.standing s WHERE s.job = l.job) = {CANCELLED}
 
 -- name: are_linked
 SELECT i.job, coalesce((SELECT true FROM acta.links l WHERE l.source = i.job LIMIT 1),
