@@ -1,5 +1,6 @@
 //! Operator actions on many jobs, in transactions that are short enough for workers to wait for.
 
+use std::cell::OnceCell;
 use std::ops::Range;
 
 use acta_core::policy::MAX_PER_CALL;
@@ -49,8 +50,12 @@ impl Bulk {
 
     /// Acts on as many of the jobs as one transaction has time for, and returns their results.
     pub(crate) fn apply(&self, rules: &mut Rules<'_, impl Rows>, clock: &dyn Clock) -> Result<Vec<Result<Operated>>> {
-        let end = clock.now().plus_ms(MAX_MS);
-        let has_time = || clock.now() < end;
+        // The time starts after the first job, which pays for the reads of all. Over a slow network they would use it up.
+        let end = OnceCell::new();
+        let has_time = || {
+            let now = clock.now();
+            now < *end.get_or_init(|| now.plus_ms(MAX_MS))
+        };
         match self {
             Self::Operate(operation) => rules.operate_while(operation, &has_time),
             Self::Amend(amendments) => rules.amend_while(amendments, &has_time),

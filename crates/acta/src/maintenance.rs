@@ -67,8 +67,10 @@ async fn pass(ledger: &Ledger, only: Option<&[Namespace]>, mut purges: bool) -> 
             }
         }
         if delivers {
-            let only = only.filter(|queues| queues.len() == 1).map(|queues| &queues[0]);
-            ledger.deliver_failures(only, RECOVERY_INTERVAL).await.unwrap_or_else(&mut note);
+            let queues = only.map_or(vec![None], |queues| queues.iter().map(Some).collect());
+            for queue in queues {
+                ledger.deliver_failures(queue, RECOVERY_INTERVAL).await.unwrap_or_else(&mut note);
+            }
         }
         let recovered = Instant::now();
         while recovered.elapsed() < RECOVERY_INTERVAL {

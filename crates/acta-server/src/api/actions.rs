@@ -164,7 +164,10 @@ impl ActionRequest {
         match self.limit {
             Some(0 | 1_001..) => Err(Problem::invalid("limit", "limit must be between 1 and 1,000")),
             None if self.after.is_some() => Err(Problem::invalid("after", "after needs a limit")),
-            Some(limit) if self.ids.is_none() && filter.selects() && *action != Amendment::Erase.into() => {
+            Some(_) if self.ids.is_some() || *action == Amendment::Erase.into() => {
+                Err(Problem::invalid("limit", "limit does not apply to erase or to ids; narrow the selection instead"))
+            }
+            Some(limit) if filter.selects() => {
                 let query = caller.query(app, &filter, limit)?.without_payloads().after(self.after);
                 Ok(Some(jobs.select_page(query, action).await?))
             }

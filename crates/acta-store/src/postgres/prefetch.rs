@@ -202,7 +202,9 @@ impl PgRows<'_> {
     fn load_blocked(&mut self) -> Result<HashMap<LaneNumber, u64>> {
         let mut counts = HashMap::<&Label, i64>::new();
         let names: Vec<Label> = self.known.announced_outlines().filter_map(|job| job.lane.clone()).collect();
-        names.iter().for_each(|name| *counts.entry(name).or_default() += 1);
+        for name in &names {
+            *counts.entry(name).or_default() += 1;
+        }
         let count_of = |lane: &Lane| Some((lane.number.0.cast_signed(), *counts.get(&lane.name)?));
         let (lanes, counts): (Vec<_>, Vec<_>) = self.known_lanes()?.values().filter_map(count_of).unzip();
         let mut horizons = HashMap::new();

@@ -12,8 +12,8 @@ use super::session::{Session, statement};
 /// The kinds of writes, in the order in which they are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Write {
-    NewJob,
-    NewState,
+    InsertedJob,
+    InsertedState,
     Payload,
     Attribute,
     State,
@@ -35,8 +35,8 @@ impl Write {
     /// Its statement, which takes an array for each column.
     fn sql(self) -> &'static str {
         match self {
-            Self::NewJob => statement!("insert_jobs"),
-            Self::NewState => statement!("insert_states"),
+            Self::InsertedJob => statement!("insert_jobs"),
+            Self::InsertedState => statement!("insert_states"),
             Self::Payload => statement!("save_payloads"),
             Self::Attribute => statement!("save_attributes"),
             Self::State => statement!("save_states"),

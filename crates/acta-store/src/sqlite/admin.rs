@@ -1,12 +1,27 @@
-//! Queue settings, the deletion of queues, and the end of an upgrade.
+//! Operator actions, queue settings, the deletion of queues, and the end of an upgrade.
+
+use std::sync::Arc;
 
 use acta_core::internal::sharing::{self, Change};
 use acta_core::internal::{join_config, split_config, unknown};
+use acta_core::store::Operated;
 use acta_core::{Error, Namespace, QueueConfig, Result};
 
+use super::SqliteStore;
 use super::connection::statement;
 use super::rows::SqlRows;
 use super::session::{Memory, Session};
+use crate::bulk::Bulk;
+
+impl SqliteStore {
+    pub(super) async fn operate_on(&self, bulk: &Bulk) -> Result<Vec<Result<Operated>>> {
+        let write = |part: Bulk| {
+            let clock = Arc::clone(&self.environment.clock);
+            self.change(part.namespace().clone(), move |rules| part.apply(rules, &*clock))
+        };
+        bulk.in_parts(usize::MAX, write).await
+    }
+}
 
 pub(super) fn config(session: &mut Session<'_>, namespace: &Namespace) -> Result<QueueConfig> {
     sharing::resolve(namespace, stored_config(session, namespace)?, |owner| session.policy(owner))

@@ -200,14 +200,6 @@ impl SqliteStore {
         self.write(move |session| existing(session, &namespace, operation)).await
     }
 
-    async fn operate_on(&self, bulk: &Bulk) -> Result<Vec<Result<Operated>>> {
-        let write = |part: Bulk| {
-            let clock = Arc::clone(&self.environment.clock);
-            self.change(part.namespace().clone(), move |rules| part.apply(rules, &*clock))
-        };
-        bulk.in_parts(usize::MAX, write).await
-    }
-
     /// Like `change`, and creates the namespace if needed.
     async fn create_and_change<T: Send + 'static>(
         &self,

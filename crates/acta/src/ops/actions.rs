@@ -130,6 +130,27 @@ impl BulkOutcome {
     }
 }
 
+/// Whether an error in a job's result is that of a transaction that has failed, and no refusal of the job.
+pub(super) fn is_fault(error: &Error) -> bool {
+    !error.is_job_specific()
+}
+
+/// The error of an action that may already have changed some of its jobs, and so must not deny that.
+pub(super) fn midway(error: Error) -> Error {
+    match &error {
+        Error::Busy { place, why, .. } | Error::Unavailable { place, why } if !error.is_outcome_unknown() => {
+            Error::outcome_unknown(place, &format!("{why}; the action has stopped part of the way"))
+        }
+        _ => error,
+    }
+}
+
+/// The results of a store's action, unless a part of it has failed.
+pub(super) fn complete(results: Vec<Result<Operated>>) -> Result<Vec<Result<Operated>>> {
+    let fault = results.iter().filter_map(|result| result.as_ref().err()).find(|error| is_fault(error));
+    fault.cloned().map(midway).map_or(Ok(results), Err)
+}
+
 /// # Actions
 impl Jobs {
     /// Keeps a job from being claimed.
@@ -289,19 +310,33 @@ impl Jobs {
         // A signal is encrypted for each job.
         let size = if action.is_signal() && self.ledger.encrypts() { 1 } else { BATCH };
         let batches: Vec<_> = queues.flat_map(|queue| queue.chunks(size)).collect();
-        for batch in batches {
+        for (index, batch) in batches.into_iter().enumerate() {
             let ids = batch.iter().map(|target| target.id.clone()).collect();
             let sent = self.ledger.encryption().encrypt_action(&batch[0].id, action.clone())?;
-            let results = self.ledger.perform().operate(batch[0].namespace.clone(), ids, sent).await?;
+            let results = self.ledger.perform().operate(batch[0].namespace.clone(), ids, sent).await;
+            let results = results.map_err(|error| if index > 0 { midway(error) } else { error })?;
             for (target, result) in batch.iter().zip(results) {
-                report(&target.id, result)?;
+                match result {
+                    Err(error) if is_fault(&error) => return Err(midway(error).into()),
+                    result => report(&target.id, result)?,
+                }
             }
         }
         self.pass_on(&action).await;
         Ok(())
     }
 
+    /// Amends jobs. After an error, the first of them may have changed.
     pub(super) async fn amend(
+        &self,
+        queue: &Namespace,
+        jobs: Vec<(JobId, Amendment)>,
+    ) -> Result<Vec<Result<Operated>>> {
+        complete(self.amend_in_parts(queue, jobs).await?)
+    }
+
+    /// Like [`Jobs::amend`], with the results of the first jobs also if a later part [has failed](is_fault).
+    pub(super) async fn amend_in_parts(
         &self,
         queue: &Namespace,
         jobs: Vec<(JobId, Amendment)>,
@@ -392,7 +427,8 @@ impl Session<'_> {
             self.ledger.policy(&queue).await?.1.map_or(Ok(()), |schema| schema.check(payload))?;
         }
         let jobs = self.ledger.jobs();
-        let results = jobs.amend(&queue, ids.iter().map(|id| (id.clone(), amendment.clone())).collect()).await?;
+        let results =
+            jobs.amend_in_parts(&queue, ids.iter().map(|id| (id.clone(), amendment.clone())).collect()).await?;
         match amendment {
             Amendment::Handle => jobs.audit_changed("mark as handled", &queue, &ids, &results).await,
             Amendment::Reopen => jobs.audit_changed("reopen", &queue, &ids, &results).await,

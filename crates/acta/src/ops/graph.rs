@@ -156,7 +156,9 @@ impl Jobs {
         let after = &identity.attributes().after;
         if walk.seen.len() == MAX_NODES || after.iter().all(|dependency| walk.seen.contains(dependency)) {
             // None of them can be new to the graph, so they need not be read.
-            after.iter().for_each(|dependency| walk.reach(dependency, (None, false), (dependency, id, false)));
+            for dependency in after {
+                walk.reach(dependency, (None, false), (dependency, id, false));
+            }
         } else {
             for link in store.links(query(Relation::Dependencies, MAX_NODES)).await?.links {
                 walk.reach(&link.id, (link.found, link.leads_on), (&link.id, id, false));

@@ -69,7 +69,11 @@ impl Worker {
         if now_ms < self.heartbeat.none_before_ms {
             return;
         }
-        let beats: Vec<Ticket> = self.leases().map(|(ticket, _)| ticket.clone()).collect();
+        let mut beats: Vec<Ticket> = self.leases().map(|(ticket, _)| ticket.clone()).collect();
+        // A settle that is stuck with its jobs' rows locked fails the heartbeat, which must not cost the running jobs.
+        if self.heartbeat.retry.is_failing() && beats.iter().any(|ticket| self.held.contains_key(ticket)) {
+            beats.retain(|ticket| self.held.contains_key(ticket));
+        }
         self.heartbeat.flight = Some((beats.clone(), now_ms));
         self.actions.push(Action::Heartbeat(beats));
     }

@@ -341,6 +341,17 @@ fn the_lease_of_a_result_is_extended_until_it_is_settled() {
 }
 
 #[test]
+fn a_heartbeat_that_a_stuck_settle_has_failed_is_repeated_for_the_running_jobs_first() {
+    let mut harness = Harness::of(2);
+    harness.begin(vec![job("a", 1), job("b", 1)]);
+    harness.on(vec![returned(&job("a", 1))]);
+    assert_eq!(harness.at(10_000), ["beat b+a"]);
+    assert_eq!(harness.on(vec![Event::Beaten(Err(unavailable()))]), ["failing"]);
+    assert_eq!(harness.at(11_000), ["beat b"]);
+    assert_eq!(harness.on(vec![Event::Beaten(Ok(vec![beat(false)]))]), ["beat b+a"]);
+}
+
+#[test]
 fn a_result_that_the_ledger_refuses_does_not_hold_its_job_for_ever() {
     let mut harness = Harness::of(1);
     harness.begin(vec![job("a", 1)]);

@@ -10,6 +10,7 @@ use acta_core::internal::gate::Gate;
 use acta_core::store::{Amendment, JobQuery, Operated};
 use acta_core::{Error, JobId, Namespace, Result};
 
+use super::actions::{complete, is_fault, midway};
 use super::failure_queues::if_handler_is_gone;
 use super::{BATCH, JobView, Jobs, Target};
 use crate::internal::notifications;
@@ -30,7 +31,7 @@ impl Jobs {
         targets: &[Target],
         mut report: impl FnMut(&JobId, Result<Operated>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut open: Vec<_> = targets.iter().enumerate().collect();
+        let (mut open, mut has_erased) = (targets.iter().enumerate().collect::<Vec<_>>(), false);
         // An on-failure job or an alert would be gone once its original is erased.
         let is_copy = |queue: &Namespace| failure_queue::source(queue).is_some() || *queue == notifications::queue();
         open.sort_by_key(|(_, target)| !is_copy(&target.namespace));
@@ -41,10 +42,13 @@ impl Jobs {
             for batch in batches {
                 let (queue, ids) =
                     (batch[0].1.namespace.clone(), batch.iter().map(|(_, target)| target.id.clone()).collect());
-                let results = self.ledger.perform().operate(queue, ids, Amendment::Erase.into()).await?;
+                let results = self.ledger.perform().operate(queue, ids, Amendment::Erase.into()).await;
+                let results = results.map_err(|error| if has_erased { midway(error) } else { error })?;
+                has_erased |= results.iter().any(Result::is_ok);
                 for ((index, target), result) in batch.iter().zip(results) {
                     match result {
                         Ok(erased) => report(&target.id, Ok(erased))?,
+                        Err(error) if is_fault(&error) => return Err(midway(error).into()),
                         Err(error) => drop(refusals.insert(*index, error)),
                     }
                 }
@@ -96,14 +100,17 @@ impl Jobs {
             let why = format!("the on-failure job of {id} has its payload too, but {error}. {advice}");
             Some((id.clone(), Error::conflict(why)))
         };
-        kept.extend(originals.into_iter().zip(self.erase_and_audit(&failures, &copies).await?).filter_map(refusal));
+        kept.extend(
+            originals.into_iter().zip(complete(self.erase_and_audit(&failures, &copies).await?)?).filter_map(refusal),
+        );
         Ok(kept)
     }
 
     async fn erase_and_audit(&self, queue: &Namespace, ids: &[JobId]) -> Result<Vec<Result<Operated>>> {
         let (jobs, mut all) = (self.by_ids(&Vec::from_iter(ids), false).await?, Vec::with_capacity(ids.len()));
         for ids in ids.chunks(BATCH) {
-            let results = self.amend(queue, ids.iter().map(|id| (id.clone(), Amendment::Erase)).collect()).await?;
+            let results =
+                self.amend_in_parts(queue, ids.iter().map(|id| (id.clone(), Amendment::Erase)).collect()).await?;
             self.audit_changed("erase", queue, ids, &results).await;
             all.extend(results);
         }

@@ -3,12 +3,13 @@
 use std::collections::{HashMap, HashSet};
 
 use acta_core::internal::{TURN_PREFIX, if_supported, scalar_at};
-use acta_core::store::{Action, Amendment, JobQuery, Operated, Operation, RecordKind};
+use acta_core::store::{Action, Amendment, JobQuery, Operation, RecordKind};
 use acta_core::{JobId, Namespace, QueueConfig, Result};
 use serde_json::Value;
 
 use crate::internal::notifications;
 use crate::internal::records::Records;
+use crate::ops::actions::complete;
 use crate::ops::{AlertKind, BATCH, JobView, Jobs};
 
 /// The tenant whose turn it is, after a prefix and three digits for the priority, and how many jobs it has started.
@@ -16,11 +17,6 @@ const TURNS: Records<(String, u32)> = Records::of(RecordKind::Turn);
 
 /// How many jobs are held in memory with their payloads.
 const WHOLE_JOBS: usize = 100;
-
-/// Ignores refusals, but not the error of a transaction that has failed.
-fn ignore_refusals(results: Vec<Result<Operated>>) -> Result<()> {
-    results.into_iter().filter_map(Result::err).find(|error| !error.is_job_specific()).map_or(Ok(()), Err)
-}
 
 impl Jobs {
     /// Removes the tenants of jobs that are about to be erased from the state of the queue's limits and turns.
@@ -46,7 +42,7 @@ impl Jobs {
         let amendments: Vec<_> = partitions.into_values().map(|id| (id, Amendment::ForgetPartition)).collect();
         for some in amendments.chunks(BATCH) {
             // A job that is refused here is refused by the erasure too.
-            ignore_refusals(self.amend(queue, some.to_vec()).await?)?;
+            self.amend(queue, some.to_vec()).await?;
         }
         for turn in TURNS.all(&self.ledger, &format!("{queue} ")).await? {
             let tenant = turn.value.0.strip_prefix(TURN_PREFIX).and_then(|rest| rest.get(3..));
@@ -116,9 +112,9 @@ impl Jobs {
             let (namespace, action) = (deliveries.namespace.clone(), Action::Cancel { force: true });
             // The ledger refuses to cancel those that have ended.
             let cancel = Operation { namespace, ids: ids.to_vec(), action, actor: None, reason: None };
-            ignore_refusals(self.ledger.store().operate(cancel).await?)?;
+            complete(self.ledger.store().operate(cancel).await?)?;
             let erasures = ids.iter().map(|id| (id.clone(), Amendment::Erase)).collect();
-            ignore_refusals(self.amend(&deliveries.namespace, erasures).await?)?;
+            self.amend(&deliveries.namespace, erasures).await?;
         }
         Ok(())
     }

@@ -66,3 +66,19 @@ fn jobs_keep_their_leases_and_are_settled_behind_an_open_claim() {
         json!({ "robot": "r", "settlements": [{ "id": id, "fence": 1, "outcome": "succeeded" }], "claim": {} });
     assert_eq!(server.ok("POST Q/settle", &settle.to_string())["results"][0]["state"], "succeeded");
 }
+
+#[test]
+#[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
+fn a_bulk_action_that_stops_part_of_the_way_fails_and_can_be_repeated() {
+    let fixture = Fixture::on("postgres");
+    let server = Served::start(&fixture, &[]);
+    server.ok("POST Q/items", &json!({ "items": vec![json!({ "payload": 1 }); 300] }).to_string());
+    let cancel = r#"{"filter": {"status": "ready"}}"#;
+    let open = keep_open(&fixture, "SELECT job FROM acta.standing ORDER BY job DESC LIMIT 1 FOR UPDATE");
+    let stopped = server.send("POST /jobs/bulk/cancel", &[], cancel);
+    assert!(stopped.status == 503 && stopped.json.to_string().contains("part of the way"), "{stopped:?}");
+    drop(open);
+    let left = server.ok("GET Q", "")["states"]["ready"].as_u64().unwrap();
+    assert!((1..300).contains(&left), "{left}");
+    assert_eq!(server.ok("POST /jobs/bulk/cancel", cancel)["changed"], left);
+}

@@ -44,6 +44,8 @@ fn a_bulk_action_goes_page_by_page_and_meets_each_job_once() {
         request["after"] = next.clone();
     }
     assert_eq!(changed, [2, 2, 1]);
+    let erase = server.send("POST /jobs/bulk/erase", &[], &request.to_string());
+    assert!(erase.status == 400 && erase.json["field"] == "limit", "{erase:?}");
     for (member, value, field) in [("limit", json!(1_001), "limit"), ("limit", Value::Null, "after")] {
         request[member] = value;
         let refused = server.send("POST /jobs/bulk/signal", &[], &request.to_string());

@@ -1,4 +1,5 @@
--- The rules' writes. Each takes an array for each column.
+-- The rules' writes. Each takes an array for each column. An update repeats its join as `= ANY`, so that stale
+-- statistics cannot turn it into a scan of the table.
 
 -- name: insert_jobs
 INSERT INTO acta.jobs (job, ns, id, is_foreign, name, lane, key, dedup_key, payload, created_at, backoff, lease_ms,
@@ -12,7 +13,8 @@ FROM unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $1
             $24) u (job, ns, name, {CELLS})
 
 -- name: save_payloads
-UPDATE acta.jobs j SET payload = u.payload FROM unnest($1, $2) u (job, payload) WHERE j.job = u.job
+UPDATE acta.jobs j SET payload = u.payload FROM unnest($1, $2) u (job, payload)
+WHERE j.job = u.job AND j.job = ANY ($1)
 
 -- name: save_attributes
 SELECT acta._save_attribute(u.job, u.member, u.value::jsonb) FROM unnest($1, $2, $3) u (job, member, value)
@@ -26,7 +28,7 @@ SET ({CELLS}) = (SELECT {CELLS} FROM (SELECT u.*) c),
     limit_key = CASE WHEN u.state IN ({CLAIMED}, {RUNNING}) THEN s.limit_key END
 FROM unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22)
      u (job, {CELLS})
-WHERE s.job = u.job
+WHERE s.job = u.job AND s.job = ANY ($1)
 
 -- name: save_details
 -- A detail without any value is deleted.
@@ -43,7 +45,7 @@ SET wait = excluded.wait, progress = excluded.progress, started_at = excluded.st
     exception = excluded.exception
 
 -- name: index_handled
-UPDATE acta.details d SET handled_in = u.ns FROM unnest($1, $2) u (job, ns) WHERE d.job = u.job
+UPDATE acta.details d SET handled_in = u.ns FROM unnest($1, $2) u (job, ns) WHERE d.job = u.job AND d.job = ANY ($1)
 
 -- name: save_keys
 -- A key without an id is deleted. All are of one queue.
@@ -64,7 +66,8 @@ SET id = excluded.id, state = excluded.state, digest = excluded.digest, expires_
 SELECT acta._save_lane(u.lane, u.live, u.paused) FROM unnest($1, $2, $3) u (lane, live, paused)
 
 -- name: save_lane_holders
-UPDATE acta.lanes l SET held_by = u.job FROM unnest($1, $2, $3) u (name, ns, job) WHERE l.ns = u.ns AND l.name = u.name
+UPDATE acta.lanes l SET held_by = u.job FROM unnest($1, $2, $3) u (name, ns, job)
+WHERE l.ns = $2[1] AND l.name = u.name AND l.name = ANY ($1)
 
 -- name: remove_lanes
 SELECT acta._drop_lanes($1)
