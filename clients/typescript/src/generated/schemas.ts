@@ -479,6 +479,7 @@ export interface components {
             skipped: number;
             storedBy?: components["schemas"]["Label"];
             timezone: string;
+            warning?: string;
         };
         Settled: {
             items?: components["schemas"]["ClaimedItem"][];
