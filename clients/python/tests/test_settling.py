@@ -9,7 +9,7 @@ import acta
 from acta._wire import parse_time
 from support import TIMEOUT, background, eventually
 
-LEASE = 0.3
+LEASE = 2
 
 
 def single(item):

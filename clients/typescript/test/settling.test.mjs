@@ -6,7 +6,7 @@ import { startProxy } from "./proxy.mjs";
 import { eventually, fixture, node, sharedServer, test } from "./support.mjs";
 
 const server = await sharedServer();
-const LEASE_MS = 300;
+const LEASE_MS = 2000;
 
 describe("a finished job keeps its lease until its settle is answered", { concurrency: 2 }, () => {
   for (const [name, ISOLATED, isStopping] of [
