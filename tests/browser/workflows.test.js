@@ -32,6 +32,8 @@ async function sheet(server, keys, key = "October") {
 }
 
 async function visitAs(page, token, id) {
+  // An open dashboard reloads when its session is gone, which would interrupt the next navigation.
+  await page.goto("about:blank");
   await page.context().clearCookies();
   await page.request.post("/session", { headers: { Authorization: `Bearer ${token}` }, failOnStatusCode: true });
   await page.goto(`/ui/jobs/${id}`);

@@ -61,7 +61,7 @@ class MailServer:
 
 
 def tls_context(folder, *, is_self_signed=False, address=HOST):
-    """A server's context. `ca.pem` in the folder is its certificate, or that of the new authority that has issued it."""
+    """A server's context. `ca.pem` in the folder is its certificate, or that of the new authority that issued it."""
     request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
     names = f"-addext subjectAltName=IP:{address}"
     run(*f"{request} {names} -subj /CN=authority -out ca.pem -keyout ca.key".split(), cwd=folder)

@@ -102,7 +102,8 @@ class Clerk:
             assert done.returncode == 0, done.stderr
 
     def cancel(self):
-        if imports := [one for one in records(self.ledger.run("imports", "list", "--json")) if one["added"] != Number("0")]:
+        listed = records(self.ledger.run("imports", "list", "--json"))
+        if imports := [one for one in listed if one["added"] != Number("0")]:
             self.ledger.run("imports", "cancel", self.random.choice(imports)["id"], "--yes")
 
     def work(self, count=2, failure_rate=0.5):
