@@ -77,7 +77,7 @@ pub(crate) trait Searchable {
     /// Up to `limit` open failures of these queues below the row `before`, newest first, within the byte budget.
     /// `among` may list the only rows in question.
     fn failures(&mut self, queues: &[i64], before: i64, limit: i64, among: Option<&[i64]>) -> Result<Vec<FailureRow>>;
-    /// Those of these rows whose state and finish time pass the sieve, in any order.
+    /// Those of these rows whose state and finish time pass the sieve, in any order. It may add rows between them.
     fn sift_states(&mut self, rows: &[i64], sieve: &Sieve) -> Result<Vec<i64>>;
     /// Those of these rows that pass a [`Sieve::text`] or are larger than [`MAX_SIFTED_BYTES`], in any order.
     fn sift_texts(&mut self, rows: &[i64], text: &str) -> Result<Vec<i64>>;

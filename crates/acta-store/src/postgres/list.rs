@@ -74,7 +74,15 @@ impl Searchable for Indexes<'_> {
 
     fn sift_states(&mut self, rows: &[i64], sieve: &Sieve) -> Result<Vec<i64>> {
         let (since, until) = (millis(sieve.finished_since), millis(sieve.finished_until));
-        let params = params![rows => INT8_ARRAY, since => INT8, until => INT8, sieve.is_cancelled => BOOL];
+        // Reading a range costs a third as much as probing for each of its rows.
+        let range = rows.iter().copied().min().zip(rows.iter().copied().max());
+        let (rows, (low, high)) = match range {
+            Some((low, high)) if low.abs_diff(high) < 2 * rows.len() as u64 => (&[][..], (low, high)),
+            _ => (rows, (1, 0)),
+        };
+        let params = params![
+            rows => INT8_ARRAY, since => INT8, until => INT8, sieve.is_cancelled => BOOL, low => INT8, high => INT8
+        ];
         self.0.all(statement!("sift_states"), params)?.iter().map(|row| get(row, 0)).collect()
     }
 

@@ -34,8 +34,12 @@ WHERE f.total - octet_length(f.exception) < {MAX_BYTES}
 ORDER BY f.job DESC
 
 -- name: sift_states
-SELECT job FROM acta.standing
-WHERE job = ANY ($1) AND ($2 IS NULL OR finished_at >= $2) AND ($3 IS NULL OR finished_at < $3)
+-- Of the rows $1, or of those from $5 to $6.
+SELECT job FROM (
+    SELECT job, state, finished_at FROM acta.standing WHERE job = ANY ($1)
+    UNION ALL
+    SELECT job, state, finished_at FROM acta.standing WHERE job BETWEEN $5 AND $6) s
+WHERE ($2 IS NULL OR finished_at >= $2) AND ($3 IS NULL OR finished_at < $3)
   AND ($4 IS NULL OR (state = {CANCELLED}) = $4)
 
 -- name: sift_texts
