@@ -13,8 +13,17 @@ const HEADER: &str = "\
 # Instructions are thousands per job: the server's on PostgreSQL, and the whole process's on SQLite.
 ";
 const VERSIONS: &str = "# Versions: ";
-/// By how much a figure may exceed its budget.
-const TOLERANCE: f64 = 1.03;
+
+/// The highest figure that this budget allows.
+fn allowance(name: &str, budget: f64) -> f64 {
+    if name.starts_with("trips") {
+        // A timer may add a trip, and a slow machine splits a bulk action into more transactions.
+        budget * 1.1 + 1.0
+    } else {
+        // The table has one decimal.
+        (budget + 0.05) * 1.03
+    }
+}
 
 /// Makes these figures the budget.
 pub fn accept(versions: &str, figures: &Figures) -> Result<()> {
@@ -39,7 +48,7 @@ pub fn check(versions: &str, figures: &Figures) -> Result<()> {
         format!("the budget is for {recorded}, so run `./test cost --accept` on the commit before your change")
     };
     let risen = risen(&budget, figures);
-    ensure!(risen.is_empty(), "more than 3 % above the budget, or not in it:\n{}\n{advice}", risen.join("\n"));
+    ensure!(risen.is_empty(), "too far above the budget, or not in it:\n{}\n{advice}", risen.join("\n"));
     Ok(())
 }
 
@@ -53,8 +62,7 @@ fn parse(table: &str) -> Result<BTreeMap<&str, f64>> {
 }
 
 fn risen<'f>(budget: &BTreeMap<&str, f64>, figures: &'f Figures) -> Vec<&'f str> {
-    // The table has one decimal.
-    let is_within = |name: &str, figure| budget.get(name).is_some_and(|most| figure <= (most + 0.05) * TOLERANCE);
+    let is_within = |name: &str, figure| budget.get(name).is_some_and(|most| figure <= allowance(name, *most));
     figures.iter().filter(|(name, figure)| !is_within(name, *figure)).map(|(name, _)| name.as_str()).collect()
 }
 
@@ -65,5 +73,11 @@ mod tests {
         let budget = super::parse("# comment\na, wave 1   100.0\nb 100.0\nc 100.0\n").unwrap();
         let figures = [("a, wave 1", 103.0), ("b", 103.2), ("c", 50.0), ("d", 1.0)];
         assert_eq!(super::risen(&budget, &figures.map(|(name, figure)| (name.into(), figure)).into()), ["b", "d"]);
+    }
+
+    #[test]
+    fn round_trips_may_rise_by_a_tenth_and_one() {
+        let budget = super::parse("trips a 20.0\ntrips b 20.0\n").unwrap();
+        assert_eq!(super::risen(&budget, &vec![("trips a".into(), 23.0), ("trips b".into(), 24.0)]), ["trips b"]);
     }
 }
