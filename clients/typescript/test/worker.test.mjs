@@ -232,7 +232,11 @@ test("prefetched handlers that only compute let the event loop turn", async () =
   await queue.enqueueMany(items(3));
   let turns = 0;
   const compute = () => {
-    setImmediate(() => turns++);
+    // The answer to a settle starts the next job after the timers of a turn, but before its immediates.
+    void new Promise((resolve) => {
+      setImmediate(resolve);
+      setTimeout(resolve);
+    }).then(() => turns++);
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30);
     return turns;
   };
