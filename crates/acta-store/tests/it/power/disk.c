@@ -99,6 +99,13 @@ static void begin(void)
         give_up("the trace can't be opened", path);
 }
 
+/* The process may exit while another thread is writing, as during a checkpoint. Holding the lock from here on makes it
+ * end between two operations, so that the trace has none that the files lack. */
+__attribute__((destructor)) static void end(void)
+{
+    pthread_mutex_lock(&lock);
+}
+
 /* The path relative to DISK_FOLDER, or null for a file outside it. */
 static const char *name_of(const char *path)
 {
