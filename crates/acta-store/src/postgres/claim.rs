@@ -5,9 +5,9 @@ use acta_core::store::{Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, SettleAns
 use acta_core::{Clock, Error, Name, Result, Span, State};
 use tokio_postgres::Row;
 
-use super::capacity::Call;
 use super::codec::get;
 use super::connection::Param;
+use super::connection::capacity::Call;
 use super::session::{Session, params, statement};
 use super::settle::SettleParams;
 use super::transaction::{with_context, with_rules};

@@ -10,9 +10,9 @@ use acta_core::rules::digest;
 use acta_core::store::{Dedup, Delivered, Enqueued, JobBatch, JobSpec};
 use acta_core::{Error, Label, Namespace, Result, Timestamp};
 
-use super::capacity::Call;
-use super::cells::millis;
+use super::connection::capacity::Call;
 use super::enqueue::{NewJobs, enqueued};
+use super::rows::cells::millis;
 use super::session::{NamespaceNumber, Session, params, statement};
 use super::{PostgresStore, codec, errors, transaction};
 

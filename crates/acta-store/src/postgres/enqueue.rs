@@ -8,10 +8,10 @@ use acta_core::{JobId, Label, Name, Result, Span, Traceparent};
 use tokio_postgres::Row;
 
 use super::PostgresStore;
-use super::cells::millis;
 use super::codec;
 use super::composite::{Composites, Fields, Jsonb};
 use super::connection::Param;
+use super::rows::cells::millis;
 use super::session::{count_of, params, statement, written};
 
 /// The first arguments of `acta._add` and `acta._add_request`.

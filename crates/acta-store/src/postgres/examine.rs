@@ -7,8 +7,8 @@ use acta_core::Result;
 use acta_core::store::Finding;
 
 use super::PostgresStore;
-use super::capacity::Call;
 use super::codec::{self, get};
+use super::connection::capacity::Call;
 use super::session::{Session, params, statement};
 
 /// The output of the query `schema_objects` on a new ledger. A test keeps it current.

@@ -6,9 +6,9 @@ use acta_core::policy::MAX_BYTES_PER_CALL;
 use acta_core::store::{Found, Sieve};
 use acta_core::{Job, Namespace, Result};
 
-use super::cells::millis;
 use super::codec::{self, NAMESPACE, get};
 use super::connection::Param;
+use super::rows::cells::millis;
 use super::rows::most;
 use super::session::{Session, params, statement};
 use crate::search::{self, FailureRow, Index, Searchable, Window};

@@ -7,15 +7,11 @@ mod admin;
 mod attachments;
 #[cfg(any(feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
-mod capacity;
-mod cells;
 mod claim;
 mod claimants;
 mod codec;
 mod composite;
 mod connection;
-mod connector;
-mod conninfo;
 mod deliver;
 #[cfg(any(feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod driver;
@@ -31,9 +27,7 @@ mod maintenance;
 mod migrate;
 mod notify;
 mod outlook;
-mod passfile;
 mod pipeline;
-mod prefetch;
 mod query;
 mod random;
 mod records;
@@ -41,13 +35,9 @@ mod report;
 mod rows;
 mod session;
 mod settle;
-mod silence;
 mod stats;
-mod tls;
 mod transaction;
 mod transfer;
-mod url;
-mod writes;
 
 /// Shared with the PostgreSQL outbox.
 pub(crate) mod client {
@@ -88,8 +78,8 @@ use connection::Connections;
 use notify::Notifier;
 use random::{RandomBuffer, RandomValues};
 
+pub use connection::url::Url;
 pub use migrate::pending;
-pub use url::Url;
 
 /// The default connection limit per store.
 pub const CONNECTIONS: usize = 5;
@@ -528,7 +518,7 @@ impl Store for PostgresStore {
     }
 
     async fn format(&self) -> Result<Format> {
-        let rows = self.db.all_as(capacity::Call::Urgent, None, query!("postgres/format"), &[]).await?;
+        let rows = self.db.all_as(connection::capacity::Call::Urgent, None, query!("postgres/format"), &[]).await?;
         codec::format(rows.first().ok_or_else(|| self.db.unreadable("acta.ledger", "has no row"))?)
     }
 

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tokio_postgres::Row;
 
-use super::capacity::Call;
+use super::connection::capacity::Call;
 use super::connection::{Connections, Statement};
 use super::listener;
 use super::session::{params, statement};

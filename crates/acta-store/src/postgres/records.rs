@@ -4,9 +4,9 @@ use acta_core::store::{Record, RecordQuery};
 use acta_core::{Json, Result, Timestamp};
 use tokio_postgres::Row;
 
-use super::capacity::Call;
 use super::codec::{self, get};
 use super::connection::Connections;
+use super::connection::capacity::Call;
 use super::session::{Session, params, statement};
 
 pub(super) fn decode(row: &Row) -> Result<Record> {

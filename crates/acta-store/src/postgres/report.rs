@@ -8,10 +8,10 @@ use acta_core::{Error, JobId, Result, Span, Timestamp};
 use tokio_postgres::Row;
 
 use super::PostgresStore;
-use super::capacity::Call;
 use super::claimants::{Claimants, refusal};
 use super::codec::get;
 use super::connection::Connections;
+use super::connection::capacity::Call;
 use super::session::{column, params, statement};
 
 /// A heartbeat never waits for a row lock. It retries up to this many times, with a pause in between.

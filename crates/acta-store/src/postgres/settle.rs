@@ -6,10 +6,10 @@ use acta_core::store::{Outcome, SettleAnswer, Settlement, Wave};
 use acta_core::{Error, Label, Result, Span, Timestamp};
 use tokio_postgres::Row;
 
-use super::capacity::Call;
 use super::claimants::refusal;
 use super::composite::{Composites, Fields};
 use super::connection::Param;
+use super::connection::capacity::Call;
 use super::session::{params, statement};
 use super::{PostgresStore, codec};
 

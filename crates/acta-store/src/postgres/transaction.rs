@@ -8,9 +8,9 @@ use tokio::runtime::Handle;
 use tokio_postgres::Row;
 
 use super::PostgresStore;
-use super::capacity::Call;
 use super::codec::{self, get};
 use super::connection::Client;
+use super::connection::capacity::Call;
 use super::rows::PgRows;
 use super::session::{Session, params, statement};
 use crate::erased::Erased;

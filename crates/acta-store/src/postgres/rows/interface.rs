@@ -13,12 +13,12 @@ use acta_core::{
     Timestamp,
 };
 
+use super::cells::{Cells, millis};
+use super::prefetch::update;
+use super::writes::Write;
 use super::{PgRows, most};
-use crate::postgres::cells::{Cells, millis};
 use crate::postgres::codec::{self, get};
-use crate::postgres::prefetch::update;
 use crate::postgres::session::{params, statement};
-use crate::postgres::writes::Write;
 use crate::postgres::{admin, limits, records};
 
 impl Rows for PgRows<'_> {

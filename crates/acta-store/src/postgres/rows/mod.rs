@@ -1,6 +1,9 @@
 //! One queue's rows inside a transaction, on which the rules run.
 
+pub(super) mod cells;
 mod interface;
+mod prefetch;
+mod writes;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,14 +12,14 @@ use acta_core::job::Tally;
 use acta_core::rows::{KeyRecord, Lane, Queue};
 use acta_core::{Format, Job, JobState, Label, Name, Result, Span, Timestamp, Traceparent};
 
-use super::cells::{Cells, millis};
 use super::codec::{self, get};
 use super::connection::Param;
 use super::links::Announcements;
-use super::prefetch::{Prefetched, update};
 use super::session::{NamespaceNumber, Session, params, statement, written};
 use super::stats::Figures;
-use super::writes::{Write, Writes};
+use cells::{Cells, millis};
+use prefetch::{Prefetched, update};
+use writes::{Write, Writes};
 
 /// One namespace inside one transaction.
 pub(super) struct PgRows<'s> {

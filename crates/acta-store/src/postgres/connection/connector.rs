@@ -18,11 +18,11 @@ use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres::{AsyncMessage, Client, Config, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::codec::get;
-use super::errors;
 use super::silence::Traffic;
 use super::url::{CONNECT_TIMEOUT, Url};
 use crate::internal::health::Health;
+use crate::postgres::codec::get;
+use crate::postgres::errors;
 use crate::random::system_random;
 
 type Transport = tokio_postgres::Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>;
@@ -58,7 +58,7 @@ impl std::fmt::Debug for Connector {
 }
 
 impl Connector {
-    pub(super) fn new(url: &Url) -> Result<Self> {
+    pub(crate) fn new(url: &Url) -> Result<Self> {
         let hosts = url.hosts();
         let is_balanced = hosts.iter().any(|host| host.get_load_balance_hosts() == LoadBalanceHosts::Random);
         let first = if is_balanced { system_random()?.next_u64().to_le_bytes()[0] } else { 0 };
@@ -86,7 +86,7 @@ impl Connector {
         (kept.hosts.clone(), kept.tls.clone())
     }
 
-    pub(super) fn check_recent_writes(&self) -> Result<()> {
+    pub(crate) fn check_recent_writes(&self) -> Result<()> {
         match *self.full_at.lock().unwrap_or_else(PoisonError::into_inner) {
             Some(at) if at.elapsed() < FULL_FOR => Err(errors::unavailable(&self.place, "the disk is full".into())),
             _ => Ok(()),
@@ -94,12 +94,12 @@ impl Connector {
     }
 
     /// Tries each host in turn. The driver's own timeout covers only TCP, so a frozen server would block it for ever.
-    pub(super) async fn connect(&self, application_name: Option<&str>) -> Result<(Client, Transport)> {
+    pub(crate) async fn connect(&self, application_name: Option<&str>) -> Result<(Client, Transport)> {
         self.connect_with(application_name, "").await
     }
 
     /// Like [`Connector::connect`], with further start-up options.
-    pub(super) async fn connect_with(
+    pub(crate) async fn connect_with(
         &self,
         application_name: Option<&str>,
         options: &str,
@@ -125,7 +125,7 @@ impl Connector {
 
     /// Like [`Connector::connect`], during what may be a failover. If only the primary is suitable, it keeps asking all
     /// hosts at once, so that a frozen one does not hide the promotion of another.
-    pub(super) async fn find_server(&self) -> Result<(Client, Transport)> {
+    pub(crate) async fn find_server(&self) -> Result<(Client, Transport)> {
         let (hosts, _) = self.credentials();
         if hosts.len() < 2 || hosts[0].get_target_session_attrs() != TargetSessionAttrs::ReadWrite {
             return self.connect(None).await;
@@ -235,13 +235,13 @@ impl Manager for Connector {
 pub(crate) struct Connection {
     client: ClientWrapper,
     transport: AbortHandle,
-    pub(super) traffic: Traffic,
+    pub(crate) traffic: Traffic,
     tls: MakeRustlsConnect,
     /// A cancel request can arrive late and hit another statement, so the connection is not used again.
     is_cancelled: AtomicBool,
     full_at: Arc<Mutex<Option<Instant>>>,
     /// The session's default isolation level is the one that the ledger needs.
-    pub(super) is_read_committed: bool,
+    pub(crate) is_read_committed: bool,
     place: String,
     opened_in: usize,
     generation: Arc<AtomicUsize>,
@@ -255,7 +255,7 @@ impl std::fmt::Debug for Connection {
 
 impl Connection {
     /// Cancels the running statement, unless it ends soon.
-    pub(super) async fn cancel(&self) {
+    pub(crate) async fn cancel(&self) {
         let mut idle = std::pin::pin!(self.client.batch_execute(""));
         if tokio::time::timeout(CANCEL_AFTER, &mut idle).await.is_ok() {
             return;
@@ -270,7 +270,7 @@ impl Connection {
     }
 
     /// Closes an unresponsive connection. Others of its generation go to the same server, so they are not reused.
-    pub(super) fn abandon(&self) {
+    pub(crate) fn abandon(&self) {
         tracing::warn!(url = self.place, "a connection has gone silent; opening new ones");
         self.generation.fetch_max(self.opened_in + 1, Relaxed);
         self.transport.abort();
@@ -283,7 +283,7 @@ impl Connection {
         }
     }
 
-    pub(super) fn error(&self, family: Option<Family>, error: &tokio_postgres::Error) -> Error {
+    pub(crate) fn error(&self, family: Option<Family>, error: &tokio_postgres::Error) -> Error {
         self.detect_failover(error);
         if error.code() == Some(&SqlState::DISK_FULL) {
             *self.full_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
@@ -292,7 +292,7 @@ impl Connection {
     }
 
     /// Translates the error of a statement that commits. If the connection ended, the commit may have happened.
-    pub(super) fn commit_error(&self, family: Option<Family>, error: &tokio_postgres::Error) -> Error {
+    pub(crate) fn commit_error(&self, family: Option<Family>, error: &tokio_postgres::Error) -> Error {
         let has_ended =
             error.code().is_none_or(|state| state.code().starts_with("08") || state.code().starts_with("57P"));
         match self.error(family, error) {

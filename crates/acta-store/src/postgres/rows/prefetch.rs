@@ -12,41 +12,41 @@ use acta_core::workflow::LinkStatus;
 use acta_core::{Detail, Identity, JobId, JobState, Label, Result, State};
 use tokio_postgres::Row;
 
-use super::codec::{self, STATE_WIDTH, get};
-use super::rows::{PgRows, most};
-use super::session::{params, statement};
+use super::{PgRows, most};
+use crate::postgres::codec::{self, STATE_WIDTH, get};
+use crate::postgres::session::{params, statement};
 
 /// A job's dependency that has ended without success, or its cancelled parent.
-pub(super) struct Obstacle {
+pub(crate) struct Obstacle {
     row: Option<i64>,
-    pub(super) id: JobId,
+    pub(crate) id: JobId,
     /// `None` for a parent.
-    pub(super) status: Option<LinkStatus>,
+    pub(crate) status: Option<LinkStatus>,
 }
 
 /// What a transaction has read.
 #[derive(Default)]
-pub(super) struct Prefetched {
+pub(crate) struct Prefetched {
     /// The rows of the announced jobs, in the order in which they will be needed.
     announced: Vec<i64>,
-    pub(super) rows: HashMap<JobId, u64>,
-    pub(super) states: HashMap<u64, JobState>,
-    pub(super) outlines: HashMap<u64, Identity>,
-    pub(super) identities: HashMap<u64, Identity>,
-    pub(super) details: HashMap<u64, Detail>,
-    pub(super) step_names: HashMap<u64, Vec<String>>,
-    pub(super) keys: Option<HashMap<Label, Option<KeyRecord>>>,
+    pub(crate) rows: HashMap<JobId, u64>,
+    pub(crate) states: HashMap<u64, JobState>,
+    pub(crate) outlines: HashMap<u64, Identity>,
+    pub(crate) identities: HashMap<u64, Identity>,
+    pub(crate) details: HashMap<u64, Detail>,
+    pub(crate) step_names: HashMap<u64, Vec<String>>,
+    pub(crate) keys: Option<HashMap<Label, Option<KeyRecord>>>,
     /// Also the empty ones, which exist to be locked.
-    pub(super) lanes: Option<HashMap<LaneNumber, Lane>>,
+    pub(crate) lanes: Option<HashMap<LaneNumber, Lane>>,
     /// For each lane, the position up to which `states` has all its blocked members.
     horizons: Option<HashMap<LaneNumber, u64>>,
-    pub(super) are_linked: Option<HashMap<u64, bool>>,
+    pub(crate) are_linked: Option<HashMap<u64, bool>>,
     are_links_locked_out: bool,
     obstacles: HashMap<u64, Vec<Obstacle>>,
     /// The head of each listed lane, or else the failed job that holds it.
-    pub(super) fronts: HashMap<LaneNumber, Option<(u64, JobState)>>,
+    pub(crate) fronts: HashMap<LaneNumber, Option<(u64, JobState)>>,
     /// The latest pause of each listed lane that is paused.
-    pub(super) holds: HashMap<Label, Entry>,
+    pub(crate) holds: HashMap<Label, Entry>,
 }
 
 impl Prefetched {
@@ -72,13 +72,13 @@ impl Prefetched {
     }
 
     /// Drops a job's immutable fields, which a correction or a mark has changed.
-    pub(super) fn drop_identity(&mut self, row: u64) {
+    pub(crate) fn drop_identity(&mut self, row: u64) {
         self.outlines.remove(&row);
         self.identities.remove(&row);
     }
 
     /// Takes into account that a job has finished or was restarted.
-    pub(super) fn note_change(&mut self, row: u64) {
+    pub(crate) fn note_change(&mut self, row: u64) {
         if self.states.get(&row).is_none_or(|job| job.state.is_final()) {
             self.obstacles.clear();
         }
@@ -87,19 +87,19 @@ impl Prefetched {
         }
     }
 
-    pub(super) fn may_have_links(&self, row: u64) -> bool {
+    pub(crate) fn may_have_links(&self, row: u64) -> bool {
         self.are_linked.as_ref().and_then(|jobs| jobs.get(&row)) != Some(&false)
     }
 
     /// Drops what is no longer true once some links are deleted.
-    pub(super) fn drop_links(&mut self) {
+    pub(crate) fn drop_links(&mut self) {
         self.obstacles.clear();
         self.are_linked.iter_mut().for_each(|jobs| jobs.retain(|_, is_linked| !*is_linked));
     }
 }
 
 /// Replaces a value if it was read.
-pub(super) fn update<K: std::hash::Hash + Eq, V: Clone>(known: &mut HashMap<K, V>, key: &K, value: &V) {
+pub(crate) fn update<K: std::hash::Hash + Eq, V: Clone>(known: &mut HashMap<K, V>, key: &K, value: &V) {
     known.get_mut(key).into_iter().for_each(|known| known.clone_from(value));
 }
 
@@ -110,14 +110,14 @@ fn by_row<T>(rows: &[Row], decode: impl Fn(&Row) -> Result<T>) -> Result<HashMap
 
 impl PgRows<'_> {
     /// Loads those of these jobs that exist, and returns their rows.
-    pub(super) fn load_jobs(&mut self, ids: &[&JobId]) -> Result<Vec<i64>> {
+    pub(crate) fn load_jobs(&mut self, ids: &[&JobId]) -> Result<Vec<i64>> {
         let (rows, ids): (Vec<_>, Vec<_>) = ids.iter().map(|id| (id.row().map(u64::cast_signed), id.as_str())).unzip();
         let found =
             self.db()?.all(statement!("find"), params![self.ns => INT4, rows => INT8_ARRAY, ids => TEXT_ARRAY])?;
         found.iter().map(|job| Ok(self.known.keep(job, 0)?.0.cast_signed())).collect()
     }
 
-    pub(super) fn announce_jobs(&mut self, ids: &[&JobId]) -> Result<()> {
+    pub(crate) fn announce_jobs(&mut self, ids: &[&JobId]) -> Result<()> {
         self.known = Prefetched::default();
         self.known.announced = self.load_jobs(ids)?;
         Ok(())
@@ -128,26 +128,26 @@ impl PgRows<'_> {
         self.db()?.all(sql, params![self.known.starting_at(row) => INT8_ARRAY])
     }
 
-    pub(super) fn load_identities(&mut self, row: u64) -> Result<()> {
+    pub(crate) fn load_identities(&mut self, row: u64) -> Result<()> {
         let rows = self.starting_at(statement!("identities"), row)?;
         self.known.identities = by_row(&rows, |row| codec::identity(row, 1))?;
         Ok(())
     }
 
-    pub(super) fn load_details(&mut self, row: u64) -> Result<()> {
+    pub(crate) fn load_details(&mut self, row: u64) -> Result<()> {
         let rows = self.starting_at(statement!("details"), row)?;
         self.known.details = by_row(&rows, |row| codec::detail(row, 1))?;
         Ok(())
     }
 
-    pub(super) fn load_step_names(&mut self, row: u64) -> Result<()> {
+    pub(crate) fn load_step_names(&mut self, row: u64) -> Result<()> {
         let rows = self.starting_at(statement!("step_names"), row)?;
         self.known.step_names = by_row(&rows, |row| get(row, 1))?;
         Ok(())
     }
 
     /// The owners of these keys, and of the announced jobs' keys.
-    pub(super) fn known_keys(&mut self, wanted: &[&Label]) -> Result<HashMap<Label, Option<KeyRecord>>> {
+    pub(crate) fn known_keys(&mut self, wanted: &[&Label]) -> Result<HashMap<Label, Option<KeyRecord>>> {
         let is_first = self.known.keys.is_none();
         let own = self.known.announced_outlines().filter(|_| is_first).filter_map(|job| job.dedup_key.clone());
         let own: Vec<Label> = own.collect();
@@ -156,7 +156,7 @@ impl PgRows<'_> {
             wanted.iter().filter_map(|key| Some(((*key).clone(), known.get(*key)?.clone()))).collect();
         let missing: BTreeSet<_> = wanted.iter().copied().filter(|key| !keys.contains_key(*key)).chain(&own).collect();
         if !missing.is_empty() {
-            let mut records = super::deliver::key_records(self.db()?, self.ns, missing.iter().copied())?;
+            let mut records = crate::postgres::deliver::key_records(self.db()?, self.ns, missing.iter().copied())?;
             // A key without a job exists only to be locked.
             records.retain(|_, record| !record.id.as_str().is_empty());
             keys.extend(
@@ -174,7 +174,7 @@ impl PgRows<'_> {
     }
 
     /// The lanes of the announced jobs.
-    pub(super) fn known_lanes(&mut self) -> Result<&mut HashMap<LaneNumber, Lane>> {
+    pub(crate) fn known_lanes(&mut self) -> Result<&mut HashMap<LaneNumber, Lane>> {
         if self.known.lanes.is_none() {
             let names: BTreeSet<_> = self.known.announced_outlines().filter_map(|job| job.lane.as_ref()).collect();
             let names: Vec<_> = names.into_iter().map(ToString::to_string).collect();
@@ -188,7 +188,7 @@ impl PgRows<'_> {
     }
 
     /// The first blocked member of a lane, or `None` if that is not known.
-    pub(super) fn known_next(&mut self, lane: LaneNumber) -> Result<Option<(u64, JobState)>> {
+    pub(crate) fn known_next(&mut self, lane: LaneNumber) -> Result<Option<(u64, JobState)>> {
         if self.known.horizons.is_none() {
             self.known.horizons = Some(self.load_blocked()?);
         }
@@ -219,7 +219,7 @@ impl PgRows<'_> {
     }
 
     /// Whether a link leads to or from a job.
-    pub(super) fn has_links(&mut self, row: u64) -> Result<bool> {
+    pub(crate) fn has_links(&mut self, row: u64) -> Result<bool> {
         let rows = match &self.known.are_linked {
             Some(known) if known.contains_key(&row) => return Ok(known[&row]),
             Some(_) => vec![row.cast_signed()],
@@ -232,7 +232,7 @@ impl PgRows<'_> {
     }
 
     /// What keeps a job from running: its dependencies in order, and its parent.
-    pub(super) fn obstacles(&mut self, row: u64) -> Result<&[Obstacle]> {
+    pub(crate) fn obstacles(&mut self, row: u64) -> Result<&[Obstacle]> {
         if !self.known.obstacles.contains_key(&row) {
             self.flush_links()?;
             let mut obstacles: HashMap<_, _> =
@@ -248,7 +248,7 @@ impl PgRows<'_> {
     }
 
     /// Keeps other transactions from adding dependents to a job, and to the announced ones.
-    pub(super) fn lock_out_links(&mut self, row: u64) -> Result<()> {
+    pub(crate) fn lock_out_links(&mut self, row: u64) -> Result<()> {
         if !(self.known.are_links_locked_out && self.known.announced.contains(&row.cast_signed())) {
             let rows = [&self.known.announced[..], &[row.cast_signed()]].concat();
             self.db()?.defer(statement!("lock_out_links"), params![rows => INT8_ARRAY])?;
@@ -258,7 +258,7 @@ impl PgRows<'_> {
     }
 
     /// Lists lanes, and loads their fronts and pauses.
-    pub(super) fn load_lanes(&mut self, after: &str, limit: usize) -> Result<Vec<Lane>> {
+    pub(crate) fn load_lanes(&mut self, after: &str, limit: usize) -> Result<Vec<Lane>> {
         /// The number of a lane's own columns.
         const WIDTH: usize = 4;
         let mut lanes = Vec::new();

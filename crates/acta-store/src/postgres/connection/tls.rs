@@ -23,8 +23,8 @@ enum Verify {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Tls {
-    pub(super) mode: SslMode,
+pub(crate) struct Tls {
+    pub(crate) mode: SslMode,
     verify: Verify,
     /// The trusted issuers; the system's if absent.
     roots: Option<PathBuf>,
@@ -36,7 +36,7 @@ pub(super) struct Tls {
 
 impl Tls {
     /// Takes the encryption settings out of `settings`.
-    pub(super) fn new(settings: &mut Conninfo) -> std::result::Result<Self, String> {
+    pub(crate) fn new(settings: &mut Conninfo) -> std::result::Result<Self, String> {
         if !matches!(settings.take("gssencmode").as_deref(), None | Some("disable" | "prefer")) {
             return Err("GSSAPI encryption is not supported; use gssencmode=disable and sslmode".into());
         }
@@ -82,7 +82,7 @@ impl Tls {
     }
 
     #[allow(deprecated, reason = "ring builds wherever a C compiler does")]
-    pub(super) fn connector(&self) -> Result<MakeRustlsConnect> {
+    pub(crate) fn connector(&self) -> Result<MakeRustlsConnect> {
         let provider = Arc::new(ring::default_provider());
         let versions = if self.needs_tls13 { &[&rustls::version::TLS13] } else { rustls::DEFAULT_VERSIONS };
         let config = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(versions);

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, HashMap};
 use acta_core::Result;
 use tokio_postgres::types::Type;
 
-use super::connection::Param;
-use super::pipeline::Encoded;
-use super::session::{Session, statement};
+use crate::postgres::connection::Param;
+use crate::postgres::pipeline::Encoded;
+use crate::postgres::session::{Session, statement};
 
 /// The kinds of writes, in the order in which they are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Write {
+pub(crate) enum Write {
     InsertedJob,
     InsertedState,
     Payload,
@@ -72,14 +72,14 @@ struct Columns {
 
 /// The writes that have not been sent yet.
 #[derive(Default)]
-pub(super) struct Writes {
+pub(crate) struct Writes {
     by_kind: BTreeMap<Write, Columns>,
     bytes: usize,
 }
 
 impl Writes {
     /// Adds a write, given the values of one row.
-    pub(super) fn add(&mut self, session: &Session, kind: Write, row: &[Param<'_>]) -> Result<()> {
+    pub(crate) fn add(&mut self, session: &Session, kind: Write, row: &[Param<'_>]) -> Result<()> {
         /// A copy of a ledger must not be collected in memory.
         const MAX_BYTES: usize = 8 << 20;
         let values = row.iter().map(|param| session.encode(param)).collect::<Result<Vec<_>>>()?;
@@ -103,12 +103,12 @@ impl Writes {
         Ok(())
     }
 
-    pub(super) fn has(&self, kind: Write) -> bool {
+    pub(crate) fn has(&self, kind: Write) -> bool {
         self.by_kind.contains_key(&kind)
     }
 
     /// Leaves the writes to the session, which sends them ahead of its next statement.
-    pub(super) fn hand_over(&mut self, session: &Session) -> Result<()> {
+    pub(crate) fn hand_over(&mut self, session: &Session) -> Result<()> {
         for (kind, Columns { columns, .. }) in std::mem::take(self).by_kind {
             let params: Vec<Param<'_>> =
                 columns.iter().map(|(column, of_type)| (column as _, of_type.clone())).collect();

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 /// The password on the first line that matches host, port, database and user.
-pub(super) fn lookup(file: &Path, wanted: [&str; 4]) -> Option<String> {
+pub(crate) fn lookup(file: &Path, wanted: [&str; 4]) -> Option<String> {
     if crate::platform::inode_and_mode(&file.metadata().ok()?).1 & 0o077 != 0 {
         tracing::warn!(?file, "ignoring a password file that other users can access; run chmod 600 on it");
         return None;

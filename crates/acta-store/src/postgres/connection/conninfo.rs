@@ -12,7 +12,7 @@ use crate::redact::UrlParts;
 type Parsed<T> = Result<T, String>;
 
 /// Reads an environment variable.
-pub(super) type Environment<'e> = &'e dyn Fn(&str) -> Option<String>;
+pub(crate) type Environment<'e> = &'e dyn Fn(&str) -> Option<String>;
 
 /// The supported keywords and their environment variables.
 const KEYWORDS: [(&str, &str); 29] = [
@@ -52,7 +52,7 @@ const UNSUPPORTED: [&str; 4] = ["PGSSLCRL", "PGSSLCRLDIR", "PGREQUIREAUTH", "PGR
 
 /// Settings by keyword.
 #[derive(Default)]
-pub(super) struct Conninfo {
+pub(crate) struct Conninfo {
     values: BTreeMap<&'static str, String>,
     home: Option<PathBuf>,
     /// An unknown keyword after `password=` may be the rest of an unquoted password.
@@ -61,7 +61,7 @@ pub(super) struct Conninfo {
 
 impl Conninfo {
     /// Parses a URL or a `keyword=value` string and fills in the defaults.
-    pub(super) fn parse(text: &str, environment: Environment<'_>) -> Parsed<Self> {
+    pub(crate) fn parse(text: &str, environment: Environment<'_>) -> Parsed<Self> {
         let variable = |name: &str| environment(name).filter(|value| !value.is_empty());
         let mut settings = Self { home: variable("HOME").map(PathBuf::from), ..Self::default() };
         match text.split_once("://") {
@@ -91,27 +91,27 @@ impl Conninfo {
     }
 
     /// A setting; an empty one counts as absent.
-    pub(super) fn get(&self, keyword: &str) -> Option<&str> {
+    pub(crate) fn get(&self, keyword: &str) -> Option<&str> {
         self.values.get(keyword).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    pub(super) fn take(&mut self, keyword: &str) -> Option<String> {
+    pub(crate) fn take(&mut self, keyword: &str) -> Option<String> {
         self.values.remove(keyword).filter(|value| !value.is_empty())
     }
 
-    pub(super) fn set_default(&mut self, keyword: &'static str, value: impl Into<String>) {
+    pub(crate) fn set_default(&mut self, keyword: &'static str, value: impl Into<String>) {
         if self.get(keyword).is_none() {
             self.values.insert(keyword, value.into());
         }
     }
 
     /// A file in the user's home directory, if it exists.
-    pub(super) fn in_home(&self, file: &str) -> Option<PathBuf> {
+    pub(crate) fn in_home(&self, file: &str) -> Option<PathBuf> {
         self.home.as_ref().map(|home| home.join(file)).filter(|path| path.exists())
     }
 
     /// The settings that were not taken, in keyword form.
-    pub(super) fn remaining(&self) -> String {
+    pub(crate) fn remaining(&self) -> String {
         let quoted = |(keyword, value): (&&str, &String)| {
             format!("{keyword}='{}'", value.replace('\\', r"\\").replace('\'', r"\'"))
         };

@@ -1,5 +1,13 @@
 //! The connection pool, and statements that are their own transaction.
 
+pub(super) mod capacity;
+pub(super) mod connector;
+pub(super) mod conninfo;
+pub(super) mod passfile;
+pub(super) mod silence;
+pub(super) mod tls;
+pub(super) mod url;
+
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,10 +22,10 @@ use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 
-use super::capacity::{Call, Capacity};
-use super::connector::{Connection, Connector};
 use super::errors;
-use super::url::Url;
+use capacity::{Call, Capacity};
+use connector::{Connection, Connector};
+use url::Url;
 
 /// A parameter with its type. Known types allow one round trip with no session state, as transaction poolers require.
 pub(crate) type Param<'a> = (&'a (dyn ToSql + Sync), Type);

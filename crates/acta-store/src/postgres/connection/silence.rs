@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
 use super::connector::Connector;
-use super::session::{params, statement};
 use super::url::CONNECT_TIMEOUT;
+use crate::postgres::session::{params, statement};
 
 /// How long a connection may be quiet before the server is asked.
 const QUIET: Duration = Duration::from_secs(8);
@@ -19,14 +19,14 @@ const TRANSIT: Duration = Duration::from_secs(2);
 
 /// When a connection last had something to send or receive.
 #[derive(Clone)]
-pub(super) struct Traffic(Arc<Mutex<Instant>>);
+pub(crate) struct Traffic(Arc<Mutex<Instant>>);
 
 impl Traffic {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Arc::new(Mutex::new(Instant::now())))
     }
 
-    pub(super) fn note(&self) {
+    pub(crate) fn note(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
     }
 
@@ -36,7 +36,7 @@ impl Traffic {
 
     /// Returns once the statement that was `sent` can no longer get a response. While the server is unreachable, a new
     /// connection would not help, so this keeps waiting.
-    pub(super) async fn silence(&self, connector: &Connector, sent: Instant) {
+    pub(crate) async fn silence(&self, connector: &Connector, sent: Instant) {
         loop {
             let last = self.last();
             sleep(QUIET.saturating_sub(last.max(sent).elapsed())).await;

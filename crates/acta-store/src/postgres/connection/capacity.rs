@@ -22,7 +22,7 @@ const RESERVE_FROM: usize = 4;
 
 /// The kind of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Call {
+pub(crate) enum Call {
     /// A readiness check or a token lookup. It is short, and waits only for locks on the whole ledger.
     Urgent,
     /// Urgent, and allowed even if the ledger no longer admits this release.
@@ -43,13 +43,13 @@ impl Call {
 
     /// The value of the setting `acta.format`, by which the functions decide whether the caller is admitted. Any value
     /// also tells them that the transaction is the library's own.
-    pub(super) fn declared_format(self) -> String {
+    pub(crate) fn declared_format(self) -> String {
         if matches!(self, Self::Heartbeat | Self::Result) { i32::MAX.to_string() } else { Format::CURRENT.to_string() }
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Capacity {
+pub(crate) struct Capacity {
     /// Calls that are not urgent queue here, so that an urgent one has at most one of them ahead of it.
     line: Mutex<()>,
     shared: Arc<Semaphore>,
@@ -61,7 +61,7 @@ pub(super) struct Capacity {
 }
 
 impl Capacity {
-    pub(super) fn new(size: usize) -> Self {
+    pub(crate) fn new(size: usize) -> Self {
         let reserved = usize::from(size >= RESERVE_FROM);
         let [shared, reserved, long_waits] =
             [size - reserved, reserved, size - reserved - 1].map(|permits| Arc::new(Semaphore::new(permits)));
@@ -69,7 +69,7 @@ impl Capacity {
     }
 
     /// Waits for a permit to use a connection.
-    pub(super) async fn admit(&self, call: Call) -> OwnedSemaphorePermit {
+    pub(crate) async fn admit(&self, call: Call) -> OwnedSemaphorePermit {
         if !call.is_urgent() {
             let _front = self.line.lock().await;
             return acquire(&self.shared).await;
@@ -86,7 +86,7 @@ impl Capacity {
     }
 
     /// Starts the time in which a call may wait for locks.
-    pub(super) fn lock_budget(&self, call: Call) -> LockBudget<'_> {
+    pub(crate) fn lock_budget(&self, call: Call) -> LockBudget<'_> {
         let limit = match call {
             Call::Exchange => Duration::from_secs(1),
             Call::Delivery => Duration::from_secs(2),
@@ -102,7 +102,7 @@ async fn acquire(semaphore: &Arc<Semaphore>) -> OwnedSemaphorePermit {
 }
 
 /// The lock waits of one call, over all its attempts.
-pub(super) struct LockBudget<'c> {
+pub(crate) struct LockBudget<'c> {
     capacity: &'c Capacity,
     call: Call,
     deadline: Instant,
@@ -117,7 +117,7 @@ impl LockBudget<'_> {
     }
 
     /// The `lock_timeout` of the next attempt, in milliseconds.
-    pub(super) fn timeout_ms(&mut self) -> String {
+    pub(crate) fn timeout_ms(&mut self) -> String {
         let mut wait = self.left();
         if !self.call.is_urgent() && self.long_wait.is_none() {
             self.long_wait = Arc::clone(&self.capacity.long_waits).try_acquire_owned().ok();
@@ -130,7 +130,7 @@ impl LockBudget<'_> {
     }
 
     /// After an attempt has timed out, waits without a connection. Returns whether there is time for another.
-    pub(super) async fn pause(&mut self) -> bool {
+    pub(crate) async fn pause(&mut self) -> bool {
         self.blocked.get_or_insert_with(|| Arc::clone(&self.capacity.blocked));
         let pause = self.pause.min(self.left());
         self.pause *= 2;

@@ -3,12 +3,12 @@
 use acta_core::{JobState, Label, Span, Timestamp};
 use tokio_postgres::types::{ToSql, Type};
 
-use super::codec;
-use super::connection::Param;
-use super::session::count_of;
+use crate::postgres::codec;
+use crate::postgres::connection::Param;
+use crate::postgres::session::count_of;
 
 /// The state columns, in the order that all writing statements use.
-pub(super) struct Cells<'j> {
+pub(crate) struct Cells<'j> {
     state: i16,
     place: i64,
     priority: i16,
@@ -33,12 +33,12 @@ pub(super) struct Cells<'j> {
 }
 
 /// A timestamp as a database value.
-pub(super) fn millis(instant: Option<Timestamp>) -> Option<i64> {
+pub(crate) fn millis(instant: Option<Timestamp>) -> Option<i64> {
     instant.map(Timestamp::as_millis)
 }
 
 impl<'j> Cells<'j> {
-    pub(super) fn of(job_state: &'j JobState) -> Self {
+    pub(crate) fn of(job_state: &'j JobState) -> Self {
         Self {
             state: i16::from(job_state.state.code()),
             place: job_state.place.cast_signed(),
@@ -65,7 +65,7 @@ impl<'j> Cells<'j> {
     }
 
     /// Appends these values to the leading parameters.
-    pub(super) fn behind<'p>(&'p self, first: &[Param<'p>]) -> Vec<Param<'p>> {
+    pub(crate) fn behind<'p>(&'p self, first: &[Param<'p>]) -> Vec<Param<'p>> {
         let mut all = first.to_vec();
         let mut add = |value: &'p (dyn ToSql + Sync), of: Type| all.push((value, of));
         add(&self.state, Type::INT2);

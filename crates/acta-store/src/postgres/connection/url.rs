@@ -16,7 +16,7 @@ use super::tls::Tls;
 
 const DEFAULT_PORT: &str = "5432";
 /// The default time limit for connecting to one host, including TLS and authentication.
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long sent data may stay unacknowledged before the connection counts as lost.
 const NETWORK_TIMEOUT: Duration = Duration::from_secs(30);
 /// The driver's default, which means that the URL set none.
@@ -46,7 +46,7 @@ impl Eq for Url {}
 impl Url {
     /// Like [`Url::hosts`], with the current user and password from the service and password files. The address never
     /// changes, so that a running process never moves to another ledger.
-    pub(super) fn current_hosts(&self) -> Result<Vec<Config>> {
+    pub(crate) fn current_hosts(&self) -> Result<Vec<Config>> {
         let (current, mut hosts) = (self.text.parse::<Self>()?, self.hosts());
         for host in hosts.iter_mut().filter(|_| current.to_string() == self.to_string()) {
             if let Some(user) = current.config.get_user() {
@@ -60,7 +60,7 @@ impl Url {
     }
 
     /// The settings for each host, in order.
-    pub(super) fn hosts(&self) -> Vec<Config> {
+    pub(crate) fn hosts(&self) -> Vec<Config> {
         self.hosts.iter().map(|host| self.with_defaults(host.clone())).collect()
     }
 
@@ -82,7 +82,7 @@ impl Url {
         config
     }
 
-    pub(super) fn connector(&self) -> Result<MakeRustlsConnect> {
+    pub(crate) fn connector(&self) -> Result<MakeRustlsConnect> {
         self.tls.connector()
     }
 
