@@ -104,9 +104,10 @@ def test_calls_go_alone_if_sharing_could_change_their_results(burst, shared, opt
     assert not shared
 
 
-def test_a_cap_on_the_backlog_holds(burst, configure):
+def test_a_cap_on_the_backlog_holds(burst, configure, shared):
     configure({"maxBacklog": 2})
     assert sorted(kinds(burst(range(4)))) == ["Added", "Added", "QueueFull", "QueueFull"]
+    assert shared == [4]
 
 
 def test_a_cancelled_call_that_was_waiting_adds_nothing(plain, burst):

@@ -16,9 +16,29 @@ export interface CallOptions {
 
 export const CALL_OPTIONS = ["timeout", "signal"] as const;
 
+/** The signal of one call. An `AbortController` would take a quarter of a shared enqueue's CPU time. */
+export class CallSignal {
+  readonly listeners = new Set<() => void>();
+  aborted = false;
+  reason: unknown;
+
+  abort(reason: unknown): void {
+    if (this.aborted) return;
+    this.aborted = true;
+    this.reason = reason;
+    for (const listener of this.listeners) listener();
+  }
+
+  throwIfAborted(): void {
+    if (this.aborted) throw this.reason;
+  }
+}
+
+export type Signal = AbortSignal | CallSignal;
+
 /** What the requests of one call share. */
 export interface Scope {
-  readonly signal: AbortSignal;
+  readonly signal: Signal;
   /** Why the call has not finished yet, for the message of its timeout. */
   obstacle?: string | undefined;
   /** Set while the call waits for the server. It becomes the cause of its timeout. */
@@ -29,16 +49,19 @@ export interface Scope {
 
 const listeners = new WeakMap<AbortSignal, Set<() => void>>();
 
-/**
- * Calls `listener` when the signal is aborted, and returns a function that removes it. A signal gets one real listener,
- * because Node.js warns of a leak from the eleventh.
- */
-export function onAbort(signal: AbortSignal, listener: () => void): () => void {
+/** A signal gets one real listener, because Node.js warns of a leak from the eleventh. */
+function listenersOf(signal: AbortSignal): Set<() => void> {
   const all = listeners.get(signal) ?? new Set();
   if (!listeners.has(signal)) {
     listeners.set(signal, all);
     signal.addEventListener("abort", () => all.forEach((each) => each()), { once: true });
   }
+  return all;
+}
+
+/** Calls `listener` when the signal is aborted, and returns a function that removes it. */
+export function onAbort(signal: Signal, listener: () => void): () => void {
+  const all = signal instanceof CallSignal ? signal.listeners : listenersOf(signal);
   all.add(listener);
   return () => void all.delete(listener);
 }
@@ -50,7 +73,7 @@ export function checkSignal(signal: AbortSignal | undefined): void {
 }
 
 /** Waits, or rejects with the signal's reason. */
-export function pause(delayMs: number, signal: AbortSignal): Promise<void> {
+export function pause(delayMs: number, signal: Signal): Promise<void> {
   return new Promise((resolve, reject) => {
     signal.throwIfAborted();
     const cancel = startTimer(delayMs, () => {
@@ -72,7 +95,7 @@ export function bounded<T>(
   options: CallOptions,
   defaultMs: number,
   work: (scope: Scope) => Promise<T>,
-  others: readonly AbortSignal[] = [],
+  others: readonly Signal[] = [],
 ): Promise<T> {
   return new Promise((resolve, reject) => {
     const { signal, timeout } = options;
@@ -81,12 +104,12 @@ export function bounded<T>(
     const signals = signal ? [signal, ...others] : others;
     for (const each of signals) each.throwIfAborted();
 
-    const controller = new AbortController();
+    const own = new CallSignal();
     const timer = new Countdown(timeoutMs, () => {
       const message = `timed out after ${timeoutMs} ms: ${scope.obstacle ?? "there was no complete answer"}`;
       abort(new TimeoutError(message, scope.outage && { cause: scope.outage }));
     });
-    const scope: Scope = { signal: controller.signal, defaultTimer: timeout === undefined ? timer : undefined };
+    const scope: Scope = { signal: own, defaultTimer: timeout === undefined ? timer : undefined };
     const running = work(scope);
     const finish = () => {
       timer.end();
@@ -95,7 +118,7 @@ export function bounded<T>(
     const abort = (reason: Error) => {
       finish();
       reject(reason);
-      controller.abort(reason);
+      own.abort(reason);
     };
     timer.restart();
     const forgets = signals.map((each) => onAbort(each, () => abort(each.reason as Error)));

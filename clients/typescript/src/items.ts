@@ -228,12 +228,8 @@ export function hasRelativeTime({ fields }: CheckedItem): boolean {
 /** The fields with their times as text. Only HTTP takes durations for times; the others need `nowMs`. */
 export function formatFields(fields: Fields, nowMs?: number): Wire<"NewItem"> {
   const format = (time: Moment | undefined) => (time === undefined ? undefined : formatMoment(time, nowMs));
-  return {
-    ...fields,
-    runAt: format(fields.runAt),
-    expiresAt: format(fields.expiresAt),
-    scheduledAt: format(fields.scheduledAt),
-  };
+  const { runAt, expiresAt, scheduledAt, ...others } = fields;
+  return { runAt: format(runAt), expiresAt: format(expiresAt), scheduledAt: format(scheduledAt), ...others };
 }
 
 /** A JSON array of the items. */

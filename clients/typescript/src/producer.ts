@@ -29,22 +29,21 @@ const SINGLE_OPTIONS = [...JOB_OPTIONS, ...OPTIONS];
 const NAMED_SINGLE_OPTIONS = ["name", ...SINGLE_OPTIONS];
 
 export class Producer {
-  readonly #lines: Lines;
+  readonly #lines = new Lines();
 
   constructor(
     private readonly http: Http,
     private readonly outbox: string | undefined,
     private readonly wake: boolean,
     private readonly hooks: Hooks["enqueue"],
-  ) {
-    this.#lines = new Lines(http);
-  }
+  ) {}
 
   one(target: Target, payload: unknown, options: Options & NamedItem): Promise<Added | Staged> {
     const results = this.#enqueue(target, options, () => {
       refuseUnknown(options, target.definition ? SINGLE_OPTIONS : NAMED_SINGLE_OPTIONS);
       const item = Object.fromEntries(Object.entries(options).filter(([name]) => !OPTIONS.includes(name)));
-      return prepare(this.http.cipher, target, [{ ...item, payload }], 1, true);
+      // V8 is slow with objects that begin with a spread and then get more members.
+      return prepare(this.http.cipher, target, [{ payload, ...item }], 1, true);
     });
     return results.then(([result]) => result as Added | Staged);
   }
@@ -105,7 +104,7 @@ export class Producer {
       .send<Wire<"AddedItems">>(
         {
           method: "POST",
-          path: `/queues/${queue}/items`,
+          path: `/queues/${queue}/items${shared && items.length > 1 ? "?shared=true" : ""}`,
           body: `{"items":${formatItems(items)}}`,
           headers,
           tryMs: batchTryMs(items.length),

@@ -3,7 +3,7 @@
 import http from "node:http";
 import https from "node:https";
 import { urlToHttpOptions } from "node:url";
-import { onAbort } from "./bounds.js";
+import { onAbort, type Signal } from "./bounds.js";
 import { ActaError, UnavailableError, ValidationError } from "./errors.js";
 import type { Logger } from "./logger.js";
 import { findProxy, tunnel } from "./proxy.js";
@@ -115,7 +115,7 @@ export class Transport {
     for (const socket of Object.values(this.#pooled.freeSockets).flat()) socket?.destroy();
   }
 
-  exchange(exchange: Exchange, signal: AbortSignal): Promise<RawResponse | NoResponse> {
+  exchange(exchange: Exchange, signal: Signal): Promise<RawResponse | NoResponse> {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
       const { upload, receive, heldMs = 0 } = exchange;

@@ -17,7 +17,7 @@ const outcomes = async (calls) => (await Promise.allSettled(calls)).map(({ reaso
 /** Enqueues in one turn of the event loop, so the first goes alone and the others wait for it. */
 const burst = (queue, payloads, options = () => ({})) => payloads.map((each) => queue.enqueue(each, options(each)));
 
-/** A client that has read its queue's settings. `faults` are for the shared requests that follow, in turn. */
+/** A client that has shared a request. `faults` are for the shared requests that follow, in turn. */
 async function prepared(context, { settings = {}, faults = [], ...options } = {}) {
   const direct = fixture(server);
   await api(server, "PUT", `/queues/${direct.queue.name}`, settings);
@@ -110,14 +110,18 @@ test("calls go alone if sharing could change their results", async (context) => 
   }
 });
 
-test("a cap on the backlog holds, also if the client may not read it", async (context) => {
-  for (const fault of [undefined, 403]) {
-    const proxy = await startProxy(context, server, ({ method }) => (method === "GET" ? fault : undefined));
-    const { queue } = fixture(proxy);
-    await api(server, "PUT", `/queues/${queue.name}`, { maxBacklog: 3 });
-    const results = await outcomes(burst(queue, [0, 1, 2, 3, 4]));
-    assert.deepEqual(results.sort(), ["QueueFullError", "QueueFullError", "added", "added", "added"]);
-  }
+test("a cap on the backlog holds from the moment that it is set", async (context) => {
+  const { queue, proxy } = await prepared(context);
+  await api(server, "PUT", `/queues/${queue.name}`, { maxBacklog: (await all(queue.find())).length + 3 });
+  const results = await outcomes(burst(queue, [0, 1, 2, 3, 4]));
+  assert.deepEqual(results.sort(), ["QueueFullError", "QueueFullError", "added", "added", "added"]);
+  assert.equal(proxy.requests.filter(isShared).length, 1);
+});
+
+test("a client that may only add shares requests too", async (context) => {
+  const proxy = await startProxy(context, server, ({ method }) => (method === "GET" ? 403 : undefined));
+  await Promise.all(burst(fixture(proxy).queue, [0, 1, 2]));
+  assert.ok(proxy.requests.some(isShared));
 });
 
 test("a slow request does not hold up later calls", async (context) => {

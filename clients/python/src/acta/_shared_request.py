@@ -121,7 +121,8 @@ class SharedRequest:
     def _request(self, callers: list[Caller]) -> Request:
         body = b'{"items":[%b]}' % b",".join(caller.json for caller in callers)
         headers = {"Idempotency-Key": self._key}
-        return Request("POST", f"{self._path}/items", body, headers=headers, started=callers[0].started)
+        params = {"shared": "true"} if len(callers) > 1 else None
+        return Request("POST", f"{self._path}/items", body, params, headers=headers, started=callers[0].started)
 
     def _post(self, request: Request, callers: list[Caller]) -> None:
         try:

@@ -12,11 +12,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from ._clock import monotonic
-from ._errors import ApiError, QueueFull
-from ._request import Request
+from ._errors import ApiError
 from ._shared_request import Caller, SharedRequest
-from ._tracing import Untraced
 
 if TYPE_CHECKING:
     from ._http import Http
@@ -28,10 +25,6 @@ _MAX_BYTES = 512 * 1024
 _MAX_WAIT = 0.025
 # So few concurrent calls gain nothing by waiting for each other.
 _MAX_UNSHARED_CALLS = 2
-# How long it is remembered that a queue has no cap on its backlog, or may have one.
-_UNCAPPED_MEMORY = 10.0
-_CAPPED_MEMORY = 60.0
-_READ_TIMEOUT = 1.0
 # A lane has an order and may be locked, uploads take their time, and references reach the other items of a request.
 _UNSHARED_FIELDS = {"lane", "attachments", "ref", "after"}
 
@@ -56,14 +49,14 @@ class _Line:
     ahead: threading.Event
     calls: int = 0
     waiting: _Group | None = None
+    # False once the server has refused to share, as it does for a queue with a `maxBacklog`.
+    may_share: bool = True
 
 
 class Sharing:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._lines: dict[str, _Line] = {}
-        # By each queue's URL: whether it may have a cap, and until when that holds.
-        self._caps: dict[str, tuple[bool, float]] = {}
 
     @contextmanager
     def enter(self, http: Http, path: str, batch: list[dict[str, Any]], key: str | None) -> Iterator[Caller | None]:
@@ -75,7 +68,7 @@ class Sharing:
         with self._lock:
             line = self._lines.setdefault(path, _Line(path, ended))
             line.calls += 1
-            is_alone = line.calls <= _MAX_UNSHARED_CALLS or line.ahead.is_set() or self._known_cap(http, path)
+            is_alone = line.calls <= _MAX_UNSHARED_CALLS or line.ahead.is_set() or not line.may_share
             if is_alone and not line.waiting:
                 line.ahead = ended
         try:
@@ -122,43 +115,20 @@ class Sharing:
 
     def _send(self, http: Http, line: _Line, group: _Group, ahead: threading.Event) -> None:
         ahead.wait(_MAX_WAIT)
-        may_have_cap = self._may_have_cap(http, line.path)
         with self._lock:
             if line.waiting is group:
                 line.waiting = None
         callers = [caller for caller in group.callers if not caller.ended.is_set()]
-        if may_have_cap or len(callers) < 2:
+        if not line.may_share or len(callers) < 2:
             for caller in callers:
                 caller.verdict.set_result(None)
             # Meanwhile the next group grows.
             group.callers[0].ended.wait(_MAX_WAIT)
-        elif isinstance(SharedRequest(http, line.path, callers).send(), QueueFull):
-            self._note_cap(http, line.path, True)
+        else:
+            error = SharedRequest(http, line.path, callers).send()
+            if isinstance(error, ApiError) and error.field == "shared":
+                line.may_share = False
         group.ended.set()
-
-    def _known_cap(self, http: Http, path: str) -> bool | None:
-        may_have_cap, until = self._caps.get(http.endpoint.url + path, (None, 0.0))
-        return may_have_cap if monotonic() < until else None
-
-    def _may_have_cap(self, http: Http, path: str) -> bool:
-        """The server accepts a request whole if it begins below the cap, so a shared one would add too many jobs."""
-        if (known := self._known_cap(http, path)) is not None:
-            return known
-        request = Request("GET", path, deadline=monotonic() + _READ_TIMEOUT, is_repeatable=False)
-        try:
-            with Untraced():
-                may_have_cap = bool(http.call(request)["settings"].get("maxBacklog"))
-        except Exception as error:  # The thread must survive, or its callers would wait for ever.
-            # The first job creates the queue, without a cap.
-            may_have_cap = not (isinstance(error, ApiError) and error.code == "not-found")
-        self._note_cap(http, path, may_have_cap)
-        return may_have_cap
-
-    def _note_cap(self, http: Http, path: str, may_have_cap: bool) -> None:
-        now, memory = monotonic(), _CAPPED_MEMORY if may_have_cap else _UNCAPPED_MEMORY
-        with self._lock:
-            self._caps = {url: known for url, known in self._caps.items() if now < known[1]}
-            self._caps[http.endpoint.url + path] = (may_have_cap, now + memory)
 
 
 def _may_share(item: dict[str, Any]) -> bool:

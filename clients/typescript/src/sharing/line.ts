@@ -6,7 +6,6 @@ import type { Added } from "../enqueued.js";
 import type { CheckedItem } from "../items.js";
 import { clearTimeout, setImmediate, setTimeout } from "../timers.js";
 import { Caller, type Post } from "./caller.js";
-import type { Caps } from "./caps.js";
 import { SharedRequest } from "./request.js";
 
 // Far below the server's limits: more would gain little, and a refused request is repeated for each caller.
@@ -24,17 +23,16 @@ export class Line {
   #overdue: NodeJS.Timeout | undefined;
   /** The latest request. */
   #ahead: Promise<unknown> | undefined;
+  /** False once the server has refused to share, as it does for a queue with a `maxBacklog`. */
+  #mayShare = true;
 
   constructor(
-    private readonly queue: string,
     private readonly post: Post,
-    private readonly caps: Caps,
     private readonly onIdle: () => void,
   ) {}
 
   add(item: CheckedItem, scope: Scope): Promise<Added[]> {
-    if (this.#ahead) this.caps.refresh(this.queue);
-    if (this.#ahead && !this.caps.mayHaveCap(this.queue)) return this.#join(item, scope);
+    if (this.#ahead && this.#mayShare) return this.#join(item, scope);
     this.flush();
     return this.#follow(this.post([item], scope), false);
   }
@@ -42,15 +40,14 @@ export class Line {
   /** Sends the waiting calls now. */
   flush(): void {
     if (this.#waiting.length === 0) return;
-    const { queue, post, caps } = this;
     const callers = this.#waiting.splice(0).filter(({ hasLeft }) => !hasLeft);
     clearTimeout(this.#overdue);
     this.#keys.clear();
     this.#characters = 0;
     const sent =
-      callers.length > 1 && caps.mayHaveCap(queue) === false
-        ? new SharedRequest(callers, post, () => caps.note(queue, true)).send()
-        : Promise.all(callers.map((caller) => caller.sendAlone(post)));
+      callers.length > 1 && this.#mayShare
+        ? new SharedRequest(callers, this.post, () => (this.#mayShare = false)).send()
+        : Promise.all(callers.map((caller) => caller.sendAlone(this.post)));
     void this.#follow<unknown>(sent, callers.length > 1);
   }
 
@@ -78,7 +75,7 @@ export class Line {
     const onEnd = () => {
       if (!hasSeveralCallers && this.#waiting.length === 0) advance();
       // The callers that were just answered may enqueue again in this turn of the event loop.
-      else setImmediate(() => void this.caps.known(this.queue).then(advance));
+      else setImmediate(advance);
     };
     this.#ahead = request;
     request.then(onEnd, onEnd);

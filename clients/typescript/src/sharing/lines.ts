@@ -2,20 +2,13 @@
 
 import type { Scope } from "../bounds.js";
 import type { Added } from "../enqueued.js";
-import type { Http } from "../http.js";
 import type { CheckedItem } from "../items.js";
 import type { Post } from "./caller.js";
-import { Caps } from "./caps.js";
 import { Line } from "./line.js";
 
 export class Lines {
   /** Those with a request in flight, by queue and lane. */
   readonly #busy = new Map<string, Map<string, Line>>();
-  readonly #caps: Caps;
-
-  constructor(http: Http) {
-    this.#caps = new Caps(http);
-  }
 
   /** `key` is the caller's idempotency key, which stands for a request with only these items. */
   add(queue: string, items: CheckedItem[], key: string | undefined, scope: Scope, post: Post): Promise<Added[]> {
@@ -31,7 +24,7 @@ export class Lines {
     const lanes = this.#busy.get(queue) ?? new Map<string, Line>();
     const line =
       lanes.get(lane) ??
-      new Line(queue, post, this.#caps, () => {
+      new Line(post, () => {
         lanes.delete(lane);
         if (lanes.size === 0) this.#busy.delete(queue);
       });

@@ -1,8 +1,8 @@
 // One request for several callers, and how each gets an answer of its own if that request fails.
 
 import { randomUUID } from "node:crypto";
-import { onAbort, type Scope } from "../bounds.js";
-import { type ActaError, ApiError, QueueFullError, UnavailableError } from "../errors.js";
+import { CallSignal, onAbort, type Scope } from "../bounds.js";
+import { type ActaError, ApiError, UnavailableError } from "../errors.js";
 import { isRefusal } from "../http.js";
 import { untraced } from "../opentelemetry.js";
 import { messageOf } from "../thrown.js";
@@ -20,7 +20,7 @@ export class SharedRequest {
   constructor(
     private readonly callers: readonly Caller[],
     private readonly post: Post,
-    private readonly onQueueFull: () => void,
+    private readonly onNotShared: () => void,
   ) {
     this.#scope = jointScope(callers.map(({ scope }) => scope));
   }
@@ -35,7 +35,7 @@ export class SharedRequest {
       const added = await untraced(() => this.post(items, this.#scope, this.#key, { retry, onDoubt: doubt.note }));
       this.callers.forEach((caller, index) => caller.resolve(added.slice(index, index + 1)));
     } catch (error) {
-      if (error instanceof QueueFullError) this.onQueueFull();
+      if (error instanceof ApiError && error.field === "shared") this.onNotShared();
       if (doubt.exists) await this.#takeOverKey(error);
       else await this.#split(this.callers, isRefusal(error));
     }
@@ -83,15 +83,15 @@ function unconfirmed(cause: unknown): UnavailableError {
 
 /** Lasts until the last of the calls has ended, and tells each what it waits for. */
 function jointScope(scopes: readonly Scope[]): Scope {
-  const controller = new AbortController();
+  const joint = new CallSignal();
   let left = scopes.length;
   for (const { signal } of scopes) {
     onAbort(signal, () => {
-      if (--left === 0) controller.abort(signal.reason);
+      if (--left === 0) joint.abort(signal.reason);
     });
   }
   return {
-    signal: controller.signal,
+    signal: joint,
     set obstacle(obstacle: string | undefined) {
       for (const scope of scopes) scope.obstacle = obstacle;
     },

@@ -1,5 +1,6 @@
 // Enqueues in a PostgreSQL transaction: into the ledger if it is in that database, and otherwise into the outbox.
 
+import type { Signal } from "../bounds.js";
 import type { Added, Staged } from "../enqueued.js";
 import { ActaError, QueueFullError, ValidationError } from "../errors.js";
 import { type CheckedItem, formatItems, hasRelativeTime } from "../items.js";
@@ -37,7 +38,7 @@ const withLedger = new WeakSet<object>();
 export async function enqueueOnPostgres(
   database: Database,
   enqueue: Enqueue,
-  signal: AbortSignal,
+  signal: Signal,
 ): Promise<(Added | Staged)[]> {
   const { queue, items, outbox, wake } = enqueue;
   const { identity } = database;

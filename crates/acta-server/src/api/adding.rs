@@ -40,6 +40,7 @@ pub(super) fn routes() -> Vec<Route> {
             add,
             "Add items, all or none; creates the queue",
         ))
+        .query::<Sharing>()
         .header("Idempotency-Key", "A repeated request with the same key adds nothing and returns the same ids.")
         .header("traceparent", Trace::DESCRIPTION)
         .returns::<AddOutcome>(),
@@ -115,6 +116,13 @@ struct Intent {
     remembered: bool,
 }
 
+#[derive(Clone, Copy, Default, Deserialize, ToSchema)]
+#[serde(default)]
+struct Sharing {
+    /// The items come from separate callers. A queue with a `maxBacklog` refuses this, and each must be sent alone.
+    shared: bool,
+}
+
 impl Intent {
     fn take(params: &mut Params, caller: &Caller, queue: &Namespace) -> Result<Self, Problem> {
         let intent: Self = params.take(&["replaceFailed", "remember", "remembered"])?;
@@ -151,8 +159,9 @@ async fn add(
 ) -> Reply<AddOutcome> {
     let (queue, intent) =
         (caller.acting(&app, None)?.queue_at(&namespace), Intent::take(&mut params, &caller, &namespace)?);
+    let Sharing { shared } = params.take(&["shared"])?;
     let (mut imported, mapping) = read(&app, &queue, intent, params, &upload, trace.into_defaults()).await?;
-    let mut request = imported.request(intent.replace_failed);
+    let mut request = imported.request(intent.replace_failed).shared(shared);
     if let Some(key) = key {
         let digest = sha256(sha256(without_metadata(&upload.bytes)) + uri.query().unwrap_or_default());
         request = request.idempotent(&format!("{} {key}", caller.name()), &digest);

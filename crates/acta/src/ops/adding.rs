@@ -30,12 +30,20 @@ pub struct AddRequest {
     /// Set if failed jobs are replaced.
     pub(super) origins: Option<Vec<Option<Exported>>>,
     pub(super) file: Option<SourceFile>,
+    pub(super) is_shared: bool,
 }
 
 impl AddRequest {
     /// A request for these jobs.
     pub fn new(jobs: Vec<JobSpec>) -> Self {
-        Self { jobs, key_and_digest: None, origins: None, file: None }
+        Self { jobs, key_and_digest: None, origins: None, file: None, is_shared: false }
+    }
+
+    /// Says whether the jobs come from separate callers. A queue with a cap on its backlog then refuses the request,
+    /// because it would accept it whole although there may be room for only some.
+    #[doc(hidden)]
+    pub fn shared(self, is_shared: bool) -> Self {
+        Self { is_shared, ..self }
     }
 
     /// Records the request as the [`Import`] of a file with this name and hexadecimal SHA-256. Jobs without a name get
@@ -177,12 +185,20 @@ impl Queue {
         self.add_new(request).await
     }
 
-    pub(super) async fn add_new(&self, AddRequest { mut jobs, key_and_digest, .. }: AddRequest) -> Result<AddOutcome> {
+    pub(super) async fn add_new(&self, request: AddRequest) -> Result<AddOutcome> {
+        let AddRequest { mut jobs, key_and_digest, is_shared, .. } = request;
         for (index, job) in jobs.iter_mut().enumerate() {
             self.ledger.stack.enqueue(&self.namespace, job).map_err(|error| error.at(index))?;
         }
         let store = self.ledger.store();
         let (config, schema) = self.ledger.policy(&self.namespace).await?;
+        if is_shared && config.max_backlog.is_some() {
+            return Err(Error::invalid(
+                "shared",
+                "true",
+                "is refused by a queue with a maxBacklog; send each item alone",
+            ));
+        }
         schema.map_or(Ok(()), |schema| schema.check_all(&jobs))?;
         let keys: Vec<_> = jobs.iter().map(|job| Some(config.complete(job).dedup.as_ref()?.key.clone())).collect();
         let unreadable = jobs.first().and_then(|job| unreadable_warning(&config, job));

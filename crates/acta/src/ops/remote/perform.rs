@@ -26,7 +26,7 @@ impl Performer<'_> {
     /// Adds jobs. A request to a server always gets an idempotency key, so that it can be resent after a lost response.
     pub(crate) async fn add(self, queue: Namespace, request: AddRequest) -> Result<AddOutcome> {
         let Some(remote) = self.remote else { return self.session().add(&queue, request).await };
-        let AddRequest { jobs, key_and_digest, origins, file } = request;
+        let AddRequest { jobs, key_and_digest, origins, file, .. } = request;
         // A server of 0.2.0 would store an unreadable cell as text. It refuses this call.
         if file.iter().flat_map(|file| &file.rows).flat_map(|row| &row.cells).any(|cell| cell.fault.is_some()) {
             self.schema(queue.clone()).await?;
