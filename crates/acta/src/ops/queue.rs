@@ -46,7 +46,8 @@ impl Queue {
         self.ledger.perform().hold(self.namespace.clone(), None, false).await
     }
 
-    /// Deletes the queue with its jobs, keys, logs and on-failure queue. Unfinished jobs prevent that unless `force` is set.
+    /// Deletes the queue with its jobs, keys, logs, stored schedules and on-failure queue. Unfinished jobs prevent that
+    /// unless `force` is set.
     ///
     /// The queue is gone at once. Its storage is freed in batches; if that is interrupted, maintenance finishes it.
     pub async fn delete(&self, force: bool) -> Result<()> {
@@ -114,12 +115,15 @@ impl Session<'_> {
         }
         let deleted = self.delete_one(&namespace, force).await;
         // A repeat finishes a deletion that was interrupted here.
-        if deleted.as_ref().err().is_none_or(Error::is_not_found)
-            && let Some(failures) = queue.failure_queue().await?
-        {
-            return self.delete_one(&failures.namespace, true).await;
+        if deleted.as_ref().is_err_and(|error| !error.is_not_found()) {
+            return deleted;
         }
-        deleted
+        let had_schedules = self.ledger.withdraw_schedules(&namespace).await?;
+        match queue.failure_queue().await? {
+            Some(failures) => self.delete_one(&failures.namespace, true).await,
+            None if had_schedules => Ok(()),
+            None => deleted,
+        }
     }
 
     async fn delete_one(&self, namespace: &Namespace, force: bool) -> Result<()> {

@@ -1,6 +1,6 @@
 //! Schedules that the ledger keeps, for applications that cannot run a scheduler.
 
-use acta_core::internal::{SCHEDULE_ATTRIBUTES, STORED_SCHEDULES};
+use acta_core::internal::{SCHEDULE_ATTRIBUTES, STORED_SCHEDULES, if_supported};
 use acta_core::{Error, Label, Name, Namespace, Result, Timestamp};
 use acta_store::internal::health::Health;
 use futures_util::StreamExt;
@@ -111,6 +111,16 @@ impl Ledger {
             });
         }
         Ok(schedules)
+    }
+
+    /// Withdraws the stored schedules of a deleted queue, whose next tick would bring it back. Returns whether it had any.
+    pub(crate) async fn withdraw_schedules(&self, queue: &Namespace) -> Result<bool> {
+        let mut schedules = if_supported(self.stored_schedules().await)?;
+        schedules.retain(|status| status.schedule.queue == *queue);
+        for status in &schedules {
+            self.schedule(status.schedule.name.as_str()).withdraw(queue).await?;
+        }
+        Ok(!schedules.is_empty())
     }
 
     async fn stored_schedules(&self) -> Result<Vec<ScheduleStatus>> {

@@ -232,6 +232,24 @@ async fn a_stored_schedule_follows_the_same_policies_and_yields_only_to_a_starti
 }
 
 #[tokio::test]
+async fn deleting_a_queue_withdraws_only_its_stored_schedules() -> acta::Result<()> {
+    let fixture = Fixture::open(reference);
+    let ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
+    let (queue, other) = (ledger.queue("q")?, Definition::new(Name::new("name", "other")?));
+    ledger.store_schedule(Schedule::raw(other, "other".parse()?, "@hourly", Json::null())?).await?;
+    ledger.store_schedule(every("@hourly")?).await?;
+    fixture.add_one("q", acta_testkit::fixture::new_job()).await;
+    assert!(queue.delete(false).await.is_err());
+    assert_eq!(ledger.schedules().await?.len(), 2, "a refused deletion changes nothing");
+
+    queue.delete(true).await?;
+    let left = ledger.schedules().await?;
+    assert_eq!(left.iter().map(|status| status.schedule.name.as_str()).collect::<Vec<_>>(), ["other"]);
+    assert!(queue.delete(true).await.unwrap_err().is_not_found());
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_tick_waits_for_room_in_a_full_queue() {
     let fixture = Fixture::open(reference);
     fixture.configure("q", r#"{"maxBacklog": 1}"#).await;
