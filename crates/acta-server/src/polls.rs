@@ -4,7 +4,7 @@
 //! suspended or isolating a job leaves the line, so that it does not block the others.
 //!
 //! A waiting poll makes only the claims that the ledger does not find idle. Idle polls look again at the same moment,
-//! so that they share one statement.
+//! so that they share one statement or, without outlooks, one transaction.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
@@ -231,7 +231,8 @@ pub(crate) async fn claim(
             Err(empties) => empties,
         };
         let is_idle = empties.iter().all(|empty| matches!(empty, Empty::Idle(_)));
-        let (mut pause, mut apart_for) = (if is_idle { next_tick() } else { SECOND }, Duration::MAX);
+        let is_in_step = is_idle || !app.ledger.has_outlooks();
+        let (mut pause, mut apart_for) = (if is_in_step { next_tick() } else { SECOND }, Duration::MAX);
         for ((claims, claim), empty) in poll.claims.iter().zip(&empties) {
             pause = pause.min(empty.due_in());
             if let Some(hold) = hold_of(claims, claim, empty.reason()).await? {

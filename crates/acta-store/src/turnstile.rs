@@ -33,11 +33,15 @@ pub(crate) struct Turnstile {
 }
 
 impl Turnstile {
-    /// Opens the turnstile file, `<ledger>-turn`.
-    pub(crate) fn of(ledger: &Path) -> Result<Self> {
+    /// The turnstile file, `<ledger>-turn`.
+    pub(crate) fn path_of(ledger: &Path) -> PathBuf {
         let mut name = ledger.as_os_str().to_owned();
         name.push("-turn");
-        let path = PathBuf::from(name);
+        name.into()
+    }
+
+    pub(crate) fn of(ledger: &Path) -> Result<Self> {
+        let path = Self::path_of(ledger);
         let file = OpenOptions::new()
             .create(true)
             .truncate(false)

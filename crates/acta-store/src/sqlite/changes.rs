@@ -8,9 +8,10 @@ use acta_core::{Changes, Result};
 
 use super::connection::{Db, statement};
 
-/// How often to check for commits while a worker is waiting.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// The pause after a look at the queues is at least this many times as long as the look.
+/// How often to check for commits that ring no bell, while a worker is waiting.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The pause after a look at the queues is at least this long, and this many times as long as the look.
+const MIN_REST: Duration = Duration::from_millis(2);
 const REST_FACTOR: u32 = 5;
 
 pub(super) struct Lookout {
@@ -26,19 +27,25 @@ impl Lookout {
         Ok(Self { version: db.data_version()?, due: HashMap::new(), not_before: Instant::now() })
     }
 
+    /// A ring during the pause is followed up at its end.
+    pub(super) fn next_poll_in(&self) -> Duration {
+        self.not_before.checked_duration_since(Instant::now()).unwrap_or(POLL_INTERVAL)
+    }
+
     /// After a commit, wakes the queues that have work, and those whose next job is due at another time.
     pub(super) fn poll(&mut self, db: &Db, changes: &Changes) {
         let start = Instant::now();
-        if start >= self.not_before {
+        if start >= self.not_before
+            && let Some(version) = db.data_version().ok().filter(|version| *version != self.version)
+        {
+            self.version = version;
             // The workers' own claims report an error.
             self.look(db, changes).unwrap_or_else(|_| changes.note_all());
-            self.not_before = start + POLL_INTERVAL.max(start.elapsed() * REST_FACTOR);
+            self.not_before = start + MIN_REST.max(start.elapsed() * REST_FACTOR);
         }
     }
 
     fn look(&mut self, db: &Db, changes: &Changes) -> Result<()> {
-        let Some(version) = db.data_version().ok().filter(|version| *version != self.version) else { return Ok(()) };
-        self.version = version;
         let mut due = HashMap::with_capacity(self.due.len());
         db.all(statement!("outlooks"), [], |row| {
             let (ns, has_work, due_at) = (row.get(0)?, row.get::<_, bool>(2)?, row.get::<_, Option<i64>>(3)?);

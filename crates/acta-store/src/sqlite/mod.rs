@@ -2,6 +2,7 @@
 
 mod admin;
 mod attachments;
+mod bell;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite"))]
 mod caller;
 mod changes;
@@ -160,10 +161,9 @@ impl SqliteStore {
     }
 
     /// Notifies waiting workers after an application's transaction added jobs to the namespace.
-    ///
-    /// Other processes detect the commit themselves.
     pub fn wake(&self, namespace: &Namespace) {
         self.changes.note(namespace);
+        self.writer.bell.ring();
     }
 
     /// Runs a write, unless the ledger is read-only or no longer admits this release.
@@ -287,7 +287,7 @@ impl Store for SqliteStore {
     async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64> {
         let watch = self.changes.watch(&namespace);
         if seen.is_some() {
-            self.reader.nudge();
+            self.reader.watch_commits();
         }
         Ok(watch.after(seen).await)
     }

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 use acta_core::{Changes, Error, Result};
 use tokio::sync::oneshot;
 
-use super::changes::{Lookout, POLL_INTERVAL};
+use super::bell::Bell;
+use super::changes::Lookout;
 use super::connection::{Db, Synchronous};
 use super::session::{Environment, Memory, Session};
 use super::wal::{self, Wal};
@@ -81,6 +82,7 @@ impl Work for Nudge {
 /// A thread with a connection of its own.
 #[derive(Debug)]
 pub(super) struct ConnectionThread {
+    pub(super) bell: Bell,
     sender: Sender<Box<dyn Work>>,
     place: String,
     /// Disconnects when the thread has closed its connection.
@@ -92,7 +94,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Drop for ConnectionThread {
     fn drop(&mut self) {
-        // Disconnecting the channel stops the thread.
+        // Disconnecting the channel stops the thread. The bell's listener has a sender too.
+        self.bell.stop_listening();
         self.sender = channel().0;
         if self
             .closed
@@ -113,7 +116,7 @@ impl ConnectionThread {
         environment: Arc<Environment>,
         changes: Arc<Changes>,
     ) -> Result<Self> {
-        let writer = Writer { db, turn, memory: Memory::default(), environment, changes };
+        let writer = Writer { db, turn, bell: Bell::of(path), memory: Memory::default(), environment, changes };
         Self::spawn(path, "acta-writer", move |receiver| writer.work(&receiver))
     }
 
@@ -124,10 +127,13 @@ impl ConnectionThread {
         Self::spawn(path, "acta-reader", move |receiver| reader.work(&receiver))
     }
 
-    /// Wakes the thread so that it checks for waiting workers.
-    pub(super) fn nudge(&self) {
+    /// Wakes the thread so that it checks for waiting workers, now and whenever the bell rings.
+    pub(super) fn watch_commits(&self) {
+        let sender = self.sender.clone();
         // If the thread has exited, the next operation reports it.
-        let _ = self.sender.send(Box::new(Nudge));
+        let nudge = move || drop(sender.send(Box::new(Nudge)));
+        nudge();
+        self.bell.listen(nudge);
     }
 
     fn spawn(path: &Path, name: &str, work: impl FnOnce(Receiver<Box<dyn Work>>) + Send + 'static) -> Result<Self> {
@@ -144,7 +150,7 @@ impl ConnectionThread {
                 place: place.clone(),
                 why: format!("cannot start a thread: {error}"),
             })?;
-        Ok(Self { sender, place, closed: Mutex::new(closed) })
+        Ok(Self { bell: Bell::of(path), sender, place, closed: Mutex::new(closed) })
     }
 
     /// Runs an operation and waits until it is durable. If the caller stops waiting, an operation that has not begun
@@ -190,6 +196,7 @@ fn next(receiver: &Receiver<Box<dyn Work>>, mut maintain: impl FnMut()) -> Optio
 struct Writer {
     db: Db,
     turn: Turnstile,
+    bell: Bell,
     memory: Memory,
     environment: Arc<Environment>,
     changes: Arc<Changes>,
@@ -229,7 +236,7 @@ impl Writer {
         group: &mut Vec<Box<dyn Work>>,
         receiver: &Receiver<Box<dyn Work>>,
     ) -> Result<Option<Instant>> {
-        let Self { db, turn, memory, environment, changes } = self;
+        let Self { db, turn, bell, memory, environment, changes } = self;
         // Operations that were queued during a failed wait share its error, so that their waits do not add up.
         let begun = turn.take(|| Session::begin(db, memory, environment, "BEGIN IMMEDIATE"));
         let mut session = begun.inspect_err(|_| group.extend(receiver.try_iter()))?;
@@ -255,6 +262,9 @@ impl Writer {
         for namespace in &woken {
             changes.note(namespace);
         }
+        if !woken.is_empty() {
+            bell.ring();
+        }
         failpoint("committed");
         Ok(should_yield.then_some(start))
     }
@@ -273,7 +283,7 @@ impl Reader {
         loop {
             let is_awaited = self.changes.is_awaited();
             let next = if is_awaited {
-                receiver.recv_timeout(POLL_INTERVAL)
+                receiver.recv_timeout(self.lookout.next_poll_in())
             } else {
                 receiver.recv().map_err(|_| RecvTimeoutError::Disconnected)
             };
