@@ -67,6 +67,20 @@ class Queue:
         self.post("claim", robot=ROBOT)
         return first
 
+    def failed_children(self) -> None:
+        parent = self.running()
+        self.client.post(f"/jobs/{parent['id']}/children", **holder(parent), step="spawn", items=[item()] * MANY_JOBS)
+        self.settle(self.claim(MANY_JOBS), FAILURE)
+
+    def finished_pairs(self) -> Job:
+        """Returns its first job, on which many pairs of jobs depend. All have succeeded."""
+        pairs = MANY_JOBS // 5
+        middle = [{"ref": f"middle-{number}", "after": ["first"]} for number in range(pairs)]
+        first = self.add({"ref": "first"}, *middle, *({"after": [job["ref"]]} for job in middle))[0]
+        for count in (1, pairs, pairs):
+            self.settle(self.claim(count), SUCCESS)
+        return first
+
     def imported(self) -> str:
         rows = "order\n" + "".join(f"{number}\n" for number in range(10))
         path = f"{self.path}/items?fileName=orders.csv&jobName=work"
@@ -89,13 +103,14 @@ def holder(job: Job) -> Job:
 
 
 def fill(client: Client, count: int) -> Contents:
-    """Besides the `count` alike queues, there are three for a workflow, a parent job and an import."""
+    """Besides the `count` alike queues, there are four for two workflows, a parent job and an import."""
     queues = [Queue(client, f"jobs/q{number}") for number in range(count)]
     for number, queue in enumerate(queues):
         fill_queue(queue, number)
     orders = Queue(client, "transactions/orders")
     ids = {"import": orders.imported(), "drain": orders.drain()}
     ids["workflow"] = Queue(client, "jobs/workflow").failed_workflow()["id"]
+    ids["pairs"] = Queue(client, "jobs/pairs").finished_pairs()["id"]
     return Contents([queue.name for queue in queues], ids | add_parent(Queue(client, "jobs/parent")))
 
 

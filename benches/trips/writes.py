@@ -131,6 +131,16 @@ def on_many(action: str, failed: bool, first: str, fields: Job) -> Figure:
     return write(f"POST /jobs/bulk/{action}", prepare, f"{MANY_JOBS} jobs", family_for(action))
 
 
+def restart_children(queue: Queue) -> Request:
+    queue.failed_children()
+    return Request({"filter": {"queue": queue.name}}, expected={"changed": MANY_JOBS})
+
+
+def erase_workflow(queue: Queue) -> Request:
+    queue.finished_pairs()
+    return Request({"filter": {"queue": queue.name}}, expected={"changed": 81})
+
+
 def retry(queue: Queue) -> Request:
     return Request(id=queue.failed_workflow()["id"], expected={"changed": MANY_JOBS})
 
@@ -183,6 +193,8 @@ FIGURES = [
     on_one("edit", False, "", {"payload": {}}),
     *(on_one(*action) for action in ACTIONS),
     *(on_many(*action) for action in ACTIONS),
+    write("POST /jobs/bulk/restart", restart_children, f"{MANY_JOBS} children"),
+    write("POST /jobs/bulk/erase", erase_workflow, "workflow of 81"),
     write("POST /jobs/{id}/retry", retry, f"workflow of {MANY_JOBS}"),
     write("POST /imports/{id}/cancel", lambda queue: Request(id=queue.imported())),
     write(f"PUT {QUEUE}", after(body={"maxAttempts": 5})),

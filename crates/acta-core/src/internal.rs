@@ -28,7 +28,7 @@ pub use crate::rules::timeouts::timed_out;
 pub use crate::rules::turns::TURN_PREFIX;
 pub use crate::value::digest::{hex, sha256};
 pub use crate::value::envelope;
-pub use crate::value::error::{MAX_TIME_BYTES, check_length, check_size, if_supported};
+pub use crate::value::error::{MAX_TIME_BYTES, check_length, check_size, if_found, if_supported};
 pub use crate::value::format::{CALENDARS, FOLLOWERS, Feature, PAUSED_ROBOTS, SCHEDULE_ATTRIBUTES, STORED_SCHEDULES};
 pub use crate::value::pointer::{has_value_at, scalar_at};
 

@@ -15,6 +15,7 @@ use crate::compat::store::{self as released, Deliver, Enqueue, Explanation};
 use crate::model::{
     ChildCounts, Diagnosis, Entry, Identity, JobSpec, KeyRecord, LaneView, LimitUsage, Queue, QueueConfig, Trend,
 };
+use crate::value::error::if_found;
 use crate::value::{
     Attachment, AttachmentId, Error, Format, JobId, Json, Label, Namespace, Result, State, Timestamp, digest,
 };
@@ -213,6 +214,24 @@ forwardable!(
         /// Counts a job's children, or only the `first` ones.
         async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
             Err(Error::unsupported("child_counts"))
+        }
+
+        /// The result of [`Store::links`] for each query. That of a missing job is empty.
+        async fn link_pages(&self, queries: Vec<LinkQuery>) -> Result<Vec<LinkPage>> {
+            let mut pages = Vec::with_capacity(queries.len());
+            for query in queries {
+                pages.push(if_found(self.links(query).await)?);
+            }
+            Ok(pages)
+        }
+
+        /// Counts the children of each job. A missing job has none.
+        async fn child_counts_of(&self, ids: Vec<JobId>) -> Result<Vec<ChildCounts>> {
+            let mut counts = Vec::with_capacity(ids.len());
+            for id in ids {
+                counts.push(if_found(self.child_counts(id, None).await)?);
+            }
+            Ok(counts)
         }
 
         /// A job's files: its inputs, then the results of each claim, by name.

@@ -368,3 +368,8 @@ pub fn check_length(what: &'static str, text: &str, most: usize) -> Result<()> {
 pub fn if_supported<T: Default>(answer: Result<T>) -> Result<T> {
     answer.or_else(|error| if error.is_unsupported() { Ok(T::default()) } else { Err(error) })
 }
+
+/// Replaces the error for something that does not exist with an empty answer.
+pub fn if_found<T: Default>(answer: Result<T>) -> Result<T> {
+    answer.or_else(|error| if error.is_not_found() { Ok(T::default()) } else { Err(error) })
+}

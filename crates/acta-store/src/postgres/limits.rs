@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 
 use acta_core::internal::MAX_DEMAND;
 use acta_core::limit::Throttle;
-use acta_core::{Clock, JobId, JobState, Name, Namespace, QueueConfig, Result, Timestamp};
+use acta_core::{Clock, JobId, JobState, ManualClock, Name, Namespace, QueueConfig, Result, Timestamp};
 use tokio_postgres::Row;
 
 use super::codec::{self, get};
 use super::rows::{PgRows, most};
 use super::session::{Session, params, statement};
 use super::transaction::{existing, now, with_rules};
+
+/// The demand of one queue may read ten thousand rows, so only this many are measured together.
+const QUEUES_AT_ONCE: usize = 20;
 
 pub(super) fn slots(rows: &PgRows<'_>) -> Result<Vec<(JobId, Option<String>)>> {
     let slots = rows.db()?.all(statement!("slots"), params![rows.ns => INT4])?;
@@ -32,14 +35,18 @@ pub(super) fn keys(rows: &PgRows<'_>, jobs: &[u64], config: &QueueConfig) -> Res
 pub(super) fn demand(session: &Session, clock: Option<&dyn Clock>, queues: &[Namespace]) -> Result<Vec<u64>> {
     let (paths, now) = (queues.iter().map(ToString::to_string).collect::<Vec<_>>(), now(session, clock)?);
     let params = params![paths => TEXT_ARRAY, now.as_millis() => INT8, most(MAX_DEMAND) => INT8];
-    let of_queue = |(free, queue): (&Row, _)| {
-        let demand = match get::<Option<i64>>(free, 0)? {
-            Some(demand) => demand.cast_unsigned(),
-            None => with_rules(session, clock, queue, |rules| rules.demand())?.unwrap_or(0),
-        };
-        Ok(demand.max(get::<bool>(free, 1)?.into()))
-    };
-    session.all(statement!("free_demand"), params)?.iter().zip(queues).map(of_queue).collect()
+    let (mut demands, mut restricted) = (Vec::new(), Vec::new());
+    for (index, free) in session.all(statement!("free_demand"), params)?.iter().enumerate() {
+        let (demand, has_arrivals) = (get::<Option<i64>>(free, 0)?, get::<bool>(free, 1)?);
+        demands.push(demand.unwrap_or(0).cast_unsigned().max(has_arrivals.into()));
+        restricted.extend(demand.is_none().then_some(index));
+    }
+    let clock = ManualClock::new(now);
+    let by_rules = |index: &usize| with_rules(session, Some(&clock), &queues[*index], |rules| rules.demand());
+    for (index, demand) in restricted.iter().zip(session.in_lockstep(&restricted, QUEUES_AT_ONCE, by_rules)?) {
+        demands[*index] = demands[*index].max(demand.unwrap_or(0));
+    }
+    Ok(demands)
 }
 
 pub(super) fn parked(

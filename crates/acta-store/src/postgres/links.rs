@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use acta_core::internal::if_found;
 use acta_core::internal::links::{EndedWaiter, Links, MAX_LISTED_DEPENDENTS, Peer};
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
 use acta_core::{Error, JobId, Json, Label, Namespace, Result};
@@ -17,6 +18,9 @@ use super::rows::{PgRows, most};
 use super::session::{Session, params, statement};
 use crate::links;
 
+/// How many jobs' links are read together.
+const JOBS_AT_ONCE: usize = 200;
+
 impl PostgresStore {
     pub(super) async fn spawn_children(&self, spawn: Spawn) -> Result<Spawned> {
         if let Err(error) = spawn.check() {
@@ -30,33 +34,6 @@ impl PostgresStore {
             self.wake(&queue).await;
         }
         Ok(spawned)
-    }
-
-    pub(super) async fn link_page(&self, query: LinkQuery) -> Result<LinkPage> {
-        self.read_in_order(move |session| {
-            let ((_, job), (after, last, status, limit)) = (locate(session, &query.id)?, links::bounds(&query));
-            let rows = if query.relation == Relation::Dependents {
-                session
-                    .all(statement!("dependents"), params![job => INT8, after => INT8, status => INT2, limit => INT8])?
-            } else {
-                let is_child = query.relation == Relation::Children;
-                let params =
-                    params![job => INT8, after => INT8, last => INT8, status => INT2, limit => INT8, is_child => BOOL];
-                session.all(statement!("awaited_jobs"), params)?
-            };
-            let read = |row| Ok((get(row, 0)?, get(row, 1)?, get(row, 2)?, get(row, 3)?, get(row, 4)?));
-            links::page(&mut Indexes(session), &query, rows.iter().map(read).collect::<Result<_>>()?)
-        })
-        .await
-    }
-
-    pub(super) async fn count_children(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
-        self.read_rows(move |session| {
-            let ((_, job), last) = (locate(session, &id)?, links::last_position(first));
-            let rows = session.last(statement!("child_counts"), params![job => INT8, last => INT8])?;
-            rows.iter().map(|row| Ok((LinkStatus::from_code(get(row, 0)?), codec::number(row, 1)?))).collect()
-        })
-        .await
     }
 
     pub(super) async fn list_cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
@@ -74,6 +51,33 @@ impl PostgresStore {
             .map(|row| get::<&str>(row, 0)?.parse().map_err(|error| self.db.unreadable("namespaces", error)))
             .collect()
     }
+}
+
+pub(super) fn page(session: &Session, query: &LinkQuery) -> Result<LinkPage> {
+    let ((_, job), (after, last, status, limit)) = (locate(session, &query.id)?, links::bounds(query));
+    let rows = if query.relation == Relation::Dependents {
+        session.all(statement!("dependents"), params![job => INT8, after => INT8, status => INT2, limit => INT8])?
+    } else {
+        let is_child = query.relation == Relation::Children;
+        let params = params![job => INT8, after => INT8, last => INT8, status => INT2, limit => INT8, is_child => BOOL];
+        session.all(statement!("awaited_jobs"), params)?
+    };
+    let read = |row| Ok((get(row, 0)?, get(row, 1)?, get(row, 2)?, get(row, 3)?, get(row, 4)?));
+    links::page(&mut Indexes(session), query, rows.iter().map(read).collect::<Result<_>>()?)
+}
+
+pub(super) fn pages(session: &Session, queries: &[LinkQuery]) -> Result<Vec<LinkPage>> {
+    session.in_lockstep(queries, JOBS_AT_ONCE, |query| if_found(page(session, query)))
+}
+
+pub(super) fn child_counts(session: &Session, id: &JobId, first: Option<u64>) -> Result<ChildCounts> {
+    let ((_, job), last) = (locate(session, id)?, links::last_position(first));
+    let rows = session.last(statement!("child_counts"), params![job => INT8, last => INT8])?;
+    rows.iter().map(|row| Ok((LinkStatus::from_code(get(row, 0)?), codec::number(row, 1)?))).collect()
+}
+
+pub(super) fn child_counts_of(session: &Session, ids: &[JobId]) -> Result<Vec<ChildCounts>> {
+    session.in_lockstep(ids, JOBS_AT_ONCE, |id| if_found(child_counts(session, id, None)))
 }
 
 /// Adds the children, and also returns whether the spawn is new rather than a repeat.
@@ -121,10 +125,6 @@ impl PgRows<'_> {
         }
         Ok(())
     }
-
-    fn of_job(&mut self, sql: &str, row: u64) -> Result<Vec<Row>> {
-        self.db()?.all(sql, params![row.cast_signed() => INT8])
-    }
 }
 
 fn id_in(row: &Row) -> Result<JobId> {
@@ -147,7 +147,6 @@ impl Links for PgRows<'_> {
     fn index(&mut self, rows: RangeInclusive<u64>, step: Option<&str>) -> Result<()> {
         let (first, last) = (rows.start().cast_signed(), rows.end().cast_signed());
         self.known.drop_links();
-        self.known.are_linked = None;
         self.db()?.defer(statement!("index_links"), params![first => INT8, last => INT8, step => TEXT, self.ns => INT4])
     }
 
@@ -185,14 +184,14 @@ impl Links for PgRows<'_> {
     }
 
     fn is_linked(&mut self, row: u64) -> Result<bool> {
-        self.has_links(row)
+        Ok(self.linkage(row)?.is_linked)
     }
 
     fn keyed_child(&mut self, row: u64) -> Result<Option<JobId>> {
-        if !self.has_links(row)? {
+        if !self.linkage(row)?.has_keyed_child {
             return Ok(None);
         }
-        self.of_job(statement!("keyed_child"), row)?.first().map(id_in).transpose()
+        self.db()?.first(statement!("keyed_child"), params![row.cast_signed() => INT8])?.as_ref().map(id_in).transpose()
     }
 
     fn outside_waiter(&mut self) -> Result<Option<JobId>> {
@@ -204,9 +203,7 @@ impl Links for PgRows<'_> {
     }
 
     fn is_needed(&mut self, row: u64) -> Result<bool> {
-        self.lock_out_links(row)?;
-        Ok(self.has_links(row)?
-            && self.of_job(statement!("is_needed"), row)?.first().map_or(Ok(false), |row| get(row, 0))?)
+        self.is_needed_by_workflow(row)
     }
 
     fn step(&mut self, _row: u64, _name: &str) -> Result<(usize, Option<Json>)> {

@@ -22,6 +22,7 @@ mod limits;
 mod links;
 mod list;
 mod listener;
+mod lockstep;
 mod logs;
 mod maintenance;
 mod migrate;
@@ -550,11 +551,19 @@ impl Store for PostgresStore {
     }
 
     async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
-        self.link_page(query).await
+        self.read_in_order(move |session| links::page(session, &query)).await
     }
 
     async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
-        self.count_children(id, first).await
+        self.read_rows(move |session| links::child_counts(session, &id, first)).await
+    }
+
+    async fn link_pages(&self, queries: Vec<LinkQuery>) -> Result<Vec<LinkPage>> {
+        self.read_in_order(move |session| links::pages(session, &queries)).await
+    }
+
+    async fn child_counts_of(&self, ids: Vec<JobId>) -> Result<Vec<ChildCounts>> {
+        self.read_rows(move |session| links::child_counts_of(session, &ids)).await
     }
 
     async fn notified_queues(&self) -> Result<Vec<Namespace>> {

@@ -21,6 +21,10 @@ impl Encoded {
         Ok(Self(matches!(value.to_sql_checked(of_type, &mut bytes)?, IsNull::No).then(|| bytes.freeze())))
     }
 
+    pub(super) fn params(values: &[(Self, Type)]) -> Vec<Param<'_>> {
+        values.iter().map(|(value, of_type)| (value as _, of_type.clone())).collect()
+    }
+
     pub(super) fn size(&self) -> usize {
         self.0.as_ref().map_or(0, Bytes::len)
     }
@@ -51,11 +55,7 @@ impl Deferred {
     pub(super) async fn run(&self, client: &tokio_postgres::Client) -> Result<(), tokio_postgres::Error> {
         match self {
             Self::Command(sql) => client.batch_execute(sql).await,
-            Self::Statement(sql, values) => {
-                let params: Vec<Param<'_>> =
-                    values.iter().map(|(value, of_type)| (value as _, of_type.clone())).collect();
-                client.query_typed(sql, &params).await.map(drop)
-            }
+            Self::Statement(sql, values) => client.query_typed(sql, &Encoded::params(values)).await.map(drop),
         }
     }
 }

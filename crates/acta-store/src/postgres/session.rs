@@ -15,9 +15,11 @@ use futures_util::TryStreamExt as _;
 use futures_util::future::join;
 use tokio::runtime::Handle;
 use tokio_postgres::Row;
+use tokio_postgres::types::Type;
 
 use super::codec::{self, get};
 use super::connection::{Client, Param, Statement};
+use super::lockstep::Answers;
 use super::pipeline::{Deferred, Encoded, in_order};
 
 /// A named statement from `sql/queries`.
@@ -46,13 +48,22 @@ pub(super) struct Session {
     place: String,
     deferred: RefCell<Vec<Deferred>>,
     has_ended: Cell<bool>,
+    /// Set while a read runs [in lockstep](Session::in_lockstep).
+    pub(super) answers: RefCell<Option<Answers>>,
 }
 
 impl Session {
     /// The transaction begins with its first statement.
     pub(super) fn new(handle: Handle, client: Client, place: &str, begin: String) -> Self {
         let deferred = RefCell::new(vec![Deferred::Command(begin)]);
-        Self { handle, client, place: place.to_owned(), deferred, has_ended: Cell::new(false) }
+        Self {
+            handle,
+            client,
+            place: place.to_owned(),
+            deferred,
+            has_ended: Cell::new(false),
+            answers: RefCell::default(),
+        }
     }
 
     /// The database's URL, without credentials.
@@ -75,8 +86,12 @@ impl Session {
         Encoded::of(param).map_err(|error| self.unreadable("a parameter", error))
     }
 
+    pub(super) fn encode_all(&self, params: &[Param<'_>]) -> Result<Vec<(Encoded, Type)>> {
+        params.iter().map(|param| Ok((self.encode(param)?, param.1.clone()))).collect()
+    }
+
     pub(super) fn defer(&self, sql: &'static str, params: &[Param<'_>]) -> Result<()> {
-        let values = params.iter().map(|param| Ok((self.encode(param)?, param.1.clone()))).collect::<Result<_>>()?;
+        let values = self.encode_all(params)?;
         self.deferred.borrow_mut().push(Deferred::Statement(sql, values));
         Ok(())
     }
@@ -103,6 +118,9 @@ impl Session {
 
     /// Runs the last statement of a read-only transaction, and ends that in the same round trip.
     pub(super) fn last(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<Row>> {
+        if self.answers.borrow().is_some() {
+            return self.all(sql, params);
+        }
         let both = async {
             let (rows, ended) = join(self.client.query_typed(sql, params), self.client.batch_execute("COMMIT")).await;
             self.has_ended.set(ended.is_ok());
@@ -112,9 +130,14 @@ impl Session {
     }
 
     /// Runs several statements in one round trip.
+    pub(super) fn pipelined<'s>(&self, statements: impl Iterator<Item = Statement<'s>>) -> Result<Vec<Vec<Row>>> {
+        let calls = in_order(statements.map(|(sql, params)| self.client.query_typed(sql, params)));
+        self.wait(calls).map_err(|error| self.client.error(None, &error))
+    }
+
+    /// Like `pipelined`, for a fixed number of statements.
     pub(super) fn together<const N: usize>(&self, statements: [Statement<'_>; N]) -> Result<[Vec<Row>; N]> {
-        let calls = in_order(statements.into_iter().map(|(sql, params)| self.client.query_typed(sql, params)));
-        let mut results = self.wait(calls).map_err(|error| self.client.error(None, &error))?.into_iter();
+        let mut results = self.pipelined(statements.into_iter())?.into_iter();
         Ok(std::array::from_fn(|_| results.next().unwrap_or_default()))
     }
 
@@ -140,6 +163,9 @@ impl Session {
 
     /// Like `all`, for a statement whose errors depend on the kind of queue.
     pub(super) fn all_in(&self, family: Option<Family>, sql: &str, params: &[Param<'_>]) -> Result<Vec<Row>> {
+        if let Some(answers) = self.answers.borrow_mut().as_mut() {
+            return answers.next(self, sql, params);
+        }
         let run = self.client.query_typed(sql, params);
         self.wait(run).map_err(|error| self.client.error(family, &error))
     }

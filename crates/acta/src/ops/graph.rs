@@ -1,10 +1,11 @@
 //! The workflow around a job, small enough to draw.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
+use acta_core::internal::if_supported;
 use acta_core::store::Found;
 use acta_core::workflow::{ChildCounts, LinkQuery, LinkStatus, Relation};
-use acta_core::{JobId, Label, Name, Namespace, Result, State};
+use acta_core::{Identity, JobId, Label, Name, Namespace, Result, State};
 use serde::Serialize;
 
 use super::Jobs;
@@ -71,33 +72,57 @@ pub struct GraphEdge {
     pub child: bool,
 }
 
+impl GraphNode {
+    fn new(id: JobId, found: Option<&Found>) -> Self {
+        let (job, identity) = (found.map(|found| &found.job), found.map(|found| &found.job.identity));
+        let key = identity.and_then(|job| job.key.as_ref()).map(Label::to_string);
+        Self {
+            id,
+            queue: found.map(|found| found.namespace.clone()),
+            state: job.map(|job| job.standing.state),
+            name: identity.and_then(|job| job.name.clone()),
+            label: key.or_else(|| identity?.attributes().reference.as_ref().map(Name::to_string)),
+            children: None,
+            folded: false,
+            is_cancelled_by_dependency: job
+                .is_some_and(|job| job.standing.state == State::Cancelled && job.detail.is_cancelled_by_dependency()),
+        }
+    }
+}
+
 /// A breadth-first walk, so that a truncated graph keeps the jobs nearest to the start.
 #[derive(Default)]
 struct Walk {
     seen: BTreeSet<JobId>,
-    /// Each with whether it may have children or dependents.
-    pending: VecDeque<(JobId, Option<Found>, bool)>,
+    /// The jobs of the next level, each with whether it may have children or dependents.
+    pending: Vec<(JobId, Option<Found>, bool)>,
     edges: BTreeSet<GraphEdge>,
     is_truncated: bool,
 }
 
 impl Walk {
-    fn reach(
-        &mut self,
-        id: &JobId,
-        (found, leads_on): (Option<Found>, bool),
-        (from, to, child): (&JobId, &JobId, bool),
-    ) {
+    /// Follows a link from the job `source` to its `relation`, the job `id`.
+    fn follow(&mut self, source: &JobId, relation: Relation, id: &JobId, (found, leads_on): (Option<Found>, bool)) {
+        let (from, to) = if relation == Relation::Dependencies { (id, source) } else { (source, id) };
+        let edge = GraphEdge { from: from.clone(), to: to.clone(), child: relation == Relation::Children };
+        self.reach(id, (found, leads_on), edge);
+    }
+
+    fn reach(&mut self, id: &JobId, (found, leads_on): (Option<Found>, bool), edge: GraphEdge) {
         if !self.seen.contains(id) {
             if self.seen.len() == MAX_NODES {
                 self.is_truncated = true;
                 return;
             }
             self.seen.insert(id.clone());
-            self.pending.push_back((id.clone(), found, leads_on));
+            self.pending.push((id.clone(), found, leads_on));
         }
-        self.edges.insert(GraphEdge { from: from.clone(), to: to.clone(), child });
+        self.edges.insert(edge);
     }
+}
+
+fn links_of(id: &JobId, relation: Relation, limit: usize) -> LinkQuery {
+    LinkQuery::new(id.clone(), relation).limit(limit).without_payloads()
 }
 
 impl Jobs {
@@ -105,27 +130,32 @@ impl Jobs {
     pub async fn graph(&self, id: &JobId, sees: impl Fn(&Namespace) -> bool) -> Result<Graph> {
         let (mut walk, mut nodes) = (Walk::default(), BTreeMap::new());
         walk.seen.insert(id.clone());
-        walk.pending.push_back((id.clone(), Some(self.outline(id).await?.into_stored()), true));
-        while let Some((id, found, leads_on)) = walk.pending.pop_front() {
-            let mut node = GraphNode {
-                id: id.clone(),
-                queue: None,
-                state: None,
-                name: None,
-                label: None,
-                children: None,
-                folded: false,
-                is_cancelled_by_dependency: false,
-            };
-            let row = found.as_ref().map_or(0, |found| found.job.row);
-            if let Some(found) = found.filter(|found| sees(&found.namespace))
-                && let Err(error) = self.expand(&found, leads_on, &mut node, &mut walk).await
-                && !error.is_not_found()
-                && !error.is_unsupported()
-            {
-                return Err(error);
+        walk.pending.push((id.clone(), Some(self.outline(id).await?.into_stored()), true));
+        while !walk.pending.is_empty() {
+            let (mut queries, mut parents) = (Vec::new(), Vec::new());
+            for (id, found, leads_on) in std::mem::take(&mut walk.pending) {
+                let place = (found.as_ref().map_or(0, |found| found.job.row), id.clone());
+                let found = found.filter(|found| sees(&found.namespace));
+                nodes.insert(place.clone(), GraphNode::new(id.clone(), found.as_ref()));
+                let Some(Found { job, .. }) = found else { continue };
+                queries.extend(self.look_back(&job.identity, &mut walk).await?);
+                if leads_on {
+                    queries.push(links_of(&id, Relation::Dependents, MAX_NODES));
+                    // Only a job that has run can have children.
+                    parents.extend((job.standing.fence > 0).then_some(place));
+                }
             }
-            nodes.insert((row, id), node);
+            for (place, counts) in parents.iter().zip(self.count_children(&parents).await?) {
+                if let Some(node) = nodes.get_mut(place).filter(|_| counts.total() > 0) {
+                    (node.children, node.folded) = (Some(counts), counts.total() > MAX_CHILDREN as u64);
+                    if !node.folded {
+                        queries.push(links_of(&node.id, Relation::Children, MAX_CHILDREN));
+                    } else if counts.failed > 0 {
+                        queries.push(links_of(&node.id, Relation::Children, MAX_FAILED).status(LinkStatus::Failed));
+                    }
+                }
+            }
+            self.follow_links(queries, &mut walk).await?;
         }
         Ok(Graph {
             nodes: nodes.into_values().collect(),
@@ -134,56 +164,36 @@ impl Jobs {
         })
     }
 
-    async fn expand(
-        &self,
-        Found { namespace, job }: &Found,
-        leads_on: bool,
-        node: &mut GraphNode,
-        walk: &mut Walk,
-    ) -> Result<()> {
-        let (identity, id, store) = (&job.identity, &job.identity.id, self.ledger.store());
-        let label = identity.key.as_ref().map(Label::to_string);
-        (node.queue, node.state, node.name) =
-            (Some(namespace.clone()), Some(job.standing.state), identity.name.clone());
-        node.label = label.or_else(|| identity.attributes().reference.as_ref().map(Name::to_string));
-        node.is_cancelled_by_dependency =
-            job.standing.state == State::Cancelled && job.detail.is_cancelled_by_dependency();
-        let query = |relation, limit| LinkQuery::new(id.clone(), relation).limit(limit).without_payloads();
-        if let Some(parent) = identity.awaiting_parent() {
+    /// Reaches a job's parent and dependencies. If those have to be read, it returns their query instead.
+    async fn look_back(&self, job: &Identity, walk: &mut Walk) -> Result<Option<LinkQuery>> {
+        if let Some(parent) = job.awaiting_parent() {
             let found = if walk.seen.contains(parent) { None } else { self.find_parent(parent).await? };
-            walk.reach(parent, (found, true), (parent, id, true));
+            walk.reach(parent, (found, true), GraphEdge { from: parent.clone(), to: job.id.clone(), child: true });
         }
-        let after = &identity.attributes().after;
-        if walk.seen.len() == MAX_NODES || after.iter().all(|dependency| walk.seen.contains(dependency)) {
-            // None of them can be new to the graph, so they need not be read.
-            for dependency in after {
-                walk.reach(dependency, (None, false), (dependency, id, false));
-            }
-        } else {
-            for link in store.links(query(Relation::Dependencies, MAX_NODES)).await?.links {
-                walk.reach(&link.id, (link.found, link.leads_on), (&link.id, id, false));
-            }
+        let after = &job.attributes().after;
+        if walk.seen.len() < MAX_NODES && !after.iter().all(|dependency| walk.seen.contains(dependency)) {
+            return Ok(Some(links_of(&job.id, Relation::Dependencies, MAX_NODES)));
         }
-        if !leads_on {
+        for dependency in after {
+            walk.follow(&job.id, Relation::Dependencies, dependency, (None, false));
+        }
+        Ok(None)
+    }
+
+    async fn count_children(&self, parents: &[(u64, JobId)]) -> Result<Vec<ChildCounts>> {
+        if parents.is_empty() {
+            return Ok(Vec::new());
+        }
+        if_supported(self.ledger.store().child_counts_of(parents.iter().map(|(_, id)| id.clone()).collect()).await)
+    }
+
+    async fn follow_links(&self, queries: Vec<LinkQuery>, walk: &mut Walk) -> Result<()> {
+        if queries.is_empty() {
             return Ok(());
         }
-        for link in store.links(query(Relation::Dependents, MAX_NODES)).await?.links {
-            walk.reach(&link.id, (link.found, link.leads_on), (id, &link.id, false));
-        }
-        // Only a job that has run can have children.
-        if job.standing.fence == 0 {
-            return Ok(());
-        }
-        let counts = self.child_counts(id, None).await?;
-        (node.children, node.folded) = ((counts.total() > 0).then_some(counts), counts.total() > MAX_CHILDREN as u64);
-        let shown = if node.folded {
-            query(Relation::Children, MAX_FAILED).status(LinkStatus::Failed)
-        } else {
-            query(Relation::Children, MAX_CHILDREN)
-        };
-        if (if node.folded { counts.failed } else { counts.total() }) > 0 {
-            for link in store.links(shown).await?.links {
-                walk.reach(&link.id, (link.found, link.leads_on), (id, &link.id, true));
+        for (query, page) in queries.iter().zip(if_supported(self.ledger.store().link_pages(queries.clone()).await)?) {
+            for link in page.links {
+                walk.follow(&query.id, query.relation, &link.id, (link.found, link.leads_on));
             }
         }
         Ok(())

@@ -200,10 +200,7 @@ impl Rows for PgRows<'_> {
     }
 
     fn delete(&mut self, row: u64) -> Result<()> {
-        self.known.states.remove(&row);
-        if self.known.may_have_links(row) {
-            self.known.drop_links();
-        }
+        self.known.drop_job(row);
         self.write(Write::Deletion, params![row.cast_signed() => INT8])
     }
 
@@ -484,9 +481,7 @@ impl Rows for PgRows<'_> {
             self.db()?;
         }
         update(&mut self.known.step_names, &row, &Vec::new());
-        if self.known.may_have_links(row) {
-            self.known.drop_links();
-        }
+        self.known.drop_children(row);
         self.write(Write::Forgetting, params![row.cast_signed() => INT8])
     }
 }

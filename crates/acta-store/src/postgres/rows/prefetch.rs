@@ -24,6 +24,15 @@ pub(crate) struct Obstacle {
     pub(crate) status: Option<LinkStatus>,
 }
 
+/// How a job is linked to others.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Linkage {
+    pub(crate) is_linked: bool,
+    /// One of its children has a deduplication key.
+    pub(crate) has_keyed_child: bool,
+    has_announced_child: bool,
+}
+
 /// What a transaction has read.
 #[derive(Default)]
 pub(crate) struct Prefetched {
@@ -40,7 +49,9 @@ pub(crate) struct Prefetched {
     pub(crate) lanes: Option<HashMap<LaneNumber, Lane>>,
     /// For each lane, the position up to which `states` has all its blocked members.
     horizons: Option<HashMap<LaneNumber, u64>>,
-    pub(crate) are_linked: Option<HashMap<u64, bool>>,
+    linkages: HashMap<u64, Linkage>,
+    /// Whether each job's workflow needs it. `None` until the first is asked for.
+    are_needed: Option<HashMap<u64, bool>>,
     are_links_locked_out: bool,
     obstacles: HashMap<u64, Vec<Obstacle>>,
     /// The head of each listed lane, or else the failed job that holds it.
@@ -79,6 +90,7 @@ impl Prefetched {
 
     /// Takes into account that a job has finished or was restarted.
     pub(crate) fn note_change(&mut self, row: u64) {
+        self.are_needed = None;
         if self.states.get(&row).is_none_or(|job| job.state.is_final()) {
             self.obstacles.clear();
         }
@@ -87,14 +99,29 @@ impl Prefetched {
         }
     }
 
-    pub(crate) fn may_have_links(&self, row: u64) -> bool {
-        self.are_linked.as_ref().and_then(|jobs| jobs.get(&row)) != Some(&false)
+    /// Takes into account that the links to a job's children are deleted.
+    pub(crate) fn drop_children(&mut self, row: u64) {
+        if self.linkages.remove(&row).is_none_or(|linkage| linkage.has_announced_child) {
+            self.drop_links();
+        }
+        self.are_needed = None;
     }
 
-    /// Drops what is no longer true once some links are deleted.
+    /// Takes into account that a job is deleted with its links, after which no other job is needed more than before.
+    pub(crate) fn drop_job(&mut self, row: u64) {
+        self.states.remove(&row);
+        if self.linkages.get(&row).is_none_or(|linkage| linkage.is_linked) {
+            self.obstacles.clear();
+            self.linkages.retain(|_, linkage| !linkage.is_linked);
+            self.are_needed.iter_mut().for_each(|jobs| jobs.retain(|_, is_needed| !*is_needed));
+        }
+    }
+
+    /// Drops all that is known of links.
     pub(crate) fn drop_links(&mut self) {
         self.obstacles.clear();
-        self.are_linked.iter_mut().for_each(|jobs| jobs.retain(|_, is_linked| !*is_linked));
+        self.linkages.clear();
+        self.are_needed = None;
     }
 }
 
@@ -218,15 +245,35 @@ impl PgRows<'_> {
         Ok(horizons)
     }
 
-    /// Whether a link leads to or from a job.
-    pub(crate) fn has_links(&mut self, row: u64) -> Result<bool> {
-        let rows = match &self.known.are_linked {
+    pub(crate) fn linkage(&mut self, row: u64) -> Result<Linkage> {
+        if let Some(known) = self.known.linkages.get(&row) {
+            return Ok(*known);
+        }
+        let params = params![self.known.starting_at(row) => INT8_ARRAY, self.known.announced => INT8_ARRAY];
+        let decode = |row: &Row| {
+            Ok(Linkage { is_linked: get(row, 1)?, has_keyed_child: get(row, 2)?, has_announced_child: get(row, 3)? })
+        };
+        let found = by_row(&self.db()?.all(statement!("linkages"), params)?, decode)?;
+        let linkage = found.get(&row).copied().unwrap_or_default();
+        if self.known.announced.contains(&row.cast_signed()) {
+            self.known.linkages = found;
+        }
+        Ok(linkage)
+    }
+
+    /// Whether a job's workflow needs it.
+    pub(crate) fn is_needed_by_workflow(&mut self, row: u64) -> Result<bool> {
+        self.lock_out_links(row)?;
+        if self.known.are_needed.is_none() && !self.linkage(row)?.is_linked {
+            return Ok(false);
+        }
+        let rows = match &self.known.are_needed {
             Some(known) if known.contains_key(&row) => return Ok(known[&row]),
             Some(_) => vec![row.cast_signed()],
             None => self.known.starting_at(row),
         };
-        let found = self.db()?.all(statement!("are_linked"), params![rows => INT8_ARRAY])?;
-        let known = self.known.are_linked.get_or_insert_default();
+        let found = self.db()?.all(statement!("are_needed"), params![rows => INT8_ARRAY])?;
+        let known = self.known.are_needed.get_or_insert_default();
         known.extend(by_row(&found, |row| get::<bool>(row, 1))?);
         Ok(known.get(&row) == Some(&true))
     }
@@ -248,11 +295,12 @@ impl PgRows<'_> {
     }
 
     /// Keeps other transactions from adding dependents to a job, and to the announced ones.
-    pub(crate) fn lock_out_links(&mut self, row: u64) -> Result<()> {
+    fn lock_out_links(&mut self, row: u64) -> Result<()> {
         if !(self.known.are_links_locked_out && self.known.announced.contains(&row.cast_signed())) {
             let rows = [&self.known.announced[..], &[row.cast_signed()]].concat();
             self.db()?.defer(statement!("lock_out_links"), params![rows => INT8_ARRAY])?;
-            (self.known.are_links_locked_out, self.known.are_linked) = (true, None);
+            self.known.are_links_locked_out = true;
+            self.known.drop_links();
         }
         Ok(())
     }

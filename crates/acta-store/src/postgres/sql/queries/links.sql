@@ -36,17 +36,21 @@ SELECT source_id FROM acta.links WHERE job = $1 AND is_child = $2 AND status = {
 -- name: child_counts
 SELECT status, count(*) FROM acta.links WHERE job = $1 AND is_child AND position <= $2 GROUP BY status
 
--- name: are_linked
+-- name: linkages
+-- For each of the jobs $1: whether it has links, a child with a deduplication key, and a child among the jobs $2.
 SELECT i.job, coalesce((SELECT true FROM acta.links l WHERE l.source = i.job LIMIT 1),
-                       (SELECT true FROM acta.links l WHERE l.job = i.job LIMIT 1), false)
-FROM unnest($1) i (job)
+                       (SELECT true FROM acta.links l WHERE l.job = i.job LIMIT 1), false),
+       c.is_keyed IS TRUE, c.is_listed IS TRUE
+FROM unnest($1) i (job), LATERAL (
+    SELECT bool_or((SELECT j.dedup_key IS NOT NULL FROM acta.jobs j WHERE j.job = l.source)), bool_or(l.source = ANY ($2))
+    FROM acta.links l WHERE l.job = i.job AND l.is_child) c (is_keyed, is_listed)
 
 -- name: lock_out_links
 -- Waits for the transactions that have added dependents; see acta._hold_dependencies.
 SELECT FROM acta.jobs WHERE job = ANY ($1) ORDER BY job FOR UPDATE
 
--- name: is_needed
-SELECT acta._needed_until($1, 0, 0) IS NOT NULL
+-- name: are_needed
+SELECT i.job, acta._needed_until(i.job, 0, 0) IS NOT NULL FROM unnest($1) i (job)
 
 -- name: keyed_child
 SELECT l.source_id FROM acta.links l
