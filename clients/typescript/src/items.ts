@@ -228,6 +228,7 @@ export function hasRelativeTime({ fields }: CheckedItem): boolean {
 /** The fields with their times as text. Only HTTP takes durations for times; the others need `nowMs`. */
 export function formatFields(fields: Fields, nowMs?: number): Wire<"NewItem"> {
   const format = (time: Moment | undefined) => (time === undefined ? undefined : formatMoment(time, nowMs));
+  // V8 is slow with objects that begin with a spread and then get more members.
   const { runAt, expiresAt, scheduledAt, ...others } = fields;
   return { runAt: format(runAt), expiresAt: format(expiresAt), scheduledAt: format(scheduledAt), ...others };
 }

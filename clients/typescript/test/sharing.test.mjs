@@ -118,6 +118,27 @@ test("a cap on the backlog holds from the moment that it is set", async (context
   assert.equal(proxy.requests.filter(isShared).length, 1);
 });
 
+test("a busy client shares again once the cap is gone", async (context) => {
+  const { queue, proxy } = await prepared(context);
+  await api(server, "PUT", `/queues/${queue.name}`, { maxBacklog: 1_000_000 });
+  let isBusy = true;
+  const callers = Array.from({ length: 8 }, async () => {
+    while (isBusy) await queue.enqueue(0);
+  });
+  await eventually(() => proxy.requests.some((request) => isShared(request) && request.applied));
+  await api(server, "PUT", `/queues/${queue.name}`, {});
+  proxy.requests.length = 0;
+  await eventually(() => proxy.requests.filter(isShared).length > 1).finally(() => (isBusy = false));
+  await Promise.all(callers);
+});
+
+test("a new cap does not refuse the repeat of a shared request", async (context) => {
+  const setCap = async () => void (await api(server, "PUT", `/queues/${queue.name}`, { maxBacklog: 1 }));
+  const { queue, proxy, stored } = await prepared(context, { faults: [() => "lose", setCap] });
+  assert.deepEqual(await outcomes(burst(queue, [0, 1, 2])), Array(3).fill("added"));
+  assert.deepEqual([await stored(), proxy.requests.filter(isShared).length], [[0, 1, 2], 2]);
+});
+
 test("a client that may only add shares requests too", async (context) => {
   const proxy = await startProxy(context, server, ({ method }) => (method === "GET" ? 403 : undefined));
   await Promise.all(burst(fixture(proxy).queue, [0, 1, 2]));

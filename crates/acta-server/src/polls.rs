@@ -4,7 +4,7 @@
 //! suspended or isolating a job leaves the line, so that it does not block the others.
 //!
 //! A waiting poll makes only the claims that the ledger does not find idle. Idle polls look again at the same moment,
-//! so that they share one statement or, without outlooks, one transaction.
+//! so that they share one statement on PostgreSQL, and one transaction on SQLite.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;

@@ -25,6 +25,8 @@ _MAX_BYTES = 512 * 1024
 _MAX_WAIT = 0.025
 # So few concurrent calls gain nothing by waiting for each other.
 _MAX_UNSHARED_CALLS = 2
+# After the server has refused to share, this many calls go alone. By then the cap may be gone, or the server upgraded.
+_CALLS_AFTER_REFUSAL = 200
 # A lane has an order and may be locked, uploads take their time, and references reach the other items of a request.
 _UNSHARED_FIELDS = {"lane", "attachments", "ref", "after"}
 
@@ -49,8 +51,8 @@ class _Line:
     ahead: threading.Event
     calls: int = 0
     waiting: _Group | None = None
-    # False once the server has refused to share, as it does for a queue with a `maxBacklog`.
-    may_share: bool = True
+    # How many more calls must go alone.
+    unshared: int = 0
 
 
 class Sharing:
@@ -68,7 +70,8 @@ class Sharing:
         with self._lock:
             line = self._lines.setdefault(path, _Line(path, ended))
             line.calls += 1
-            is_alone = line.calls <= _MAX_UNSHARED_CALLS or line.ahead.is_set() or not line.may_share
+            is_alone = line.calls <= _MAX_UNSHARED_CALLS or line.ahead.is_set() or line.unshared > 0
+            line.unshared = max(line.unshared - 1, 0)
             if is_alone and not line.waiting:
                 line.ahead = ended
         try:
@@ -119,15 +122,17 @@ class Sharing:
             if line.waiting is group:
                 line.waiting = None
         callers = [caller for caller in group.callers if not caller.ended.is_set()]
-        if not line.may_share or len(callers) < 2:
+        if line.unshared > 0 or len(callers) < 2:
             for caller in callers:
                 caller.verdict.set_result(None)
             # Meanwhile the next group grows.
             group.callers[0].ended.wait(_MAX_WAIT)
         else:
             error = SharedRequest(http, line.path, callers).send()
+            # The queue has a `maxBacklog`, or the server is too old to know the parameter.
             if isinstance(error, ApiError) and error.field == "shared":
-                line.may_share = False
+                with self._lock:
+                    line.unshared = _CALLS_AFTER_REFUSAL
         group.ended.set()
 
 

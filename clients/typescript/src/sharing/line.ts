@@ -14,6 +14,8 @@ const MAX_PAYLOAD_CHARACTERS = 256 * 1024;
 // How long a slow request may hold up later calls. Those of a lane wait longer, to keep their order.
 const MAX_WAIT_MS = 25;
 const MAX_WAIT_IN_LANE_MS = 250;
+// After the server has refused to share, this many calls go alone. By then the cap may be gone, or the server upgraded.
+const CALLS_AFTER_REFUSAL = 200;
 
 export class Line {
   readonly #waiting: Caller[] = [];
@@ -23,8 +25,8 @@ export class Line {
   #overdue: NodeJS.Timeout | undefined;
   /** The latest request. */
   #ahead: Promise<unknown> | undefined;
-  /** False once the server has refused to share, as it does for a queue with a `maxBacklog`. */
-  #mayShare = true;
+  /** How many more calls must go alone. */
+  #unshared = 0;
 
   constructor(
     private readonly post: Post,
@@ -32,7 +34,8 @@ export class Line {
   ) {}
 
   add(item: CheckedItem, scope: Scope): Promise<Added[]> {
-    if (this.#ahead && this.#mayShare) return this.#join(item, scope);
+    if (this.#unshared > 0) this.#unshared--;
+    else if (this.#ahead) return this.#join(item, scope);
     this.flush();
     return this.#follow(this.post([item], scope), false);
   }
@@ -45,8 +48,8 @@ export class Line {
     this.#keys.clear();
     this.#characters = 0;
     const sent =
-      callers.length > 1 && this.#mayShare
-        ? new SharedRequest(callers, this.post, () => (this.#mayShare = false)).send()
+      callers.length > 1 && this.#unshared === 0
+        ? new SharedRequest(callers, this.post, () => (this.#unshared = CALLS_AFTER_REFUSAL)).send()
         : Promise.all(callers.map((caller) => caller.sendAlone(this.post)));
     void this.#follow<unknown>(sent, callers.length > 1);
   }

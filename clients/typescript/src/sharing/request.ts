@@ -35,6 +35,7 @@ export class SharedRequest {
       const added = await untraced(() => this.post(items, this.#scope, this.#key, { retry, onDoubt: doubt.note }));
       this.callers.forEach((caller, index) => caller.resolve(added.slice(index, index + 1)));
     } catch (error) {
+      // The queue has a `maxBacklog`, or the server is too old to know the parameter.
       if (error instanceof ApiError && error.field === "shared") this.onNotShared();
       if (doubt.exists) await this.#takeOverKey(error);
       else await this.#split(this.callers, isRefusal(error));

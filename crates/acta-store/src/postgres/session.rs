@@ -164,7 +164,7 @@ impl Session {
     /// Like `all`, for a statement whose errors depend on the kind of queue.
     pub(super) fn all_in(&self, family: Option<Family>, sql: &str, params: &[Param<'_>]) -> Result<Vec<Row>> {
         if let Some(answers) = self.answers.borrow_mut().as_mut() {
-            return answers.next(self, sql, params);
+            return answers.get(self, sql, params);
         }
         let run = self.client.query_typed(sql, params);
         self.wait(run).map_err(|error| self.client.error(family, &error))

@@ -192,7 +192,8 @@ impl Queue {
         }
         let store = self.ledger.store();
         let (config, schema) = self.ledger.policy(&self.namespace).await?;
-        if is_shared && config.max_backlog.is_some() {
+        let request_key = key_and_digest.map(|(key, digest)| self.request_key(&key, &digest)).transpose()?;
+        if is_shared && config.max_backlog.is_some() && !self.has_seen(request_key.as_ref()).await? {
             return Err(Error::invalid(
                 "shared",
                 "true",
@@ -203,8 +204,8 @@ impl Queue {
         let keys: Vec<_> = jobs.iter().map(|job| Some(config.complete(job).dedup.as_ref()?.key.clone())).collect();
         let unreadable = jobs.first().and_then(|job| unreadable_warning(&config, job));
         let replacing: Vec<_> = jobs.iter().map(|job| job.attributes.replaces()).collect();
-        let mut items: Vec<Added> = match key_and_digest {
-            Some((key, digest)) => self.add_once(jobs, &keys, self.request_key(&key, &digest)?).await?,
+        let mut items: Vec<Added> = match request_key {
+            Some(key) => self.add_once(jobs, &keys, key).await?,
             None => store.add(JobBatch::new(self.namespace.clone(), jobs)).await?.into_iter().map(Into::into).collect(),
         };
         for (item, _) in items.iter_mut().zip(replacing).filter(|(_, replaces)| *replaces) {
@@ -220,6 +221,12 @@ impl Queue {
 
     pub(super) fn request_key(&self, key: &str, digest: &str) -> Result<RequestKey> {
         RequestKey::new(&self.namespace, key, digest, self.ledger.clock().now())
+    }
+
+    /// Whether an earlier request with this key was accepted.
+    async fn has_seen(&self, key: Option<&RequestKey>) -> Result<bool> {
+        let Some(record) = key.map(RequestKey::record) else { return Ok(false) };
+        Ok(!self.ledger.store().records(record.kind.clone(), Some(record.key.clone())).await?.is_empty())
     }
 
     /// `unique` has the key under which each job is deduplicated, if any.

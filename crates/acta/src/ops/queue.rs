@@ -1,6 +1,7 @@
 //! One queue: pausing and deleting it.
 
 use acta_core::internal::gate::Gate;
+use acta_core::internal::if_found;
 use acta_core::store::{Hold, QueueFilter};
 use acta_core::{Error, Family, Label, Namespace, Result};
 use acta_store::internal::health::Recurring;
@@ -113,15 +114,17 @@ impl Session<'_> {
                 )));
             }
         }
-        let deleted = self.delete_one(&namespace, force).await;
-        // A repeat finishes a deletion that was interrupted here.
+        let mut deleted = self.delete_one(&namespace, force).await;
         if deleted.as_ref().is_err_and(|error| !error.is_not_found()) {
             return deleted;
         }
-        let had_schedules = self.ledger.withdraw_schedules(&namespace).await?;
+        // A repeat finishes a deletion that was interrupted here.
+        if self.ledger.withdraw_schedules(&namespace).await? {
+            // A tick may have brought the queue back meanwhile.
+            deleted = Ok(if_found(self.delete_one(&namespace, force).await)?);
+        }
         match queue.failure_queue().await? {
             Some(failures) => self.delete_one(&failures.namespace, true).await,
-            None if had_schedules => Ok(()),
             None => deleted,
         }
     }

@@ -1,6 +1,6 @@
 //! Schedules that the ledger keeps, for applications that cannot run a scheduler.
 
-use acta_core::internal::{SCHEDULE_ATTRIBUTES, STORED_SCHEDULES, if_supported};
+use acta_core::internal::{SCHEDULE_ATTRIBUTES, STORED_SCHEDULES, failure_queue, if_supported};
 use acta_core::{Error, Label, Name, Namespace, Result, Timestamp};
 use acta_store::internal::health::Health;
 use futures_util::StreamExt;
@@ -113,12 +113,15 @@ impl Ledger {
         Ok(schedules)
     }
 
-    /// Withdraws the stored schedules of a deleted queue, whose next tick would bring it back. Returns whether it had any.
+    /// Withdraws the stored schedules of a deleted queue and of its failure queue. Returns whether they had any.
     pub(crate) async fn withdraw_schedules(&self, queue: &Namespace) -> Result<bool> {
         let mut schedules = if_supported(self.stored_schedules().await)?;
-        schedules.retain(|status| status.schedule.queue == *queue);
-        for status in &schedules {
-            self.schedule(status.schedule.name.as_str()).withdraw(queue).await?;
+        let is_deleted = |other: &Namespace| other == queue || failure_queue::source(other).as_ref() == Some(queue);
+        schedules.retain(|status| is_deleted(&status.schedule.queue));
+        for ScheduleStatus { schedule, .. } in &schedules {
+            let handle = self.schedule(schedule.name.as_str());
+            handle.withdraw(&schedule.queue).await?;
+            handle.remember_pause(false).await?;
         }
         Ok(!schedules.is_empty())
     }

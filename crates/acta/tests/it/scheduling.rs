@@ -238,14 +238,18 @@ async fn deleting_a_queue_withdraws_only_its_stored_schedules() -> acta::Result<
     let (queue, other) = (ledger.queue("q")?, Definition::new(Name::new("name", "other")?));
     ledger.store_schedule(Schedule::raw(other, "other".parse()?, "@hourly", Json::null())?).await?;
     ledger.store_schedule(every("@hourly")?).await?;
+    let undo = Definition::new(Name::new("name", "undo")?);
+    ledger.store_schedule(Schedule::raw(undo, "q.on-failure".parse()?, "@hourly", Json::null())?).await?;
+    ledger.schedule("report").pause().await?;
     fixture.add_one("q", acta_testkit::fixture::new_job()).await;
     assert!(queue.delete(false).await.is_err());
-    assert_eq!(ledger.schedules().await?.len(), 2, "a refused deletion changes nothing");
+    assert_eq!(ledger.schedules().await?.len(), 3, "a refused deletion changes nothing");
 
     queue.delete(true).await?;
     let left = ledger.schedules().await?;
     assert_eq!(left.iter().map(|status| status.schedule.name.as_str()).collect::<Vec<_>>(), ["other"]);
     assert!(queue.delete(true).await.unwrap_err().is_not_found());
+    assert!(!ledger.store_schedule(every("@hourly")?).await?.paused);
     Ok(())
 }
 

@@ -28,7 +28,7 @@ pub(crate) enum QueuesCommand {
     #[command(after_help = "Example:
   orchestrator queues set transactions/invoices --max-attempts 5 --backoff 1s..5m")]
     Set(Box<QueueSetArgs>),
-    /// Delete a queue with its finished jobs, keys and logs
+    /// Delete a queue with its finished jobs, keys, logs and stored schedules
     Delete {
         #[command(flatten)]
         target: QueueWhyArgs,
