@@ -42,7 +42,8 @@ SELECT i.job, coalesce((SELECT true FROM acta.links l WHERE l.source = i.job LIM
                        (SELECT true FROM acta.links l WHERE l.job = i.job LIMIT 1), false),
        c.is_keyed IS TRUE, c.is_listed IS TRUE
 FROM unnest($1) i (job), LATERAL (
-    SELECT bool_or((SELECT j.dedup_key IS NOT NULL FROM acta.jobs j WHERE j.job = l.source)), bool_or(l.source = ANY ($2))
+    SELECT bool_or((SELECT j.dedup_key IS NOT NULL FROM acta.jobs j WHERE j.job = l.source)),
+           bool_or(l.source = ANY ($2))
     FROM acta.links l WHERE l.job = i.job AND l.is_child) c (is_keyed, is_listed)
 
 -- name: lock_out_links
