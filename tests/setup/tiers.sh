@@ -83,12 +83,13 @@ test_rust_with_tools() {
     run_each "${quick_tests[@]}"
 }
 
-# The tests of the full tier, and the random tests of the quick one with new seeds and all of their cases.
+# The tests of the full tier, and the random tests of the quick one with new seeds and a quarter of their cases.
+# The long tier runs many times all of them.
 test_remaining_rust() {
     local random names
     sort_ignored_tests
     random=$(list_tests "${random_tests[@]}")
     mapfile -t names < <(printf '%s\n' "${full_tests[@]}" "$random" | sort -u)
     # Most of these fill a core, so fewer run at once.
-    NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-3} run_each "${names[@]}"
+    ACTA_SHARES=4 NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-3} run_each "${names[@]}"
 }
