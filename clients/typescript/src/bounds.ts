@@ -32,6 +32,11 @@ export class CallSignal {
   throwIfAborted(): void {
     if (this.aborted) throw this.reason;
   }
+
+  /** Another copy of the package takes this for an `AbortSignal`. */
+  addEventListener(_type: "abort", listener: () => void): void {
+    this.listeners.add(listener);
+  }
 }
 
 export type Signal = AbortSignal | CallSignal;
