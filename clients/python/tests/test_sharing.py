@@ -13,6 +13,8 @@ from acta._shared_request import SharedRequest
 from support import TIMEOUT, eventually
 
 NUMBERS = {"schema": {"type": "number"}}
+# The operation of a shared request, as the proxy names it.
+SHARED = "items?shared=true"
 
 
 @pytest.fixture(autouse=True)
@@ -116,14 +118,14 @@ def test_a_cancelled_call_that_was_waiting_adds_nothing(plain, burst):
 
 
 def test_a_lost_reply_adds_nothing_twice(client, plain, proxy, burst, shared):
-    proxy.drop = {"items"}
+    proxy.drop = {SHARED}
     assert [client.job(added.id).payload for added in burst(range(3))] == stored(plain) == [0, 1, 2]
     assert (shared, proxy.drop) == ([3], set())
 
 
 def test_a_refused_repeat_adds_nothing_twice(plain, proxy, burst):
-    proxy.drop = {"items"}
-    proxy.on_sent = lambda piece, _: piece.replace(b"items", b"wrong") if len(proxy.seen("items")) == 1 else piece
+    proxy.drop = {SHARED}
+    proxy.on_sent = lambda piece, _: piece.replace(b"items", b"wrong") if len(proxy.seen(SHARED)) == 1 else piece
     assert kinds(burst(range(3))) == ["Unavailable"] * 3
     assert stored(plain) == [0, 1, 2]
 
