@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
-use acta::internal::freezes::noticing_freezes;
+use acta::internal::freezes::FreezeWatch;
 use acta::ops::JobView;
 use acta_core::history::EndReason;
 use acta_core::internal::Interruption;
@@ -62,6 +62,7 @@ async fn run_process(
     }
     let secrets = work.jobdef.secrets()?;
     let answer = |(id, outcome)| anyhow::Ok(answers.send((id, secrets.mask_outcome(outcome)))?);
+    let freezes = FreezeWatch::start();
     let mut process = work.start(&secrets, [], input)?;
     let mut open: HashSet<&JobId> = jobs.iter().map(|job| &job.identity.id).collect();
     let mut first_error = None;
@@ -87,8 +88,8 @@ async fn run_process(
     let deadline =
         jobs.iter().map(|job| job.standing.timeout()).collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max());
     let watching = work.watch(&mut process, &scratch, deadline.map(Deadline::after), orders, &mut output);
-    let (worked, has_frozen) = noticing_freezes(Box::pin(watching)).await;
-    let worked = worked?;
+    let worked = Box::pin(watching).await?;
+    let has_frozen = freezes.has_frozen();
     let unanswered = |cause: &str| {
         let message =
             format!("the processor did not answer for this item{cause}{}", first_error.as_deref().unwrap_or_default());

@@ -5,7 +5,7 @@ use std::io::Read as _;
 use std::path::Path;
 use std::time::Duration;
 
-use acta::internal::freezes::noticing_freezes;
+use acta::internal::freezes::FreezeWatch;
 use acta::internal::undecrypted;
 use acta_core::history::EndReason;
 use acta_core::store::Outcome;
@@ -105,7 +105,7 @@ impl Work<'_> {
         orders: &mut impl Orders,
         show: Option<&Printer>,
     ) -> Result<Worked> {
-        let deadline = job.standing.timeout().map(Deadline::after);
+        let (deadline, freezes) = (job.standing.timeout().map(Deadline::after), FreezeWatch::start());
         let mut transfers = Transfers::new(self.ledger.queue_at(self.namespace).claims(), job, deadline);
         let Some(phase) = transfers.watch(Box::pin(Phase::begin(self.ledger, job))).await? else {
             return Ok(Worked::Ended(acta_core::workflow::wait_for_children()));
@@ -140,9 +140,7 @@ impl Work<'_> {
                 printer.live(&text);
             }
         };
-        let (worked, has_frozen) =
-            noticing_freezes(Box::pin(self.watch(&mut process, &scratch, deadline, orders, &mut output))).await;
-        let worked = worked?;
+        let worked = Box::pin(self.watch(&mut process, &scratch, deadline, orders, &mut output)).await?;
         if matches!(worked, Worked::Ended(Outcome::Failed(_))) {
             watch::clear(&mut process).await;
         }
@@ -150,7 +148,7 @@ impl Work<'_> {
         let may_be_timeout = |stop: &Stop| matches!(stop, Stop::Lost) && job.standing.timeout().is_some();
         let (outcome, stop) = match worked {
             Worked::Ended(outcome) if transfers.has_met_outage => (excused(outcome, job, EndReason::Outage), None),
-            Worked::Ended(outcome) if has_frozen => (excused(outcome, job, EndReason::Interrupted), None),
+            Worked::Ended(outcome) if freezes.has_frozen() => (excused(outcome, job, EndReason::Interrupted), None),
             Worked::Ended(outcome) => (outcome, None),
             Worked::Stopped(stop) if may_be_timeout(&stop) => (acta_core::internal::timed_out(), Some(stop)),
             Worked::Stopped(_) => {

@@ -8,6 +8,8 @@ use crate::common;
 use std::io::{BufRead, BufReader, Lines};
 use std::path::PathBuf;
 use std::process::{Child, ChildStderr, Command, ExitStatus};
+use std::sync::mpsc::RecvTimeoutError;
+use std::time::Duration;
 
 use crate::common::Fixture;
 use acta_core::history::Entry;
@@ -25,8 +27,13 @@ struct Running {
 }
 
 impl Running {
-    /// Reads until a line contains all these parts.
+    /// Reads until a line contains all these parts. After three minutes the worker is killed, which ends its output.
     fn until_says(&mut self, parts: &[&str]) -> String {
+        let ((_is_reading, has_returned), worker) = (std::sync::mpsc::channel::<()>(), self.child.id());
+        std::thread::spawn(move || {
+            has_returned.recv_timeout(Duration::from_mins(3)) == Err(RecvTimeoutError::Timeout)
+                && kill("-KILL", &[worker])
+        });
         for line in self.lines.by_ref() {
             let line = line.unwrap();
             self.said.push(line.clone());
