@@ -108,8 +108,11 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     }
     jobdefs.sort_by_key(Jobdef::home);
     for of_queue in jobdefs.chunk_by(|one, other| one.home() == other.home()).filter(|_| args.robots > 0) {
-        let worker = worker::local(&ledger, of_queue[0].home(), of_queue.to_vec())?;
-        let worker = worker::with_unnamed(worker, &ledger.queue_at(&of_queue[0].home()), printer, of_queue).await;
+        let queue = of_queue[0].home();
+        let mut worker = worker::local(&ledger, queue.clone(), of_queue.to_vec())?;
+        if worker::unnamed_rows(&ledger, &queue, printer, of_queue).await.is_some() {
+            worker = worker.taking_unnamed(&queue);
+        }
         tasks.spawn(worker.concurrency(args.robots.into()).grace(grace).run(stopped()).err_into());
     }
     jobdefs.retain(|jobdef| !jobdef.handles_failures());

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use acta::Ledger;
 use acta_core::Namespace;
 use anyhow::Result;
+use futures_util::TryStreamExt as _;
 
+use super::side_by_side;
 use crate::exit::{CliError, Exit};
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
@@ -26,10 +28,7 @@ pub(crate) async fn queue_of(ledger: &Ledger, jobdef: &Jobdef) -> Result<Namespa
 
 /// The queues of the jobdefs. They have equal weights, because a strict order could starve the later ones.
 pub(super) async fn homes(ledger: &Ledger, all: &[(PathBuf, Jobdef)]) -> Result<Vec<(Namespace, Option<u32>)>> {
-    let mut homes = BTreeSet::new();
-    for (_, jobdef) in all {
-        homes.insert(queue_of(ledger, jobdef).await?);
-    }
+    let homes: BTreeSet<_> = side_by_side(all.iter().map(|(_, jobdef)| queue_of(ledger, jobdef))).try_collect().await?;
     if homes.is_empty() {
         return Err(CliError::new(Exit::Usage, "there are no job definitions").hint(HINT).into());
     }

@@ -10,10 +10,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta::ops::Queue;
 use acta::{Context, HealthProbe, Ledger, Worker};
 use acta_core::Namespace;
 use anyhow::Result;
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
@@ -50,12 +50,11 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let mut interrupts = Interrupts::listen()?;
     let ledger = settings.open_as(Some(robot.clone())).await?;
     // Register before the first claim, which takes its lease from the definition.
-    for (namespace, jobdefs) in &queues {
-        tokio::select! {
-            biased;
-            registered = register(&ledger, namespace, printer, jobdefs, waits) => registered?,
-            () = interrupts.next(), if settings.server().is_some() => return Ok(Exit::Done),
-        }
+    let registering = queues.iter().map(|(queue, jobdefs)| register(&ledger, queue, printer, jobdefs, waits));
+    tokio::select! {
+        biased;
+        registered = side_by_side(registering).try_collect::<()>() => registered?,
+        () = interrupts.next(), if settings.server().is_some() => return Ok(Exit::Done),
     }
     let (news, mut events) = mpsc::unbounded_channel();
     let (kill, is_over) = watch::channel(false);
@@ -68,10 +67,9 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
         .poll(args.poll.to_std())
         .on_note(move |note| drop(news.send(Notice::Note(note.clone()))));
     let worker = if args.once { worker.until_idle() } else { worker };
-    let mut worker = probe.iter().fold(worker, Worker::health);
-    for (namespace, jobdefs) in &queues {
-        worker = with_unnamed(worker, &ledger.queue_at(namespace), printer, jobdefs).await;
-    }
+    let worker = probe.iter().fold(worker, Worker::health);
+    let unnamed = side_by_side(queues.iter().map(|(queue, jobdefs)| unnamed_rows(&ledger, queue, printer, jobdefs)));
+    let worker = unnamed.collect::<Vec<_>>().await.into_iter().flatten().fold(worker, Worker::taking_unnamed);
     let (shut_down, shutting_down) = oneshot::channel();
     let mut running = pin!(worker.run(async { drop(shutting_down.await) }));
     let mut reporter = Reporter::new(printer, Arc::clone(settings.clock()));
@@ -123,6 +121,12 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
         None if args.once && shut_down.is_some() && had_nothing => Exit::Nothing,
         None => Exit::Done,
     })
+}
+
+/// Prepares a few queues at a time, so that a worker with many of them starts quickly on a distant ledger.
+fn side_by_side<F: Future>(queues: impl Iterator<Item = F>) -> impl Stream<Item = F::Output> {
+    const AT_ONCE: usize = 8;
+    futures_util::stream::iter(queues).buffered(AT_ONCE)
 }
 
 /// With `waits`, pauses if the server is unreachable, so that a robot may start first. Otherwise returns the error.
@@ -181,9 +185,15 @@ async fn register(
     Ok(())
 }
 
-/// Lets the queue's only jobdef run the rows that were imported before any worker could give them its name.
-pub(super) async fn with_unnamed(worker: Worker, queue: &Queue, printer: &Printer, jobdefs: &[Jobdef]) -> Worker {
-    let [jobdef @ Jobdef { name, .. }] = jobdefs else { return worker };
+/// Returns the queue if its only jobdef is to run rows that were imported before any worker could give them its name.
+pub(super) async fn unnamed_rows<'q>(
+    ledger: &Ledger,
+    namespace: &'q Namespace,
+    printer: &Printer,
+    jobdefs: &[Jobdef],
+) -> Option<&'q Namespace> {
+    let [jobdef @ Jobdef { name, .. }] = jobdefs else { return None };
+    let queue = ledger.queue_at(namespace);
     let has_rows = async {
         queue.note_jobdef_file(name, &jobdef.origin()).await?;
         queue.has_unnamed_rows(name).await
@@ -192,16 +202,16 @@ pub(super) async fn with_unnamed(worker: Worker, queue: &Queue, printer: &Printe
         Ok(true) => {
             printer.complain(&format!(
                 "{name} also runs the imported items of {} that have no job name",
-                queue.namespace().path()
+                namespace.path()
             ));
-            return worker.taking_unnamed(queue.namespace());
+            return Some(namespace);
         }
         Err(error) if !error.is_forbidden() => {
             printer.complain(&format!("warning: cannot look for imported items without a job name: {error}"));
         }
         _ => {}
     }
-    worker
+    None
 }
 
 fn differ<T: PartialEq>(one: Option<T>, other: Option<T>) -> bool {
