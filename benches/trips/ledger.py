@@ -72,6 +72,17 @@ class Queue:
         self.client.post(f"/jobs/{parent['id']}/children", **holder(parent), step="spawn", items=[item()] * MANY_JOBS)
         self.settle(self.claim(MANY_JOBS), FAILURE)
 
+    def failed_families(self) -> None:
+        """Failed parents, each with one failed child that has a key."""
+        count = MANY_JOBS // 2
+        self.add(*[item()] * count)
+        parents = self.claim(count)
+        for parent in parents:
+            child = {**item(), "dedupKey": parent["id"], "whileLive": True}
+            self.client.post(f"/jobs/{parent['id']}/children", **holder(parent), step="spawn", items=[child])
+        self.settle(self.claim(count), FAILURE)
+        self.settle(parents, FAILURE)
+
     def finished_pairs(self) -> Job:
         """Returns its first job, on which many pairs of jobs depend. All have succeeded."""
         pairs = MANY_JOBS // 5

@@ -136,6 +136,11 @@ def restart_children(queue: Queue) -> Request:
     return Request({"filter": {"queue": queue.name}}, expected={"changed": MANY_JOBS})
 
 
+def restart_families(queue: Queue) -> Request:
+    queue.failed_families()
+    return Request({"filter": {"queue": queue.name}}, expected={"changed": MANY_JOBS})
+
+
 def erase_workflow(queue: Queue) -> Request:
     queue.finished_pairs()
     return Request({"filter": {"queue": queue.name}}, expected={"changed": 81})
@@ -194,6 +199,7 @@ FIGURES = [
     *(on_one(*action) for action in ACTIONS),
     *(on_many(*action) for action in ACTIONS),
     write("POST /jobs/bulk/restart", restart_children, f"{MANY_JOBS} children"),
+    write("POST /jobs/bulk/restart", restart_families, f"{MANY_JOBS // 2} families"),
     write("POST /jobs/bulk/erase", erase_workflow, "workflow of 81"),
     write("POST /jobs/{id}/retry", retry, f"workflow of {MANY_JOBS}"),
     write("POST /imports/{id}/cancel", lambda queue: Request(id=queue.imported())),

@@ -184,14 +184,11 @@ impl Links for PgRows<'_> {
     }
 
     fn is_linked(&mut self, row: u64) -> Result<bool> {
-        Ok(self.linkage(row)?.is_linked)
+        Ok(self.linkage(row)?.is_linked())
     }
 
     fn keyed_child(&mut self, row: u64) -> Result<Option<JobId>> {
-        if !self.linkage(row)?.has_keyed_child {
-            return Ok(None);
-        }
-        self.db()?.first(statement!("keyed_child"), params![row.cast_signed() => INT8])?.as_ref().map(id_in).transpose()
+        Ok(self.linkage(row)?.keyed_child)
     }
 
     fn outside_waiter(&mut self) -> Result<Option<JobId>> {

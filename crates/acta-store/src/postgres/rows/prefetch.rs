@@ -25,12 +25,21 @@ pub(crate) struct Obstacle {
 }
 
 /// How a job is linked to others.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Linkage {
-    pub(crate) is_linked: bool,
-    /// One of its children has a deduplication key.
-    pub(crate) has_keyed_child: bool,
-    has_announced_child: bool,
+    /// The row of the parent that awaits it.
+    parent: Option<u64>,
+    /// It has dependencies or dependents.
+    has_order: bool,
+    has_children: bool,
+    /// Its first child that would make a new job with its deduplication key a duplicate.
+    pub(crate) keyed_child: Option<JobId>,
+}
+
+impl Linkage {
+    pub(crate) fn is_linked(&self) -> bool {
+        self.parent.is_some() || self.has_order || self.has_children
+    }
 }
 
 /// What a transaction has read.
@@ -94,6 +103,14 @@ impl Prefetched {
         if self.states.get(&row).is_none_or(|job| job.state.is_final()) {
             self.obstacles.clear();
         }
+        // It may have taken or released its key.
+        if self.outlines.get(&row).is_none_or(|job| job.dedup_key.is_some()) {
+            match self.linkages.get(&row).map(|linkage| linkage.parent) {
+                Some(Some(parent)) => drop(self.linkages.remove(&parent)),
+                Some(None) => {}
+                None => self.linkages.retain(|_, linkage| !linkage.has_children),
+            }
+        }
         for obstacles in self.obstacles.values_mut() {
             obstacles.retain(|obstacle| obstacle.row != Some(row.cast_signed()));
         }
@@ -101,8 +118,14 @@ impl Prefetched {
 
     /// Takes into account that the links to a job's children are deleted.
     pub(crate) fn drop_children(&mut self, row: u64) {
-        if self.linkages.remove(&row).is_none_or(|linkage| linkage.has_announced_child) {
-            self.drop_links();
+        if let Some(own) = self.linkages.get_mut(&row) {
+            (own.has_children, own.keyed_child) = (false, None);
+        }
+        for linkage in self.linkages.values_mut() {
+            linkage.parent.take_if(|parent| *parent == row);
+        }
+        for obstacles in self.obstacles.values_mut() {
+            obstacles.retain(|obstacle| obstacle.status.is_some() || obstacle.row != Some(row.cast_signed()));
         }
         self.are_needed = None;
     }
@@ -110,9 +133,9 @@ impl Prefetched {
     /// Takes into account that a job is deleted with its links, after which no other job is needed more than before.
     pub(crate) fn drop_job(&mut self, row: u64) {
         self.states.remove(&row);
-        if self.linkages.get(&row).is_none_or(|linkage| linkage.is_linked) {
+        if self.linkages.get(&row).is_none_or(Linkage::is_linked) {
             self.obstacles.clear();
-            self.linkages.retain(|_, linkage| !linkage.is_linked);
+            self.linkages.retain(|_, linkage| !linkage.is_linked());
             self.are_needed.iter_mut().for_each(|jobs| jobs.retain(|_, is_needed| !*is_needed));
         }
     }
@@ -247,14 +270,18 @@ impl PgRows<'_> {
 
     pub(crate) fn linkage(&mut self, row: u64) -> Result<Linkage> {
         if let Some(known) = self.known.linkages.get(&row) {
-            return Ok(*known);
+            return Ok(known.clone());
         }
-        let params = params![self.known.starting_at(row) => INT8_ARRAY, self.known.announced => INT8_ARRAY];
         let decode = |row: &Row| {
-            Ok(Linkage { is_linked: get(row, 1)?, has_keyed_child: get(row, 2)?, has_announced_child: get(row, 3)? })
+            Ok(Linkage {
+                parent: get::<Option<i64>>(row, 1)?.map(i64::cast_unsigned),
+                has_order: get(row, 2)?,
+                has_children: get(row, 3)?,
+                keyed_child: get::<Option<&str>>(row, 4)?.map(JobId::trusted),
+            })
         };
-        let found = by_row(&self.db()?.all(statement!("linkages"), params)?, decode)?;
-        let linkage = found.get(&row).copied().unwrap_or_default();
+        let found = by_row(&self.starting_at(statement!("linkages"), row)?, decode)?;
+        let linkage = found.get(&row).cloned().unwrap_or_default();
         if self.known.announced.contains(&row.cast_signed()) {
             self.known.linkages = found;
         }
@@ -264,7 +291,7 @@ impl PgRows<'_> {
     /// Whether a job's workflow needs it.
     pub(crate) fn is_needed_by_workflow(&mut self, row: u64) -> Result<bool> {
         self.lock_out_links(row)?;
-        if self.known.are_needed.is_none() && !self.linkage(row)?.is_linked {
+        if self.known.are_needed.is_none() && !self.linkage(row)?.is_linked() {
             return Ok(false);
         }
         let rows = match &self.known.are_needed {

@@ -37,14 +37,18 @@ SELECT source_id FROM acta.links WHERE job = $1 AND is_child = $2 AND status = {
 SELECT status, count(*) FROM acta.links WHERE job = $1 AND is_child AND position <= $2 GROUP BY status
 
 -- name: linkages
--- For each of the jobs $1: whether it has links, a child with a deduplication key, and a child among the jobs $2.
-SELECT i.job, coalesce((SELECT true FROM acta.links l WHERE l.source = i.job LIMIT 1),
-                       (SELECT true FROM acta.links l WHERE l.job = i.job LIMIT 1), false),
-       c.is_keyed IS TRUE, c.is_listed IS TRUE
-FROM unnest($1) i (job), LATERAL (
-    SELECT bool_or((SELECT j.dedup_key IS NOT NULL FROM acta.jobs j WHERE j.job = l.source)),
-           bool_or(l.source = ANY ($2))
-    FROM acta.links l WHERE l.job = i.job AND l.is_child) c (is_keyed, is_listed)
+-- For each of the jobs $1: its awaiting parent, whether it has dependencies or dependents, whether it has children, and
+-- its first child that would make a new job with its deduplication key a duplicate.
+SELECT i.job, (SELECT l.job FROM acta.links l WHERE l.source = i.job AND l.is_child LIMIT 1),
+       coalesce((SELECT true FROM acta.links l WHERE l.source = i.job AND NOT l.is_child LIMIT 1),
+                (SELECT true FROM acta.links l WHERE l.job = i.job AND NOT l.is_child LIMIT 1), false),
+       coalesce((SELECT true FROM acta.links l WHERE l.job = i.job AND l.is_child LIMIT 1), false),
+       (SELECT l.source_id FROM acta.links l
+        WHERE l.job = i.job AND l.is_child AND (
+            SELECT s.flags & {KEY_KEPT} <> 0 OR (s.flags & {KEY_WHILE_LIVE} <> 0 AND s.state < {SUCCEEDED})
+            FROM acta.standing s WHERE s.job = l.source)
+        ORDER BY l.position LIMIT 1)
+FROM unnest($1) i (job)
 
 -- name: lock_out_links
 -- Waits for the transactions that have added dependents; see acta._hold_dependencies.
@@ -52,13 +56,6 @@ SELECT FROM acta.jobs WHERE job = ANY ($1) ORDER BY job FOR UPDATE
 
 -- name: are_needed
 SELECT i.job, acta._needed_until(i.job, 0, 0) IS NOT NULL FROM unnest($1) i (job)
-
--- name: keyed_child
-SELECT l.source_id FROM acta.links l
-WHERE l.job = $1 AND l.is_child AND (
-    SELECT s.flags & {KEY_KEPT} <> 0 OR (s.flags & {KEY_WHILE_LIVE} <> 0 AND s.state < {SUCCEEDED})
-    FROM acta.standing s WHERE s.job = l.source)
-ORDER BY l.position LIMIT 1
 
 -- name: outside_waiter
 SELECT j.id FROM acta.jobs j WHERE j.job = (
