@@ -1,6 +1,7 @@
 //! Job search for the SQL providers: pick the most selective index, read row numbers from it, then load and check them.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use acta_core::internal::page_bytes;
 use acta_core::policy::MAX_BYTES_PER_CALL;
@@ -77,8 +78,8 @@ pub(crate) trait Searchable {
     /// Up to `limit` open failures of these queues below the row `before`, newest first, within the byte budget.
     /// `among` may list the only rows in question.
     fn failures(&mut self, queues: &[i64], before: i64, limit: i64, among: Option<&[i64]>) -> Result<Vec<FailureRow>>;
-    /// Those of these rows whose state and finish time pass the sieve, in any order. It may add rows between them.
-    fn sift_states(&mut self, rows: &[i64], sieve: &Sieve) -> Result<Vec<i64>>;
+    /// Those of these rows, and of those in the range, whose state and finish time pass the sieve, in any order.
+    fn sift_states(&mut self, rows: &[i64], range: RangeInclusive<i64>, sieve: &Sieve) -> Result<Vec<i64>>;
     /// Those of these rows that pass a [`Sieve::text`] or are larger than [`MAX_SIFTED_BYTES`], in any order.
     fn sift_texts(&mut self, rows: &[i64], text: &str) -> Result<Vec<i64>>;
 }
@@ -163,14 +164,21 @@ pub(crate) fn sift(db: &mut impl Searchable, query: &JobQuery, sieve: &Sieve) ->
     let rows = db.rows(index, window)?;
     let mut passed = rows.clone();
     if sieve.finished_since.is_some() || sieve.finished_until.is_some() || sieve.is_cancelled.is_some() {
-        passed = db.sift_states(&passed, sieve)?;
+        // Reading a range costs a third as much as probing for each of its rows.
+        let (first, last) = (rows.first().copied().unwrap_or(1), rows.last().copied().unwrap_or(1));
+        passed = if first.abs_diff(last) < 2 * rows.len() as u64 {
+            db.sift_states(&[], first.min(last)..=first.max(last), sieve)?
+        } else {
+            db.sift_states(&rows, RangeInclusive::new(1, 0), sieve)?
+        };
     }
     if let Some(text) = sieve.text.as_ref().filter(|_| !passed.is_empty()) {
         passed = db.sift_texts(&passed, text)?;
     }
     // The last job tells how far the search has got.
-    let passed: HashSet<_> = passed.into_iter().chain(rows.last().copied()).collect();
-    let wanted: Vec<_> = rows.iter().copied().filter(|row| passed.contains(row)).collect();
+    passed.extend(rows.last());
+    passed.sort_unstable();
+    let wanted: Vec<_> = rows.iter().copied().filter(|row| passed.binary_search(row).is_ok()).collect();
     let (mut sifted, mut positions) =
         (Sifted::from(Page { jobs: Vec::new(), next: None, unreadable: Vec::new() }), rows.iter().zip(1..));
     for (queue, job) in db.load(&wanted, !query.needs_payloads())? {

@@ -1,6 +1,7 @@
 //! The indexes that job search reads.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use acta_core::policy::MAX_BYTES_PER_CALL;
 use acta_core::store::{Found, Sieve};
@@ -54,7 +55,8 @@ impl Searchable for Indexes<'_> {
         };
         let params: &[Param<'_>] =
             params![window.low => INT8, window.high => INT8, window.limit => INT8, list => TEXT, value => TEXT];
-        self.0.all(&window.ordered(&sql), params)?.iter().map(|row| get(row, 0)).collect()
+        // One array is cheaper to send and to decode than thousands of rows.
+        get(&self.0.one(&format!("SELECT ARRAY(\n{}\n)", window.ordered(&sql)), params)?, 0)
     }
 
     fn failures(&mut self, queues: &[i64], before: i64, limit: i64, among: Option<&[i64]>) -> Result<Vec<FailureRow>> {
@@ -72,14 +74,9 @@ impl Searchable for Indexes<'_> {
         rows.iter().map(failure).collect()
     }
 
-    fn sift_states(&mut self, rows: &[i64], sieve: &Sieve) -> Result<Vec<i64>> {
+    fn sift_states(&mut self, rows: &[i64], range: RangeInclusive<i64>, sieve: &Sieve) -> Result<Vec<i64>> {
         let (since, until) = (millis(sieve.finished_since), millis(sieve.finished_until));
-        // Reading a range costs a third as much as probing for each of its rows.
-        let range = rows.iter().copied().min().zip(rows.iter().copied().max());
-        let (rows, (low, high)) = match range {
-            Some((low, high)) if low.abs_diff(high) < 2 * rows.len() as u64 => (&[][..], (low, high)),
-            _ => (rows, (1, 0)),
-        };
+        let (low, high) = range.into_inner();
         let params = params![
             rows => INT8_ARRAY, since => INT8, until => INT8, sieve.is_cancelled => BOOL, low => INT8, high => INT8
         ];

@@ -1,6 +1,7 @@
 //! The indexes that job search reads.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use acta_core::internal::page_bytes;
 use acta_core::policy::MAX_BYTES_PER_CALL;
@@ -132,11 +133,11 @@ impl Searchable for Indexes<'_, '_> {
         read().map_err(|error| self.0.db.fault(&error))
     }
 
-    fn sift_states(&mut self, rows: &[i64], sieve: &Sieve) -> Result<Vec<i64>> {
+    fn sift_states(&mut self, rows: &[i64], range: RangeInclusive<i64>, sieve: &Sieve) -> Result<Vec<i64>> {
         let [since, until] = [sieve.finished_since, sieve.finished_until].map(|time| time.map(Timestamp::as_millis));
         self.numbers(
             query!("sqlite/sift_states"),
-            (serde_json::json!(rows).to_string(), since, until, sieve.is_cancelled),
+            (serde_json::json!(rows).to_string(), since, until, sieve.is_cancelled, range.start(), range.end()),
         )
     }
 

@@ -37,7 +37,11 @@ WHERE d.job IN (SELECT value FROM json_each(?1)) AND +d.job < ?2 AND +d.exceptio
 ORDER BY d.job DESC LIMIT ?3
 
 -- name: sift_states
-SELECT s.job FROM json_each(?1) e CROSS JOIN acta_standing s ON s.job = e.value
+-- Of the rows ?1, or of those from ?5 to ?6.
+SELECT s.job FROM (
+    SELECT job, state, finished_at FROM json_each(?1) e CROSS JOIN acta_standing ON job = e.value
+    UNION ALL
+    SELECT job, state, finished_at FROM acta_standing WHERE job BETWEEN ?5 AND ?6) s
 WHERE (?2 IS NULL OR s.finished_at >= ?2) AND (?3 IS NULL OR s.finished_at < ?3) AND (?4 IS NULL OR (s.state = 8) = ?4)
 
 -- name: sift_texts
