@@ -13,8 +13,8 @@ import { Call } from "../worker/call.js";
 import { execute } from "../worker/execute.js";
 import { Link, NO_RETRY } from "../worker/link.js";
 import { RELEASE } from "../worker/outcome.js";
-import type { Session } from "../worker/session.js";
-import { type Delivery, Sessions } from "../worker/sessions.js";
+import type { QueueWorker } from "../worker/queue-worker.js";
+import { type Delivery, QueueWorkers } from "../worker/queue-workers.js";
 import { Worker } from "../worker/worker.js";
 import type { Clock } from "./clock.js";
 
@@ -56,7 +56,7 @@ const ONE_TRY = { retry: NO_RETRY };
 export class Driver {
   readonly #bench: Bench;
   readonly #recordsFailures: boolean;
-  readonly #workers: Sessions[];
+  readonly #workers: QueueWorkers[];
   readonly #runs: TestRun[] = [];
 
   /** Lends a driver to `work`, and returns the runs that it has made. */
@@ -69,14 +69,14 @@ export class Driver {
     bench.stopped.throwIfAborted();
     const driver = new Driver(bench, workers, options);
     // A test that has timed out leaves its handler behind, whose requests and heartbeats would keep the process alive.
-    const forget = onAbort(bench.stopped, () => driver.#workers.forEach((sessions) => sessions.abandon()));
+    const forget = onAbort(bench.stopped, () => driver.#workers.forEach((queueWorkers) => queueWorkers.abandon()));
     try {
-      for (const sessions of driver.#workers) await sessions.register(ONE_TRY);
+      for (const queueWorkers of driver.#workers) await queueWorkers.register(ONE_TRY);
       await work(driver);
       return driver.#runs;
     } finally {
       forget();
-      if (!bench.stopped.aborted) await Promise.all(driver.#workers.map((sessions) => sessions.close()));
+      if (!bench.stopped.aborted) await Promise.all(driver.#workers.map((queueWorkers) => queueWorkers.close()));
     }
   }
 
@@ -84,12 +84,12 @@ export class Driver {
     refuseUnknown(options, ["recordFailures"]);
     this.#bench = bench;
     this.#recordsFailures = checkFlag("recordFailures", options.recordFailures ?? false);
-    // All are checked before any has a session.
+    // All are checked before any begins its heartbeats.
     const checked = [workers].flat().map((worker) => partsOf(worker, bench.http));
     this.#workers = checked.map(({ http, queue, weights, handlers }) => {
       // Without an interval, the order of the runs does not depend on how long they take.
       const options = { weights, handlers, lease: LEASE, concurrency: 1, failureIntervalMs: 0 };
-      return new Sessions(Link.open(http, queue, ROBOT), options);
+      return new QueueWorkers(Link.open(http, queue, ROBOT), options);
     });
   }
 
@@ -100,7 +100,7 @@ export class Driver {
     for (;;) {
       const reading = clock.isMovable ? await clock.move(toMs) : undefined;
       const before = this.#runs.length;
-      for (const sessions of this.#workers) await this.#drain(sessions, limit);
+      for (const queueWorkers of this.#workers) await this.#drain(queueWorkers, limit);
       if (this.#runs.length > before) continue;
       return Math.min(reading?.nextTickMs ?? Infinity, ...this.#workers.flatMap(({ all }) => all.map(nextAtMs)));
     }
@@ -131,9 +131,9 @@ export class Driver {
     }
   }
 
-  async #drain(sessions: Sessions, limit: number): Promise<void> {
-    for (let delivery; (delivery = await sessions.claimInTurn(1, ONE_TRY));) {
-      const groups = await collect(sessions, delivery);
+  async #drain(queueWorkers: QueueWorkers, limit: number): Promise<void> {
+    for (let delivery; (delivery = await queueWorkers.claimInTurn(1, ONE_TRY));) {
+      const groups = await collect(queueWorkers, delivery);
       try {
         for (const group of groups) await this.#run(group, limit);
       } finally {
@@ -142,8 +142,8 @@ export class Driver {
     }
   }
 
-  async #run({ session, route, attempts }: Group, limit: number): Promise<void> {
-    const call = new Call(session, route, attempts);
+  async #run({ queueWorker, route, attempts }: Group, limit: number): Promise<void> {
+    const call = new Call(queueWorker, route, attempts);
     if (this.#runs.length >= limit) {
       throw new ActaError(
         `jobs are still due after ${MAX_RUNS} runs, such as ${call.first.id}; does a handler add jobs without end?`,
@@ -153,7 +153,7 @@ export class Driver {
       const cancel = call.enforceTimeout(resolve);
       void execute(call).then(cancel).then(resolve);
     });
-    await session.settle(attempts, 0, ONE_TRY);
+    await queueWorker.settle(attempts, 0, ONE_TRY);
     const runs = attempts.map(toTestRun);
     this.#runs.push(...runs);
     const failed = runs.find(({ error }) => error !== undefined);
@@ -167,13 +167,13 @@ export class Driver {
 }
 
 /** A batch gets the jobs that are due, and does not wait for more. */
-async function collect(sessions: Sessions, { session, attempts }: Delivery): Promise<Group[]> {
+async function collect(queueWorkers: QueueWorkers, { queueWorker, attempts }: Delivery): Promise<Group[]> {
   const groups: Group[] = [];
-  for (const attempt of attempts) place(groups, session, attempt);
+  for (const attempt of attempts) place(groups, queueWorker, attempt);
   const [first] = groups;
   if (first?.route.batch && first.room > 0) {
-    const more = await sessions.claimNamed(session, first.route.batch.name, first.room, 0, ONE_TRY);
-    for (const attempt of more?.attempts ?? []) place(groups, session, attempt);
+    const more = await queueWorkers.claimNamed(queueWorker, first.route.batch.name, first.room, 0, ONE_TRY);
+    for (const attempt of more?.attempts ?? []) place(groups, queueWorker, attempt);
   }
   return groups;
 }
@@ -194,7 +194,7 @@ function partsOf(worker: Worker, server: Http) {
   return { http, weights, handlers, queue: worker.queue };
 }
 
-function nextAtMs({ emptyClaim }: Session): number {
+function nextAtMs({ emptyClaim }: QueueWorker): number {
   const [time] = emptyClaim["acta-next-at"] ?? [];
   return time ? Date.parse(time) : Infinity;
 }

@@ -1,13 +1,13 @@
 // One call of a handler, which takes one slot: a single job, or the jobs of a batch.
 
 import { type ActaError, AttemptTimeoutError, CancelledError } from "../errors.js";
-import { formatMoment, startTimer } from "../time.js";
 import { traceOf } from "../thrown.js";
+import { formatMoment, startTimer } from "../time.js";
 import { clearTimeout, setTimeout } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Route } from "./handlers.js";
 import { excused, type Outcome, stopped, TIMED_OUT } from "./outcome.js";
-import type { Session } from "./session.js";
+import type { QueueWorker } from "./queue-worker.js";
 
 // The parts of the earliest timeout at which a shared call is stopped and given up.
 const STOP_AT = 0.9;
@@ -35,7 +35,7 @@ export class Call {
   readonly #controller: AbortController | undefined;
 
   constructor(
-    readonly session: Pick<Session, "link" | "leases">,
+    readonly queueWorker: Pick<QueueWorker, "link" | "leases">,
     readonly route: Route,
     readonly attempts: readonly Attempt[],
   ) {
@@ -145,7 +145,9 @@ export class Call {
     if (isTimeout && this.first.excuse) return;
     if (!this.isShared || !failure || this.attempts.every(({ outcome, raw }) => outcome || !raw.retryable)) return;
     const why = error === undefined ? failure.message : traceOf(error);
-    this.session.link.logger.warn(`the batch of ${this.label} failed, so its jobs will run in smaller ones: ${why}`);
+    this.queueWorker.link.logger.warn(
+      `the batch of ${this.label} failed, so its jobs will run in smaller ones: ${why}`,
+    );
   }
 
   #timeOut(): void {

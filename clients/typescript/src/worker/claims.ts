@@ -10,7 +10,7 @@ import { Attempt } from "./attempt.js";
 import type { Link } from "./link.js";
 
 /** How to send a request: by default, with retries until the worker has stopped. */
-export interface Manner {
+export interface SendOptions {
   retry?: Request["retry"];
   scope?: Scope;
 }
@@ -36,7 +36,7 @@ export class Claims<Fields> {
     path: string,
     body: string,
     claim: Claim<Fields> | undefined,
-    { retry, scope }: Manner,
+    { retry, scope }: SendOptions,
   ): Promise<Reply<Body> & { attempts: Attempt[] }> {
     const request: Request = { method: "POST", path, body, retry };
     if (!claim) return { ...(await this.link.sendUntraced<Body>(request, scope)), attempts: [] };

@@ -14,7 +14,7 @@ import type { Handler } from "./worker.js";
 export function execute(call: Call): Promise<void> {
   const cancelTimer = call.watchTimeout();
   // Any handler may be the one that has made the client's call.
-  const forget = cancelTimer && call.session.link.onClientOutage(call.noteOutage);
+  const forget = cancelTimer && call.queueWorker.link.onClientOutage(call.noteOutage);
   const ended = call.route.batch
     ? withMetadata(undefined, () => executeBatch(call))
     : withMetadata(call.first.raw.metadata, () => executeOne(call));
@@ -51,7 +51,7 @@ function hideWaits(run: Run): (error: unknown) => undefined {
       throw error;
     }
     if (verdict === "waiting" && !(error instanceof Suspension))
-      run.session.link.logger.warn(`a hook failed after ${run.attempt.id} had begun to wait: ${messageOf(error)}`);
+      run.queueWorker.link.logger.warn(`a hook failed after ${run.attempt.id} had begun to wait: ${messageOf(error)}`);
     verdict = "waiting";
   };
 }

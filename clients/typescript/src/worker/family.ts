@@ -27,7 +27,7 @@ export class Family {
     const journal = this.#journal;
     const spawned = journal.perform(SPAWN_PREFIX + checkStepName(step), async () => {
       let saved: Wire<"Spawned"> | undefined;
-      const batch = prepare(journal.run.session.link.cipher, target, given, MAX_SPAWNED);
+      const batch = prepare(journal.run.queueWorker.link.cipher, target, given, MAX_SPAWNED);
       await writeThrough(journal.run.call.route.hooks.enqueue, batch, async (items) => {
         if (items.some(({ files }) => files)) await this.#upload(target.queue, items);
         const options = { headers: traceHeaders(), tryMs: batchTryMs(items.length) };
@@ -67,7 +67,7 @@ export class Family {
 
   #upload(queue: string, items: readonly CheckedItem[]): Promise<void> {
     const { run, send } = this.#journal;
-    const signals = [run.attempt.signal, run.session.link.lifetime];
+    const signals = [run.attempt.signal, run.queueWorker.link.lifetime];
     return bounded({}, Infinity, (scope) => uploadInputs(send, queue, items, scope), signals);
   }
 }

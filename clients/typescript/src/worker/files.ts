@@ -14,7 +14,7 @@ export function attachmentsOf({ run, send }: Journal): Attachments {
     send,
     defaultTimeoutMs: Infinity,
     get signals() {
-      return [run.attempt.signal, run.session.link.lifetime];
+      return [run.attempt.signal, run.queueWorker.link.lifetime];
     },
     prefersInputs: true,
     track: (call) => run.track(call),
@@ -41,7 +41,7 @@ export class Results {
       throw new ValidationError(`${source.name} is one more than the ${MAX_FILES} results that a claim may add`);
     }
     const { run, send } = this.#journal;
-    const { link } = run.session;
+    const { link } = run.queueWorker;
     const holder = { id: run.attempt.id, fence: run.attempt.fence, robot: link.robot };
     const uploaded = bounded(
       options,

@@ -30,7 +30,7 @@ export async function holdLimit(journal: Journal, time: Time, options: HoldOptio
     ({ until } = await journal.post<{ until: string }>("hold", fields).catch(explainOlderServer("holdLimit")));
   } catch (error) {
     if (!(error instanceof ApiError && error.code === "refused")) throw error;
-    run.session.link.logger.warn(`${run.attempt.id} waits without holding a limit: ${error.message}`);
+    run.queueWorker.link.logger.warn(`${run.attempt.id} waits without holding a limit: ${error.message}`);
     hold.isGranted = false;
   }
   return run.suspendNow(plain({ outcome: "snooze", until, reason: "held" }), hold);

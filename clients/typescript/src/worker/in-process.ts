@@ -39,7 +39,7 @@ export class InProcess implements Runner {
     const done = () => {
       cancel();
       clearTimeout(timer);
-      if (this.#abandoned.delete(call)) call.session.link.worker.stuckHandlers--;
+      if (this.#abandoned.delete(call)) call.queueWorker.link.worker.stuckHandlers--;
       else this.#inFreshScope(() => this.pool.finish(call));
     };
     this.standby.watch(call);
@@ -47,7 +47,7 @@ export class InProcess implements Runner {
   }
 
   #abandon(call: Call): void {
-    const { worker, logger } = call.session.link;
+    const { worker, logger } = call.queueWorker.link;
     this.#abandoned.add(call);
     const count = ++worker.stuckHandlers;
     logger.warn(

@@ -5,9 +5,9 @@ import type { ActaError } from "../errors.js";
 import { clearTimeout, performance, setTimeout } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Group } from "./batches/group.js";
-import type { Manner } from "./claims.js";
+import type { SendOptions } from "./claims.js";
+import type { Delivery, QueueWorkers } from "./queue-workers.js";
 import { addUp, describe, mayBeHeldBack, readRemainder, type Remainder } from "./remainder.js";
-import type { Delivery, Sessions } from "./sessions.js";
 import { Undecryptable } from "./undecryptable.js";
 
 // A stopping worker lets its poll return, because the server may be claiming for it just then. So polls are short.
@@ -30,7 +30,7 @@ interface QueueRemainder {
 /** @internal */
 export class Intake {
   remainder: Remainder | undefined;
-  readonly #sessions: Sessions;
+  readonly #queueWorkers: QueueWorkers;
   readonly #controller = new AbortController();
   readonly #scope: Scope = { signal: this.#controller.signal };
   readonly #undecryptable = new Undecryptable();
@@ -41,12 +41,12 @@ export class Intake {
 
   /** An outage ends the run once it has lasted for `idleMs` and `outageMs`. */
   constructor(
-    sessions: Sessions,
+    queueWorkers: QueueWorkers,
     readonly idleMs: number,
     private readonly outageMs: number,
     private readonly waitForLimits: boolean,
   ) {
-    this.#sessions = sessions;
+    this.#queueWorkers = queueWorkers;
   }
 
   /** Whether a run until idle should claim no more, because it only gets back jobs that it cannot decrypt. */
@@ -71,25 +71,25 @@ export class Intake {
 
   /** Claims for this many slots in one poll, which is shorter than `waitMs` if that is long. */
   async poll(slots: number, waitMs: number, outageMs = Infinity): Promise<Delivery | undefined> {
-    const delivery = await this.#poll(waitMs, outageMs, async (pollMs, manner) => {
-      await this.#sessions.register(manner);
-      return this.#sessions.claim(slots, pollMs, manner);
+    const delivery = await this.#poll(waitMs, outageMs, async (pollMs, sendOptions) => {
+      await this.#queueWorkers.register(sendOptions);
+      return this.#queueWorkers.claim(slots, pollMs, sendOptions);
     });
     return delivery ?? (performance.now() < this.#surveyAtMs ? undefined : this.#survey(slots, waitMs + outageMs));
   }
 
   /** The same for the room in a batch. */
-  fill({ session, route, room }: Group, waitMs: number): Promise<Delivery | undefined> {
-    return this.#poll(waitMs, Infinity, async (pollMs, manner) => {
-      if (!route.batch || !this.#sessions.mayClaim(session)) return undefined;
-      return this.#sessions.claimNamed(session, route.batch.name, room, pollMs, manner);
+  fill({ queueWorker, route, room }: Group, waitMs: number): Promise<Delivery | undefined> {
+    return this.#poll(waitMs, Infinity, async (pollMs, sendOptions) => {
+      if (!route.batch || !this.#queueWorkers.mayClaim(queueWorker)) return undefined;
+      return this.#queueWorkers.claimNamed(queueWorker, route.batch.name, room, pollMs, sendOptions);
     });
   }
 
   /** Claims for a worker that holds nothing. No jobs means that its run is over. */
   async claimOrFinish(slots: number): Promise<Delivery | undefined> {
     if (this.isFutile) return this.#finish(await this.#readRemainders("undecryptable"));
-    const { logger } = this.#sessions.link;
+    const { logger } = this.#queueWorkers.link;
     for (let waitMs = this.idleMs, rechecks = 0, wasLimited = false; ;) {
       const delivery = (await this.#pollFor(slots, waitMs)) ?? (await this.#survey(slots, this.outageMs));
       if (delivery || this.#stopped) return delivery;
@@ -112,7 +112,7 @@ export class Intake {
   }
 
   #finish(queues: QueueRemainder[]): undefined {
-    const { logger } = this.#sessions.link;
+    const { logger } = this.#queueWorkers.link;
     for (const { queue, remainder } of queues)
       if (remainder.unfinished !== 0) logger.warn(`nothing more to claim in ${queue}: ${describe(remainder)}`);
     this.remainder = queues.map(({ remainder }) => remainder).reduce(addUp);
@@ -129,15 +129,15 @@ export class Intake {
 
   /** An empty claim on several queues gives no reasons, so this asks each queue. */
   async #survey(slots: number, outageMs: number): Promise<Delivery | undefined> {
-    if (this.#sessions.all.length === 1 || this.#stopped) return undefined;
+    if (this.#queueWorkers.all.length === 1 || this.#stopped) return undefined;
     this.#surveyAtMs = performance.now() + SURVEY_MS;
-    return this.#poll(0, outageMs, (_, manner) => this.#sessions.claimInTurn(slots, manner));
+    return this.#poll(0, outageMs, (_, sendOptions) => this.#queueWorkers.claimInTurn(slots, sendOptions));
   }
 
   async #poll(
     waitMs: number,
     outageMs: number,
-    claim: (pollMs: number, manner: Manner) => Promise<Delivery | undefined>,
+    claim: (pollMs: number, sendOptions: SendOptions) => Promise<Delivery | undefined>,
   ): Promise<Delivery | undefined> {
     const earliestEndMs = performance.now() + Math.min(waitMs, MIN_POLL_MS);
     try {
@@ -147,24 +147,24 @@ export class Intake {
       const earlyMs = earliestEndMs - performance.now();
       if (earlyMs > 0) await pause(earlyMs, this.#scope.signal);
     } catch (error) {
-      // The session repeats an unanswered claim when it closes, and reports it if that fails too.
+      // An unanswered claim is repeated when the worker signs off, and reported if that fails too.
       if (!this.#stopped) throw error;
     }
     return undefined;
   }
 
   #readRemainders(reason?: string): Promise<QueueRemainder[]> {
-    const manner = this.#retryFor(this.outageMs);
+    const sendOptions = this.#retryFor(this.outageMs);
     return Promise.all(
-      this.#sessions.all.map(async (session) => ({
-        queue: session.link.queue,
-        remainder: await readRemainder(session, manner, reason),
+      this.#queueWorkers.all.map(async (queueWorker) => ({
+        queue: queueWorker.link.queue,
+        remainder: await readRemainder(queueWorker, sendOptions, reason),
       })),
     );
   }
 
-  #retryFor(durationMs: number): Manner {
-    const { link } = this.#sessions;
+  #retryFor(durationMs: number): SendOptions {
+    const { link } = this.#queueWorkers;
     const deadlineMs = performance.now() + durationMs;
     const retry = (error: ActaError) => !this.#stopped && link.mayPass(error) && performance.now() < deadlineMs;
     return { retry, scope: this.#scope };

@@ -29,14 +29,16 @@ export class Journal {
   /** Calls `work` and saves its value, unless one is saved under `name`. */
   step(name: string, work: () => unknown): Promise<unknown> {
     const { run } = this;
-    return this.perform(name, async () => this.#save(name, await asStepOf(run, name, work), run.session.link.cipher));
+    return this.perform(name, async () =>
+      this.#save(name, await asStepOf(run, name, work), run.queueWorker.link.cipher),
+    );
   }
 
   /** The value of the handler's step or spawn `name`. If none is saved, `save` does the work and saves it. */
   perform(name: string, save: () => Promise<unknown>): Promise<unknown> {
-    const { attempt, session } = this.run;
+    const { attempt, queueWorker } = this.run;
     if (this.#begun.has(name)) {
-      session.link.logger.warn(
+      queueWorker.link.logger.warn(
         `${attempt.id} used the step name ${JSON.stringify(name)} twice, so the first result stands for both`,
       );
     }
@@ -107,11 +109,11 @@ export class Journal {
 
   /** Sends reports one at a time, so that those which the handler does not await stay in order. */
   report(route: "start" | "progress" | "logs", fields: { text?: string }): Promise<void> {
-    const { attempt, session } = this.run;
+    const { attempt, queueWorker } = this.run;
     const sent = this.#lastReport.then(() => this.post<undefined>(route, fields));
     this.#lastReport = sent.catch((error: unknown) => {
       if (!attempt.lost)
-        session.link.logger.warn(`could not record the ${route} of ${attempt.id}: ${messageOf(error)}`);
+        queueWorker.link.logger.warn(`could not record the ${route} of ${attempt.id}: ${messageOf(error)}`);
     });
     return sent;
   }
@@ -127,16 +129,16 @@ export class Journal {
     member?: [string, string],
     options?: Pick<Request, "headers" | "tryMs">,
   ): Promise<Body> {
-    const { attempt, session } = this.run;
-    const all = { robot: session.link.robot, fence: attempt.fence, ...fields };
+    const { attempt, queueWorker } = this.run;
+    const all = { robot: queueWorker.link.robot, fence: attempt.fence, ...fields };
     const body = member ? withMember(all, ...member) : JSON.stringify(all);
     return (await this.send<Body>({ method: "POST", path: `/jobs/${attempt.id}/${route}`, body, ...options })).body;
   }
 
   /** Asks the server, and throws if the job is no longer this worker's. */
   async confirmLease(): Promise<void> {
-    const { attempt, session } = this.run;
-    if (!attempt.lost) await session.leases.renew([attempt]);
+    const { attempt, queueWorker } = this.run;
+    if (!attempt.lost) await queueWorker.leases.renew([attempt]);
     if (attempt.lost) attempt.throwIfStopped();
   }
 
@@ -196,12 +198,12 @@ export class Journal {
 
   /** Sends a request of this job, and notices from a refusal that the job is lost. */
   readonly send = async <Body>(request: Request, scope?: Scope): Promise<Reply<Body>> => {
-    const { attempt, session } = this.run;
+    const { attempt, queueWorker } = this.run;
     try {
-      return await session.link.send<Body>({ ...request, onOutage: this.run.call.noteOutage }, scope);
+      return await queueWorker.link.send<Body>({ ...request, onOutage: this.run.call.noteOutage }, scope);
     } catch (error) {
       if (error instanceof LeaseLostError) {
-        session.leases.lose(attempt, error.message);
+        queueWorker.leases.lose(attempt, error.message);
         attempt.throwIfStopped();
       }
       // A token that only consumes cannot see a job that another token has claimed since. That is a lost lease.

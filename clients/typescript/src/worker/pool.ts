@@ -13,8 +13,8 @@ import { unwatchBlocks, watchBlocks } from "./blocks.js";
 import { Call } from "./call.js";
 import type { Intake } from "./intake.js";
 import { givenBack, RELEASE, SHUT_DOWN, stopped } from "./outcome.js";
-import type { Session } from "./session.js";
-import type { Delivery, Sessions } from "./sessions.js";
+import type { QueueWorker } from "./queue-worker.js";
+import type { Delivery, QueueWorkers } from "./queue-workers.js";
 import { Settler } from "./settler.js";
 import { EXIT_MS } from "./signals.js";
 
@@ -27,7 +27,7 @@ export const STOP_MS = 7750;
 // How often a worker that ends when idle checks whether it is.
 const IDLE_CHECK_MS = 250;
 
-type Work = Pick<Group, "session" | "route" | "attempts">;
+type Work = Pick<Group, "queueWorker" | "route" | "attempts">;
 
 export interface PoolOptions {
   concurrency: number;
@@ -45,12 +45,12 @@ export interface Runner {
 }
 
 export class Pool {
-  readonly #sessions: Sessions;
+  readonly #queueWorkers: QueueWorkers;
   readonly #intake: Intake;
   readonly #options: PoolOptions;
   readonly #runner: Runner;
   readonly #collector: Collector;
-  readonly #settlers = new Map<Call["session"], Settler>();
+  readonly #settlers = new Map<Call["queueWorker"], Settler>();
   readonly #ready: Work[] = [];
   readonly #running = new Set<Call>();
   /** The running calls whose jobs have gone to the settler. */
@@ -68,8 +68,8 @@ export class Pool {
   #wakePoller: (() => void) | undefined;
   #wakeRun: (() => void) | undefined;
 
-  constructor(sessions: Sessions, intake: Intake, options: PoolOptions) {
-    this.#sessions = sessions;
+  constructor(queueWorkers: QueueWorkers, intake: Intake, options: PoolOptions) {
+    this.#queueWorkers = queueWorkers;
     this.#intake = intake;
     this.#options = options;
     this.#slots = options.concurrency + options.prefetch;
@@ -80,9 +80,9 @@ export class Pool {
       release: (group) => this.#release(group, false),
       fail: (error) => this.fail(error),
     });
-    for (const session of sessions.all) {
-      const send = (wave: Attempt[], freed: number) => this.#settle(session, wave, freed);
-      this.#settlers.set(session, new Settler(send, (freed, delivery) => this.#refill(freed, delivery)));
+    for (const queueWorker of queueWorkers.all) {
+      const send = (wave: Attempt[], freed: number) => this.#settle(queueWorker, wave, freed);
+      this.#settlers.set(queueWorker, new Settler(send, (freed, delivery) => this.#refill(freed, delivery)));
     }
   }
 
@@ -108,7 +108,7 @@ export class Pool {
     for (const settler of this.#settlers.values()) settler.close();
     this.#intake.close();
     this.#giveBackRunning();
-    await Promise.all([this.#runner.close?.(), this.#sessions.close()]);
+    await Promise.all([this.#runner.close?.(), this.#queueWorkers.close()]);
     if (this.#failure) throw this.#failure.error;
   }
 
@@ -123,7 +123,7 @@ export class Pool {
 
   /** Stops, and has `run` throw this. */
   fail(error: unknown): void {
-    if (!this.#sessions.link.closed) this.#failure ??= { error };
+    if (!this.#queueWorkers.link.closed) this.#failure ??= { error };
     this.stop();
   }
 
@@ -131,7 +131,7 @@ export class Pool {
     this.#running.delete(call);
     unwatchBlocks(call);
     if (this.#settled.delete(call)) return this.#refill(1, undefined);
-    this.#settlers.get(call.session)?.add(call.attempts, true);
+    this.#settlers.get(call.queueWorker)?.add(call.attempts, true);
     if (this.#ready.length > 0) {
       // Handlers that never wait for I/O would otherwise run the whole prefetch without a heartbeat or a settle.
       if (performance.now() - this.#sliceStartMs < SLICE_MS) this.#startReady();
@@ -143,7 +143,7 @@ export class Pool {
   /** Settles the jobs of a call that keeps its slot until `finish`. */
   settleEarly(call: Call): void {
     this.#settled.add(call);
-    this.#settlers.get(call.session)?.add(call.attempts, false);
+    this.#settlers.get(call.queueWorker)?.add(call.attempts, false);
     this.#gather();
   }
 
@@ -225,16 +225,16 @@ export class Pool {
   }
 
   #accept(delivery: Delivery, filling: Group | undefined): void {
-    const { session, attempts } = delivery;
-    if (this.#stopping || !this.#sessions.mayClaim(session)) return this.#release(delivery, false);
+    const { queueWorker, attempts } = delivery;
+    if (this.#stopping || !this.#queueWorkers.mayClaim(queueWorker)) return this.#release(delivery, false);
     const batched = [];
     const singles = [];
     for (const attempt of attempts) {
-      const route = session.routeOf(attempt);
+      const route = queueWorker.routeOf(attempt);
       if (route.batch) batched.push(attempt);
-      else singles.push({ session, route, attempts: [attempt] });
+      else singles.push({ queueWorker, route, attempts: [attempt] });
     }
-    if (batched.length > 0) this.#collector.add(session, batched, filling);
+    if (batched.length > 0) this.#collector.add(queueWorker, batched, filling);
     for (const work of singles) {
       this.#occupied++;
       this.#dispatch(work);
@@ -251,12 +251,12 @@ export class Pool {
     else this.#ready.push(work);
   }
 
-  #start({ session, route, attempts }: Work): void {
+  #start({ queueWorker, route, attempts }: Work): void {
     const live = attempts.filter(({ stopReason, isStale }) => !stopReason && !isStale);
     if (live.length < attempts.length)
-      this.#release({ session, attempts: attempts.filter((each) => !live.includes(each)) }, live.length === 0);
+      this.#release({ queueWorker, attempts: attempts.filter((each) => !live.includes(each)) }, live.length === 0);
     if (live.length === 0) return;
-    const call = new Call(session, route, live);
+    const call = new Call(queueWorker, route, live);
     this.#running.add(call);
     if (call.leftMs !== Infinity) watchBlocks(call);
     this.#runner.execute(call);
@@ -274,9 +274,9 @@ export class Pool {
   }
 
   /** Settles jobs whose handler will not be called. */
-  #release({ session, attempts }: Delivery, hasSlot: boolean): void {
+  #release({ queueWorker, attempts }: Delivery, hasSlot: boolean): void {
     for (const attempt of attempts) attempt.conclude(attempt.stopReason ? stopped(attempt.stopReason) : RELEASE);
-    this.#settlers.get(session)?.add(attempts, hasSlot);
+    this.#settlers.get(queueWorker)?.add(attempts, hasSlot);
     this.#gather(true);
   }
 
@@ -287,14 +287,14 @@ export class Pool {
   }
 
   #gather(mayGrow = this.#running.size + this.#ready.length > 0): void {
-    if (!this.#sessions.link.closed) for (const settler of this.#settlers.values()) settler.gather(mayGrow);
+    if (!this.#queueWorkers.link.closed) for (const settler of this.#settlers.values()) settler.gather(mayGrow);
   }
 
-  #settle(session: Session, wave: Attempt[], freed: number): Promise<Delivery | undefined> {
+  #settle(queueWorker: QueueWorker, wave: Attempt[], freed: number): Promise<Delivery | undefined> {
     this.#intake.beforeSettling(wave);
     const mayClaim = !this.#stopping && !this.#intake.isFutile;
     // The other free slots are the poller's.
     const room = mayClaim ? freed - Math.max(this.#occupied - this.#slots, 0) - this.#collector.waiting : 0;
-    return this.#sessions.settle(session, wave, room).catch((error: unknown) => void this.fail(error));
+    return this.#queueWorkers.settle(queueWorker, wave, room).catch((error: unknown) => void this.fail(error));
   }
 }

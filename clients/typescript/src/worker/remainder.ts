@@ -4,8 +4,8 @@ import { ApiError } from "../errors.js";
 import { get } from "../http.js";
 import { dateOf, isFinished, type JobState } from "../job.js";
 import type { Wire } from "../wire.js";
-import type { Manner } from "./claims.js";
-import type { Session } from "./session.js";
+import type { SendOptions } from "./claims.js";
+import type { QueueWorker } from "./queue-worker.js";
 
 /** A queue at the time when a worker found nothing more to claim. Several queues are added up. */
 export interface Remainder {
@@ -29,8 +29,12 @@ export interface Remainder {
 }
 
 /** @internal */
-export async function readRemainder(session: Session, { retry, scope }: Manner, reason?: string): Promise<Remainder> {
-  const { link, emptyClaim, suspensions, otherQueues } = session;
+export async function readRemainder(
+  queueWorker: QueueWorker,
+  { retry, scope }: SendOptions,
+  reason?: string,
+): Promise<Remainder> {
+  const { link, emptyClaim, suspensions, otherQueues } = queueWorker;
   let states: Record<string, number> | undefined;
   try {
     ({ states } = (

@@ -30,7 +30,7 @@ export interface Wait extends Verdict {
 const UNSAVABLE_CODES = ["invalid-outcome", "ActaError"];
 
 export class Run {
-  readonly session: Call["session"];
+  readonly queueWorker: Call["queueWorker"];
   readonly job: ActiveJob;
   /** Hears that the job has its outcome, with a message if it or its batch has failed. */
   onEnd: ((failure: string | undefined) => void) | undefined;
@@ -44,7 +44,7 @@ export class Run {
     readonly attempt: Attempt,
     readonly call: Call,
   ) {
-    this.session = call.session;
+    this.queueWorker = call.queueWorker;
     this.job = new ActiveJob(this);
   }
 
@@ -60,7 +60,7 @@ export class Run {
 
   /** Throws if work should stop. It makes no request, unless heartbeats have failed for a whole lease. */
   async check(): Promise<void> {
-    if (this.attempt.isInDoubt) await this.session.leases.renew([this.attempt], { onOutage: this.call.noteOutage });
+    if (this.attempt.isInDoubt) await this.queueWorker.leases.renew([this.attempt], { onOutage: this.call.noteOutage });
     this.attempt.throwIfStopped();
   }
 
@@ -84,7 +84,7 @@ export class Run {
       },
       (error: unknown) => {
         if (this.#ended && !(error instanceof Suspension) && error !== this.attempt.noticedReason) {
-          this.session.link.logger.warn(
+          this.queueWorker.link.logger.warn(
             `an operation of ${this.attempt.id} failed after its handler had ended: ${messageOf(error)}`,
           );
         }
@@ -145,7 +145,7 @@ export class Run {
   /** A damaged value fails the job, and a missing key leaves it for another worker, even if the handler catches that. */
   decrypt(what: string, stored: unknown): unknown {
     try {
-      return this.session.link.cipher.decrypt(what, stored);
+      return this.queueWorker.link.cipher.decrypt(what, stored);
     } catch (error) {
       if (!(error instanceof DecryptionError)) throw error;
       if (error.reason === "damaged") return this.#fail(new BusinessError(error.message, { code: "undecryptable" }));
@@ -180,7 +180,7 @@ export class Run {
   }
 
   succeed(output: unknown): Promise<void> {
-    return this.end(succeeded(output, this.session.link.cipher, this.attempt.id));
+    return this.end(succeeded(output, this.queueWorker.link.cipher, this.attempt.id));
   }
 
   async fail(error: unknown): Promise<void> {
@@ -198,7 +198,7 @@ export class Run {
     // `Promise.all` rejects while its other steps are running. Their values must be saved, or a retry would repeat them.
     if (this.#branches?.operations.size) await Promise.allSettled(this.#branches.operations);
     this.#streams?.forEach((stream) => stream.destroy());
-    const { attempt, call, session } = this;
+    const { attempt, call, queueWorker } = this;
     const waited = reached.name === "succeeded" || reached.name === "snooze" || isOfCall ? this.#suspension : undefined;
     const share = isOfCall ? call.shareOf(attempt, reached) : reached;
     const { outcome, error } = this.#failure ?? waited ?? { outcome: share, error: thrown };
@@ -206,7 +206,7 @@ export class Run {
     try {
       this.onEnd?.((outcome.failure ?? reached.failure)?.message);
     } catch (fault) {
-      session.link.logger.warn(`could not end the span of ${attempt.id}: ${messageOf(fault)}`);
+      queueWorker.link.logger.warn(`could not end the span of ${attempt.id}: ${messageOf(fault)}`);
     }
   }
 }

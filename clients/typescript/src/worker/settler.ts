@@ -3,7 +3,7 @@
 import { clearTimeout, setTimeout } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import { MAX_PER_REQUEST } from "./leases.js";
-import type { Delivery } from "./sessions.js";
+import type { Delivery } from "./queue-workers.js";
 
 // How long a finished job waits for others to join its wave.
 const LINGER_MS = 1;

@@ -23,8 +23,8 @@ import { program } from "./isolation/program.js";
 import { Link } from "./link.js";
 import { checkQueues, type Weights, type WorkerQueues } from "./order.js";
 import { Pool, type Runner, STOP_MS } from "./pool.js";
+import { QueueWorkers } from "./queue-workers.js";
 import type { Remainder } from "./remainder.js";
-import { Sessions } from "./sessions.js";
 import { stopOnSignal } from "./signals.js";
 import { Standby } from "./standby.js";
 
@@ -254,9 +254,9 @@ export class Worker {
     const concurrency = this.#concurrency;
     const link = Link.open(this.#http, this.queue, this.#robot);
     const standby = new Standby(link, this.#http.address(), this.#lease);
-    const sessions = new Sessions(link, { ...this.parts(), concurrency, standby });
-    const intake = new Intake(sessions, idleMs, this.#http.timeoutMs, waitForLimits);
-    const pool = new Pool(sessions, intake, {
+    const queueWorkers = new QueueWorkers(link, { ...this.parts(), concurrency, standby });
+    const intake = new Intake(queueWorkers, idleMs, this.#http.timeoutMs, waitForLimits);
+    const pool = new Pool(queueWorkers, intake, {
       concurrency,
       prefetch: this.#prefetch,
       graceMs: this.#graceMs,
@@ -314,7 +314,7 @@ export class Worker {
     if (!this.#health) return pool.run();
     // A graceful shutdown ends in time, however many handlers are stuck.
     const probe = new Probe(this.#health, this.#concurrency, () => (pool.isLeaving ? 0 : link.worker.stuckHandlers));
-    // A pool that has failed claims nothing, and closes the session.
+    // A pool that has failed claims nothing, and signs off.
     await probe.listen(link.logger).catch((error: unknown) => pool.fail(error));
     await pool.run().finally(() => probe.close());
   }

@@ -7,8 +7,8 @@ import { startTimer } from "../../time.js";
 import { performance } from "../../timers.js";
 import type { Attempt } from "../attempt.js";
 import type { Intake } from "../intake.js";
-import type { Session } from "../session.js";
-import type { Delivery } from "../sessions.js";
+import type { QueueWorker } from "../queue-worker.js";
+import type { Delivery } from "../queue-workers.js";
 import { type Group, place } from "./group.js";
 
 export interface Owner {
@@ -43,10 +43,10 @@ export class Collector {
     return this.#claims + this.#waiting.size > 0;
   }
 
-  add(session: Session, attempts: readonly Attempt[], preferred?: Group): void {
+  add(queueWorker: QueueWorker, attempts: readonly Attempt[], preferred?: Group): void {
     const groups = [...this.#filling, ...this.#waiting];
     if (preferred && this.#filling.has(preferred)) groups.unshift(preferred);
-    const grown = new Set(attempts.map((attempt) => place(groups, session, attempt)));
+    const grown = new Set(attempts.map((attempt) => place(groups, queueWorker, attempt)));
     for (const group of grown) {
       if (!this.#filling.has(group)) this.#waiting.add(group);
       this.#watchDeadline(group);

@@ -57,7 +57,7 @@ async function admit(call: Call): Promise<Run[]> {
   for (const attempt of call.attempts) {
     const run = new Run(attempt, call);
     try {
-      if (attempt.isInDoubt) await call.session.leases.renew(call.attempts, { onOutage: call.noteOutage });
+      if (attempt.isInDoubt) await call.queueWorker.leases.renew(call.attempts, { onOutage: call.noteOutage });
       run.admit();
       runs.push(run);
     } catch (error) {

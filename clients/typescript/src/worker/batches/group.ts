@@ -3,7 +3,7 @@
 import { performance } from "../../timers.js";
 import type { Attempt } from "../attempt.js";
 import type { Route } from "../handlers.js";
-import type { Session } from "../session.js";
+import type { QueueWorker } from "../queue-worker.js";
 
 // A job waits for its batch for at most this part of its timeout.
 const WAITING_PART = 0.1;
@@ -17,7 +17,7 @@ export class Group {
   #capacity = Infinity;
 
   constructor(
-    readonly session: Session,
+    readonly queueWorker: QueueWorker,
     readonly route: Route,
   ) {}
 
@@ -42,11 +42,13 @@ function capacityOf(attempt: Attempt, size: number): number {
 }
 
 /** Puts a job into the first of the groups that takes it, or else into a new one at their end. Returns its group. */
-export function place(groups: Group[], session: Session, attempt: Attempt): Group {
-  const route = session.routeOf(attempt);
-  const found = groups.find((group) => group.session === session && group.route === route && group.offer(attempt));
+export function place(groups: Group[], queueWorker: QueueWorker, attempt: Attempt): Group {
+  const route = queueWorker.routeOf(attempt);
+  const found = groups.find(
+    (group) => group.queueWorker === queueWorker && group.route === route && group.offer(attempt),
+  );
   if (found) return found;
-  const group = new Group(session, route);
+  const group = new Group(queueWorker, route);
   group.offer(attempt);
   groups.push(group);
   return group;

@@ -93,7 +93,7 @@ export class Child {
     const { stopReason } = call;
     const cause = await this.#killAndWait();
     if (stopReason) return call.end(stopped(stopReason));
-    if (!this.#hasAcknowledged) call.session.link.logger.warn(`an idle child process has died (${cause})`);
+    if (!this.#hasAcknowledged) call.queueWorker.link.logger.warn(`an idle child process has died (${cause})`);
     const message = `the handler's process has died (${cause})`;
     const death = failed({ kind: "system", message, code: cause.replaceAll(" ", "-") });
     const { exitCode: code, signalCode: signal } = this.#process;
@@ -102,7 +102,7 @@ export class Child {
   }
 
   async #supervise(call: Call): Promise<Report | undefined> {
-    const { first, attempts, session } = call;
+    const { first, attempts, queueWorker } = call;
     const timers = call.isShared ? [call.watchTimeout(), startTimer(call.giveUpInMs, () => this.kill())] : [];
     let items = attempts.map(({ raw }) => raw);
     if (!call.isShared && first.timeoutAtMs !== undefined) {
@@ -121,7 +121,7 @@ export class Child {
     };
     this.#hasAcknowledged = false;
     this.#call = call;
-    const report = await this.#ask({ kind: "start", queue: session.link.queue, items, nowMs: first.nowMs() });
+    const report = await this.#ask({ kind: "start", queue: queueWorker.link.queue, items, nowMs: first.nowMs() });
     this.#call = call.onStop = call.onJobStop = undefined;
     for (const cancel of timers) cancel?.();
     return report;

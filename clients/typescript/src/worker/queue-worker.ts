@@ -2,7 +2,7 @@ import { messageOf, revive, traceOf } from "../thrown.js";
 import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
-import { Claim, Claims, type Manner } from "./claims.js";
+import { Claim, Claims, type SendOptions } from "./claims.js";
 import type { Handlers, Route } from "./handlers.js";
 import { Leases, type Terms } from "./leases.js";
 import { isRefusedBody, type Link } from "./link.js";
@@ -21,7 +21,7 @@ const SUSPENSION_MEMORY_MS = 60_000;
 const KEY_WARNING_INTERVAL_MS = 60_000;
 
 /** One worker's claims and settles on one queue. */
-export class Session {
+export class QueueWorker {
   readonly leases: Leases;
   /** The headers of the latest empty claim. */
   emptyClaim: NodeJS.Dict<string[]> = {};
@@ -67,8 +67,8 @@ export class Session {
   }
 
   /** Claims with a long poll of `waitMs`. */
-  claim(wanted: Wanted, waitMs: number, manner: Manner): Promise<Attempt[]> {
-    return this.#poll(new Claim(wanted), waitMs, manner);
+  claim(wanted: Wanted, waitMs: number, sendOptions: SendOptions): Promise<Attempt[]> {
+    return this.#poll(new Claim(wanted), waitMs, sendOptions);
   }
 
   /** Takes charge of claimed jobs. */
@@ -79,32 +79,32 @@ export class Session {
   }
 
   /** Sends the attempts' outcomes, and claims for this many slots in the same write. */
-  async settle(wave: readonly Attempt[], slots: number, manner: Manner = {}): Promise<Attempt[]> {
+  async settle(wave: readonly Attempt[], slots: number, sendOptions: SendOptions = {}): Promise<Attempt[]> {
     if (wave.some(({ outcome }) => outcome?.name === "release")) this.#expectsWholeBatches = false;
     try {
-      return await this.#settle(wave, slots, manner, true);
+      return await this.#settle(wave, slots, sendOptions, true);
     } catch (error) {
       if (!isRefusedBody(error)) throw error;
       // One invalid outcome makes the server refuse the whole wave, and a proxy may refuse a large one.
       if (wave.length > 1) {
         const half = wave.length >> 1;
-        await this.settle(wave.slice(0, half), 0, manner);
-        return this.settle(wave.slice(half), 0, manner);
+        await this.settle(wave.slice(0, half), 0, sendOptions);
+        return this.settle(wave.slice(half), 0, sendOptions);
       }
       for (const attempt of wave) this.#replaceOutcome(attempt, messageOf(error));
-      return this.#settle(wave, 0, manner, false);
+      return this.#settle(wave, 0, sendOptions, false);
     }
   }
 
   /** Sends what is pending, releases the jobs of unanswered claims, and lists the worker as stopped. */
-  async signOff(manner: Manner): Promise<void> {
+  async signOff(sendOptions: SendOptions): Promise<void> {
     const finished = [...this.leases.held].filter(({ outcome }) => outcome);
-    if (finished.length > 0) await this.settle(finished, 0, manner);
+    if (finished.length > 0) await this.settle(finished, 0, sendOptions);
     for (const claim of [...this.#claims.unanswered]) {
-      const attempts = await this.#poll(claim, 0, manner);
-      if (attempts.length > 0) await this.settle(attempts, 0, manner);
+      const attempts = await this.#poll(claim, 0, sendOptions);
+      if (attempts.length > 0) await this.settle(attempts, 0, sendOptions);
     }
-    await this.leases.renew([], { retry: manner.retry }, manner.scope);
+    await this.leases.renew([], { retry: sendOptions.retry }, sendOptions.scope);
   }
 
   reportUnsettled(): void {
@@ -113,13 +113,13 @@ export class Session {
     if (held.size > 0) this.link.logger.warn(`${held.size} unsettled jobs will run again when their leases expire`);
   }
 
-  async #poll(claim: Claim<Wanted>, waitMs: number, manner: Manner): Promise<Attempt[]> {
+  async #poll(claim: Claim<Wanted>, waitMs: number, sendOptions: SendOptions): Promise<Attempt[]> {
     const body: Wire<"ClaimRequest"> = {
       robot: this.link.robot,
       ...this.#claimFields(claim),
       wait: `${Math.ceil(waitMs)}ms`,
     };
-    const reply = await this.#claims.post(`/queues/${this.link.queue}/claim`, JSON.stringify(body), claim, manner);
+    const reply = await this.#claims.post(`/queues/${this.link.queue}/claim`, JSON.stringify(body), claim, sendOptions);
     if (!reply.body) this.#noteEmptyClaim(reply.headers);
     this.receive(reply.attempts);
     return reply.attempts;
@@ -137,12 +137,22 @@ export class Session {
     this.link.logger.warn(`${this.link.queue} does not exist; did you mean ${this.otherQueues.join(" or ")}?`);
   }
 
-  async #settle(wave: readonly Attempt[], slots: number, manner: Manner, mayReplace: boolean): Promise<Attempt[]> {
+  async #settle(
+    wave: readonly Attempt[],
+    slots: number,
+    sendOptions: SendOptions,
+    mayReplace: boolean,
+  ): Promise<Attempt[]> {
     const claim = slots > 0 ? new Claim(this.wanted(slots)) : undefined;
     const settlements = wave.map((attempt) => attempt.settlement());
     const next = claim ? `,"claim":${JSON.stringify(this.#claimFields(claim))}` : "";
     const body = `{"robot":${JSON.stringify(this.link.robot)},"settlements":[${settlements.join()}]${next}}`;
-    const reply = await this.#claims.post<Wire<"Settled">>(`/queues/${this.link.queue}/settle`, body, claim, manner);
+    const reply = await this.#claims.post<Wire<"Settled">>(
+      `/queues/${this.link.queue}/settle`,
+      body,
+      claim,
+      sendOptions,
+    );
     if (claim) this.receive(reply.attempts);
 
     const invalid: Attempt[] = [];
@@ -166,7 +176,7 @@ export class Session {
         this.leases.lose(attempt, detail ?? fault);
       }
     });
-    if (invalid.length > 0) await this.#settle(invalid, 0, manner, false);
+    if (invalid.length > 0) await this.#settle(invalid, 0, sendOptions, false);
     return reply.attempts;
   }
 

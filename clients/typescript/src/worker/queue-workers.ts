@@ -1,24 +1,24 @@
-// A running worker's sessions, one for each queue, and the claims that choose between them.
+// A running worker's parts, one for each queue, and the claims that choose between them.
 
 import { bounded } from "../bounds.js";
 import { ActaError, explainOlderServer } from "../errors.js";
 import { messageOf } from "../thrown.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
-import { Claim, Claims, type Manner } from "./claims.js";
+import { Claim, Claims, type SendOptions } from "./claims.js";
 import { FAILURE_SUFFIX, type Handlers } from "./handlers.js";
 import { type Link, NO_RETRY } from "./link.js";
 import { Order, type Weights } from "./order.js";
-import { Session } from "./session.js";
+import { QueueWorker } from "./queue-worker.js";
 import type { Standby } from "./standby.js";
 
 /** The jobs of one claim. There is at least one. */
 export interface Delivery {
-  session: Session;
+  queueWorker: QueueWorker;
   attempts: Attempt[];
 }
 
-export interface SessionsOptions {
+export interface QueueWorkersOptions {
   weights: Weights;
   handlers: Handlers;
   lease: string | undefined;
@@ -38,16 +38,16 @@ function isStillUnreadable(attempt: Attempt): boolean {
   return attempt.outcome?.interruption?.reason === "missing-key" && attempt.count("missing-key") > 0;
 }
 
-export class Sessions {
-  readonly all: Session[] = [];
-  readonly #options: SessionsOptions;
-  readonly #order: Order<Session>;
+export class QueueWorkers {
+  readonly all: QueueWorker[] = [];
+  readonly #options: QueueWorkersOptions;
+  readonly #order: Order<QueueWorker>;
   readonly #claims: Claims<Entries>;
   readonly #unregistered: Set<string>;
 
   constructor(
     readonly link: Link,
-    options: SessionsOptions,
+    options: QueueWorkersOptions,
   ) {
     const { weights, handlers, lease, concurrency, standby, failureIntervalMs = FAILURE_INTERVAL_MS } = options;
     this.#options = options;
@@ -57,14 +57,14 @@ export class Sessions {
     for (const queue of new Set([...weights.keys(), ...handlers.byQueue.keys()])) {
       if (!handlers.byQueue.has(queue)) continue;
       const terms = { lease, concurrency, names: handlers.names(queue) };
-      const session = new Session(link.forQueue(queue), handlers, terms, standby);
-      this.all.push(session);
-      this.#order.add(session, weights.get(queue));
+      const queueWorker = new QueueWorker(link.forQueue(queue), handlers, terms, standby);
+      this.all.push(queueWorker);
+      this.#order.add(queueWorker, weights.get(queue));
     }
   }
 
   /** Asks the ledger for the failures that the worker has handlers for, unless that is done. It must precede any claim. */
-  async register({ retry, scope }: Manner): Promise<void> {
+  async register({ retry, scope }: SendOptions): Promise<void> {
     for (const queue of this.#unregistered) {
       const body = JSON.stringify({ names: this.#options.handlers.names(queue + FAILURE_SUFFIX) });
       await this.link
@@ -75,43 +75,48 @@ export class Sessions {
   }
 
   /** False while another queue's job is held that may be what crashes its workers. */
-  mayClaim(session: Session): boolean {
-    return this.all.every((other) => other === session || !other.leases.hasSuspect);
+  mayClaim(queueWorker: QueueWorker): boolean {
+    return this.all.every((other) => other === queueWorker || !other.leases.hasSuspect);
   }
 
   /** Claims for this many slots from the first queue that has jobs, with a long poll of `waitMs`. */
-  async claim(slots: number, waitMs: number, manner: Manner): Promise<Delivery | undefined> {
+  async claim(slots: number, waitMs: number, sendOptions: SendOptions): Promise<Delivery | undefined> {
     const order = this.#allowed();
     const [first] = order;
     if (!first) return undefined;
-    if (order.length === 1) return this.#note(order, first, await first.claim(first.wanted(slots), waitMs, manner));
-    const entries = order.map((session) => ({ queue: session.link.queue, ...session.wanted(slots) }));
-    const { session = first, attempts } = await this.#pollAll(new Claim(entries), waitMs, manner);
-    return this.#note(order, session, attempts);
+    if (order.length === 1)
+      return this.#note(order, first, await first.claim(first.wanted(slots), waitMs, sendOptions));
+    const entries = order.map((queueWorker) => ({ queue: queueWorker.link.queue, ...queueWorker.wanted(slots) }));
+    const { queueWorker = first, attempts } = await this.#pollAll(new Claim(entries), waitMs, sendOptions);
+    return this.#note(order, queueWorker, attempts);
   }
 
   /** The same without waiting, in a request for each queue. Only those tell why a queue has given nothing. */
-  async claimInTurn(slots: number, manner: Manner): Promise<Delivery | undefined> {
+  async claimInTurn(slots: number, sendOptions: SendOptions): Promise<Delivery | undefined> {
     const order = this.#allowed();
-    for (const session of order) {
-      const attempts = await session.claim(session.wanted(slots), 0, manner);
-      if (attempts.length > 0) return this.#note(order, session, attempts);
+    for (const queueWorker of order) {
+      const attempts = await queueWorker.claim(queueWorker.wanted(slots), 0, sendOptions);
+      if (attempts.length > 0) return this.#note(order, queueWorker, attempts);
     }
     return undefined;
   }
 
   /** Claims more jobs for a batch. */
-  async claimNamed(session: Session, name: string, count: number, waitMs: number, manner: Manner) {
-    return this.#note([session], session, await session.claim({ count, names: [name] }, waitMs, manner));
+  async claimNamed(queueWorker: QueueWorker, name: string, count: number, waitMs: number, sendOptions: SendOptions) {
+    return this.#note(
+      [queueWorker],
+      queueWorker,
+      await queueWorker.claim({ count, names: [name] }, waitMs, sendOptions),
+    );
   }
 
   /** Settles a wave. If its queue is first in the order, the same request claims for this many slots. */
-  async settle(session: Session, wave: readonly Attempt[], slots: number): Promise<Delivery | undefined> {
-    if (wave.every(isStillUnreadable)) this.#order.postpone(session);
+  async settle(queueWorker: QueueWorker, wave: readonly Attempt[], slots: number): Promise<Delivery | undefined> {
+    if (wave.every(isStillUnreadable)) this.#order.postpone(queueWorker);
     else this.#order.resume();
-    const claims = slots > 0 && this.#order.current()[0] === session && this.mayClaim(session);
-    const attempts = await session.settle(wave, claims ? slots : 0);
-    return claims ? this.#note([session], session, attempts) : undefined;
+    const claims = slots > 0 && this.#order.current()[0] === queueWorker && this.mayClaim(queueWorker);
+    const attempts = await queueWorker.settle(wave, claims ? slots : 0);
+    return claims ? this.#note([queueWorker], queueWorker, attempts) : undefined;
   }
 
   /** Ends the heartbeats and the requests in progress. */
@@ -127,29 +132,32 @@ export class Sessions {
     this.abandon();
     try {
       await bounded({}, SIGN_OFF_MS, async (scope) => {
-        const manner = { retry: NO_RETRY, scope };
-        const parts = [this.#releaseUnanswered(manner), ...this.all.map((session) => session.signOff(manner))];
+        const sendOptions = { retry: NO_RETRY, scope };
+        const parts = [
+          this.#releaseUnanswered(sendOptions),
+          ...this.all.map((queueWorker) => queueWorker.signOff(sendOptions)),
+        ];
         for (const part of await Promise.allSettled(parts)) if (part.status === "rejected") throw part.reason;
       });
     } catch (error) {
       logger.warn(`the worker of ${queue} could not sign off: ${messageOf(error)}`);
     }
-    for (const session of this.all) session.reportUnsettled();
+    for (const queueWorker of this.all) queueWorker.reportUnsettled();
   }
 
-  #allowed(): Session[] {
+  #allowed(): QueueWorker[] {
     const order = this.#order.current();
     const suspect = order.find(({ leases }) => leases.hasSuspect);
     return suspect ? [suspect] : order;
   }
 
-  #note(tried: readonly Session[], session: Session, attempts: Attempt[]): Delivery | undefined {
-    const delivery = attempts.length > 0 ? { session, attempts } : undefined;
-    this.#order.note(tried, delivery?.session, attempts.length);
+  #note(tried: readonly QueueWorker[], queueWorker: QueueWorker, attempts: Attempt[]): Delivery | undefined {
+    const delivery = attempts.length > 0 ? { queueWorker, attempts } : undefined;
+    this.#order.note(tried, delivery?.queueWorker, attempts.length);
     return delivery;
   }
 
-  async #pollAll(claim: Claim<Entries>, waitMs: number, manner: Manner) {
+  async #pollAll(claim: Claim<Entries>, waitMs: number, sendOptions: SendOptions) {
     const { robot } = this.link;
     const fields: Wire<"QueuesClaimRequest"> = {
       robot,
@@ -158,19 +166,19 @@ export class Sessions {
       wait: `${Math.ceil(waitMs)}ms`,
     };
     const { body, attempts } = await this.#claims
-      .post<Wire<"ClaimedFromQueue"> | undefined>("/claim", JSON.stringify(fields), claim, manner)
+      .post<Wire<"ClaimedFromQueue"> | undefined>("/claim", JSON.stringify(fields), claim, sendOptions)
       .catch(explainOlderServer("a worker of several queues"));
-    const session = this.all.find(({ link }) => link.queue === body?.queue);
-    if (body && !session)
+    const queueWorker = this.all.find(({ link }) => link.queue === body?.queue);
+    if (body && !queueWorker)
       throw new ActaError(`the server sent jobs of ${body.queue}, which this worker does not serve`);
-    session?.receive(attempts);
-    return { session, attempts };
+    queueWorker?.receive(attempts);
+    return { queueWorker, attempts };
   }
 
-  async #releaseUnanswered(manner: Manner): Promise<void> {
+  async #releaseUnanswered(sendOptions: SendOptions): Promise<void> {
     for (const claim of [...this.#claims.unanswered]) {
-      const { session, attempts } = await this.#pollAll(claim, 0, manner);
-      await session?.settle(attempts, 0, manner);
+      const { queueWorker, attempts } = await this.#pollAll(claim, 0, sendOptions);
+      await queueWorker?.settle(attempts, 0, sendOptions);
     }
   }
 }
