@@ -11,16 +11,16 @@ import type { Metadata } from "../metadata.js";
 import { checkFlag, qualify } from "../names.js";
 import type { Fixed } from "../schema.js";
 import { type Duration, limitMs, moment, type Time } from "../time.js";
-import { Family } from "./family.js";
 import { attachmentsOf, Results } from "./files.js";
 import { FAILURE_SUFFIX } from "./handlers.js";
 import { holdLimit, type HoldOptions } from "./hold.js";
-import { Journal } from "./journal.js";
 import type { Run } from "./run.js";
-import { isInStepOf } from "./step-context.js";
-import { checkStepName, SPAWN_PREFIX } from "./step-names.js";
-import type { Place } from "./trail.js";
 import { callSite } from "./waits/call-site.js";
+import { Family } from "./waits/family.js";
+import { Journal } from "./waits/journal.js";
+import type { Place } from "./waits/run-progress.js";
+import { isInStepOf } from "./waits/step-context.js";
+import { checkStepName, SPAWN_PREFIX } from "./waits/step-names.js";
 import { Waits } from "./waits/waits.js";
 
 export interface WaitOptions {
@@ -236,7 +236,7 @@ export class ActiveJob<Payload = unknown> {
    */
   patched(name: string): Promise<boolean> {
     const ask = () => this.#run.track(() => this.#waits.patched(name));
-    return isInStepOf(this.#run) ? ask() : this.#journal.trail.overWait(ask);
+    return isInStepOf(this.#run) ? ask() : this.#journal.runProgress.overWait(ask);
   }
 
   /** Adds up to 5,000 children, all or none. A later run gets the ids saved under `step`, without reading `items`. */
@@ -295,11 +295,11 @@ export class ActiveJob<Payload = unknown> {
 
   #step<T>(name: string, operation: () => Promise<T>): Promise<T> {
     const ended = this.#run.track(operation);
-    return isInStepOf(this.#run) ? ended : this.#journal.trail.overStep(name, ended);
+    return isInStepOf(this.#run) ? ended : this.#journal.runProgress.overStep(name, ended);
   }
 
   #wait<T>(operation: (place: Place) => Promise<T>): Promise<T> {
-    return this.#journal.trail.overWait((place) => this.#run.trackWait(() => operation(place)));
+    return this.#journal.runProgress.overWait((place) => this.#run.trackWait(() => operation(place)));
   }
 
   get #waits(): Waits {

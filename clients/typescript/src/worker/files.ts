@@ -6,7 +6,7 @@ import { checkSource, measure, type NewAttachment } from "../attachments/source.
 import { uploadResult } from "../attachments/upload.js";
 import { bounded, CALL_OPTIONS, type CallOptions } from "../bounds.js";
 import { refuseUnknown, ValidationError } from "../errors.js";
-import type { Journal } from "./journal.js";
+import type { Journal } from "./waits/journal.js";
 
 export function attachmentsOf({ run, send }: Journal): Attachments {
   return new Attachments({

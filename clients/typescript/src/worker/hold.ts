@@ -3,8 +3,8 @@
 import { ApiError, explainOlderServer, refuseUnknown, ValidationError } from "../errors.js";
 import { checkName } from "../names.js";
 import { formatMoment, moment, type Time } from "../time.js";
-import type { Journal } from "./journal.js";
 import { plain } from "./outcome.js";
+import type { Journal } from "./waits/journal.js";
 
 export interface HoldOptions {
   /** The limit's name. By default it is the most specific one that applies to the job. */

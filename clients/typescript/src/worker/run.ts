@@ -9,11 +9,11 @@ import { messageOf } from "../thrown.js";
 import { setImmediate } from "../timers.js";
 import { ActiveJob } from "./active-job.js";
 import type { Attempt } from "./attempt.js";
-import { Branches } from "./branches.js";
 import type { Call } from "./call.js";
 import { excused, fromError, givenBack, type Outcome, stopped, succeeded } from "./outcome.js";
 import { isTermination, sharesSignal } from "./signals.js";
-import { isInStepOf } from "./step-context.js";
+import { Branches } from "./waits/branches.js";
+import { isInStepOf } from "./waits/step-context.js";
 
 /** An outcome that stands whatever the handler does next, and the error that tells it so. */
 interface Verdict {

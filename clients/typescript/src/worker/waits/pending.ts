@@ -1,7 +1,7 @@
 // Joins the waits of a run that are not over into the one outcome that the ledger takes.
 
-import type { Journal } from "../journal.js";
 import { type Outcome, plain } from "../outcome.js";
+import type { Journal } from "./journal.js";
 
 const CHILDREN = "acta.children";
 const ANY_SIGNAL = "acta.signals";

@@ -1,9 +1,9 @@
 // Binds the entries of the ledger's log of signals and timeouts to waits, each to at most one.
 
-import type { Journal } from "../journal.js";
-import { ENTRY_PREFIX, short, WAIT_PREFIX } from "../step-names.js";
-import type { Place } from "../trail.js";
+import type { Journal } from "./journal.js";
 import { deadlineOf, timeOf } from "./pending.js";
+import type { Place } from "./run-progress.js";
+import { ENTRY_PREFIX, short, WAIT_PREFIX } from "./step-names.js";
 
 export const UNTIL_PREFIX = `${WAIT_PREFIX}until:`;
 const END_PREFIX = `${WAIT_PREFIX}end:`;

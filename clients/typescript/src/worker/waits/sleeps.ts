@@ -1,8 +1,8 @@
 // Finds the saved deadline of a sleep.
 
-import type { Journal } from "../journal.js";
-import { SLEEP_PREFIX, WAIT_PREFIX } from "../step-names.js";
+import type { Journal } from "./journal.js";
 import { deadlineOf, timeOf } from "./pending.js";
+import { SLEEP_PREFIX, WAIT_PREFIX } from "./step-names.js";
 
 /** What a sleep asks for in this run. */
 export interface Sleep {

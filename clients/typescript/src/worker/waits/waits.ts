@@ -4,14 +4,14 @@ import { ValidationError } from "../../errors.js";
 import type { ChildCounts } from "../../job.js";
 import { checkName } from "../../names.js";
 import type { Moment } from "../../time.js";
-import type { Family } from "../family.js";
-import type { Journal } from "../journal.js";
-import { isInStepOf } from "../step-context.js";
-import { CHILDREN_PREFIX, ENTRY_PREFIX, labelOf, PATCH_PREFIX, short, WAIT_PREFIX } from "../step-names.js";
-import type { Place } from "../trail.js";
+import type { Family } from "./family.js";
+import type { Journal } from "./journal.js";
 import { Pending, RESERVED_SIGNALS } from "./pending.js";
+import type { Place } from "./run-progress.js";
 import { SignalLog, UNTIL_PREFIX } from "./signal-log.js";
 import { namedSleep, type Origin, type Sleep, unnamedSleep } from "./sleeps.js";
+import { isInStepOf } from "./step-context.js";
+import { CHILDREN_PREFIX, ENTRY_PREFIX, labelOf, PATCH_PREFIX, short, WAIT_PREFIX } from "./step-names.js";
 
 /** The notes that show how far a run has come. */
 const MARKING_NOTES = [`${WAIT_PREFIX}sleep:`, UNTIL_PREFIX, `${WAIT_PREFIX}children:`];
@@ -53,7 +53,7 @@ export class Waits {
     const identity = `${short(signal)}:${waitLabel(name)}`;
     const id = `${this.#count(`signal:${identity}`)}:${identity}`;
     const call = this.#count("signal");
-    const hasPassed = journal.trail.passedSoFar();
+    const hasPassed = journal.runProgress.passedSoFar();
     journal.reach(UNTIL_PREFIX + id);
     return this.#alone(`signal:${identity}`, name, async () => {
       await journal.load();

@@ -1,8 +1,8 @@
 // The names of saved steps. The Rust library and the Python client use the same, so any of them can resume a job.
 
 import { createHash } from "node:crypto";
-import { ValidationError } from "../errors.js";
-import { checkLabel } from "../names.js";
+import { ValidationError } from "../../errors.js";
+import { checkLabel } from "../../names.js";
 
 /** The deadline of an unnamed sleep. */
 export const SLEEP_PREFIX = "sleep:";

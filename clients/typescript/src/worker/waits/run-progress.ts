@@ -8,7 +8,7 @@ export interface Place {
   readonly nextNotes: string[];
 }
 
-export class Trail {
+export class RunProgress {
   #place: Place = { after: null, nextNotes: [] };
   /** Each step that has ended, with the number of those before it. */
   readonly #passed = new Map<string, number>();

@@ -1,4 +1,4 @@
-import { setImmediate } from "../timers.js";
+import { setImmediate } from "../../timers.js";
 
 /** The operations that a handler has in progress. Concurrent branches can have several at once. */
 export class Branches {

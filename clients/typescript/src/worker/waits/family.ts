@@ -1,14 +1,14 @@
 // A running job's children and dependencies.
 
-import { uploadInputs } from "../attachments/upload.js";
-import { prepare, type Target } from "../batch.js";
-import { bounded } from "../bounds.js";
-import { writeThrough } from "../enqueue-hooks.js";
-import { batchTryMs, paged, type Query } from "../http.js";
-import { type CheckedItem, formatItems, type NamedItem } from "../items.js";
-import { type ChildCounts, type LinkedJob, toChildCounts, toLinkedJob } from "../job.js";
-import { traceHeaders } from "../tracing.js";
-import type { Wire } from "../wire.js";
+import { uploadInputs } from "../../attachments/upload.js";
+import { prepare, type Target } from "../../batch.js";
+import { bounded } from "../../bounds.js";
+import { writeThrough } from "../../enqueue-hooks.js";
+import { batchTryMs, paged, type Query } from "../../http.js";
+import { type CheckedItem, formatItems, type NamedItem } from "../../items.js";
+import { type ChildCounts, type LinkedJob, toChildCounts, toLinkedJob } from "../../job.js";
+import { traceHeaders } from "../../tracing.js";
+import type { Wire } from "../../wire.js";
 import type { Journal } from "./journal.js";
 import { checkStepName, SPAWN_PREFIX } from "./step-names.js";
 

@@ -1,21 +1,21 @@
 // What a running job reads from the ledger and writes to it: steps, progress and its log.
 
-import type { Scope } from "../bounds.js";
-import type { Cipher } from "../encryption/cipher.js";
-import { ApiError, DecryptionError, LeaseLostError, ValidationError } from "../errors.js";
-import { get, type Page, type Query, type Reply, type Request } from "../http.js";
-import { decode, encode, isRecord, withMember } from "../json.js";
-import { messageOf } from "../thrown.js";
-import type { Wire } from "../wire.js";
-import type { Run } from "./run.js";
+import type { Scope } from "../../bounds.js";
+import type { Cipher } from "../../encryption/cipher.js";
+import { ApiError, DecryptionError, LeaseLostError, ValidationError } from "../../errors.js";
+import { get, type Page, type Query, type Reply, type Request } from "../../http.js";
+import { decode, encode, isRecord, withMember } from "../../json.js";
+import { messageOf } from "../../thrown.js";
+import type { Wire } from "../../wire.js";
+import type { Run } from "../run.js";
+import { RunProgress } from "./run-progress.js";
 import { asStepOf, stepsOf } from "./step-context.js";
 import { AWAITED_PREFIX, ENTRY_PREFIX, INNER_PREFIX, OUTER_PREFIX, short } from "./step-names.js";
-import { Trail } from "./trail.js";
 
 type StepList = Page<Wire<"Step">> & { waitsForAny?: boolean };
 
 export class Journal {
-  readonly trail = new Trail();
+  readonly runProgress = new RunProgress();
   readonly #saved = new Map<string, unknown>();
   readonly #earlier = new Set<string>();
   readonly #reached = new Set<string>();
@@ -43,7 +43,7 @@ export class Journal {
       );
     }
     const outer = stepsOf(this.run);
-    const { nextNotes } = this.trail.place;
+    const { nextNotes } = this.runProgress.place;
     return this.#once(name, async () => {
       if (outer.length > 0) {
         await this.keep(OUTER_PREFIX + short(name), outer);
