@@ -31,7 +31,7 @@ if os.path.exists("unloadable"):
     raise SystemExit(4)
 if options.get("diesOnReceipt") and __name__ != "__main__":
     # The child can no longer unpickle a job.
-    del acta._child_process.Start
+    del acta._worker.isolation.child.Start
 tenant = ContextVar("tenant", default=None)
 kept = []
 

@@ -37,6 +37,15 @@ CHANGED_PYTHON_EXPECTATIONS = [
     # An input that a Robocorp loop leaves open is retried.
     ("test_robocorp_endings.py", '("business", "left-open"', '("system", "left-open"'),
 ]
+# Private names that the imports, fixtures and helpers of the old tests use, and where they are now.
+MOVED_PYTHON_NAMES = {
+    "acta._call_site": "acta._worker.waits.call_site",
+    "acta._in_process": "acta._worker.in_process",
+    "acta._key": "acta._encryption.keys",
+    "acta._probe": "acta._worker.health.server",
+    "acta._session": "acta._worker.session",
+    "from acta import _step_values": "from acta._worker.waits import step_values as _step_values",
+}
 CHANGED_TYPESCRIPT_TESTS = [
     # Only a failed call shrinks a batch.
     "a batch stops waiting when its claim brings a job that cannot join it",
@@ -73,6 +82,14 @@ def change_python_expectations(release):
         file.write_text(source.replace(old, new))
 
 
+def move_python_names(release):
+    for file in release.glob("clients/python/tests/*.py"):
+        source = file.read_text()
+        for old, new in MOVED_PYTHON_NAMES.items():
+            source = source.replace(old, new)
+        file.write_text(source)
+
+
 def build_typescript(package):
     (package / "node_modules").symlink_to(REPOSITORY / "clients/typescript/node_modules")
     run("npm", "run", "build", "--", "--noCheck", cwd=package)
@@ -99,6 +116,7 @@ def test_the_new_python_client_passes_the_old_tests(release):
     # This interpreter has the new client. Without the old source, no test can import that by accident.
     shutil.rmtree(release / "clients/python/src")
     change_python_expectations(release)
+    move_python_names(release)
     ignored = [f"--ignore=tests/{name}" for name in PRIVATE_PYTHON_FILES]
     ignored += [f"--deselect=tests/{name}" for name in CHANGED_PYTHON_TESTS]
     plugins = Path(__file__).with_name("plugins")

@@ -59,7 +59,7 @@ def environment(server, monkeypatch):
 @pytest.fixture
 def frequent_heartbeats(monkeypatch):
     """Robots hear of a cancel soon. A short lease would do that too, but it expires on a machine that stalls."""
-    monkeypatch.setattr("acta._session._MAX_HEARTBEAT_INTERVAL", 0.1)
+    monkeypatch.setattr("acta._worker.session._MAX_HEARTBEAT_INTERVAL", 0.1)
 
 
 @pytest.fixture
@@ -145,5 +145,5 @@ def drain(request, monkeypatch):
 @pytest.fixture
 def punctual(monkeypatch, frequent_heartbeats):
     """A stall of the machine excuses no timeout."""
-    monkeypatch.setattr("acta._item._FROZEN", TIMEOUT)
+    monkeypatch.setattr("acta._worker.item._FROZEN", TIMEOUT)
     monkeypatch.setattr("acta._contact._SILENCE", TIMEOUT)

@@ -242,3 +242,8 @@ def test_an_upload_is_repeated_after_its_job_has_timed_out(client, queue, gatewa
         gateway.on_sent = gateway.once_after(len(BINARY_DATA) // 2)
         item.attach(BINARY_DATA, "late")
     assert (contents(client, job.id) == [("late", 1, BINARY_DATA)], gateway.interruptions) == (True, 1)
+
+
+def test_a_step_saves_an_attachment_under_the_class_name_of_earlier_releases(app):
+    app.start(lambda item: item.step("report", lambda: item.attach(b"total", "report.txt")).name)
+    assert (app.job.output, app.steps["report"]["class"]) == ("report.txt", "acta._attachment:Attachment")

@@ -157,7 +157,7 @@ def settle_in_blocks(items):
 
 @pytest.mark.parametrize("handler", [collect_errors, settle_in_blocks])
 def test_a_batch_that_catches_its_timeout_uses_no_attempts(plain, monkeypatch, handler):
-    monkeypatch.setattr("acta._batches._END_BY", 0.001)
+    monkeypatch.setattr("acta._worker.batches.collector._END_BY", 0.001)
     add(plain, [0], retryable=False)
     add(plain, [0, 0], timeout=1000)
     worker_of(plain, handler, isolation=True).run(wait=0)
@@ -190,8 +190,8 @@ def test_a_hook_has_results_to_map_after_a_wait(plain, caplog):
 
 
 def test_the_jobs_of_a_hanging_batch_are_released_without_waiting_for_it(plain, monkeypatch):
-    monkeypatch.setattr("acta._in_process._PATIENCE", TIMEOUT * 2)
-    monkeypatch.setattr("acta._batches._END_BY", 0.0005)
+    monkeypatch.setattr("acta._worker.in_process._PATIENCE", TIMEOUT * 2)
+    monkeypatch.setattr("acta._worker.batches.collector._END_BY", 0.0005)
     go = threading.Event()
     add(plain, [0, 0], timeout=1000)
     with running(worker_of(plain, lambda items: go.wait(TIMEOUT) and sizes(items))):
@@ -213,7 +213,7 @@ def test_a_batch_waits_until_it_is_full_and_drops_a_cancelled_job(client, proxie
 
 
 def test_a_timeout_cuts_the_wait_and_a_shutdown_releases_an_open_batch(plain, monkeypatch):
-    monkeypatch.setattr("acta._batches._BEGIN_BY", 0.0001)
+    monkeypatch.setattr("acta._worker.batches.collector._BEGIN_BY", 0.0001)
     with running(worker_of(plain, sizes, wait=3600)):
         add(plain, [0], timeout=1000)
         eventually(lambda: results(plain) == [1])

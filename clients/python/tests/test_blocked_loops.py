@@ -248,13 +248,13 @@ def test_a_blocking_result_on_the_applications_loop_is_reported(client, queue, c
 
 def test_a_blocked_loop_is_reported_once_with_its_place(queue, caplog, monkeypatch):
     # Until the handler runs, so that a stall of the machine is not reported in its place.
-    monkeypatch.setattr("acta._coroutines._LONG_BLOCK", TIMEOUT)
+    monkeypatch.setattr("acta._worker.coroutines._LONG_BLOCK", TIMEOUT)
     queue.enqueue()
     worker = acta.Worker(queue)
 
     @worker.handler
     async def hog(_):
-        monkeypatch.setattr("acta._coroutines._LONG_BLOCK", 0.5)
+        monkeypatch.setattr("acta._worker.coroutines._LONG_BLOCK", 0.5)
         eventually(lambda: "has been blocked" in caplog.text)
         threading.Event().wait(0.3)
 
@@ -268,8 +268,8 @@ def test_a_worker_claims_nothing_while_its_loop_is_blocked(client, queue, proxy,
         count = len(proxy.seen("heartbeat"))
         eventually(lambda: len(proxy.seen("heartbeat")) >= count + 2)
 
-    monkeypatch.setattr("acta._coroutines._LONG_BLOCK", 0.5)
-    monkeypatch.setattr("acta._session._MAX_HEARTBEAT_INTERVAL", 1)
+    monkeypatch.setattr("acta._worker.coroutines._LONG_BLOCK", 0.5)
+    monkeypatch.setattr("acta._worker.session._MAX_HEARTBEAT_INTERVAL", 1)
     worker, done = acta.Worker(proxied, concurrency=2), threading.Event()
 
     @worker.handler

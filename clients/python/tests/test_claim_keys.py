@@ -45,7 +45,7 @@ def test_a_worker_that_stops_releases_an_unanswered_claim(queue, gateway, gated,
 
 
 def test_a_worker_releases_the_claim_of_a_settle_that_hangs(queue, gateway, gated, monkeypatch):
-    monkeypatch.setattr("acta._pool._ABORT_TIMEOUT", 0)
+    monkeypatch.setattr("acta._worker.pool._ABORT_TIMEOUT", 0)
     queue.enqueue_many([{}] * 2)
     worker, done = acta.Worker(gated, grace=0), threading.Event()
     worker.handler(lambda _: None)

@@ -295,7 +295,7 @@ def test_the_processes_of_a_named_robot_have_names_of_their_own(queue):
 STUBBORN = """
 import asyncio, multiprocessing
 
-acta._pool._ABORT_TIMEOUT = 0
+acta._worker.pool._ABORT_TIMEOUT = 0
 
 @worker.task
 async def thread() -> None:

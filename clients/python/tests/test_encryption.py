@@ -14,7 +14,7 @@ from pydantic import AfterValidator, AliasPath, BaseModel, Field, RootModel, Sec
 from robocorp.log import iter_decoded_log_format_from_stream
 
 import acta
-from acta._key import parse_keys
+from acta._encryption.keys import parse_keys
 from databases import PostgresServer, create_outbox, database, with_asyncpg, with_dbapi
 from endings import endings
 from support import REPOSITORY, TIMEOUT, run
@@ -205,8 +205,8 @@ def slow_settles(kit, clocked, monkeypatch):
             driver._move_clock(driver.now + timedelta(**delay))
             return claimed
 
-        driver, original = kit.driver(), acta._session.Session.settle
-        monkeypatch.setattr(acta._session.Session, "settle", settle)
+        driver, original = kit.driver(), acta._worker.session.Session.settle
+        monkeypatch.setattr(acta._worker.session.Session, "settle", settle)
 
     return slow_down
 

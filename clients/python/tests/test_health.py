@@ -13,7 +13,7 @@ import httpx
 import pytest
 
 import acta
-from acta._probe import Probe, parse_address
+from acta._worker.health.server import Probe, parse_address
 from support import REPOSITORY, TIMEOUT, background, eventually, run
 
 COMMAND = Path(sys.executable).with_name("acta-worker")
@@ -24,7 +24,7 @@ import os, time
 import acta, httpx
 from support.clocks import reach_timeout
 
-acta._in_process._PATIENCE = 0
+acta._worker.in_process._PATIENCE = 0
 first = acta.Worker(acta.Client().queue(os.environ["QUEUE"] + "-first"), health=os.environ["HEALTH"])
 first.handler(print)
 second = acta.Worker(acta.Client().queue(os.environ["QUEUE"]))
@@ -60,7 +60,7 @@ def app(tmp_path, queue, address, monkeypatch):
 
 @pytest.fixture
 def worker(queue, address, monkeypatch):
-    monkeypatch.setattr("acta._health._STALL", 1)
+    monkeypatch.setattr("acta._worker.health.check._STALL", 1)
     worker = acta.Worker(queue, health=address)
     yield worker
     worker.stop()
@@ -114,7 +114,7 @@ def test_an_application_that_blocks_the_loop_of_an_idle_worker_fails_the_probe(w
 def test_a_stalled_watch_loop_fails_the_probe(worker, address, monkeypatch):
     flowing = threading.Event()
     flowing.set()
-    monkeypatch.setattr("acta._in_process.InProcess.watch", lambda _: flowing.wait(TIMEOUT))
+    monkeypatch.setattr("acta._worker.in_process.InProcess.watch", lambda _: flowing.wait(TIMEOUT))
     worker.handler(print)
     running = background(worker.run)
     eventually(lambda: probe(address) == HEALTHY)

@@ -61,7 +61,7 @@ def test_a_timeout_is_reported_while_its_handler_hangs(client, queue, robot, mon
         pass_deadline(item)
         eventually(lambda: client.job(job.id).state == "failed")
 
-    monkeypatch.setattr("acta._in_process._PATIENCE", TIMEOUT * 2)
+    monkeypatch.setattr("acta._worker.in_process._PATIENCE", TIMEOUT * 2)
     job = queue.enqueue(timeout=600, max_attempts=1)
     work(robot, queue, hang)
     assert (client.job(job.id).failure.code, endings(client, job)) == ("timeout", ["timed-out"])
@@ -164,7 +164,7 @@ def test_only_the_handler_that_blocks_the_loop_times_out(client, queue, monkeypa
         if len(items) == 1:
             await asyncio.Event().wait()
         elif len(items) == 2:
-            monkeypatch.setattr("acta._coroutines._LONG_BLOCK", 0.2)
+            monkeypatch.setattr("acta._worker.coroutines._LONG_BLOCK", 0.2)
             eventually(lambda: items[0]._was_held_up)
             for each in items:
                 pass_deadline(each)
@@ -183,8 +183,8 @@ def test_a_job_that_blocks_the_loop_at_a_second_shutdown_is_left_to_lose_its_lea
         worker.stop()
         done.wait(TIMEOUT)
 
-    pools, run = [], acta._pool.Pool.run
-    monkeypatch.setattr("acta._pool.Pool.run", lambda pool, *rest: pools.append(pool) or run(pool, *rest))
+    pools, run = [], acta._worker.pool.Pool.run
+    monkeypatch.setattr("acta._worker.pool.Pool.run", lambda pool, *rest: pools.append(pool) or run(pool, *rest))
     for name in ("_pool._ABORT_TIMEOUT", "_session._EXIT_DELAY_MS", "_coroutines._LONG_BLOCK"):
         monkeypatch.setattr(f"acta.{name}", 0)
     job, worker, ends = queue.enqueue(), worker_of(queue, block, grace=0), [threading.Event(), threading.Event()]
@@ -199,8 +199,8 @@ def test_a_silent_server_does_not_hold_up_a_stop(queue, proxy, proxied, monkeypa
         proxy.on_request = lambda *_: over.wait(TIMEOUT * 2)
         worker.stop()
 
-    monkeypatch.setattr("acta._pool._ABORT_TIMEOUT", 0)
-    monkeypatch.setattr("acta._pool.STOP_TIMEOUT", 0.5)
+    monkeypatch.setattr("acta._worker.pool._ABORT_TIMEOUT", 0)
+    monkeypatch.setattr("acta._worker.pool.STOP_TIMEOUT", 0.5)
     queue.enqueue()
     worker, over = worker_of(proxied, fall_silent, grace=0), threading.Event()
     try:

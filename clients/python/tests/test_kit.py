@@ -204,8 +204,8 @@ def test_a_job_that_cannot_end_is_explained(app):
 
 
 def test_endless_work_is_bounded(app, monkeypatch):
-    monkeypatch.setattr("acta._driver._MAX_RUNS", 5)
-    monkeypatch.setattr("acta._driver._MAX_SKIPS", 5)
+    monkeypatch.setattr("acta._testing.driver._MAX_RUNS", 5)
+    monkeypatch.setattr("acta._testing.driver._MAX_SKIPS", 5)
     app.start(lambda item: [item.sleep(DAY, step="day") for _ in range(100)])
     with pytest.raises(acta.ActaError, match="has not finished after 5 skips"):
         app.finish()

@@ -10,7 +10,7 @@ import pytest
 from pydantic import AfterValidator, AliasPath, BaseModel, Field, HttpUrl, SecretBytes, SecretStr
 
 import acta
-from acta import _step_values
+from acta._worker.waits import step_values
 
 T = TypeVar("T")
 
@@ -90,7 +90,7 @@ def test_a_step_keeps_a_model(queue, value):
     for item in queue.items():
         with item:
             seen.append(item.step("make", lambda: value if not seen else None))
-            _step_values._classes.clear()  # As in another process.
+            step_values._classes.clear()  # As in another process.
             assert item.attempts == 2
     assert seen == [value, value]
 
@@ -143,12 +143,12 @@ def test_a_declared_secret_is_stored_in_plain_text(client, queue):
     worker.run(wait=0)
     job = client.job(added.id)
     assert job.payload["value"]["password"] == job.output["password"] == "hunter2"
-    assert _step_values.freeze(LOGIN)["typed"]["password"] == "hunter2"
+    assert step_values.freeze(LOGIN)["typed"]["password"] == "hunter2"
 
 
 @pytest.mark.parametrize("secret", [SecretStr("hunter2"), SecretBytes(b"hunter2")], ids=name_of)
 def test_an_undeclared_secret_is_refused(queue, secret):
-    for store in (queue.enqueue, echo_task(queue, Any)[1].enqueue, _step_values.freeze):
+    for store in (queue.enqueue, echo_task(queue, Any)[1].enqueue, step_values.freeze):
         with pytest.raises((TypeError, ValueError)) as refusal:
             store(secret)
         assert "hunter2" not in str(refusal.value)

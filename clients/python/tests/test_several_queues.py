@@ -86,7 +86,7 @@ def test_a_job_that_keeps_losing_its_lease_keeps_other_queues_away_for_a_while(s
 
 
 def test_an_idle_worker_warns_of_a_queue_of_the_wrong_kind(client, queues, caplog, monkeypatch):
-    monkeypatch.setattr("acta._claim.LONG_POLL", 0.05)
+    monkeypatch.setattr("acta._worker.claims.LONG_POLL", 0.05)
     client.queue(queues[1].name.replace("jobs", "plain")).enqueue()
     worker = acta.Worker(queues)
     task = worker.task(name="task", queue=queues[0])(lambda: "done")
@@ -119,7 +119,7 @@ def test_the_queues_sign_off_together(proxy, plain, monkeypatch):
     worker = acta.Worker([client.queue(plain.name + letter) for letter in "abc"])
     worker.handler(print)
     proxy.on_sent = hold_sign_off
-    monkeypatch.setattr("acta._session._HEARTBEAT_TIMEOUT", TIMEOUT * 2)
+    monkeypatch.setattr("acta._worker.session._HEARTBEAT_TIMEOUT", TIMEOUT * 2)
     worker.run(wait=0)
     assert not meeting.broken
 

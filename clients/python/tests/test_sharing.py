@@ -9,7 +9,7 @@ import pytest
 from opentelemetry import trace
 
 import acta
-from acta._shared_request import SharedRequest
+from acta._sharing.request import SharedRequest
 from support import TIMEOUT, eventually
 
 NUMBERS = {"schema": {"type": "number"}}
@@ -34,7 +34,7 @@ def configure(server, plain):
 def burst(proxy, plain, monkeypatch):
     """Runs `call(queue, payload)` for each payload behind two calls in flight, and then `meanwhile(tasks)`."""
     # So the group is sent when the two calls end, after all have joined it.
-    monkeypatch.setattr("acta._sharing._MAX_WAIT", TIMEOUT)
+    monkeypatch.setattr("acta._sharing.lines._MAX_WAIT", TIMEOUT)
 
     async def run(payloads, call, meanwhile):
         async with acta.AsyncClient(proxy.url) as client:

@@ -11,7 +11,7 @@ import pydantic
 import pytest
 
 import acta
-from acta import _step_values
+from acta._worker.waits import step_values
 from support import run
 
 AT = datetime(2026, 3, 1, 9, 30, 0, 5, timezone(timedelta(hours=5, minutes=45)))
@@ -56,7 +56,7 @@ def test_payloads_and_outputs_are_plain_json_and_steps_keep_their_types(client, 
     for item in queue.items():
         with item:
             seen.append(item.step("make", lambda: value if not seen else None))
-            _step_values._classes.clear()  # As in another process.
+            step_values._classes.clear()  # As in another process.
             assert item.attempts == 2
             item.output = value
     assert (seen, {type(result) for result in seen}) == ([value, value], {type(value)})
@@ -66,7 +66,7 @@ def test_payloads_and_outputs_are_plain_json_and_steps_keep_their_types(client, 
 def test_a_saved_class_is_never_imported_or_called():
     for name in ("wave:Wave_read", "subprocess:Popen"):
         with pytest.raises(acta.ActaError, match="has not imported"):
-            _step_values.thaw({"acta.type": "instance", "class": name, "value": {}})
+            step_values.thaw({"acta.type": "instance", "class": name, "value": {}})
     assert "wave" not in sys.modules
 
 

@@ -147,7 +147,7 @@ def test_changed_code_does_not_shorten_a_sleep(app):
 
 def test_the_call_site_of_a_sleep_is_the_same_in_each_process():
     program = """
-from acta._call_site import call_site
+from acta._worker.waits.call_site import call_site
 def handler(name):
     return call_site(), name in {"a", "b", "c", "d"}, lambda: name
 print(handler("a")[0])

@@ -1,9 +1,7 @@
 """Producers, robots and workers for the Acta job queue."""
 
 from ._async_client import AsyncClient, AsyncQueue
-from ._async_item import AsyncChildren, AsyncItem
-from ._attachment import Attachment
-from ._children import Children
+from ._attachments.attachment import Attachment
 from ._client import Client
 from ._current import current_item
 from ._errors import (
@@ -22,18 +20,20 @@ from ._errors import (
     Undecryptable,
     UnsavableResult,
 )
-from ._isolation import Isolation
-from ._item import Item
 from ._job import Added, Failure, Job, Staged
 from ._middleware import Encryption, Middleware
 from ._options import ItemOptions, NewItem
 from ._queue import Queue
 from ._remainder import Remainder
 from ._schedule import Schedule, ScheduleOptions
-from ._task import Task
 from ._version import __version__
 from ._wire import FOREVER
-from ._worker import Worker
+from ._worker.async_item import AsyncChildren, AsyncItem
+from ._worker.isolation.isolated import Isolation
+from ._worker.item import Item
+from ._worker.task import Task
+from ._worker.waits.family import Children
+from ._worker.worker import Worker
 from ._workflow import ChildCounts, Graph, GraphEdge, GraphNode, JobResult, LinkStatus, Retried, Spawned
 
 __all__ = [

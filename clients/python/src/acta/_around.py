@@ -10,7 +10,7 @@ from typing import Any, Protocol
 
 from ._errors import ActaError, Cancelled, LeaseLost
 from ._http import logger
-from ._outcome import Suspend, ungroup
+from ._worker.outcome import Suspend, ungroup
 
 Hook = Callable[..., Any]
 

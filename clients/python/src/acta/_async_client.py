@@ -8,9 +8,9 @@ from typing import Any
 from typing_extensions import Self, Unpack
 
 from . import _operations, _schedule
-from ._attachment import Attachment, FilePath, Writable
+from ._attachments.attachment import Attachment, FilePath, Writable
+from ._attachments.download import Downloads
 from ._client import BaseClient
-from ._downloads import Downloads
 from ._following import Follower
 from ._job import Added, Job, Staged
 from ._options import ItemOptions, NewItem

@@ -7,9 +7,9 @@ from typing import Any
 from typing_extensions import Self
 
 from . import _operations, _schedule
-from ._attachment import Attachment, FilePath, Writable
-from ._cipher import PlainTextWarning
-from ._downloads import Downloads
+from ._attachments.attachment import Attachment, FilePath, Writable
+from ._attachments.download import Downloads
+from ._encryption.cipher import PlainTextWarning
 from ._endpoint import Endpoint
 from ._following import Follower
 from ._http import Http
@@ -17,7 +17,7 @@ from ._job import Job
 from ._middleware import Chain, Middleware
 from ._queue import Queue
 from ._schedule import Schedule
-from ._staging import Staging
+from ._transaction.staging import Staging
 from ._trust import Verify
 from ._wire import FOREVER, Duration, seconds
 from ._workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried

@@ -12,16 +12,16 @@ from contextlib import nullcontext
 from functools import partial
 
 from ._errors import ActaError, ApiError, Unavailable
-from ._exiting import exit_within
 from ._http import logger
 from ._logging import configure_logging
-from ._pool import STOP_TIMEOUT
-from ._probe import Address, Probe, parse_address
-from ._shutdown import Shutdown
 from ._supervisor import FAILED, MISCONFIGURED, supervise
 from ._version import __version__
 from ._wire import FOREVER
-from ._worker import Worker
+from ._worker.exiting import exit_within
+from ._worker.health.server import Address, Probe, parse_address
+from ._worker.pool import STOP_TIMEOUT
+from ._worker.shutdown import Shutdown
+from ._worker.worker import Worker
 
 _TICK = 0.05
 _EXIT_TIME = 0.4

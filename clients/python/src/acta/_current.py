@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from ._errors import ActaError
 
 if TYPE_CHECKING:
-    from ._item import Item
+    from ._worker.item import Item
 
 current: ContextVar[Item | None] = ContextVar("acta.item", default=None)
 

@@ -3,8 +3,8 @@
 import sys
 from typing import Any
 
-from ._cipher import Cipher
 from ._clock import monotonic
+from ._encryption.cipher import Cipher
 from ._errors import JobFailed
 from ._job import Job
 from ._request import Operation, Pause, Request

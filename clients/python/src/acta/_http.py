@@ -16,7 +16,7 @@ from ._endpoint import Endpoint
 from ._loops import loops
 from ._process import PerProcess
 from ._request import LONG_PATIENCE, Listing, Local, Operation, Pause, Request
-from ._sharing import Sharing
+from ._sharing.lines import Sharing
 from ._transfers import is_file
 from ._trust import Verify
 

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 from typing import Any, TypeVar
 
 from ._around import Around, Hook, name_of
-from ._cipher import Cipher, PlainTextWarning
 from ._current import current
+from ._encryption.cipher import Cipher, PlainTextWarning
 from ._new_items import copy_items
 from ._options import NewItem
 
@@ -86,7 +86,7 @@ class Encryption(Middleware):
 
     def __init__(self, keys: str, *, readable: Sequence[str] = ()) -> None:
         try:
-            from ._key import parse_keys
+            from ._encryption.keys import parse_keys
 
             parsed = parse_keys(keys)
         finally:

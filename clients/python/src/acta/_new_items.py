@@ -4,9 +4,9 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from ._attachments.source import list_files
 from ._job import Added, Job, Staged
 from ._options import NewItem, item_fields
-from ._source import list_files
 
 _MAX_METADATA_ENTRIES = 32
 _MAX_METADATA_BYTES = 4096

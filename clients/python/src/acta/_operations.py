@@ -4,13 +4,13 @@ import uuid
 from collections.abc import Iterable
 from typing import Any
 
-from ._cipher import Cipher
+from ._attachments.upload import upload_inputs
+from ._encryption.cipher import Cipher
 from ._job import Added, Job, parse_added
 from ._new_items import encode_items
 from ._options import NewItem
 from ._request import MAX_PATIENCE, PATIENCE, Listing, Operation, Request
 from ._tracing import trace_headers
-from ._uploads import upload_inputs
 from ._wire import job_path, segment
 from ._workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
 

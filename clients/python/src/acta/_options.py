@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from typing import Any, Literal, TypedDict
 
-from ._attachment import Files
+from ._attachments.attachment import Files
 from ._job import Added, Job, Staged
 from ._wire import NAME_RULE, Duration, fields, is_name
 

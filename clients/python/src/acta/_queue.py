@@ -8,12 +8,10 @@ from typing import Any
 
 from typing_extensions import Unpack
 
-from . import _databases, _operations, _schedule
-from ._cipher import Cipher
+from . import _operations, _schedule
+from ._encryption.cipher import Cipher
 from ._errors import ActaError
 from ._http import Http
-from ._intake import Intake
-from ._item import Item
 from ._job import Added, Job, Staged
 from ._middleware import Chain
 from ._new_items import encode_items
@@ -21,10 +19,13 @@ from ._options import ItemOptions, NewItem
 from ._process import PerProcess
 from ._remainder import Remainder
 from ._schedule import Schedule, ScheduleOptions
-from ._session import Session
-from ._shutdown import Shutdown
-from ._staging import Staging
+from ._transaction.connection import stage, stage_async
+from ._transaction.staging import Staging
 from ._wire import Duration, queue_path, seconds, split_queue
+from ._worker.intake import Intake
+from ._worker.item import Item
+from ._worker.session import Session
+from ._worker.shutdown import Shutdown
 
 
 class BaseQueue:
@@ -72,11 +73,11 @@ class BaseQueue:
         return await self._middleware.enqueue_async(self.name, items, send)
 
     def _stage(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
-        send = partial(_databases.stage, connection, self._staging, self.name)
+        send = partial(stage, connection, self._staging, self.name)
         return self._middleware.enqueue(self.name, items, send)
 
     async def _stage_async(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
-        send = partial(_databases.stage_async, connection, self._staging, self.name)
+        send = partial(stage_async, connection, self._staging, self.name)
         return await self._middleware.enqueue_async(self.name, items, send)
 
 

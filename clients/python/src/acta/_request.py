@@ -4,8 +4,8 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
-from ._sink import Sink
-from ._source import Source
+from ._attachments.destinations import Sink
+from ._attachments.source import Source
 from ._wire import fields
 
 T = TypeVar("T")

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from datetime import date, datetime
 from typing import Any, Literal, TypedDict
 
-from ._cipher import Cipher
+from ._encryption.cipher import Cipher
 from ._new_items import encode_items
 from ._options import NewItem
 from ._request import Operation, Request

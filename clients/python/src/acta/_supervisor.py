@@ -9,7 +9,7 @@ from multiprocessing.process import BaseProcess
 
 from ._clock import monotonic
 from ._http import logger
-from ._shutdown import Shutdown
+from ._worker.shutdown import Shutdown
 
 FAILED = 1
 # A restart would not help.

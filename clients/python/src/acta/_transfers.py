@@ -7,8 +7,8 @@ from typing import Any
 
 import httpx
 
-from ._sink import Sink
-from ._source import Source
+from ._attachments.destinations import Sink
+from ._attachments.source import Source
 
 
 def exchange(client: httpx.Client, source: Source | None, sink: Sink | None, **options: Any) -> httpx.Response:

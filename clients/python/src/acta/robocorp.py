@@ -10,23 +10,23 @@ from robocorp import log
 from robocorp.tasks import ITask, Status, get_current_task, task_cache
 from robocorp.workitems import BaseAdapter, EmptyQueue, State
 
-from . import _outcome
 from ._client import Client
 from ._errors import ActaError
-from ._intake import Intake
-from ._item import Item
 from ._json import snapshot
 from ._middleware import Encryption
 from ._process import Owner, PerProcess
 from ._queue import Queue
 from ._remainder import Remainder, suggest
-from ._robocorp_failures import Failure, as_reported, from_early_end, from_exception, is_deliberate, warn_if_left_open
-from ._robocorp_files import Spool
-from ._robocorp_inputs import ClaimedInput, Input, StartInput, json_setting
-from ._robocorp_outputs import Output, Outputs
-from ._session import Session
-from ._shutdown import Shutdown
+from ._robocorp.failures import Failure, as_reported, from_early_end, from_exception, is_deliberate, warn_if_left_open
+from ._robocorp.files import Spool
+from ._robocorp.inputs import ClaimedInput, Input, StartInput, json_setting
+from ._robocorp.outputs import Output, Outputs
 from ._wire import seconds
+from ._worker import outcome
+from ._worker.intake import Intake
+from ._worker.item import Item
+from ._worker.session import Session
+from ._worker.shutdown import Shutdown
 
 __all__ = ["ActaAdapter", "remainder"]
 
@@ -192,18 +192,18 @@ class ActaAdapter(BaseAdapter):
             self._outputs.enqueue()
         except (ActaError, ValueError, OSError) as error:
             self._outputs.discard(item.id)
-            failed = _outcome.failure(f"could not {what}: {error}", details=_outcome.traceback_details(error))
-            item._settle(item._excused("outage", failed) if _outcome.is_outage(error) else failed)
+            failed = outcome.failure(f"could not {what}: {error}", details=outcome.traceback_details(error))
+            item._settle(item._excused("outage", failed) if outcome.is_outage(error) else failed)
             raise
         if failure is None:
             item.succeed()
         elif isinstance(cause, KeyboardInterrupt):
-            item._settle(item._interrupted(_outcome.from_exception(cause)))
-        elif cause and _outcome.is_outage(cause) and failure.get("type") != "BUSINESS":
+            item._settle(item._interrupted(outcome.from_exception(cause)))
+        elif cause and outcome.is_outage(cause) and failure.get("type") != "BUSINESS":
             item._settle(item._outcome_of_error(cause))
         else:
             business = failure.get("type") == "BUSINESS"
-            details = _outcome.traceback_details(cause) if cause and not business else failure.get("details")
+            details = outcome.traceback_details(cause) if cause and not business else failure.get("details")
             warn_if_left_open(item.id, failure)
             item.fail(_message(failure), business=business, code=failure.get("code"), details=details)
 

@@ -14,17 +14,18 @@ from typing import Any, Literal
 
 from typing_extensions import Self
 
-from . import _enqueued, _http
-from ._cipher import AnyKeyReader
+from . import _http
 from ._client import BaseClient, Client
 from ._connections import Connections
-from ._driver import Driver
+from ._encryption.cipher import AnyKeyReader
 from ._endpoint import Endpoint
 from ._errors import ActaError
 from ._job import Job
-from ._outbox import USUAL_TABLE
-from ._task import Task
-from ._worker import Worker
+from ._testing import enqueued
+from ._testing.driver import Driver
+from ._transaction.outbox import USUAL_TABLE
+from ._worker.task import Task
+from ._worker.worker import Worker
 
 __all__ = ["Driver", "Server"]
 
@@ -102,7 +103,7 @@ class Server:
         __tracebackhide__ = True
         if isinstance(job, Task):
             queue, job = queue or job._queue.name, job.name
-        return _enqueued.check(self._client, job, payload, queue, count)
+        return enqueued.check(self._client, job, payload, queue, count)
 
     def run(self, *arguments: str) -> str:
         """Run an `orchestrator` command on this ledger, and return its JSON output."""

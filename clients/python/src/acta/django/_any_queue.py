@@ -8,7 +8,7 @@ from typing import Any
 from django.apps import apps
 
 from .._queue import BaseQueue
-from .._served import Served
+from .._worker.served import Served
 from ._framework import base
 
 

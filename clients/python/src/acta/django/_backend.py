@@ -11,15 +11,16 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 from django.utils import timezone
 
-from .. import _operations, _outbox
+from .. import _operations
 from .._errors import ApiError, BusinessException
 from .._job import Job, Staged
 from .._json import snapshot
 from .._new_items import encode_items
 from .._options import NewItem
 from .._queue import Queue
+from .._transaction import outbox
 from .._wire import is_name
-from .._worker import Worker
+from .._worker.worker import Worker
 from . import _jobs, _results
 from ._framework import BaseTaskBackend, InvalidTask, TaskResultDoesNotExist, signals, task_backends
 from ._results import Result
@@ -88,7 +89,7 @@ class Backend(BaseTaskBackend):
             raise ImproperlyConfigured("without autocommit, tasks need the option DATABASE to be part of a transaction")
         # Now, while an error can still roll the transaction back.
         items[0]["payload"] = snapshot(items[0]["payload"])
-        _outbox.checked_payload(result.task.module_path, target.name, encode_items(items)[0])
+        outbox.checked_payload(result.task.module_path, target.name, encode_items(items)[0])
         _after_commit(in_use, send)
         return [Staged(None, None)]
 

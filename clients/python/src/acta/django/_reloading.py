@@ -14,8 +14,8 @@ from django.utils.autoreload import iter_all_python_module_files
 
 from .._clock import monotonic
 from .._http import logger
-from .._shutdown import Shutdown
 from .._supervisor import Work, supervise
+from .._worker.shutdown import Shutdown
 
 _SCAN_INTERVAL = 1.0
 _TICK = 0.05

@@ -10,8 +10,8 @@ from django.utils import timezone
 
 from .._codec import describe_encrypted
 from .._errors import AttemptTimedOut, Cancelled, LeaseLost, UnsavableResult
-from .._handlers import Registration
-from .._item import Item
+from .._worker.handlers import Registration
+from .._worker.item import Item
 from . import _results
 from ._framework import base, normalize_json, signals, task_backends
 from ._jobs import NotATask, import_task

@@ -14,7 +14,7 @@ from .._http import logger
 from .._options import ItemOptions
 from .._queue import BaseQueue, Queue
 from .._wire import NAME_RULE, is_name
-from .._worker import Worker
+from .._worker.worker import Worker
 from ._any_queue import DeclaredQueues, queues_known_to_every_worker, queues_of_imported_tasks
 from ._jobs import check_task_options
 from ._running import TaskHandler

@@ -15,9 +15,9 @@ from django.utils.module_loading import autodiscover_modules
 from .... import _command
 from ...._http import logger
 from ...._logging import configure_logging
-from ...._served import Served
 from ...._supervisor import MISCONFIGURED
-from ...._worker import Worker
+from ...._worker.served import Served
+from ...._worker.worker import Worker
 from ..._backend import Backend, queue, worker
 from ..._framework import task_backends
 from ..._reloading import supervise_with_reloads

@@ -1,0 +1,1 @@
+"""Concurrent enqueues that share a request."""

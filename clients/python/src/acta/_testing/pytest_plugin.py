@@ -1,0 +1,31 @@
+"""Fixtures, which pytest finds once the package is installed."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from .._client import Client
+from ..testing import Server
+
+
+@pytest.fixture
+def acta_database_url() -> str | None:
+    """Override this to have `acta_server` keep its ledger in a test's own PostgreSQL database."""
+    return None
+
+
+@pytest.fixture
+def acta_server(monkeypatch: pytest.MonkeyPatch, acta_database_url: str | None) -> Iterator[Server]:
+    """A real server with an empty ledger. ACTA_URL names it, and every client without a URL of its own uses it."""
+    with Server(database_url=acta_database_url) as server:
+        monkeypatch.setenv("ACTA_URL", server.url)
+        monkeypatch.delenv("ACTA_TOKEN", raising=False)
+        server._attach_unconfigured_clients()
+        yield server
+
+
+@pytest.fixture
+def acta_client(acta_server: Server) -> Iterator[Client]:
+    """A client of `acta_server`. It encrypts nothing, but reads with the keys of every other client."""
+    with acta_server._connect() as client:
+        yield client

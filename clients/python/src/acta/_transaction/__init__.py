@@ -1,0 +1,1 @@
+"""Enqueues in an application's own transaction."""

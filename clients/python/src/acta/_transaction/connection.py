@@ -1,0 +1,156 @@
+"""Runs statements on an application's own connection. No driver is imported that the application has not."""
+
+import inspect
+import itertools
+import re
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing, contextmanager
+from typing import Any, cast
+
+from .._errors import make_queue_full
+from .._job import Staged
+from .._options import NewItem
+from .staging import Dialect, Staging, Statement
+
+_DIALECTS: dict[str, Dialect] = {
+    "postgresql": "postgresql",
+    "psycopg": "postgresql",
+    "psycopg2": "postgresql",
+    "asyncpg": "postgresql",
+    "mysql": "mysql",
+    "mariadb": "mysql",
+    "pymysql": "mysql",
+    "MySQLdb": "mysql",
+    "sqlite": "sqlite",
+    "sqlite3": "sqlite",
+}
+_QUEUE_FULL = "ACTA8"
+
+
+def stage(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem]) -> list[Staged]:
+    driver = _Driver(connection)
+    if driver.is_async:
+        raise TypeError(f"{type(connection).__name__} is async; use AsyncClient, or a task's enqueue_in_async")
+    statements, reply = staging.statements(driver.dialect, queue, items), None
+    while True:
+        try:
+            statement = statements.send(reply)
+        except StopIteration as end:
+            return cast(list[Staged], end.value)
+        with _explaining_errors(staging, driver):
+            reply = driver.execute(statement)
+
+
+async def stage_async(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem]) -> list[Staged]:
+    driver = _Driver(connection)
+    if not driver.is_async:
+        raise TypeError(f"{type(connection).__name__} would block the event loop; use Client, or a task's enqueue_in")
+    statements, reply = staging.statements(driver.dialect, queue, items), None
+    while True:
+        try:
+            statement = statements.send(reply)
+        except StopIteration as end:
+            return cast(list[Staged], end.value)
+        with _explaining_errors(staging, driver):
+            reply = await driver.execute_async(statement)
+
+
+@contextmanager
+def _explaining_errors(staging: Staging, driver: "_Driver") -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        if staging.is_missing_table(error):
+            raise staging.missing_table(driver.dialect) from error
+        # SQLAlchemy and Django raise their own error from the driver's.
+        if _QUEUE_FULL in (_sqlstate(error), _sqlstate(error.__cause__)):
+            make_queue_full(error, str(error))
+        raise
+
+
+def _sqlstate(error: BaseException | None) -> str | None:
+    return getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
+
+
+class _Driver:
+    def __init__(self, connection: Any) -> None:
+        packages = [kind.__module__.partition(".")[0] for kind in _classes_of(connection)]
+        self._package = next((name for name in packages if name in ("sqlalchemy", "django", *_DIALECTS)), None)
+        if self._package in _DIALECTS and not hasattr(connection, "cursor"):
+            connection = getattr(connection, "connection", None)  # It is a cursor, or else a pool.
+        if not hasattr(connection, "execute" if self._package == "sqlalchemy" else "cursor") or not self._package:
+            raise TypeError(
+                "pass the connection or session that has your transaction, not an engine or a pool; "
+                "psycopg, asyncpg, SQLAlchemy, Django, sqlite3, PyMySQL and mysqlclient are supported"
+            )
+        self._connection = connection
+        # A connection from asyncpg's pool wraps its methods in plain functions.
+        self.is_async = self._package == "asyncpg" or inspect.iscoroutinefunction(getattr(connection, "execute", None))
+        if self._package == "sqlalchemy":
+            database = (connection if hasattr(connection, "dialect") else _bind_of(connection)).dialect.name
+        else:
+            database = connection.vendor if self._package == "django" else self._package
+        if database not in _DIALECTS:
+            raise TypeError(f"{database} can hold no outbox; use PostgreSQL, MySQL, MariaDB or SQLite")
+        self.dialect = _DIALECTS[database]
+
+    def execute(self, statement: Statement) -> Any:
+        if self._package == "sqlalchemy":
+            result = self._connection.execute(*_for_sqlalchemy(statement))
+            return result.scalar() if statement.returns else None
+        with closing(self._cursor()) as cursor:
+            cursor.execute(self._sql_for(cursor, statement), statement.parameters)
+            return _only_value(cursor.fetchone()) if statement.returns else None
+
+    async def execute_async(self, statement: Statement) -> Any:
+        if self._package == "sqlalchemy":
+            result = await self._connection.execute(*_for_sqlalchemy(statement))
+            return result.scalar() if statement.returns else None
+        if self._package == "asyncpg":
+            return await self._connection.fetchval(_numbered(statement, "${}".format), *statement.parameters)
+        async with self._cursor() as cursor:
+            await cursor.execute(self._sql_for(cursor, statement), statement.parameters)
+            return _only_value(await cursor.fetchone()) if statement.returns else None
+
+    def _cursor(self) -> Any:
+        if self._package == "psycopg":  # The connection's row factory may build the application's own class.
+            return self._connection.cursor(row_factory=sys.modules["psycopg.rows"].tuple_row)
+        return self._connection.cursor()
+
+    def _sql_for(self, cursor: Any, statement: Statement) -> str:
+        if any(kind.__name__ in ("RawCursor", "AsyncRawCursor") for kind in _classes_of(cursor)):
+            return _numbered(statement, "${}".format)
+        return statement.sql if self._package == "sqlite3" else statement.sql.replace("?", "%s")
+
+
+def _classes_of(value: object) -> tuple[type, ...]:
+    """An instrumentation's proxy has a type of its own, and gives the driver's as its `__class__`."""
+    return (*type(value).__mro__, *value.__class__.__mro__)
+
+
+def _bind_of(session: Any) -> Any:
+    try:
+        return session.get_bind()
+    except sys.modules["sqlalchemy.exc"].UnboundExecutionError:
+        raise TypeError(
+            "this session has no single database; pass the connection that has your transaction, "
+            'as in session.connection(bind_arguments={"mapper": Order})'
+        ) from None
+
+
+def _numbered(statement: Statement, placeholder: Callable[[int], str]) -> str:
+    numbers = itertools.count(1)
+    return re.sub(r"\?", lambda _: placeholder(next(numbers)), statement.sql)
+
+
+def _for_sqlalchemy(statement: Statement) -> tuple[Any, dict[str, str | None]]:
+    clause = sys.modules["sqlalchemy"].text(_numbered(statement, ":p{}".format))
+    return clause, {f"p{number}": value for number, value in enumerate(statement.parameters, 1)}
+
+
+def _only_value(row: Any) -> Any:
+    """The application chooses how its connection returns rows."""
+    if isinstance(row, str):
+        return row
+    return next(iter(row.values() if isinstance(row, Mapping) else row))

@@ -1,0 +1,103 @@
+"""The statements that add items in an application's transaction: to the ledger, or to the outbox."""
+
+import json
+import re
+from collections.abc import Generator, Iterable
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from typing import Any, Literal, cast
+
+from .._errors import ActaError
+from .._job import Staged
+from .._json import encode
+from .._new_items import encode_items
+from .._options import NewItem
+from .._tracing import trace_headers
+from .._wire import timestamp
+from .outbox import USUAL_TABLE, insert
+
+Dialect = Literal["postgresql", "mysql", "sqlite"]
+
+
+@dataclass(frozen=True)
+class Statement:
+    """SQL with `?` for each text parameter. If it `returns` anything, that is one text value."""
+
+    sql: str
+    parameters: list[str | None]
+    returns: bool = False
+
+
+Statements = Generator[Statement, Any, list[Staged]]
+
+# Not `to_regprocedure`, which fails for a role that may not use the schema.
+_PROBE = """SELECT CAST(json_build_array(
+    EXISTS (SELECT FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+            WHERE n.nspname = 'acta' AND p.proname = 'enqueue_many'),
+    to_regclass(CAST(? AS text)) IS NOT NULL,
+    extract(epoch FROM clock_timestamp())) AS text)"""
+# Through `to_json`, because the function's columns differ between releases.
+_ENQUEUE = """SELECT CAST(json_agg(to_json(added) ORDER BY ordinality) AS text)
+FROM acta.enqueue_many(CAST(? AS text), CAST(CAST(? AS text) AS json)) WITH ORDINALITY added"""
+_WAKE = "SELECT CAST(acta.wake(CAST(? AS text)) AS text)"
+
+
+class Staging:
+    def __init__(self, outbox: str | None, wake: bool) -> None:
+        if outbox is not None and not re.fullmatch(r"([a-z_][a-z0-9_]*\.)?[a-z_][a-z0-9_]*", outbox):
+            raise ValueError(f"invalid outbox {outbox!r}: use a table's name in lower case, such as {USUAL_TABLE}")
+        self._forces_outbox = outbox is not None
+        self.table = outbox or USUAL_TABLE
+        self._wake = wake
+
+    def statements(self, dialect: Dialect, queue: str, items: Iterable[NewItem]) -> Statements:
+        jobs = encode_items(items)
+        if not jobs:
+            return []
+        quote = "`" if dialect == "mysql" else '"'
+        table = ".".join(f"{quote}{part}{quote}" for part in self.table.split("."))
+        has_ledger, has_outbox, now = False, True, datetime.now(timezone.utc)
+        if dialect == "postgresql":
+            has_ledger, has_outbox, epoch = json.loads((yield Statement(_PROBE, [table], returns=True)))
+            now = datetime.fromtimestamp(epoch, timezone.utc)
+        context = trace_headers()
+        jobs = [_as_in_sql(index, {"payload": None, **context, **job}, now) for index, job in enumerate(jobs)]
+        if has_ledger and not self._forces_outbox:
+            rows = json.loads((yield Statement(_ENQUEUE, [queue, encode(jobs).decode()], returns=True)))
+            if self._wake:
+                yield Statement(_WAKE, [queue], returns=True)
+            return [Staged(row["id"], row["created"], bool(row.get("payload_differs"))) for row in rows]
+        if not has_outbox:
+            raise self.missing_table(dialect)
+        yield Statement(*insert(dialect, table, queue, jobs))
+        return [Staged(None, None)] * len(jobs)
+
+    def missing_table(self, dialect: Dialect) -> ActaError:
+        option = "" if self.table == USUAL_TABLE else f" --table {self.table}"
+        nor_ledger = " and no ledger" if dialect == "postgresql" and not self._forces_outbox else ""
+        return ActaError(
+            f"this database has no table {self.table}{nor_ledger}; create the table with the output of "
+            f"`orchestrator outbox ddl --for {dialect.replace('postgresql', 'postgres')}{option}`, and run a relay"
+        )
+
+    def is_missing_table(self, error: Exception) -> bool:
+        """Whether this is SQLite's or MySQL's error for an absent outbox."""
+        return bool(re.search(rf"no such table: \S*{self.table}|{self.table}' doesn't exist", str(error)))
+
+
+def _as_in_sql(index: int, job: dict[str, Any], now: datetime) -> dict[str, Any]:
+    """SQL and the outbox lack two conveniences of the HTTP API: `unique`, and times relative to now."""
+    if "attachments" in job:
+        raise ValueError(
+            f"items[{index}] has attachments, which a transaction cannot add; use enqueue after the commit"
+        )
+    if job.pop("unique", False) and "dedupKey" not in job:
+        if "key" not in job:
+            raise ValueError(f"items[{index}] is unique, so it needs a key")
+        job["dedupKey"] = job["key"]
+    if "dedupKey" not in job:
+        job.pop("whileLive", None)
+    for name in ("runAt", "expiresAt"):
+        if cast(str, job.get(name, "")).endswith("ms"):
+            job[name] = timestamp(name, now + timedelta(milliseconds=int(job[name].removesuffix("ms"))))
+    return job

@@ -1,0 +1,1 @@
+"""Claims jobs, runs their handlers and settles them."""

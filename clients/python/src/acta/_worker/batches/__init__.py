@@ -1,0 +1,1 @@
+"""Handlers that take several jobs at once."""

@@ -1,0 +1,118 @@
+"""Groups claimed jobs into calls, and fills the batches."""
+
+import threading
+import time
+from collections.abc import Callable
+from datetime import timedelta
+
+from ..._clock import monotonic
+from ..._errors import BusinessException, Cancelled, LeaseLost
+from ..._wire import FOREVER
+from ..call import Call
+from ..handlers import Handlers
+from ..item import Item
+from ..sessions import Sessions
+
+# The parts of a job's timeout by which its batch must have begun, and ended.
+_BEGIN_BY = 0.1
+_END_BY = 0.9
+_TICK = 0.02
+# A batch polls, because a long poll would compete with the worker's own, and both together would claim too much.
+_FIRST_PAUSE = 0.05
+_MAX_PAUSE = 1.0
+
+
+class Batches:
+    def __init__(self, handlers: Handlers, sessions: Sessions) -> None:
+        self.are_used = handlers.has_batches
+        self._handlers = handlers
+        self._sessions = sessions
+        # The batches that have room, with the size that their jobs allow.
+        self._open: dict[Call, int] = {}
+        self._lock = threading.Lock()
+        # Held during a batch's claim, so that no other job takes the room that it is claiming for.
+        self._claiming = threading.RLock()
+
+    def group(self, items: list[Item]) -> list[Call]:
+        """Return the new calls. A job that has joined an open batch needs none."""
+        calls, members = [], []
+        for item in items:
+            if (handler := self._handlers.of(item)).size:
+                members.append(item)
+            else:
+                calls.append(Call(handler, [item]))
+        if members:
+            with self._claiming, self._lock:
+                calls.extend(filter(None, map(self._place, members)))
+        return calls
+
+    def fill(self, call: Call, wait: float, stopped: Callable[[], bool], admit: Callable[[list[Call]], None]) -> None:
+        """Claim for a batch until it is full or must begin. `admit` gets the jobs that need smaller batches."""
+        deadline, pause = call.items[0]._received + wait, _FIRST_PAUSE
+
+        def may_wait() -> bool:
+            return call in self._open and not (stopped() or monotonic() >= deadline or is_overdue(call))
+
+        try:
+            while True:
+                if others := self._claim_for(call, stopped):
+                    admit(others)
+                    return
+                if not may_wait():
+                    return
+                resume_at, pause = monotonic() + pause, min(pause * 2, _MAX_PAUSE)
+                while monotonic() < resume_at and may_wait():
+                    time.sleep(_TICK)
+        finally:
+            self.close(call)
+
+    def close(self, call: Call) -> None:
+        with self._lock:
+            self._open.pop(call, None)
+
+    def _claim_for(self, call: Call, stopped: Callable[[], bool]) -> list[Call]:
+        if call not in self._open:
+            return []
+        with self._claiming:
+            room = self._open.get(call, 0) - len(call.items)
+            if room <= 0 or stopped():
+                return []
+            return self.group(self._sessions.claim_more(call.session, str(call.name), room, stopped))
+
+    def _place(self, item: Item) -> Call | None:
+        handler = self._handlers.of(item)
+        size = 1 if item._is_suspect else max(1, handler.size >> 2 * item._times_given_back("batch-failed"))
+        for call, allowed in self._open.items():
+            if call.handler is handler and call.session is item._session and len(call.items) < size:
+                call.items.append(item)
+                self._open[call] = min(allowed, size)
+                if len(call.items) == self._open[call]:
+                    del self._open[call]
+                return None
+        call = Call(handler, [item])
+        if size > 1:
+            self._open[call] = size
+        return call
+
+
+def is_overdue(call: Call) -> bool:
+    """Whether a batch has waited for as long as its jobs' timeouts allow."""
+    return any(item._time_until(_BEGIN_BY) <= 0 for item in call.items)
+
+
+def prepare(call: Call) -> list[Item]:
+    """Set a closed batch's deadline, and remove the jobs that must not run. Returns those, with their outcomes."""
+    for item in call.items:
+        try:
+            item.check()
+            item._refuse_repeat()
+        except (LeaseLost, Cancelled, BusinessException) as reason:
+            item._conclude(reason)
+    removed = [item for item in call.items if item._outcome]
+    call.items = [item for item in call.items if not item._outcome]
+    for item in call.items:
+        item._shares_deadline = call.is_shared
+    if call.is_shared and (left := min(item._time_until(_END_BY) for item in call.items)) != FOREVER:
+        for item in call.items:
+            item.timeout_at = item._now() + timedelta(seconds=left)
+    return removed

@@ -1,0 +1,193 @@
+"""Keeps an item from being settled before its coroutines have run, or while its parallel branches can go on."""
+
+import asyncio
+import inspect
+import threading
+from collections.abc import Awaitable, Callable, Coroutine
+from concurrent.futures import Future
+from contextvars import ContextVar
+from typing import Any, TypeVar
+
+from .._errors import ActaError, UnsavableResult
+
+T = TypeVar("T")
+
+# The end of a step, with what it raised.
+_End = Future[BaseException | None]
+
+# A result needs a few turns of the loop to pass each `gather` or task between one call of a branch and its next.
+_QUIET_TURNS = 32
+_AWAIT_CHECK_INTERVAL = 0.02
+
+_enclosing_steps: ContextVar[tuple[_End, ...]] = ContextVar("acta.enclosing_steps", default=())
+
+
+class AsyncCalls:
+    def __init__(self) -> None:
+        self._expected: list[tuple[str, Coroutine[Any, Any, Any]]] = []
+        # The running steps, and the tasks that await them.
+        self._steps: dict[_End, asyncio.Task[Any] | None] = {}
+        # The steps whose functions are letting others go on, once for each branch that does.
+        self._yielding: list[_End] = []
+        self._requests: set[asyncio.Future[Any]] = set()
+        self._changes = 0
+        self._idle: Future[None] | None = None
+        # Branches may run on several loops.
+        self._idle_lock = threading.Lock()
+        self._last_turn: Future[None] | None = None
+        self._has_ended = False
+
+    @property
+    def has_running_steps(self) -> bool:
+        return bool(self._steps)
+
+    def expect(self, what: str, call: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
+        """Note a call without which the job must not succeed."""
+        self._expected.append((what, call))
+        return call
+
+    def find_forgotten(self) -> ActaError | None:
+        if not (forgotten := self._expected and self._unstarted()):
+            return None
+        for _, call in forgotten:
+            call.close()
+        return ActaError(f"{forgotten[0][0]} is async and was never awaited; await it, in an `async def` handler")
+
+    async def run_step(self, step: Callable[[], Awaitable[T]]) -> T:
+        if self._has_ended:
+            raise ActaError("the handler has ended, so a task that it left behind cannot start a step or a wait")
+        end: _End = _new_future()
+        self._steps[end], enclosing, error = asyncio.current_task(), _enclosing_steps.get(), None
+        _enclosing_steps.set((*enclosing, end))
+        try:
+            return await step()
+        except BaseException as raised:
+            error = raised
+            raise
+        finally:
+            _enclosing_steps.set(enclosing)
+            del self._steps[end]
+            end.set_result(error)
+            self._note_change()
+
+    async def run_in_turn(self, call: Callable[[], Awaitable[T]]) -> T:
+        """Like a step, but one at a time, so that branches go on in the same order in each run."""
+
+        async def take_turn() -> T:
+            turn: Future[None] = _new_future()
+            previous, self._last_turn = self._last_turn, turn
+            try:
+                if previous and not previous.done():
+                    await asyncio.wrap_future(previous)
+                return await call()
+            finally:
+                turn.set_result(None)
+
+        return await self.run_step(take_turn)
+
+    def note_request(self, request: asyncio.Future[Any]) -> None:
+        self._requests.add(request)
+        request.add_done_callback(self._end_request)
+
+    async def let_others_go_on(self, quiet_turns: int = _QUIET_TURNS) -> None:
+        """Return once no other branch has a step or a request in progress."""
+        enclosing = _enclosing_steps.get()
+        self._yielding.extend(enclosing)
+        self._note_change()
+        try:
+            turns = 0
+            while turns < quiet_turns:
+                changes = self._changes
+                with self._idle_lock:
+                    if not self._idle and self._is_busy():
+                        self._idle = _new_future()
+                    idle = self._idle
+                await (asyncio.wrap_future(idle) if idle else asyncio.sleep(0))
+                turns = turns + 1 if changes == self._changes else 0
+        finally:
+            for end in enclosing:
+                self._yielding.remove(end)
+
+    async def let_cancellations_arrive(self) -> None:
+        """A task learns of its `cancel()` in a later turn of the loop. The run does not end meanwhile."""
+
+        async def take_turns() -> None:
+            for _ in range(_QUIET_TURNS):
+                await asyncio.sleep(0)
+
+        await self.run_step(take_turns)
+
+    async def wait_until_run_must_end(self, is_settled: Callable[[], bool]) -> None:
+        """For a pending wait. One in a task that nothing awaits, such as the loser of a race, does not end the run."""
+        while True:
+            # Longer than `patched` waits, which has to decide first.
+            await self.let_others_go_on(_QUIET_TURNS * 2)
+            if self._has_ended or is_settled():
+                raise asyncio.CancelledError
+            if _is_awaited():
+                return
+            await asyncio.sleep(_AWAIT_CHECK_INTERVAL)
+
+    async def wait_for_steps(self) -> None:
+        """`gather` leaves the other steps running when one raises. Even a cancelled step may be saving its result."""
+        if _enclosing_steps.get():
+            return
+        interruption: BaseException | None = None
+        if self._unstarted():  # A task may have been created for it just now.
+            try:
+                await asyncio.sleep(0)
+            except asyncio.CancelledError as cancelled:
+                interruption = cancelled
+        while ends := list(self._steps):
+            try:
+                await asyncio.wait([asyncio.wrap_future(end) for end in ends])
+            except asyncio.CancelledError as cancelled:
+                interruption = interruption or cancelled
+            for end in ends:
+                if end.done() and isinstance(end.result(), UnsavableResult):
+                    interruption = end.result()
+        if interruption:
+            raise interruption
+
+    async def end(self) -> None:
+        try:
+            await self.wait_for_steps()
+        finally:
+            self._has_ended = True
+
+    def _is_busy(self) -> bool:
+        return bool(self._requests or set(self._steps).difference(self._yielding))
+
+    def _end_request(self, request: asyncio.Future[Any]) -> None:
+        self._requests.discard(request)
+        self._note_change()
+
+    def _note_change(self) -> None:
+        with self._idle_lock:
+            self._changes += 1
+            if self._idle and not self._is_busy():
+                self._idle.set_result(None)
+                self._idle = None
+
+    def _unstarted(self) -> list[tuple[str, Coroutine[Any, Any, Any]]]:
+        return [entry for entry in self._expected if inspect.getcoroutinestate(entry[1]) == inspect.CORO_CREATED]
+
+
+def cancel_steps(calls: list[AsyncCalls], handler: asyncio.Task[Any], reason: str) -> None:
+    """Cancel a handler, and the steps that it no longer awaits. All at once, so that each task sees one error."""
+    for task in {handler, *(task for each in calls for task in list(each._steps.values()) if task)}:
+        if task.get_loop() is handler.get_loop():
+            task.cancel(reason)
+        else:
+            task.get_loop().call_soon_threadsafe(task.cancel, reason)
+
+
+def _new_future() -> Future[Any]:
+    future: Future[Any] = Future()
+    future.set_running_or_notify_cancel()  # A waiter that is cancelled must not cancel it.
+    return future
+
+
+def _is_awaited() -> bool:
+    """Whether the end of the current task would wake anything. asyncio has no public way to tell."""
+    return bool(getattr(asyncio.current_task(), "_callbacks", True))

@@ -1,0 +1,57 @@
+"""Logs a claim's failure: as a warning if the job is retried, and as an error if the ledger says that it is final."""
+
+import logging
+from contextvars import Context
+from typing import Any
+
+from .._errors import AttemptTimedOut, BusinessException
+from .outcome import Outcome
+
+logger = logging.getLogger("acta")
+
+
+class FailureLog:
+    def __init__(self, job: dict[str, Any]) -> None:
+        # That of the handler, in which an error tracker remembers the exceptions that it has reported.
+        self.context: Context | None = None
+        self._job = job
+        self._error: BaseException | None = None
+        # A timeout is settled again when its handler ends.
+        self._is_settled = False
+
+    def may_be_final(self, outcome: Outcome | None) -> bool:
+        if not outcome or outcome["outcome"] != "failed":
+            return False
+        job = self._job
+        return bool(outcome["kind"] == "business" or not job["retryable"] or job["attempts"] >= job["maxAttempts"])
+
+    def note(self, outcome: Outcome, error: BaseException) -> None:
+        """Before the settle, which an outage can delay for long."""
+        self._error = error
+        if not (self._is_settled or self.may_be_final(outcome)):
+            self._warn(outcome)
+
+    def settled(self, outcome: Outcome, state: str | None) -> None:
+        is_repeat, self._is_settled = self._is_settled, True
+        if not is_repeat:
+            self._log_result(outcome, state)
+        self.clear()
+
+    def _log_result(self, outcome: Outcome, state: str | None) -> None:
+        if state == "failed" and "message" in outcome:
+            job = self._job
+            arguments = (job["id"], job.get("name", "no name"), outcome["message"])
+            (self.context or Context()).copy().run(
+                logger.error, "%s (%s) failed for good: %s", *arguments, exc_info=self._error
+            )
+        elif self._error is not None and self.may_be_final(outcome):
+            self._warn(outcome)
+
+    def clear(self) -> None:
+        """Both hold the item, which would then stay in memory."""
+        self._error = self.context = None
+
+    def _warn(self, outcome: Outcome) -> None:
+        trace = None if isinstance(self._error, BusinessException | AttemptTimedOut) else self._error
+        what = f"is given back ({outcome['reason']})" if "reason" in outcome else "failed"
+        logger.warning(f"%s {what}: %s", self._job["id"], outcome["message"], exc_info=trace)

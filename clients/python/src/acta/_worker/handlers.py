@@ -1,0 +1,189 @@
+"""A worker's handlers, and the middleware around each call."""
+
+import inspect
+import pickle
+from collections.abc import Awaitable, Callable
+from contextvars import copy_context
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+from .. import _tracing
+from .._around import Around, Hook, name_of
+from .._middleware import Chain
+from .._wire import NAME_RULE, is_name
+from .call import Call
+from .django_hooks import own_orm_thread, renew_connections
+from .item import Item, make_current
+from .outcome import ungroup
+from .waits.hold import Held
+
+Handler = Callable[[Item], Any]
+BatchHandler = Callable[[list[Item]], Any]
+# Runs an awaitable for a thread that has no event loop.
+Wait = Callable[[Call, Awaitable[None]], None]
+
+
+@dataclass(eq=False)
+class Registration:
+    function: Callable[[Any], Any]
+    # Of a batch. A handler of single jobs has 0.
+    size: int = 0
+    wait: float = 0
+
+    def is_async(self, item: Item) -> bool:
+        return self.is_coroutine_function
+
+    def obstacle(self, item: Item) -> str | None:
+        """Why this worker cannot run the job, although another may."""
+        return None
+
+    @cached_property
+    def is_coroutine_function(self) -> bool:
+        return inspect.iscoroutinefunction(self.function)
+
+
+class Handlers:
+    def __init__(self, middleware: Chain) -> None:
+        self.middleware = middleware
+        # By whether they serve the failure queue, and by job name.
+        self._all: dict[tuple[bool, str | None], Registration] = {}
+
+    @property
+    def has_batches(self) -> bool:
+        return any(handler.size for handler in self._all.values())
+
+    def add(self, name: str | None, handler: Registration, on_failure: bool = False) -> None:
+        if (on_failure, name) in self._all:
+            kind = "an on-failure handler" if on_failure else "a handler"
+            raise ValueError(f"there is already {kind} for {name or 'all jobs'}; give each its own job name")
+        self._all[on_failure, name] = handler
+
+    def names(self, on_failure: bool = False) -> list[str] | None:
+        """The job names to claim, or None for all."""
+        names = [name for kind, name in self._all if kind == on_failure]
+        return None if None in names else sorted(filter(None, names))
+
+    def of(self, item: Item) -> Registration:
+        on_failure = item._session.serves_failures
+        return self._all.get((on_failure, item.name)) or self._all[on_failure, None]
+
+    def obstacle(self, item: Item) -> str | None:
+        return self.of(item).obstacle(item)
+
+    def check(self) -> None:
+        if not self._all:
+            raise ValueError("the worker has no handlers; decorate a function with @worker.handler or @worker.task")
+        if self.has_batches:
+            self.middleware.require_batch_hooks()
+        for (_, name), handler in self._all.items():
+            if name and not is_name(name):
+                raise ValueError(f"a handler has the invalid job name {name!r}: use {NAME_RULE}")
+            for hook in self.middleware.handle_batch if handler.size else self.middleware.handle:
+                if inspect.isasyncgenfunction(hook) and not handler.is_coroutine_function:
+                    raise ValueError(
+                        f"{name_of(hook)} is async, but the handler for {name or 'all jobs'} is not; "
+                        "define the hook with `def`, which serves both kinds"
+                    )
+
+    def run(self, call: Call, wait: Wait, keeps_connections: bool = False) -> None:
+        """A test `keeps_connections`, because it may have its transaction on Django's."""
+
+        def work() -> None:
+            output = _invoke(call)
+            if inspect.iscoroutine(output):  # The function turns out to be async, such as one under a decorator.
+                wait(
+                    call,
+                    Around([own_orm_thread], call, call).run_async(lambda: _await(call, lambda: output)),
+                )
+            else:
+                call.accept(output)
+
+        if call.is_async:
+            return wait(call, self.run_async(call))
+        if not call.is_shared:
+            call.items[0].check()
+            call.items[0]._refuse_repeat()
+        try:
+            self._around(call, [] if keeps_connections else [renew_connections]).run(work)
+            if call.handler.size:
+                call.accept_from_hooks()
+        except BaseException as error:
+            _keep_context(call)
+            if call.is_shared and isinstance(held := ungroup(error), Held):
+                held.extend_to(call.items)
+            raise
+
+    async def run_async(self, call: Call) -> None:
+        first = call.items[0]
+        if not call.is_shared:
+            await first.aio.check()
+            first._refuse_repeat()
+        try:
+            await self._around(call, [own_orm_thread]).run_async(lambda: _await(call, lambda: _invoke(call)))
+            if call.handler.size:
+                call.accept_from_hooks()
+        except BaseException as error:
+            _keep_context(call)
+            if call.is_shared and isinstance(held := ungroup(error), Held):
+                await first.aio._call(held.extend_to, call.items)
+            raise
+
+    def pickled(self) -> bytes:
+        """For another process, which imports each function and class by its name."""
+        for (_, name), handler in self._all.items():
+            _check_pickle(handler, f"import the handler for {name or 'all jobs'}; define it with `def`")
+        for member in self.middleware.members:
+            advice = "keep locks and connections out of its attributes, and define its class"
+            _check_pickle(member, f"copy the middleware {type(member).__name__}; {advice}")
+        return pickle.dumps(self)
+
+    def _around(self, call: Call, outer: list[Hook]) -> Around:
+        for item in call.items:
+            item._has_begun = True
+        if call.handler.size:
+            call.output = [None] * len(call.items)  # What the hooks get after a wait.
+            return Around([*outer, _tracing.handle_batch, *self.middleware.handle_batch], call, list(call.items))
+        (item,) = call.items
+        return Around([*outer, make_current, _tracing.handle, *self.middleware.handle], item, item)
+
+
+def _invoke(call: Call) -> Any:
+    if not call.handler.size:
+        return call.handler.function(call.items[0])
+    return call.handler.function(_FixedList(call.items))
+
+
+class _FixedList(list[Item]):
+    """Results are matched by position, so a handler that sorted its jobs would give each the outcome of another."""
+
+    def _refuse(self, *_: Any, **__: Any) -> Any:
+        raise TypeError("results must be in the order of the batch, so it cannot be changed; work on list(items)")
+
+    sort = reverse = pop = remove = insert = __setitem__ = __delitem__ = _refuse
+
+
+async def _await(call: Call, handler: Callable[[], Any]) -> None:
+    try:
+        result = handler()
+        call.accept(await result if inspect.isawaitable(result) else result)
+    finally:
+        if not call.session.owner.forked:
+            for item in call.items:
+                await item._calls.end()
+
+
+def _keep_context(call: Call) -> None:
+    context = copy_context()
+    for item in call.items:
+        if not item._is_sent:
+            item._failure_log.context = context
+
+
+def _check_pickle(value: object, need: str) -> None:
+    try:
+        pickle.loads(pickle.dumps(value))
+    except Exception as error:
+        raise ValueError(
+            f"with isolation, a child process must {need} at the top level of a module ({error})"
+        ) from None

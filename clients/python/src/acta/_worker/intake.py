@@ -1,0 +1,91 @@
+"""Decides when a robot has run out of work, and reports what it leaves."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from .._clock import monotonic
+from .._errors import ActaError, ApiError
+from .._http import logger
+from .._remainder import Remainder
+from .._wire import parse_time
+from .claims import LONG_POLL
+from .item import Item
+from .session import Session
+
+if TYPE_CHECKING:
+    from .._queue import BaseQueue
+
+# The server looks up the limits after the claim, so it does not name one that has let go in between. Ready jobs
+# without a named limit therefore get a few more short polls. They may also just be paused.
+_RECHECKS = 3
+_RECHECK_POLL = 0.1
+
+
+class Intake:
+    def __init__(
+        self,
+        queues: dict[Session, BaseQueue],
+        claim: Callable[[int, float, Callable[[], bool]], list[Item]],
+        wait: float,
+        wait_for_limits: bool,
+    ) -> None:
+        self.wait = wait
+        self._queues = queues
+        self._claim = claim
+        self._wait_for_limits = wait_for_limits
+        self._warned = False
+        for queue in queues.values():
+            queue._remainder.set(None)
+
+    def claim(self, count: int, stopped: Callable[[], bool] = lambda: False) -> list[Item]:
+        """Claim for a robot that holds nothing. No items means that its run is over."""
+        wait, rechecks, was_limited = self.wait, 0, False
+        while not (items := self._claim(count, wait, stopped)) and not stopped():
+            remainders = [self._read_remainder(session, stopped) for session in self._queues]
+            held_back = list(filter(_may_be_held_back, remainders)) if self._wait_for_limits else []
+            if limited := [remainder for remainder in held_back if remainder.limits]:
+                if was_limited and not self._warned:
+                    logger.warning("waiting for a limit on %s", limited[0])
+                    self._warned = True
+                wait, rechecks, was_limited = LONG_POLL, 0, True
+            elif held_back and rechecks < _RECHECKS:
+                wait, rechecks = _RECHECK_POLL, rechecks + 1
+            else:
+                self._report(remainders)
+                break
+        return items
+
+    def _report(self, remainders: list[Remainder]) -> None:
+        for queue, remainder in zip(self._queues.values(), remainders, strict=True):
+            level = logging.INFO if remainder.unfinished == 0 else logging.WARNING
+            logger.log(level, "nothing more to claim in %s", remainder)
+            queue._remainder.set(remainder)
+
+    def _read_remainder(self, session: Session, stopped: Callable[[], bool]) -> Remainder:
+        queue, headers = self._queues[session], session.empty_claim
+        deadline = monotonic() + queue._http.retry_for
+        try:
+            states = queue._http.request(
+                "GET", queue._path, retry_while=lambda: not stopped() and monotonic() < deadline
+            )["states"]
+        except ActaError as error:
+            logger.debug("could not read the counts of %s: %s", queue.name, error)
+            states = {} if isinstance(error, ApiError) and error.code == "not-found" else None
+        if session.has_passed_over:  # The claim was not empty, so the headers are an earlier one's.
+            return Remainder(queue.name, states, "undecryptable", None, ())
+        next_at = parse_time(headers["acta-next-at"]) if "acta-next-at" in headers else None
+        reason = headers.get("acta-reason", "unknown")
+        limits = tuple(headers.get_list("acta-limit"))
+        return Remainder(queue.name, states, reason, next_at, limits, session.other_queues, session.suspensions)
+
+
+def _may_be_held_back(remainder: Remainder) -> bool:
+    if remainder.suspensions and remainder.next_at is None:  # The robot is paused.
+        return False
+    if remainder.states is None:
+        return bool(remainder.limits)
+    has_other_cause = remainder.reason in ("queue-paused", "other-names", "undecryptable")
+    return not has_other_cause and remainder.states.get("ready", 0) > 0

@@ -1,0 +1,226 @@
+"""The inside of a child process, which runs one handler at a time for an isolated worker."""
+
+import importlib
+import multiprocessing
+import os
+import pickle
+import sys
+import threading
+from contextlib import suppress
+from contextvars import Context
+from dataclasses import dataclass
+from datetime import datetime
+from multiprocessing.connection import Connection
+from queue import SimpleQueue
+from subprocess import CalledProcessError
+from typing import Any, NamedTuple
+
+from ..._endpoint import Endpoint
+from ..._errors import ActaError
+from ..._http import Http
+from ..._logging import configure_logging
+from ..._process import exit_child
+from ..._trust import Verify
+from ..._wire import Duration
+from ..call import Call
+from ..coroutines import Coroutines
+from ..handlers import Handlers
+from ..item import Item
+from ..outcome import Outcome
+from ..session import Session
+from ..shutdown import Shutdown, is_from_stop_signal
+from . import process_group
+from .memory import resident_bytes
+
+NAME = "acta-handler"
+
+_WATCH_INTERVAL = 0.1
+
+_has_loaded = threading.Event()
+
+
+@dataclass(repr=False)
+class SetUp:
+    """What a child needs of its worker."""
+
+    # Pickled, so that their modules are imported after Django is set up.
+    handlers: bytes
+    endpoint: Endpoint
+    verify: Verify
+    robot: str
+    lease: Duration | None
+    uses_django: bool
+    log_level: str | None
+    reports_memory: bool
+
+
+class Claimed(NamedTuple):
+    raw: dict[str, Any]
+    # The seconds since its claim.
+    age: float
+    timeout_at: datetime | None
+
+
+class Start(NamedTuple):
+    """To the child: call the handler of these jobs."""
+
+    path: str
+    serves_failures: bool
+    jobs: list[Claimed]
+
+
+class Stop(NamedTuple):
+    """To the child: which jobs should stop, by position, and why."""
+
+    lost: tuple[int, ...] = ()
+    cancelled: tuple[int, ...] = ()
+    aborting: bool = False
+
+
+class Report(NamedTuple):
+    """To the parent. The first one has no outcomes, and says that the child is ready."""
+
+    # Each with the position of its job.
+    outcomes: tuple[tuple[int, Outcome | None], ...] = ()
+    # False when the child acknowledges a call, and while it settles jobs itself.
+    has_ended: bool = True
+    # Whether the server has answered the child's settle of those outcomes.
+    are_settled: bool = False
+    memory: int = 0
+    # The exit status of a program whose failure the handler has raised.
+    program_status: int = 0
+    # The id and fence of each job whose handler the server has kept waiting.
+    kept_waiting: tuple[tuple[str, int], ...] = ()
+
+
+class _LeftToParent(Shutdown):
+    """A signal that reaches the whole service is left to the parent, which gives the job its grace period."""
+
+    def request(self) -> None:
+        pass
+
+
+def refuse_while_loading() -> None:
+    """A worker that starts when its module is imported would start again in each of its children."""
+    if multiprocessing.current_process().name == NAME and not _has_loaded.is_set():
+        raise ActaError(
+            "with isolation, each child process imports the main script and the handlers' modules; "
+            'put `worker.run()` and the rest of their work under `if __name__ == "__main__":`'
+        )
+
+
+def main(pipe: Connection, set_up: SetUp, marker: str) -> None:
+    """Run jobs until the parent sends None."""
+    process_group.lead(marker)
+    with _LeftToParent() as shutdown:
+        session = _ChildSession(pipe, set_up)
+        threading.Thread(target=session.listen, args=[marker], name="acta-parent", daemon=True).start()
+        if set_up.uses_django and "DJANGO_SETTINGS_MODULE" in os.environ:
+            importlib.import_module("django").setup()
+        handlers, coroutines = pickle.loads(set_up.handlers), Coroutines(None, shutdown)
+        session.middleware = handlers.middleware
+        if set_up.log_level:
+            configure_logging(set_up.log_level)
+        _has_loaded.set()
+        session.report(Report())
+        while items := session.inbox.get():
+            report = Context().run(_run, Call(handlers.of(items[0]), items), handlers, coroutines)
+            # Before the report, after which the next job may arrive.
+            session.current = items = []
+            session.report(report._replace(memory=resident_bytes()) if set_up.reports_memory else report)
+
+
+def _run(call: Call, handlers: Handlers, coroutines: Coroutines) -> Report:
+    error = None
+    try:
+        handlers.run(call, coroutines.wait)
+    except BaseException as raised:
+        error = raised
+    if call.session.owner.forked:
+        exit_child(error)
+    status = error.returncode if isinstance(error, CalledProcessError) else 0
+    call.conclude(error)
+    del error  # Its traceback holds this frame.
+    # Only this process can log a final failure with its exception. After a stop, the parent must first kill it.
+    last = [item for item in call.take_unsent() if item._failure_log.may_be_final(item._outcome)]
+    if last and not call.reason_to_stop() and not is_from_stop_signal(status):
+        with suppress(ActaError):  # The parent then tries.
+            call.session.settle(last)
+    for item in call.items:
+        item._failure_log.clear()
+    # The parent may kill this process next.
+    for stream in (sys.stdout, sys.stderr):
+        with suppress(AttributeError, OSError, ValueError):
+            stream.flush()
+    return Report(tuple(enumerate(item._outcome for item in call.items)), program_status=status)
+
+
+class _ChildSession(Session):
+    """Makes the requests of handlers. The parent claims, renews the leases and is listed as the worker."""
+
+    def __init__(self, pipe: Connection, set_up: SetUp) -> None:
+        # It has, by the time that a job arrives.
+        set_up.endpoint.has_answered = True
+        http = Http(set_up.endpoint, 0, None, set_up.verify)
+        # Each call brings the path of its queue.
+        super().__init__(http, "", set_up.robot, set_up.lease)
+        self.inbox: SimpleQueue[list[Item]] = SimpleQueue()
+        self.current: list[Item] = []
+        self._pipe = pipe
+        self._sending = threading.Lock()
+
+    def report(self, report: Report) -> None:
+        with self._sending:
+            self._pipe.send(report)
+
+    def settle(self, items: list[Item], claim: int = 0) -> list[Item]:
+        chosen = set(items)
+        outcomes = tuple((index, item._outcome) for index, item in enumerate(self.current) if item in chosen)
+        # Otherwise the parent would take the end of a lease for its loss.
+        self.report(Report(outcomes, has_ended=False))
+        current = self.current
+        super().settle(items)
+        if self.current is current:  # A thread that the handler left behind may outlast the call.
+            self.report(Report(outcomes, has_ended=False, are_settled=True))
+        return []
+
+    def listen(self, marker: str) -> None:
+        try:
+            while self._take(self._pipe.recv()):
+                self._report_outage()
+        except (EOFError, OSError):  # The parent has died.
+            process_group.kill(os.getpid(), marker)
+        except Exception as error:  # Such as a lack of memory for a job, for which the parent would wait for ever.
+            exit_child(error)
+
+    def _report_outage(self) -> None:
+        """Watch until the next message. The parent must know of an outage before it kills a call for its timeout."""
+        while any(item.timeout_at for item in self.current) and not self._pipe.poll(_WATCH_INTERVAL):
+            if claims := tuple((item.id, item.fence) for item in self.current if item._contact.has_waited):
+                self.report(Report(has_ended=False, kept_waiting=claims))
+                return
+
+    def _take(self, message: Start | Stop | None) -> bool:
+        if message is None:
+            self.inbox.put([])
+        elif isinstance(message, Start):
+            # Before the handler can run: the parent releases a job whose child dies without this.
+            self.report(Report(has_ended=False))
+            self.path, self.serves_failures = message.path, message.serves_failures
+            self.current = [Item(self, job.raw, job.age) for job in message.jobs]
+            for item, job in zip(self.current, message.jobs, strict=True):
+                item.timeout_at, item._shares_deadline = job.timeout_at, len(message.jobs) > 1
+            self.inbox.put(self.current)
+        elif items := self.current:
+            self.aborting = message.aborting
+            for index in message.lost:
+                items[index].lost = True
+            for index in message.cancelled:
+                items[index].cancel_requested = True
+        return message is not None
+
+    def _sign_on(self) -> None:
+        pass
+
+    def _presence(self) -> None:
+        return None

@@ -1,0 +1,305 @@
+"""Runs each handler in a child process, which can be killed and replaced."""
+
+import atexit
+import multiprocessing
+import ssl
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import timedelta
+from queue import SimpleQueue
+
+from ..._clock import monotonic
+from ..._errors import ActaError, AttemptTimedOut, ProcessDied
+from ..._http import logger
+from ..._trust import Verify
+from ..._wire import FOREVER, parse_time
+from ..call import Call
+from ..item import Item
+from ..outcome import TIMED_OUT, from_exception
+from ..pool import Pool
+from ..shutdown import join_until
+from . import process_group
+from .child import NAME, Claimed, Report, SetUp, Start, Stop, main
+
+# How long a child has between the request to stop and its kill. A shutdown waits a little longer.
+_NOTICE = 3.0
+# How long before the ledger's deadline a child is killed, so that it has gone when the job's lane and limits pass on.
+_DEADLINE_MARGIN = 0.5
+_START_TIMEOUT = 300.0
+_RELOAD_PAUSES = (1, 2, 4, 8, 15, 30)
+# The end of a shutdown is kept for giving jobs back.
+_SIGN_OFF_TIME = 1.5
+_TICK = 0.05
+_UNKNOWN_STATUS = 255
+_IDLE_DEATH = "an idle child process has died (%s)"
+
+# Not `fork`, which Windows lacks, and which would copy the locks and connections of the worker's threads.
+_CONTEXT = multiprocessing.get_context("spawn")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Isolation:
+    """When a worker replaces a child: after `max_jobs`, or after a job that leaves it above `max_memory` bytes."""
+
+    max_jobs: int | None = None
+    max_memory: int | None = None
+
+    def __post_init__(self) -> None:
+        for name, value in vars(self).items():
+            if value is not None and (type(value) is not int or value < 1):
+                raise ValueError(f"{name} must be a whole number of at least 1, not {value!r}")
+
+
+def check_isolation(verify: Verify) -> None:
+    if isinstance(verify, ssl.SSLContext):
+        raise ValueError("with isolation, the client's `verify` must be a path: a child cannot share an SSLContext")
+
+
+class Isolated:
+    """One thread for each slot tends one child after another."""
+
+    def __init__(self, pool: Pool, isolation: Isolation, set_up: SetUp) -> None:
+        self._pool = pool
+        self._isolation = isolation
+        self._set_up = set_up
+        self._is_closed = False
+        self._has_loaded = False
+        self._children: set[_Child] = set()
+        # None tells a thread to exit.
+        self._ready: SimpleQueue[Call | None] = SimpleQueue()
+        # No job is claimed for a child that is starting, which would use up the job's timeout.
+        for _ in range(pool.concurrency):
+            pool.withhold()
+        self._threads = [pool.spawn(f"child-{number}", self._tend) for number in range(pool.concurrency)]
+        # A program may exit while its worker runs on a daemon thread. `multiprocessing` would wait for the children.
+        atexit.register(self.close)
+
+    def start(self, calls: list[Call]) -> None:
+        for call in calls:
+            self._ready.put(call)
+
+    def watch(self) -> None:
+        pass
+
+    def close(self) -> None:
+        if self._pool.sessions.owner.forked:
+            return
+        atexit.unregister(self.close)
+        self._is_closed = self._pool.shutdown.requested = True
+        self._pool.sessions.abort()
+        for _ in self._threads:
+            self._ready.put(None)
+        join_until(min(self._pool.shutdown.deadline - _SIGN_OFF_TIME, monotonic() + 2 * _NOTICE), self._threads)
+        for child in self._children.copy():
+            child.send_kill()
+
+    def _tend(self) -> None:
+        while child := self._start_child():
+            self._children.add(child)
+            try:
+                while not child.is_spent:
+                    if not self._run(child, self._ready.get()):
+                        return
+            finally:
+                child.close()
+                self._children.remove(child)
+
+    def _start_child(self) -> "_Child | None":
+        """Return none during a shutdown."""
+        shutdown, pauses = self._pool.shutdown, iter(_RELOAD_PAUSES)
+        try:
+            while not shutdown.requested:
+                try:
+                    return self._load_child()
+                except (ActaError, OSError) as error:
+                    # Once a child has run, what keeps another from loading may pass, such as a database's restart.
+                    if not (self._has_loaded and (pause := next(pauses, None))):
+                        raise
+                    logger.error("%s; trying again in %d s", error, pause)
+                    resume_at = monotonic() + pause
+                while monotonic() < resume_at and not shutdown.requested:
+                    time.sleep(_TICK)
+        except BaseException as error:
+            self._pool.fail(error)  # Before the slot is offered.
+        finally:
+            self._pool.vacate()
+        return None
+
+    def _load_child(self) -> "_Child | None":
+        shutdown, child = self._pool.shutdown, _Child(self._set_up, self._isolation)
+        deadline = monotonic() + _START_TIMEOUT
+        if child.receive(lambda: 0 if shutdown.requested else deadline - monotonic()):
+            self._has_loaded = True
+            return child
+        status = child.kill()
+        if shutdown.requested or shutdown.has_ended(status):
+            return None
+        cause = process_group.describe_exit(status) if monotonic() < deadline else "it took too long"
+        raise ActaError(f"a child process could not load the handlers ({cause}); see its standard error")
+
+    def _run(self, child: "_Child", call: Call | None) -> bool:
+        if call is None:
+            return False
+        child.run(call, lambda: self._is_closed)
+        if child.is_spent:
+            self._pool.withhold()
+        self._pool.finish(call)
+        return True
+
+
+class _Child:
+    def __init__(self, set_up: SetUp, isolation: Isolation) -> None:
+        self.is_spent = False
+        self._jobs_left = isolation.max_jobs or FOREVER
+        self._max_memory = isolation.max_memory or FOREVER
+        self._is_killed = False
+        self._marker = process_group.new_marker()
+        self._pipe, theirs = _CONTEXT.Pipe()
+        with theirs:
+            # Not a daemon, which could not start processes of its own.
+            self._process = _CONTEXT.Process(target=main, args=(theirs, set_up, self._marker), name=NAME, daemon=False)
+            self._process.start()
+
+    def run(self, call: Call, is_closed: Callable[[], bool]) -> None:
+        """Give each job an outcome. If the call was stopped, nothing of the child is left."""
+        if self._status() is not None:
+            logger.warning(_IDLE_DEATH, process_group.describe_exit(self.kill()))
+            return call.release()
+        if reason := call.reason_to_stop():
+            return call.stop(reason)
+        if any(item._is_in_doubt() for item in call.items):
+            return call.release()
+        watch = _Watch(call, self._send, is_closed)
+        self._send(Start(call.session.path, call.session.serves_failures, list(map(_describe, call.items))))
+        for item in call.items:
+            item._is_timed_by_session = False  # The child must be gone before its timeout is reported.
+        while report := self.receive(watch.time_to_kill):
+            _record(call, report)
+            if report.has_ended:
+                break
+        reason = watch.reason or call.reason_to_stop()
+        if report:
+            self._jobs_left -= len(call.items)
+            self.is_spent = self._jobs_left <= 0 or report.memory > self._max_memory
+            if reason:  # The handler may have left processes behind.
+                self.kill()
+            return None
+        cause = process_group.describe_exit(self.kill())
+        if not reason and not call.items[0]._has_begun:
+            logger.warning(_IDLE_DEATH, cause)
+            for item in call.items:  # Receiving one of them may have killed it.
+                item._outcome = item._interrupted(from_exception(ProcessDied(cause)))
+            return None
+        if not reason:
+            logger.warning("the process of %s has died (%s)", call, cause)
+        return call.stop(reason or ProcessDied(cause))
+
+    def receive(self, time_left: Callable[[], float]) -> Report | None:
+        """Return none if the child has died and all its reports are read, or if there is no time left."""
+        with suppress(EOFError, OSError):
+            while True:
+                # A process that the child has forked can keep the pipe open after its death.
+                wait = min(time_left(), _TICK) if self._status() is None else 0
+                if self._pipe.poll(max(wait, 0)):
+                    report: Report = self._pipe.recv()
+                    return report
+                if wait <= 0:
+                    return None
+        # It closes the pipe while it exits, and a kill at that moment would replace its status.
+        deadline = monotonic() + _NOTICE
+        while self._status() is None and monotonic() < deadline and time_left() > 0:
+            time.sleep(0.005)
+        return None
+
+    def send_kill(self) -> None:
+        self.is_spent = True
+        if not self._is_killed and self._process.pid:
+            self._is_killed = True
+            process_group.kill(self._process.pid, self._marker)
+            self._process.kill()
+
+    def kill(self) -> int:
+        """Kill the child and its descendants, and return its exit status."""
+        self.send_kill()
+        while (status := self._status()) is None:
+            time.sleep(0.001)
+        return status
+
+    def close(self) -> None:
+        """Let an idle child run its exit handlers, which may flush traces and error reports."""
+        self._send(None)
+        self._process.join(_NOTICE)
+        self.kill()
+        self._pipe.close()
+
+    def _status(self) -> int | None:
+        if self._process.exitcode is None and self._process.pid and process_group.is_reaped(self._process.pid):
+            # Another thread's `Process.start` is about to record it, or else the application has taken it.
+            time.sleep(_TICK)
+            return _UNKNOWN_STATUS if self._process.exitcode is None else self._process.exitcode
+        return self._process.exitcode
+
+    def _send(self, message: Start | Stop | None) -> None:
+        with suppress(OSError):  # `receive` notices a dead child.
+            self._pipe.send(message)
+
+
+def _describe(item: Item) -> Claimed:
+    return Claimed(item.raw, (item._now() - parse_time(item.raw["claimedAt"])).total_seconds(), item.timeout_at)
+
+
+def _record(call: Call, report: Report) -> None:
+    for item in call.items:
+        item._has_begun = True
+        item._contact.was_broken |= (item.id, item.fence) in report.kept_waiting
+    is_interrupted = call.items[0]._is_ended_by_shutdown(report.program_status)
+    for index, outcome in report.outcomes:
+        item = call.items[index]
+        if report.has_ended and item._outcome is None and outcome:
+            # Only this process knows of its signals and its leases.
+            if is_interrupted and "message" in outcome:
+                outcome = item._interrupted(outcome)
+            elif outcome == TIMED_OUT:
+                outcome = item._outcome_of_timeout()
+        item._outcome = outcome
+        if report.are_settled:
+            item._is_sent = True
+            call.session.forget([item])
+
+
+class _Watch:
+    """Asks a child to stop its jobs, and decides when it has had enough time."""
+
+    def __init__(self, call: Call, send: Callable[[Stop], None], is_closed: Callable[[], bool]) -> None:
+        self.reason: ActaError | None = None
+        self._call = call
+        self._send = send
+        self._is_closed = is_closed
+        self._told = Stop()
+        self._kill_at = FOREVER
+        earliest = min(call.items, key=lambda item: item._time_until(1))
+        if (time_left := earliest._time_until(1)) != FOREVER:
+            tenth = (time_left - earliest._time_until(0)) / 10
+            time_left -= min(_DEADLINE_MARGIN, tenth)
+            self._kill_at = monotonic() + time_left
+            for item in call.items:
+                stop_at = item._now() + timedelta(seconds=time_left - min(_NOTICE, tenth))
+                item.timeout_at = min(item.timeout_at or stop_at, stop_at)
+
+    def time_to_kill(self) -> float:
+        call, now = self._call, monotonic()
+        if not self.reason:
+            if reason := call.reason_to_stop():
+                self.reason, self._kill_at = reason, min(self._kill_at, now + _NOTICE)
+            if not isinstance(reason, AttemptTimedOut):  # The child knows its deadline.
+                self._tell_changes()
+        return 0 if self._is_closed() else self._kill_at - now
+
+    def _tell_changes(self) -> None:
+        lost = tuple(index for index, item in enumerate(self._call.items) if item.lost)
+        cancelled = tuple(index for index, item in enumerate(self._call.items) if item.cancel_requested)
+        if (stop := Stop(lost, cancelled, self._call.session.aborting)) != self._told:
+            self._told = stop
+            self._send(stop)

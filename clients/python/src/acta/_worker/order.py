@@ -1,0 +1,47 @@
+"""The order in which a worker tries its queues."""
+
+import threading
+from collections.abc import Mapping, Sequence
+from typing import Generic, TypeVar
+
+from .._clock import monotonic
+
+Q = TypeVar("Q")
+
+_FAILURE_INTERVAL = 1.0
+
+
+class Order(Generic[Q]):
+    """Stride scheduling: a start moves its queue's pass on by the inverse of its weight, and the lowest pass is first.
+
+    Queues without weights never move. Failure queues are first once a second and while they have jobs, else last.
+    """
+
+    def __init__(self, weights: Mapping[Q, int | None], failure_queues: Sequence[Q]) -> None:
+        self._weights = weights
+        self._passes = dict.fromkeys(weights, 0.0)
+        self._failure_queues = list(failure_queues)
+        self._failures_due_at = 0.0
+        self._lock = threading.Lock()
+
+    def current(self) -> list[Q]:
+        with self._lock:
+            queues = sorted(self._passes, key=self._passes.__getitem__)
+        if monotonic() >= self._failures_due_at:
+            return self._failure_queues + queues
+        return queues + self._failure_queues
+
+    def note_empty(self, queues: Sequence[Q]) -> None:
+        if self._failure_queues and self._failure_queues[-1] in queues:
+            self._failures_due_at = monotonic() + _FAILURE_INTERVAL
+
+    def note_starts(self, queue: Q, count: int, empty: Sequence[Q] = ()) -> None:
+        """`empty` are the queues that were tried before it. They earn no credit."""
+        self.note_empty(empty)
+        if queue not in self._weights:
+            self._failures_due_at = 0.0
+        elif weight := self._weights[queue]:
+            with self._lock:
+                for other in self._passes.keys() & empty:
+                    self._passes[other] = max(self._passes[other], self._passes[queue])
+                self._passes[queue] += count / weight

@@ -1,0 +1,135 @@
+"""How a claim ends, in the form that the settle request takes."""
+
+import builtins
+import traceback
+from collections.abc import Callable
+from datetime import datetime
+from typing import Any, Literal
+
+from .._encryption.cipher import Cipher
+from .._errors import (
+    BusinessException,
+    Cancelled,
+    LeaseLost,
+    ProcessDied,
+    TooLarge,
+    Unavailable,
+    Undecryptable,
+    UnsavableResult,
+    WaitChanged,
+)
+from .._json import UNENCODABLE, snapshot
+from .._wire import Duration, fields, format_ms, text, to_ms
+
+Outcome = dict[str, Any]
+# Why a worker gives a job back. The ledger counts each, and fails a job that has had too many of the first four.
+Reason = Literal["shut-down", "outage", "interrupted", "batch-failed", "missing-key", "not-started"]
+
+RELEASE: Outcome = {"outcome": "release"}
+
+REFUSED_CODE = "invalid-outcome"
+UNSAVABLE_CODES = (REFUSED_CODE, UnsavableResult._code)
+
+_MAX_TEXT = 64 * 1024
+# Each job of a batch repeats it, in one request.
+_MAX_REASON_TEXT = 1024
+_FALLBACK_DELAY_MS = 30_000
+_EXCEPTION_GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())
+
+
+class Suspend(BaseException):
+    """Leaves a handler for a durable wait. `except Exception` does not catch it."""
+
+    def __init__(self, choose_outcome: Callable[[], Outcome]) -> None:
+        super().__init__("the job is waiting; raise this again if you catch it")
+        self.choose_outcome = choose_outcome
+
+
+def success(cipher: Cipher, job_id: str, output: Any) -> Outcome:
+    try:
+        return {"outcome": "succeeded", "output": None if output is None else cipher.encrypt(output, job_id)}
+    except (TooLarge, Undecryptable) as error:
+        return failure(f"the output cannot be saved: {error}", True, REFUSED_CODE)
+
+
+def failure(
+    message: object,
+    business: bool = False,
+    code: object = None,
+    details: Any = None,
+    retry_after: Duration | None = None,
+) -> Outcome:
+    try:
+        details = snapshot(details)
+    except UNENCODABLE:
+        details = repr(details)
+    return {
+        "outcome": "failed",
+        "kind": "business" if business else "system",
+        "message": text(message)[:_MAX_TEXT],
+        "code": None if code is None else text(code),
+        "details": details,
+        **fields({"retry_after": retry_after}),
+    }
+
+
+def give_back(reason: Reason, cause: Outcome) -> Outcome:
+    """A release. `cause` is the failure that the ledger records if the job has no such release left."""
+    return {
+        **RELEASE,
+        "reason": reason,
+        **fields({"message": cause["message"][:_MAX_REASON_TEXT], "code": cause.get("code")}),
+    }
+
+
+def without_reason(outcome: Outcome, now: datetime) -> Outcome:
+    """What a server of 0.3 accepts instead. It does not delay a job that needs another worker."""
+    if outcome["reason"] in ("missing-key", "not-started"):
+        return {"outcome": "snooze", "until": format_ms(to_ms(now) + _FALLBACK_DELAY_MS)}
+    return {key: value for key, value in outcome.items() if key in ("outcome", "until")}
+
+
+TIMED_OUT = failure("the attempt did not finish within its timeout", code="timeout")
+STOPPED = failure("the worker shut down before the handler had finished", code="shut-down")
+
+
+def is_outage(error: BaseException) -> bool:
+    if isinstance(error, _EXCEPTION_GROUP):
+        return all(map(is_outage, error.exceptions))
+    if isinstance(error, BusinessException):
+        return False
+    return isinstance(error, Unavailable) or isinstance(error.__cause__, Unavailable)
+
+
+def traceback_details(error: BaseException) -> dict[str, str]:
+    return {"traceback": text("".join(traceback.format_exception(error)))[-_MAX_TEXT:]}
+
+
+def stack_details() -> dict[str, str]:
+    return {"traceback": text("".join(traceback.format_stack()))[-_MAX_TEXT:]}
+
+
+def from_exception(error: BaseException) -> Outcome:
+    if isinstance(error, BusinessException):
+        return failure(str(error) or type(error).__name__, True, error.code, error.details)
+    if isinstance(error, UnsavableResult):
+        return failure(error, True, error._code, traceback_details(error))
+    if isinstance(error, ProcessDied):
+        return failure(error, code=error.code)
+    if isinstance(error, WaitChanged):
+        return failure(error, False, "wait-changed", traceback_details(error))
+    message = "".join(traceback.format_exception_only(error)).strip()
+    return failure(message, False, type(error).__name__, traceback_details(error))
+
+
+def ungroup(error: BaseException) -> BaseException:
+    """Find the exception that decides the outcome among those that a task group has wrapped."""
+    if not isinstance(error, _EXCEPTION_GROUP):
+        return error
+    members = [ungroup(member) for member in error.exceptions]
+    for kind in (UnsavableResult, Cancelled, LeaseLost, WaitChanged):
+        for member in members:
+            if isinstance(member, kind):
+                return member
+    failures = [member for member in members if not isinstance(member, Suspend)]
+    return (failures or members)[0] if all(isinstance(member, BusinessException) for member in failures) else error

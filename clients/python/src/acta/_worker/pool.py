@@ -1,0 +1,273 @@
+"""The slots of a running worker.
+
+Each call of a handler has a slot, and waits there until the concurrency lets it run. The settler sends finished items
+as one wave and refills their slots in the same request. The poller long-polls for the slots that stayed empty, so a
+result never waits behind a poll.
+"""
+
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from queue import Empty, SimpleQueue
+from typing import Protocol
+
+from .._clock import monotonic
+from .._wire import FOREVER
+from .batches.collector import Batches, is_overdue, prepare
+from .call import Call
+from .exiting import disown_pool_threads
+from .health.check import Health
+from .intake import Intake
+from .item import Item
+from .session import MAX_PER_REQUEST
+from .sessions import Sessions
+from .shutdown import Shutdown, was_signalled
+
+_TICK = 0.05
+# How long a finished item waits for others to join its wave.
+_LINGER = 0.001
+# How long handlers get to react to `Cancelled`, and steps to end, after the grace period.
+_ABORT_TIMEOUT = 5.0
+# How long after the grace period a worker returns, even if it could not give its jobs back.
+STOP_TIMEOUT = 7.25
+# How often a worker that exits when idle checks whether it is.
+_IDLE_CHECK = 0.25
+
+
+class Runner(Protocol):
+    """Runs the handlers. It ends each call with the pool's `finish`."""
+
+    def start(self, calls: list[Call]) -> None:
+        """From any thread."""
+
+    def watch(self) -> None:
+        """Called many times a second."""
+
+    def close(self) -> None: ...
+
+
+class Pool:
+    def __init__(
+        self,
+        sessions: Sessions,
+        batches: Batches,
+        shutdown: Shutdown,
+        concurrency: int,
+        prefetch: int,
+        health: Health | None,
+    ) -> None:
+        self.sessions = sessions
+        self.shutdown = shutdown
+        self.concurrency = concurrency
+        # Set by the runner while new jobs could not start. They would lose their leases when the worker is restarted.
+        self.is_blocked = False
+        self._batches = batches
+        self._health = health
+        self._slots = concurrency + prefetch
+        self._changed = threading.Condition()
+        self._occupied = 0
+        self._waiting: deque[Call] = deque()
+        self._running = 0
+        self._polling = True
+        # Items to settle, and how many slots that frees. None tells the settler to exit.
+        self._finished: SimpleQueue[tuple[list[Item], int] | None] = SimpleQueue()
+        self._error: BaseException | None = None
+
+    def run(self, runner: Runner, intake: Intake, grace: float) -> None:
+        self._runner = runner
+        try:
+            self.spawn("settler", self._settle)
+            self.spawn("poller", lambda: self._poll(intake))
+            self._wait_for(lambda: self._stopping() or not self._polling, FOREVER)
+            self.shutdown.deadline = monotonic() + grace + STOP_TIMEOUT
+            self._dispatch()
+            if not (has_drained := self._wait_for(self._drained, grace)):
+                self.sessions.abort()
+                self._wait_for(self._drained, _ABORT_TIMEOUT)
+            if was_signalled() and (not has_drained or self.sessions.stuck_handlers):
+                disown_pool_threads()
+        finally:
+            self.shutdown.requested = True
+            self.sessions.abort()
+            self._finished.put(None)
+            if self._health:
+                self._health.end()
+            runner.close()
+        if self._error:
+            raise self._error
+
+    def spawn(self, name: str, target: Callable[[], None]) -> threading.Thread:
+        """Start a thread whose error stops the worker."""
+
+        def guarded() -> None:
+            try:
+                target()
+            except BaseException as error:
+                self.fail(error)
+
+        thread = threading.Thread(target=guarded, name=f"acta-{name}", daemon=True)
+        thread.start()
+        return thread
+
+    def fail(self, error: BaseException) -> None:
+        """Shut down, and then raise this."""
+        self._error = self._error or error
+        self.shutdown.requested = True
+
+    def send(self, items: list[Item]) -> None:
+        """Settle items whose call keeps its slot."""
+        if items:
+            self._finished.put((items, 0))
+
+    def finish(self, call: Call) -> None:
+        """Settle the jobs of a running call, all of which have outcomes, and free its slot."""
+        with self._changed:
+            self._running -= 1
+        # Even without items, since the slot must outlast any that were sent before.
+        self._finished.put((call.take_unsent(), 1))
+        if self._waiting:
+            self._dispatch()
+
+    def withhold(self) -> None:
+        """Keep one handler's slot empty until `vacate`."""
+        with self._changed:
+            self._running += 1
+            self._occupied += 1
+
+    def vacate(self) -> None:
+        """Free a handler's slot without a settle."""
+        with self._changed:
+            self._running -= 1
+        self._refill(1, [])
+
+    def _stopping(self) -> bool:
+        return self.shutdown.requested
+
+    def _refuses_jobs(self) -> bool:
+        return self.is_blocked or self._stopping()
+
+    def _drained(self) -> bool:
+        return not self._polling and not self._occupied
+
+    def _wait_for(self, condition: Callable[[], bool], timeout: float) -> bool:
+        """Wait in short sleeps, because Ctrl+C does not interrupt a wait for a lock on Windows."""
+        deadline = monotonic() + timeout
+        while not condition() and monotonic() < deadline:
+            time.sleep(_TICK)
+            self.sessions.owner.require("this run of the worker")  # A signal handler may have forked.
+            self._runner.watch()
+            self._release_overdue_batches()
+            if self._health:
+                self._health.watch(self.sessions.stuck_handlers, is_leaving=self._stopping() and not self._error)
+        return condition()
+
+    def _release(self, call: Call) -> None:
+        self._batches.close(call)
+        call.release()
+        self._finished.put((call.take_unsent(), 1))
+
+    def _release_overdue_batches(self) -> None:
+        """Those that wait for a slot."""
+        if self._batches.are_used:
+            with self._changed:
+                waiting = list(self._waiting) if self._running >= self.concurrency else []
+                for call in waiting:
+                    if call.handler.size and is_overdue(call):
+                        self._waiting.remove(call)
+                        self._release(call)
+
+    def _refill(self, freed: int, calls: list[Call]) -> None:
+        with self._changed:
+            self._occupied += len(calls) - freed
+            if len(calls) < freed:
+                self._changed.notify()
+            # A timeout counts from the claim, so such items must not wait for a handler.
+            if self._slots > self.concurrency and any(item.timeout_at for call in calls for item in call.items):
+                self._slots = self.concurrency
+            starting = len(calls) - (self._occupied - self._slots)
+            for index, call in enumerate(calls):
+                if index >= starting and call.items[0].timeout_at and not call.handler.size:
+                    self._release(call)
+                else:
+                    self._waiting.append(call)
+        self._dispatch()
+
+    def _dispatch(self) -> None:
+        """Start as many waiting calls as the concurrency allows. During a shutdown, release them all."""
+        starting = []
+        with self._changed:
+            while self._waiting and self._stopping():
+                self._release(self._waiting.popleft())
+            while self._waiting and self._running < self.concurrency:
+                starting.append(self._waiting.popleft())
+                self._running += 1
+        if not starting:
+            return
+        if singles := [call for call in starting if not call.handler.size]:
+            self._runner.start(singles)
+        for call in starting:
+            if call.handler.size:
+                self.spawn("batch", partial(self._start_batch, call))
+
+    def _start_batch(self, call: Call) -> None:
+        try:
+            self._batches.fill(call, call.handler.wait, self._refuses_jobs, partial(self._refill, 0))
+            self.send(prepare(call))
+        except Exception as error:
+            self.fail(error)
+        if call.items and not self._stopping():
+            self._runner.start([call])
+        else:
+            call.release()
+            self.finish(call)
+
+    def _room_after(self, freed: int) -> int:
+        with self._changed:
+            return max(freed - max(self._occupied - self._slots, 0), 0)
+
+    def _poll(self, intake: Intake) -> None:
+        # With one queue and no batches, the settler refills every slot while there are jobs.
+        is_main_source, expects_jobs = self._batches.are_used or len(self.sessions.queues) > 1, False
+        try:
+            while not self._stopping():
+                with self._changed:
+                    if not self._changed.wait_for(lambda: self._occupied < self._slots and not self.is_blocked, _TICK):
+                        continue
+                    # A run that is about to end should not wait for a poll.
+                    if intake.wait != FOREVER and not expects_jobs:
+                        self._changed.wait_for(lambda: not self._occupied, _TICK)
+                    if self._occupied >= self._slots:
+                        continue
+                    free, idle = self._slots - self._occupied, not self._occupied
+                if intake.wait == FOREVER:
+                    items = self.sessions.claim(free, FOREVER, self._refuses_jobs)
+                elif not idle:
+                    items = self.sessions.claim(free, 0 if expects_jobs else _IDLE_CHECK, self._stopping)
+                elif not (items := intake.claim(free, self._stopping)):
+                    return
+                expects_jobs = is_main_source and bool(items)
+                self._refill(0, self._batches.group(items))
+                del items  # A finished job must not stay in memory while the worker is idle.
+        finally:
+            self._polling = False
+
+    def _settle(self) -> None:
+        while finished := self._finished.get():
+            (wave, freed), deadline = finished, time.perf_counter() + _LINGER
+            with suppress(Empty):
+                # Half of the server's limit leaves room for a whole batch.
+                while freed < self._occupied and len(wave) < MAX_PER_REQUEST / 2:
+                    if not (finished := self._finished.get(timeout=max(deadline - time.perf_counter(), 0))):
+                        return
+                    wave += finished[0]
+                    freed += finished[1]
+            claimed = []
+            try:
+                claimed = self.sessions.settle(wave, 0 if self._refuses_jobs() else self._room_after(freed))
+            except Exception as error:
+                self.fail(error)
+            self._refill(freed, self._batches.group(claimed))
+            del finished, wave, claimed

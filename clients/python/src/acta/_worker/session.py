@@ -1,0 +1,418 @@
+"""One robot's claims on one queue: claiming, heartbeats and settling."""
+
+import atexit
+import os
+import socket
+import threading
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import cache, partial
+from typing import Any, TypeVar
+
+import httpx
+
+from .._attempts import REFUSED_BODY
+from .._clock import monotonic
+from .._errors import ActaError, ApiError, AttemptTimedOut
+from .._http import Http, logger
+from .._middleware import Chain
+from .._process import Owner
+from .._remainder import suggest
+from .._request import Operation
+from .._tracing import Untraced
+from .._version import __version__
+from .._wire import FOREVER, Duration, fields, format_ms, parse_time, to_ms
+from .claims import Claim, poll
+from .item import Item
+from .outcome import REFUSED_CODE, RELEASE, STOPPED, Outcome, failure, give_back, without_reason
+from .shutdown import Shutdown
+from .undecryptable import decrypt_claimed
+
+T = TypeVar("T")
+
+# The most items that one settle or heartbeat may have.
+MAX_PER_REQUEST = 10_000
+# Heartbeats also fetch cancel requests, so they are frequent even under a long lease.
+_MAX_HEARTBEAT_INTERVAL = 5.0
+_HEARTBEAT_TIMEOUT = 10.0
+RECOVERY_TIMEOUT = 5.0
+_MAX_REQUEST_THREADS = 64
+# A busy robot has no empty claim that shows the end of a suspension. One that was not seen for this long counts as new.
+_SUSPENSION_MEMORY = 60.0
+# How long after its deadline a handler may still report its timeout itself, with the place where it was.
+_TIMEOUT_NOTICE = 0.25
+# How long the job of a handler that has not stopped waits for this process to exit.
+_EXIT_DELAY_MS = 5_000
+_WARNING_INTERVAL = 60.0
+_LEFT_OPEN = failure("the robot stopped without settling the item")
+
+
+class Session:
+    def __init__(
+        self,
+        http: Http,
+        path: str,
+        robot: str | None = None,
+        lease: Duration | None = None,
+        names: list[str] | None = None,
+        concurrency: int = 1,
+        shutdown: Shutdown | None = None,
+        middleware: Chain | None = None,
+        serves_failures: bool = False,
+        is_loop: bool = False,
+        obstacle: Callable[[Item], str | None] | None = None,
+    ) -> None:
+        host, pid = socket.gethostname(), os.getpid()
+        self.owner = Owner()
+        self.shutdown = shutdown
+        self.middleware = middleware or Chain()
+        self.serves_failures = serves_failures
+        self.is_loop = is_loop
+        self._is_of_worker = shutdown is not None and not is_loop
+        self.aborting = False
+        # The handlers that the worker has abandoned, and that have not returned.
+        self.stuck_handlers = 0
+        self._may_be_listed_as_stuck = False
+        # The headers of the latest empty claim.
+        self.empty_claim = httpx.Headers()
+        self._empty_claim_at = 0.0
+        # Whether the latest claim took items that this robot cannot run.
+        self.has_passed_over = False
+        # When a claim last took only such items, all of which had been passed over before.
+        self.fruitless_at = 0.0
+        self._obstacle = obstacle
+        self._next_obstacle_warning = 0.0
+        self._warned_of_other_queues = False
+        self.http = http
+        self.path = path
+        self.robot = robot or f"{host}~{pid}"
+        self.lease = fields({"lease": lease})
+        self.names = names
+        self._worker = {
+            "host": host,
+            "pid": pid,
+            "version": f"python-{__version__}",
+            "concurrency": concurrency,
+            "names": names,
+        }
+        # Makes the requests of async handlers. Its threads start on demand.
+        self.executor = ThreadPoolExecutor(min(concurrency + 3, _MAX_REQUEST_THREADS), "acta-request")
+        self.is_closed = False
+        self._changed = threading.Condition()
+        self._items: set[Item] = set()
+        self._suspects: set[Item] = set()
+        self._unanswered: set[Claim] = set()
+        self._next_heartbeat = 0.0
+        self._reporter: threading.Thread | None = None
+        self._sign_on()
+
+    @property
+    def other_queues(self) -> tuple[str, ...]:
+        """If the latest empty claim found no queue: the queues of other kinds that have its name."""
+        return tuple(self.empty_claim.get_list("acta-other-queues", split_commas=True))
+
+    @property
+    def suspensions(self) -> tuple[str, ...]:
+        """The pauses and suspensions that held the latest empty claim back."""
+        return tuple(self.empty_claim.get_list("acta-suspended"))
+
+    @property
+    def holds_suspect(self) -> bool:
+        return any(item._must_run_alone() for item in self._suspects.copy())
+
+    def has_ended(self, stopped: Callable[[], bool]) -> bool:
+        return self.is_closed or stopped()
+
+    def get(self, path: str, params: dict[str, Any] | None = None) -> Any:
+        return self.http.request("GET", path, params=params, retry_while=lambda: not self.is_closed)
+
+    def run(self, operation: Operation[T], item: Item, outlasts_timeout: bool = False) -> T:
+        """Retry until the session closes, or the item is lost: a server that refuses a file may just hang up.
+
+        With `outlasts_timeout`, an item that was lost to its timeout gets the retries of an application's call.
+        """
+        retry_end = cache(lambda: monotonic() + self.http.retry_for)
+
+        def is_wanted() -> bool:
+            return not item.lost or (outlasts_timeout and item._time_left() == 0 and monotonic() < retry_end())
+
+        return self.http.run(operation, lambda: not self.is_closed and is_wanted())
+
+    def post(self, path: str, body: dict[str, Any], **options: Any) -> httpx.Response:
+        """By default, retry until the session closes: an outage must not fail an item or discard its result."""
+        options.setdefault("retry_while", lambda: not self.is_closed)
+        return self.http.send("POST", path, {"robot": self.robot, **body}, **options)
+
+    def claim(self, count: int, wait: float, stopped: Callable[[], bool] = lambda: False) -> list[Item]:
+        """Claim up to `count` items. Returns none after `wait` seconds, or once `stopped`."""
+        return poll(self.claim_once, count, wait, self.http.retry_for, partial(self.has_ended, stopped))
+
+    def claim_once(self, claim: Claim, wait: float) -> list[Item]:
+        return self._send_claim("claim", {**self._fields_of(claim), **fields({"wait": wait})}, claim)[1]
+
+    def post_claim(self, path: str, body: dict[str, Any], claim: Claim, **options: Any) -> httpx.Response:
+        with Untraced():
+            return self.post(path, body, headers=claim.headers, retry_while=claim.should_retry, **options)
+
+    def accept(self, claim: Claim, reply: dict[str, Any], response: httpx.Response) -> list[Item]:
+        """Take charge of the items in a claim's reply, and return those that this robot can run."""
+        items = [Item(self, raw, claim.age(parse_time(raw["claimedAt"]), response)) for raw in reply.get("items", [])]
+        items = self._track(claim, items)
+        for item in items:
+            self._screen(item)
+        runnable = [item for item in items if not item._outcome]
+        passed_over = [item for item in items if item._outcome]
+        self.has_passed_over = bool(passed_over)
+        if passed_over:
+            claim.passed_over += [item.id for item in passed_over]
+            if not runnable and all(map(_was_passed_over, passed_over)):
+                self.fruitless_at = monotonic()
+            self.settle(passed_over)
+        return runnable
+
+    def release(self, items: list[Item]) -> None:
+        for item in items:
+            item._outcome = RELEASE
+        self.settle(items)
+
+    def settle(self, items: list[Item], claim: int = 0) -> list[Item]:
+        """Send the items' outcomes, and claim up to `claim` more in the same write."""
+        try:
+            return self._settle(items, claim)
+        except ApiError as error:
+            if error.status not in REFUSED_BODY:
+                raise
+            # One invalid outcome, such as an oversized output, makes the server refuse the whole wave.
+            if len(items) > 1:
+                return self.settle(items[::2]) + self.settle(items[1::2])
+            item = items[0]
+            if "reason" in (outcome := _outcome_of(item)):
+                item._imposed = without_reason(outcome, item._now())
+                return self._settle(items, 0)
+            logger.warning("%s failed: the server refused its outcome: %s", item.id, error)
+            # Another attempt would repeat work that is done, but a system failure keeps its retries.
+            is_final = outcome.get("outcome") == "succeeded" or outcome.get("kind") == "business"
+            item._outcome = failure(f"the server refused the outcome: {error}", is_final, REFUSED_CODE)
+            return self._settle(items, 0)
+
+    def renew(self, items: list[Item], **options: Any) -> None:
+        """Send one heartbeat, and mark the items that were lost or cancelled."""
+        leases = [{"id": item.id, "fence": item.fence} for item in items]
+        body = {"items": leases, "worker": self._presence(), **self.lease}
+        sent, stuck = monotonic(), self.stuck_handlers
+        self._may_be_listed_as_stuck |= stuck > 0
+        headers = {"Acta-Stuck-Handlers": str(stuck)} if self._may_be_listed_as_stuck else None
+        with Untraced():
+            response = self.post(f"{self.path}/heartbeat", body, headers=headers, timeout=_HEARTBEAT_TIMEOUT, **options)
+        if headers:
+            self._may_be_listed_as_stuck = stuck > 0
+        for item, result in zip(items, response.json()["results"], strict=True):
+            if "fault" not in result:
+                item._renewed = sent
+                item.cancel_requested = result["cancelRequested"]
+            elif item._outcome is None:  # Otherwise its own settle may have overtaken this heartbeat.
+                self.lose(item, result["detail"])
+
+    def lose(self, item: Item, detail: str) -> None:
+        if not item.lost:
+            logger.warning("lost %s, so its outcome will not be recorded: %s", item.id, detail)
+            item.lost = True
+        self.forget([item])
+
+    def forget(self, items: list[Item]) -> None:
+        """Stop renewing their leases."""
+        with self._changed:
+            self._items.difference_update(items)
+            self._suspects.difference_update(items)
+
+    def close(self) -> None:
+        """Stop the heartbeats, and try once to send what is pending and to give back the unfinished items."""
+        if self.is_closed or self.owner.forked:
+            return
+        atexit.unregister(self.close)
+        with self._changed:
+            # First, because closing cancels the remaining steps, whose items must not be released at once.
+            items = list(self._items)
+            for item in items:
+                if item._outcome is None:
+                    item._imposed, item.lost = item._imposed or self._outcome_at_close(item), True
+                    if not self._is_of_worker:
+                        item._outcome = item._imposed
+            self.is_closed = True
+            self._changed.notify()
+        self.executor.shutdown(wait=False, cancel_futures=True)
+        try:
+            if items:
+                self.settle(items)
+            for claim in self._unanswered.copy():
+                # The server keeps a keyed claim's items after a disconnect. Only a repeat tells which they are.
+                self._send_claim("claim", self._fields_of(claim), claim, timeout=RECOVERY_TIMEOUT)
+            self._thread.join()
+            if self._reporter:
+                self._reporter.join()
+            self.renew([])
+        except (ActaError, RuntimeError) as error:  # httpx raises RuntimeError once the client is closed.
+            logger.debug("could not sign off: %s", error)
+        if self._items:
+            logger.warning("%d unsettled items will run again when their leases expire", len(self._items))
+
+    def _outcome_at_close(self, item: Item) -> Outcome:
+        if not item._has_begun:
+            return RELEASE
+        if item._time_left() == 0:
+            return item._outcome_of_timeout()
+        if not self._is_of_worker:
+            return item._interrupted(_LEFT_OPEN)
+        if not item.raw["retryable"]:
+            return STOPPED
+        until = format_ms(to_ms(item._now()) + _EXIT_DELAY_MS)
+        return {**give_back("shut-down", STOPPED), "outcome": "snooze", "until": until}
+
+    def _screen(self, item: Item) -> None:
+        """Give an outcome to an item that this robot cannot run."""
+        decrypt_claimed(item)
+        if not item._outcome and self._obstacle and (obstacle := self._obstacle(item)):
+            item._outcome = give_back("not-started", failure(obstacle))
+            if monotonic() >= self._next_obstacle_warning:
+                self._next_obstacle_warning = monotonic() + _WARNING_INTERVAL
+                logger.warning("%s is left for another worker: %s", item.id, obstacle)
+
+    def _sign_on(self) -> None:
+        self._thread = threading.Thread(target=self._send_heartbeats, name="acta-heartbeat", daemon=True)
+        self._thread.start()
+        atexit.register(self.close)
+
+    def _presence(self) -> dict[str, Any] | None:
+        return {**self._worker, "stopped": self.is_closed}
+
+    def _fields_of(self, claim: Claim) -> dict[str, Any]:
+        return {"count": claim.count, "names": claim.names or self.names, **self.lease}
+
+    def _settle(self, items: list[Item], count: int, **options: Any) -> list[Item]:
+        claim = Claim(count, lambda: not self.is_closed) if count else None
+        with self._changed:
+            settlements = [{"id": item.id, "fence": item.fence, **_outcome_of(item)} for item in items]
+        body = {"settlements": settlements, "claim": claim and self._fields_of(claim)}
+        if claim:
+            reply, claimed = self._send_claim("settle", body, claim)
+        else:
+            with Untraced():
+                reply, claimed = self.post(f"{self.path}/settle", body, **options).json(), []
+        for item, result in zip(items, reply["results"], strict=True):
+            item._failure_log.settled(_outcome_of(item), result.get("state"))
+            if "fault" in result:
+                self.lose(item, result["detail"])
+        self.forget(items)
+        return claimed
+
+    def _send_claim(self, route: str, body: dict[str, Any], claim: Claim, **options: Any) -> tuple[Any, list[Item]]:
+        """Send a request that claims, and return its reply and its items. `close` repeats one that has no answer."""
+        self._unanswered.add(claim)
+        try:
+            response = self.post_claim(f"{self.path}/{route}", body, claim, **options)
+        except ApiError as error:
+            if error.status < 500:
+                self._unanswered.discard(claim)
+            raise
+        if response.status_code == 204:
+            reply = {}
+            self._note_empty_claim(response.headers)
+        else:
+            reply = response.json()
+        return reply, self.accept(claim, reply, response)
+
+    def _note_empty_claim(self, headers: httpx.Headers) -> None:
+        known = self.suspensions if monotonic() - self._empty_claim_at < _SUSPENSION_MEMORY else ()
+        self.empty_claim, self._empty_claim_at = headers, monotonic()
+        for suspension in self.suspensions:
+            if suspension not in known:
+                logger.warning("%s holds jobs back: %s", self.path.removeprefix("/queues/"), suspension)
+        self._warn_of_other_queues()
+
+    def _warn_of_other_queues(self) -> None:
+        """A missing queue alone is no cause for a warning: robots often start before the first enqueue."""
+        if (others := self.other_queues) and not self._warned_of_other_queues:
+            self._warned_of_other_queues = True
+            logger.warning("%s does not exist; %s", self.path.removeprefix("/queues/"), suggest(others))
+
+    def _track(self, claim: Claim, items: list[Item]) -> list[Item]:
+        """Keep the items' leases alive, or release the items if the session has closed."""
+        due = _heartbeat_due(items)
+        with self._changed:
+            self._items.update(items)
+            self._suspects.update(item for item in items if item._is_suspect)
+            self._unanswered.discard(claim)
+            if due < self._next_heartbeat:
+                self._next_heartbeat = due
+                self._changed.notify()
+            if not (self.is_closed and items):
+                return items
+        return self._settle(items, 0)
+
+    def _send_heartbeats(self) -> None:
+        warned = False
+        while True:
+            with self._changed:
+                while not self.is_closed and (remaining := self._next_heartbeat - monotonic()) > 0:
+                    self._changed.wait(remaining)
+                if self.is_closed:
+                    return
+                items = list(self._items)
+                late = _impose_timeouts(items)
+                self._next_heartbeat = _heartbeat_due(items)
+            try:
+                self._report_timeouts(late, items)
+                for start in range(0, len(items) or 1, MAX_PER_REQUEST):
+                    self.renew(items[start : start + MAX_PER_REQUEST], retry_while=lambda: False)
+                warned = False
+            except Exception as error:  # The thread must survive, or every lease would expire.
+                if items and not warned:
+                    logger.warning("a heartbeat failed: %s", error)
+                    warned = True
+            del items, late
+
+    def _report_timeouts(self, late: list[Item], items: list[Item]) -> None:
+        """On another thread, because a slow settle must not hold up the heartbeats. Each of those tries again."""
+        for item in late:
+            item._failure_log.note(_outcome_of(item), AttemptTimedOut(f"{item.id} has timed out"))
+        is_reporting = self._reporter is not None and self._reporter.is_alive()
+        if (late or not is_reporting) and (unreported := [item for item in items if item._imposed]):
+            reporter = threading.Thread(target=self._try_settle, args=[unreported], name="acta-timeouts", daemon=True)
+            with suppress(RuntimeError):  # The process may have no room for a thread.
+                reporter.start()
+                self._reporter = reporter
+
+    def _try_settle(self, items: list[Item]) -> None:
+        with suppress(ActaError, RuntimeError):  # httpx raises RuntimeError once the client is closed.
+            self._settle(items[:MAX_PER_REQUEST], 0, timeout=RECOVERY_TIMEOUT, retry_while=lambda: False)
+
+
+def _outcome_of(item: Item) -> Outcome:
+    return item._imposed or item._outcome or RELEASE
+
+
+def _was_passed_over(item: Item) -> bool:
+    return item._times_given_back("missing-key") + item._times_given_back("not-started") > 0
+
+
+def _impose_timeouts(items: list[Item]) -> list[Item]:
+    """Take the items that have just run out of time from their handlers, which may hang, and return them."""
+    now, late = monotonic(), []
+    for item in items:
+        if now - item._renewed >= item._lease:
+            item._was_held_up = True
+        if now >= _timeout_due(item):
+            item._imposed, item.lost = item._outcome_of_timeout(), True
+            late.append(item)
+    return late
+
+
+def _timeout_due(item: Item) -> float:
+    is_open = item._is_timed_by_session and not (item._outcome or item._imposed)
+    return item._deadline + _TIMEOUT_NOTICE if is_open else FOREVER
+
+
+def _heartbeat_due(items: list[Item]) -> float:
+    renewal = monotonic() + min([_MAX_HEARTBEAT_INTERVAL, *(item._lease / 3 for item in items)])
+    return min([renewal, *map(_timeout_due, items)])

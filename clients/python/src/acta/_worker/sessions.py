@@ -1,0 +1,175 @@
+"""A worker's sessions, one for each of its queues, and the claims that choose among them."""
+
+import threading
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from .._clock import monotonic
+from .._errors import ActaError, ApiError, Unavailable, explain_missing_route
+from .._http import logger
+from .._queue import BaseQueue
+from .._wire import FOREVER, fields
+from .claims import Claim, poll
+from .handlers import Handlers
+from .item import Item
+from .order import Order
+from .served import FAILURE_SUFFIX
+from .session import RECOVERY_TIMEOUT, Session
+from .shutdown import join_until
+
+# How often an idle worker asks each queue why it is empty, to warn of a misspelt queue or a suspension.
+_EXPLAIN_INTERVAL = 30.0
+
+Stopped = Callable[[], bool]
+
+
+class Sessions:
+    def __init__(
+        self, weights: Mapping[BaseQueue, int | None], handlers: Handlers, open_session: Callable[..., Session]
+    ) -> None:
+        self.queues: dict[Session, BaseQueue] = {}
+        names, self._failure_names = handlers.names(), handlers.names(on_failure=True)
+        for queue in weights if names != [] else ():
+            self.queues[open_session(queue._path, names=names)] = queue
+        own = {session: weights[queue] for session, queue in self.queues.items()}
+        self._unregistered = list(weights) if self._failure_names != [] else []
+        for queue in self._unregistered:
+            failures = BaseQueue(queue._http, queue.name + FAILURE_SUFFIX, queue._staging, queue._middleware)
+            self.queues[open_session(failures._path, names=self._failure_names, serves_failures=True)] = failures
+        self._order = Order(own, [session for session in self.queues if session.serves_failures])
+        # Any of them can make a request of the robot as a whole.
+        self._first = next(iter(self.queues))
+        self.owner, self.robot = self._first.owner, self._first.robot
+        self._unanswered: dict[Claim, list[Session]] = {}
+        self._explain_at = 0.0
+
+    @property
+    def stuck_handlers(self) -> int:
+        return sum(session.stuck_handlers for session in self.queues)
+
+    def abort(self) -> None:
+        for session in self.queues:
+            session.aborting = True
+
+    def close(self, deadline: float = FOREVER) -> None:
+        """All at once and on other threads, because each may wait out a silent server."""
+        if self.owner.forked:
+            return
+        if not (_run_until(deadline, [each.close for each in self.queues]) and _run_until(deadline, [self._recover])):
+            logger.warning("the server does not answer; any unsettled items will run again when their leases expire")
+
+    def _recover(self) -> None:
+        """Only a repeat tells which jobs a claim has taken. A closed session releases them."""
+        with suppress(ActaError, RuntimeError):
+            for claim, order in self._unanswered.copy().items():
+                self._claim_first(order, claim, 0, timeout=RECOVERY_TIMEOUT)
+
+    def register_failures(self, retry_while: Callable[[], bool]) -> None:
+        """Have the ledger keep final failures for the on-failure handlers."""
+        while self._unregistered:
+            path, body = f"{self._unregistered[-1]._path}/on-failure", fields({"names": self._failure_names})
+            try:
+                self._first.http.send("POST", path, body, retry_while=retry_while)
+            except ApiError as error:
+                explain_missing_route(error, "on_failure")
+                raise
+            self._unregistered.pop()
+
+    def claim(self, count: int, wait: float, stopped: Stopped = lambda: False) -> list[Item]:
+        """Like `Session.claim`, from the first queue that has jobs."""
+        return self._poll(self._claim, count, wait, stopped)
+
+    def claim_or_explain(self, count: int, wait: float, stopped: Stopped = lambda: False) -> list[Item]:
+        """If there are no jobs, each session's `empty_claim` then says why."""
+        if (items := self.claim(count, wait, stopped)) or len(self.queues) == 1:
+            return items
+        return self._poll(lambda claim, _: self._claim_each(claim), count, 0, stopped)
+
+    def claim_more(self, session: Session, name: str, count: int, stopped: Stopped) -> list[Item]:
+        """For a batch. It waits out an outage, but not for jobs."""
+        if session in self._allowed():
+            with suppress(Unavailable):
+                return self._count(session.claim_once(Claim(count, lambda: not stopped(), [name]), 0))
+        return []
+
+    def settle(self, items: list[Item], claim: int) -> list[Item]:
+        """Send outcomes to their queues. If one of those is first in the order, claim from it in the same write."""
+        waves: dict[Session, list[Item]] = {}
+        for item in items:
+            waves.setdefault(item._session, []).append(item)
+        first = self._allowed()[0]
+        for session, wave in waves.items():
+            if session is not first:
+                session.settle(wave)
+        return self._count(first.settle(waves[first], claim)) if first in waves else []
+
+    def _poll(
+        self, send: Callable[[Claim, float], list[Item]], count: int, wait: float, stopped: Stopped
+    ) -> list[Item]:
+        first = self._first
+        return poll(send, count, wait, first.http.retry_for, partial(first.has_ended, stopped))
+
+    def _allowed(self) -> list[Session]:
+        """A job that keeps losing its lease may be what crashes the worker, so other queues' jobs stay away from it."""
+        if len(self.queues) == 1:
+            return [self._first]
+        # A backlog that this worker cannot run must not keep it from its other queues.
+        order = sorted(self._order.current(), key=lambda session: session.fruitless_at)
+        return [session for session in order if session.holds_suspect] or order
+
+    def _count(self, items: list[Item], empty: list[Session] | None = None) -> list[Item]:
+        if not items or len(self.queues) == 1:
+            return items
+        session = items[0]._session
+        if session not in self._allowed():  # Such a job has arrived during this claim.
+            session.release(items)
+            return []
+        for each in self.queues:
+            each.fruitless_at = 0.0
+        self._order.note_starts(session, len(items), empty or [])
+        return items
+
+    def _claim(self, claim: Claim, wait: float) -> list[Item]:
+        self.register_failures(claim.retry_while)
+        if len(order := self._allowed()) == 1:
+            return self._count(order[0].claim_once(claim, wait))
+        if items := self._claim_first(order, claim, wait):
+            return self._count(items, order[: order.index(items[0]._session)])
+        self._order.note_empty(order)
+        return self._claim_each(claim) if wait and monotonic() >= self._explain_at else []
+
+    def _claim_each(self, like: Claim) -> list[Item]:
+        self._explain_at, order = monotonic() + _EXPLAIN_INTERVAL, self._allowed()
+        for index, session in enumerate(order):
+            claim = Claim(like.count, like.retry_while)
+            if items := session.claim_once(claim, 0):
+                return self._count(items, order[:index])
+            like.passed_over += claim.passed_over
+        return []
+
+    def _claim_first(self, order: list[Session], claim: Claim, wait: float, **options: Any) -> list[Item]:
+        by_name = {self.queues[session].name: session for session in order}
+        entries = [fields({"queue": name, "names": each.names, "count": claim.count}) for name, each in by_name.items()]
+        body = {"queues": entries, **self._first.lease, **fields({"wait": wait})}
+        self._unanswered[claim] = order
+        try:
+            response = self._first.post_claim("/claim", body, claim, **options)
+        except ApiError as error:
+            if error.status < 500:
+                self._unanswered.pop(claim, None)
+            explain_missing_route(error, "a worker with several queues")
+            raise
+        reply = response.json() if response.status_code != 204 else None
+        items = by_name[reply["queue"]].accept(claim, reply, response) if reply else []
+        self._unanswered.pop(claim, None)
+        return items
+
+
+def _run_until(deadline: float, tasks: list[Callable[[], None]]) -> bool:
+    """Return whether all have ended in time."""
+    threads = [threading.Thread(target=task, name="acta-sign-off", daemon=True) for task in tasks]
+    for thread in threads:
+        thread.start()
+    return join_until(deadline, threads)

@@ -1,0 +1,1 @@
+"""Steps, durable waits and children."""
