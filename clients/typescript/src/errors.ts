@@ -1,6 +1,4 @@
 import { brand } from "./copies.js";
-import type { Job } from "./job.js";
-import { type Duration, milliseconds } from "./time.js";
 
 /** The base of the errors that this package throws. */
 export class ActaError extends Error {
@@ -79,15 +77,6 @@ export class DecryptionError extends ActaError {
   }
 }
 
-/** The job whose result was awaited failed or was cancelled. `job.failure` says why. */
-export class JobFailedError extends ActaError {
-  override name = "JobFailedError";
-
-  constructor(readonly job: Job) {
-    super(`${job.id} ${job.state}${job.failure ? `: ${job.failure.message}` : ""}`);
-  }
-}
-
 /** A reason of a job's `signal`: an operator has cancelled the job. */
 export class CancelledError extends ActaError {
   override name = "CancelledError";
@@ -117,62 +106,17 @@ export class Suspension extends ActaError {
   override name = "Suspension";
 }
 
-export interface FailureOptions {
-  /** For programs, and for grouping failures. */
-  code?: string | undefined;
-  /** Any JSON, saved with the failure. */
-  details?: unknown;
-  cause?: unknown;
-}
-
-/**
- * Throw this when the job itself is at fault, so that another attempt would not help.
- *
- * The failure is final, except in a job queue (`jobs/NAME`) while attempts are left.
- */
-export class BusinessError extends Error {
-  override name = "BusinessError";
-  readonly code: string | undefined;
-  readonly details: unknown;
-
-  constructor(message: string, options: FailureOptions = {}) {
-    super(message, options);
-    refuseUnknown(options, ["code", "details", "cause"]);
-    this.code = options.code;
-    this.details = options.details;
-  }
-}
-
-/** Fails the attempt as any other error does, but with your own code, details or delay before the retry. */
-export class SystemError extends Error {
-  override name = "SystemError";
-  readonly code: string | undefined;
-  readonly details: unknown;
-  readonly retryAfterMs: number | undefined;
-
-  constructor(message: string, options: FailureOptions & { retryAfter?: Duration | undefined } = {}) {
-    super(message, options);
-    refuseUnknown(options, ["code", "details", "cause", "retryAfter"]);
-    this.code = options.code;
-    this.details = options.details;
-    this.retryAfterMs = options.retryAfter === undefined ? undefined : milliseconds("retryAfter", options.retryAfter);
-  }
-}
-
 brand({
   ActaError,
   ApiError,
   AttachmentError,
   AttemptTimeoutError,
-  BusinessError,
   CancelledError,
   DecryptionError,
-  JobFailedError,
   LeaseLostError,
   QueueFullError,
   ShutdownError,
   Suspension,
-  SystemError,
   TimeoutError,
   UnavailableError,
   ValidationError,

@@ -1,3 +1,4 @@
+export type { ActiveJob, Children, HoldOptions, Spawned, SpawnOptions, WaitOptions } from "./active-job.js";
 export type { Attachment } from "./attachments/attachment.js";
 export type { Attachments, SaveOptions } from "./attachments/attachments.js";
 export type { NewAttachment } from "./attachments/source.js";
@@ -10,21 +11,18 @@ export {
   ApiError,
   AttachmentError,
   AttemptTimeoutError,
-  BusinessError,
   CancelledError,
   DecryptionError,
-  type FailureOptions,
   type Issue,
-  JobFailedError,
   LeaseLostError,
   QueueFullError,
   ShutdownError,
   Suspension,
-  SystemError,
   TimeoutError,
   UnavailableError,
   ValidationError,
 } from "./errors.js";
+export { BusinessError, type FailureOptions, SystemError } from "./failures.js";
 export type { Item, JobDefaults, JobOptions, NamedItem, RunOptions } from "./items.js";
 export type {
   ChildCounts,
@@ -38,6 +36,7 @@ export type {
   LinkStatus,
   Retried,
 } from "./job.js";
+export { JobFailedError } from "./job.js";
 export type { Stored } from "./json.js";
 export type { Logger } from "./logger.js";
 export type { Metadata } from "./metadata.js";
@@ -47,18 +46,8 @@ export type { Schedule, ScheduleOptions } from "./schedules.js";
 export type { Schema } from "./schema.js";
 export type { Duration, Time } from "./time.js";
 export type { Connection, Dialect, QueryFunction } from "./transaction/connection.js";
-export type { ActiveJob, Children, Spawned, SpawnOptions, WaitOptions } from "./worker/active-job.js";
-export type { HoldOptions } from "./worker/hold.js";
+export type { BatchHandler, BatchOptions, BatchResults, FailureHandler, Handler } from "./worker/handlers.js";
 export type { Isolation } from "./worker/isolation/options.js";
 export type { WorkerQueues } from "./worker/order.js";
 export type { Remainder } from "./worker/remainder.js";
-export type {
-  BatchHandler,
-  BatchOptions,
-  BatchResults,
-  FailureHandler,
-  Handler,
-  Worker,
-  WorkerOptions,
-  WorkerRunOptions,
-} from "./worker/worker.js";
+export type { Worker, WorkerOptions, WorkerRunOptions } from "./worker/worker.js";

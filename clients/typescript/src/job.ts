@@ -1,6 +1,8 @@
 // Jobs and workflows as they are read.
 
+import { brand } from "./copies.js";
 import type { Cipher } from "./encryption/cipher.js";
+import { ActaError } from "./errors.js";
 import type { Metadata } from "./metadata.js";
 import type { Wire } from "./wire.js";
 
@@ -61,6 +63,17 @@ export interface Job {
   /** Every field that the server sent. It is never decrypted. */
   raw: Readonly<Record<string, unknown>>;
 }
+
+/** The job whose result was awaited failed or was cancelled. `job.failure` says why. */
+export class JobFailedError extends ActaError {
+  override name = "JobFailedError";
+
+  constructor(readonly job: Job) {
+    super(`${job.id} ${job.state}${job.failure ? `: ${job.failure.message}` : ""}`);
+  }
+}
+
+brand({ JobFailedError });
 
 /** A child or a dependency. One that is missing, or that the token may not read, has only `id` and `status`. */
 export interface LinkedJob<Result = unknown> {

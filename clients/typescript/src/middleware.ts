@@ -1,12 +1,12 @@
 // Hooks around enqueues and handlers.
 
+import type { ActiveJob } from "./active-job.js";
 import { handled } from "./batch.js";
 import { Cipher } from "./encryption/cipher.js";
 import { parseKeys } from "./encryption/keys.js";
 import { parsePointers } from "./encryption/readable.js";
 import { ActaError, refuseUnknown, ValidationError } from "./errors.js";
 import type { NamedItem } from "./items.js";
-import type { ActiveJob } from "./worker/active-job.js";
 
 /** The jobs of one enqueue or spawn. */
 export interface Enqueue {

@@ -11,6 +11,7 @@ import { batchTryMs, type Http } from "./http.js";
 import { type CheckedItem, formatItems, JOB_OPTIONS, type NamedItem } from "./items.js";
 import type { Hooks } from "./middleware.js";
 import { checkFlag, keyHeader } from "./names.js";
+import { program } from "./program.js";
 import type { Post } from "./sharing/caller.js";
 import { Lines } from "./sharing/lines.js";
 import { limitMs } from "./time.js";
@@ -19,7 +20,6 @@ import { adapt, type Database } from "./transaction/connection.js";
 import { stage } from "./transaction/outbox.js";
 import { enqueueOnPostgres } from "./transaction/postgres.js";
 import type { Wire } from "./wire.js";
-import { program } from "./worker/isolation/program.js";
 
 type Options = Omit<EnqueueOptions, "connection"> & Partial<Omit<TransactionOptions, "idempotencyKey" | "attachments">>;
 

@@ -1,10 +1,10 @@
 // Trace context on new jobs, and the built-in middleware that gives handlers their spans.
 
 import type { Span, SpanContext, SpanOptions } from "@opentelemetry/api";
+import type { ActiveJob } from "./active-job.js";
 import { type Hooks, hooksOf } from "./middleware.js";
 import { activeSpan, contextOf, inSpan, registry, remoteSpan } from "./opentelemetry.js";
 import { VERSION } from "./version.js";
-import type { ActiveJob } from "./worker/active-job.js";
 
 const TRACEPARENT = /^[\da-f]{2}-(?!0{32})([\da-f]{32})-(?!0{16})([\da-f]{16})-([\da-f]{2})$/;
 // `SpanKind.CONSUMER` and `SpanStatusCode.ERROR`.

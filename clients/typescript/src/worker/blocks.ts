@@ -3,10 +3,24 @@
 
 import { createHook, executionAsyncResource } from "node:async_hooks";
 import { performance } from "../timers.js";
-import type { Call } from "./call.js";
 
 /** A shorter delay is ordinary load. */
 export const MIN_BLOCK_MS = 500;
+
+/** What this module needs of an `Attempt`. */
+interface BlockableAttempt {
+  readonly excuse: object | undefined;
+  readonly hasEndedBadly: boolean;
+  noteBlock(blockedMs: number): void;
+}
+
+/** What this module needs of a `Call`. */
+interface BlockableCall {
+  readonly serial: number;
+  readonly first: BlockableAttempt;
+  readonly attempts: readonly BlockableAttempt[];
+  endIfOverdue(): void;
+}
 
 /** The serial numbers of calls, or 0, in memory that standby threads share. */
 export interface Blame {
@@ -20,17 +34,17 @@ export const sharedInteger = (): Int32Array => new Int32Array(new SharedArrayBuf
 export const blame: Blame = { candidate: sharedInteger(), witnessed: sharedInteger() };
 
 /** The calls with a timeout, including those in child processes. */
-const watched = new Set<Call>();
+const watched = new Set<BlockableCall>();
 /** The calls whose handlers run on this loop, including abandoned ones. */
-const unfinished = new Set<Call>();
+const unfinished = new Set<BlockableCall>();
 /** The call whose code is running, if that is known. */
-let executing: Call | undefined;
+let executing: BlockableCall | undefined;
 let movedAtMs = 0;
 
 /** The calls that are followed beyond their first `await`. That slows every promise, so a first run is spared it. */
-const traced = new Set<Call>();
-const owners = new WeakMap<object, Call>();
-const outerCalls: (Call | undefined)[] = [];
+const traced = new Set<BlockableCall>();
+const owners = new WeakMap<object, BlockableCall>();
+const outerCalls: (BlockableCall | undefined)[] = [];
 const tracer = createHook({
   init(_id, _type, _trigger, resource) {
     if (executing) owners.set(resource, executing);
@@ -42,12 +56,12 @@ const tracer = createHook({
   after: () => switchTo(outerCalls.pop()),
 });
 
-export function watchBlocks(call: Call): void {
+export function watchBlocks(call: BlockableCall): void {
   noteProgress();
   watched.add(call);
 }
 
-export function unwatchBlocks(call: Call): void {
+export function unwatchBlocks(call: BlockableCall): void {
   watched.delete(call);
   if (!traced.delete(call) || traced.size > 0) return;
   tracer.disable();
@@ -56,7 +70,7 @@ export function unwatchBlocks(call: Call): void {
 }
 
 /** Runs the call's handler on this loop. `work` must not reject. */
-export async function runAs(call: Call, work: () => Promise<void>): Promise<void> {
+export async function runAs(call: BlockableCall, work: () => Promise<void>): Promise<void> {
   if (watched.has(call) && call.attempts.some(({ hasEndedBadly }) => hasEndedBadly)) {
     traced.add(call);
     tracer.enable();
@@ -83,7 +97,7 @@ export function noteProgress(): void {
   publishCandidate();
 }
 
-function switchTo(call: Call | undefined): void {
+function switchTo(call: BlockableCall | undefined): void {
   noteProgress();
   executing = call;
   publishCandidate();

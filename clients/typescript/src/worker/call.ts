@@ -6,8 +6,9 @@ import { formatMoment, startTimer } from "../time.js";
 import { clearTimeout, setTimeout } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Route } from "./handlers.js";
+import type { Leases } from "./leases.js";
+import type { Link } from "./link.js";
 import { excused, type Outcome, stopped, TIMED_OUT } from "./outcome.js";
-import type { QueueWorker } from "./queue-worker.js";
 
 // The parts of the earliest timeout at which a shared call is stopped and given up.
 const STOP_AT = 0.9;
@@ -35,7 +36,7 @@ export class Call {
   readonly #controller: AbortController | undefined;
 
   constructor(
-    readonly queueWorker: Pick<QueueWorker, "link" | "leases">,
+    readonly queueWorker: { readonly link: Link; readonly leases: Leases },
     readonly route: Route,
     readonly attempts: readonly Attempt[],
   ) {

@@ -7,8 +7,9 @@ import { messageOf } from "../thrown.js";
 import { withTracing } from "../tracing.js";
 import { executeBatch } from "./batches/execute.js";
 import type { Call } from "./call.js";
-import { Run } from "./run.js";
-import type { Handler } from "./worker.js";
+import type { Handler } from "./handlers.js";
+import type { Run } from "./run.js";
+import { createRun } from "./running-job.js";
 
 /** Resolves when each of the call's attempts has its outcome. It never rejects. */
 export function execute(call: Call): Promise<void> {
@@ -22,7 +23,7 @@ export function execute(call: Call): Promise<void> {
 }
 
 async function executeOne(call: Call): Promise<void> {
-  const run = new Run(call.first, call);
+  const run = createRun(call.first, call);
   const { handler, hooks, schema } = call.route;
   const work = () =>
     call.leavable(async () => {

@@ -1,10 +1,52 @@
 // A worker's handlers, by queue and job name.
 
+import type { ActiveJob } from "../active-job.js";
 import { isDefinition, type JobDefinition } from "../definition.js";
 import { ActaError, ValidationError } from "../errors.js";
+import type { FinalFailure } from "../job.js";
 import type { Hooks } from "../middleware.js";
 import { checkName } from "../names.js";
 import type { Schema } from "../schema.js";
+import type { Duration } from "../time.js";
+
+/**
+ * Returns the job's output. A `BusinessError` is a business failure, and any other error a system failure.
+ *
+ * A system failure records the stack, and is retried while attempts remain. If the output or a step's value cannot be
+ * saved, the job has a business failure with the code `invalid-outcome`. Its work is not repeated: if a job queue
+ * retries it, that attempt fails at once.
+ */
+export type Handler<Payload = unknown, Result = unknown> = (job: ActiveJob<Payload>) => Result | PromiseLike<Result>;
+
+/** Its job has the name, key, payload and metadata of the one that has failed, and an id and attempts of its own. */
+export type FailureHandler<Payload = unknown> = (
+  job: ActiveJob<Payload> & { readonly failure: FinalFailure },
+) => unknown;
+
+/**
+ * An entry for each job, in order: its output, an `Error` that fails it, or a promise. The result of `Promise.allSettled`
+ * fits too. Without a list, every job succeeds.
+ */
+export type BatchResults<Result = unknown> =
+  | readonly (Result | Error | PromiseLike<Result | Error>)[]
+  | readonly PromiseSettledResult<Result>[]
+  | (undefined extends Result ? void : never);
+
+/**
+ * If it throws, its jobs run again in smaller batches, without using an attempt, until the bad one is alone. `signal` is
+ * aborted when the whole call should stop. A job's own is also aborted when only that job is cancelled or lost.
+ */
+export type BatchHandler<Payload = unknown, Result = unknown> = (
+  jobs: readonly ActiveJob<Payload>[],
+  batch: { readonly signal: AbortSignal },
+) => BatchResults<Result> | PromiseLike<BatchResults<Result>>;
+
+export interface BatchOptions {
+  /** The most jobs in one call, from 1 to 1,000. */
+  size: number;
+  /** How long to wait for a full batch; 0 by default. No job waits for more than a tenth of its timeout. */
+  wait?: Duration | undefined;
+}
 
 export interface Route {
   handler: (...parameters: never[]) => unknown;

@@ -1,15 +1,11 @@
 // Holds a job's limit for all workers.
 
+import type { HoldOptions } from "../active-job.js";
 import { ApiError, explainOlderServer, refuseUnknown, ValidationError } from "../errors.js";
 import { checkName } from "../names.js";
 import { formatMoment, moment, type Time } from "../time.js";
 import { plain } from "./outcome.js";
 import type { Journal } from "./waits/journal.js";
-
-export interface HoldOptions {
-  /** The limit's name. By default it is the most specific one that applies to the job. */
-  limit?: string | undefined;
-}
 
 const MAX_HOLD_MS = 31 * 86_400_000;
 

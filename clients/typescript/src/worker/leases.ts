@@ -9,13 +9,18 @@ import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
 import { FAILURE_SUFFIX } from "./handlers.js";
 import { type Link, NO_RETRY } from "./link.js";
-import type { Standby } from "./standby.js";
 
 export interface Terms {
   lease: string | undefined;
   /** The job names to claim, or all. */
   names: string[] | undefined;
   concurrency: number;
+}
+
+/** Renews the leases while the event loop is blocked, so it must know which jobs are held. */
+interface StandbyRenewer {
+  add(queue: string, attempts: readonly Attempt[], intervalMs: number): void;
+  remove(attempt: Attempt): void;
 }
 
 // Heartbeats also fetch cancel requests, so they are frequent even under a long lease.
@@ -32,7 +37,7 @@ export class Leases {
   readonly #link: Link;
   readonly #lease: string | undefined;
   #worker: Wire<"WorkerInfo"> | undefined;
-  #standby: Standby | undefined;
+  #standby: StandbyRenewer | undefined;
   #timer: NodeJS.Timeout | undefined;
   #dueAtMs = Infinity;
   #beating = false;
@@ -45,7 +50,7 @@ export class Leases {
   }
 
   /** Lists the worker, and begins the heartbeats. A child process leaves that to its parent. */
-  start({ names, concurrency }: Terms, standby: Standby | undefined): void {
+  start({ names, concurrency }: Terms, standby: StandbyRenewer | undefined): void {
     this.#standby = standby;
     this.#worker = { host: hostname(), pid: process.pid, version: `typescript-${VERSION}`, concurrency, names };
     this.#schedule(performance.now());

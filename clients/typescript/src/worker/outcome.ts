@@ -2,15 +2,8 @@
 
 import { inspect } from "node:util";
 import type { Cipher } from "../encryption/cipher.js";
-import {
-  type ActaError,
-  AttemptTimeoutError,
-  BusinessError,
-  CancelledError,
-  ShutdownError,
-  SystemError,
-  UnavailableError,
-} from "../errors.js";
+import { type ActaError, AttemptTimeoutError, CancelledError, ShutdownError, UnavailableError } from "../errors.js";
+import { BusinessError, SystemError } from "../failures.js";
 import { clip, encode, withMember } from "../json.js";
 import { hasCause, messageOf, nameOf, traceOf } from "../thrown.js";
 import { formatMoment } from "../time.js";

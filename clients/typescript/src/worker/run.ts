@@ -1,13 +1,14 @@
 // One job's part in a call of a handler, and the choice of its outcome.
 
 import type { Readable } from "node:stream";
+import type { ActiveJob } from "../active-job.js";
 import { handled } from "../batch.js";
 import { isEnvelope } from "../encryption/cipher.js";
-import { ActaError, BusinessError, DecryptionError, Suspension, SystemError, ValidationError } from "../errors.js";
+import { ActaError, DecryptionError, Suspension, ValidationError } from "../errors.js";
+import { BusinessError, SystemError } from "../failures.js";
 import { type Schema, validate } from "../schema.js";
 import { messageOf } from "../thrown.js";
 import { setImmediate } from "../timers.js";
-import { ActiveJob } from "./active-job.js";
 import type { Attempt } from "./attempt.js";
 import type { Call } from "./call.js";
 import { excused, fromError, givenBack, type Outcome, stopped, succeeded } from "./outcome.js";
@@ -43,9 +44,10 @@ export class Run {
   constructor(
     readonly attempt: Attempt,
     readonly call: Call,
+    jobOf: (run: Run) => ActiveJob,
   ) {
     this.queueWorker = call.queueWorker;
-    this.job = new ActiveJob(this);
+    this.job = jobOf(this);
   }
 
   /** Set once the job is to be given back until later. */

@@ -4,13 +4,12 @@ import { brand } from "../copies.js";
 import type { JobDefinition } from "../definition.js";
 import { ActaError, refuseUnknown, ValidationError } from "../errors.js";
 import type { Http } from "../http.js";
-import type { FinalFailure } from "../job.js";
 import { type Hooks, hooksOf, type Middleware } from "../middleware.js";
 import { checkFlag, checkInteger, checkLabel } from "../names.js";
+import { program } from "../program.js";
 import type { Fixed } from "../schema.js";
 import { type Duration, limitMs, milliseconds, span } from "../time.js";
-import type { ActiveJob } from "./active-job.js";
-import { Handlers } from "./handlers.js";
+import { type BatchHandler, type BatchOptions, type FailureHandler, type Handler, Handlers } from "./handlers.js";
 import { checkAddress, type ProbeAddress } from "./health/address.js";
 import { Probe } from "./health/probe.js";
 import { InProcess } from "./in-process.js";
@@ -19,53 +18,14 @@ import { Host } from "./isolation/host.js";
 import { Isolated } from "./isolation/isolated.js";
 import { type Load, LOADING_VARIABLE } from "./isolation/messages.js";
 import { type CheckedIsolation, checkIsolation, type Isolation } from "./isolation/options.js";
-import { program } from "./isolation/program.js";
 import { Link } from "./link.js";
 import { checkQueues, type Weights, type WorkerQueues } from "./order.js";
+import type { Parts } from "./parts.js";
 import { Pool, type Runner, STOP_MS } from "./pool.js";
 import { QueueWorkers } from "./queue-workers.js";
 import type { Remainder } from "./remainder.js";
 import { stopOnSignal } from "./signals.js";
 import { Standby } from "./standby.js";
-
-/**
- * Returns the job's output. A `BusinessError` is a business failure, and any other error a system failure.
- *
- * A system failure records the stack, and is retried while attempts remain. If the output or a step's value cannot be
- * saved, the job has a business failure with the code `invalid-outcome`. Its work is not repeated: if a job queue
- * retries it, that attempt fails at once.
- */
-export type Handler<Payload = unknown, Result = unknown> = (job: ActiveJob<Payload>) => Result | PromiseLike<Result>;
-
-/** Its job has the name, key, payload and metadata of the one that has failed, and an id and attempts of its own. */
-export type FailureHandler<Payload = unknown> = (
-  job: ActiveJob<Payload> & { readonly failure: FinalFailure },
-) => unknown;
-
-/**
- * An entry for each job, in order: its output, an `Error` that fails it, or a promise. The result of `Promise.allSettled`
- * fits too. Without a list, every job succeeds.
- */
-export type BatchResults<Result = unknown> =
-  | readonly (Result | Error | PromiseLike<Result | Error>)[]
-  | readonly PromiseSettledResult<Result>[]
-  | (undefined extends Result ? void : never);
-
-/**
- * If it throws, its jobs run again in smaller batches, without using an attempt, until the bad one is alone. `signal` is
- * aborted when the whole call should stop. A job's own is also aborted when only that job is cancelled or lost.
- */
-export type BatchHandler<Payload = unknown, Result = unknown> = (
-  jobs: readonly ActiveJob<Payload>[],
-  batch: { readonly signal: AbortSignal },
-) => BatchResults<Result> | PromiseLike<BatchResults<Result>>;
-
-export interface BatchOptions {
-  /** The most jobs in one call, from 1 to 1,000. */
-  size: number;
-  /** How long to wait for a full batch; 0 by default. No job waits for more than a tenth of its timeout. */
-  wait?: Duration | undefined;
-}
 
 /** The options of `Client.worker`. */
 export interface WorkerOptions {
@@ -116,17 +76,6 @@ export interface WorkerRunOptions {
   waitForLimits?: boolean | undefined;
   /** Stops the worker, as `stop` does. */
   signal?: AbortSignal | undefined;
-}
-
-/**
- * What a child process or the test kit needs to run a worker's handlers.
- * @internal
- */
-export interface Parts {
-  http: Http;
-  weights: Weights;
-  handlers: Handlers;
-  lease: string | undefined;
 }
 
 const MAX_CLAIMED = 10_000;

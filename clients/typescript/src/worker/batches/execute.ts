@@ -4,9 +4,10 @@ import { ActaError } from "../../errors.js";
 import { around } from "../../middleware.js";
 import { withTracing } from "../../tracing.js";
 import type { Call } from "../call.js";
+import type { BatchHandler } from "../handlers.js";
 import { fromError, RELEASE, stopped } from "../outcome.js";
-import { Run, type Wait } from "../run.js";
-import type { BatchHandler } from "../worker.js";
+import type { Run, Wait } from "../run.js";
+import { createRun } from "../running-job.js";
 import { isError, readResults, toError } from "./results.js";
 
 const HOLDS_AT_ONCE = 16;
@@ -55,7 +56,7 @@ export async function executeBatch(call: Call): Promise<void> {
 async function admit(call: Call): Promise<Run[]> {
   const runs = [];
   for (const attempt of call.attempts) {
-    const run = new Run(attempt, call);
+    const run = createRun(attempt, call);
     try {
       if (attempt.isInDoubt) await call.queueWorker.leases.renew(call.attempts, { onOutage: call.noteOutage });
       run.admit();

@@ -12,7 +12,7 @@ import { freshScopes } from "../in-process.js";
 import { Leases } from "../leases.js";
 import { Link } from "../link.js";
 import { RELEASE } from "../outcome.js";
-import type { Parts } from "../worker.js";
+import type { Parts } from "../parts.js";
 import { type JobEnd, type Load, type Order, report, type Start, type Stop } from "./messages.js";
 
 const STOP_REASONS: Partial<Record<string, new (message: string) => ActaError>> = {

@@ -1,13 +1,13 @@
 // The start of a child process. It finds the worker, whose own copy of the package then runs the jobs.
 
 import { hasBrand } from "../../copies.js";
+import { program } from "../../program.js";
 import { messageOf, traceOf } from "../../thrown.js";
 import { ignoreSignals } from "../signals.js";
 import { startThread } from "../threads.js";
 import type { Worker } from "../worker.js";
 import { IS_DETACHED, killFamily } from "./group.js";
 import { type Load, LOADING_VARIABLE, report } from "./messages.js";
-import { program } from "./program.js";
 
 /** The source of orphan-thread.ts, from scripts/bundling.mjs. */
 declare const ORPHAN_THREAD: string;

@@ -1,20 +1,22 @@
+import type { ActiveJob, Children, HoldOptions, Spawned, SpawnOptions, WaitOptions } from "../active-job.js";
 import type { Attachment } from "../attachments/attachment.js";
 import type { Attachments } from "../attachments/attachments.js";
 import type { NewAttachment } from "../attachments/source.js";
 import type { CallOptions } from "../bounds.js";
 import { isDefinition, type JobDefinition } from "../definition.js";
 import { refuseUnknown, ValidationError } from "../errors.js";
-import type { Item, NamedItem } from "../items.js";
-import { type ChildCounts, dateOf, type FinalFailure, type LinkedJob, type LinkStatus } from "../job.js";
+import type { NamedItem } from "../items.js";
+import { dateOf, type FinalFailure, type LinkedJob, type LinkStatus } from "../job.js";
 import { clip, type Stored } from "../json.js";
 import type { Metadata } from "../metadata.js";
 import { checkFlag, qualify } from "../names.js";
-import type { Fixed } from "../schema.js";
 import { type Duration, limitMs, moment, type Time } from "../time.js";
+import type { Attempt } from "./attempt.js";
+import type { Call } from "./call.js";
 import { attachmentsOf, Results } from "./files.js";
 import { FAILURE_SUFFIX } from "./handlers.js";
-import { holdLimit, type HoldOptions } from "./hold.js";
-import type { Run } from "./run.js";
+import { holdLimit } from "./hold.js";
+import { Run } from "./run.js";
 import { callSite } from "./waits/call-site.js";
 import { Family } from "./waits/family.js";
 import { Journal } from "./waits/journal.js";
@@ -23,59 +25,27 @@ import { isInStepOf } from "./waits/step-context.js";
 import { checkStepName, SPAWN_PREFIX } from "./waits/step-names.js";
 import { Waits } from "./waits/waits.js";
 
-export interface WaitOptions {
-  /** The wait's name, by which later runs recognise it even if the handler has changed. */
-  step?: string | undefined;
-}
-
-export interface SpawnOptions {
-  /** Detached children are not awaited, and not cancelled with their parent. */
-  detached?: boolean | undefined;
-}
-
-export interface Spawned {
-  /** One for each item, in order. */
-  ids: string[];
-  /** The positions of items whose deduplication key was taken. Their ids are those of existing jobs, which are not children. */
-  duplicates: number[];
-  detached: boolean;
-  /** The number of awaited children of this spawn and the earlier ones. */
-  children: number;
-}
-
-/** The children that a wait has covered, all of which have finished. */
-export interface Children {
-  readonly counts: ChildCounts;
-  /** Lists them in the order in which they were spawned, a page at a time. `Result` is not checked. */
-  results<Result = unknown>(options?: { status?: LinkStatus | undefined }): AsyncGenerator<LinkedJob<Result>, void>;
-}
-
 const MAX_PROGRESS_BYTES = 4096;
 
-/** The job that a handler is running. It is settled only after the calls on it have ended, awaited or not. */
-export class ActiveJob<Payload = unknown> {
+export function createRun(attempt: Attempt, call: Call): Run {
+  return new Run(attempt, call, (run) => new RunningJob(run));
+}
+
+/** Turns the calls of a handler into operations of its run. */
+class RunningJob implements ActiveJob {
   readonly id: string;
-  /** With a schema, the validator's output. Middleware sees the stored payload first, and may replace it. */
-  payload: Payload;
-  /** Jobs that a single handler adds inherit it, as do spawned children. */
+  payload: unknown;
   readonly metadata: Readonly<Metadata>;
-  /** How many units of a rate limit each start uses. */
   readonly cost: number;
-  /** In an on-failure handler: which job has failed, and how. */
   readonly failure: FinalFailure | undefined;
-  /** The qualified name. */
   readonly queue: string;
   readonly name: string | undefined;
   readonly key: string | undefined;
   readonly lane: string | undefined;
-  /** The number of attempts so far, with this one. */
   readonly attempts: number;
   readonly maxAttempts: number;
-  /** Grows with each claim, so other systems can use it to reject a stale worker. */
   readonly fence: number;
-  /** The time that the job stands for, such as its schedule's tick. */
   readonly scheduledAt: Date | undefined;
-  /** The attempt's deadline, on the server's clock. */
   readonly timeoutAt: Date | undefined;
   readonly #run: Run;
   // Made on first use, because most handlers need none of them.
@@ -84,12 +54,11 @@ export class ActiveJob<Payload = unknown> {
   #madeResults: Results | undefined;
   #madeWaits: Waits | undefined;
 
-  /** @internal */
   constructor(run: Run) {
     const { raw, fence } = run.attempt;
     this.#run = run;
     this.id = raw.id;
-    this.payload = raw.payload as Payload;
+    this.payload = raw.payload;
     this.metadata = Object.freeze(raw.metadata ?? {});
     this.cost = raw.cost ?? 1;
     this.failure = raw.failure && { ...raw.failure, code: raw.failure.code };
@@ -104,47 +73,26 @@ export class ActiveJob<Payload = unknown> {
     this.timeoutAt = dateOf(raw.timeoutAt);
   }
 
-  /**
-   * Aborted when work should stop. Pass it to whatever the handler waits for. `check`, `progress`, `step` and `spawn`
-   * reject with its reason.
-   *
-   * A handler that ignores it may still succeed, but after a timeout only for half a second. If the handler throws any
-   * error instead, the reason decides:
-   *
-   * - After a `CancelledError`, the job is cancelled. The worker notices a cancellation at its next heartbeat.
-   * - After an `AttemptTimeoutError`, the job has a system failure with the code `timeout`. If it has lost its time
-   *   to an outage of the server or to a blocked event loop, it runs again without using an attempt.
-   * - After a `ShutdownError`, the job is released without using an attempt.
-   * - After a `LeaseLostError`, the job is unchanged, because it no longer belongs to this worker.
-   */
   get signal(): AbortSignal {
     return this.#run.attempt.signal;
   }
 
-  /** Every field that the server sent. It is never decrypted. */
   get raw(): Readonly<Record<string, unknown>> {
     return this.#run.attempt.raw;
   }
 
-  /**
-   * The job's files. A name stands for the input that has it, or else the newest result. The job's signal ends these
-   * calls, which have no default timeout.
-   */
   get attachments(): Attachments {
     return attachmentsOf(this.#journal);
   }
 
-  /** Rejects with the signal's reason if work should stop. If heartbeats have failed for a whole lease, it asks the server first. */
   check(): Promise<void> {
     return this.#run.track(() => this.#run.check());
   }
 
-  /** Shows the job as running instead of claimed. A worker saves that request otherwise. */
   start(): Promise<void> {
     return this.#run.track(() => this.#journal.report("start", {}));
   }
 
-  /** Calls `check`, then sets the progress text, cut to 4 KiB. */
   progress(text: string): Promise<void> {
     return this.#run.track(async () => {
       const fields = { text: clip(checkText(text), MAX_PROGRESS_BYTES) };
@@ -153,75 +101,35 @@ export class ActiveJob<Payload = unknown> {
     });
   }
 
-  /** Appends a line to the job's log. */
   log(text: string): Promise<void> {
     return this.#run.track(async () =>
       this.#journal.report("logs", { text: checkText(text).toWellFormed().replace(/\n?$/, "\n") }),
     );
   }
 
-  /**
-   * Adds a file as a result of this claim, replacing one of the same name. It works after the job's signal was aborted,
-   * until the worker has stopped or, except after a timeout, the job is claimed again.
-   *
-   * Each claim can add 100 files of 100 MiB each.
-   */
   attach(file: NewAttachment, options: CallOptions = {}): Promise<Attachment> {
     return this.#run.track(() => (this.#madeResults ??= new Results(this.#journal)).attach(file, options));
   }
 
-  /**
-   * Calls `work` and saves its value as JSON, or returns the value that an earlier run saved under `name`.
-   *
-   * The name may not start with `sleep:`, `wait:`, `acta.wait:`, `acta.patch:`, `acta.spawn:`, `acta.children:` or
-   * `acta.await:`.
-   *
-   * Steps and waits are stored as by Rust and Python, so a worker in any of the three can resume the job. Python saves
-   * a value that JSON lacks, such as a `Decimal`, as `{"acta.type": …, "value": …}`, and a step here returns that
-   * object.
-   */
   step<Value>(name: string, work: () => Value | PromiseLike<Value>): Promise<Stored<Value>> {
     return this.#step(name, async () => (await this.#journal.step(checkStepName(name), work)) as Stored<Value>);
   }
 
-  /**
-   * Gives the job back for a duration, or until a time. The handler then runs again from the top, and passes this call.
-   *
-   * Like every wait, it uses no attempt, and leaves the handler by throwing `Suspension`. Put every side effect in a
-   * step, and name the wait with the option `step`, so that it survives a change of the handler.
-   *
-   * In a `Promise.all`, each wait keeps its own deadline. The job is given back as soon as no branch has a call on it
-   * in progress, so put a branch's other asynchronous work in steps. A named wait throws `ValidationError` while the
-   * same wait is open in another branch.
-   *
-   * A wait cannot lose a `Promise.race`; give `waitForSignal` a `timeout` instead. A wait inside a step is refused.
-   */
   sleep(until: Time, options: WaitOptions = {}): Promise<void> {
     return this.#wait(async (place) => {
       refuseUnknown(options, ["step"]);
       const end = moment("a sleep", until);
       if (options.step !== undefined) return this.#waits.namedSleep(end, options.step);
       // eslint-disable-next-line @typescript-eslint/unbound-method -- It only marks a frame of the stack.
-      const site = callSite(ActiveJob.prototype.sleep, this.#run.call.route.handler);
+      const site = callSite(RunningJob.prototype.sleep, this.#run.call.route.handler);
       return this.#waits.unnamedSleep(end, { after: place.after, site });
     });
   }
 
-  /**
-   * Starts no job under this one's limit, or its partition, for a duration or until a time, on any worker. This job is
-   * given back for as long, without using an attempt, and its handler then runs again from the top. It works inside a step.
-   */
   holdLimit(until: Time, options: HoldOptions = {}): Promise<never> {
     return this.#run.track(() => holdLimit(this.#journal, until, options));
   }
 
-  /** Like `sleep`, until a signal arrives. Returns its payload, whose type is not checked. */
-  waitForSignal<Signal = unknown>(signal: string, options?: WaitOptions & { timeout?: undefined }): Promise<Signal>;
-  /** Returns `undefined` if the signal has not arrived after `timeout`. */
-  waitForSignal<Signal = unknown>(
-    signal: string,
-    options: WaitOptions & { timeout?: Duration | undefined },
-  ): Promise<Signal | undefined>;
   waitForSignal(signal: string, options: WaitOptions & { timeout?: Duration | undefined } = {}): Promise<unknown> {
     return this.#wait(async (place) => {
       refuseUnknown(options, ["timeout", "step"]);
@@ -229,29 +137,11 @@ export class ActiveJob<Payload = unknown> {
     });
   }
 
-  /**
-   * False if an earlier run went past this place before the call was added, and otherwise true. The answer is saved.
-   *
-   * Remember to await it, because a promise is always truthy.
-   */
   patched(name: string): Promise<boolean> {
     const ask = () => this.#run.track(() => this.#waits.patched(name));
     return isInStepOf(this.#run) ? ask() : this.#journal.runProgress.overWait(ask);
   }
 
-  /** Adds up to 5,000 children, all or none. A later run gets the ids saved under `step`, without reading `items`. */
-  spawn<Input>(
-    step: string,
-    job: JobDefinition<Input, unknown, unknown>,
-    items: Iterable<Item<Fixed<Input>>>,
-    options?: SpawnOptions,
-  ): Promise<Spawned>;
-  /** The same without a definition. `queue` is by default this job's, or in an on-failure handler the failed job's. */
-  spawn(
-    step: string,
-    items: Iterable<NamedItem>,
-    options?: SpawnOptions & { queue?: string | undefined },
-  ): Promise<Spawned>;
   spawn(step: string, ...rest: unknown[]): Promise<Spawned> {
     return this.#step(SPAWN_PREFIX + step, async () => {
       const definition = isDefinition(rest[0]) ? (rest.shift() as JobDefinition) : undefined;
@@ -263,7 +153,6 @@ export class ActiveJob<Payload = unknown> {
     });
   }
 
-  /** Like `sleep`, until all children spawned so far have finished in any way. Returns at once if they have. */
   waitForChildren(options: WaitOptions = {}): Promise<Children> {
     return this.#wait(async () => {
       refuseUnknown(options, ["step"]);
@@ -280,7 +169,6 @@ export class ActiveJob<Payload = unknown> {
     });
   }
 
-  /** Lists the jobs that this one ran after, with their outputs, in the order of its `after`. `Result` is not checked. */
   async *dependencies<Result = unknown>(
     options: { status?: LinkStatus | undefined } = {},
   ): AsyncGenerator<LinkedJob<Result>, void> {
@@ -288,7 +176,6 @@ export class ActiveJob<Payload = unknown> {
     yield* this.#family.linked("dependencies", options) as AsyncGenerator<LinkedJob<Result>>;
   }
 
-  /** @internal */
   onEnd(listener: Run["onEnd"]): void {
     this.#run.onEnd = listener;
   }

@@ -1,6 +1,6 @@
 // A worker's module can be the whole program, as in a bundle. A child then runs that program up to the worker's `run`.
 
-import { shared } from "../../copies.js";
+import { shared } from "./copies.js";
 
 interface Program {
   /** Set in such a child. It gets each worker that the program runs, and returns whether that run must not begin. */

@@ -1,0 +1,191 @@
+// What handlers and middleware see of a job. `worker/running-job.ts` implements it.
+
+import type { Attachment } from "./attachments/attachment.js";
+import type { Attachments } from "./attachments/attachments.js";
+import type { NewAttachment } from "./attachments/source.js";
+import type { CallOptions } from "./bounds.js";
+import type { JobDefinition } from "./definition.js";
+import type { Item, NamedItem } from "./items.js";
+import type { ChildCounts, FinalFailure, LinkedJob, LinkStatus } from "./job.js";
+import type { Stored } from "./json.js";
+import type { Metadata } from "./metadata.js";
+import type { Fixed } from "./schema.js";
+import type { Duration, Time } from "./time.js";
+
+export interface HoldOptions {
+  /** The limit's name. By default it is the most specific one that applies to the job. */
+  limit?: string | undefined;
+}
+
+export interface WaitOptions {
+  /** The wait's name, by which later runs recognise it even if the handler has changed. */
+  step?: string | undefined;
+}
+
+export interface SpawnOptions {
+  /** Detached children are not awaited, and not cancelled with their parent. */
+  detached?: boolean | undefined;
+}
+
+export interface Spawned {
+  /** One for each item, in order. */
+  ids: string[];
+  /** The positions of items whose deduplication key was taken. Their ids are those of existing jobs, which are not children. */
+  duplicates: number[];
+  detached: boolean;
+  /** The number of awaited children of this spawn and the earlier ones. */
+  children: number;
+}
+
+/** The children that a wait has covered, all of which have finished. */
+export interface Children {
+  readonly counts: ChildCounts;
+  /** Lists them in the order in which they were spawned, a page at a time. `Result` is not checked. */
+  results<Result = unknown>(options?: { status?: LinkStatus | undefined }): AsyncGenerator<LinkedJob<Result>, void>;
+}
+
+/** The job that a handler is running. It is settled only after the calls on it have ended, awaited or not. */
+export interface ActiveJob<Payload = unknown> {
+  readonly id: string;
+  /** With a schema, the validator's output. Middleware sees the stored payload first, and may replace it. */
+  payload: Payload;
+  /** Jobs that a single handler adds inherit it, as do spawned children. */
+  readonly metadata: Readonly<Metadata>;
+  /** How many units of a rate limit each start uses. */
+  readonly cost: number;
+  /** In an on-failure handler: which job has failed, and how. */
+  readonly failure: FinalFailure | undefined;
+  /** The qualified name. */
+  readonly queue: string;
+  readonly name: string | undefined;
+  readonly key: string | undefined;
+  readonly lane: string | undefined;
+  /** The number of attempts so far, with this one. */
+  readonly attempts: number;
+  readonly maxAttempts: number;
+  /** Grows with each claim, so other systems can use it to reject a stale worker. */
+  readonly fence: number;
+  /** The time that the job stands for, such as its schedule's tick. */
+  readonly scheduledAt: Date | undefined;
+  /** The attempt's deadline, on the server's clock. */
+  readonly timeoutAt: Date | undefined;
+
+  /**
+   * Aborted when work should stop. Pass it to whatever the handler waits for. `check`, `progress`, `step` and `spawn`
+   * reject with its reason.
+   *
+   * A handler that ignores it may still succeed, but after a timeout only for half a second. If the handler throws any
+   * error instead, the reason decides:
+   *
+   * - After a `CancelledError`, the job is cancelled. The worker notices a cancellation at its next heartbeat.
+   * - After an `AttemptTimeoutError`, the job has a system failure with the code `timeout`. If it has lost its time
+   *   to an outage of the server or to a blocked event loop, it runs again without using an attempt.
+   * - After a `ShutdownError`, the job is released without using an attempt.
+   * - After a `LeaseLostError`, the job is unchanged, because it no longer belongs to this worker.
+   */
+  readonly signal: AbortSignal;
+
+  /** Every field that the server sent. It is never decrypted. */
+  readonly raw: Readonly<Record<string, unknown>>;
+
+  /**
+   * The job's files. A name stands for the input that has it, or else the newest result. The job's signal ends these
+   * calls, which have no default timeout.
+   */
+  readonly attachments: Attachments;
+
+  /** Rejects with the signal's reason if work should stop. If heartbeats have failed for a whole lease, it asks the server first. */
+  check(): Promise<void>;
+
+  /** Shows the job as running instead of claimed. A worker saves that request otherwise. */
+  start(): Promise<void>;
+
+  /** Calls `check`, then sets the progress text, cut to 4 KiB. */
+  progress(text: string): Promise<void>;
+
+  /** Appends a line to the job's log. */
+  log(text: string): Promise<void>;
+
+  /**
+   * Adds a file as a result of this claim, replacing one of the same name. It works after the job's signal was aborted,
+   * until the worker has stopped or, except after a timeout, the job is claimed again.
+   *
+   * Each claim can add 100 files of 100 MiB each.
+   */
+  attach(file: NewAttachment, options?: CallOptions): Promise<Attachment>;
+
+  /**
+   * Calls `work` and saves its value as JSON, or returns the value that an earlier run saved under `name`.
+   *
+   * The name may not start with `sleep:`, `wait:`, `acta.wait:`, `acta.patch:`, `acta.spawn:`, `acta.children:` or
+   * `acta.await:`.
+   *
+   * Steps and waits are stored as by Rust and Python, so a worker in any of the three can resume the job. Python saves
+   * a value that JSON lacks, such as a `Decimal`, as `{"acta.type": …, "value": …}`, and a step here returns that
+   * object.
+   */
+  step<Value>(name: string, work: () => Value | PromiseLike<Value>): Promise<Stored<Value>>;
+
+  /**
+   * Gives the job back for a duration, or until a time. The handler then runs again from the top, and passes this call.
+   *
+   * Like every wait, it uses no attempt, and leaves the handler by throwing `Suspension`. Put every side effect in a
+   * step, and name the wait with the option `step`, so that it survives a change of the handler.
+   *
+   * In a `Promise.all`, each wait keeps its own deadline. The job is given back as soon as no branch has a call on it
+   * in progress, so put a branch's other asynchronous work in steps. A named wait throws `ValidationError` while the
+   * same wait is open in another branch.
+   *
+   * A wait cannot lose a `Promise.race`; give `waitForSignal` a `timeout` instead. A wait inside a step is refused.
+   */
+  sleep(until: Time, options?: WaitOptions): Promise<void>;
+
+  /**
+   * Starts no job under this one's limit, or its partition, for a duration or until a time, on any worker. This job is
+   * given back for as long, without using an attempt, and its handler then runs again from the top. It works inside a step.
+   */
+  holdLimit(until: Time, options?: HoldOptions): Promise<never>;
+
+  /** Like `sleep`, until a signal arrives. Returns its payload, whose type is not checked. */
+  waitForSignal<Signal = unknown>(signal: string, options?: WaitOptions & { timeout?: undefined }): Promise<Signal>;
+  /** Returns `undefined` if the signal has not arrived after `timeout`. */
+  waitForSignal<Signal = unknown>(
+    signal: string,
+    options: WaitOptions & { timeout?: Duration | undefined },
+  ): Promise<Signal | undefined>;
+
+  /**
+   * False if an earlier run went past this place before the call was added, and otherwise true. The answer is saved.
+   *
+   * Remember to await it, because a promise is always truthy.
+   */
+  patched(name: string): Promise<boolean>;
+
+  /** Adds up to 5,000 children, all or none. A later run gets the ids saved under `step`, without reading `items`. */
+  spawn<Input>(
+    step: string,
+    job: JobDefinition<Input, unknown, unknown>,
+    items: Iterable<Item<Fixed<Input>>>,
+    options?: SpawnOptions,
+  ): Promise<Spawned>;
+  /** The same without a definition. `queue` is by default this job's, or in an on-failure handler the failed job's. */
+  spawn(
+    step: string,
+    items: Iterable<NamedItem>,
+    options?: SpawnOptions & { queue?: string | undefined },
+  ): Promise<Spawned>;
+
+  /** Like `sleep`, until all children spawned so far have finished in any way. Returns at once if they have. */
+  waitForChildren(options?: WaitOptions): Promise<Children>;
+
+  /** Lists the jobs that this one ran after, with their outputs, in the order of its `after`. `Result` is not checked. */
+  dependencies<Result = unknown>(options?: {
+    status?: LinkStatus | undefined;
+  }): AsyncGenerator<LinkedJob<Result>, void>;
+
+  /**
+   * Sets the listener that hears the job's outcome, with a message if it or its batch has failed.
+   * @internal
+   */
+  onEnd(listener: (failure: string | undefined) => void): void;
+}
