@@ -1,10 +1,25 @@
 import js from "@eslint/js";
 import { defineConfig } from "eslint/config";
+import { createNodeResolver, importX } from "eslint-plugin-import-x";
 import globals from "globals";
 import typescript from "typescript-eslint";
 
 const TIMERS = ["Timeout", "Interval", "Immediate"].flatMap((kind) => [`set${kind}`, `clear${kind}`]);
 const message = "Import it from timers.ts, because tests may fake the global one.";
+
+const DIRECTIONS = [
+  {
+    // `Client.worker` creates a worker, and the package's entry points export everything.
+    target: ["src/!(client|index|testing).ts", "src/!(worker|testing)/**"],
+    from: "src/worker",
+    message: "Producers must not depend on the worker. Move what both need out of worker/.",
+  },
+  {
+    target: ["src/!(testing).{ts,mts}", "src/!(testing)/**"],
+    from: ["src/testing", "src/testing.ts"],
+    message: "Only the test kit may use the test kit.",
+  },
+];
 
 export default defineConfig(
   { ignores: ["build/", "dist/", "src/generated/"] },
@@ -18,6 +33,20 @@ export default defineConfig(
     rules: {
       "@typescript-eslint/switch-exhaustiveness-check": "error",
       "no-restricted-globals": ["error", ...[...TIMERS, "performance"].map((name) => ({ name, message }))],
+    },
+  },
+  {
+    files: ["src/**"],
+    plugins: { "import-x": importX },
+    settings: {
+      "import-x/extensions": [".ts", ".mts"],
+      "import-x/resolver-next": [createNodeResolver({ extensionAlias: { ".js": [".ts", ".d.ts", ".js"] } })],
+    },
+    rules: {
+      "import-x/no-cycle": ["error", { includeTypes: true, ignoreExternal: true }],
+      "import-x/no-restricted-paths": ["error", { basePath: import.meta.dirname, zones: DIRECTIONS }],
+      // The other two rules skip an import that they cannot resolve.
+      "import-x/no-unresolved": "error",
     },
   },
 );
