@@ -43,7 +43,8 @@ MOVED_PYTHON_NAMES = {
     "acta._in_process": "acta._worker.in_process",
     "acta._key": "acta._encryption.keys",
     "acta._probe": "acta._worker.health.server",
-    "acta._session": "acta._worker.session",
+    "acta._session": "acta._worker.queue_worker",
+    "adapter._session": "adapter._queue_worker",
     "from acta import _step_values": "from acta._worker.waits import step_values as _step_values",
 }
 CHANGED_TYPESCRIPT_TESTS = [

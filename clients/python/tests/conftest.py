@@ -59,7 +59,7 @@ def environment(server, monkeypatch):
 @pytest.fixture
 def frequent_heartbeats(monkeypatch):
     """Robots hear of a cancel soon. A short lease would do that too, but it expires on a machine that stalls."""
-    monkeypatch.setattr("acta._worker.session._MAX_HEARTBEAT_INTERVAL", 0.1)
+    monkeypatch.setattr("acta._worker.queue_worker._MAX_HEARTBEAT_INTERVAL", 0.1)
 
 
 @pytest.fixture

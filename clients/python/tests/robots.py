@@ -28,7 +28,7 @@ def robocorp(monkeypatch, queue, **options):
     for name, value in options.items():
         monkeypatch.setenv(f"ACTA_{name.upper()}", json.dumps(value))
     context = Context(acta.robocorp.ActaAdapter())
-    with closing(context.adapter._session), suppress(EmptyQueue):
+    with closing(context.adapter._queue_worker), suppress(EmptyQueue):
         try:
             while True:
                 context.reserve_input().done()

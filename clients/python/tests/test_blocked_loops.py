@@ -269,7 +269,7 @@ def test_a_worker_claims_nothing_while_its_loop_is_blocked(client, queue, proxy,
         eventually(lambda: len(proxy.seen("heartbeat")) >= count + 2)
 
     monkeypatch.setattr("acta._worker.coroutines._LONG_BLOCK", 0.5)
-    monkeypatch.setattr("acta._worker.session._MAX_HEARTBEAT_INTERVAL", 1)
+    monkeypatch.setattr("acta._worker.queue_worker._MAX_HEARTBEAT_INTERVAL", 1)
     worker, done = acta.Worker(proxied, concurrency=2), threading.Event()
 
     @worker.handler

@@ -205,8 +205,8 @@ def slow_settles(kit, clocked, monkeypatch):
             driver._move_clock(driver.now + timedelta(**delay))
             return claimed
 
-        driver, original = kit.driver(), acta._worker.session.Session.settle
-        monkeypatch.setattr(acta._worker.session.Session, "settle", settle)
+        driver, original = kit.driver(), acta._worker.queue_worker.QueueWorker.settle
+        monkeypatch.setattr(acta._worker.queue_worker.QueueWorker, "settle", settle)
 
     return slow_down
 

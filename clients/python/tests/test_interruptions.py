@@ -39,7 +39,7 @@ def adapter(proxy, queue, monkeypatch):
     monkeypatch.setenv("ACTA_URL", proxy.url)
     monkeypatch.setenv("ACTA_INPUT_QUEUE", queue.name)
     adapter = acta.robocorp.ActaAdapter()
-    with closing(adapter._session):
+    with closing(adapter._queue_worker):
         yield adapter
 
 

@@ -50,7 +50,7 @@ def test_the_robocorp_variables_take_every_spelling(client, name, monkeypatch, p
     context = Context(acta.robocorp.ActaAdapter())
     with context.reserve_input() as item:
         item.create_output().save()
-    context.adapter._session.close()
+    context.adapter._queue_worker.close()
     assert client.job(job.id).state == "succeeded"
     assert len(list(client.queue(f"{kind}/{name}-out").find())) == 1
 

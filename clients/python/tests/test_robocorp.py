@@ -33,7 +33,7 @@ def task(outputs, tmp_path):
 def context(outputs):
     context = Context()
     yield context
-    context.adapter._session.close()
+    context.adapter._queue_worker.close()
 
 
 def emit(item, payload):
@@ -169,7 +169,7 @@ def test_only_a_new_output_queue_is_a_warning(own_server, monkeypatch, caplog, t
     for _ in range(2):
         with context.reserve_input() as item:
             emit(item, "output")
-    context.adapter._session.close()
+    context.adapter._queue_worker.close()
     assert [job.payload for job in client.queue(target).find()].count("output") == 2
     expected = [] if hint is None else [f"the output queue {target} did not exist and has been created{hint}"]
     assert [message.partition(";")[0] for message in caplog.messages] == expected

@@ -36,7 +36,7 @@ def context(queue, outputs, monkeypatch):
     monkeypatch.setenv("ACTA_OUTPUT_QUEUE", outputs.name)
     context = Context()
     yield context
-    context.adapter._session.close()
+    context.adapter._queue_worker.close()
 
 
 def write(**files):

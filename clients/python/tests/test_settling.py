@@ -68,7 +68,7 @@ def test_a_finished_job_keeps_its_lease(client, queue, proxy, proxied, caplog, h
 
 
 def test_a_slow_report_of_a_timeout_holds_up_no_heartbeat(client, queue, proxy, proxied, monkeypatch):
-    monkeypatch.setattr("acta._worker.session.RECOVERY_TIMEOUT", 2 * TIMEOUT)
+    monkeypatch.setattr("acta._worker.queue_worker.RECOVERY_TIMEOUT", 2 * TIMEOUT)
     release = threading.Event()
     proxy.on_request = lambda operation, _: operation == "settle" and release.wait(2 * TIMEOUT)
     worker = acta.Worker(proxied, concurrency=2, lease=LEASE)

@@ -119,7 +119,7 @@ def test_the_queues_sign_off_together(proxy, plain, monkeypatch):
     worker = acta.Worker([client.queue(plain.name + letter) for letter in "abc"])
     worker.handler(print)
     proxy.on_sent = hold_sign_off
-    monkeypatch.setattr("acta._worker.session._HEARTBEAT_TIMEOUT", TIMEOUT * 2)
+    monkeypatch.setattr("acta._worker.queue_worker._HEARTBEAT_TIMEOUT", TIMEOUT * 2)
     worker.run(wait=0)
     assert not meeting.broken
 

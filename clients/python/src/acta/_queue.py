@@ -24,7 +24,7 @@ from ._transaction.staging import Staging
 from ._wire import Duration, queue_path, seconds, split_queue
 from ._worker.intake import Intake
 from ._worker.item import Item
-from ._worker.session import Session
+from ._worker.queue_worker import QueueWorker
 from ._worker.shutdown import Shutdown
 
 
@@ -185,18 +185,18 @@ class Queue(BaseQueue):
         `SystemExit(0)`. A second signal releases the current item too, and raises `KeyboardInterrupt`.
         """
         wait = seconds("wait", wait)
-        open_session = partial(Session, self._http, self._path, robot, lease, names, middleware=self._middleware)
-        with Shutdown() as shutdown, closing(open_session(shutdown=shutdown, is_loop=True)) as session:
-            intake = Intake({session: self}, session.claim, wait, wait_for_limits)
+        create = partial(QueueWorker, self._http, self._path, robot, lease, names, middleware=self._middleware)
+        with Shutdown() as shutdown, closing(create(shutdown=shutdown, is_loop=True)) as queue_worker:
+            intake = Intake({queue_worker: self}, queue_worker.claim, wait, wait_for_limits)
             while items := intake.claim(wave, lambda: shutdown.requested):
                 # A timeout counts from the claim, so such an item must not wait for the others of its wave.
                 if any(item.timeout_at for item in items[1:]):
-                    session.release(items[1:])
+                    queue_worker.release(items[1:])
                     wave, items = 1, items[:1]
                 for item in items:
                     if not shutdown.requested and item._begin():
                         yield item
-                        session.owner.require("this loop")
+                        queue_worker.owner.require("this loop")
                         if item._outcome is None and not item.lost:
                             raise ActaError(f"{item.id} was not settled; process each item inside `with item:`")
         if shutdown.requested:

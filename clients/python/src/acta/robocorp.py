@@ -25,7 +25,7 @@ from ._wire import seconds
 from ._worker import outcome
 from ._worker.intake import Intake
 from ._worker.item import Item
-from ._worker.session import Session
+from ._worker.queue_worker import QueueWorker
 from ._worker.shutdown import Shutdown
 
 __all__ = ["ActaAdapter", "remainder"]
@@ -59,10 +59,10 @@ class ActaAdapter(BaseAdapter):
         )
         queue = self._client.queue(source) if source else None
         _input_queue.set(queue)
-        self._session = Session(queue._http, queue._path, middleware=queue._middleware) if queue else None
+        self._queue_worker = QueueWorker(queue._http, queue._path, middleware=queue._middleware) if queue else None
         self._intake = None
-        if queue and self._session:
-            self._intake = Intake({self._session: queue}, self._session.claim, wait, wait_for_limits)
+        if queue and self._queue_worker:
+            self._intake = Intake({self._queue_worker: queue}, self._queue_worker.claim, wait, wait_for_limits)
         self._input: Input | None = None
         self._work_items: dict[str, Input | Output] = {}
         self._has_found_nothing = False
@@ -180,8 +180,8 @@ class ActaAdapter(BaseAdapter):
 
     def _release_claimed(self, current: ClaimedInput, failure: Failure | None, cause: BaseException | None) -> None:
         item = current.item
-        item._is_timed_by_session = False  # The work is done, however long the server takes to record it.
-        item._session.renew([item])
+        item._is_timed_by_queue_worker = False  # The work is done, however long the server takes to record it.
+        item._queue_worker.renew([item])
         if item.lost:
             self._outputs.discard(item.id)
         what = "attach the input's files"
@@ -220,7 +220,7 @@ class ActaAdapter(BaseAdapter):
             raise ActaError(f"the start input failed: {start.failure}")
 
     def _fail_open_input(self, error: BaseException | None) -> None:
-        """Without a sign of failure, only keep its work. Closing the session then releases it."""
+        """Without a sign of failure, only keep its work. Closing the queue worker then releases it."""
         if (current := self._input) and not current.is_released:
             has_failed = isinstance(current, ClaimedInput) and isinstance(error, Exception | SystemExit)
             if has_failed or current.awaits_cause:
@@ -251,8 +251,8 @@ class ActaAdapter(BaseAdapter):
                 task.status, task.message = Status.FAIL, str(error)
             raise
         finally:
-            if self._session:
-                self._session.close()
+            if self._queue_worker:
+                self._queue_worker.close()
             self._client.close()
             self._spool.close()
             _shutdown.get().__exit__()

@@ -21,7 +21,7 @@ from .._worker.call import Call
 from .._worker.coroutines import Watcher
 from .._worker.handlers import Handlers
 from .._worker.outcome import Suspend, ungroup
-from .._worker.sessions import Sessions
+from .._worker.queue_workers import QueueWorkers
 from .._worker.shutdown import Shutdown
 from .._worker.worker import Worker
 
@@ -30,7 +30,7 @@ _MAX_SKIPS = 10_000
 
 # Yields each call, which the caller runs and settles, and returns the next time at which anything is due.
 _Runs = Generator[tuple[Handlers, Call], None, datetime | None]
-_Robots = list[tuple[Handlers, Sessions]]
+_Robots = list[tuple[Handlers, QueueWorkers]]
 _Plan = Callable[[_Robots], _Runs]
 
 
@@ -132,7 +132,7 @@ class Driver:
         results = call.output if error is None and call.output else [error] * len(call.items)
         call.conclude(error)
         if unsent := call.take_unsent():
-            call.session.settle(unsent)
+            call.queue_worker.settle(unsent)
         for item, result in zip(call.items, results, strict=True):
             cause, outcome = ungroup(result) if isinstance(result, BaseException) else None, item._outcome or {}
             # Such as Ctrl+C and `pytest.fail`.
@@ -149,10 +149,10 @@ class Driver:
             for worker in self._workers:
                 worker._check_run(0)
                 # Not through the worker's own client, which may belong to a real ledger.
-                sessions = stack.enter_context(closing(worker._open_sessions(self._client._http, 1, None)))
+                queue_workers = stack.enter_context(closing(worker._open(self._client._http, 1, None)))
                 # Before another worker or the clock can fail a job.
-                sessions.register_failures(lambda: False)
-                robots.append((worker._handlers, sessions))
+                queue_workers.register_failures(lambda: False)
+                robots.append((worker._handlers, queue_workers))
             yield from plan(robots)
 
     def _run_due(self, robots: _Robots) -> _Runs:
@@ -160,8 +160,8 @@ class Driver:
         while True:
             now, next_tick = self._move_clock() if self._has_clock else (None, None)
             earlier_runs = runs
-            for handlers, sessions in robots:
-                for call in _next_calls(handlers, sessions):
+            for handlers, queue_workers in robots:
+                for call in _next_calls(handlers, queue_workers):
                     if (runs := runs + 1) > _MAX_RUNS:
                         raise ActaError(
                             f"jobs are still due after {_MAX_RUNS} runs, such as {call} ({call.name or 'no name'}) "
@@ -212,21 +212,25 @@ class Driver:
         return parse_time(reply["now"]), parse_time(reply["nextTickAt"]) if reply.get("nextTickAt") else None
 
 
-def _next_calls(handlers: Handlers, sessions: Sessions) -> Generator[Call, None, None]:
+def _next_calls(handlers: Handlers, queue_workers: QueueWorkers) -> Generator[Call, None, None]:
     """The calls that one claim leads to. A batch takes the jobs that are due, without waiting for more."""
-    batches, has_yielded = Batches(handlers, sessions), False
-    while not has_yielded and (calls := deque(batches.group(sessions.claim_or_explain(1, 0)))):
+    batches, has_yielded = Batches(handlers, queue_workers), False
+    while not has_yielded and (calls := deque(batches.group(queue_workers.claim_or_explain(1, 0)))):
         while calls:
             if (call := calls.popleft()).handler.size:
                 batches.fill(call, 0, lambda: False, calls.extend)
-                sessions.settle(prepare(call), 0)
+                queue_workers.settle(prepare(call), 0)
             if call.items:
                 has_yielded = True
                 yield call
 
 
 def _next_due(robots: _Robots, now: datetime, next_tick: datetime | None) -> datetime | None:
-    headers = (session.empty_claim.get("acta-next-at") for _, sessions in robots for session in sessions.queues)
+    headers = (
+        queue_worker.empty_claim.get("acta-next-at")
+        for _, queue_workers in robots
+        for queue_worker in queue_workers.queues
+    )
     times = [next_tick, *(parse_time(header) for header in headers if header)]
     return min((time for time in times if time and time > now), default=None)
 

@@ -232,9 +232,9 @@ class AsyncItem:
 
     def _call(self, method: Callable[..., T], /, *args: Any, **options: Any) -> asyncio.Future[T]:
         """Not on the loop's own executor, which requests that wait out an outage would use up."""
-        self._item._session.owner.require(self._item.id)
+        self._item._queue_worker.owner.require(self._item.id)
         call = partial(copy_context().run, method, *args, **options)
-        request = asyncio.get_running_loop().run_in_executor(self._item._session.executor, call)
+        request = asyncio.get_running_loop().run_in_executor(self._item._queue_worker.executor, call)
         self._item._calls.note_request(request)
         return request
 

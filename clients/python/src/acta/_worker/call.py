@@ -18,7 +18,7 @@ class Call:
     def __init__(self, handler: Registration, items: list[Item]) -> None:
         self.handler = handler
         self.items = items
-        self.session = items[0]._session
+        self.queue_worker = items[0]._queue_worker
         self.name = items[0].name
         self.is_async = handler.is_async(items[0])
         # Of a batch handler: an output or an exception for each job.

@@ -25,7 +25,7 @@ class Claim:
     """Its idempotency key makes the server answer a repeat with the items that it claimed the first time."""
 
     def __init__(self, count: int, retry_while: Callable[[], bool], names: list[str] | None = None) -> None:
-        # In place of the session's.
+        # In place of the queue worker's.
         self.names = names
         self.count = count
         self.headers = {"Idempotency-Key": uuid.uuid4().hex, "Acta-Reports-Timeouts": "true"}

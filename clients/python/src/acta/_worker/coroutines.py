@@ -43,7 +43,7 @@ class Coroutines:
                 watcher = Watcher(self._shutdown) if is_apart else self._watcher
                 finish(call, await watcher.supervise(call, handle(call)))
 
-            return Run([item.id for item in call.items], (call.session.path, call.name), main)
+            return Run([item.id for item in call.items], (call.queue_worker.path, call.name), main)
 
         self._loops.start([run_of(call) for call in calls], self._given_loop)
 
@@ -141,4 +141,4 @@ def _must_cancel(call: Call) -> bool:
 
 def _may_finish_steps(item: Item) -> bool:
     """A cancelled step's thread would go on, so a shutdown waits for steps until it can no longer release the job."""
-    return item._calls.has_running_steps and not item._session.is_closed and not item._reason_of_job()
+    return item._calls.has_running_steps and not item._queue_worker.is_closed and not item._reason_of_job()

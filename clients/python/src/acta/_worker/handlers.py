@@ -65,7 +65,7 @@ class Handlers:
         return None if None in names else sorted(filter(None, names))
 
     def of(self, item: Item) -> Registration:
-        on_failure = item._session.serves_failures
+        on_failure = item._queue_worker.serves_failures
         return self._all.get((on_failure, item.name)) or self._all[on_failure, None]
 
     def obstacle(self, item: Item) -> str | None:
@@ -168,7 +168,7 @@ async def _await(call: Call, handler: Callable[[], Any]) -> None:
         result = handler()
         call.accept(await result if inspect.isawaitable(result) else result)
     finally:
-        if not call.session.owner.forked:
+        if not call.queue_worker.owner.forked:
             for item in call.items:
                 await item._calls.end()
 

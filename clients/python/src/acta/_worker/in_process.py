@@ -94,7 +94,7 @@ class InProcess:
         for call in self._calls.copy():
             if call.is_async:
                 running = [item for item in call.items if item._has_begun and not item._outcome]
-                call.session.forget([item for item in running if item._times_given_back("shut-down")])
+                call.queue_worker.forget([item for item in running if item._times_given_back("shut-down")])
 
     def _give_back_late_batches(self) -> None:
         """Without waiting for their handlers, which may hang."""
@@ -122,11 +122,11 @@ class InProcess:
 
     def _finish(self, call: Call, error: BaseException | None) -> bool:
         """Return whether the handler still had its slot."""
-        if call.session.owner.forked:
+        if call.queue_worker.owner.forked:
             exit_child(error)
         with self._lock:
             if not self._calls.pop(call, None):
-                call.session.stuck_handlers -= 1
+                call.queue_worker.stuck_handlers -= 1
                 return False
         try:
             call.conclude(error)
@@ -139,8 +139,8 @@ class InProcess:
         with self._lock:
             if not (progress := self._calls.pop(call, None)):
                 return
-            call.session.stuck_handlers += 1
-            stuck = self._pool.sessions.stuck_handlers
+            call.queue_worker.stuck_handlers += 1
+            stuck = self._pool.queue_workers.stuck_handlers
             self._threads -= 0 if call.is_async else 1
         logger.error(
             "the handler of %s has not stopped, so its slot goes to other jobs; abandoned handlers: %d%s",

@@ -13,7 +13,7 @@ from .._remainder import Remainder
 from .._wire import parse_time
 from .claims import LONG_POLL
 from .item import Item
-from .session import Session
+from .queue_worker import QueueWorker
 
 if TYPE_CHECKING:
     from .._queue import BaseQueue
@@ -27,7 +27,7 @@ _RECHECK_POLL = 0.1
 class Intake:
     def __init__(
         self,
-        queues: dict[Session, BaseQueue],
+        queues: dict[QueueWorker, BaseQueue],
         claim: Callable[[int, float, Callable[[], bool]], list[Item]],
         wait: float,
         wait_for_limits: bool,
@@ -44,7 +44,7 @@ class Intake:
         """Claim for a robot that holds nothing. No items means that its run is over."""
         wait, rechecks, was_limited = self.wait, 0, False
         while not (items := self._claim(count, wait, stopped)) and not stopped():
-            remainders = [self._read_remainder(session, stopped) for session in self._queues]
+            remainders = [self._read_remainder(queue_worker, stopped) for queue_worker in self._queues]
             held_back = list(filter(_may_be_held_back, remainders)) if self._wait_for_limits else []
             if limited := [remainder for remainder in held_back if remainder.limits]:
                 if was_limited and not self._warned:
@@ -64,8 +64,8 @@ class Intake:
             logger.log(level, "nothing more to claim in %s", remainder)
             queue._remainder.set(remainder)
 
-    def _read_remainder(self, session: Session, stopped: Callable[[], bool]) -> Remainder:
-        queue, headers = self._queues[session], session.empty_claim
+    def _read_remainder(self, queue_worker: QueueWorker, stopped: Callable[[], bool]) -> Remainder:
+        queue, headers = self._queues[queue_worker], queue_worker.empty_claim
         deadline = monotonic() + queue._http.retry_for
         try:
             states = queue._http.request(
@@ -74,12 +74,14 @@ class Intake:
         except ActaError as error:
             logger.debug("could not read the counts of %s: %s", queue.name, error)
             states = {} if isinstance(error, ApiError) and error.code == "not-found" else None
-        if session.has_passed_over:  # The claim was not empty, so the headers are an earlier one's.
+        if queue_worker.has_passed_over:  # The claim was not empty, so the headers are an earlier one's.
             return Remainder(queue.name, states, "undecryptable", None, ())
         next_at = parse_time(headers["acta-next-at"]) if "acta-next-at" in headers else None
         reason = headers.get("acta-reason", "unknown")
         limits = tuple(headers.get_list("acta-limit"))
-        return Remainder(queue.name, states, reason, next_at, limits, session.other_queues, session.suspensions)
+        return Remainder(
+            queue.name, states, reason, next_at, limits, queue_worker.other_queues, queue_worker.suspensions
+        )
 
 
 def _may_be_held_back(remainder: Remainder) -> bool:

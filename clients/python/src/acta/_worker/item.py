@@ -63,7 +63,7 @@ from .waits.pending import PendingWaits
 
 if TYPE_CHECKING:
     from .._queue import BaseQueue
-    from .session import Session
+    from .queue_worker import QueueWorker
 
 T = TypeVar("T")
 
@@ -111,14 +111,14 @@ class Item(Job):
     the GIL for that long needs a worker with `isolation`.
     """
 
-    def __init__(self, session: Session, raw: dict[str, Any], age: float = 0.0) -> None:
+    def __init__(self, queue_worker: QueueWorker, raw: dict[str, Any], age: float = 0.0) -> None:
         super().__init__(raw)
         self.fence: int = raw["fence"]
         self.timeout_at = _wire.parse_time(raw["timeoutAt"]) if "timeoutAt" in raw else None
         self.lost = False
         self.cancel_requested = False
-        self._session = session
-        self._cipher = session.middleware.cipher
+        self._queue_worker = queue_worker
+        self._cipher = queue_worker.middleware.cipher
         # The failure for a damaged value, which stands whatever the handler makes of it.
         self._damage: BusinessException | None = None
         claimed_at = _wire.parse_time(raw["claimedAt"])
@@ -128,11 +128,11 @@ class Item(Job):
         self._leased_at = claimed_at + timedelta(seconds=age)
         self._received = self._renewed = monotonic()
         self._outcome: Outcome | None = None
-        # The outcome that the session has chosen without waiting for the handler. It replaces `_outcome`.
+        # The outcome that the queue worker has chosen without waiting for the handler. It replaces `_outcome`.
         self._imposed: Outcome | None = None
-        # The ledger's `timeoutAt` on the monotonic clock, and whether it is for the session to report that timeout.
+        # The ledger's `timeoutAt` on the monotonic clock, and whether the queue worker must report that timeout.
         self._deadline = monotonic() + self._time_until(1)
-        self._is_timed_by_session = self.timeout_at is not None
+        self._is_timed_by_queue_worker = self.timeout_at is not None
         self._contact = Contact()
         # Whether a frozen process or another handler has taken some of its time.
         self._was_held_up = False
@@ -154,11 +154,11 @@ class Item(Job):
         self._attached: set[str] = set()
 
     def __enter__(self) -> Self:
-        self._session.owner.require(self.id)
+        self._queue_worker.owner.require(self.id)
         if self._outcome is not None:
             raise ActaError(f"{self.id} is already settled or released; process it inside the loop that claimed it")
         # In a handler, the middleware is running already.
-        hooks = self._session.middleware.handle if self._session.is_loop and not self._blocks else []
+        hooks = self._queue_worker.middleware.handle if self._queue_worker.is_loop and not self._blocks else []
         block = Around([make_current, _tracing.handle, *hooks], self, self)
         if not block.enter() and (refusal := block.leave(None)) is not None:
             self.__exit__(None, refusal, None)
@@ -167,7 +167,7 @@ class Item(Job):
         return self
 
     def __exit__(self, kind: Any, error: BaseException | None, traceback: Any) -> bool:
-        if self._session.owner.forked:
+        if self._queue_worker.owner.forked:
             return False
         is_handled = isinstance(error, Exception | Suspend)
         if self._blocks:
@@ -176,7 +176,7 @@ class Item(Job):
             # Settled inside the block. An error cannot be recorded any more, so do not hide it.
             return isinstance(error, LeaseLost)
         self._conclude(error)
-        if not isinstance(error, KeyboardInterrupt):  # Closing the session releases it, without retries.
+        if not isinstance(error, KeyboardInterrupt):  # Closing the queue worker releases it, without retries.
             self._send_outcome()
         return is_handled
 
@@ -193,10 +193,10 @@ class Item(Job):
         An operator's cancel arrives with the next heartbeat. A job that succeeds regardless stays successful.
         `progress` and `step` call this method.
         """
-        self._session.owner.require(self.id)
+        self._queue_worker.owner.require(self.id)
         if self._is_in_doubt():
             with self._contact.as_current():
-                self._session.renew([self])
+                self._queue_worker.renew([self])
         if reason := self._reason_to_stop():
             raise reason
 
@@ -316,7 +316,7 @@ class Item(Job):
         After a settle it works until the job is claimed again, and after a timeout even then.
         """
         named = file if name is None else (name, Path(file) if isinstance(file, str) else file)
-        holder = {"robot": self._session.robot, "fence": self.fence}
+        holder = {"robot": self._queue_worker.robot, "fence": self.fence}
         return self._run(upload.attach(self.id, holder, named, self._attached), outlasts_timeout=True)
 
     def succeed(self, output: Any = None) -> None:
@@ -372,10 +372,12 @@ class Item(Job):
     def _is_in_doubt(self) -> bool:
         """Whether only the server can tell if work may go on."""
         is_stale = monotonic() - self._renewed >= self._lease
-        return is_stale and not (self.lost or self._session.aborting or self._time_left() == 0)
+        return is_stale and not (self.lost or self._queue_worker.aborting or self._time_left() == 0)
 
     def _reason_to_stop(self) -> ActaError | None:
-        return self._reason_of_job() or (Cancelled("the worker is shutting down") if self._session.aborting else None)
+        return self._reason_of_job() or (
+            Cancelled("the worker is shutting down") if self._queue_worker.aborting else None
+        )
 
     def _reason_of_job(self) -> ActaError | None:
         if self._time_left() == 0:
@@ -434,7 +436,7 @@ class Item(Job):
 
     def _is_shutdown(self, error: BaseException) -> bool:
         is_cancel = isinstance(error, Cancelled) and not isinstance(error, AttemptTimedOut)
-        return (is_cancel and self._session.aborting) or isinstance(error, LoopEnded)
+        return (is_cancel and self._queue_worker.aborting) or isinstance(error, LoopEnded)
 
     def _is_interruption(self, error: BaseException) -> bool:
         if isinstance(error, CalledProcessError):
@@ -443,11 +445,11 @@ class Item(Job):
 
     def _is_ended_by_shutdown(self, status: int) -> bool:
         """Whether this worker's stop signal gave the job's program its exit status."""
-        shutdown = self._session.shutdown
+        shutdown = self._queue_worker.shutdown
         return bool(shutdown and shutdown.has_ended(status))
 
     def _settle(self, outcome: Outcome) -> None:
-        self._session.owner.require(self.id)
+        self._queue_worker.owner.require(self.id)
         if self._outcome is not None:
             raise ActaError(f"{self.id} is already settled")
         self._is_sent, self._outcome = True, outcome
@@ -456,10 +458,10 @@ class Item(Job):
 
     def _send_outcome(self) -> None:
         try:
-            self._session.settle([self])
+            self._queue_worker.settle([self])
         except Exception:
             # Stop renewing the lease, so that the job can run again.
-            self._session.lose(self, "it could not be settled")
+            self._queue_worker.lose(self, "it could not be settled")
             raise
 
     def _require_lease(self) -> None:
@@ -467,7 +469,7 @@ class Item(Job):
             raise LeaseLost(f"{self.id} no longer belongs to this robot")
 
     def _confirm_lease(self) -> None:
-        self._session.renew([self])
+        self._queue_worker.renew([self])
         self._require_lease()
 
     @contextmanager
@@ -483,28 +485,28 @@ class Item(Job):
 
     def _run(self, operation: Operation[T], outlasts_timeout: bool = False) -> T:
         """Run an operation under this claim. It waits out an outage."""
-        self._session.owner.require(self.id)
+        self._queue_worker.owner.require(self.id)
         try:
             with self._explaining_refusals():
-                return self._session.run(operation, self, outlasts_timeout)
+                return self._queue_worker.run(operation, self, outlasts_timeout)
         except LeaseLost as error:
             if self._outcome is None:
-                self._session.lose(self, str(error))
+                self._queue_worker.lose(self, str(error))
             raise
         except Unavailable:
             self._require_lease()
             raise
 
     def _report(self, kind: str, **body: Any) -> httpx.Response:
-        self._session.owner.require(self.id)
+        self._queue_worker.owner.require(self.id)
         try:
             with self._contact.as_current():
-                return self._session.post(f"{_wire.job_path(self.id)}/{kind}", {"fence": self.fence, **body})
+                return self._queue_worker.post(f"{_wire.job_path(self.id)}/{kind}", {"fence": self.fence, **body})
         except (LeaseLost, ApiError) as error:
             if isinstance(error, ApiError) and error.code != "not-found":
                 raise
             if self._outcome is None:
-                self._session.lose(self, str(error))
+                self._queue_worker.lose(self, str(error))
             raise LeaseLost(str(error)) from None
 
     def _now(self) -> datetime:

@@ -22,8 +22,8 @@ from .exiting import disown_pool_threads
 from .health.check import Health
 from .intake import Intake
 from .item import Item
-from .session import MAX_PER_REQUEST
-from .sessions import Sessions
+from .queue_worker import MAX_PER_REQUEST
+from .queue_workers import QueueWorkers
 from .shutdown import Shutdown, was_signalled
 
 _TICK = 0.05
@@ -52,14 +52,14 @@ class Runner(Protocol):
 class Pool:
     def __init__(
         self,
-        sessions: Sessions,
+        queue_workers: QueueWorkers,
         batches: Batches,
         shutdown: Shutdown,
         concurrency: int,
         prefetch: int,
         health: Health | None,
     ) -> None:
-        self.sessions = sessions
+        self.queue_workers = queue_workers
         self.shutdown = shutdown
         self.concurrency = concurrency
         # Set by the runner while new jobs could not start. They would lose their leases when the worker is restarted.
@@ -85,13 +85,13 @@ class Pool:
             self.shutdown.deadline = monotonic() + grace + STOP_TIMEOUT
             self._dispatch()
             if not (has_drained := self._wait_for(self._drained, grace)):
-                self.sessions.abort()
+                self.queue_workers.abort()
                 self._wait_for(self._drained, _ABORT_TIMEOUT)
-            if was_signalled() and (not has_drained or self.sessions.stuck_handlers):
+            if was_signalled() and (not has_drained or self.queue_workers.stuck_handlers):
                 disown_pool_threads()
         finally:
             self.shutdown.requested = True
-            self.sessions.abort()
+            self.queue_workers.abort()
             self._finished.put(None)
             if self._health:
                 self._health.end()
@@ -157,11 +157,11 @@ class Pool:
         deadline = monotonic() + timeout
         while not condition() and monotonic() < deadline:
             time.sleep(_TICK)
-            self.sessions.owner.require("this run of the worker")  # A signal handler may have forked.
+            self.queue_workers.owner.require("this run of the worker")  # A signal handler may have forked.
             self._runner.watch()
             self._release_overdue_batches()
             if self._health:
-                self._health.watch(self.sessions.stuck_handlers, is_leaving=self._stopping() and not self._error)
+                self._health.watch(self.queue_workers.stuck_handlers, is_leaving=self._stopping() and not self._error)
         return condition()
 
     def _release(self, call: Call) -> None:
@@ -230,7 +230,7 @@ class Pool:
 
     def _poll(self, intake: Intake) -> None:
         # With one queue and no batches, the settler refills every slot while there are jobs.
-        is_main_source, expects_jobs = self._batches.are_used or len(self.sessions.queues) > 1, False
+        is_main_source, expects_jobs = self._batches.are_used or len(self.queue_workers.queues) > 1, False
         try:
             while not self._stopping():
                 with self._changed:
@@ -243,9 +243,9 @@ class Pool:
                         continue
                     free, idle = self._slots - self._occupied, not self._occupied
                 if intake.wait == FOREVER:
-                    items = self.sessions.claim(free, FOREVER, self._refuses_jobs)
+                    items = self.queue_workers.claim(free, FOREVER, self._refuses_jobs)
                 elif not idle:
-                    items = self.sessions.claim(free, 0 if expects_jobs else _IDLE_CHECK, self._stopping)
+                    items = self.queue_workers.claim(free, 0 if expects_jobs else _IDLE_CHECK, self._stopping)
                 elif not (items := intake.claim(free, self._stopping)):
                     return
                 expects_jobs = is_main_source and bool(items)
@@ -266,7 +266,7 @@ class Pool:
                     freed += finished[1]
             claimed = []
             try:
-                claimed = self.sessions.settle(wave, 0 if self._refuses_jobs() else self._room_after(freed))
+                claimed = self.queue_workers.settle(wave, 0 if self._refuses_jobs() else self._room_after(freed))
             except Exception as error:
                 self.fail(error)
             self._refill(freed, self._batches.group(claimed))

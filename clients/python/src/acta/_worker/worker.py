@@ -28,9 +28,9 @@ from .intake import Intake
 from .isolation.child import SetUp, refuse_while_loading
 from .isolation.isolated import Isolated, Isolation, check_isolation
 from .pool import Pool, Runner
+from .queue_worker import QueueWorker
+from .queue_workers import QueueWorkers
 from .served import Queues, Served
-from .session import Session
-from .sessions import Sessions
 from .shutdown import Shutdown
 from .task import Task
 
@@ -283,20 +283,20 @@ class Worker:
             try:
                 health = self._start_health(stack, loop)
                 http = self._served.first._http
-                sessions = self._open_sessions(http, self._concurrency, shutdown, obstacle=self._handlers.obstacle)
-                stack.callback(lambda: sessions.close(shutdown.deadline))
+                queue_workers = self._open(http, self._concurrency, shutdown, obstacle=self._handlers.obstacle)
+                stack.callback(lambda: queue_workers.close(shutdown.deadline))
                 shutdown.add_worker()
-                batches = Batches(self._handlers, sessions)
-                pool = Pool(sessions, batches, shutdown, self._concurrency, self._prefetch, health)
-                intake = Intake(sessions.queues, sessions.claim_or_explain, wait, wait_for_limits)
+                batches = Batches(self._handlers, queue_workers)
+                pool = Pool(queue_workers, batches, shutdown, self._concurrency, self._prefetch, health)
+                intake = Intake(queue_workers.queues, queue_workers.claim_or_explain, wait, wait_for_limits)
                 pool.run(self._runner(pool, loop), intake, self._grace)
             finally:
                 shutdown.remove_worker()
                 self._shutdown.set(Shutdown())
 
-    def _open_sessions(self, http: Http, concurrency: int, shutdown: Shutdown | None, **options: Any) -> Sessions:
-        open_session = partial(
-            Session,
+    def _open(self, http: Http, concurrency: int, shutdown: Shutdown | None, **options: Any) -> QueueWorkers:
+        create = partial(
+            QueueWorker,
             http,
             robot=self._robot,
             lease=self._lease,
@@ -305,7 +305,7 @@ class Worker:
             middleware=self._handlers.middleware,
             **options,
         )
-        return Sessions(self._served.at_start().weights, self._handlers, open_session)
+        return QueueWorkers(self._served.at_start().weights, self._handlers, create)
 
     def _start_health(self, stack: ExitStack, loop: asyncio.AbstractEventLoop | None) -> Health | None:
         probe = self._shared_probe or (self._health_address and stack.enter_context(Probe(self._health_address)))
@@ -323,7 +323,7 @@ class Worker:
             handlers=self._handlers.pickled(),
             endpoint=self._served.first._http.endpoint,
             verify=self._served.first._http.verify,
-            robot=pool.sessions.robot,
+            robot=pool.queue_workers.robot,
             lease=self._lease,
             uses_django=django_hooks.is_in_use(),
             log_level=self._log_level,

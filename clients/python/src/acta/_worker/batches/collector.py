@@ -11,7 +11,7 @@ from ..._wire import FOREVER
 from ..call import Call
 from ..handlers import Handlers
 from ..item import Item
-from ..sessions import Sessions
+from ..queue_workers import QueueWorkers
 
 # The parts of a job's timeout by which its batch must have begun, and ended.
 _BEGIN_BY = 0.1
@@ -23,10 +23,10 @@ _MAX_PAUSE = 1.0
 
 
 class Batches:
-    def __init__(self, handlers: Handlers, sessions: Sessions) -> None:
+    def __init__(self, handlers: Handlers, queue_workers: QueueWorkers) -> None:
         self.are_used = handlers.has_batches
         self._handlers = handlers
-        self._sessions = sessions
+        self._queue_workers = queue_workers
         # The batches that have room, with the size that their jobs allow.
         self._open: dict[Call, int] = {}
         self._lock = threading.Lock()
@@ -77,13 +77,13 @@ class Batches:
             room = self._open.get(call, 0) - len(call.items)
             if room <= 0 or stopped():
                 return []
-            return self.group(self._sessions.claim_more(call.session, str(call.name), room, stopped))
+            return self.group(self._queue_workers.claim_more(call.queue_worker, str(call.name), room, stopped))
 
     def _place(self, item: Item) -> Call | None:
         handler = self._handlers.of(item)
         size = 1 if item._is_suspect else max(1, handler.size >> 2 * item._times_given_back("batch-failed"))
         for call, allowed in self._open.items():
-            if call.handler is handler and call.session is item._session and len(call.items) < size:
+            if call.handler is handler and call.queue_worker is item._queue_worker and len(call.items) < size:
                 call.items.append(item)
                 self._open[call] = min(allowed, size)
                 if len(call.items) == self._open[call]:

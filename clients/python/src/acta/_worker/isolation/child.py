@@ -27,7 +27,7 @@ from ..coroutines import Coroutines
 from ..handlers import Handlers
 from ..item import Item
 from ..outcome import Outcome
-from ..session import Session
+from ..queue_worker import QueueWorker
 from ..shutdown import Shutdown, is_from_stop_signal
 from . import process_group
 from .memory import resident_bytes
@@ -113,21 +113,21 @@ def main(pipe: Connection, set_up: SetUp, marker: str) -> None:
     """Run jobs until the parent sends None."""
     process_group.lead(marker)
     with _LeftToParent() as shutdown:
-        session = _ChildSession(pipe, set_up)
-        threading.Thread(target=session.listen, args=[marker], name="acta-parent", daemon=True).start()
+        queue_worker = _ChildQueueWorker(pipe, set_up)
+        threading.Thread(target=queue_worker.listen, args=[marker], name="acta-parent", daemon=True).start()
         if set_up.uses_django and "DJANGO_SETTINGS_MODULE" in os.environ:
             importlib.import_module("django").setup()
         handlers, coroutines = pickle.loads(set_up.handlers), Coroutines(None, shutdown)
-        session.middleware = handlers.middleware
+        queue_worker.middleware = handlers.middleware
         if set_up.log_level:
             configure_logging(set_up.log_level)
         _has_loaded.set()
-        session.report(Report())
-        while items := session.inbox.get():
+        queue_worker.report(Report())
+        while items := queue_worker.inbox.get():
             report = Context().run(_run, Call(handlers.of(items[0]), items), handlers, coroutines)
             # Before the report, after which the next job may arrive.
-            session.current = items = []
-            session.report(report._replace(memory=resident_bytes()) if set_up.reports_memory else report)
+            queue_worker.current = items = []
+            queue_worker.report(report._replace(memory=resident_bytes()) if set_up.reports_memory else report)
 
 
 def _run(call: Call, handlers: Handlers, coroutines: Coroutines) -> Report:
@@ -136,7 +136,7 @@ def _run(call: Call, handlers: Handlers, coroutines: Coroutines) -> Report:
         handlers.run(call, coroutines.wait)
     except BaseException as raised:
         error = raised
-    if call.session.owner.forked:
+    if call.queue_worker.owner.forked:
         exit_child(error)
     status = error.returncode if isinstance(error, CalledProcessError) else 0
     call.conclude(error)
@@ -145,7 +145,7 @@ def _run(call: Call, handlers: Handlers, coroutines: Coroutines) -> Report:
     last = [item for item in call.take_unsent() if item._failure_log.may_be_final(item._outcome)]
     if last and not call.reason_to_stop() and not is_from_stop_signal(status):
         with suppress(ActaError):  # The parent then tries.
-            call.session.settle(last)
+            call.queue_worker.settle(last)
     for item in call.items:
         item._failure_log.clear()
     # The parent may kill this process next.
@@ -155,7 +155,7 @@ def _run(call: Call, handlers: Handlers, coroutines: Coroutines) -> Report:
     return Report(tuple(enumerate(item._outcome for item in call.items)), program_status=status)
 
 
-class _ChildSession(Session):
+class _ChildQueueWorker(QueueWorker):
     """Makes the requests of handlers. The parent claims, renews the leases and is listed as the worker."""
 
     def __init__(self, pipe: Connection, set_up: SetUp) -> None:

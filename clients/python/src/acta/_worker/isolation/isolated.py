@@ -84,11 +84,11 @@ class Isolated:
         pass
 
     def close(self) -> None:
-        if self._pool.sessions.owner.forked:
+        if self._pool.queue_workers.owner.forked:
             return
         atexit.unregister(self.close)
         self._is_closed = self._pool.shutdown.requested = True
-        self._pool.sessions.abort()
+        self._pool.queue_workers.abort()
         for _ in self._threads:
             self._ready.put(None)
         join_until(min(self._pool.shutdown.deadline - _SIGN_OFF_TIME, monotonic() + 2 * _NOTICE), self._threads)
@@ -172,9 +172,9 @@ class _Child:
         if any(item._is_in_doubt() for item in call.items):
             return call.release()
         watch = _Watch(call, self._send, is_closed)
-        self._send(Start(call.session.path, call.session.serves_failures, list(map(_describe, call.items))))
+        self._send(Start(call.queue_worker.path, call.queue_worker.serves_failures, list(map(_describe, call.items))))
         for item in call.items:
-            item._is_timed_by_session = False  # The child must be gone before its timeout is reported.
+            item._is_timed_by_queue_worker = False  # The child must be gone before its timeout is reported.
         while report := self.receive(watch.time_to_kill):
             _record(call, report)
             if report.has_ended:
@@ -266,7 +266,7 @@ def _record(call: Call, report: Report) -> None:
         item._outcome = outcome
         if report.are_settled:
             item._is_sent = True
-            call.session.forget([item])
+            call.queue_worker.forget([item])
 
 
 class _Watch:
@@ -300,6 +300,6 @@ class _Watch:
     def _tell_changes(self) -> None:
         lost = tuple(index for index, item in enumerate(self._call.items) if item.lost)
         cancelled = tuple(index for index, item in enumerate(self._call.items) if item.cancel_requested)
-        if (stop := Stop(lost, cancelled, self._call.session.aborting)) != self._told:
+        if (stop := Stop(lost, cancelled, self._call.queue_worker.aborting)) != self._told:
             self._told = stop
             self._send(stop)

@@ -66,7 +66,7 @@ def spawn(item: Item, step: str, items: Iterable[NewItem], queue: str | BaseQueu
         saved[name] = _send(item, name, body, encode_items(children))
         return Spawned._parse(saved[name])
 
-    item._session.middleware.enqueue(body.get("queue", item.queue), children, send)
+    item._queue_worker.middleware.enqueue(body.get("queue", item.queue), children, send)
 
 
 def _send(item: Item, name: str, body: dict[str, Any], batch: list[dict[str, Any]]) -> Any:
@@ -77,10 +77,12 @@ def _send(item: Item, name: str, body: dict[str, Any], batch: list[dict[str, Any
     # The step's name makes a repeat harmless.
     with item._explaining_refusals():
         try:
-            return item._session.post(path, {**body, "items": batch}, headers=trace_headers(), timeout=patience).json()
+            return item._queue_worker.post(
+                path, {**body, "items": batch}, headers=trace_headers(), timeout=patience
+            ).json()
         except LeaseLost as error:
             if item._outcome is None:
-                item._session.lose(item, str(error))
+                item._queue_worker.lose(item, str(error))
             raise
 
 
@@ -112,6 +114,6 @@ def related_pages(item: Item, route: str, **selection: Any) -> Iterator[list[Job
 
 
 def _get(item: Item, route: str, params: dict[str, Any] | None) -> Any:
-    item._session.owner.require(item.id)
+    item._queue_worker.owner.require(item.id)
     with item._explaining_refusals():
-        return item._session.get(f"{job_path(item.id)}/{route}", params)
+        return item._queue_worker.get(f"{job_path(item.id)}/{route}", params)

@@ -57,7 +57,7 @@ def read(item: Item) -> dict[str, Any]:
 def fetch(item: Item) -> dict[str, Any]:
     """Ask the ledger for the steps, and note what it says about waits."""
     with item._explaining_refusals():
-        reply = item._session.get(f"{job_path(item.id)}/steps")
+        reply = item._queue_worker.get(f"{job_path(item.id)}/steps")
     item._history.waits_for_any = reply.get("waitsForAny", False)
     steps = {step["name"]: decrypt(item, step["value"]) for step in reply["items"]}
     for name, entry in steps.items():

@@ -42,7 +42,7 @@ _SECOND_LOOK_MS = 1000
 
 class Wait(ABC, Generic[T]):
     def __init__(self, item: Item, step: str | None, *kind: str) -> None:
-        item._session.owner.require(item.id)
+        item._queue_worker.owner.require(item.id)
         self.key = object()
         self._item = item
         self._history = item._history

@@ -48,7 +48,7 @@ _WARNING_INTERVAL = 60.0
 _LEFT_OPEN = failure("the robot stopped without settling the item")
 
 
-class Session:
+class QueueWorker:
     def __init__(
         self,
         http: Http,
@@ -128,7 +128,7 @@ class Session:
         return self.http.request("GET", path, params=params, retry_while=lambda: not self.is_closed)
 
     def run(self, operation: Operation[T], item: Item, outlasts_timeout: bool = False) -> T:
-        """Retry until the session closes, or the item is lost: a server that refuses a file may just hang up.
+        """Retry until the queue worker closes, or the item is lost: a server that refuses a file may just hang up.
 
         With `outlasts_timeout`, an item that was lost to its timeout gets the retries of an application's call.
         """
@@ -140,7 +140,7 @@ class Session:
         return self.http.run(operation, lambda: not self.is_closed and is_wanted())
 
     def post(self, path: str, body: dict[str, Any], **options: Any) -> httpx.Response:
-        """By default, retry until the session closes: an outage must not fail an item or discard its result."""
+        """By default, retry until the queue worker closes: an outage must not fail an item or discard its result."""
         options.setdefault("retry_while", lambda: not self.is_closed)
         return self.http.send("POST", path, {"robot": self.robot, **body}, **options)
 
@@ -337,7 +337,7 @@ class Session:
             logger.warning("%s does not exist; %s", self.path.removeprefix("/queues/"), suggest(others))
 
     def _track(self, claim: Claim, items: list[Item]) -> list[Item]:
-        """Keep the items' leases alive, or release the items if the session has closed."""
+        """Keep the items' leases alive, or release the items if the queue worker has closed."""
         due = _heartbeat_due(items)
         with self._changed:
             self._items.update(items)
@@ -409,7 +409,7 @@ def _impose_timeouts(items: list[Item]) -> list[Item]:
 
 
 def _timeout_due(item: Item) -> float:
-    is_open = item._is_timed_by_session and not (item._outcome or item._imposed)
+    is_open = item._is_timed_by_queue_worker and not (item._outcome or item._imposed)
     return item._deadline + _TIMEOUT_NOTICE if is_open else FOREVER
 
 

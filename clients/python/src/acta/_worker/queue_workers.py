@@ -1,4 +1,4 @@
-"""A worker's sessions, one for each of its queues, and the claims that choose among them."""
+"""A worker's state for each of its queues, and the claims that choose among them."""
 
 import threading
 from collections.abc import Callable, Mapping
@@ -15,8 +15,8 @@ from .claims import Claim, poll
 from .handlers import Handlers
 from .item import Item
 from .order import Order
+from .queue_worker import RECOVERY_TIMEOUT, QueueWorker
 from .served import FAILURE_SUFFIX
-from .session import RECOVERY_TIMEOUT, Session
 from .shutdown import join_until
 
 # How often an idle worker asks each queue why it is empty, to warn of a misspelt queue or a suspension.
@@ -25,33 +25,33 @@ _EXPLAIN_INTERVAL = 30.0
 Stopped = Callable[[], bool]
 
 
-class Sessions:
+class QueueWorkers:
     def __init__(
-        self, weights: Mapping[BaseQueue, int | None], handlers: Handlers, open_session: Callable[..., Session]
+        self, weights: Mapping[BaseQueue, int | None], handlers: Handlers, create: Callable[..., QueueWorker]
     ) -> None:
-        self.queues: dict[Session, BaseQueue] = {}
+        self.queues: dict[QueueWorker, BaseQueue] = {}
         names, self._failure_names = handlers.names(), handlers.names(on_failure=True)
         for queue in weights if names != [] else ():
-            self.queues[open_session(queue._path, names=names)] = queue
-        own = {session: weights[queue] for session, queue in self.queues.items()}
+            self.queues[create(queue._path, names=names)] = queue
+        own = {queue_worker: weights[queue] for queue_worker, queue in self.queues.items()}
         self._unregistered = list(weights) if self._failure_names != [] else []
         for queue in self._unregistered:
             failures = BaseQueue(queue._http, queue.name + FAILURE_SUFFIX, queue._staging, queue._middleware)
-            self.queues[open_session(failures._path, names=self._failure_names, serves_failures=True)] = failures
-        self._order = Order(own, [session for session in self.queues if session.serves_failures])
+            self.queues[create(failures._path, names=self._failure_names, serves_failures=True)] = failures
+        self._order = Order(own, [queue_worker for queue_worker in self.queues if queue_worker.serves_failures])
         # Any of them can make a request of the robot as a whole.
         self._first = next(iter(self.queues))
         self.owner, self.robot = self._first.owner, self._first.robot
-        self._unanswered: dict[Claim, list[Session]] = {}
+        self._unanswered: dict[Claim, list[QueueWorker]] = {}
         self._explain_at = 0.0
 
     @property
     def stuck_handlers(self) -> int:
-        return sum(session.stuck_handlers for session in self.queues)
+        return sum(queue_worker.stuck_handlers for queue_worker in self.queues)
 
     def abort(self) -> None:
-        for session in self.queues:
-            session.aborting = True
+        for queue_worker in self.queues:
+            queue_worker.aborting = True
 
     def close(self, deadline: float = FOREVER) -> None:
         """All at once and on other threads, because each may wait out a silent server."""
@@ -61,7 +61,7 @@ class Sessions:
             logger.warning("the server does not answer; any unsettled items will run again when their leases expire")
 
     def _recover(self) -> None:
-        """Only a repeat tells which jobs a claim has taken. A closed session releases them."""
+        """Only a repeat tells which jobs a claim has taken. A closed queue worker releases them."""
         with suppress(ActaError, RuntimeError):
             for claim, order in self._unanswered.copy().items():
                 self._claim_first(order, claim, 0, timeout=RECOVERY_TIMEOUT)
@@ -78,31 +78,31 @@ class Sessions:
             self._unregistered.pop()
 
     def claim(self, count: int, wait: float, stopped: Stopped = lambda: False) -> list[Item]:
-        """Like `Session.claim`, from the first queue that has jobs."""
+        """Like `QueueWorker.claim`, from the first queue that has jobs."""
         return self._poll(self._claim, count, wait, stopped)
 
     def claim_or_explain(self, count: int, wait: float, stopped: Stopped = lambda: False) -> list[Item]:
-        """If there are no jobs, each session's `empty_claim` then says why."""
+        """If there are no jobs, each queue worker's `empty_claim` then says why."""
         if (items := self.claim(count, wait, stopped)) or len(self.queues) == 1:
             return items
         return self._poll(lambda claim, _: self._claim_each(claim), count, 0, stopped)
 
-    def claim_more(self, session: Session, name: str, count: int, stopped: Stopped) -> list[Item]:
+    def claim_more(self, queue_worker: QueueWorker, name: str, count: int, stopped: Stopped) -> list[Item]:
         """For a batch. It waits out an outage, but not for jobs."""
-        if session in self._allowed():
+        if queue_worker in self._allowed():
             with suppress(Unavailable):
-                return self._count(session.claim_once(Claim(count, lambda: not stopped(), [name]), 0))
+                return self._count(queue_worker.claim_once(Claim(count, lambda: not stopped(), [name]), 0))
         return []
 
     def settle(self, items: list[Item], claim: int) -> list[Item]:
         """Send outcomes to their queues. If one of those is first in the order, claim from it in the same write."""
-        waves: dict[Session, list[Item]] = {}
+        waves: dict[QueueWorker, list[Item]] = {}
         for item in items:
-            waves.setdefault(item._session, []).append(item)
+            waves.setdefault(item._queue_worker, []).append(item)
         first = self._allowed()[0]
-        for session, wave in waves.items():
-            if session is not first:
-                session.settle(wave)
+        for queue_worker, wave in waves.items():
+            if queue_worker is not first:
+                queue_worker.settle(wave)
         return self._count(first.settle(waves[first], claim)) if first in waves else []
 
     def _poll(
@@ -111,24 +111,24 @@ class Sessions:
         first = self._first
         return poll(send, count, wait, first.http.retry_for, partial(first.has_ended, stopped))
 
-    def _allowed(self) -> list[Session]:
+    def _allowed(self) -> list[QueueWorker]:
         """A job that keeps losing its lease may be what crashes the worker, so other queues' jobs stay away from it."""
         if len(self.queues) == 1:
             return [self._first]
         # A backlog that this worker cannot run must not keep it from its other queues.
-        order = sorted(self._order.current(), key=lambda session: session.fruitless_at)
-        return [session for session in order if session.holds_suspect] or order
+        order = sorted(self._order.current(), key=lambda queue_worker: queue_worker.fruitless_at)
+        return [queue_worker for queue_worker in order if queue_worker.holds_suspect] or order
 
-    def _count(self, items: list[Item], empty: list[Session] | None = None) -> list[Item]:
+    def _count(self, items: list[Item], empty: list[QueueWorker] | None = None) -> list[Item]:
         if not items or len(self.queues) == 1:
             return items
-        session = items[0]._session
-        if session not in self._allowed():  # Such a job has arrived during this claim.
-            session.release(items)
+        queue_worker = items[0]._queue_worker
+        if queue_worker not in self._allowed():  # Such a job has arrived during this claim.
+            queue_worker.release(items)
             return []
         for each in self.queues:
             each.fruitless_at = 0.0
-        self._order.note_starts(session, len(items), empty or [])
+        self._order.note_starts(queue_worker, len(items), empty or [])
         return items
 
     def _claim(self, claim: Claim, wait: float) -> list[Item]:
@@ -136,21 +136,21 @@ class Sessions:
         if len(order := self._allowed()) == 1:
             return self._count(order[0].claim_once(claim, wait))
         if items := self._claim_first(order, claim, wait):
-            return self._count(items, order[: order.index(items[0]._session)])
+            return self._count(items, order[: order.index(items[0]._queue_worker)])
         self._order.note_empty(order)
         return self._claim_each(claim) if wait and monotonic() >= self._explain_at else []
 
     def _claim_each(self, like: Claim) -> list[Item]:
         self._explain_at, order = monotonic() + _EXPLAIN_INTERVAL, self._allowed()
-        for index, session in enumerate(order):
+        for index, queue_worker in enumerate(order):
             claim = Claim(like.count, like.retry_while)
-            if items := session.claim_once(claim, 0):
+            if items := queue_worker.claim_once(claim, 0):
                 return self._count(items, order[:index])
             like.passed_over += claim.passed_over
         return []
 
-    def _claim_first(self, order: list[Session], claim: Claim, wait: float, **options: Any) -> list[Item]:
-        by_name = {self.queues[session].name: session for session in order}
+    def _claim_first(self, order: list[QueueWorker], claim: Claim, wait: float, **options: Any) -> list[Item]:
+        by_name = {self.queues[queue_worker].name: queue_worker for queue_worker in order}
         entries = [fields({"queue": name, "names": each.names, "count": claim.count}) for name, each in by_name.items()]
         body = {"queues": entries, **self._first.lease, **fields({"wait": wait})}
         self._unanswered[claim] = order
