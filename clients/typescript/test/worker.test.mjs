@@ -165,6 +165,31 @@ test("heartbeats extend the lease and list the worker", async () => {
   assert.match(await client.result(added), /^typescript-/);
 });
 
+test("a worker logs nothing before its queue exists, and is listed once it does", async (context) => {
+  frequentHeartbeats(context);
+  const proxy = await startProxy(context, server);
+  const { queue, worker, warnings } = fixture(proxy);
+  const early = worker(() => undefined);
+  const running = early.run();
+  context.after(() => early.stop());
+  // The second is sent only after the answer to the first.
+  await eventually(() => proxy.sent("heartbeat").length > 1);
+  assert.deepEqual(warnings, []);
+
+  // The job is not due, so only an idle worker's heartbeat can list it.
+  await queue.enqueue(null, { runAt: "1h" });
+  await eventually(async () => (await api(server, "GET", `/queues/${queue.name}`)).workers.length === 1);
+  await early.stop();
+  await running;
+  assert.deepEqual(warnings, []);
+});
+
+test("a worker whose queue never existed signs off without a warning", async () => {
+  const { drain, warnings } = fixture(server);
+  await drain(() => undefined);
+  assert.deepEqual(warnings, []);
+});
+
 const REACTIONS = {
   "the reason": (job) => aborted(job.signal).then(() => job.check()),
   "an AbortError": (job) => delay(3_600_000, undefined, { signal: job.signal }),

@@ -7,7 +7,6 @@ import { clearTimeout, performance, setTimeout } from "../timers.js";
 import { VERSION } from "../version.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
-import { FAILURE_SUFFIX } from "./handlers.js";
 import { type Link, NO_RETRY } from "./link.js";
 
 export interface Terms {
@@ -107,9 +106,9 @@ export class Leases {
       ...options,
     };
     const reply = await this.#link.sendUntraced<Wire<"Renewed">>(request, scope).catch((error: unknown) => {
-      // The worker may start before its failure queue exists. Any other missing queue may be misspelt.
+      // The first enqueue creates the queue. The next heartbeat after that lists the worker.
       const isMissing = error instanceof ApiError && error.code === "not-found";
-      if (!(isMissing && attempts.length === 0 && queue.endsWith(FAILURE_SUFFIX))) throw error;
+      if (!(isMissing && attempts.length === 0)) throw error;
     });
     if (tellsStuck) this.#mayBeListedAsStuck = stuckHandlers > 0;
     attempts.forEach((attempt, index) => {
