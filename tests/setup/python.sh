@@ -30,6 +30,7 @@ lint_python() {
     local ruff=(--no-cache --config "$config" --config 'extend-exclude = ["target", "*.md"]')
     "$python" -m ruff check "${ruff[@]}" . &&
         "$python" -m ruff format --check "${ruff[@]}" . &&
+        "$python_client/bin/lint-imports" --no-cache --no-logo "$config" &&
         "$python" -m mypy --config-file "$config" --cache-dir "$python_client/mypy-cache" clients/python/src &&
         MYPYPATH=tests "$python" -m mypy --strict --follow-imports=silent --implicit-reexport --untyped-calls-exclude=support \
             --cache-dir "$python_client/mypy-cache-benches" benches/round_trips.py benches/trips tests/support/postgres_proxy.py

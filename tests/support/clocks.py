@@ -29,10 +29,10 @@ def expire_lease(url, client, job):
 
 def reach_timeout(item):
     """Moves a robot's estimate of the server's time to the item's timeout."""
-    item._leased_at = item.timeout_at
+    item._attempt.leased_at = item.timeout_at
 
 
 def pass_deadline(item):
     """Like `reach_timeout`, and the robot's next heartbeat reports that timeout."""
     reach_timeout(item)
-    item._deadline = monotonic()
+    item._attempt.deadline = monotonic()

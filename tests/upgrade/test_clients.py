@@ -45,6 +45,9 @@ MOVED_PYTHON_NAMES = {
     "acta._probe": "acta._worker.health.server",
     "acta._session": "acta._worker.queue_worker",
     "adapter._session": "adapter._queue_worker",
+    "item._report": "item._attempt.report",
+    "item._settle": "item._attempt.settle",
+    "._time_left()": "._attempt.time_left()",
     "from acta import _step_values": "from acta._worker.waits import step_values as _step_values",
 }
 CHANGED_TYPESCRIPT_TESTS = [

@@ -38,8 +38,8 @@ class App:
     def run_as_released(self, steps, outcome):
         for item in self.queue.items():
             for name, value in steps.items():
-                item._report("steps", name=name, value=value)
-            item._settle(outcome)
+                item._attempt.report("steps", name=name, value=value)
+            item._attempt.settle(outcome)
             break
 
     def signal(self, name, payload=None):

@@ -160,7 +160,7 @@ def test_a_step_that_is_being_saved_outlasts_a_shutdown(queue, gateway, gated):
 
     def hold():
         worker.stop()
-        eventually(lambda: items[0]._session.aborting)
+        eventually(lambda: items[0]._attempt.holder.aborting)
         threading.Event().wait(0.3)
         order.append(len(gateway.seen("settle")))
 

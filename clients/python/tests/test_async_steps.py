@@ -91,7 +91,7 @@ def test_a_shutdown_keeps_a_job_whose_step_is_on_a_thread_from_others(queue, mon
 
     def work(item):
         worker.stop()
-        eventually(lambda: item._queue_worker.aborting)
+        eventually(lambda: item._attempt.holder.aborting)
         done.wait(0.5 if ends_in_time else TIMEOUT)
         seen.extend(states(queue))
         return "saved"

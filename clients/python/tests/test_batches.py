@@ -134,7 +134,7 @@ def test_a_batch_ends_before_its_earliest_timeout(plain, handler, isolation):
 
 
 def use_up_the_time(items):
-    eventually(lambda: len(items) == 1 or items[0]._time_left() == 0)
+    eventually(lambda: len(items) == 1 or items[0]._attempt.time_left() == 0)
 
 
 def collect_errors(items):

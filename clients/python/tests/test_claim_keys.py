@@ -84,7 +84,7 @@ def test_a_late_repeat_does_not_slow_the_heartbeats(client, queue, gateway, gate
 
     job = queue.enqueue(lease=600)
     gateway.on_first("claim", lambda: eventually(aged), drop=True)
-    assert round(next(gated.items())._lease) <= 600
+    assert round(next(gated.items())._attempt.lease) <= 600
 
 
 def test_the_curl_robot_repeats_a_lost_claim(queue, gateway):

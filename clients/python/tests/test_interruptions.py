@@ -149,7 +149,7 @@ def test_a_timeout_that_passes_while_the_process_stands_still_uses_no_attempt(cl
     def freeze(item):
         if item.fence == 1:
             reach_timeout(item)
-            item._deadline = time.monotonic() - 5
+            item._attempt.deadline = time.monotonic() - 5
             item.check()
 
     job = queue.enqueue(timeout=600, max_attempts=1)
@@ -165,7 +165,7 @@ def test_only_the_handler_that_blocks_the_loop_times_out(client, queue, monkeypa
             await asyncio.Event().wait()
         elif len(items) == 2:
             monkeypatch.setattr("acta._worker.coroutines._LONG_BLOCK", 0.2)
-            eventually(lambda: items[0]._was_held_up)
+            eventually(lambda: items[0]._attempt.was_held_up)
             for each in items:
                 pass_deadline(each)
             eventually(lambda: all(each.lost for each in items))
@@ -185,8 +185,8 @@ def test_a_job_that_blocks_the_loop_at_a_second_shutdown_is_left_to_lose_its_lea
 
     pools, run = [], acta._worker.pool.Pool.run
     monkeypatch.setattr("acta._worker.pool.Pool.run", lambda pool, *rest: pools.append(pool) or run(pool, *rest))
-    for name in ("_pool._ABORT_TIMEOUT", "_session._EXIT_DELAY_MS", "_coroutines._LONG_BLOCK"):
-        monkeypatch.setattr(f"acta.{name}", 0)
+    for name in ("pool._ABORT_TIMEOUT", "queue_worker._EXIT_DELAY_MS", "coroutines._LONG_BLOCK"):
+        monkeypatch.setattr(f"acta._worker.{name}", 0)
     job, worker, ends = queue.enqueue(), worker_of(queue, block, grace=0), [threading.Event(), threading.Event()]
     for end in ends:
         worker.run()

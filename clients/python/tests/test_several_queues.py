@@ -69,7 +69,7 @@ def test_a_job_that_keeps_losing_its_lease_keeps_other_queues_away_for_a_while(s
             polls = len(proxy.seen("claim"))
             eventually(lambda: len(proxy.seen("claim")) > polls + 1)
             state = next(b.find()).state
-            item._leased_at = parse_time(item.raw["aloneUntil"])
+            item._attempt.leased_at = parse_time(item.raw["aloneUntil"])
             eventually(lambda: next(b.find()).state == "succeeded")
             return state
 

@@ -40,7 +40,8 @@ def burst(proxy, plain, monkeypatch):
         async with acta.AsyncClient(proxy.url) as client:
             queue = client.queue(plain.name)
             sharing, path = client._http.sharing.get(), queue._path
-            with sharing.enter(client._http, path, [{}], None), sharing.enter(client._http, path, [{}], None):
+            post = client._http.call
+            with sharing.enter(post, path, [{}], None), sharing.enter(post, path, [{}], None):
                 tasks = [asyncio.create_task(call(queue, payload)) for payload in payloads]
                 await asyncio.sleep(0)
                 meanwhile(tasks)

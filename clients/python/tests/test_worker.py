@@ -135,8 +135,8 @@ def test_an_async_handler_that_ignores_its_timeout_gives_up_its_slot(client, que
 
 
 def test_a_worker_whose_event_loop_is_stuck_stops(queue, monkeypatch):
-    for name in ("_in_process._LOOP_PATIENCE", "_pool._ABORT_TIMEOUT"):
-        monkeypatch.setattr(f"acta.{name}", 0)
+    for name in ("in_process._LOOP_PATIENCE", "pool._ABORT_TIMEOUT"):
+        monkeypatch.setattr(f"acta._worker.{name}", 0)
     queue.enqueue(timeout=600)
     worker, done = acta.Worker(queue, grace=0), threading.Event()
 

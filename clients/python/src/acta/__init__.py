@@ -3,7 +3,6 @@
 from ._async_client import AsyncClient, AsyncQueue
 from ._attachments.attachment import Attachment
 from ._client import Client
-from ._current import current_item
 from ._errors import (
     ActaError,
     ApiError,
@@ -30,7 +29,7 @@ from ._version import __version__
 from ._wire import FOREVER
 from ._worker.async_item import AsyncChildren, AsyncItem
 from ._worker.isolation.isolated import Isolation
-from ._worker.item import Item
+from ._worker.item import Item, current_item
 from ._worker.task import Task
 from ._worker.waits.family import Children
 from ._worker.worker import Worker

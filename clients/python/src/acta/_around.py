@@ -8,9 +8,8 @@ from contextlib import suppress
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, Protocol
 
-from ._errors import ActaError, Cancelled, LeaseLost
-from ._http import logger
-from ._worker.outcome import Suspend, ungroup
+from ._errors import ActaError, Cancelled, LeaseLost, Suspend, ungroup
+from ._logger import logger
 
 Hook = Callable[..., Any]
 

@@ -14,7 +14,7 @@ from ._client import BaseClient
 from ._following import Follower
 from ._job import Added, Job, Staged
 from ._options import ItemOptions, NewItem
-from ._queue import BaseQueue
+from ._producer import BaseQueue
 from ._schedule import Schedule, ScheduleOptions
 from ._wire import FOREVER, Duration
 from ._workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried

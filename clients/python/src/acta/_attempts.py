@@ -1,6 +1,5 @@
 """Retries, deadlines and errors of one HTTP request."""
 
-import logging
 import random
 from collections.abc import Callable
 from functools import cache
@@ -12,11 +11,10 @@ from ._clock import monotonic
 from ._endpoint import Endpoint
 from ._errors import ActaError, ApiError, BadAttachment, CallTimedOut, LeaseLost, QueueFull, Unavailable
 from ._json import encode
+from ._logger import logger
 from ._request import MAX_PATIENCE, Request
 from ._transfers import is_file
 from ._wire import FOREVER
-
-logger = logging.getLogger("acta")
 
 REFUSED_BODY = {400, 413}
 _TRANSIENT = {408, 429, 502, 503, 504}

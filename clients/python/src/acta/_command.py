@@ -12,7 +12,7 @@ from contextlib import nullcontext
 from functools import partial
 
 from ._errors import ActaError, ApiError, Unavailable
-from ._http import logger
+from ._logger import logger
 from ._logging import configure_logging
 from ._supervisor import FAILED, MISCONFIGURED, supervise
 from ._version import __version__

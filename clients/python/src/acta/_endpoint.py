@@ -1,6 +1,5 @@
 """The server's address, token and proxy, held so that no traceback shows a secret among its variables."""
 
-import logging
 import os
 import ssl
 from base64 import b64encode
@@ -9,12 +8,11 @@ from urllib.parse import unquote_to_bytes
 
 import httpx
 
+from ._logger import logger
 from ._proxies import find_proxy
 from ._version import __version__
 
 DEFAULT_URL = "http://127.0.0.1:7878"
-
-logger = logging.getLogger("acta")
 
 
 class Endpoint:

@@ -1,9 +1,13 @@
 """Exceptions."""
 
+import builtins
+from collections.abc import Callable
 from functools import cache
 from typing import Any
 
 from ._job import Job, parse_failure
+
+EXCEPTION_GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())
 
 
 class _Picklable(Exception):
@@ -148,6 +152,27 @@ class JobFailed(ActaError):
         failure = parse_failure(job.raw)
         super().__init__(f"{job.id} {job.state}" + (f": {failure.message}" if failure else ""))
         self.job = job
+
+
+class Suspend(BaseException):
+    """Leaves a handler for a durable wait. `except Exception` does not catch it."""
+
+    def __init__(self, choose_outcome: Callable[[], dict[str, Any]]) -> None:
+        super().__init__("the job is waiting; raise this again if you catch it")
+        self.choose_outcome = choose_outcome
+
+
+def ungroup(error: BaseException) -> BaseException:
+    """Find the exception that decides the outcome among those that a task group has wrapped."""
+    if not isinstance(error, EXCEPTION_GROUP):
+        return error
+    members = [ungroup(member) for member in error.exceptions]
+    for kind in (UnsavableResult, Cancelled, LeaseLost, WaitChanged):
+        for member in members:
+            if isinstance(member, kind):
+                return member
+    failures = [member for member in members if not isinstance(member, Suspend)]
+    return (failures or members)[0] if all(isinstance(member, BusinessException) for member in failures) else error
 
 
 def explain_missing_route(error: ApiError, feature: str) -> None:

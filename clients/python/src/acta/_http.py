@@ -1,7 +1,6 @@
 """Runs operations against the server, blocking or as coroutines."""
 
 import asyncio
-import logging
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, TypeVar, cast
@@ -21,8 +20,6 @@ from ._transfers import is_file
 from ._trust import Verify
 
 T = TypeVar("T")
-
-logger = logging.getLogger("acta")
 
 # How many coroutines may each keep a connection to wait on the server. Further ones poll.
 _MAX_HOLDING = 100

@@ -3,7 +3,7 @@
 import logging
 
 from ._errors import BusinessException
-from ._http import logger
+from ._logger import logger
 
 
 class _Formatter(logging.Formatter):

@@ -1,7 +1,6 @@
 """Chooses the event loop of each async handler, and keeps a blocking `result` from stopping the job that it awaits."""
 
 import asyncio
-import logging
 import threading
 import time
 from collections.abc import Awaitable, Callable
@@ -11,11 +10,10 @@ from dataclasses import dataclass, field
 
 from ._clock import monotonic, new_event_loop
 from ._errors import ActaError
+from ._logger import logger
 from ._process import PerProcess
 from ._request import Pause
 from ._suspendable import can_suspend, make_suspendable, suspend
-
-logger = logging.getLogger("acta")
 
 _WARNING_INTERVAL = 60.0
 # How long a blocking `result` pauses the other handlers of the background loop. One of them might block on a thread

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextvars import ContextVar
 from types import SimpleNamespace
 from typing import Any, TypeVar
 
 from ._around import Around, Hook, name_of
-from ._current import current
 from ._encryption.cipher import Cipher, PlainTextWarning
 from ._new_items import copy_items
 from ._options import NewItem
@@ -16,6 +16,9 @@ from ._options import NewItem
 T = TypeVar("T")
 
 _PARAMETERS = {"enqueue": ("queue", "items"), "handle": ("item",), "handle_batch": ("items",)}
+
+# Returns the metadata of the job whose handler is running.
+inherited_metadata: ContextVar[Callable[[], Mapping[str, str]]] = ContextVar("acta.metadata", default=dict)
 
 
 class Middleware:
@@ -155,9 +158,7 @@ class _Adding:
     """One enqueue. Its caller relies on one real result for each item, whatever the hooks do."""
 
     def __init__(self, items: Iterable[NewItem], cipher: Cipher) -> None:
-        parent = current.get()
-        # A background task keeps the context of the handler that started it, and may go on to serve other jobs.
-        self.items = copy_items(items, parent.metadata if parent and parent._is_running else {})
+        self.items = copy_items(items, inherited_metadata.get()())
         self.seen = SimpleNamespace(output=None)
         self._cipher = cipher
         self._count = len(self.items)

@@ -9,76 +9,16 @@ from typing import Any
 from typing_extensions import Unpack
 
 from . import _operations, _schedule
-from ._encryption.cipher import Cipher
 from ._errors import ActaError
-from ._http import Http
 from ._job import Added, Job, Staged
-from ._middleware import Chain
-from ._new_items import encode_items
 from ._options import ItemOptions, NewItem
-from ._process import PerProcess
-from ._remainder import Remainder
+from ._producer import BaseQueue
 from ._schedule import Schedule, ScheduleOptions
-from ._transaction.connection import stage, stage_async
-from ._transaction.staging import Staging
-from ._wire import Duration, queue_path, seconds, split_queue
+from ._wire import Duration, seconds
 from ._worker.intake import Intake
 from ._worker.item import Item
 from ._worker.queue_worker import QueueWorker
 from ._worker.shutdown import Shutdown
-
-
-class BaseQueue:
-    def __init__(self, http: Http, name: str, staging: Staging, middleware: Chain) -> None:
-        kind, rest = split_queue(name)
-        self.name = f"{kind}/{rest}"
-        self._http = http
-        self._staging = staging
-        self._middleware = middleware
-        self._path = queue_path(name)
-        self._remainder: PerProcess[Remainder | None] = PerProcess(lambda: None)
-
-    @property
-    def remainder(self) -> Remainder | None:
-        """What the latest loop or worker on this object left, and why. None until it has run out of items.
-
-        It stays `None` if the run was cut short, such as by `break` or a signal.
-        """
-        return self._remainder.get()
-
-    @property
-    def _cipher(self) -> Cipher:
-        return self._middleware.cipher
-
-    def _add(self, items: Iterable[NewItem], idempotency_key: str | None = None) -> list[Added]:
-        def send(items: list[NewItem]) -> list[Added]:
-            batch = encode_items(items)
-            with self._http.sharing.get().enter(self._http, self._path, batch, idempotency_key) as caller:
-                if caller and (added := caller.wait()):
-                    return [added]
-                started = caller.started if caller else None
-                return self._http.run(_operations.add(self._path, batch, idempotency_key, started))
-
-        return self._middleware.enqueue(self.name, items, send)
-
-    async def _add_async(self, items: Iterable[NewItem], idempotency_key: str | None = None) -> list[Added]:
-        async def send(items: list[NewItem]) -> list[Added]:
-            batch = encode_items(items)
-            with self._http.sharing.get().enter(self._http, self._path, batch, idempotency_key) as caller:
-                if caller and (added := await caller.wait_async()):
-                    return [added]
-                started = caller.started if caller else None
-                return await self._http.run_async(_operations.add(self._path, batch, idempotency_key, started))
-
-        return await self._middleware.enqueue_async(self.name, items, send)
-
-    def _stage(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
-        send = partial(stage, connection, self._staging, self.name)
-        return self._middleware.enqueue(self.name, items, send)
-
-    async def _stage_async(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
-        send = partial(stage_async, connection, self._staging, self.name)
-        return await self._middleware.enqueue_async(self.name, items, send)
 
 
 class Queue(BaseQueue):
@@ -188,17 +128,17 @@ class Queue(BaseQueue):
         create = partial(QueueWorker, self._http, self._path, robot, lease, names, middleware=self._middleware)
         with Shutdown() as shutdown, closing(create(shutdown=shutdown, is_loop=True)) as queue_worker:
             intake = Intake({queue_worker: self}, queue_worker.claim, wait, wait_for_limits)
-            while items := intake.claim(wave, lambda: shutdown.requested):
+            while attempts := intake.claim(wave, lambda: shutdown.requested):
                 # A timeout counts from the claim, so such an item must not wait for the others of its wave.
-                if any(item.timeout_at for item in items[1:]):
-                    queue_worker.release(items[1:])
-                    wave, items = 1, items[:1]
-                for item in items:
-                    if not shutdown.requested and item._begin():
-                        yield item
+                if any(attempt.timeout_at for attempt in attempts[1:]):
+                    queue_worker.release(attempts[1:])
+                    wave, attempts = 1, attempts[:1]
+                for attempt in attempts:
+                    if not shutdown.requested and attempt.begin():
+                        yield Item(attempt)
                         queue_worker.owner.require("this loop")
-                        if item._outcome is None and not item.lost:
-                            raise ActaError(f"{item.id} was not settled; process each item inside `with item:`")
+                        if attempt.outcome is None and not attempt.lost:
+                            raise ActaError(f"{attempt.id} was not settled; process each item inside `with item:`")
         if shutdown.requested:
             # Ending normally would look like an empty queue, and an enclosing loop would start again.
             raise SystemExit(0)

@@ -2,10 +2,8 @@
 
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 
-from ._attachments.destinations import Sink
-from ._attachments.source import Source
 from ._wire import fields
 
 T = TypeVar("T")
@@ -17,6 +15,22 @@ LONG_PATIENCE = 30.0
 MAX_PATIENCE = 130.0
 
 _PAGE_SIZE = 200
+
+
+class Upload(Protocol):
+    """A file that each attempt reads from its start."""
+
+    name: str
+
+    def chunks(self) -> Generator[bytes, None, None]: ...
+
+
+class Download(Protocol):
+    """Takes a file, which each attempt begins again."""
+
+    def begin(self) -> None: ...
+    def write(self, chunk: bytes) -> None: ...
+    def end(self) -> None: ...
 
 
 @dataclass
@@ -36,8 +50,8 @@ class Request:
     hold: float = 0
     needs_headers: bool = False
     # The file that is the request's body, or that takes the response's.
-    source: Source | None = None
-    sink: Sink | None = None
+    source: Upload | None = None
+    sink: Download | None = None
     # When its call began, if that has already waited.
     started: float | None = None
     # Asked before each repeat.

@@ -8,7 +8,7 @@ from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 
 from ._clock import monotonic
-from ._http import logger
+from ._logger import logger
 from ._worker.shutdown import Shutdown
 
 FAILED = 1

@@ -7,11 +7,10 @@ from typing import Any
 
 import httpx
 
-from ._attachments.destinations import Sink
-from ._attachments.source import Source
+from ._request import Download, Upload
 
 
-def exchange(client: httpx.Client, source: Source | None, sink: Sink | None, **options: Any) -> httpx.Response:
+def exchange(client: httpx.Client, source: Upload | None, sink: Download | None, **options: Any) -> httpx.Response:
     if source:
         with closing(source.chunks()) as chunks:
             return client.request(**{**options, "content": chunks})
@@ -29,7 +28,7 @@ def exchange(client: httpx.Client, source: Source | None, sink: Sink | None, **o
 
 
 async def exchange_async(
-    client: httpx.AsyncClient, source: Source | None, sink: Sink | None, **options: Any
+    client: httpx.AsyncClient, source: Upload | None, sink: Download | None, **options: Any
 ) -> httpx.Response:
     if source:
         return await client.request(**{**options, "content": _chunks_async(source)})
@@ -53,7 +52,7 @@ def is_file(response: httpx.Response) -> bool:
     return response.status_code == 200 and response.headers.get("content-type") == "application/octet-stream"
 
 
-async def _chunks_async(source: Source) -> AsyncIterator[bytes]:
+async def _chunks_async(source: Upload) -> AsyncIterator[bytes]:
     chunks = source.chunks()
     while chunk := await asyncio.to_thread(next, chunks, b""):
         yield chunk

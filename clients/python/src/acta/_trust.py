@@ -1,6 +1,5 @@
 """The CA certificates that new connections trust."""
 
-import logging
 import os
 import ssl
 from pathlib import Path
@@ -8,11 +7,10 @@ from typing import Any
 
 import httpx
 
+from ._logger import logger
 from ._openssl import Buffered, Socket, between_forks
 
 Verify = ssl.SSLContext | bool | str | os.PathLike[str]
-
-logger = logging.getLogger("acta")
 
 
 def create_context(verify: Verify) -> ssl.SSLContext:

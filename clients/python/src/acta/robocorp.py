@@ -23,8 +23,8 @@ from ._robocorp.inputs import ClaimedInput, Input, StartInput, json_setting
 from ._robocorp.outputs import Output, Outputs
 from ._wire import seconds
 from ._worker import outcome
+from ._worker.attempt import Attempt
 from ._worker.intake import Intake
-from ._worker.item import Item
 from ._worker.queue_worker import QueueWorker
 from ._worker.shutdown import Shutdown
 
@@ -77,8 +77,8 @@ class ActaAdapter(BaseAdapter):
         if self._input and self._input.awaits_cause:
             self._fail_open_input(_current_error())
         if self._intake:
-            if item := self._claim(self._intake):
-                return self._set_input(ClaimedInput(item, self._spool))
+            if attempt := self._claim(self._intake):
+                return self._set_input(ClaimedInput(attempt, self._spool))
             left = remainder()
             if left and left.reason == "no-such-queue" and self._input is None:
                 raise _missing_queue(left)
@@ -144,23 +144,23 @@ class ActaAdapter(BaseAdapter):
         self._owner.require(item_id)
         return self._work_items[item_id]
 
-    def _claim(self, intake: Intake) -> Item | None:
+    def _claim(self, intake: Intake) -> Attempt | None:
         """As in `Queue.items`, a signal lets the current input finish, and ends the process at the next one."""
-        shutdown, item = _shutdown.get().__enter__(), None
+        shutdown, attempt = _shutdown.get().__enter__(), None
         try:
-            while item is None and (items := intake.claim(1, lambda: shutdown.requested)):
+            while attempt is None and (attempts := intake.claim(1, lambda: shutdown.requested)):
                 if shutdown.requested:
-                    items[0].release()
-                elif items[0]._begin():
-                    item = items[0]
+                    attempts[0].settle(outcome.RELEASE)
+                elif attempts[0].begin():
+                    attempt = attempts[0]
         finally:
-            if item is None:
+            if attempt is None:
                 shutdown.__exit__()
-        if item is None and shutdown.requested:
+        if attempt is None and shutdown.requested:
             if task := get_current_task():
                 task.status = Status.PASS
             raise SystemExit(0)
-        return item
+        return attempt
 
     def _set_input(self, new: Input) -> str:
         self._outputs.begin_input()
@@ -179,28 +179,28 @@ class ActaAdapter(BaseAdapter):
             self._release_start(current, failure)
 
     def _release_claimed(self, current: ClaimedInput, failure: Failure | None, cause: BaseException | None) -> None:
-        item = current.item
-        item._is_timed_by_queue_worker = False  # The work is done, however long the server takes to record it.
-        item._queue_worker.renew([item])
+        item, attempt = current.item, current.attempt
+        attempt.is_timed_by_holder = False  # The work is done, however long the server takes to record it.
+        attempt.holder.renew([attempt])
         if item.lost:
             self._outputs.discard(item.id)
         what = "attach the input's files"
         try:
-            if not item.lost or item._time_left() == 0:
+            if not item.lost or attempt.time_left() == 0:
                 current.store_results()
             what = "add the outputs"
             self._outputs.enqueue()
         except (ActaError, ValueError, OSError) as error:
             self._outputs.discard(item.id)
             failed = outcome.failure(f"could not {what}: {error}", details=outcome.traceback_details(error))
-            item._settle(item._excused("outage", failed) if outcome.is_outage(error) else failed)
+            attempt.settle(attempt.excused("outage", failed) if outcome.is_outage(error) else failed)
             raise
         if failure is None:
             item.succeed()
         elif isinstance(cause, KeyboardInterrupt):
-            item._settle(item._interrupted(outcome.from_exception(cause)))
+            attempt.settle(attempt.interrupted(outcome.from_exception(cause)))
         elif cause and outcome.is_outage(cause) and failure.get("type") != "BUSINESS":
-            item._settle(item._outcome_of_error(cause))
+            attempt.settle(attempt.outcome_of_error(cause))
         else:
             business = failure.get("type") == "BUSINESS"
             details = outcome.traceback_details(cause) if cause and not business else failure.get("details")

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakSet
 
 from .._errors import MissingKey, TooLarge, Undecryptable
-from .._http import logger
 from .._json import MAX_VALUE_BYTES, encode, snapshot
+from .._logger import logger
 from .._options import NewItem
 from .secrets import holds_secret, reveal
 

@@ -11,6 +11,7 @@ from typing import Any
 
 from .._attachments import file_rules
 from .._errors import ActaError
+from .._worker.attempt import Attempt
 from .._worker.item import Item
 from .files import AddedFiles, Spool, list_folder
 
@@ -66,9 +67,10 @@ class Input(ABC):
 
 
 class ClaimedInput(Input):
-    def __init__(self, item: Item, spool: Spool) -> None:
-        super().__init__(item.id, item.payload, spool)
-        self.item = item
+    def __init__(self, attempt: Attempt, spool: Spool) -> None:
+        super().__init__(attempt.id, attempt.payload, spool)
+        self.attempt = attempt
+        self.item = Item(attempt)
 
     def _stored_names(self) -> list[str]:
         names = [file.name for file in self.item.attachments()]

@@ -10,7 +10,7 @@ from typing import Any
 from robocorp import log
 
 from .._errors import ActaError, ApiError
-from .._http import logger
+from .._logger import logger
 from .._options import NewItem
 from .._queue import Queue
 from .._remainder import suggest

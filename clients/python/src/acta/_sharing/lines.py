@@ -10,13 +10,10 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .._errors import ApiError
-from .request import Caller, SharedRequest
-
-if TYPE_CHECKING:
-    from .._http import Http
+from .request import Caller, Send, SharedRequest
 
 # Far below the server's limits: more would gain little, and a refused request is repeated for each caller.
 _MAX_ITEMS = 100
@@ -61,7 +58,7 @@ class Sharing:
         self._lines: dict[str, _Line] = {}
 
     @contextmanager
-    def enter(self, http: Http, path: str, batch: list[dict[str, Any]], key: str | None) -> Iterator[Caller | None]:
+    def enter(self, call: Send, path: str, batch: list[dict[str, Any]], key: str | None) -> Iterator[Caller | None]:
         """Around an enqueue with this idempotency key. It gets a caller if it must wait for a shared request."""
         if key is not None or len(batch) != 1 or not _may_share(batch[0]) or self._is_stuck():
             yield None
@@ -75,7 +72,7 @@ class Sharing:
             if is_alone and not line.waiting:
                 line.ahead = ended
         try:
-            yield None if is_alone else self._join(http, line, Caller(batch[0], ended))
+            yield None if is_alone else self._join(call, line, Caller(batch[0], ended))
         finally:
             ended.set()
             with self._lock:
@@ -90,7 +87,7 @@ class Sharing:
         self._lock.release()
         return False
 
-    def _join(self, http: Http, line: _Line, caller: Caller) -> Caller | None:
+    def _join(self, call: Send, line: _Line, caller: Caller) -> Caller | None:
         size, ahead = len(caller.json), None
         with self._lock:
             group = line.waiting
@@ -104,7 +101,7 @@ class Sharing:
             group.keys |= caller.keys
             group.size += size
             if ahead:
-                sender = threading.Thread(target=self._send, args=(http, line, group, ahead), daemon=True)
+                sender = threading.Thread(target=self._send, args=(call, line, group, ahead), daemon=True)
                 sender.name = "acta-enqueue"
                 try:
                     sender.start()
@@ -116,7 +113,7 @@ class Sharing:
                     raise
         return caller
 
-    def _send(self, http: Http, line: _Line, group: _Group, ahead: threading.Event) -> None:
+    def _send(self, call: Send, line: _Line, group: _Group, ahead: threading.Event) -> None:
         ahead.wait(_MAX_WAIT)
         with self._lock:
             if line.waiting is group:
@@ -128,7 +125,7 @@ class Sharing:
             # Meanwhile the next group grows.
             group.callers[0].ended.wait(_MAX_WAIT)
         else:
-            error = SharedRequest(http, line.path, callers).send()
+            error = SharedRequest(call, line.path, callers).send()
             # The queue has a `maxBacklog`, or the server is too old to know the parameter.
             if isinstance(error, ApiError) and error.field == "shared":
                 with self._lock:

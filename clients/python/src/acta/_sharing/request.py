@@ -7,10 +7,10 @@ import copy
 import threading
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, wait
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .._clock import monotonic
 from .._contact import expecting_answer
@@ -20,8 +20,8 @@ from .._json import encode
 from .._request import Request
 from .._tracing import Untraced, trace_headers
 
-if TYPE_CHECKING:
-    from .._http import Http
+# Makes an application's request, and returns the response's JSON.
+Send = Callable[[Request], Any]
 
 # The server refuses another body under the same key for an hour.
 _KEY_GUARD = 50 * 60.0
@@ -62,8 +62,8 @@ class Caller:
 
 
 class SharedRequest:
-    def __init__(self, http: Http, path: str, callers: list[Caller]) -> None:
-        self._http = http
+    def __init__(self, call: Send, path: str, callers: list[Caller]) -> None:
+        self._call = call
         self._path = path
         self._callers = callers
         self._key = uuid.uuid4().hex
@@ -127,7 +127,7 @@ class SharedRequest:
     def _post(self, request: Request, callers: list[Caller]) -> None:
         try:
             with Untraced():
-                results = list(zip(callers, parse_added(self._http.call(request)), strict=True))
+                results = list(zip(callers, parse_added(self._call(request)), strict=True))
         finally:
             for caller in callers:
                 caller.has_met_outage |= request.is_in_doubt

@@ -11,7 +11,7 @@ from functools import partial
 
 from .._client import Client
 from .._clock import monotonic, new_event_loop
-from .._errors import ActaError
+from .._errors import ActaError, Suspend, ungroup
 from .._following import has_finished
 from .._job import Job
 from .._process import PerProcess
@@ -20,7 +20,6 @@ from .._worker.batches.collector import Batches, prepare
 from .._worker.call import Call
 from .._worker.coroutines import Watcher
 from .._worker.handlers import Handlers
-from .._worker.outcome import Suspend, ungroup
 from .._worker.queue_workers import QueueWorkers
 from .._worker.shutdown import Shutdown
 from .._worker.worker import Worker
@@ -129,19 +128,19 @@ class Driver:
                 self._settle(call, await Context().run(asyncio.create_task, work))
 
     def _settle(self, call: Call, error: BaseException | None) -> None:
-        results = call.output if error is None and call.output else [error] * len(call.items)
+        results = call.output if error is None and call.output else [error] * len(call.attempts)
         call.conclude(error)
         if unsent := call.take_unsent():
             call.queue_worker.settle(unsent)
-        for item, result in zip(call.items, results, strict=True):
-            cause, outcome = ungroup(result) if isinstance(result, BaseException) else None, item._outcome or {}
+        for attempt, result in zip(call.attempts, results, strict=True):
+            cause, outcome = ungroup(result) if isinstance(result, BaseException) else None, attempt.outcome or {}
             # Such as Ctrl+C and `pytest.fail`.
             if cause and not isinstance(cause, Exception | Suspend):
                 raise cause
             if self._raise_errors and isinstance(cause, Exception) and outcome["outcome"] != "cancelled":
                 raise cause
-            if self._raise_errors and outcome["outcome"] == "failed" and item in unsent:
-                raise ActaError(f"{item.id} failed: {outcome['message']}")
+            if self._raise_errors and outcome["outcome"] == "failed" and attempt in unsent:
+                raise ActaError(f"{attempt.id} failed: {outcome['message']}")
 
     def _claims(self, plan: _Plan) -> Generator[tuple[Handlers, Call], None, None]:
         with ExitStack() as stack:
@@ -165,7 +164,7 @@ class Driver:
                     if (runs := runs + 1) > _MAX_RUNS:
                         raise ActaError(
                             f"jobs are still due after {_MAX_RUNS} runs, such as {call} ({call.name or 'no name'}) "
-                            f"in {call.items[0].queue}; look for a handler that enqueues or retries without a delay"
+                            f"in {call.attempts[0].queue}; look for a handler that enqueues or retries without a delay"
                         )
                     yield handlers, call
             if runs == earlier_runs:
@@ -220,7 +219,7 @@ def _next_calls(handlers: Handlers, queue_workers: QueueWorkers) -> Generator[Ca
             if (call := calls.popleft()).handler.size:
                 batches.fill(call, 0, lambda: False, calls.extend)
                 queue_workers.settle(prepare(call), 0)
-            if call.items:
+            if call.attempts:
                 has_yielded = True
                 yield call
 

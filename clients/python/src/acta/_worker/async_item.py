@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator
-from contextvars import copy_context
 from datetime import datetime
 from functools import partial, wraps
 from pathlib import Path
@@ -13,14 +12,15 @@ from typing import TYPE_CHECKING, Any, Concatenate, NoReturn, ParamSpec, TypeVar
 
 from .._attachments.attachment import Attachment, Content, FilePath, Writable
 from .._options import NewItem
+from .._producer import BaseQueue
 from .._wire import FOREVER, Duration
 from .._workflow import ChildCounts, JobResult, LinkStatus, Spawned
+from .attempt import Attempt
 from .waits import family, steps, waits
 from .waits.history import AWAITED_PREFIX, Within
 from .waits.hold import Held, hold
 
 if TYPE_CHECKING:
-    from .._queue import BaseQueue
     from .item import Item
 
 P = ParamSpec("P")
@@ -32,7 +32,7 @@ def _must_be_awaited(
 ) -> Callable[Concatenate[AsyncItem, P], Coroutine[Any, Any, T]]:
     @wraps(method)
     def call(self: AsyncItem, /, *args: P.args, **options: P.kwargs) -> Coroutine[Any, Any, T]:
-        return self._item._calls.expect(f"item.aio.{method.__name__}", method(self, *args, **options))
+        return self._attempt.calls.expect(f"item.aio.{method.__name__}", method(self, *args, **options))
 
     return call
 
@@ -52,23 +52,21 @@ class AsyncItem:
     A `TaskGroup` or `wait_for` cancels its steps, which later run again.
     """
 
-    def __init__(self, item: Item) -> None:
+    def __init__(self, item: Item, attempt: Attempt) -> None:
         self._item = item
+        self._attempt = attempt
 
     async def check(self) -> None:
-        if self._item._is_in_doubt():
-            await self._call(self._item.check)
-        elif reason := self._item._reason_to_stop():
-            raise reason
+        await self._attempt.check_async()
 
     async def start(self) -> None:
-        await self._call(self._item.start)
+        await self._attempt.in_thread(self._item.start)
 
     async def progress(self, text: str) -> None:
-        await self._call(self._item.progress, text)
+        await self._attempt.in_thread(self._item.progress, text)
 
     async def log(self, text: str) -> None:
-        await self._call(self._item.log, text)
+        await self._attempt.in_thread(self._item.log, text)
 
     @overload
     def step(self, name: str, work: Callable[[], Awaitable[T]]) -> Coroutine[Any, Any, T]: ...
@@ -81,67 +79,67 @@ class AsyncItem:
     # A wait is created at the call and not at the `await`, because the order of the calls is part of its identity.
     @_must_be_awaited
     def sleep(self, duration: Duration, *, step: str | None = None) -> Coroutine[Any, Any, None]:
-        return self._wait(waits.Sleep(self._item, duration, step))
+        return self._wait(waits.Sleep(self._attempt, duration, step))
 
     @_must_be_awaited
     def wait_signal(
         self, name: str, timeout: Duration = FOREVER, *, step: str | None = None
     ) -> Coroutine[Any, Any, Any]:
-        return self._wait(waits.SignalWait(self._item, name, timeout, step))
+        return self._wait(waits.SignalWait(self._attempt, name, timeout, step))
 
     @_must_be_awaited
     async def hold_limit(self, until: datetime | Duration, *, limit: str | None = None) -> NoReturn:
-        end = await self._call(hold, self._item, until, limit)
-        await self._item._calls.let_others_go_on()  # Their steps could not be saved afterwards.
-        raise Held(self._item, end, limit)
+        end = await self._attempt.in_thread(hold, self._attempt, until, limit)
+        await self._attempt.calls.let_others_go_on()  # Their steps could not be saved afterwards.
+        raise Held(self._attempt, end, limit)
 
     @_must_be_awaited
     async def patched(self, name: str) -> bool:
-        if (answer := await self._in_turn(partial(waits.patched, self._item, name, is_last_look=False))) is not None:
+        if (answer := await self._in_turn(partial(waits.patched, self._attempt, name, is_last_look=False))) is not None:
             return answer
         # The steps that this run has not come to yet may be those of other branches.
-        await self._item._calls.let_others_go_on()
+        await self._attempt.calls.let_others_go_on()
         return await self._in_turn(partial(self._item.patched, name))
 
     @_must_be_awaited
     async def spawn(
         self, step: str, items: Iterable[NewItem], *, queue: str | BaseQueue | None = None, detached: bool = False
     ) -> Spawned:
-        await self._call(family.spawn, self._item, step, items, queue, detached)
-        return family.pass_spawn(self._item, step)
+        await self._attempt.in_thread(family.spawn, self._attempt, step, items, self._item.metadata, queue, detached)
+        return family.pass_spawn(self._attempt, step)
 
     @_must_be_awaited
     def wait_for_children(self, *, step: str | None = None) -> Coroutine[Any, Any, AsyncChildren]:
         async def wait_for_children(wait: waits.ChildrenWait) -> AsyncChildren:
             return AsyncChildren(self, await self._wait(wait))
 
-        return wait_for_children(waits.ChildrenWait(self._item, step))
+        return wait_for_children(waits.ChildrenWait(self._attempt, step))
 
     def dependencies(self, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
-        return self._read(family.related_pages(self._item, "dependencies", status=status))
+        return self._read(family.related_pages(self._attempt, "dependencies", status=status))
 
     async def attachments(self) -> list[Attachment]:
-        return await self._call(self._item.attachments)
+        return await self._attempt.in_thread(self._item.attachments)
 
     @_must_be_awaited
     async def download(self, folder: FilePath, *files: str | Attachment) -> list[Path]:
-        return await self._call(self._item.download, folder, *files)
+        return await self._attempt.in_thread(self._item.download, folder, *files)
 
     @_must_be_awaited
     async def download_to(self, file: str | Attachment, stream: Writable) -> None:
-        await self._call(self._item.download_to, file, stream)
+        await self._attempt.in_thread(self._item.download_to, file, stream)
 
     async def read_attachment(self, file: str | Attachment) -> bytes:
-        return await self._call(self._item.read_attachment, file)
+        return await self._attempt.in_thread(self._item.read_attachment, file)
 
     @_must_be_awaited
     async def attach(self, file: FilePath | Content, name: str | None = None) -> Attachment:
-        return await self._call(self._item.attach, file, name)
+        return await self._attempt.in_thread(self._item.attach, file, name)
 
     @_must_be_awaited
     async def succeed(self, output: Any = None) -> None:
-        await self._item._calls.wait_for_steps()
-        await self._call(self._item.succeed, output)
+        await self._attempt.calls.wait_for_steps()
+        await self._attempt.in_thread(self._item.succeed, output)
 
     @_must_be_awaited
     async def fail(
@@ -153,90 +151,82 @@ class AsyncItem:
         details: Any = None,
         retry_after: Duration | None = None,
     ) -> None:
-        await self._item._calls.wait_for_steps()
-        await self._call(
+        await self._attempt.calls.wait_for_steps()
+        await self._attempt.in_thread(
             self._item.fail, message, business=business, code=code, details=details, retry_after=retry_after
         )
 
     @_must_be_awaited
     async def release(self) -> None:
-        await self._item._calls.wait_for_steps()
-        await self._call(self._item.release)
+        await self._attempt.calls.wait_for_steps()
+        await self._attempt.in_thread(self._item.release)
 
     def _await_step(self, name: str, saved_as: str, result: Awaitable[Any]) -> Coroutine[Any, Any, Any]:
         """For a step whose function has been called already."""
         return self._track_step(name, partial(self._finish_step, name, saved_as, result))
 
     def _track_step(self, name: str, step: Callable[[], Awaitable[T]]) -> Coroutine[Any, Any, T]:
-        calls = self._item._calls
+        calls = self._attempt.calls
         return calls.expect(f"the step {name!r}", calls.run_step(step))
 
     async def _step(self, name: str, work: Callable[[], Any]) -> Any:
-        item = self._item
+        attempt = self._attempt
         steps.check_name(name)
-        item._pending.stop_if_halted(item)
+        attempt.stop_if_halted()
         await self.check()
-        if item._history.saved is None and item.fence > 1:
-            await self._in_turn(partial(steps.read, item))
+        if attempt.history.saved is None and attempt.fence > 1:
+            await self._in_turn(partial(steps.read, attempt))
         for saved_as in (name, AWAITED_PREFIX + name):
-            if saved_as in steps.read(item):
-                return steps.replay(item, name, saved_as)
-        if item._history.branch.next_notes:
-            await self._call(steps.note_start, item, name)
-        with Within(item._history, name):
+            if saved_as in steps.read(attempt):
+                return steps.replay(attempt, name, saved_as)
+        if attempt.history.branch.next_notes:
+            await self._attempt.in_thread(steps.note_start, attempt, name)
+        with Within(attempt.history, name):
             result = work()
         return await self._finish_step(name, name, result)
 
     async def _finish_step(self, name: str, saved_as: str, result: Any) -> Any:
-        with Within(self._item._history, name):
+        with Within(self._attempt.history, name):
             value = await result if inspect.isawaitable(result) else result
-        self._item._pending.stop_if_halted(self._item)
-        saving = self._call(steps.save, self._item, saved_as, value)
+        self._attempt.stop_if_halted()
+        saving = self._attempt.in_thread(steps.save, self._attempt, saved_as, value)
         try:
             await asyncio.shield(saving)
         except asyncio.CancelledError:
             # The work is done. Releasing the job before its result is saved would repeat it.
             await asyncio.gather(saving, return_exceptions=True)
             raise
-        return steps.replay(self._item, name, saved_as)
+        return steps.replay(self._attempt, name, saved_as)
 
     async def _wait(self, wait: waits.Wait[T]) -> T:
-        item = self._item
+        attempt = self._attempt
         if rival := wait.rival:
-            await item._calls.let_cancellations_arrive()
-            item._pending.stop_if_halted(item)
-            if not item._pending.is_abandoned(rival):
+            await attempt.calls.let_cancellations_arrive()
+            attempt.stop_if_halted()
+            if not attempt.pending.is_abandoned(rival):
                 raise wait.name_clash()
         with wait.holding_name():
             return await self._resolve(wait)
 
     async def _resolve(self, wait: waits.Wait[T]) -> T:
-        item = self._item
+        attempt = self._attempt
         try:
             if await self._in_turn(wait.is_over):
                 return wait.result()
-            await item._calls.wait_until_run_must_end(lambda: item._outcome is not None)
+            await attempt.calls.wait_until_run_must_end(lambda: attempt.outcome is not None)
         except asyncio.CancelledError:
-            item._pending.abandon(wait.key)
+            attempt.pending.abandon(wait.key)
             raise
-        item._pending.has_halted = True
-        raise item._pending.leave(item)
+        attempt.pending.has_halted = True
+        raise attempt.leave()
 
     async def _in_turn(self, method: Callable[[], T]) -> T:
-        return await self._item._calls.run_in_turn(partial(self._call, method))
+        return await self._attempt.calls.run_in_turn(partial(self._attempt.in_thread, method))
 
     async def _read(self, pages: Iterator[list[JobResult]]) -> AsyncIterator[JobResult]:
-        while (page := await self._call(lambda: next(pages, None))) is not None:
+        while (page := await self._attempt.in_thread(lambda: next(pages, None))) is not None:
             for result in page:
                 yield result
-
-    def _call(self, method: Callable[..., T], /, *args: Any, **options: Any) -> asyncio.Future[T]:
-        """Not on the loop's own executor, which requests that wait out an outage would use up."""
-        self._item._queue_worker.owner.require(self._item.id)
-        call = partial(copy_context().run, method, *args, **options)
-        request = asyncio.get_running_loop().run_in_executor(self._item._queue_worker.executor, call)
-        self._item._calls.note_request(request)
-        return request
 
 
 class AsyncChildren:
@@ -247,5 +237,5 @@ class AsyncChildren:
         self._item = item
 
     def results(self, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
-        pages = family.related_pages(self._item._item, "children", first=self.counts.total, status=status)
+        pages = family.related_pages(self._item._attempt, "children", first=self.counts.total, status=status)
         return self._item._read(pages if self.counts.total else iter(()))

@@ -2,25 +2,50 @@
 
 from __future__ import annotations
 
+import inspect
 import threading
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
 
-from .._errors import ActaError, AttemptTimedOut, Cancelled
-from .._http import logger
+from .._errors import ActaError, AttemptTimedOut, Cancelled, Suspend, ungroup
+from .._job import Job
+from .._logger import logger
+from .attempt import Attempt
 from .item import Item
-from .outcome import RELEASE, TIMED_OUT, Outcome, Suspend, from_exception, give_back, is_outage, ungroup
+from .outcome import RELEASE, TIMED_OUT, Outcome, from_exception, give_back, is_outage
+from .queue_worker import queue_worker_of
 
-if TYPE_CHECKING:
-    from .handlers import Registration
+
+@dataclass(eq=False)
+class Registration:
+    function: Callable[[Any], Any]
+    # Of a batch. A handler of single jobs has 0.
+    size: int = 0
+    wait: float = 0
+
+    def is_async(self, job: Job) -> bool:
+        return self.is_coroutine_function
+
+    def obstacle(self, job: Job) -> str | None:
+        """Why this worker cannot run the job, although another may."""
+        return None
+
+    @cached_property
+    def is_coroutine_function(self) -> bool:
+        return inspect.iscoroutinefunction(self.function)
 
 
 class Call:
-    def __init__(self, handler: Registration, items: list[Item]) -> None:
+    def __init__(self, handler: Registration, attempts: list[Attempt]) -> None:
         self.handler = handler
-        self.items = items
-        self.queue_worker = items[0]._queue_worker
-        self.name = items[0].name
-        self.is_async = handler.is_async(items[0])
+        self.attempts = attempts
+        # What the handler gets, once the call has begun.
+        self.items: list[Item] = []
+        self.queue_worker = queue_worker_of(attempts[0])
+        self.name = attempts[0].name
+        self.is_async = handler.is_async(attempts[0])
         # Of a batch handler: an output or an exception for each job.
         self.output: Any = None
         # The same as the handler gave it, before any hook.
@@ -29,24 +54,29 @@ class Call:
         self._lock = threading.Lock()
 
     def __str__(self) -> str:
-        first = self.items[0].id
-        return f"the batch of {first} and {len(self.items) - 1} more" if self.is_shared else first
+        first = self.attempts[0].id
+        return f"the batch of {first} and {len(self.attempts) - 1} more" if self.is_shared else first
 
     @property
     def is_shared(self) -> bool:
         """Whether it has several jobs, so that none can be blamed for its failure."""
-        return len(self.items) > 1
+        return len(self.attempts) > 1
 
     @property
     def has_timed_out(self) -> bool:
         """The jobs of a batch have one deadline."""
-        return self.items[0]._time_left() == 0
+        return self.attempts[0].time_left() == 0
 
     def reason_to_stop(self) -> ActaError | None:
         """A batch goes on while any of its jobs is wanted."""
         if self.has_timed_out:
             return AttemptTimedOut(f"{self} has timed out")
-        return self.items[0]._reason_to_stop() if all(item._reason_to_stop() for item in self.items) else None
+        return self.attempts[0].reason_to_stop() if all(attempt.reason_to_stop() for attempt in self.attempts) else None
+
+    def begin(self) -> None:
+        for attempt in self.attempts:
+            attempt.has_begun = True
+        self.items = [Item(attempt) for attempt in self.attempts]
 
     def accept(self, output: Any) -> None:
         """Take what the handler has returned."""
@@ -72,76 +102,76 @@ class Call:
             self._is_concluded = True
             if error is None:
                 self._conclude_each()
-            elif not (unsettled := [item for item in self.items if item._outcome is None]):
-                if not all(item.lost for item in self.items):
+            elif not (unsettled := [attempt for attempt in self.attempts if attempt.outcome is None]):
+                if not all(attempt.lost for attempt in self.attempts):
                     logger.error("the handler raised after it had settled %s", self, exc_info=error)
             elif self.is_shared:
                 self._conclude_together(unsettled, ungroup(error))
             else:
-                unsettled[0]._conclude(error)
+                unsettled[0].conclude(error)
             self.output, self._results = None, ()
 
     def stop(self, reason: ActaError) -> None:
         """Conclude without the handler, which has been killed or does not end."""
-        if any(item._outcome is None for item in self.items):
+        if any(attempt.outcome is None for attempt in self.attempts):
             self.conclude(reason)
 
     def release(self) -> None:
-        for item in self.items:
-            item._outcome = item._outcome or RELEASE
+        for attempt in self.attempts:
+            attempt.outcome = attempt.outcome or RELEASE
 
-    def take_unsent(self) -> list[Item]:
+    def take_unsent(self) -> list[Attempt]:
         """The jobs whose outcomes the caller must send."""
         with self._lock:
-            unsent = [item for item in self.items if not item._is_sent]
-            for item in unsent:
-                item._is_sent = True
+            unsent = [attempt for attempt in self.attempts if not attempt.is_sent]
+            for attempt in unsent:
+                attempt.is_sent = True
         return unsent
 
     def _checked_results(self, output: Any, source: str) -> list[Any]:
         if output is None:
             return [item.output for item in self.items]
-        if isinstance(output, list | tuple) and len(output) == len(self.items):
+        if isinstance(output, list | tuple) and len(output) == len(self.attempts):
             return list(output)
         found = f"{len(output)} results" if isinstance(output, list | tuple) else f"a {type(output).__name__}"
         raise ActaError(
-            f"{source} for {self.name} returned {found} for {len(self.items)} jobs; "
+            f"{source} for {self.name} returned {found} for {len(self.attempts)} jobs; "
             "return a list with an output or an exception for each job, or None if all have succeeded"
         )
 
     def _conclude_each(self) -> None:
-        for item, result in zip(self.items, self.output or [None], strict=True):
-            if item._outcome is not None:
+        for attempt, item, result in zip(self.attempts, self.items, self.output or [None], strict=True):
+            if attempt.outcome is not None:
                 continue
             if isinstance(result, BaseException):
-                item._conclude(result)
+                attempt.conclude(result)
             else:
                 item.output = item.output if result is None else result
-                item._conclude(None)
+                attempt.conclude(None, item.output)
 
-    def _conclude_together(self, items: list[Item], error: BaseException) -> None:
-        is_stop = items[0]._is_shutdown(error) or items[0]._is_interruption(error)
+    def _conclude_together(self, attempts: list[Attempt], error: BaseException) -> None:
+        is_stop = attempts[0].is_shutdown(error) or attempts[0].is_interruption(error)
         is_failure = not (is_stop or is_outage(error) or isinstance(error, Suspend))
         if is_failure:
             logger.warning("%s failed, so its jobs will run in smaller batches", self, exc_info=error)
             if type(error) is Cancelled:  # It is that of one job.
                 error = ActaError(f"its batch was interrupted: {error}")
         shared = self._shared_outcome(error)
-        for item in items:
-            if item.cancel_requested:
-                item._conclude(Cancelled())
-            elif item._pending.is_leaving:
-                item._conclude(item._pending.leave(item))
+        for attempt in attempts:
+            if attempt.cancel_requested:
+                attempt.conclude(Cancelled())
+            elif attempt.pending.is_leaving:
+                attempt.conclude(attempt.leave())
             elif isinstance(error, Suspend):
-                item._outcome = RELEASE
-            elif is_stop or not item.raw["retryable"]:
-                item._conclude(error)
+                attempt.outcome = RELEASE
+            elif is_stop or not attempt.raw["retryable"]:
+                attempt.conclude(error)
             else:
-                item._outcome = shared
+                attempt.outcome = shared
 
     def _shared_outcome(self, error: BaseException) -> Outcome:
         if isinstance(error, AttemptTimedOut):
-            cause, has_waited = TIMED_OUT, any(item._contact.has_waited for item in self.items)
+            cause, has_waited = TIMED_OUT, any(attempt.contact.has_waited for attempt in self.attempts)
         else:
             cause, has_waited = from_exception(error), is_outage(error)
         return give_back("outage" if has_waited else "batch-failed", cause)

@@ -11,9 +11,9 @@ from contextvars import Context
 from .._clock import monotonic
 from .._errors import ActaError, AttemptTimedOut, LoopEnded
 from .._loops import Run, loops
+from .attempt import Attempt
 from .branches import cancel_steps
 from .call import Call
-from .item import Item
 from .shutdown import Shutdown
 
 _WATCH_INTERVAL = 0.05
@@ -43,7 +43,7 @@ class Coroutines:
                 watcher = Watcher(self._shutdown) if is_apart else self._watcher
                 finish(call, await watcher.supervise(call, handle(call)))
 
-            return Run([item.id for item in call.items], (call.queue_worker.path, call.name), main)
+            return Run([attempt.id for attempt in call.attempts], (call.queue_worker.path, call.name), main)
 
         self._loops.start([run_of(call) for call in calls], self._given_loop)
 
@@ -113,8 +113,8 @@ class Watcher:
         for call, task in watched.items():
             blocker = asyncio.current_task(task.get_loop())
             if blocker is not task and (len(watched) > 1 or loops.get().is_of_handler(blocker)):
-                for item in call.items:
-                    item._was_held_up = True
+                for attempt in call.attempts:
+                    attempt.was_held_up = True
 
     def _set_timer(self) -> None:
         self.last_seen = monotonic(), threading.get_ident()
@@ -125,7 +125,7 @@ class Watcher:
             if (reason := call.reason_to_stop()) and _must_cancel(call):
                 del self._watched[call]
                 self._reasons[call] = reason
-                cancel_steps([item._calls for item in call.items], task, str(reason))
+                cancel_steps([attempt.calls for attempt in call.attempts], task, str(reason))
         if self._watched:
             self._set_timer()
         else:
@@ -136,9 +136,9 @@ def _must_cancel(call: Call) -> bool:
     """A handler that has settled its jobs may go on. The worker itself settles a batch that has timed out."""
     if call.is_shared and call.has_timed_out:
         return True
-    return any(item._outcome is None for item in call.items) and not any(map(_may_finish_steps, call.items))
+    return any(attempt.outcome is None for attempt in call.attempts) and not any(map(_may_finish_steps, call.attempts))
 
 
-def _may_finish_steps(item: Item) -> bool:
+def _may_finish_steps(attempt: Attempt) -> bool:
     """A cancelled step's thread would go on, so a shutdown waits for steps until it can no longer release the job."""
-    return item._calls.has_running_steps and not item._queue_worker.is_closed and not item._reason_of_job()
+    return attempt.calls.has_running_steps and not attempt.holder.is_closed and not attempt.reason_of_job()

@@ -1,13 +1,11 @@
 """Logs a claim's failure: as a warning if the job is retried, and as an error if the ledger says that it is final."""
 
-import logging
 from contextvars import Context
 from typing import Any
 
 from .._errors import AttemptTimedOut, BusinessException
+from .._logger import logger
 from .outcome import Outcome
-
-logger = logging.getLogger("acta")
 
 
 class FailureLog:

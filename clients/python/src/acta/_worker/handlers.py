@@ -4,43 +4,23 @@ import inspect
 import pickle
 from collections.abc import Awaitable, Callable
 from contextvars import copy_context
-from dataclasses import dataclass
-from functools import cached_property
 from typing import Any
 
 from .. import _tracing
 from .._around import Around, Hook, name_of
+from .._errors import ungroup
 from .._middleware import Chain
 from .._wire import NAME_RULE, is_name
-from .call import Call
+from .attempt import Attempt
+from .call import Call, Registration
 from .django_hooks import own_orm_thread, renew_connections
 from .item import Item, make_current
-from .outcome import ungroup
 from .waits.hold import Held
 
 Handler = Callable[[Item], Any]
 BatchHandler = Callable[[list[Item]], Any]
 # Runs an awaitable for a thread that has no event loop.
 Wait = Callable[[Call, Awaitable[None]], None]
-
-
-@dataclass(eq=False)
-class Registration:
-    function: Callable[[Any], Any]
-    # Of a batch. A handler of single jobs has 0.
-    size: int = 0
-    wait: float = 0
-
-    def is_async(self, item: Item) -> bool:
-        return self.is_coroutine_function
-
-    def obstacle(self, item: Item) -> str | None:
-        """Why this worker cannot run the job, although another may."""
-        return None
-
-    @cached_property
-    def is_coroutine_function(self) -> bool:
-        return inspect.iscoroutinefunction(self.function)
 
 
 class Handlers:
@@ -64,12 +44,12 @@ class Handlers:
         names = [name for kind, name in self._all if kind == on_failure]
         return None if None in names else sorted(filter(None, names))
 
-    def of(self, item: Item) -> Registration:
-        on_failure = item._queue_worker.serves_failures
-        return self._all.get((on_failure, item.name)) or self._all[on_failure, None]
+    def of(self, attempt: Attempt) -> Registration:
+        on_failure = attempt.holder.serves_failures
+        return self._all.get((on_failure, attempt.name)) or self._all[on_failure, None]
 
-    def obstacle(self, item: Item) -> str | None:
-        return self.of(item).obstacle(item)
+    def obstacle(self, attempt: Attempt) -> str | None:
+        return self.of(attempt).obstacle(attempt)
 
     def check(self) -> None:
         if not self._all:
@@ -102,8 +82,8 @@ class Handlers:
         if call.is_async:
             return wait(call, self.run_async(call))
         if not call.is_shared:
-            call.items[0].check()
-            call.items[0]._refuse_repeat()
+            call.attempts[0].check()
+            call.attempts[0].refuse_repeat()
         try:
             self._around(call, [] if keeps_connections else [renew_connections]).run(work)
             if call.handler.size:
@@ -111,14 +91,14 @@ class Handlers:
         except BaseException as error:
             _keep_context(call)
             if call.is_shared and isinstance(held := ungroup(error), Held):
-                held.extend_to(call.items)
+                held.extend_to(call.attempts)
             raise
 
     async def run_async(self, call: Call) -> None:
-        first = call.items[0]
+        first = call.attempts[0]
         if not call.is_shared:
-            await first.aio.check()
-            first._refuse_repeat()
+            await first.check_async()
+            first.refuse_repeat()
         try:
             await self._around(call, [own_orm_thread]).run_async(lambda: _await(call, lambda: _invoke(call)))
             if call.handler.size:
@@ -126,7 +106,7 @@ class Handlers:
         except BaseException as error:
             _keep_context(call)
             if call.is_shared and isinstance(held := ungroup(error), Held):
-                await first.aio._call(held.extend_to, call.items)
+                await first.in_thread(held.extend_to, call.attempts)
             raise
 
     def pickled(self) -> bytes:
@@ -139,10 +119,9 @@ class Handlers:
         return pickle.dumps(self)
 
     def _around(self, call: Call, outer: list[Hook]) -> Around:
-        for item in call.items:
-            item._has_begun = True
+        call.begin()
         if call.handler.size:
-            call.output = [None] * len(call.items)  # What the hooks get after a wait.
+            call.output = [None] * len(call.attempts)  # What the hooks get after a wait.
             return Around([*outer, _tracing.handle_batch, *self.middleware.handle_batch], call, list(call.items))
         (item,) = call.items
         return Around([*outer, make_current, _tracing.handle, *self.middleware.handle], item, item)
@@ -169,15 +148,15 @@ async def _await(call: Call, handler: Callable[[], Any]) -> None:
         call.accept(await result if inspect.isawaitable(result) else result)
     finally:
         if not call.queue_worker.owner.forked:
-            for item in call.items:
-                await item._calls.end()
+            for attempt in call.attempts:
+                await attempt.calls.end()
 
 
 def _keep_context(call: Call) -> None:
     context = copy_context()
-    for item in call.items:
-        if not item._is_sent:
-            item._failure_log.context = context
+    for attempt in call.attempts:
+        if not attempt.is_sent:
+            attempt.failure_log.context = context
 
 
 def _check_pickle(value: object, need: str) -> None:

@@ -9,7 +9,7 @@ from queue import SimpleQueue
 
 from .._clock import monotonic
 from .._errors import ActaError, AttemptTimedOut
-from .._http import logger
+from .._logger import logger
 from .._loops import loops
 from .._process import exit_child
 from .call import Call
@@ -93,8 +93,8 @@ class InProcess:
         """A job that blocks the loop may be why workers are restarted. Only lost leases part it from its neighbours."""
         for call in self._calls.copy():
             if call.is_async:
-                running = [item for item in call.items if item._has_begun and not item._outcome]
-                call.queue_worker.forget([item for item in running if item._times_given_back("shut-down")])
+                running = [attempt for attempt in call.attempts if attempt.has_begun and not attempt.outcome]
+                call.queue_worker.forget([attempt for attempt in running if attempt.times_given_back("shut-down")])
 
     def _give_back_late_batches(self) -> None:
         """Without waiting for their handlers, which may hang."""

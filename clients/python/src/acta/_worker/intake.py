@@ -4,19 +4,16 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from .._clock import monotonic
 from .._errors import ActaError, ApiError
-from .._http import logger
+from .._logger import logger
+from .._producer import BaseQueue
 from .._remainder import Remainder
 from .._wire import parse_time
+from .attempt import Attempt
 from .claims import LONG_POLL
-from .item import Item
 from .queue_worker import QueueWorker
-
-if TYPE_CHECKING:
-    from .._queue import BaseQueue
 
 # The server looks up the limits after the claim, so it does not name one that has let go in between. Ready jobs
 # without a named limit therefore get a few more short polls. They may also just be paused.
@@ -28,7 +25,7 @@ class Intake:
     def __init__(
         self,
         queues: dict[QueueWorker, BaseQueue],
-        claim: Callable[[int, float, Callable[[], bool]], list[Item]],
+        claim: Callable[[int, float, Callable[[], bool]], list[Attempt]],
         wait: float,
         wait_for_limits: bool,
     ) -> None:
@@ -40,10 +37,10 @@ class Intake:
         for queue in queues.values():
             queue._remainder.set(None)
 
-    def claim(self, count: int, stopped: Callable[[], bool] = lambda: False) -> list[Item]:
+    def claim(self, count: int, stopped: Callable[[], bool] = lambda: False) -> list[Attempt]:
         """Claim for a robot that holds nothing. No items means that its run is over."""
         wait, rechecks, was_limited = self.wait, 0, False
-        while not (items := self._claim(count, wait, stopped)) and not stopped():
+        while not (attempts := self._claim(count, wait, stopped)) and not stopped():
             remainders = [self._read_remainder(queue_worker, stopped) for queue_worker in self._queues]
             held_back = list(filter(_may_be_held_back, remainders)) if self._wait_for_limits else []
             if limited := [remainder for remainder in held_back if remainder.limits]:
@@ -56,7 +53,7 @@ class Intake:
             else:
                 self._report(remainders)
                 break
-        return items
+        return attempts
 
     def _report(self, remainders: list[Remainder]) -> None:
         for queue, remainder in zip(self._queues.values(), remainders, strict=True):

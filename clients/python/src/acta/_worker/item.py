@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
-from datetime import datetime, timedelta
+from contextvars import ContextVar
+from datetime import datetime
 from pathlib import Path
-from subprocess import CalledProcessError
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
+from typing import Any, NoReturn, TypeVar, cast
 
-import httpx
 from typing_extensions import Self
 
 from .. import _tracing, _wire
@@ -18,75 +16,60 @@ from .._around import Around
 from .._attachments import upload
 from .._attachments.attachment import Attachment, Content, FilePath, Writable
 from .._attachments.download import Downloads
-from .._clock import monotonic
-from .._contact import Contact, current_contact
-from .._current import current
-from .._errors import (
-    ActaError,
-    ApiError,
-    AttemptTimedOut,
-    BusinessException,
-    Cancelled,
-    LeaseLost,
-    LoopEnded,
-    Unavailable,
-    UnsavableResult,
-)
-from .._job import Job, parse_failure
-from .._json import UNENCODABLE
+from .._contact import current_contact
+from .._errors import ActaError, LeaseLost, Suspend
+from .._job import Job
+from .._middleware import inherited_metadata
 from .._options import NewItem
-from .._request import Operation
+from .._producer import BaseQueue
 from .._wire import Duration
 from .._workflow import JobResult, LinkStatus, Spawned
 from .async_item import AsyncItem
-from .branches import AsyncCalls
-from .failure_log import FailureLog
-from .outcome import (
-    RELEASE,
-    STOPPED,
-    TIMED_OUT,
-    UNSAVABLE_CODES,
-    Outcome,
-    Reason,
-    Suspend,
-    failure,
-    from_exception,
-    give_back,
-    is_outage,
-    success,
-    ungroup,
-)
+from .attempt import Attempt
+from .outcome import RELEASE, failure, success
 from .waits import family, steps, waits
-from .waits.history import AWAITED_PREFIX, History, Within, current_branch
+from .waits.history import AWAITED_PREFIX, Within, current_branch
 from .waits.hold import Held, hold
-from .waits.pending import PendingWaits
-
-if TYPE_CHECKING:
-    from .._queue import BaseQueue
-    from .queue_worker import QueueWorker
 
 T = TypeVar("T")
 
 _MAX_PROGRESS_BYTES = 4096
-_MIN_ESTIMATED_LEASE = 0.3
-# A timeout that is noticed this many seconds late has passed while the process stood still.
-_FROZEN = 2.0
-# After losing this many leases in a row, a job runs apart from others.
-_SUSPECT_AFTER = 2
+
+
+_current: ContextVar[Item | None] = ContextVar("acta.item", default=None)
+
+
+def current_item() -> Item:
+    """The item of the handler, task or `with item:` block that is running. A batch handler has none."""
+    if (item := _current.get()) is None:
+        raise ActaError("no item is being processed here; call current_item() in a task that a worker runs")
+    return item
+
+
+def attempt_of(item: Item) -> Attempt:
+    return item._attempt
 
 
 def make_current(item: Item) -> Iterator[None]:
     """The middleware hook behind `current_item`."""
-    token, outer_branch = current.set(item), current_branch.get()
-    contact_token = current_contact.set(item._contact)
-    was_running, item._is_running = item._is_running, True
+    attempt, outer_branch = item._attempt, current_branch.get()
+    item_token, contact_token = _current.set(item), current_contact.set(attempt.contact)
+    # A background task keeps the context of the handler that started it, and may go on to serve other jobs.
+    metadata_token = inherited_metadata.set(lambda: item.metadata if attempt.is_running else {})
+    was_running, attempt.is_running = attempt.is_running, True
     try:
         yield
     finally:
-        item._is_running = was_running
-        current.reset(token)
+        attempt.is_running = was_running
+        _current.reset(item_token)
         current_contact.reset(contact_token)
+        inherited_metadata.reset(metadata_token)
         current_branch.set(outer_branch)
+
+
+def _of_attempt(name: str) -> Any:
+    """An attribute that the worker changes while the handler runs."""
+    return property(lambda item: getattr(item._attempt, name), lambda item, value: setattr(item._attempt, name, value))
 
 
 class Item(Job):
@@ -111,54 +94,25 @@ class Item(Job):
     the GIL for that long needs a worker with `isolation`.
     """
 
-    def __init__(self, queue_worker: QueueWorker, raw: dict[str, Any], age: float = 0.0) -> None:
-        super().__init__(raw)
-        self.fence: int = raw["fence"]
-        self.timeout_at = _wire.parse_time(raw["timeoutAt"]) if "timeoutAt" in raw else None
-        self.lost = False
-        self.cancel_requested = False
-        self._queue_worker = queue_worker
-        self._cipher = queue_worker.middleware.cipher
-        # The failure for a damaged value, which stands whatever the handler makes of it.
-        self._damage: BusinessException | None = None
-        claimed_at = _wire.parse_time(raw["claimedAt"])
-        held_for = (_wire.parse_time(raw["leaseExpiresAt"]) - claimed_at).total_seconds()
-        # A repeated claim has renewed the lease, up to `age` seconds after `claimedAt`.
-        self._lease = max(held_for - age, min(held_for, _MIN_ESTIMATED_LEASE))
-        self._leased_at = claimed_at + timedelta(seconds=age)
-        self._received = self._renewed = monotonic()
-        self._outcome: Outcome | None = None
-        # The outcome that the queue worker has chosen without waiting for the handler. It replaces `_outcome`.
-        self._imposed: Outcome | None = None
-        # The ledger's `timeoutAt` on the monotonic clock, and whether the queue worker must report that timeout.
-        self._deadline = monotonic() + self._time_until(1)
-        self._is_timed_by_queue_worker = self.timeout_at is not None
-        self._contact = Contact()
-        # Whether a frozen process or another handler has taken some of its time.
-        self._was_held_up = False
-        # Whether it has been handed to a handler or a loop's body.
-        self._has_begun = False
-        # Whether something has undertaken to send the outcome.
-        self._is_sent = False
-        # Whether its handler or block is in progress.
-        self._is_running = False
-        # Whether `timeout_at` is that of a batch, which any of its jobs may have delayed.
-        self._shares_deadline = False
-        self._is_suspect: bool = raw.get("lostLeases", 0) >= _SUSPECT_AFTER
-        self._failure_log = FailureLog(raw)
-        self._history = History()
-        self._pending = PendingWaits()
+    timeout_at: datetime | None = _of_attempt("timeout_at")
+    lost: bool = _of_attempt("lost")
+    cancel_requested: bool = _of_attempt("cancel_requested")
+
+    def __init__(self, attempt: Attempt) -> None:
+        super().__init__(attempt.raw)
+        self.output = attempt.output
+        self.fence: int = attempt.fence
+        self._attempt = attempt
         self._blocks: list[Around] = []
-        self._calls = AsyncCalls()
-        self._inputs = Downloads(self.id, inputs_only=True, listed=None if raw.get("attachments") else [])
+        self._inputs = Downloads(self.id, inputs_only=True, listed=None if self.raw.get("attachments") else [])
         self._attached: set[str] = set()
 
     def __enter__(self) -> Self:
-        self._queue_worker.owner.require(self.id)
-        if self._outcome is not None:
+        self._attempt.holder.owner.require(self.id)
+        if self._attempt.outcome is not None:
             raise ActaError(f"{self.id} is already settled or released; process it inside the loop that claimed it")
         # In a handler, the middleware is running already.
-        hooks = self._queue_worker.middleware.handle if self._queue_worker.is_loop and not self._blocks else []
+        hooks = self._attempt.holder.middleware.handle if self._attempt.holder.is_loop and not self._blocks else []
         block = Around([make_current, _tracing.handle, *hooks], self, self)
         if not block.enter() and (refusal := block.leave(None)) is not None:
             self.__exit__(None, refusal, None)
@@ -167,23 +121,23 @@ class Item(Job):
         return self
 
     def __exit__(self, kind: Any, error: BaseException | None, traceback: Any) -> bool:
-        if self._queue_worker.owner.forked:
+        if self._attempt.holder.owner.forked:
             return False
         is_handled = isinstance(error, Exception | Suspend)
         if self._blocks:
             error = self._blocks.pop().leave(error)
-        if self._outcome is not None:
+        if self._attempt.outcome is not None:
             # Settled inside the block. An error cannot be recorded any more, so do not hide it.
             return isinstance(error, LeaseLost)
-        self._conclude(error)
+        self._attempt.conclude(error, self.output)
         if not isinstance(error, KeyboardInterrupt):  # Closing the queue worker releases it, without retries.
-            self._send_outcome()
+            self._attempt.send_outcome()
         return is_handled
 
     @property
     def aio(self) -> AsyncItem:
         """This item's methods as coroutines, which do not block the event loop."""
-        return AsyncItem(self)
+        return AsyncItem(self, self._attempt)
 
     def check(self) -> None:
         """Raise LeaseLost or Cancelled if work should stop. AttemptTimedOut is a kind of Cancelled.
@@ -193,25 +147,20 @@ class Item(Job):
         An operator's cancel arrives with the next heartbeat. A job that succeeds regardless stays successful.
         `progress` and `step` call this method.
         """
-        self._queue_worker.owner.require(self.id)
-        if self._is_in_doubt():
-            with self._contact.as_current():
-                self._queue_worker.renew([self])
-        if reason := self._reason_to_stop():
-            raise reason
+        self._attempt.check()
 
     def start(self) -> None:
         """Show the job as running. `Queue.items` does this itself, but a worker's jobs otherwise show as `claimed`."""
-        self._report("start")
+        self._attempt.report("start")
 
     def progress(self, text: str) -> None:
         """Call `check`, then set the progress text, cut to 4 KiB."""
         self.check()
-        self._report("progress", text=_wire.text(text).encode()[:_MAX_PROGRESS_BYTES].decode(errors="ignore"))
+        self._attempt.report("progress", text=_wire.text(text).encode()[:_MAX_PROGRESS_BYTES].decode(errors="ignore"))
 
     def log(self, text: str) -> None:
         """Append a line to the job's log."""
-        self._report("logs", text=_wire.text(text).removesuffix("\n") + "\n")
+        self._attempt.report("logs", text=_wire.text(text).removesuffix("\n") + "\n")
 
     def step(self, name: str, work: Callable[[], T]) -> T:
         """Call `work` and save its result, or return the result that was saved under `name` before.
@@ -230,19 +179,19 @@ class Item(Job):
         steps.check_name(name)
         if inspect.iscoroutinefunction(work):
             return cast(T, self.aio.step(name, work))
-        self._pending.stop_if_halted(self)
+        self._attempt.stop_if_halted()
         self.check()
-        saved, awaited = steps.read(self), AWAITED_PREFIX + name
+        saved, awaited = steps.read(self._attempt), AWAITED_PREFIX + name
         if awaited in saved:
             return cast(T, self.aio.step(name, work))
         if name not in saved:
-            steps.note_start(self, name)
-            with Within(self._history, name):
+            steps.note_start(self._attempt, name)
+            with Within(self._attempt.history, name):
                 result = work()
             if inspect.isawaitable(result):
                 return cast(T, self.aio._await_step(name, awaited, result))
-            steps.save(self, name, result)
-        return cast(T, steps.replay(self, name, name))
+            steps.save(self._attempt, name, result)
+        return cast(T, steps.replay(self._attempt, name, name))
 
     def sleep(self, duration: Duration, *, step: str | None = None) -> None:
         """Give the item back for `duration`. Its code then runs again from the top and passes this call.
@@ -251,11 +200,11 @@ class Item(Job):
 
         Every wait leaves the handler with a `BaseException`, so `finally` blocks run.
         """
-        waits.Sleep(self, duration, step).run()
+        waits.Sleep(self._attempt, duration, step).run()
 
     def wait_signal(self, name: str, timeout: Duration = _wire.FOREVER, *, step: str | None = None) -> Any:
         """Like `sleep`, until the signal `name` arrives. Returns its payload or raises TimeoutError."""
-        return waits.SignalWait(self, name, timeout, step).run()
+        return waits.SignalWait(self._attempt, name, timeout, step).run()
 
     def hold_limit(self, until: datetime | Duration, *, limit: str | None = None) -> NoReturn:
         """Let no job start under this job's limit, or its partition, until a time or for a duration of up to 31 days.
@@ -263,11 +212,11 @@ class Item(Job):
         This job is given back until then without using an attempt, and then runs again from the top. `limit` names
         the limit, which is the job's most specific one by default. If none applies, only this job waits.
         """
-        raise Held(self, hold(self, until, limit), limit)
+        raise Held(self._attempt, hold(self._attempt, until, limit), limit)
 
     def patched(self, name: str) -> bool:
         """False for a job that went past this place before the call was there, else true. The answer is saved."""
-        return bool(waits.patched(self, name))
+        return bool(waits.patched(self._attempt, name))
 
     def spawn(
         self, step: str, items: Iterable[NewItem], *, queue: str | BaseQueue | None = None, detached: bool = False
@@ -278,35 +227,35 @@ class Item(Job):
 
         The items are those of `Queue.enqueue_many`. A bare queue name is a transaction queue.
         """
-        family.spawn(self, step, items, queue, detached)
-        return family.pass_spawn(self, step)
+        family.spawn(self._attempt, step, items, self.metadata, queue, detached)
+        return family.pass_spawn(self._attempt, step)
 
     def wait_for_children(self, *, step: str | None = None) -> family.Children:
         """Like `sleep`, until all children spawned so far have finished in any way. Returns at once if they have."""
-        return family.Children(self, waits.ChildrenWait(self, step).run())
+        return family.Children(self._attempt, waits.ChildrenWait(self._attempt, step).run())
 
     def dependencies(self, status: LinkStatus | None = None) -> Iterator[JobResult]:
         """List the jobs that this one ran after, with their outputs, in the order of its `after`."""
-        return family.related(self, "dependencies", status=status)
+        return family.related(self._attempt, "dependencies", status=status)
 
     def attachments(self) -> list[Attachment]:
         """List the files that the job was added with."""
-        return self._run(self._inputs.list_all())
+        return self._attempt.run(self._inputs.list_all())
 
     def download(self, folder: FilePath, *files: str | Attachment) -> list[Path]:
         """Save these input files in `folder`, or else all of them. Returns their paths.
 
         They are written as by `Client.download`. An unknown name raises `FileNotFoundError`.
         """
-        return self._run(self._inputs.save(folder, files))
+        return self._attempt.run(self._inputs.save(folder, files))
 
     def download_to(self, file: str | Attachment, stream: Writable) -> None:
         """Write an input file to a binary stream. After an error, discard what it got."""
-        self._run(self._inputs.write(file, stream))
+        self._attempt.run(self._inputs.write(file, stream))
 
     def read_attachment(self, file: str | Attachment) -> bytes:
         """Read a whole input file into memory."""
-        return self._run(self._inputs.read(file))
+        return self._attempt.run(self._inputs.read(file))
 
     def attach(self, file: FilePath | Content, name: str | None = None) -> Attachment:
         """Add a result: a path, or bytes or a binary file with a `name`. It replaces this attempt's one of that name.
@@ -316,15 +265,15 @@ class Item(Job):
         After a settle it works until the job is claimed again, and after a timeout even then.
         """
         named = file if name is None else (name, Path(file) if isinstance(file, str) else file)
-        holder = {"robot": self._queue_worker.robot, "fence": self.fence}
-        return self._run(upload.attach(self.id, holder, named, self._attached), outlasts_timeout=True)
+        holder = {"robot": self._attempt.holder.robot, "fence": self.fence}
+        return self._attempt.run(upload.attach(self.id, holder, named, self._attached), outlasts_timeout=True)
 
     def succeed(self, output: Any = None) -> None:
         """Settle as a success now. Raises LeaseLost if the item is no longer this robot's."""
-        self._pending.stop_if_halted(self)
-        if error := self._damage or self._calls.find_forgotten():
+        self._attempt.stop_if_halted()
+        if error := self._attempt.damage or self._attempt.calls.find_forgotten():
             raise error
-        self._settle(success(self._cipher, self.id, self.output if output is None else output))
+        self._attempt.settle(success(self._attempt.cipher, self.id, self.output if output is None else output))
 
     def fail(
         self,
@@ -336,190 +285,8 @@ class Item(Job):
         retry_after: Duration | None = None,
     ) -> None:
         """Settle as a failure now, or raise `LeaseLost`. `retry_after` replaces the back-off."""
-        self._settle(failure(message, business, code, details, retry_after))
+        self._attempt.settle(failure(message, business, code, details, retry_after))
 
     def release(self) -> None:
         """Give the item back without using an attempt, or raise `LeaseLost`."""
-        self._settle(RELEASE)
-
-    def _begin(self) -> bool:
-        """Start the item, unless it was lost or cancelled since its claim."""
-        try:
-            self.check()
-            self._refuse_repeat()
-            self.start()
-        except (LeaseLost, Cancelled, BusinessException) as error:
-            self.__exit__(None, error, None)
-            return False
-        self._has_begun = True
-        return True
-
-    def _times_given_back(self, reason: Reason) -> int:
-        """A server of 0.3 keeps no counts, so any earlier claim may have ended for this reason."""
-        counts = self.raw.get("interruptions")
-        return self.fence - 1 if counts is None else int(counts.get(reason, 0))
-
-    def _must_run_alone(self) -> bool:
-        until = self.raw.get("aloneUntil")
-        return self._is_suspect and (until is None or self._now() < _wire.parse_time(until))
-
-    def _refuse_repeat(self) -> None:
-        """A job queue retries even business failures. Work whose result could not be saved must not run again."""
-        failed = parse_failure(self.raw) if self.attempts > 1 else None
-        if failed and failed.kind == "business" and failed.code in UNSAVABLE_CODES:
-            raise BusinessException(failed.message, failed.code, failed.details)
-
-    def _is_in_doubt(self) -> bool:
-        """Whether only the server can tell if work may go on."""
-        is_stale = monotonic() - self._renewed >= self._lease
-        return is_stale and not (self.lost or self._queue_worker.aborting or self._time_left() == 0)
-
-    def _reason_to_stop(self) -> ActaError | None:
-        return self._reason_of_job() or (
-            Cancelled("the worker is shutting down") if self._queue_worker.aborting else None
-        )
-
-    def _reason_of_job(self) -> ActaError | None:
-        if self._time_left() == 0:
-            return AttemptTimedOut(f"{self.id} has timed out")
-        if self.lost:
-            return LeaseLost(f"{self.id} no longer belongs to this robot")
-        return Cancelled(f"{self.id} was cancelled") if self.cancel_requested else None
-
-    def _conclude(self, error: BaseException | None) -> None:
-        """Choose the outcome of a block or handler that has ended."""
-        error = self._damage or error
-        if error is None and self._pending.has_halted:
-            error = self._pending.leave(self)
-        error = self._calls.find_forgotten() if error is None else ungroup(error)
-        if error is None:
-            try:
-                self._outcome = success(self._cipher, self.id, self.output)
-            except UNENCODABLE as invalid:
-                self._conclude(UnsavableResult(f"the output is not JSON: {invalid}"))
-        elif isinstance(error, Suspend):
-            self._outcome = error.choose_outcome()
-        elif self._is_shutdown(error):
-            self._outcome = give_back("shut-down", STOPPED) if self._has_begun else RELEASE
-        elif isinstance(error, Cancelled) and not isinstance(error, AttemptTimedOut):
-            self._outcome = {"outcome": "cancelled"}
-        elif self.lost and isinstance(error, LeaseLost):
-            self._outcome = RELEASE
-        elif self._is_interruption(error):
-            self._outcome = self._interrupted(from_exception(error))
-        else:
-            self._outcome = self._outcome_of_error(error)
-            self._failure_log.note(self._outcome, error)
-
-    def _outcome_of_error(self, error: BaseException) -> Outcome:
-        if isinstance(error, AttemptTimedOut):
-            return self._outcome_of_timeout()
-        return self._excused("outage", from_exception(error)) if is_outage(error) else from_exception(error)
-
-    def _outcome_of_timeout(self) -> Outcome:
-        if self._contact.has_waited:
-            return self._excused("outage", TIMED_OUT)
-        if self._shares_deadline:
-            return self._excused("batch-failed", TIMED_OUT)
-        if self._was_held_up or not self._has_begun or monotonic() > self._deadline + _FROZEN:
-            return self._excused("interrupted", TIMED_OUT)
-        return TIMED_OUT
-
-    def _excused(self, reason: Reason, cause: Outcome) -> Outcome:
-        """For a failure that is not the job's own. It stands only if the job must not run twice."""
-        return give_back(reason, cause) if self.raw["retryable"] or not self._has_begun else cause
-
-    def _interrupted(self, cause: Outcome) -> Outcome:
-        """A batch that is interrupted again must shrink, or the job that causes it would fail all the others."""
-        must_shrink = self._shares_deadline and self._times_given_back("interrupted")
-        return give_back("batch-failed" if must_shrink else "interrupted", cause)
-
-    def _is_shutdown(self, error: BaseException) -> bool:
-        is_cancel = isinstance(error, Cancelled) and not isinstance(error, AttemptTimedOut)
-        return (is_cancel and self._queue_worker.aborting) or isinstance(error, LoopEnded)
-
-    def _is_interruption(self, error: BaseException) -> bool:
-        if isinstance(error, CalledProcessError):
-            return self._is_ended_by_shutdown(error.returncode)
-        return isinstance(error, KeyboardInterrupt)
-
-    def _is_ended_by_shutdown(self, status: int) -> bool:
-        """Whether this worker's stop signal gave the job's program its exit status."""
-        shutdown = self._queue_worker.shutdown
-        return bool(shutdown and shutdown.has_ended(status))
-
-    def _settle(self, outcome: Outcome) -> None:
-        self._queue_worker.owner.require(self.id)
-        if self._outcome is not None:
-            raise ActaError(f"{self.id} is already settled")
-        self._is_sent, self._outcome = True, outcome
-        self._send_outcome()
-        self._require_lease()
-
-    def _send_outcome(self) -> None:
-        try:
-            self._queue_worker.settle([self])
-        except Exception:
-            # Stop renewing the lease, so that the job can run again.
-            self._queue_worker.lose(self, "it could not be settled")
-            raise
-
-    def _require_lease(self) -> None:
-        if self.lost:
-            raise LeaseLost(f"{self.id} no longer belongs to this robot")
-
-    def _confirm_lease(self) -> None:
-        self._queue_worker.renew([self])
-        self._require_lease()
-
-    @contextmanager
-    def _explaining_refusals(self) -> Iterator[None]:
-        """A token that only consumes cannot read a job that another token has claimed since. That is a lost lease."""
-        try:
-            with self._contact.as_current():
-                yield
-        except ApiError as error:
-            if error.code in ("forbidden", "not-found"):
-                self._confirm_lease()
-            raise
-
-    def _run(self, operation: Operation[T], outlasts_timeout: bool = False) -> T:
-        """Run an operation under this claim. It waits out an outage."""
-        self._queue_worker.owner.require(self.id)
-        try:
-            with self._explaining_refusals():
-                return self._queue_worker.run(operation, self, outlasts_timeout)
-        except LeaseLost as error:
-            if self._outcome is None:
-                self._queue_worker.lose(self, str(error))
-            raise
-        except Unavailable:
-            self._require_lease()
-            raise
-
-    def _report(self, kind: str, **body: Any) -> httpx.Response:
-        self._queue_worker.owner.require(self.id)
-        try:
-            with self._contact.as_current():
-                return self._queue_worker.post(f"{_wire.job_path(self.id)}/{kind}", {"fence": self.fence, **body})
-        except (LeaseLost, ApiError) as error:
-            if isinstance(error, ApiError) and error.code != "not-found":
-                raise
-            if self._outcome is None:
-                self._queue_worker.lose(self, str(error))
-            raise LeaseLost(str(error)) from None
-
-    def _now(self) -> datetime:
-        """The server's time, whatever this machine's clock says."""
-        return self._leased_at + timedelta(seconds=monotonic() - self._received)
-
-    def _time_left(self) -> float | None:
-        """The seconds until the attempt times out."""
-        return max((self.timeout_at - self._now()).total_seconds(), 0) if self.timeout_at else None
-
-    def _time_until(self, part: float) -> float:
-        """The seconds until this part of the ledger's timeout has passed. `timeout_at` may have been moved."""
-        if "timeoutAt" not in self.raw:
-            return _wire.FOREVER
-        start, end = _wire.parse_time(self.raw["claimedAt"]), _wire.parse_time(self.raw["timeoutAt"])
-        return (start + (end - start) * part - self._now()).total_seconds()
+        self._attempt.settle(RELEASE)

@@ -1,16 +1,13 @@
 """How a claim ends, in the form that the settle request takes."""
 
-import builtins
 import traceback
-from collections.abc import Callable
 from datetime import datetime
 from typing import Any, Literal
 
 from .._encryption.cipher import Cipher
 from .._errors import (
+    EXCEPTION_GROUP,
     BusinessException,
-    Cancelled,
-    LeaseLost,
     ProcessDied,
     TooLarge,
     Unavailable,
@@ -34,15 +31,6 @@ _MAX_TEXT = 64 * 1024
 # Each job of a batch repeats it, in one request.
 _MAX_REASON_TEXT = 1024
 _FALLBACK_DELAY_MS = 30_000
-_EXCEPTION_GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())
-
-
-class Suspend(BaseException):
-    """Leaves a handler for a durable wait. `except Exception` does not catch it."""
-
-    def __init__(self, choose_outcome: Callable[[], Outcome]) -> None:
-        super().__init__("the job is waiting; raise this again if you catch it")
-        self.choose_outcome = choose_outcome
 
 
 def success(cipher: Cipher, job_id: str, output: Any) -> Outcome:
@@ -94,7 +82,7 @@ STOPPED = failure("the worker shut down before the handler had finished", code="
 
 
 def is_outage(error: BaseException) -> bool:
-    if isinstance(error, _EXCEPTION_GROUP):
+    if isinstance(error, EXCEPTION_GROUP):
         return all(map(is_outage, error.exceptions))
     if isinstance(error, BusinessException):
         return False
@@ -120,16 +108,3 @@ def from_exception(error: BaseException) -> Outcome:
         return failure(error, False, "wait-changed", traceback_details(error))
     message = "".join(traceback.format_exception_only(error)).strip()
     return failure(message, False, type(error).__name__, traceback_details(error))
-
-
-def ungroup(error: BaseException) -> BaseException:
-    """Find the exception that decides the outcome among those that a task group has wrapped."""
-    if not isinstance(error, _EXCEPTION_GROUP):
-        return error
-    members = [ungroup(member) for member in error.exceptions]
-    for kind in (UnsavableResult, Cancelled, LeaseLost, WaitChanged):
-        for member in members:
-            if isinstance(member, kind):
-                return member
-    failures = [member for member in members if not isinstance(member, Suspend)]
-    return (failures or members)[0] if all(isinstance(member, BusinessException) for member in failures) else error

@@ -16,12 +16,12 @@ from typing import Protocol
 
 from .._clock import monotonic
 from .._wire import FOREVER
+from .attempt import Attempt
 from .batches.collector import Batches, is_overdue, prepare
 from .call import Call
 from .exiting import disown_pool_threads
 from .health.check import Health
 from .intake import Intake
-from .item import Item
 from .queue_worker import MAX_PER_REQUEST
 from .queue_workers import QueueWorkers
 from .shutdown import Shutdown, was_signalled
@@ -73,7 +73,7 @@ class Pool:
         self._running = 0
         self._polling = True
         # Items to settle, and how many slots that frees. None tells the settler to exit.
-        self._finished: SimpleQueue[tuple[list[Item], int] | None] = SimpleQueue()
+        self._finished: SimpleQueue[tuple[list[Attempt], int] | None] = SimpleQueue()
         self._error: BaseException | None = None
 
     def run(self, runner: Runner, intake: Intake, grace: float) -> None:
@@ -117,10 +117,10 @@ class Pool:
         self._error = self._error or error
         self.shutdown.requested = True
 
-    def send(self, items: list[Item]) -> None:
+    def send(self, attempts: list[Attempt]) -> None:
         """Settle items whose call keeps its slot."""
-        if items:
-            self._finished.put((items, 0))
+        if attempts:
+            self._finished.put((attempts, 0))
 
     def finish(self, call: Call) -> None:
         """Settle the jobs of a running call, all of which have outcomes, and free its slot."""
@@ -185,11 +185,13 @@ class Pool:
             if len(calls) < freed:
                 self._changed.notify()
             # A timeout counts from the claim, so such items must not wait for a handler.
-            if self._slots > self.concurrency and any(item.timeout_at for call in calls for item in call.items):
+            if self._slots > self.concurrency and any(
+                attempt.timeout_at for call in calls for attempt in call.attempts
+            ):
                 self._slots = self.concurrency
             starting = len(calls) - (self._occupied - self._slots)
             for index, call in enumerate(calls):
-                if index >= starting and call.items[0].timeout_at and not call.handler.size:
+                if index >= starting and call.attempts[0].timeout_at and not call.handler.size:
                     self._release(call)
                 else:
                     self._waiting.append(call)
@@ -218,7 +220,7 @@ class Pool:
             self.send(prepare(call))
         except Exception as error:
             self.fail(error)
-        if call.items and not self._stopping():
+        if call.attempts and not self._stopping():
             self._runner.start([call])
         else:
             call.release()
@@ -243,14 +245,14 @@ class Pool:
                         continue
                     free, idle = self._slots - self._occupied, not self._occupied
                 if intake.wait == FOREVER:
-                    items = self.queue_workers.claim(free, FOREVER, self._refuses_jobs)
+                    attempts = self.queue_workers.claim(free, FOREVER, self._refuses_jobs)
                 elif not idle:
-                    items = self.queue_workers.claim(free, 0 if expects_jobs else _IDLE_CHECK, self._stopping)
-                elif not (items := intake.claim(free, self._stopping)):
+                    attempts = self.queue_workers.claim(free, 0 if expects_jobs else _IDLE_CHECK, self._stopping)
+                elif not (attempts := intake.claim(free, self._stopping)):
                     return
-                expects_jobs = is_main_source and bool(items)
-                self._refill(0, self._batches.group(items))
-                del items  # A finished job must not stay in memory while the worker is idle.
+                expects_jobs = is_main_source and bool(attempts)
+                self._refill(0, self._batches.group(attempts))
+                del attempts  # A finished job must not stay in memory while the worker is idle.
         finally:
             self._polling = False
 

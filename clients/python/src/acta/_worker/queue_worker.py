@@ -8,14 +8,15 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache, partial
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import httpx
 
 from .._attempts import REFUSED_BODY
 from .._clock import monotonic
 from .._errors import ActaError, ApiError, AttemptTimedOut
-from .._http import Http, logger
+from .._http import Http
+from .._logger import logger
 from .._middleware import Chain
 from .._process import Owner
 from .._remainder import suggest
@@ -23,8 +24,8 @@ from .._request import Operation
 from .._tracing import Untraced
 from .._version import __version__
 from .._wire import FOREVER, Duration, fields, format_ms, parse_time, to_ms
+from .attempt import Attempt
 from .claims import Claim, poll
-from .item import Item
 from .outcome import REFUSED_CODE, RELEASE, STOPPED, Outcome, failure, give_back, without_reason
 from .shutdown import Shutdown
 from .undecryptable import decrypt_claimed
@@ -61,7 +62,7 @@ class QueueWorker:
         middleware: Chain | None = None,
         serves_failures: bool = False,
         is_loop: bool = False,
-        obstacle: Callable[[Item], str | None] | None = None,
+        obstacle: Callable[[Attempt], str | None] | None = None,
     ) -> None:
         host, pid = socket.gethostname(), os.getpid()
         self.owner = Owner()
@@ -100,8 +101,8 @@ class QueueWorker:
         self.executor = ThreadPoolExecutor(min(concurrency + 3, _MAX_REQUEST_THREADS), "acta-request")
         self.is_closed = False
         self._changed = threading.Condition()
-        self._items: set[Item] = set()
-        self._suspects: set[Item] = set()
+        self._attempts: set[Attempt] = set()
+        self._suspects: set[Attempt] = set()
         self._unanswered: set[Claim] = set()
         self._next_heartbeat = 0.0
         self._reporter: threading.Thread | None = None
@@ -119,7 +120,7 @@ class QueueWorker:
 
     @property
     def holds_suspect(self) -> bool:
-        return any(item._must_run_alone() for item in self._suspects.copy())
+        return any(attempt.must_run_alone() for attempt in self._suspects.copy())
 
     def has_ended(self, stopped: Callable[[], bool]) -> bool:
         return self.is_closed or stopped()
@@ -127,7 +128,7 @@ class QueueWorker:
     def get(self, path: str, params: dict[str, Any] | None = None) -> Any:
         return self.http.request("GET", path, params=params, retry_while=lambda: not self.is_closed)
 
-    def run(self, operation: Operation[T], item: Item, outlasts_timeout: bool = False) -> T:
+    def run(self, operation: Operation[T], attempt: Attempt, outlasts_timeout: bool = False) -> T:
         """Retry until the queue worker closes, or the item is lost: a server that refuses a file may just hang up.
 
         With `outlasts_timeout`, an item that was lost to its timeout gets the retries of an application's call.
@@ -135,7 +136,7 @@ class QueueWorker:
         retry_end = cache(lambda: monotonic() + self.http.retry_for)
 
         def is_wanted() -> bool:
-            return not item.lost or (outlasts_timeout and item._time_left() == 0 and monotonic() < retry_end())
+            return not attempt.lost or (outlasts_timeout and attempt.time_left() == 0 and monotonic() < retry_end())
 
         return self.http.run(operation, lambda: not self.is_closed and is_wanted())
 
@@ -144,61 +145,63 @@ class QueueWorker:
         options.setdefault("retry_while", lambda: not self.is_closed)
         return self.http.send("POST", path, {"robot": self.robot, **body}, **options)
 
-    def claim(self, count: int, wait: float, stopped: Callable[[], bool] = lambda: False) -> list[Item]:
+    def claim(self, count: int, wait: float, stopped: Callable[[], bool] = lambda: False) -> list[Attempt]:
         """Claim up to `count` items. Returns none after `wait` seconds, or once `stopped`."""
         return poll(self.claim_once, count, wait, self.http.retry_for, partial(self.has_ended, stopped))
 
-    def claim_once(self, claim: Claim, wait: float) -> list[Item]:
+    def claim_once(self, claim: Claim, wait: float) -> list[Attempt]:
         return self._send_claim("claim", {**self._fields_of(claim), **fields({"wait": wait})}, claim)[1]
 
     def post_claim(self, path: str, body: dict[str, Any], claim: Claim, **options: Any) -> httpx.Response:
         with Untraced():
             return self.post(path, body, headers=claim.headers, retry_while=claim.should_retry, **options)
 
-    def accept(self, claim: Claim, reply: dict[str, Any], response: httpx.Response) -> list[Item]:
+    def accept(self, claim: Claim, reply: dict[str, Any], response: httpx.Response) -> list[Attempt]:
         """Take charge of the items in a claim's reply, and return those that this robot can run."""
-        items = [Item(self, raw, claim.age(parse_time(raw["claimedAt"]), response)) for raw in reply.get("items", [])]
-        items = self._track(claim, items)
-        for item in items:
-            self._screen(item)
-        runnable = [item for item in items if not item._outcome]
-        passed_over = [item for item in items if item._outcome]
+        attempts = [
+            Attempt(self, raw, claim.age(parse_time(raw["claimedAt"]), response)) for raw in reply.get("items", [])
+        ]
+        attempts = self._track(claim, attempts)
+        for attempt in attempts:
+            self._screen(attempt)
+        runnable = [attempt for attempt in attempts if not attempt.outcome]
+        passed_over = [attempt for attempt in attempts if attempt.outcome]
         self.has_passed_over = bool(passed_over)
         if passed_over:
-            claim.passed_over += [item.id for item in passed_over]
+            claim.passed_over += [attempt.id for attempt in passed_over]
             if not runnable and all(map(_was_passed_over, passed_over)):
                 self.fruitless_at = monotonic()
             self.settle(passed_over)
         return runnable
 
-    def release(self, items: list[Item]) -> None:
-        for item in items:
-            item._outcome = RELEASE
-        self.settle(items)
+    def release(self, attempts: list[Attempt]) -> None:
+        for attempt in attempts:
+            attempt.outcome = RELEASE
+        self.settle(attempts)
 
-    def settle(self, items: list[Item], claim: int = 0) -> list[Item]:
+    def settle(self, attempts: list[Attempt], claim: int = 0) -> list[Attempt]:
         """Send the items' outcomes, and claim up to `claim` more in the same write."""
         try:
-            return self._settle(items, claim)
+            return self._settle(attempts, claim)
         except ApiError as error:
             if error.status not in REFUSED_BODY:
                 raise
             # One invalid outcome, such as an oversized output, makes the server refuse the whole wave.
-            if len(items) > 1:
-                return self.settle(items[::2]) + self.settle(items[1::2])
-            item = items[0]
-            if "reason" in (outcome := _outcome_of(item)):
-                item._imposed = without_reason(outcome, item._now())
-                return self._settle(items, 0)
-            logger.warning("%s failed: the server refused its outcome: %s", item.id, error)
+            if len(attempts) > 1:
+                return self.settle(attempts[::2]) + self.settle(attempts[1::2])
+            attempt = attempts[0]
+            if "reason" in (outcome := _outcome_of(attempt)):
+                attempt.imposed = without_reason(outcome, attempt.now())
+                return self._settle(attempts, 0)
+            logger.warning("%s failed: the server refused its outcome: %s", attempt.id, error)
             # Another attempt would repeat work that is done, but a system failure keeps its retries.
             is_final = outcome.get("outcome") == "succeeded" or outcome.get("kind") == "business"
-            item._outcome = failure(f"the server refused the outcome: {error}", is_final, REFUSED_CODE)
-            return self._settle(items, 0)
+            attempt.outcome = failure(f"the server refused the outcome: {error}", is_final, REFUSED_CODE)
+            return self._settle(attempts, 0)
 
-    def renew(self, items: list[Item], **options: Any) -> None:
+    def renew(self, attempts: list[Attempt], **options: Any) -> None:
         """Send one heartbeat, and mark the items that were lost or cancelled."""
-        leases = [{"id": item.id, "fence": item.fence} for item in items]
+        leases = [{"id": attempt.id, "fence": attempt.fence} for attempt in attempts]
         body = {"items": leases, "worker": self._presence(), **self.lease}
         sent, stuck = monotonic(), self.stuck_handlers
         self._may_be_listed_as_stuck |= stuck > 0
@@ -207,24 +210,24 @@ class QueueWorker:
             response = self.post(f"{self.path}/heartbeat", body, headers=headers, timeout=_HEARTBEAT_TIMEOUT, **options)
         if headers:
             self._may_be_listed_as_stuck = stuck > 0
-        for item, result in zip(items, response.json()["results"], strict=True):
+        for attempt, result in zip(attempts, response.json()["results"], strict=True):
             if "fault" not in result:
-                item._renewed = sent
-                item.cancel_requested = result["cancelRequested"]
-            elif item._outcome is None:  # Otherwise its own settle may have overtaken this heartbeat.
-                self.lose(item, result["detail"])
+                attempt.renewed = sent
+                attempt.cancel_requested = result["cancelRequested"]
+            elif attempt.outcome is None:  # Otherwise its own settle may have overtaken this heartbeat.
+                self.lose(attempt, result["detail"])
 
-    def lose(self, item: Item, detail: str) -> None:
-        if not item.lost:
-            logger.warning("lost %s, so its outcome will not be recorded: %s", item.id, detail)
-            item.lost = True
-        self.forget([item])
+    def lose(self, attempt: Attempt, detail: str) -> None:
+        if not attempt.lost:
+            logger.warning("lost %s, so its outcome will not be recorded: %s", attempt.id, detail)
+            attempt.lost = True
+        self.forget([attempt])
 
-    def forget(self, items: list[Item]) -> None:
+    def forget(self, attempts: list[Attempt]) -> None:
         """Stop renewing their leases."""
         with self._changed:
-            self._items.difference_update(items)
-            self._suspects.difference_update(items)
+            self._attempts.difference_update(attempts)
+            self._suspects.difference_update(attempts)
 
     def close(self) -> None:
         """Stop the heartbeats, and try once to send what is pending and to give back the unfinished items."""
@@ -233,18 +236,18 @@ class QueueWorker:
         atexit.unregister(self.close)
         with self._changed:
             # First, because closing cancels the remaining steps, whose items must not be released at once.
-            items = list(self._items)
-            for item in items:
-                if item._outcome is None:
-                    item._imposed, item.lost = item._imposed or self._outcome_at_close(item), True
+            attempts = list(self._attempts)
+            for attempt in attempts:
+                if attempt.outcome is None:
+                    attempt.imposed, attempt.lost = attempt.imposed or self._outcome_at_close(attempt), True
                     if not self._is_of_worker:
-                        item._outcome = item._imposed
+                        attempt.outcome = attempt.imposed
             self.is_closed = True
             self._changed.notify()
         self.executor.shutdown(wait=False, cancel_futures=True)
         try:
-            if items:
-                self.settle(items)
+            if attempts:
+                self.settle(attempts)
             for claim in self._unanswered.copy():
                 # The server keeps a keyed claim's items after a disconnect. Only a repeat tells which they are.
                 self._send_claim("claim", self._fields_of(claim), claim, timeout=RECOVERY_TIMEOUT)
@@ -254,29 +257,29 @@ class QueueWorker:
             self.renew([])
         except (ActaError, RuntimeError) as error:  # httpx raises RuntimeError once the client is closed.
             logger.debug("could not sign off: %s", error)
-        if self._items:
-            logger.warning("%d unsettled items will run again when their leases expire", len(self._items))
+        if self._attempts:
+            logger.warning("%d unsettled items will run again when their leases expire", len(self._attempts))
 
-    def _outcome_at_close(self, item: Item) -> Outcome:
-        if not item._has_begun:
+    def _outcome_at_close(self, attempt: Attempt) -> Outcome:
+        if not attempt.has_begun:
             return RELEASE
-        if item._time_left() == 0:
-            return item._outcome_of_timeout()
+        if attempt.time_left() == 0:
+            return attempt.outcome_of_timeout()
         if not self._is_of_worker:
-            return item._interrupted(_LEFT_OPEN)
-        if not item.raw["retryable"]:
+            return attempt.interrupted(_LEFT_OPEN)
+        if not attempt.raw["retryable"]:
             return STOPPED
-        until = format_ms(to_ms(item._now()) + _EXIT_DELAY_MS)
+        until = format_ms(to_ms(attempt.now()) + _EXIT_DELAY_MS)
         return {**give_back("shut-down", STOPPED), "outcome": "snooze", "until": until}
 
-    def _screen(self, item: Item) -> None:
+    def _screen(self, attempt: Attempt) -> None:
         """Give an outcome to an item that this robot cannot run."""
-        decrypt_claimed(item)
-        if not item._outcome and self._obstacle and (obstacle := self._obstacle(item)):
-            item._outcome = give_back("not-started", failure(obstacle))
+        decrypt_claimed(attempt)
+        if not attempt.outcome and self._obstacle and (obstacle := self._obstacle(attempt)):
+            attempt.outcome = give_back("not-started", failure(obstacle))
             if monotonic() >= self._next_obstacle_warning:
                 self._next_obstacle_warning = monotonic() + _WARNING_INTERVAL
-                logger.warning("%s is left for another worker: %s", item.id, obstacle)
+                logger.warning("%s is left for another worker: %s", attempt.id, obstacle)
 
     def _sign_on(self) -> None:
         self._thread = threading.Thread(target=self._send_heartbeats, name="acta-heartbeat", daemon=True)
@@ -289,24 +292,24 @@ class QueueWorker:
     def _fields_of(self, claim: Claim) -> dict[str, Any]:
         return {"count": claim.count, "names": claim.names or self.names, **self.lease}
 
-    def _settle(self, items: list[Item], count: int, **options: Any) -> list[Item]:
+    def _settle(self, attempts: list[Attempt], count: int, **options: Any) -> list[Attempt]:
         claim = Claim(count, lambda: not self.is_closed) if count else None
         with self._changed:
-            settlements = [{"id": item.id, "fence": item.fence, **_outcome_of(item)} for item in items]
+            settlements = [{"id": attempt.id, "fence": attempt.fence, **_outcome_of(attempt)} for attempt in attempts]
         body = {"settlements": settlements, "claim": claim and self._fields_of(claim)}
         if claim:
             reply, claimed = self._send_claim("settle", body, claim)
         else:
             with Untraced():
                 reply, claimed = self.post(f"{self.path}/settle", body, **options).json(), []
-        for item, result in zip(items, reply["results"], strict=True):
-            item._failure_log.settled(_outcome_of(item), result.get("state"))
+        for attempt, result in zip(attempts, reply["results"], strict=True):
+            attempt.failure_log.settled(_outcome_of(attempt), result.get("state"))
             if "fault" in result:
-                self.lose(item, result["detail"])
-        self.forget(items)
+                self.lose(attempt, result["detail"])
+        self.forget(attempts)
         return claimed
 
-    def _send_claim(self, route: str, body: dict[str, Any], claim: Claim, **options: Any) -> tuple[Any, list[Item]]:
+    def _send_claim(self, route: str, body: dict[str, Any], claim: Claim, **options: Any) -> tuple[Any, list[Attempt]]:
         """Send a request that claims, and return its reply and its items. `close` repeats one that has no answer."""
         self._unanswered.add(claim)
         try:
@@ -336,19 +339,19 @@ class QueueWorker:
             self._warned_of_other_queues = True
             logger.warning("%s does not exist; %s", self.path.removeprefix("/queues/"), suggest(others))
 
-    def _track(self, claim: Claim, items: list[Item]) -> list[Item]:
+    def _track(self, claim: Claim, attempts: list[Attempt]) -> list[Attempt]:
         """Keep the items' leases alive, or release the items if the queue worker has closed."""
-        due = _heartbeat_due(items)
+        due = _heartbeat_due(attempts)
         with self._changed:
-            self._items.update(items)
-            self._suspects.update(item for item in items if item._is_suspect)
+            self._attempts.update(attempts)
+            self._suspects.update(attempt for attempt in attempts if attempt.is_suspect)
             self._unanswered.discard(claim)
             if due < self._next_heartbeat:
                 self._next_heartbeat = due
                 self._changed.notify()
-            if not (self.is_closed and items):
-                return items
-        return self._settle(items, 0)
+            if not (self.is_closed and attempts):
+                return attempts
+        return self._settle(attempts, 0)
 
     def _send_heartbeats(self) -> None:
         warned = False
@@ -358,61 +361,65 @@ class QueueWorker:
                     self._changed.wait(remaining)
                 if self.is_closed:
                     return
-                items = list(self._items)
-                late = _impose_timeouts(items)
-                self._next_heartbeat = _heartbeat_due(items)
+                attempts = list(self._attempts)
+                late = _impose_timeouts(attempts)
+                self._next_heartbeat = _heartbeat_due(attempts)
             try:
-                self._report_timeouts(late, items)
-                for start in range(0, len(items) or 1, MAX_PER_REQUEST):
-                    self.renew(items[start : start + MAX_PER_REQUEST], retry_while=lambda: False)
+                self._report_timeouts(late, attempts)
+                for start in range(0, len(attempts) or 1, MAX_PER_REQUEST):
+                    self.renew(attempts[start : start + MAX_PER_REQUEST], retry_while=lambda: False)
                 warned = False
             except Exception as error:  # The thread must survive, or every lease would expire.
-                if items and not warned:
+                if attempts and not warned:
                     logger.warning("a heartbeat failed: %s", error)
                     warned = True
-            del items, late
+            del attempts, late
 
-    def _report_timeouts(self, late: list[Item], items: list[Item]) -> None:
+    def _report_timeouts(self, late: list[Attempt], attempts: list[Attempt]) -> None:
         """On another thread, because a slow settle must not hold up the heartbeats. Each of those tries again."""
-        for item in late:
-            item._failure_log.note(_outcome_of(item), AttemptTimedOut(f"{item.id} has timed out"))
+        for attempt in late:
+            attempt.failure_log.note(_outcome_of(attempt), AttemptTimedOut(f"{attempt.id} has timed out"))
         is_reporting = self._reporter is not None and self._reporter.is_alive()
-        if (late or not is_reporting) and (unreported := [item for item in items if item._imposed]):
+        if (late or not is_reporting) and (unreported := [attempt for attempt in attempts if attempt.imposed]):
             reporter = threading.Thread(target=self._try_settle, args=[unreported], name="acta-timeouts", daemon=True)
             with suppress(RuntimeError):  # The process may have no room for a thread.
                 reporter.start()
                 self._reporter = reporter
 
-    def _try_settle(self, items: list[Item]) -> None:
+    def _try_settle(self, attempts: list[Attempt]) -> None:
         with suppress(ActaError, RuntimeError):  # httpx raises RuntimeError once the client is closed.
-            self._settle(items[:MAX_PER_REQUEST], 0, timeout=RECOVERY_TIMEOUT, retry_while=lambda: False)
+            self._settle(attempts[:MAX_PER_REQUEST], 0, timeout=RECOVERY_TIMEOUT, retry_while=lambda: False)
 
 
-def _outcome_of(item: Item) -> Outcome:
-    return item._imposed or item._outcome or RELEASE
+def queue_worker_of(attempt: Attempt) -> QueueWorker:
+    return cast(QueueWorker, attempt.holder)
 
 
-def _was_passed_over(item: Item) -> bool:
-    return item._times_given_back("missing-key") + item._times_given_back("not-started") > 0
+def _outcome_of(attempt: Attempt) -> Outcome:
+    return attempt.imposed or attempt.outcome or RELEASE
 
 
-def _impose_timeouts(items: list[Item]) -> list[Item]:
+def _was_passed_over(attempt: Attempt) -> bool:
+    return attempt.times_given_back("missing-key") + attempt.times_given_back("not-started") > 0
+
+
+def _impose_timeouts(attempts: list[Attempt]) -> list[Attempt]:
     """Take the items that have just run out of time from their handlers, which may hang, and return them."""
     now, late = monotonic(), []
-    for item in items:
-        if now - item._renewed >= item._lease:
-            item._was_held_up = True
-        if now >= _timeout_due(item):
-            item._imposed, item.lost = item._outcome_of_timeout(), True
-            late.append(item)
+    for attempt in attempts:
+        if now - attempt.renewed >= attempt.lease:
+            attempt.was_held_up = True
+        if now >= _timeout_due(attempt):
+            attempt.imposed, attempt.lost = attempt.outcome_of_timeout(), True
+            late.append(attempt)
     return late
 
 
-def _timeout_due(item: Item) -> float:
-    is_open = item._is_timed_by_queue_worker and not (item._outcome or item._imposed)
-    return item._deadline + _TIMEOUT_NOTICE if is_open else FOREVER
+def _timeout_due(attempt: Attempt) -> float:
+    is_open = attempt.is_timed_by_holder and not (attempt.outcome or attempt.imposed)
+    return attempt.deadline + _TIMEOUT_NOTICE if is_open else FOREVER
 
 
-def _heartbeat_due(items: list[Item]) -> float:
-    renewal = monotonic() + min([_MAX_HEARTBEAT_INTERVAL, *(item._lease / 3 for item in items)])
-    return min([renewal, *map(_timeout_due, items)])
+def _heartbeat_due(attempts: list[Attempt]) -> float:
+    renewal = monotonic() + min([_MAX_HEARTBEAT_INTERVAL, *(attempt.lease / 3 for attempt in attempts)])
+    return min([renewal, *map(_timeout_due, attempts)])

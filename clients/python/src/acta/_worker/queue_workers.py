@@ -8,14 +8,14 @@ from typing import Any
 
 from .._clock import monotonic
 from .._errors import ActaError, ApiError, Unavailable, explain_missing_route
-from .._http import logger
-from .._queue import BaseQueue
+from .._logger import logger
+from .._producer import BaseQueue
 from .._wire import FOREVER, fields
+from .attempt import Attempt
 from .claims import Claim, poll
 from .handlers import Handlers
-from .item import Item
 from .order import Order
-from .queue_worker import RECOVERY_TIMEOUT, QueueWorker
+from .queue_worker import RECOVERY_TIMEOUT, QueueWorker, queue_worker_of
 from .served import FAILURE_SUFFIX
 from .shutdown import join_until
 
@@ -77,28 +77,28 @@ class QueueWorkers:
                 raise
             self._unregistered.pop()
 
-    def claim(self, count: int, wait: float, stopped: Stopped = lambda: False) -> list[Item]:
+    def claim(self, count: int, wait: float, stopped: Stopped = lambda: False) -> list[Attempt]:
         """Like `QueueWorker.claim`, from the first queue that has jobs."""
         return self._poll(self._claim, count, wait, stopped)
 
-    def claim_or_explain(self, count: int, wait: float, stopped: Stopped = lambda: False) -> list[Item]:
+    def claim_or_explain(self, count: int, wait: float, stopped: Stopped = lambda: False) -> list[Attempt]:
         """If there are no jobs, each queue worker's `empty_claim` then says why."""
-        if (items := self.claim(count, wait, stopped)) or len(self.queues) == 1:
-            return items
+        if (attempts := self.claim(count, wait, stopped)) or len(self.queues) == 1:
+            return attempts
         return self._poll(lambda claim, _: self._claim_each(claim), count, 0, stopped)
 
-    def claim_more(self, queue_worker: QueueWorker, name: str, count: int, stopped: Stopped) -> list[Item]:
+    def claim_more(self, queue_worker: QueueWorker, name: str, count: int, stopped: Stopped) -> list[Attempt]:
         """For a batch. It waits out an outage, but not for jobs."""
         if queue_worker in self._allowed():
             with suppress(Unavailable):
                 return self._count(queue_worker.claim_once(Claim(count, lambda: not stopped(), [name]), 0))
         return []
 
-    def settle(self, items: list[Item], claim: int) -> list[Item]:
+    def settle(self, attempts: list[Attempt], claim: int) -> list[Attempt]:
         """Send outcomes to their queues. If one of those is first in the order, claim from it in the same write."""
-        waves: dict[QueueWorker, list[Item]] = {}
-        for item in items:
-            waves.setdefault(item._queue_worker, []).append(item)
+        waves: dict[QueueWorker, list[Attempt]] = {}
+        for attempt in attempts:
+            waves.setdefault(queue_worker_of(attempt), []).append(attempt)
         first = self._allowed()[0]
         for queue_worker, wave in waves.items():
             if queue_worker is not first:
@@ -106,8 +106,8 @@ class QueueWorkers:
         return self._count(first.settle(waves[first], claim)) if first in waves else []
 
     def _poll(
-        self, send: Callable[[Claim, float], list[Item]], count: int, wait: float, stopped: Stopped
-    ) -> list[Item]:
+        self, send: Callable[[Claim, float], list[Attempt]], count: int, wait: float, stopped: Stopped
+    ) -> list[Attempt]:
         first = self._first
         return poll(send, count, wait, first.http.retry_for, partial(first.has_ended, stopped))
 
@@ -119,37 +119,37 @@ class QueueWorkers:
         order = sorted(self._order.current(), key=lambda queue_worker: queue_worker.fruitless_at)
         return [queue_worker for queue_worker in order if queue_worker.holds_suspect] or order
 
-    def _count(self, items: list[Item], empty: list[QueueWorker] | None = None) -> list[Item]:
-        if not items or len(self.queues) == 1:
-            return items
-        queue_worker = items[0]._queue_worker
+    def _count(self, attempts: list[Attempt], empty: list[QueueWorker] | None = None) -> list[Attempt]:
+        if not attempts or len(self.queues) == 1:
+            return attempts
+        queue_worker = queue_worker_of(attempts[0])
         if queue_worker not in self._allowed():  # Such a job has arrived during this claim.
-            queue_worker.release(items)
+            queue_worker.release(attempts)
             return []
         for each in self.queues:
             each.fruitless_at = 0.0
-        self._order.note_starts(queue_worker, len(items), empty or [])
-        return items
+        self._order.note_starts(queue_worker, len(attempts), empty or [])
+        return attempts
 
-    def _claim(self, claim: Claim, wait: float) -> list[Item]:
+    def _claim(self, claim: Claim, wait: float) -> list[Attempt]:
         self.register_failures(claim.retry_while)
         if len(order := self._allowed()) == 1:
             return self._count(order[0].claim_once(claim, wait))
-        if items := self._claim_first(order, claim, wait):
-            return self._count(items, order[: order.index(items[0]._queue_worker)])
+        if attempts := self._claim_first(order, claim, wait):
+            return self._count(attempts, order[: order.index(queue_worker_of(attempts[0]))])
         self._order.note_empty(order)
         return self._claim_each(claim) if wait and monotonic() >= self._explain_at else []
 
-    def _claim_each(self, like: Claim) -> list[Item]:
+    def _claim_each(self, like: Claim) -> list[Attempt]:
         self._explain_at, order = monotonic() + _EXPLAIN_INTERVAL, self._allowed()
         for index, queue_worker in enumerate(order):
             claim = Claim(like.count, like.retry_while)
-            if items := queue_worker.claim_once(claim, 0):
-                return self._count(items, order[:index])
+            if attempts := queue_worker.claim_once(claim, 0):
+                return self._count(attempts, order[:index])
             like.passed_over += claim.passed_over
         return []
 
-    def _claim_first(self, order: list[QueueWorker], claim: Claim, wait: float, **options: Any) -> list[Item]:
+    def _claim_first(self, order: list[QueueWorker], claim: Claim, wait: float, **options: Any) -> list[Attempt]:
         by_name = {self.queues[queue_worker].name: queue_worker for queue_worker in order}
         entries = [fields({"queue": name, "names": each.names, "count": claim.count}) for name, each in by_name.items()]
         body = {"queues": entries, **self._first.lease, **fields({"wait": wait})}
@@ -162,9 +162,9 @@ class QueueWorkers:
             explain_missing_route(error, "a worker with several queues")
             raise
         reply = response.json() if response.status_code != 204 else None
-        items = by_name[reply["queue"]].accept(claim, reply, response) if reply else []
+        attempts = by_name[reply["queue"]].accept(claim, reply, response) if reply else []
         self._unanswered.pop(claim, None)
-        return items
+        return attempts
 
 
 def _run_until(deadline: float, tasks: list[Callable[[], None]]) -> bool:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from .._queue import BaseQueue
+from .._producer import BaseQueue
 
 FAILURE_SUFFIX = ".on-failure"
 

@@ -10,8 +10,8 @@ from .._codec import Codec, describe, describe_encrypted
 from .._encryption.cipher import Cipher
 from .._encryption.secrets import holds_secret
 from .._errors import BusinessException
-from .._http import logger
 from .._json import snapshot
+from .._logger import logger
 
 _RETURN = "return"
 

@@ -18,7 +18,7 @@ from .._following import Follower
 from .._job import Added, Staged
 from .._new_items import encode_items
 from .._options import ItemOptions, NewItem
-from .._queue import BaseQueue
+from .._producer import BaseQueue
 from .._request import Operation
 from .._wire import FOREVER, NAME_RULE, Duration, is_name
 from .handlers import Handler

@@ -11,16 +11,18 @@ from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from typing_extensions import Self, Unpack
 
-from .._http import Http, logger
+from .._http import Http
+from .._logger import logger
 from .._loops import loops
 from .._middleware import Middleware
 from .._options import ItemOptions
 from .._process import PerProcess
-from .._queue import BaseQueue
+from .._producer import BaseQueue
 from .._wire import FOREVER, NAME_RULE, Duration, is_name, seconds
 from . import django_hooks
 from .batches.collector import Batches
-from .handlers import BatchHandler, Handler, Handlers, Registration
+from .call import Registration
+from .handlers import BatchHandler, Handler, Handlers
 from .health.check import Health
 from .health.server import Probe, parse_address
 from .in_process import InProcess

@@ -13,7 +13,7 @@ from django.template.autoreload import get_template_directories
 from django.utils.autoreload import iter_all_python_module_files
 
 from .._clock import monotonic
-from .._http import logger
+from .._logger import logger
 from .._supervisor import Work, supervise
 from .._worker.shutdown import Shutdown
 

@@ -10,8 +10,9 @@ from django.utils import timezone
 
 from .._codec import describe_encrypted
 from .._errors import AttemptTimedOut, Cancelled, LeaseLost, UnsavableResult
-from .._worker.handlers import Registration
-from .._worker.item import Item
+from .._job import Job
+from .._worker.call import Registration
+from .._worker.item import Item, attempt_of
 from . import _results
 from ._framework import base, normalize_json, signals, task_backends
 from ._jobs import NotATask, import_task
@@ -24,31 +25,31 @@ class TaskHandler(Registration):
         super().__init__(self._handle)
         self._alias = alias
 
-    def obstacle(self, item: Item) -> str | None:
+    def obstacle(self, job: Job) -> str | None:
         """During a deploy, a job may be of a newer release than its worker."""
-        if not isinstance(path := _enqueued_path(item) or item.name, str):
+        if not isinstance(path := _enqueued_path(job) or job.name, str):
             return None
         try:
             _is_async(path)
         except (Exception, SystemExit) as error:
             # A plain function may have become a task, but only the backend checks that before it enqueues.
-            if _enqueued_path(item) or not isinstance(error, NotATask):
-                return f"this worker has no handler for {item.name}, and cannot import its task: {error!r}"
+            if _enqueued_path(job) or not isinstance(error, NotATask):
+                return f"this worker has no handler for {job.name}, and cannot import its task: {error!r}"
         return None
 
-    def is_async(self, item: Item) -> bool:
+    def is_async(self, job: Job) -> bool:
         try:
-            return _is_async(_enqueued_path(item) or item.name)
+            return _is_async(_enqueued_path(job) or job.name)
         except (Exception, SystemExit):  # The call then fails its job in the same way.
             return False
 
     def _handle(self, item: Item) -> Any:
-        attempt = _Attempt(task_backends[self._alias], item)
-        return attempt.run_async() if inspect.iscoroutinefunction(attempt.result.task.func) else attempt.run()
+        run = _TaskRun(task_backends[self._alias], item)
+        return run.run_async() if inspect.iscoroutinefunction(run.result.task.func) else run.run()
 
 
-def _enqueued_path(item: Item) -> Any:
-    return item.payload.get("task") if isinstance(item.payload, dict) else None
+def _enqueued_path(job: Job) -> Any:
+    return job.payload.get("task") if isinstance(job.payload, dict) else None
 
 
 @lru_cache(maxsize=1024)
@@ -56,11 +57,11 @@ def _is_async(path: str) -> bool:
     return inspect.iscoroutinefunction(import_task(path).func)
 
 
-class _Attempt:
+class _TaskRun:
     def __init__(self, backend: Any, item: Item) -> None:
         self.result = _results.of_job(item, backend._settings.name_of(item.queue), backend.alias)
         self._sender = type(backend)
-        self._item = item
+        self._attempt = attempt_of(item)
 
     def run(self) -> Any:
         self._send(signals.task_started)
@@ -88,7 +89,7 @@ class _Attempt:
         try:
             output = normalize_json(value)
         except (TypeError, ValueError) as error:
-            if self._item._cipher.encrypts:
+            if self._attempt.cipher.encrypts:
                 raise UnsavableResult(describe_encrypted("the task's return value is not JSON", error)) from None
             raise UnsavableResult(f"the task's return value is not JSON: {error}") from error
         self._finish(status=_results.Status.SUCCESSFUL, _return_value=output)
@@ -98,7 +99,7 @@ class _Attempt:
         """A task that will run again has not finished."""
         if isinstance(error, Cancelled | LeaseLost) and not isinstance(error, AttemptTimedOut):
             return
-        if not self._item._failure_log.may_be_final(self._item._imposed or self._item._outcome_of_error(error)):
+        if not self._attempt.failure_log.may_be_final(self._attempt.imposed or self._attempt.outcome_of_error(error)):
             return
         path, text = f"{type(error).__module__}.{type(error).__qualname__}", "".join(traceback.format_exception(error))
         self.result.errors.append(base.TaskError(exception_class_path=path, traceback=text))

@@ -10,9 +10,10 @@ from django.core.signals import setting_changed
 from django.utils.module_loading import import_string
 
 from .._client import Client
-from .._http import logger
+from .._logger import logger
 from .._options import ItemOptions
-from .._queue import BaseQueue, Queue
+from .._producer import BaseQueue
+from .._queue import Queue
 from .._wire import NAME_RULE, is_name
 from .._worker.worker import Worker
 from ._any_queue import DeclaredQueues, queues_known_to_every_worker, queues_of_imported_tasks

@@ -8,9 +8,9 @@ from datetime import timedelta
 from ..._clock import monotonic
 from ..._errors import BusinessException, Cancelled, LeaseLost
 from ..._wire import FOREVER
+from ..attempt import Attempt
 from ..call import Call
 from ..handlers import Handlers
-from ..item import Item
 from ..queue_workers import QueueWorkers
 
 # The parts of a job's timeout by which its batch must have begun, and ended.
@@ -33,14 +33,14 @@ class Batches:
         # Held during a batch's claim, so that no other job takes the room that it is claiming for.
         self._claiming = threading.RLock()
 
-    def group(self, items: list[Item]) -> list[Call]:
+    def group(self, attempts: list[Attempt]) -> list[Call]:
         """Return the new calls. A job that has joined an open batch needs none."""
         calls, members = [], []
-        for item in items:
-            if (handler := self._handlers.of(item)).size:
-                members.append(item)
+        for attempt in attempts:
+            if (handler := self._handlers.of(attempt)).size:
+                members.append(attempt)
             else:
-                calls.append(Call(handler, [item]))
+                calls.append(Call(handler, [attempt]))
         if members:
             with self._claiming, self._lock:
                 calls.extend(filter(None, map(self._place, members)))
@@ -48,7 +48,7 @@ class Batches:
 
     def fill(self, call: Call, wait: float, stopped: Callable[[], bool], admit: Callable[[list[Call]], None]) -> None:
         """Claim for a batch until it is full or must begin. `admit` gets the jobs that need smaller batches."""
-        deadline, pause = call.items[0]._received + wait, _FIRST_PAUSE
+        deadline, pause = call.attempts[0].received + wait, _FIRST_PAUSE
 
         def may_wait() -> bool:
             return call in self._open and not (stopped() or monotonic() >= deadline or is_overdue(call))
@@ -74,22 +74,22 @@ class Batches:
         if call not in self._open:
             return []
         with self._claiming:
-            room = self._open.get(call, 0) - len(call.items)
+            room = self._open.get(call, 0) - len(call.attempts)
             if room <= 0 or stopped():
                 return []
             return self.group(self._queue_workers.claim_more(call.queue_worker, str(call.name), room, stopped))
 
-    def _place(self, item: Item) -> Call | None:
-        handler = self._handlers.of(item)
-        size = 1 if item._is_suspect else max(1, handler.size >> 2 * item._times_given_back("batch-failed"))
+    def _place(self, attempt: Attempt) -> Call | None:
+        handler = self._handlers.of(attempt)
+        size = 1 if attempt.is_suspect else max(1, handler.size >> 2 * attempt.times_given_back("batch-failed"))
         for call, allowed in self._open.items():
-            if call.handler is handler and call.queue_worker is item._queue_worker and len(call.items) < size:
-                call.items.append(item)
+            if call.handler is handler and call.queue_worker is attempt.holder and len(call.attempts) < size:
+                call.attempts.append(attempt)
                 self._open[call] = min(allowed, size)
-                if len(call.items) == self._open[call]:
+                if len(call.attempts) == self._open[call]:
                     del self._open[call]
                 return None
-        call = Call(handler, [item])
+        call = Call(handler, [attempt])
         if size > 1:
             self._open[call] = size
         return call
@@ -97,22 +97,22 @@ class Batches:
 
 def is_overdue(call: Call) -> bool:
     """Whether a batch has waited for as long as its jobs' timeouts allow."""
-    return any(item._time_until(_BEGIN_BY) <= 0 for item in call.items)
+    return any(attempt.time_until(_BEGIN_BY) <= 0 for attempt in call.attempts)
 
 
-def prepare(call: Call) -> list[Item]:
+def prepare(call: Call) -> list[Attempt]:
     """Set a closed batch's deadline, and remove the jobs that must not run. Returns those, with their outcomes."""
-    for item in call.items:
+    for attempt in call.attempts:
         try:
-            item.check()
-            item._refuse_repeat()
+            attempt.check()
+            attempt.refuse_repeat()
         except (LeaseLost, Cancelled, BusinessException) as reason:
-            item._conclude(reason)
-    removed = [item for item in call.items if item._outcome]
-    call.items = [item for item in call.items if not item._outcome]
-    for item in call.items:
-        item._shares_deadline = call.is_shared
-    if call.is_shared and (left := min(item._time_until(_END_BY) for item in call.items)) != FOREVER:
-        for item in call.items:
-            item.timeout_at = item._now() + timedelta(seconds=left)
+            attempt.conclude(reason)
+    removed = [attempt for attempt in call.attempts if attempt.outcome]
+    call.attempts = [attempt for attempt in call.attempts if not attempt.outcome]
+    for attempt in call.attempts:
+        attempt.shares_deadline = call.is_shared
+    if call.is_shared and (left := min(attempt.time_until(_END_BY) for attempt in call.attempts)) != FOREVER:
+        for attempt in call.attempts:
+            attempt.timeout_at = attempt.now() + timedelta(seconds=left)
     return removed

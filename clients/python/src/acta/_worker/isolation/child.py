@@ -22,10 +22,10 @@ from ..._logging import configure_logging
 from ..._process import exit_child
 from ..._trust import Verify
 from ..._wire import Duration
+from ..attempt import Attempt
 from ..call import Call
 from ..coroutines import Coroutines
 from ..handlers import Handlers
-from ..item import Item
 from ..outcome import Outcome
 from ..queue_worker import QueueWorker
 from ..shutdown import Shutdown, is_from_stop_signal
@@ -123,10 +123,10 @@ def main(pipe: Connection, set_up: SetUp, marker: str) -> None:
             configure_logging(set_up.log_level)
         _has_loaded.set()
         queue_worker.report(Report())
-        while items := queue_worker.inbox.get():
-            report = Context().run(_run, Call(handlers.of(items[0]), items), handlers, coroutines)
+        while attempts := queue_worker.inbox.get():
+            report = Context().run(_run, Call(handlers.of(attempts[0]), attempts), handlers, coroutines)
             # Before the report, after which the next job may arrive.
-            queue_worker.current = items = []
+            queue_worker.current = attempts = []
             queue_worker.report(report._replace(memory=resident_bytes()) if set_up.reports_memory else report)
 
 
@@ -142,17 +142,17 @@ def _run(call: Call, handlers: Handlers, coroutines: Coroutines) -> Report:
     call.conclude(error)
     del error  # Its traceback holds this frame.
     # Only this process can log a final failure with its exception. After a stop, the parent must first kill it.
-    last = [item for item in call.take_unsent() if item._failure_log.may_be_final(item._outcome)]
+    last = [attempt for attempt in call.take_unsent() if attempt.failure_log.may_be_final(attempt.outcome)]
     if last and not call.reason_to_stop() and not is_from_stop_signal(status):
         with suppress(ActaError):  # The parent then tries.
             call.queue_worker.settle(last)
-    for item in call.items:
-        item._failure_log.clear()
+    for attempt in call.attempts:
+        attempt.failure_log.clear()
     # The parent may kill this process next.
     for stream in (sys.stdout, sys.stderr):
         with suppress(AttributeError, OSError, ValueError):
             stream.flush()
-    return Report(tuple(enumerate(item._outcome for item in call.items)), program_status=status)
+    return Report(tuple(enumerate(attempt.outcome for attempt in call.attempts)), program_status=status)
 
 
 class _ChildQueueWorker(QueueWorker):
@@ -164,8 +164,8 @@ class _ChildQueueWorker(QueueWorker):
         http = Http(set_up.endpoint, 0, None, set_up.verify)
         # Each call brings the path of its queue.
         super().__init__(http, "", set_up.robot, set_up.lease)
-        self.inbox: SimpleQueue[list[Item]] = SimpleQueue()
-        self.current: list[Item] = []
+        self.inbox: SimpleQueue[list[Attempt]] = SimpleQueue()
+        self.current: list[Attempt] = []
         self._pipe = pipe
         self._sending = threading.Lock()
 
@@ -173,13 +173,13 @@ class _ChildQueueWorker(QueueWorker):
         with self._sending:
             self._pipe.send(report)
 
-    def settle(self, items: list[Item], claim: int = 0) -> list[Item]:
-        chosen = set(items)
-        outcomes = tuple((index, item._outcome) for index, item in enumerate(self.current) if item in chosen)
+    def settle(self, attempts: list[Attempt], claim: int = 0) -> list[Attempt]:
+        chosen = set(attempts)
+        outcomes = tuple((index, attempt.outcome) for index, attempt in enumerate(self.current) if attempt in chosen)
         # Otherwise the parent would take the end of a lease for its loss.
         self.report(Report(outcomes, has_ended=False))
         current = self.current
-        super().settle(items)
+        super().settle(attempts)
         if self.current is current:  # A thread that the handler left behind may outlast the call.
             self.report(Report(outcomes, has_ended=False, are_settled=True))
         return []
@@ -195,8 +195,8 @@ class _ChildQueueWorker(QueueWorker):
 
     def _report_outage(self) -> None:
         """Watch until the next message. The parent must know of an outage before it kills a call for its timeout."""
-        while any(item.timeout_at for item in self.current) and not self._pipe.poll(_WATCH_INTERVAL):
-            if claims := tuple((item.id, item.fence) for item in self.current if item._contact.has_waited):
+        while any(attempt.timeout_at for attempt in self.current) and not self._pipe.poll(_WATCH_INTERVAL):
+            if claims := tuple((attempt.id, attempt.fence) for attempt in self.current if attempt.contact.has_waited):
                 self.report(Report(has_ended=False, kept_waiting=claims))
                 return
 
@@ -207,16 +207,16 @@ class _ChildQueueWorker(QueueWorker):
             # Before the handler can run: the parent releases a job whose child dies without this.
             self.report(Report(has_ended=False))
             self.path, self.serves_failures = message.path, message.serves_failures
-            self.current = [Item(self, job.raw, job.age) for job in message.jobs]
-            for item, job in zip(self.current, message.jobs, strict=True):
-                item.timeout_at, item._shares_deadline = job.timeout_at, len(message.jobs) > 1
+            self.current = [Attempt(self, job.raw, job.age) for job in message.jobs]
+            for attempt, job in zip(self.current, message.jobs, strict=True):
+                attempt.timeout_at, attempt.shares_deadline = job.timeout_at, len(message.jobs) > 1
             self.inbox.put(self.current)
-        elif items := self.current:
+        elif attempts := self.current:
             self.aborting = message.aborting
             for index in message.lost:
-                items[index].lost = True
+                attempts[index].lost = True
             for index in message.cancelled:
-                items[index].cancel_requested = True
+                attempts[index].cancel_requested = True
         return message is not None
 
     def _sign_on(self) -> None:

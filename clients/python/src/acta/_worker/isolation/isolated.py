@@ -12,11 +12,11 @@ from queue import SimpleQueue
 
 from ..._clock import monotonic
 from ..._errors import ActaError, AttemptTimedOut, ProcessDied
-from ..._http import logger
+from ..._logger import logger
 from ..._trust import Verify
 from ..._wire import FOREVER, parse_time
+from ..attempt import Attempt
 from ..call import Call
-from ..item import Item
 from ..outcome import TIMED_OUT, from_exception
 from ..pool import Pool
 from ..shutdown import join_until
@@ -169,28 +169,30 @@ class _Child:
             return call.release()
         if reason := call.reason_to_stop():
             return call.stop(reason)
-        if any(item._is_in_doubt() for item in call.items):
+        if any(attempt.is_in_doubt() for attempt in call.attempts):
             return call.release()
         watch = _Watch(call, self._send, is_closed)
-        self._send(Start(call.queue_worker.path, call.queue_worker.serves_failures, list(map(_describe, call.items))))
-        for item in call.items:
-            item._is_timed_by_queue_worker = False  # The child must be gone before its timeout is reported.
+        self._send(
+            Start(call.queue_worker.path, call.queue_worker.serves_failures, list(map(_describe, call.attempts)))
+        )
+        for attempt in call.attempts:
+            attempt.is_timed_by_holder = False  # The child must be gone before its timeout is reported.
         while report := self.receive(watch.time_to_kill):
             _record(call, report)
             if report.has_ended:
                 break
         reason = watch.reason or call.reason_to_stop()
         if report:
-            self._jobs_left -= len(call.items)
+            self._jobs_left -= len(call.attempts)
             self.is_spent = self._jobs_left <= 0 or report.memory > self._max_memory
             if reason:  # The handler may have left processes behind.
                 self.kill()
             return None
         cause = process_group.describe_exit(self.kill())
-        if not reason and not call.items[0]._has_begun:
+        if not reason and not call.attempts[0].has_begun:
             logger.warning(_IDLE_DEATH, cause)
-            for item in call.items:  # Receiving one of them may have killed it.
-                item._outcome = item._interrupted(from_exception(ProcessDied(cause)))
+            for attempt in call.attempts:  # Receiving one of them may have killed it.
+                attempt.outcome = attempt.interrupted(from_exception(ProcessDied(cause)))
             return None
         if not reason:
             logger.warning("the process of %s has died (%s)", call, cause)
@@ -246,27 +248,29 @@ class _Child:
             self._pipe.send(message)
 
 
-def _describe(item: Item) -> Claimed:
-    return Claimed(item.raw, (item._now() - parse_time(item.raw["claimedAt"])).total_seconds(), item.timeout_at)
+def _describe(attempt: Attempt) -> Claimed:
+    return Claimed(
+        attempt.raw, (attempt.now() - parse_time(attempt.raw["claimedAt"])).total_seconds(), attempt.timeout_at
+    )
 
 
 def _record(call: Call, report: Report) -> None:
-    for item in call.items:
-        item._has_begun = True
-        item._contact.was_broken |= (item.id, item.fence) in report.kept_waiting
-    is_interrupted = call.items[0]._is_ended_by_shutdown(report.program_status)
+    for attempt in call.attempts:
+        attempt.has_begun = True
+        attempt.contact.was_broken |= (attempt.id, attempt.fence) in report.kept_waiting
+    is_interrupted = call.attempts[0].is_ended_by_shutdown(report.program_status)
     for index, outcome in report.outcomes:
-        item = call.items[index]
-        if report.has_ended and item._outcome is None and outcome:
+        attempt = call.attempts[index]
+        if report.has_ended and attempt.outcome is None and outcome:
             # Only this process knows of its signals and its leases.
             if is_interrupted and "message" in outcome:
-                outcome = item._interrupted(outcome)
+                outcome = attempt.interrupted(outcome)
             elif outcome == TIMED_OUT:
-                outcome = item._outcome_of_timeout()
-        item._outcome = outcome
+                outcome = attempt.outcome_of_timeout()
+        attempt.outcome = outcome
         if report.are_settled:
-            item._is_sent = True
-            call.queue_worker.forget([item])
+            attempt.is_sent = True
+            call.queue_worker.forget([attempt])
 
 
 class _Watch:
@@ -279,14 +283,14 @@ class _Watch:
         self._is_closed = is_closed
         self._told = Stop()
         self._kill_at = FOREVER
-        earliest = min(call.items, key=lambda item: item._time_until(1))
-        if (time_left := earliest._time_until(1)) != FOREVER:
-            tenth = (time_left - earliest._time_until(0)) / 10
+        earliest = min(call.attempts, key=lambda attempt: attempt.time_until(1))
+        if (time_left := earliest.time_until(1)) != FOREVER:
+            tenth = (time_left - earliest.time_until(0)) / 10
             time_left -= min(_DEADLINE_MARGIN, tenth)
             self._kill_at = monotonic() + time_left
-            for item in call.items:
-                stop_at = item._now() + timedelta(seconds=time_left - min(_NOTICE, tenth))
-                item.timeout_at = min(item.timeout_at or stop_at, stop_at)
+            for attempt in call.attempts:
+                stop_at = attempt.now() + timedelta(seconds=time_left - min(_NOTICE, tenth))
+                attempt.timeout_at = min(attempt.timeout_at or stop_at, stop_at)
 
     def time_to_kill(self) -> float:
         call, now = self._call, monotonic()
@@ -298,8 +302,8 @@ class _Watch:
         return 0 if self._is_closed() else self._kill_at - now
 
     def _tell_changes(self) -> None:
-        lost = tuple(index for index, item in enumerate(self._call.items) if item.lost)
-        cancelled = tuple(index for index, item in enumerate(self._call.items) if item.cancel_requested)
+        lost = tuple(index for index, attempt in enumerate(self._call.attempts) if attempt.lost)
+        cancelled = tuple(index for index, attempt in enumerate(self._call.attempts) if attempt.cancel_requested)
         if (stop := Stop(lost, cancelled, self._call.queue_worker.aborting)) != self._told:
             self._told = stop
             self._send(stop)

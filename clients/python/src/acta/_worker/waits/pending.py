@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-from ..._wire import format_ms, to_ms
-from ..outcome import Outcome, Suspend
-from . import steps
-
-if TYPE_CHECKING:
-    from ..item import Item
+from ..._wire import format_ms
+from ..outcome import Outcome
 
 CHILDREN_SIGNAL = "acta.children"
 _ANY_SIGNAL = "acta.signals"
@@ -36,11 +31,13 @@ class PendingWaits:
         self._waits: dict[object, Pending] = {}
         self._abandoned: set[object] = set()
 
-    def add(self, item: Item, key: object, wait: Pending) -> None:
-        """May make a request, so that choosing the outcome needs none."""
+    @property
+    def needs_any_signal(self) -> bool:
+        """Whether the outcome depends on the ledger's ability to wait for any signal."""
+        return len(self._waits) > 1 and bool(_for_signals(list(self._waits.values())))
+
+    def add(self, key: object, wait: Pending) -> None:
         self._waits[key] = wait
-        if item._history.waits_for_any is None and len(self._waits) > 1 and _for_signals(list(self._waits.values())):
-            steps.fetch(item)
 
     def abandon(self, key: object) -> None:
         """Forget a cancelled wait, unless the cause is another wait's exception, as in a task group."""
@@ -50,27 +47,16 @@ class PendingWaits:
     def is_abandoned(self, key: object) -> bool:
         return key in self._abandoned
 
-    def leave(self, item: Item) -> Suspend:
-        """The exception that ends the run. Other branches may still add their waits."""
-        self.is_leaving = True
-        return Suspend(partial(self._outcome, item))
-
-    def halt(self, item: Item, outcome: Outcome) -> Suspend:
-        """Like `leave`, for a run that cannot go on in any branch."""
+    def halt(self, outcome: Outcome) -> None:
+        """For a run that cannot go on in any branch."""
         self._fixed_outcome = outcome
         self.has_halted = True
-        return self.leave(item)
 
-    def stop_if_halted(self, item: Item) -> None:
-        """`gather(return_exceptions=True)` and `asyncio.wait` go on as if a pending wait were over."""
-        if self.has_halted:
-            raise self.leave(item)
-
-    def _outcome(self, item: Item) -> Outcome:
+    def outcome(self, now_ms: int, waits_for_any: bool) -> Outcome:
         if self._fixed_outcome:
             return self._fixed_outcome
         waits = [wait for key, wait in list(self._waits.items()) if key not in self._abandoned]
-        signal, until_ms = _combine(waits, to_ms(item._now()), bool(item._history.waits_for_any))
+        signal, until_ms = _combine(waits, now_ms, waits_for_any)
         until = None if until_ms is None else format_ms(until_ms)
         if signal is None and self.is_held:
             return {"outcome": "snooze", "until": until, "reason": "held"}

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ..._codec import describe_encrypted
 from ..._errors import ApiError, TooLarge, Undecryptable, UnsavableResult
-from ..._http import logger
+from ..._logger import logger
 from ..._wire import job_path
+from ..attempt import Attempt
 from ..outcome import REFUSED_CODE
 from ..undecryptable import decrypt
 from .history import (
@@ -22,10 +23,8 @@ from .history import (
     is_marker,
     short,
 )
+from .pending import Pending
 from .step_values import freeze, thaw
-
-if TYPE_CHECKING:
-    from ..item import Item
 
 _RESERVED = ("sleep:", ENTRY_PREFIX, SPAWN_PREFIX, CHILDREN_PREFIX, AWAITED_PREFIX, WAIT_PREFIX, PATCH_PREFIX)
 _MAX_NAME_BYTES = 200
@@ -42,34 +41,41 @@ def check_name(name: str) -> None:
         raise ValueError(f"invalid step name {name!r}: the prefixes {', '.join(_RESERVED)} are reserved")
 
 
-def read(item: Item) -> dict[str, Any]:
+def read(attempt: Attempt) -> dict[str, Any]:
     """The saved steps. Only the first call can make a request, and in a job's first run none does."""
-    history = item._history
+    history = attempt.history
     if history.saved is not None:
         return history.saved
     with history.lock:
         if history.saved is None:
-            saved = {} if item.fence == 1 else fetch(item)
+            saved = {} if attempt.fence == 1 else fetch(attempt)
             history.earlier, history.saved = frozenset(saved), saved
         return history.saved
 
 
-def fetch(item: Item) -> dict[str, Any]:
+def fetch(attempt: Attempt) -> dict[str, Any]:
     """Ask the ledger for the steps, and note what it says about waits."""
-    with item._explaining_refusals():
-        reply = item._queue_worker.get(f"{job_path(item.id)}/steps")
-    item._history.waits_for_any = reply.get("waitsForAny", False)
-    steps = {step["name"]: decrypt(item, step["value"]) for step in reply["items"]}
+    with attempt.explaining_refusals():
+        reply = attempt.holder.get(f"{job_path(attempt.id)}/steps")
+    attempt.history.waits_for_any = reply.get("waitsForAny", False)
+    steps = {step["name"]: decrypt(attempt, step["value"]) for step in reply["items"]}
     for name, entry in steps.items():
         if name.startswith(ENTRY_PREFIX) and "payload" in entry:
-            entry["payload"] = decrypt(item, entry["payload"])
+            entry["payload"] = decrypt(attempt, entry["payload"])
     return steps
 
 
-def save(item: Item, name: str, result: Any, *, is_own: bool = False) -> None:
+def add_pending(attempt: Attempt, key: object, wait: Pending) -> None:
+    """May make a request, so that choosing the outcome needs none."""
+    attempt.pending.add(key, wait)
+    if attempt.history.waits_for_any is None and attempt.pending.needs_any_signal:
+        fetch(attempt)
+
+
+def save(attempt: Attempt, name: str, result: Any, *, is_own: bool = False) -> None:
     """The client's own steps are never encrypted, because the ledger reads them."""
     problem = f"the result of the step {name.removeprefix(AWAITED_PREFIX)!r} cannot be saved"
-    encrypts = item._cipher.encrypts and not is_own
+    encrypts = attempt.cipher.encrypts and not is_own
     try:
         value = freeze(result, encrypts=encrypts)
         thaw(value)
@@ -77,47 +83,49 @@ def save(item: Item, name: str, result: Any, *, is_own: bool = False) -> None:
         if encrypts and not isinstance(error, TypeError):
             raise UnsavableResult(describe_encrypted(problem, error)) from None
         raise UnsavableResult(f"{problem}: {error}") from (None if encrypts else error)
-    note_if_inner(item, name)
+    note_if_inner(attempt, name)
     try:
         if encrypts:
-            value = item._cipher.decrypt(value)  # As later runs will get it, if it is an envelope already.
-        item._report("steps", name=name, value=item._cipher.encrypt(value, f"{item.id} {name}") if encrypts else value)
+            value = attempt.cipher.decrypt(value)  # As later runs will get it, if it is an envelope already.
+        attempt.report(
+            "steps", name=name, value=attempt.cipher.encrypt(value, f"{attempt.id} {name}") if encrypts else value
+        )
     except (ApiError, TooLarge, Undecryptable) as error:
         if isinstance(error, ApiError) and error.status not in (400, 413):
             raise
         refused = UnsavableResult(f"{problem}: {error}")
         refused._code = REFUSED_CODE
         raise refused from error
-    read(item).setdefault(name, value)
+    read(attempt).setdefault(name, value)
 
 
-def keep(item: Item, name: str, value: Any) -> Any:
+def keep(attempt: Attempt, name: str, value: Any) -> Any:
     """Save one of the client's own steps unless it exists, and return the value that stands."""
-    with item._history.lock:
-        if name not in read(item):
-            save(item, name, value, is_own=True)
-    item._history.reached.add(name)
-    return read(item)[name]
+    with attempt.history.lock:
+        if name not in read(attempt):
+            save(attempt, name, value, is_own=True)
+    attempt.history.reached.add(name)
+    return read(attempt)[name]
 
 
-def note_if_inner(item: Item, name: str) -> None:
+def note_if_inner(attempt: Attempt, name: str) -> None:
     """No run comes to a step inside another one again once that is saved, which `patched` has to know."""
-    if (outer := item._history.branch.steps) and is_marker(name):
-        keep(item, OUTER_PREFIX + short(name), outer)
-        keep(item, INNER_PREFIX + short(name), name)
+    if (outer := attempt.history.branch.steps) and is_marker(name):
+        keep(attempt, OUTER_PREFIX + short(name), outer)
+        keep(attempt, INNER_PREFIX + short(name), name)
 
 
-def note_start(item: Item, name: str) -> None:
+def note_start(attempt: Attempt, name: str) -> None:
     """Before a step's or a spawn's work: tie it to the unnamed signal waits that it follows."""
-    for note in item._history.branch.next_notes:
-        keep(item, note, name)
+    for note in attempt.history.branch.next_notes:
+        keep(attempt, note, name)
 
 
-def replay(item: Item, name: str, saved_as: str) -> Any:
+def replay(attempt: Attempt, name: str, saved_as: str) -> Any:
     """Pass a saved step or spawn, and return its result. Call it in the handler's own task or thread."""
-    history, value = item._history, read(item)[saved_as]
+    history, value = attempt.history, read(attempt)[saved_as]
     if name in history.passed:
-        logger.warning("%s used the step name %r twice, so the first result stands for both", item.id, name)
+        logger.warning("%s used the step name %r twice, so the first result stands for both", attempt.id, name)
     history.passed.add(name)
     history.reached.add(saved_as)
     if name.startswith(SPAWN_PREFIX):
@@ -127,6 +135,6 @@ def replay(item: Item, name: str, saved_as: str) -> Any:
     try:
         return thaw(value)
     except ValueError as error:
-        if item._cipher.encrypts:
+        if attempt.cipher.encrypts:
             raise ValueError(describe_encrypted(f"the step {name!r} no longer fits its type", error)) from None
         raise

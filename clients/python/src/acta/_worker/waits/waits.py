@@ -11,12 +11,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import timedelta
 from itertools import count
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
-from ..._errors import WaitChanged
+from ..._errors import Suspend, WaitChanged
 from ..._wire import FOREVER, NAME_RULE, Duration, format_ms, is_name, parse_ms, seconds, to_ms
 from ..._workflow import ChildCounts
-from ..outcome import Suspend
+from ..attempt import Attempt
 from . import family, steps
 from .call_site import call_site
 from .history import (
@@ -31,9 +31,6 @@ from .history import (
 )
 from .pending import CHILDREN_SIGNAL, RESERVED_SIGNALS, Pending
 
-if TYPE_CHECKING:
-    from ..item import Item
-
 T = TypeVar("T")
 
 # How soon an unnamed sleep runs its job again, to tell a computed duration from a changed one.
@@ -41,12 +38,12 @@ _SECOND_LOOK_MS = 1000
 
 
 class Wait(ABC, Generic[T]):
-    def __init__(self, item: Item, step: str | None, *kind: str) -> None:
-        item._queue_worker.owner.require(item.id)
+    def __init__(self, attempt: Attempt, step: str | None, *kind: str) -> None:
+        attempt.holder.owner.require(attempt.id)
         self.key = object()
-        self._item = item
-        self._history = item._history
-        self._branch = item._history.branch
+        self._attempt = attempt
+        self._history = attempt.history
+        self._branch = attempt.history.branch
         self._name = None
         if step is not None:
             steps.check_text(step)
@@ -58,7 +55,7 @@ class Wait(ABC, Generic[T]):
     def run(self) -> T:
         with self.holding_name():
             if not self.is_over():
-                raise self._item._pending.leave(self._item)
+                raise self._attempt.leave()
         return self.result()
 
     @property
@@ -75,7 +72,7 @@ class Wait(ABC, Generic[T]):
     def holding_name(self) -> Iterator[None]:
         """Waits of one name are told apart by their order, which between parallel branches differs from run to run."""
         open_waits = self._history.open_waits
-        self._item._pending.stop_if_halted(self._item)
+        self._attempt.stop_if_halted()
         if self._name and open_waits.setdefault(self._identity, self.key) is not self.key:
             raise self.name_clash()
         is_pending = False
@@ -90,13 +87,13 @@ class Wait(ABC, Generic[T]):
 
     def is_over(self) -> bool:
         """Makes the requests. If the wait is not over, it becomes one of the run's pending waits."""
-        item = self._item
-        item._pending.stop_if_halted(item)
-        item.check()
-        saved = steps.read(item)
+        attempt = self._attempt
+        attempt.stop_if_halted()
+        attempt.check()
+        saved = steps.read(attempt)
         with self._history.lock:
-            if pending := self._look(saved, to_ms(item._now())):
-                item._pending.add(item, self.key, pending)
+            if pending := self._look(saved, to_ms(attempt.now())):
+                steps.add_pending(attempt, self.key, pending)
         return not pending
 
     @abstractmethod
@@ -107,12 +104,12 @@ class Wait(ABC, Generic[T]):
     def _look(self, saved: dict[str, Any], now_ms: int) -> Pending | None: ...
 
     def _keep(self, name: str, value: Any) -> Any:
-        return steps.keep(self._item, name, value)
+        return steps.keep(self._attempt, name, value)
 
 
 class Sleep(Wait[None]):
-    def __init__(self, item: Item, duration: Duration, step: str | None) -> None:
-        super().__init__(item, step, "sleep")
+    def __init__(self, attempt: Attempt, duration: Duration, step: str | None) -> None:
+        super().__init__(attempt, step, "sleep")
         self._duration = duration
         self._ms = _signed_ms("duration", duration)
         history, within = self._history, self._branch.within
@@ -174,8 +171,8 @@ class Sleep(Wait[None]):
 class SignalWait(Wait[Any]):
     """Takes one entry of the ledger's log, and saves which."""
 
-    def __init__(self, item: Item, signal: str, timeout: Duration, step: str | None) -> None:
-        super().__init__(item, step, "signal", signal)
+    def __init__(self, attempt: Attempt, signal: str, timeout: Duration, step: str | None) -> None:
+        super().__init__(attempt, step, "signal", signal)
         if signal in RESERVED_SIGNALS:
             raise ValueError(f"the signal {signal!r} is reserved; use wait_for_children, or the option `after`")
         if not is_name(signal):
@@ -191,7 +188,7 @@ class SignalWait(Wait[Any]):
         self._has_only_its_place = not label
 
     def result(self) -> Any:
-        saved = steps.read(self._item)
+        saved = steps.read(self._attempt)
         if self._has_only_its_place and self._next not in saved:
             self._history.move(next_notes=(*self._history.branch.next_notes, self._next))
         entry = saved[saved[self._end]["step"]]
@@ -255,8 +252,8 @@ class SignalWait(Wait[Any]):
 class ChildrenWait(Wait[ChildCounts]):
     """Saves how many children it covers, so that a later run does not count those of later spawns."""
 
-    def __init__(self, item: Item, step: str | None) -> None:
-        super().__init__(item, step, "children")
+    def __init__(self, attempt: Attempt, step: str | None) -> None:
+        super().__init__(attempt, step, "children")
         self._passed_children = self._history.children
         self._counts = ChildCounts()
         if self._name:
@@ -270,20 +267,20 @@ class ChildrenWait(Wait[ChildCounts]):
     def _look(self, saved: dict[str, Any], now_ms: int) -> Pending | None:
         spawned = max((spawn["children"] for spawn in self._history.starting_with(SPAWN_PREFIX).values()), default=0)
         if covered := max(self._keep(self._step, spawned), self._passed_children):
-            self._counts = family.count_first(self._item, covered)
+            self._counts = family.count_first(self._attempt, covered)
         return Pending(CHILDREN_SIGNAL, None) if self._counts.unfinished else None
 
 
-def patched(item: Item, name: str, *, is_last_look: bool = True) -> bool | None:
+def patched(attempt: Attempt, name: str, *, is_last_look: bool = True) -> bool | None:
     """None if the answer would be a new "no", and this is not the last look."""
     steps.check_text(name, "patch")
-    item._pending.stop_if_halted(item)
-    item.check()
+    attempt.stop_if_halted()
+    attempt.check()
     step = PATCH_PREFIX + short(name)
-    if step in (saved := steps.read(item)):
+    if step in (saved := steps.read(attempt)):
         return bool(saved[step])
-    is_new = not item._history.is_replaying()
-    return bool(steps.keep(item, step, is_new)) if is_new or is_last_look else None
+    is_new = not attempt.history.is_replaying()
+    return bool(steps.keep(attempt, step, is_new)) if is_new or is_last_look else None
 
 
 def _signed_ms(name: str, duration: Duration) -> int:

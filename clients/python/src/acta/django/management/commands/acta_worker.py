@@ -13,7 +13,7 @@ from django.core.management.base import BaseCommand, CommandError
 from django.utils.module_loading import autodiscover_modules
 
 from .... import _command
-from ...._http import logger
+from ...._logger import logger
 from ...._logging import configure_logging
 from ...._supervisor import MISCONFIGURED
 from ...._worker.served import Served

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from .._client import Client
-from ..testing import Server
+from ._client import Client
+from .testing import Server
 
 
 @pytest.fixture
