@@ -261,3 +261,59 @@ def test_a_lost_item_does_not_read_concealed_outputs_as_empty(clients, is_taken)
         with pytest.raises(acta.LeaseLost):
             next(item.dependencies())
         break
+
+
+@pytest.fixture
+def mailing(client, plain):
+    """A worker of `plain` and of a queue for mail, with a task of the latter that returns where it has run."""
+    mail = client.queue(f"{plain.name}-mail")
+    worker = acta.Worker([plain, mail])
+
+    @worker.task(queue=mail)
+    def send():
+        return acta.current_item().queue
+
+    return worker, send, mail
+
+
+@pytest.mark.parametrize("form", ["as it is", "copied", "saved", "with a queue"])
+def test_a_child_goes_to_the_queue_of_its_task(client, plain, mailing, form):
+    worker, send, mail = mailing
+
+    @worker.handler("parent")
+    def parent(item):
+        forms = {"copied": {**send.item(), "key": "k"}, "saved": item.step("plan", send.item)}
+        item.spawn("mail", [forms.get(form, send.item())], queue=plain if form == "with a queue" else None)
+
+    job = plain.enqueue(name="parent")
+    worker.run(wait=0)
+    assert [child.output for child in client.children(job.id)] == [plain.name if form == "with a queue" else mail.name]
+
+
+def test_the_children_of_an_on_failure_handler_run(plain, mailing):
+    worker, send, mail = mailing
+    worker.handler("parent")(lambda _: 1 / 0)
+    worker.handler("child")(lambda item: item.queue)
+
+    @worker.on_failure("parent")
+    def report(item):
+        item.spawn("mail", [send.item()])
+        item.spawn("tidy", children(None))
+
+    plain.enqueue(name="parent", max_attempts=1)
+    worker.run(wait=0)
+    assert [job.output for job in (*mail.find(), *plain.find(name="child"))] == [mail.name, plain.name]
+
+
+def test_a_spawn_refuses_children_for_several_queues(plain, mailing):
+    _, send, _ = mailing
+    plain.enqueue()
+    for item in plain.items():
+        with item, pytest.raises(ValueError, match="spawn those of each queue in a step of their own"):
+            item.spawn("both", [send.item(), {}])
+
+
+def test_an_enqueue_puts_the_item_of_a_task_into_its_own_queue(client, plain, mailing):
+    _, send, _ = mailing
+    (job,) = plain.enqueue_many([send.item()])
+    assert client.job(job.id).queue == plain.name

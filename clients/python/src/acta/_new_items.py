@@ -2,11 +2,14 @@
 
 import re
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, cast
 
 from ._attachments.source import list_files
 from ._job import Added, Job, Staged
 from ._options import NewItem, item_fields
+
+# The key under which `Task.item` names its queue for a spawn. It is no option, so `NewItem` does not declare it.
+TASK_QUEUE = "task_queue"
 
 _MAX_METADATA_ENTRIES = 32
 _MAX_METADATA_BYTES = 4096
@@ -19,6 +22,7 @@ def copy_items(items: Iterable[NewItem], inherited: Mapping[str, str]) -> list[N
     for index, item in enumerate(items):
         _check_shape(index, item)
         copy = item.copy()
+        cast(dict[str, Any], copy).pop(TASK_QUEUE, None)
         copy.setdefault("payload", None)
         copy["metadata"] = {**inherited, **(item.get("metadata") or {})}
         copies.append(copy)
@@ -45,7 +49,7 @@ def encode_items(items: Iterable[NewItem]) -> list[dict[str, Any]]:
 def _check_shape(index: int, item: object) -> None:
     if not isinstance(item, dict):
         raise TypeError(f"items[{index}] must be a dict such as {{'payload': ...}}")
-    if unknown := item.keys() - NewItem.__optional_keys__:
+    if unknown := item.keys() - NewItem.__optional_keys__ - {TASK_QUEUE}:
         raise TypeError(f"items[{index}] has the unknown option {min(unknown)!r}; data belongs in 'payload'")
     if (metadata := item.get("metadata")) is not None and not isinstance(metadata, Mapping):
         raise TypeError(f"items[{index}].metadata must be a dict of strings, not a {type(metadata).__name__}")

@@ -6,7 +6,7 @@ from datetime import date, datetime
 from typing import Any, Literal, TypedDict
 
 from ._encryption.cipher import Cipher
-from ._new_items import encode_items
+from ._new_items import copy_items, encode_items
 from ._options import NewItem
 from ._request import Operation, Request
 from ._wire import parse_time, segment
@@ -72,8 +72,9 @@ class Schedule:
 def store(
     cipher: Cipher, path: str, name: str, expression: str, item: NewItem | None, options: ScheduleOptions
 ) -> Operation[Schedule]:
-    (job,) = encode_items(cipher.encrypt_items([item or {}]))
-    if others := {option for option, value in (item or {}).items() if value is not None}.difference(_ITEM_OPTIONS):
+    (item,) = copy_items([item or {}], {})
+    (job,) = encode_items(cipher.encrypt_items([item]))
+    if others := {option for option, value in item.items() if value is not None}.difference(_ITEM_OPTIONS):
         raise TypeError(f"a scheduled item cannot have {min(others)!r}; its options are {', '.join(_ITEM_OPTIONS)}")
     body = {"schedule": expression, "job": job.pop("name", None), **job, **options}
     # A server without calendars refuses these fields even if they are empty.

@@ -223,7 +223,8 @@ class Item(Job):
     ) -> Spawned:
         """Add up to 5,000 children, all or none. A later run gets the ids saved under `step`, without reading `items`.
 
-        `queue` is this job's by default. `detached` children are not awaited, and not cancelled with this job.
+        By default, `queue` is that of the items' task, or else this job's. In an on-failure handler, the failed job's
+        takes the place of this job's. `detached` children are not awaited, and not cancelled with this job.
 
         The items are those of `Queue.enqueue_many`. A bare queue name is a transaction queue.
         """

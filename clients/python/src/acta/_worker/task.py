@@ -8,7 +8,7 @@ import pickle
 import pkgutil
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import update_wrapper
-from typing import Any, Generic, ParamSpec, TypeVar, overload
+from typing import Any, Generic, ParamSpec, TypeVar, cast, overload
 
 from typing_extensions import Self, Unpack
 
@@ -16,7 +16,7 @@ from .._attachments.source import list_files
 from .._encryption.cipher import Cipher
 from .._following import Follower
 from .._job import Added, Staged
-from .._new_items import encode_items
+from .._new_items import TASK_QUEUE, encode_items
 from .._options import ItemOptions, NewItem
 from .._producer import BaseQueue
 from .._request import Operation
@@ -71,8 +71,9 @@ class Task(Generic[P, R]):
         return task
 
     def item(self, /, *args: P.args, **kwargs: P.kwargs) -> NewItem:
-        """The job for these arguments, for `enqueue_many`, `spawn` or `schedule`."""
-        return {**self._options, "payload": self._signature.to_payload(args, kwargs)}
+        """The job for these arguments, for `enqueue_many`, `spawn` or `schedule`. A spawn uses the task's queue."""
+        payload = self._signature.to_payload(args, kwargs)
+        return cast(NewItem, {**self._options, "payload": payload, TASK_QUEUE: self._queue.name})
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Added:
         """Add a job. Raises TypeError or ValueError if the arguments do not fit the function."""

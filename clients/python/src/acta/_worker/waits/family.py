@@ -8,7 +8,7 @@ from typing import Any
 
 from ..._attachments.upload import upload_inputs
 from ..._errors import LeaseLost
-from ..._new_items import copy_items, encode_items
+from ..._new_items import TASK_QUEUE, copy_items, encode_items
 from ..._options import NewItem
 from ..._producer import BaseQueue
 from ..._request import LONG_PATIENCE, Listing
@@ -16,6 +16,7 @@ from ..._tracing import trace_headers
 from ..._wire import job_path, queue_path, split_queue
 from ..._workflow import ChildCounts, JobResult, LinkStatus, Spawned
 from ..attempt import Attempt
+from ..served import FAILURE_SUFFIX
 from ..undecryptable import decrypt
 from . import steps
 from .history import SPAWN_PREFIX
@@ -57,7 +58,8 @@ def spawn(
     name, saved = SPAWN_PREFIX + step, steps.read(attempt)
     if name in saved:
         return
-    children = copy_items(islice(items, _MAX_SPAWNED + 1), metadata)
+    given = list(islice(items, _MAX_SPAWNED + 1))
+    children = copy_items(given, metadata)
     if len(children) > _MAX_SPAWNED:
         raise ValueError(f"a spawn takes at most {_MAX_SPAWNED} items; spawn them in several steps")
     body: dict[str, Any] = {"fence": attempt.fence, "step": step, "detached": detached}
@@ -66,12 +68,26 @@ def spawn(
     elif queue is not None:
         attempt.cipher.require_key_of(queue._cipher, "the children's queue")
         body["queue"] = queue.name
+    elif (usual := _usual_queue(attempt, given)) != attempt.queue:
+        body["queue"] = usual
 
     def send(children: list[NewItem]) -> Spawned:
         saved[name] = _send(attempt, name, body, encode_items(children))
         return Spawned._parse(saved[name])
 
     attempt.holder.middleware.enqueue(body.get("queue", attempt.queue), children, send)
+
+
+def _usual_queue(attempt: Attempt, items: list[NewItem]) -> str:
+    """That of the items' task. Without one it is the parent's, or in an on-failure handler the failed job's."""
+    own = attempt.queue.removesuffix(FAILURE_SUFFIX) if "failure" in attempt.raw else attempt.queue
+    first, *others = sorted({str(item.get(TASK_QUEUE, own)) for item in items} or {own})
+    if others:
+        raise ValueError(
+            f"a spawn adds to one queue, but its items are for {first} and {others[0]}; "
+            "spawn those of each queue in a step of their own, or pass `queue`"
+        )
+    return first
 
 
 def _send(attempt: Attempt, name: str, body: dict[str, Any], batch: list[dict[str, Any]]) -> Any:
