@@ -36,6 +36,8 @@ CHANGED_PYTHON_TESTS = [
 CHANGED_PYTHON_EXPECTATIONS = [
     # An input that a Robocorp loop leaves open is retried.
     ("test_robocorp_endings.py", '("business", "left-open"', '("system", "left-open"'),
+    # A duration may be text.
+    ("test_children.py", 'item.sleep("1d")', 'item.sleep("soon")'),
 ]
 # Private names that the imports, fixtures and helpers of the old tests use, and where they are now.
 MOVED_PYTHON_NAMES = {

@@ -1,6 +1,7 @@
 import itertools
 import json
 from collections import Counter
+from datetime import datetime
 
 import pytest
 
@@ -177,7 +178,8 @@ def test_queue_names_follow_the_clients_rule(client, queue, prefix, kind):
         (lambda item: item.wait_signal("go", -1), ValueError, "timeout must be a non-negative"),
         (lambda item: item.sleep(-1, step="nap"), ValueError, "duration must be a non-negative"),
         (lambda item: item.sleep(acta.FOREVER), ValueError, "duration must be a finite"),
-        (lambda item: item.sleep("1d"), ValueError, "duration must be a finite"),
+        (lambda item: item.sleep("soon"), ValueError, "duration must be a finite"),
+        (lambda item: item.sleep(datetime(2030, 1, 1)), ValueError, "has no time zone"),
         (lambda item: item.sleep(1, step=""), ValueError, "invalid step name"),
         (lambda item: item.wait_for_children(step="x" * 201), ValueError, "invalid step name"),
         (lambda item: item.patched("a\nb"), ValueError, "invalid patch name"),

@@ -7,7 +7,7 @@ from typing import Any, Literal, TypedDict
 
 from ._attachments.attachment import Files
 from ._job import Added, Job, Staged
-from ._wire import NAME_RULE, Duration, fields, is_name
+from ._wire import NAME_RULE, Duration, fields, is_name, to_seconds
 
 
 class ItemOptions(TypedDict, total=False):
@@ -22,7 +22,7 @@ class ItemOptions(TypedDict, total=False):
     - `run_at` and `expires_at` are the earliest and the latest start, as a `datetime` or a duration from now.
     - `scheduled_at` is the time that the item stands for, as when backfilling a schedule. It does not delay the item.
     - `max_attempts`, `retryable` and `backoff` control retries. `backoff` is `"none"`, one duration for a constant
-      delay, or `{"initial": 1, "max": 300}` for one that doubles. These two may also be text, such as `"5m"`.
+      delay, or `{"initial": 1, "max": 300}` for one that doubles.
     - `timeout` is how long an attempt may take, and `lease` is the length of a claim's lease.
     - `after` makes the item wait for other jobs. With `always`, it runs even if one of them has not succeeded.
     - `attachments` are the input files.
@@ -56,7 +56,7 @@ class ItemOptions(TypedDict, total=False):
     max_delay: Duration | None
     max_attempts: int
     retryable: bool
-    backoff: Literal["none"] | Duration | Mapping[Literal["initial", "max"], Duration | str]
+    backoff: Literal["none"] | Duration | Mapping[Literal["initial", "max"], Duration]
     traceparent: str | None
     after: str | Added | Staged | Job | Iterable[str | Added | Staged | Job] | None
     always: bool
@@ -88,9 +88,9 @@ def _is_label(value: Any) -> bool:
 
 
 def _is_backoff(value: Any) -> bool:
-    is_span = _matches(r"([0-9]+(ms|s|m|h|d) ?)+")
-    is_range = isinstance(value, dict) and value.keys() == {"initial", "max"} and all(map(is_span, value.values()))
-    return is_range or value == "none"
+    if isinstance(value, dict):
+        return value.keys() == {"initial", "max"} and all(to_seconds(span) >= 0 for span in value.values())
+    return bool(value == "none")
 
 
 _NAME = (is_name, NAME_RULE)

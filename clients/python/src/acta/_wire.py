@@ -8,8 +8,10 @@ from functools import lru_cache
 from typing import Any
 from urllib.parse import quote
 
-Duration = float | timedelta
-"""Seconds, or a timedelta."""
+Duration = float | timedelta | str
+"""Seconds, a timedelta, or whole numbers with units, such as `"250ms"`, `"90s"`, `"1h30m"` or `"7d"`."""
+
+DURATION_RULE = 'number of seconds, a timedelta, or text such as "90s" or "1h30m"'
 
 FOREVER = math.inf
 
@@ -17,6 +19,9 @@ NAME_RULE = "1 to 100 letters, digits, dots, underscores or hyphens, starting wi
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 _MILLISECOND = timedelta(milliseconds=1)
+
+_DURATION = re.compile(r"(?=\d)(?:(\d+)d ?)?(?:(\d+)h ?)?(?:(\d+)m(?!s) ?)?(?:(\d+)s ?)?(?:(\d+)ms)?", re.ASCII)
+_UNITS_MS = (86_400_000, 3_600_000, 60_000, 1000, 1)
 
 _KIND_OF_PREFIX = {"jobs": "jobs", "queues": "jobs", "transactions": "transactions", "plain": "plain"}
 
@@ -26,33 +31,43 @@ def text(value: object) -> str:
     return str(value).encode(errors="backslashreplace").decode()
 
 
+def to_seconds(value: object) -> float:
+    """NaN for anything that is no duration."""
+    if isinstance(value, str) and (parts := _DURATION.fullmatch(value)):
+        return sum(int(count) * unit for count, unit in zip(parts.groups("0"), _UNITS_MS, strict=True)) / 1000
+    if isinstance(value, timedelta):
+        return value.total_seconds()
+    return value if isinstance(value, int | float) else math.nan
+
+
 def seconds(name: str, value: Duration) -> float:
-    number = value.total_seconds() if isinstance(value, timedelta) else value
-    if not isinstance(number, int | float) or not number >= 0:
-        raise ValueError(f"{name} must be a non-negative number of seconds or a timedelta, not {value!r}")
+    if not (number := to_seconds(value)) >= 0:
+        raise ValueError(f"{name} must be a non-negative {DURATION_RULE}, not {value!r}")
     return number
 
 
 def duration(name: str, value: Duration) -> str:
     if value == FOREVER:
         raise ValueError(f"{name} must be finite")
-    return f"{math.ceil(seconds(name, value) * 1000)}ms"
+    ms = seconds(name, value) * 1000
+    # Text has whole milliseconds, which a rounding error must not increase.
+    return f"{round(ms) if isinstance(value, str) else math.ceil(ms)}ms"
 
 
-def backoff(value: object) -> object:
-    """One duration is a constant delay. Text is the server's own form, which the server checks."""
+def backoff(value: Any) -> object:
+    """One duration is a constant delay. Other text is the server's own form, which the server checks."""
     if isinstance(value, Mapping):
         return {
             key: span if isinstance(span, str) else _delay(f"backoff[{key!r}]", span) for key, span in value.items()
         }
-    if isinstance(value, int | float | timedelta):
+    if isinstance(value, int | float) or not math.isnan(to_seconds(value)):
         return dict.fromkeys(("initial", "max"), _delay("backoff", value))
     return value
 
 
 def _delay(name: str, value: Duration) -> str:
     if isinstance(value, bool):  # `backoff=True` does not mean one second.
-        raise ValueError(f"{name} must be a number of seconds or a timedelta, not {value}")
+        raise ValueError(f"{name} must be a {DURATION_RULE}, not {value}")
     return duration(name, value)
 
 
@@ -60,9 +75,13 @@ def timestamp(name: str, value: datetime | Duration) -> str:
     """Format a time, or a duration that the server measures from its own clock."""
     if not isinstance(value, datetime):
         return duration(name, value)
-    if value.utcoffset() is None:
-        raise ValueError(f"{name} has no time zone; call .astimezone() on it to use the local one")
+    require_zone(name, value)
     return value.isoformat(timespec="milliseconds")
+
+
+def require_zone(name: str, time: datetime) -> None:
+    if time.utcoffset() is None:
+        raise ValueError(f"{name} has no time zone; call .astimezone() on it to use the local one")
 
 
 @lru_cache(maxsize=64)  # The items of a wave share their times.

@@ -1,6 +1,7 @@
 """Runs `robocorp-workitems` robots on Acta's queues: set RC_WORKITEM_ADAPTER=acta.robocorp.ActaAdapter."""
 
 import atexit
+import math
 import os
 import sys
 from collections.abc import Iterator
@@ -21,7 +22,7 @@ from ._robocorp.failures import Failure, as_reported, from_early_end, from_excep
 from ._robocorp.files import Spool
 from ._robocorp.inputs import ClaimedInput, Input, StartInput, json_setting
 from ._robocorp.outputs import Output, Outputs
-from ._wire import seconds
+from ._wire import seconds, to_seconds
 from ._worker import outcome
 from ._worker.attempt import Attempt
 from ._worker.intake import Intake
@@ -49,7 +50,8 @@ class ActaAdapter(BaseAdapter):
         source, target = os.environ.get("ACTA_INPUT_QUEUE"), os.environ.get("ACTA_OUTPUT_QUEUE")
         if not source and not target:
             raise ActaError("set ACTA_INPUT_QUEUE, ACTA_OUTPUT_QUEUE or both to a queue, such as transactions/invoices")
-        wait = seconds("ACTA_WAIT", json_setting("ACTA_WAIT", 0))
+        if math.isnan(wait := to_seconds(os.environ.get("ACTA_WAIT"))):  # It is not text such as 10m.
+            wait = seconds("ACTA_WAIT", json_setting("ACTA_WAIT", 0))
         wait_for_limits = bool(json_setting("ACTA_WAIT_FOR_LIMITS", True))
         self._owner = Owner()
         self._client = Client(middleware=_encryption())

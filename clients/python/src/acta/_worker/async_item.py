@@ -78,7 +78,7 @@ class AsyncItem:
 
     # A wait is created at the call and not at the `await`, because the order of the calls is part of its identity.
     @_must_be_awaited
-    def sleep(self, duration: Duration, *, step: str | None = None) -> Coroutine[Any, Any, None]:
+    def sleep(self, duration: datetime | Duration, *, step: str | None = None) -> Coroutine[Any, Any, None]:
         return self._wait(waits.Sleep(self._attempt, duration, step))
 
     @_must_be_awaited

@@ -193,8 +193,8 @@ class Item(Job):
             steps.save(self._attempt, name, result)
         return cast(T, steps.replay(self._attempt, name, name))
 
-    def sleep(self, duration: Duration, *, step: str | None = None) -> None:
-        """Give the item back for `duration`. Its code then runs again from the top and passes this call.
+    def sleep(self, duration: datetime | Duration, *, step: str | None = None) -> None:
+        """Give the item back for `duration`, or until a time. Its code then runs from the top and passes this call.
 
         `step` names the wait, which then keeps its deadline however the code around it changes.
 

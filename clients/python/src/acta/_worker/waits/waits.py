@@ -9,12 +9,24 @@ import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import timedelta
+from datetime import datetime
 from itertools import count
 from typing import Any, Generic, TypeVar
 
 from ..._errors import Suspend, WaitChanged
-from ..._wire import FOREVER, NAME_RULE, Duration, format_ms, is_name, parse_ms, seconds, to_ms
+from ..._wire import (
+    DURATION_RULE,
+    FOREVER,
+    NAME_RULE,
+    Duration,
+    format_ms,
+    is_name,
+    parse_ms,
+    require_zone,
+    seconds,
+    to_ms,
+    to_seconds,
+)
 from ..._workflow import ChildCounts
 from ..attempt import Attempt
 from . import family, steps
@@ -108,10 +120,13 @@ class Wait(ABC, Generic[T]):
 
 
 class Sleep(Wait[None]):
-    def __init__(self, attempt: Attempt, duration: Duration, step: str | None) -> None:
+    def __init__(self, attempt: Attempt, duration: datetime | Duration, step: str | None) -> None:
         super().__init__(attempt, step, "sleep")
         self._duration = duration
-        self._ms = _signed_ms("duration", duration)
+        if isinstance(duration, datetime):
+            require_zone("the end of a sleep", duration)
+        else:
+            self._ms = _signed_ms("duration", duration)
         history, within = self._history, self._branch.within
         if self._name:
             self._step = f"{WAIT_PREFIX}sleep:{history.count('sleep', self._name)}:{self._name}"
@@ -125,7 +140,9 @@ class Sleep(Wait[None]):
         pass
 
     def _look(self, saved: dict[str, Any], now_ms: int) -> Pending | None:
-        if self._step not in saved:  # Later, a duration that is computed from a date may be negative.
+        if isinstance(self._duration, datetime):
+            self._ms = to_ms(self._duration) - now_ms
+        elif self._step not in saved:  # Later, a duration that is computed from a date may be negative.
             seconds("duration", self._duration)
         until_ms = parse_ms(self._keep(self._step, format_ms(now_ms + self._ms)))
         if self._name:
@@ -284,9 +301,8 @@ def patched(attempt: Attempt, name: str, *, is_last_look: bool = True) -> bool |
 
 
 def _signed_ms(name: str, duration: Duration) -> int:
-    number = duration.total_seconds() if isinstance(duration, timedelta) else duration
-    if not isinstance(number, int | float) or not math.isfinite(number):
-        raise ValueError(f"{name} must be a finite number of seconds or a timedelta, not {duration!r}")
+    if not math.isfinite(number := to_seconds(duration)):
+        raise ValueError(f"{name} must be a finite {DURATION_RULE}, not {duration!r}")
     return round(number * 1000)
 
 
