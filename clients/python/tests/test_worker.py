@@ -1,5 +1,6 @@
 import asyncio
 import gc
+import logging
 import signal
 import sys
 import threading
@@ -159,3 +160,29 @@ def test_a_worker_is_listed_while_it_runs(server, client, queue):
     worker.run(wait=0)
     assert client.result(job.id, timeout=0) is True
     eventually(lambda: not listed())
+
+
+@pytest.mark.parametrize("place", ["handler", "step", "returned coroutine"])
+def test_a_failed_async_handler_frees_its_locals_without_the_collector(queue, caplog, place):
+    class Buffer:
+        pass
+
+    async def fail():
+        buffer = Buffer()
+        buffers.append(weakref.ref(buffer))
+        await asyncio.sleep(0)
+        raise ValueError
+
+    async def handle(item):
+        await (item.aio.step("fail", fail) if place == "step" else fail())
+
+    caplog.set_level(logging.CRITICAL, "acta")  # A captured record holds the traceback.
+    worker, buffers = acta.Worker(queue), []
+    worker.handler((lambda item: handle(item)) if place == "returned coroutine" else handle)
+    queue.enqueue(max_attempts=1)
+    gc.disable()
+    try:
+        worker.run(wait=0)
+        eventually(lambda: [buffer() for buffer in buffers] == [None])
+    finally:
+        gc.enable()

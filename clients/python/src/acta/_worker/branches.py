@@ -12,8 +12,8 @@ from .._errors import ActaError, UnsavableResult
 
 T = TypeVar("T")
 
-# The end of a step, with what it raised.
-_End = Future[BaseException | None]
+# The end of a step, with the error that fails the job for good, if it has raised one.
+_End = Future[UnsavableResult | None]
 
 # A result needs a few turns of the loop to pass each `gather` or task between one call of a branch and its next.
 _QUIET_TURNS = 32
@@ -61,7 +61,7 @@ class AsyncCalls:
         _enclosing_steps.set((*enclosing, end))
         try:
             return await step()
-        except BaseException as raised:
+        except UnsavableResult as raised:  # Its traceback holds this frame, so no other error is kept.
             error = raised
             raise
         finally:
@@ -144,7 +144,7 @@ class AsyncCalls:
             except asyncio.CancelledError as cancelled:
                 interruption = interruption or cancelled
             for end in ends:
-                if end.done() and isinstance(end.result(), UnsavableResult):
+                if end.done() and end.result():
                     interruption = end.result()
         if interruption:
             raise interruption

@@ -5,8 +5,8 @@ import sys
 import threading
 import traceback
 from collections.abc import Awaitable, Callable
-from concurrent.futures import Future
 from contextvars import Context
+from queue import SimpleQueue
 
 from .._clock import monotonic
 from .._errors import ActaError, AttemptTimedOut, LoopEnded
@@ -49,10 +49,13 @@ class Coroutines:
 
     def wait(self, call: Call, work: Awaitable[None]) -> None:
         """From a handler's thread, run the awaitable that the handler has returned."""
-        end: Future[BaseException | None] = Future()
-        self.start([call], lambda _: work, lambda _, error: end.set_result(error))
-        if (error := end.result()) is not None:
-            raise error
+        end: SimpleQueue[BaseException | None] = SimpleQueue()
+        self.start([call], lambda _: work, lambda _, error: end.put(error))
+        try:
+            if (error := end.get()) is not None:
+                raise error
+        finally:
+            error = None  # Its traceback holds this frame.
 
     def watch_loop(self) -> float:
         """From another thread than the loop's: warn if that is blocked, and return for how long it has been."""
@@ -91,11 +94,14 @@ class Watcher:
         self._watched[call] = task
         if self.last_seen is None:
             self._set_timer()
-        error = None
+        # No variable may keep the error, whose traceback holds this frame.
         try:
             await work
-        except BaseException as raised:
-            error = raised
+        except BaseException as error:
+            return await self._end(call, error)
+        return await self._end(call, None)
+
+    async def _end(self, call: Call, error: BaseException | None) -> BaseException | None:
         self._watched.pop(call, None)
         reason = self._reasons.pop(call, None)
         if isinstance(reason, AttemptTimedOut) or (reason and isinstance(error, asyncio.CancelledError)):
