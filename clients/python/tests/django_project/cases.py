@@ -4,7 +4,7 @@ import asyncio
 import json
 import subprocess
 import sys
-from contextlib import closing, suppress
+from contextlib import closing, nullcontext, suppress
 from datetime import timedelta
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -322,3 +322,71 @@ def test_an_instrumented_request_leads_to_one_trace_and_one_report():
     traces = {span.kind.name: span.context.trace_id for span in instrumented.spans.get_finished_spans()}
     assert traces["CONSUMER"] == traces["SERVER"]
     assert [event["exception"]["values"][-1]["type"] for event in instrumented.events] == ["JSONDecodeError"]
+
+
+@pytest.fixture
+def orders(acta_client, acta_server):
+    """Runs a handler's job to its end, and returns the job and the number of rows that it has left."""
+
+    def run(handler, batch=False):
+        worker = acta.Worker(queue)
+        (worker.batch_handler("order", size=2) if batch else worker.handler("order"))(handler)
+        job, *_ = queue.enqueue_many([{"name": "order", "max_attempts": 2}] * (2 if batch else 1))
+        job = acta_server.driver(worker, raise_errors=False).finish(job.id)
+        with connection.cursor() as cursor:
+            return job, cursor.execute("SELECT count(*) FROM orders").fetchone()[0]
+
+    queue = acta_client.queue("plain/orders")
+    connection.cursor().execute("CREATE TABLE orders (id integer)")
+    yield run
+    connection.cursor().execute("DROP TABLE orders")
+
+
+def insert_order():
+    connection.cursor().execute("INSERT INTO orders VALUES (1)")
+
+
+def fail_once(item):
+    if item.attempts == 1:
+        raise ValueError
+
+
+@pytest.mark.parametrize("in_test_transaction", [False, True])
+@pytest.mark.parametrize("end", [lambda item: item.sleep(60), lambda item: item.wait_signal("go"), fail_once])
+def test_a_step_that_was_rolled_back_fails_its_job(orders, end, in_test_transaction):
+    def handler(item):
+        with transaction.atomic():
+            item.step("insert", insert_order)
+            end(item)
+
+    with transaction.atomic() if in_test_transaction else nullcontext():
+        job, rows = orders(handler)
+    assert (job.state, job.raw["fence"], rows) == ("failed", 1, 0)
+    assert "put `transaction.atomic()` inside the step" in job.failure.message
+
+
+def test_a_step_that_was_rolled_back_fails_its_job_in_a_batch(orders):
+    @transaction.atomic
+    def handler(items):
+        items[0].step("insert", insert_order)
+        if len(items) > 1:
+            raise ValueError
+
+    job, _ = orders(handler, batch=True)
+    assert "rolled back" in job.failure.message
+
+
+@pytest.mark.parametrize("in_test_transaction", [False, True])
+def test_steps_that_no_rollback_undoes_are_kept(orders, in_test_transaction):
+    def handler(item):
+        item.step("inner transaction", transaction.atomic(insert_order))
+        with transaction.atomic():
+            item.step("committed", insert_order)
+        with transaction.atomic():
+            insert_order()
+            item.step("no database", int)
+            item.sleep(60)
+
+    with transaction.atomic() if in_test_transaction else nullcontext():
+        job, rows = orders(handler)
+    assert (job.state, rows) == ("succeeded", 3)

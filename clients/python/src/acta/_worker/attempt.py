@@ -49,6 +49,7 @@ from .outcome import (
     is_outage,
     success,
 )
+from .rollbacks import Rollbacks
 from .shutdown import Shutdown
 from .waits.history import History
 from .waits.pending import PendingWaits
@@ -124,6 +125,7 @@ class Attempt(Job):
         self.history = History()
         self.pending = PendingWaits()
         self.calls = AsyncCalls()
+        self.rollbacks = Rollbacks()
 
     def check(self) -> None:
         self.holder.owner.require(self.id)
@@ -207,6 +209,8 @@ class Attempt(Job):
         if error is None and self.pending.has_halted:
             error = self.leave()
         error = self.calls.find_forgotten() if error is None else ungroup(error)
+        if error is not None and (rollback := self.rollbacks.find()) and not self._is_final(error):
+            rollback.__cause__, error = error, rollback
         if error is None:
             try:
                 self.outcome = success(self.cipher, self.id, output)
@@ -225,6 +229,12 @@ class Attempt(Job):
         else:
             self.outcome = self.outcome_of_error(error)
             self.failure_log.note(self.outcome, error)
+
+    def _is_final(self, error: BaseException) -> bool:
+        """Whether this error ends the job, and not only its run."""
+        if isinstance(error, Suspend) or self.is_shutdown(error) or self.is_interruption(error):
+            return False
+        return type(error) is Cancelled or self.failure_log.may_be_final(self.outcome_of_error(error))
 
     def outcome_of_error(self, error: BaseException) -> Outcome:
         if isinstance(error, AttemptTimedOut):

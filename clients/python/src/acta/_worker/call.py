@@ -160,6 +160,8 @@ class Call:
         for attempt in attempts:
             if attempt.cancel_requested:
                 attempt.conclude(Cancelled())
+            elif rollback := attempt.rollbacks.find():
+                attempt.conclude(rollback)
             elif attempt.pending.is_leaving:
                 attempt.conclude(attempt.leave())
             elif isinstance(error, Suspend):

@@ -167,7 +167,8 @@ class Item(Job):
 
         If `work` is async, await the step. Raises UnsavableResult, which fails the job for good.
 
-        Use each name once. A wait inside `work` belongs to this step.
+        Use each name once. A wait inside `work` belongs to this step. Open a transaction inside `work`, because a
+        rollback around the step does not undo its saving.
 
         The result keeps its type, in the first run and in later ones, if it is `bytes` or a type that a payload may
         hold and the worker has imported its class. Such a value is saved as `{"acta.type": ..., "value": ...}`. Tuples
@@ -187,7 +188,7 @@ class Item(Job):
         if name not in saved:
             steps.note_start(self._attempt, name)
             with Within(self._attempt.history, name):
-                result = work()
+                result = self._attempt.rollbacks.run_step(name, work)
             if inspect.isawaitable(result):
                 return cast(T, self.aio._await_step(name, awaited, result))
             steps.save(self._attempt, name, result)

@@ -1,0 +1,67 @@
+"""Notices a saved step whose work a Django transaction has rolled back. Another run would skip that work."""
+
+import sys
+from collections.abc import Callable
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from .._errors import UnsavableResult
+from .django_hooks import is_in_use
+
+T = TypeVar("T")
+
+
+@dataclass(eq=False)
+class _StepInTransaction:
+    name: str
+    connection: Any
+    has_queried: bool = False
+    is_committed: bool = False
+
+    def note_query(self, execute: Callable[..., Any], *arguments: Any) -> Any:
+        self.has_queried = True
+        return execute(*arguments)
+
+    def note_commit(self) -> None:
+        self.is_committed = True
+
+    @property
+    def is_rolled_back(self) -> bool:
+        """Django drops the commit callbacks of a transaction or a savepoint that it rolls back."""
+        is_open = any(entry[1] == self.note_commit for entry in self.connection.run_on_commit)
+        return not (is_open or self.is_committed)
+
+
+class Rollbacks:
+    def __init__(self) -> None:
+        self._steps: list[_StepInTransaction] = []
+
+    def run_step(self, name: str, work: Callable[[], T]) -> T:
+        """Call a step's function, and follow the open transactions in which it has made a query."""
+        steps = [_StepInTransaction(name, connection) for connection in _in_transaction()]
+        # Without passing them the exception: `contextlib` assigns to its traceback, which a frozen dataclass refuses.
+        with closing(ExitStack()) as wrappers:
+            for step in steps:
+                wrappers.enter_context(step.connection.execute_wrapper(step.note_query))
+            result = work()
+        for step in steps:
+            if step.has_queried:
+                step.connection.on_commit(step.note_commit)
+                self._steps.append(step)
+        return result
+
+    def find(self) -> UnsavableResult | None:
+        for step in self._steps:
+            if step.is_rolled_back:
+                return UnsavableResult(
+                    f"the step {step.name!r} used the database in a transaction that was then rolled back, and another "
+                    "run would skip it; put `transaction.atomic()` inside the step, and not around steps or waits"
+                )
+        return None
+
+
+def _in_transaction() -> list[Any]:
+    if not is_in_use() or sys.modules["django"].VERSION < (4, 1):  # An older one cannot list the connections in use.
+        return []
+    return [each for each in sys.modules["django.db"].connections.all(initialized_only=True) if each.in_atomic_block]
