@@ -1,4 +1,8 @@
-"""Tasks that can wait inside a plain function, because each of their steps runs on a greenlet."""
+"""Tasks that can wait inside a plain function, because each of their steps runs on a greenlet.
+
+Only one behaviour needs this: an async handler on the background loop may call the blocking `Client.result` for a job
+whose handler has already begun on that loop. Any task there may make the call, and none can move to a greenlet later.
+"""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Generator
