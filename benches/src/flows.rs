@@ -45,7 +45,7 @@ pub async fn fan_out(ledger: &Ledger, children: usize) -> Result<Rates> {
                     numbers.map(|number| Task { kind: Kind::Output, number, tenant: 0, due: None }).collect();
                 context.spawn(&first.to_string(), &tasks).await?;
             }
-            let (mut results, mut sum) = (context.wait_for_children().await?.results(), 0);
+            let (mut results, mut sum) = (context.named("children").wait_for_children().await?.results(), 0);
             while let Some(child) = results.next().await? {
                 sum += child.output::<usize>()?;
             }

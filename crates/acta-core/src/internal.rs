@@ -19,13 +19,16 @@ pub use crate::model::holder::{is_named, robot_of};
 pub use crate::model::queue_config::{feature_of_config, has_partitions, join_config, split_config};
 pub use crate::model::retention::{SCHEDULE_PREFIX, STALE_STATS_MS, is_request_key, request_key, request_retention};
 pub use crate::model::search::{Hit, Search};
-pub use crate::model::{bounded, failure_queue, gate, log, sharing, successor_lanes, unknown, waits};
+pub use crate::model::{bounded, failure_queue, gate, log, sharing, steps, successor_lanes, unknown, waits};
 pub use crate::rules::debounce::is_replaced_by;
 pub use crate::rules::deliver::delivery_record;
 pub use crate::rules::demand::MAX_DEMAND;
 pub use crate::rules::enqueue::shrinking;
 pub use crate::rules::timeouts::timed_out;
 pub use crate::rules::turns::TURN_PREFIX;
+pub use crate::rules::waits::{
+    Deadline, KnownWait, PendingWait, SavedSteps, WaitAnswer, WaitCall, WaitQuestion, known_waits, resolve, suspension,
+};
 pub use crate::value::digest::{hex, sha256};
 pub use crate::value::envelope;
 pub use crate::value::error::{MAX_TIME_BYTES, check_length, check_size, if_found, if_supported};

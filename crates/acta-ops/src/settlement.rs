@@ -1,7 +1,7 @@
 //! Settlements as robots write them, over HTTP or on a wave processor's stdout.
 
 use acta_core::history::EndReason;
-use acta_core::internal::Interruption;
+use acta_core::internal::{Interruption, PendingWait, suspension};
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Error, JobId, Json, Name, Result, Span, Timestamp};
@@ -45,6 +45,9 @@ pub struct SettlementInput {
     until: Option<Timestamp>,
     /// The signal to wait for.
     signal: Option<Name>,
+    /// Instead of `signal` and `until`: each `pending` of the run. The job wakes when the first of them ends.
+    #[serde(default)]
+    waits: Vec<PendingWait>,
     /// Why a release or a snooze gives the job back: `shut-down`, `outage`, `interrupted`, `batch-failed`, `held`,
     /// `missing-key` or `not-started`. It may have a `message` and a `code`.
     reason: Option<EndReason>,
@@ -55,11 +58,28 @@ impl SettlementInput {
     pub const FIELDS: [&str; 11] =
         ["id", "fence", "outcome", "output", "kind", "message", "code", "details", "retryAfter", "until", "signal"];
 
+    /// Whether [`SettlementInput::join_waits`] needs to know if the ledger can wait for any signal.
+    pub fn has_several_waits(&self) -> bool {
+        self.waits.len() > 1
+    }
+
+    /// Replaces the `waits` of a wait with the outcome that serves them all.
+    pub fn join_waits(&mut self, now: Timestamp, can_wait_for_any: bool) {
+        if self.outcome != OutcomeName::Wait || self.waits.is_empty() {
+            return;
+        }
+        match suspension(&std::mem::take(&mut self.waits), now, can_wait_for_any) {
+            Outcome::Wait { until, signal } => (self.until, self.signal) = (until, signal),
+            Outcome::Snooze(until) => (self.outcome, self.until) = (OutcomeName::Snooze, Some(until)),
+            _ => {}
+        }
+    }
+
     /// The fields that are given but do not apply to the outcome.
     pub fn ignored(&self) -> Vec<&'static str> {
         use OutcomeName::{Failed, Release, Snooze, Succeeded, Wait};
         let described: &[_] = if self.reason.is_some() { &[Failed, Release, Snooze] } else { &[Failed] };
-        let fields: [(_, _, &[_]); 9] = [
+        let fields: [(_, _, &[_]); 10] = [
             ("output", self.output.is_some(), &[Succeeded]),
             ("kind", self.kind.is_some(), &[Failed]),
             ("message", self.message.is_some(), described),
@@ -68,6 +88,7 @@ impl SettlementInput {
             ("retryAfter", self.retry_after.is_some(), &[Failed]),
             ("until", self.until.is_some(), &[Snooze, Wait]),
             ("signal", self.signal.is_some(), &[Wait]),
+            ("waits", !self.waits.is_empty(), &[Wait]),
             ("reason", self.reason.is_some(), &[Release, Snooze]),
         ];
         let ignored =

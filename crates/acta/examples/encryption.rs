@@ -33,7 +33,7 @@ async fn approve(Approve { tenant, account }: Approve, context: Context) -> Resu
     let account = context.step("normalise", async move || Ok(account.replace(' ', ""))).await?;
     let approval: Option<Value> = context.named("approval").wait_signal("approved", None).await?;
     context.spawn("payment", &[Pay { tenant, account }]).await?;
-    let payment = context.wait_for_children().await?.results().next().await?;
+    let payment = context.named("children").wait_for_children().await?.results().next().await?;
     Ok(json!({ "approval": approval, "payment": payment.and_then(|payment| payment.output) }))
 }
 

@@ -1,7 +1,8 @@
 //! The context passed to a job handler.
 
 mod children;
-mod sleeps;
+mod files;
+mod progress;
 mod steps;
 mod waits;
 
@@ -16,11 +17,11 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use acta_core::history::EndReason;
-use acta_core::internal::Interruption;
+use acta_core::internal::{Interruption, SavedSteps};
 use acta_core::job::FailureKind;
 use acta_core::store::{Claimant, Failure, JobUpdate, Outcome, Report};
 use acta_core::worker::{StopReason, Ticket};
-use acta_core::{Clock, FailedJob, JobId, Json, Name, Namespace, Result, Span, Store, Timestamp, Traceparent};
+use acta_core::{Clock, FailedJob, JobId, Name, Namespace, Result, Span, Store, Timestamp, Traceparent};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -43,8 +44,8 @@ struct Inner {
     job: acta_core::Job,
     stop_signal: Arc<StopSignal>,
     /// The saved step results, loaded on first use.
-    kept: OnceCell<Mutex<BTreeMap<String, Json>>>,
-    trail: Mutex<steps::Trail>,
+    kept: OnceCell<Mutex<SavedSteps>>,
+    progress: Mutex<progress::RunProgress>,
     /// The number of steps and waits in progress, excluding any that are only waiting for the others.
     busy: watch::Sender<isize>,
     /// The outcome, whatever the handler returns, once it has met a value that cannot be decrypted.
@@ -82,14 +83,14 @@ const SILENCE: Duration = Duration::from_secs(2);
 
 impl Context {
     pub(crate) fn new(queue: QueueHandle, job: acta_core::Job, stop_signal: Arc<StopSignal>) -> Self {
-        let (kept, trail, busy, undecrypted) = Default::default();
+        let (kept, progress, busy, undecrypted) = Default::default();
         Self {
             inner: Arc::new(Inner {
                 queue,
                 job,
                 stop_signal,
                 kept,
-                trail,
+                progress,
                 busy,
                 undecrypted,
                 held_until: OnceLock::new(),

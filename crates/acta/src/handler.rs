@@ -21,6 +21,9 @@ use crate::job::{Job, definition_of};
 use crate::middleware::{Middleware as _, Next};
 use crate::stop_signal::StopSignal;
 
+/// The code of a failure whose cause is a result that the ledger refuses.
+pub(crate) const UNSTORABLE: &str = "output";
+
 /// The handler of one job name.
 #[derive(Clone)]
 pub(crate) struct Handler {
@@ -106,6 +109,9 @@ impl Handler {
                 } else if let Some(until) = held.filter(|until| *outcome == Outcome::Snooze(*until)) {
                     *outcome = Interruption::new(EndReason::Held, "the handler has held a limit").until(until).into();
                 }
+                if matches!(outcome, Outcome::Failed(_)) {
+                    Box::pin(context.note_error_path()).await;
+                }
                 stack.encryption.encrypt_outcome(context.id(), outcome);
             }
             outcomes
@@ -144,6 +150,7 @@ async fn after_completion(context: &Context, success: Outcome, returned: Outcome
 
 /// Decodes the payload. A retry cannot fix invalid input, so an error is a business failure.
 pub(crate) fn decode<J: Job>(context: &Context) -> Result<J, Failure> {
+    check_not_unstorable(context.job())?;
     let mut text = serde_json::Deserializer::from_str(context.job().identity.payload.as_str());
     serde_path_to_error::deserialize(&mut text).map_err(|error| {
         let (path, why) = (error.path(), misfit(error.inner(), context.encryption().has_keys()));
@@ -154,21 +161,34 @@ pub(crate) fn decode<J: Job>(context: &Context) -> Result<J, Failure> {
 
 /// Converts a handler's result. A value that serialises to `null`, such as `()` or `None`, stores no output.
 pub(crate) fn outcome_of<T: Serialize>(result: Result<T, JobError>) -> Outcome {
-    let written = match result {
-        Ok(output) => serde_json::to_string(&output).map_err(JobError::from),
-        Err(error) => Err(error),
-    };
-    match written {
-        Ok(text) if text == "null" => Outcome::Succeeded(None),
-        Ok(text) => Json::new(text).map_or_else(|error| unstorable(&error), |output| Outcome::Succeeded(Some(output))),
+    match result.map(|output| serde_json::to_string(&output)) {
+        Ok(Ok(text)) if text == "null" => Outcome::Succeeded(None),
+        Ok(Ok(text)) => {
+            Json::new(text).map_or_else(|error| unstorable(&error), |output| Outcome::Succeeded(Some(output)))
+        }
+        Ok(Err(error)) => unstorable(&error),
         Err(error) => error.into_outcome(),
     }
 }
 
-/// The outcome of a handler whose output is refused.
-pub(crate) fn unstorable(error: &Error) -> Outcome {
+/// The outcome of a handler whose output is refused. A retry would repeat the work, and be refused too.
+pub(crate) fn unstorable(error: &impl std::fmt::Display) -> Outcome {
     let message = format!("the handler succeeded, but its output cannot be stored: {error}");
-    Outcome::Failed(Failure { code: Some("output".into()), ..Failure::new(FailureKind::System, message) })
+    JobError::business(UNSTORABLE, message).into_outcome()
+}
+
+/// A job queue retries even business failures, but work whose result could not be stored must not run again.
+fn check_not_unstorable(job: &acta_core::Job) -> Result<(), Failure> {
+    match &job.detail.exception {
+        Some(last)
+            if job.standing.attempts > 1
+                && last.kind == FailureKind::Business
+                && last.code.as_deref() == Some(UNSTORABLE) =>
+        {
+            Err(Failure { code: last.code.clone(), ..Failure::new(FailureKind::Business, last.message.clone()) })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The outcome of a handler that panicked or was aborted.

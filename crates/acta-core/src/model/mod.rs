@@ -27,6 +27,7 @@ pub(crate) mod search;
 pub mod sharing;
 pub(crate) mod spec;
 pub(crate) mod stats;
+pub mod steps;
 pub mod successor_lanes;
 pub(crate) mod transition;
 pub mod trend;

@@ -41,6 +41,7 @@ mod spawn;
 mod suspects;
 pub(crate) mod timeouts;
 pub(crate) mod turns;
+pub(crate) mod waits;
 
 pub use crate::value::digest::digest;
 pub(crate) use enqueue::check_batch_size;

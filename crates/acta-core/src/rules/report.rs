@@ -3,7 +3,7 @@
 use super::fencing::{Ownership, Refusal, claim_status};
 use super::{Rows, Rules};
 use crate::interface::{Beat, Claimant, Heartbeats, JobUpdate, Report};
-use crate::model::waits::{LOG_PREFIX, MAX_NOTES, NOTE_PREFIX};
+use crate::model::steps::{MAX_NOTES, StepName};
 use crate::model::{Event, Facts, JobState, MAX_PER_CALL, Presence, Registered, WorkerInfo, check_lease};
 use crate::value::{Error, JobId, Result};
 
@@ -81,8 +81,8 @@ impl<R: Rows> Rules<'_, R> {
                 if names.contains(name) {
                     return Ok(());
                 }
-                let notes = names.iter().filter(|saved| saved.starts_with(NOTE_PREFIX)).count();
-                if name.starts_with(NOTE_PREFIX) {
+                let notes = names.iter().filter(|saved| StepName::parse(saved).is_note()).count();
+                if StepName::parse(name).is_note() {
                     crate::value::check_size("number of steps for waits", notes + 1, MAX_NOTES)?;
                 } else {
                     crate::value::check_size("number of steps", names.len() - notes + 1, MAX_PER_CALL)?;
@@ -109,7 +109,7 @@ impl JobUpdate {
             Self::Started => {}
             Self::Progress(text) => crate::value::check_length("progress", text, MAX_PROGRESS)?,
             Self::Step { name, .. } => {
-                let is_reserved = name.starts_with(LOG_PREFIX) || name.starts_with(crate::model::SPAWN_PREFIX);
+                let is_reserved = matches!(StepName::parse(name), StepName::Entry(_) | StepName::Spawn(_));
                 if name.is_empty() || name.len() > 200 || name.contains('\0') || is_reserved {
                     let why = "must be 1 to 200 bytes and must not start with \"wait:\" or \"acta.spawn:\", which are reserved";
                     return Err(Error::invalid("step", name, why));

@@ -3,7 +3,7 @@
 use super::operate::refused;
 use super::{Rows, Rules};
 use crate::interface::{Action, Amendments, Delivered, Operated, Operation};
-use crate::model::waits::{LOG_PREFIX, NOTE_PREFIX, SLEEP_PREFIX};
+use crate::model::steps::StepName;
 use crate::model::{JobState, KeyRecord, request_key, waits};
 use crate::rules::deliver::delivery_record;
 use crate::value::{JobId, Json, Label, Name, Result, digest_text, sha256};
@@ -32,12 +32,13 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Saves a signal's payload, or a timeout, for the handler's next run.
     fn log_wait(&mut self, row: u64, signal: &Name, payload: Option<&Json>) -> Result<()> {
-        let earlier = self.rows.step_names(row)?.iter().filter(|name| name.starts_with(LOG_PREFIX)).count();
+        let names = self.rows.step_names(row)?;
+        let number = 1 + names.iter().filter(|name| matches!(StepName::parse(name), StepName::Entry(_))).count();
         let value = match payload {
             Some(payload) => format!(r#"{{"signal":"{signal}","payload":{payload}}}"#),
             None => format!(r#"{{"signal":"{signal}","timedOut":true}}"#),
         };
-        self.rows.save_step(row, &format!("{LOG_PREFIX}{}", earlier + 1), &Json::trusted(value))
+        self.rows.save_step(row, &StepName::Entry(&number.to_string()).to_string(), &Json::trusted(value))
     }
 
     /// Tells a sleeping job's handler that an operator has replaced its deadline. It would otherwise sleep again.
@@ -45,7 +46,10 @@ impl<R: Rows> Rules<'_, R> {
         let until = job.settled.and_then(|settled| settled.run_at);
         let Some(note) = until.map(waits::woken_note) else { return Ok(()) };
         let steps = self.rows.step_names(row)?;
-        let has_slept = steps.iter().any(|name| name.starts_with(SLEEP_PREFIX) || name.starts_with(NOTE_PREFIX));
+        let has_slept = steps
+            .iter()
+            .map(|name| StepName::parse(name))
+            .any(|name| name.is_note() || matches!(name, StepName::UnnamedSleep(_)));
         if has_slept && !steps.contains(&note) {
             self.rows.save_step(row, &note, &Json::trusted("true"))?;
         }

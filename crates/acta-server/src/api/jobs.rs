@@ -1,6 +1,9 @@
 //! Reading jobs.
 
+use std::collections::BTreeMap;
+
 use acta::ops::{Diagnosis, HistoryEntry, JobView, ScanProgress};
+use acta_core::internal::KnownWait;
 use acta_core::{Item, Span};
 use acta_ops::filter::Filter;
 use acta_ops::import::Format;
@@ -179,11 +182,15 @@ struct Steps {
     items: Vec<Step>,
     /// Whether the job can wait for `acta.signals`, which stands for any signal.
     waits_for_any: bool,
+    /// What `POST /jobs/{id}/waits` would answer without saving anything, by `KIND:COUNT:SIGNAL:LABEL`.
+    known: BTreeMap<String, KnownWait>,
 }
 
 async fn steps(State(app): AppState, Job(found): Job) -> Reply<Steps> {
-    let items = app.ledger.jobs().steps(found.id()).await?.into_iter().map(|(name, value)| Step { name, value });
-    Ok(Json(Steps { items: items.collect(), waits_for_any: app.ledger.jobs().can_wait_for_any().await? }))
+    let (jobs, steps) = (app.ledger.jobs(), app.ledger.jobs().steps(found.id()).await?);
+    let known = jobs.known_waits(&found, &steps);
+    let items = steps.into_iter().map(|(name, value)| Step { name, value }).collect();
+    Ok(Json(Steps { items, waits_for_any: jobs.can_wait_for_any().await?, known }))
 }
 
 #[derive(Deserialize, ToSchema)]

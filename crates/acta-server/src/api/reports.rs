@@ -1,6 +1,7 @@
 //! What robots report about a job that they hold.
 
 use acta::ops::JobView;
+use acta_core::internal::{WaitAnswer, WaitQuestion};
 use acta_core::store::JobUpdate;
 use acta_core::{Label, Name, Span, Timestamp};
 use axum::Json;
@@ -27,6 +28,14 @@ pub(super) fn routes() -> Vec<Route> {
         route("POST /jobs/{id}/steps saveStep", ROBOT, step, "Save a step's result; the first one under a name stays")
             .body::<StepReport>()
             .no_content("Recorded."),
+        route(
+            "POST /jobs/{id}/waits resolveWait",
+            ROBOT,
+            wait,
+            "Decide what a handler does at a wait or a patch; send a job's questions one at a time",
+        )
+        .body::<WaitRequest>()
+        .returns::<WaitAnswer>(),
         route("POST /jobs/{id}/logs appendLog", ROBOT, log, "Append to a job's log")
             .body::<TextReport>()
             .no_content("Recorded."),
@@ -110,6 +119,24 @@ async fn step(
         JobUpdate::Step { name: body.name.to_string(), value: body.value },
     )
     .await
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct WaitRequest {
+    robot: Label,
+    fence: u64,
+    question: WaitQuestion,
+}
+
+async fn wait(
+    State(app): AppState,
+    caller: Caller,
+    Job(found): Job,
+    Body(body): Body<WaitRequest>,
+) -> Reply<WaitAnswer> {
+    let claimant = claimant(&caller.robot(body.robot)?, body.fence);
+    Ok(Json(app.ledger.jobs().resolve_wait(&found, claimant, &body.question).await?))
 }
 
 /// Appends to a job's log. The latest claim may do so even after it has settled.

@@ -79,6 +79,16 @@ struct ClaimRequest {
     names: Option<Names>,
     /// How long to wait for a job, up to 60s.
     wait: Option<Span>,
+    #[expect(dead_code, reason = "parsing it is the check")]
+    protocol: Option<Protocol>,
+}
+
+/// The version of this API that the worker needs, so that an older server refuses it before it has a job.
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+enum Protocol {
+    /// The server resolves waits.
+    #[serde(rename = "2")]
+    Second,
 }
 
 /// Describes a [`ClaimRequest`] inside a settle, where it cannot wait and its robot is the settle's by default.
@@ -180,6 +190,7 @@ struct QueuesClaimRequest {
     lease: Option<Span>,
     /// How long to wait for a job, up to 60s.
     wait: Option<Span>,
+    protocol: Option<Protocol>,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -209,7 +220,8 @@ async fn claim_first(
 ) -> Result<Response, Problem> {
     let (robot, wait, mut asked) = (caller.robot(request.robot)?, polls::checked_wait(request.wait)?, Vec::new());
     for (index, QueueClaim { queue, names, count }) in request.queues.into_iter().enumerate() {
-        let one = ClaimRequest { robot: None, count, lease: request.lease, names, wait: None };
+        let one =
+            ClaimRequest { robot: None, count, lease: request.lease, names, wait: None, protocol: request.protocol };
         let claim = one.into_claim(&app.ledger.queue_at(&queue).claims(), robot.clone(), headers.clone());
         let claim = caller.require_queue(&queue).and(claim).map_err(|problem| problem.within("queues", index))?;
         asked.push((queue, claim));
@@ -302,9 +314,12 @@ async fn settle(
     caller: Caller,
     Queue(queue): Queue,
     headers: ClaimHeaders,
-    Body(request): Body<SettleRequest>,
+    Body(mut request): Body<SettleRequest>,
 ) -> Reply<Settled> {
     let robot = caller.robot(request.robot)?;
+    let has_several_waits = request.settlements.iter().any(SettlementInput::has_several_waits);
+    let can_wait_for_any = has_several_waits && app.ledger.jobs().can_wait_for_any().await?;
+    request.settlements.iter_mut().for_each(|input| input.join_waits(app.now(), can_wait_for_any));
     let inputs: Vec<_> = request.settlements.iter().map(|input| (input.id.clone(), input.ignored())).collect();
     let settlement = |input: SettlementInput| {
         let fence = input.fence.ok_or_else(|| Problem::invalid("fence", "send the fence that the claim returned"))?;

@@ -3,9 +3,10 @@
 use acta::internal::timeline::Timeline;
 use acta::ops::{Amendment, Attachment, Cause, CauseCode, Import, JobAction, JobView, SummaryOptions};
 use acta_core::internal::if_supported;
-use acta_core::internal::waits::{self, NOTE_PREFIX};
+use acta_core::internal::steps::StepName;
+use acta_core::internal::waits;
 use acta_core::store::{Action, Found};
-use acta_core::workflow::{DEPENDENCY_FAILED, PARENT_CANCELLED, SPAWN_PREFIX, WAIT_PREFIX};
+use acta_core::workflow::{DEPENDENCY_FAILED, PARENT_CANCELLED};
 use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as LifecycleState, Timestamp};
 use askama::Template;
 use axum::extract::State;
@@ -79,9 +80,10 @@ impl JobPage {
 
     /// The steps of the handler, with its named sleeps. Spawns are shown as children.
     fn own_steps(&self) -> Vec<(String, &Json)> {
-        let shown = |name: &str| match name.strip_prefix(NOTE_PREFIX) {
-            Some(note) => note.strip_prefix("sleep:")?.split_once(':').map(|(_, name)| format!("sleep: {name}")),
-            None => (!name.starts_with(SPAWN_PREFIX) && !name.starts_with(WAIT_PREFIX)).then(|| name.to_owned()),
+        let shown = |name: &str| match StepName::parse(name) {
+            StepName::Sleep(id) => id.split_once(':').map(|(_, name)| format!("sleep: {name}")),
+            StepName::Spawn(_) | StepName::UnnamedChildren(_) => None,
+            other => (!other.is_note()).then(|| name.to_owned()),
         };
         self.steps.iter().filter_map(|(name, value)| Some((shown(name)?, value))).collect()
     }

@@ -1,9 +1,9 @@
 //! A handler's children and dependencies.
 
+use acta_core::internal::WaitQuestion;
 use acta_core::store::{Claimant, JobBatch};
-use acta_core::workflow::{ChildCounts, LinkQuery, Relation, SPAWN_PREFIX, Spawn, Spawned, WAIT_PREFIX};
+use acta_core::workflow::{ChildCounts, LinkQuery, Relation, SPAWN_PREFIX, Spawn, Spawned};
 
-use super::waits::Pending;
 use super::{Context, Wait};
 use crate::ops::JobResults;
 use crate::{Job, JobError, JobSet, Prepared};
@@ -62,13 +62,13 @@ impl Context {
 
     async fn add_children(&self, step: &str, jobs: JobSet, detached: bool) -> Result<Spawned, JobError> {
         let (name, _busy) = (format!("{SPAWN_PREFIX}{step}"), self.operation());
-        let spawned = match self.kept(&name).await? {
+        let spawned = match self.reach(&name).await? {
             Some(saved) => Spawned::from_step(&saved)?,
             None => self.spawn_anew(&name, step, jobs, detached).await?,
         };
         self.pass(&name);
-        let mut trail = self.trail();
-        trail.children = trail.children.max(spawned.children);
+        let mut run = self.run();
+        run.children = run.children.max(spawned.children);
         Ok(spawned)
     }
 
@@ -81,18 +81,14 @@ impl Context {
             Spawn::new(queue.namespace.clone(), self.id().clone(), Claimant::fence(self.fence()), step, batch);
         spawn.detached = detached;
         let spawned = self.with_retries(|| queue.store.spawn(spawn.clone())).await?;
-        self.remember(name, acta_core::Json::trusted(serde_json::to_string(&spawned)?)).await.map(|()| spawned)
+        self.remember(name, acta_core::Json::trusted(serde_json::to_string(&spawned)?)).await?;
+        Ok(spawned)
     }
 
     /// [`Wait::wait_for_children`] without a name.
+    #[deprecated(note = "give the wait a name with `Context::named`")]
     pub async fn wait_for_children(&self) -> Result<Children, JobError> {
         self.unnamed().wait_for_children().await
-    }
-
-    async fn spawned_so_far(&self) -> Result<u64, JobError> {
-        let steps = self.saved().await?;
-        let mut spawns = steps.iter().filter(|(name, _)| name.starts_with(SPAWN_PREFIX));
-        spawns.try_fold(0, |most, (_, value)| Ok(Spawned::from_step(value)?.children.max(most)))
     }
 }
 
@@ -100,21 +96,8 @@ impl Wait<'_> {
     /// Waits until all children spawned so far have finished. The handler then runs again, once. If they have finished
     /// already, or there are none, this returns at once.
     pub async fn wait_for_children(self) -> Result<Children, JobError> {
-        let (context, _busy) = (self.context, self.context.operation());
-        let _open = self.open("children")?;
-        let numbered = || format!("{WAIT_PREFIX}{}", context.trail().count(WAIT_PREFIX.into()));
-        let step = self.note("children")?.unwrap_or_else(numbered);
-        let so_far = if context.kept(&step).await?.is_some() { 0 } else { context.spawned_so_far().await? };
-        // A changed handler may now have another spawn before this wait.
-        let covered = context.keep(&step, so_far).await?.max(context.trail().children);
-        let mut counts = ChildCounts::default();
-        if covered > 0 {
-            let store = &context.queue().store;
-            counts = context.with_retries(|| store.child_counts(context.id().clone(), Some(covered))).await?;
-        }
-        if counts.unfinished > 0 {
-            return Err(context.leave(Pending::Children).await);
-        }
-        Ok(Children { context: context.clone(), counts })
+        let question = |call| WaitQuestion::Children { call, spawned: self.context.run().children };
+        let counts = Box::pin(self.pass("children".into(), question)).await?.children.unwrap_or_default();
+        Ok(Children { context: self.context.clone(), counts })
     }
 }

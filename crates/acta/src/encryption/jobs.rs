@@ -5,10 +5,9 @@ use std::borrow::Cow;
 use acta_core::history::EndReason;
 use acta_core::internal::Interruption;
 use acta_core::internal::envelope::{Envelope, MEMBER, is_encrypted};
-use acta_core::internal::waits::{LOG_PREFIX, NOTE_PREFIX, PATCH_PREFIX, SLEEP_PREFIX};
+use acta_core::internal::steps::StepName;
 use acta_core::job::FailureKind;
 use acta_core::store::{Action, Amendment, Failure, JobSpec, JobUpdate, Outcome, Restart};
-use acta_core::workflow::{SPAWN_PREFIX, WAIT_PREFIX};
 use acta_core::{Error, Job, JobId, Json, Result, Span, Timestamp};
 use acta_store::internal::health::Recurring;
 use indexmap::IndexMap;
@@ -19,8 +18,6 @@ use crate::ops::JobAction;
 
 /// The delay for a missing key on a server of format 13. Later ones choose it themselves.
 const FALLBACK_DELAY_MS: i64 = 30_000;
-/// The prefixes of the engine's steps, which hold only times, names and counts.
-const OWN_STEPS: [&str; 5] = [NOTE_PREFIX, PATCH_PREFIX, SLEEP_PREFIX, SPAWN_PREFIX, WAIT_PREFIX];
 
 impl Encryption {
     pub(crate) fn encrypt_jobs(&self, jobs: &mut [JobSpec]) -> Result<()> {
@@ -42,7 +39,7 @@ impl Encryption {
 
     pub(crate) fn encrypt_update(&self, id: &JobId, update: &mut JobUpdate) -> Result<()> {
         match update {
-            JobUpdate::Step { name, value } if !OWN_STEPS.iter().any(|own| name.starts_with(own)) => {
+            JobUpdate::Step { name, value } if StepName::parse(name).has_application_value() => {
                 self.encrypt(&format!("{id} {name}"), value)
             }
             _ => Ok(()),
@@ -94,7 +91,7 @@ impl Encryption {
 
     /// Decrypts a step, or the signal that it has logged.
     pub(crate) fn decrypt_step(&self, name: &str, value: &Json) -> Result<Json> {
-        if name.starts_with(LOG_PREFIX)
+        if matches!(StepName::parse(name), StepName::Entry(_))
             && let Ok(mut entry) = serde_json::from_str::<IndexMap<String, Json>>(value.as_str())
             && let Some(payload) = entry.get_mut("payload").filter(|payload| is_encrypted(payload))
         {

@@ -3,7 +3,6 @@
 use std::collections::{HashMap, HashSet};
 
 use acta_core::history::Entry;
-use acta_core::internal::{if_supported, waits};
 use acta_core::store::JobQuery;
 use acta_core::{Error, Family, JobId, Json, Label, Name, Namespace, Result};
 
@@ -158,12 +157,6 @@ impl Jobs {
             *value = self.ledger.encryption().decrypt_step(name, value)?;
         }
         Ok(steps)
-    }
-
-    /// Whether a job can wait for any signal, and not only for one of a given name.
-    #[doc(hidden)]
-    pub async fn can_wait_for_any(&self) -> Result<bool> {
-        if_supported(self.ledger.store().format().await.map(waits::can_wait_for_any))
     }
 
     /// A job's log from a byte offset on.

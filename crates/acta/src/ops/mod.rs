@@ -49,7 +49,8 @@ mod settings;
 mod storage;
 mod summary;
 mod suspensions;
-pub(crate) mod workers;
+pub(crate) mod waits;
+mod workers;
 
 pub use acta_core::explain::{Cause, CauseCode, Diagnosis, Suspension};
 pub use acta_core::store::{Action, Amendment, JobQuery, JobSpec, Restart};

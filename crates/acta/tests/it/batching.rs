@@ -1,5 +1,7 @@
 //! Handlers that take several jobs in one call.
 
+#![expect(deprecated, reason = "unnamed waits must keep working")]
+
 use std::sync::mpsc::channel;
 use std::time::Duration;
 

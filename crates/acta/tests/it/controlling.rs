@@ -1,5 +1,7 @@
 //! Timeouts, kept steps and keyed signals, through a worker.
 
+#![expect(deprecated, reason = "unnamed waits must keep working")]
+
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

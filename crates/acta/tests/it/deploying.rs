@@ -1,5 +1,7 @@
 //! Handlers that change between the runs of a job, or wait in parallel branches.
 
+#![expect(deprecated, reason = "unnamed waits must keep working")]
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -102,8 +104,6 @@ async fn run_one(op: Op, context: &Context, shared: &Arc<Shared>) -> Result<Opti
             };
             context.step(name, work).await?;
         }
-        // These two stand for different lines of code.
-        Sleep("_long", length) => context.sleep(seconds(length)).await?,
         Sleep(label, length) if label.starts_with('_') => context.sleep(seconds(length)).await?,
         Sleep(name, length) => context.named(name).sleep(seconds(length)).await?,
         Computed(_, period) => {
@@ -262,11 +262,11 @@ async fn an_explanation_names_the_signals_of_parallel_waits() {
 }
 
 #[tokio::test]
-async fn a_deploy_ends_no_unnamed_sleep_early() {
+async fn an_unnamed_sleep_is_known_by_its_length_or_by_the_step_before_it() {
     let (short, long) = (Sleep("_short", 10), Sleep("_long", 1000));
     let with_step = vec![short.clone(), Step("s"), long.clone()];
     let cases = [
-        (vec![short.clone(), long.clone()], 5, vec![long.clone()], 1000),
+        (vec![short.clone(), long.clone()], 5, vec![long.clone()], 10),
         (vec![short.clone(), long.clone()], 50, vec![long.clone()], 1010),
         (with_step.clone(), 5, vec![Step("s"), long.clone()], 1010),
         (vec![long.clone()], 5, vec![Step("s"), long.clone()], 1000),
@@ -356,7 +356,7 @@ async fn an_unnamed_wait_that_has_moved_stops_the_job() {
         (vec![Step("draft"), Step("pay"), approve("_other")], Some(r#"before the step "pay", and now comes after it"#)),
         (
             vec![approve("_other"), Step("draft"), approve("_one")],
-            Some(r#"after the step "draft", and now comes without"#),
+            Some(r#"after the step "draft", which no longer comes"#),
         ),
         (vec![Step("draft"), Step("new"), approve("_one"), Step("newer"), Step("pay"), Sleep("rest", 10)], None),
     ];
@@ -440,6 +440,28 @@ async fn a_patch_is_on_for_a_new_job_beside_another_branch() {
     let trial = Trial::start(vec![Parallel(branches)]).await;
     trial.finish().await;
     assert_eq!((trial.value("p"), trial.passed(["p"])), (Some(1), [Some(10)]));
+}
+
+#[tokio::test]
+async fn a_patch_is_on_for_a_new_job_that_has_saved_a_step_on_its_error_path() {
+    // An old job has ignored the failure and gone on, so it was past the patch.
+    for (rethrows, expected) in [(true, "true"), (false, "false")] {
+        let test = TestLedger::new();
+        let worker = Worker::new(test.ledger(), Script::QUEUE).handle(move |_: Script, context: Context| async move {
+            let is_first = context.fence() == 1;
+            let charge = async move || if is_first { Err(JobError::system("declined")) } else { Ok(()) };
+            if let Err(error) = context.step("charge", charge).await {
+                context.step("notify", async || Ok(())).await?;
+                if rethrows {
+                    return Err(error);
+                }
+                context.named("rest").sleep(Duration::from_secs(1)).await?;
+            }
+            context.patched("p").await
+        });
+        let id = test.ledger().prepare(&Script).max_attempts(2).enqueue().await.unwrap().id;
+        assert_eq!(test.finish(&[&worker], &id).await.unwrap().output.unwrap().as_str(), expected);
+    }
 }
 
 #[tokio::test]

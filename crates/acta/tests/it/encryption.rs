@@ -1,5 +1,7 @@
 //! Client-side encryption.
 
+#![expect(deprecated, reason = "unnamed waits must keep working")]
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! The `TestLedger` helper for application tests.
 
+#![expect(deprecated, reason = "unnamed waits must keep working")]
+
 use std::time::Duration;
 
 use acta::testing::TestLedger;

@@ -1,5 +1,7 @@
 //! Durable sleeps, waits and steps. Completed steps are not repeated when a job resumes.
 
+#![expect(deprecated, reason = "unnamed waits must keep working")]
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;

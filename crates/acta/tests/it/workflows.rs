@@ -1,5 +1,7 @@
 //! Children, dependencies and retries of workflows, through workers.
 
+#![expect(deprecated, reason = "unnamed waits must keep working")]
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 

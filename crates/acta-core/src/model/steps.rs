@@ -1,0 +1,130 @@
+//! The names under which steps are saved. Any language and any later release can resume a job from them.
+
+use std::fmt;
+
+use crate::model::{SPAWN_PREFIX, WAIT_PREFIX};
+use crate::value::sha256;
+
+/// The prefix of *notes*, the steps that only keep track of waits.
+const NOTE_PREFIX: &str = "acta.wait:";
+/// Notes have a limit of their own, so that a job can have as many waits as steps.
+pub(crate) const MAX_NOTES: usize = 30_000;
+
+/// What a saved step stands for. The *id* of a wait is `<count>:<label>`, or `<count>:<signal>:<label>`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StepName<'n> {
+    /// The result of a handler's step.
+    Handler(&'n str),
+    /// The same, if Python has to await it although the step's function is not async.
+    Awaited(&'n str),
+    /// The children that a spawn has added.
+    Spawn(&'n str),
+    /// Whether the job takes the new branch of the patch with this label.
+    Patch(&'n str),
+    /// The numbered entry of the log of signals and timeouts, which only the ledger writes.
+    Entry(&'n str),
+    /// The first deadline of the unnamed sleep with this number.
+    UnnamedSleep(&'n str),
+    /// How many children the unnamed wait with this number covers.
+    UnnamedChildren(&'n str),
+    /// The deadline of the sleep with this id.
+    Sleep(&'n str),
+    /// How many children the wait with this id covers.
+    Children(&'n str),
+    /// `<number>:<index>`: one of the unnamed sleeps that have had this number.
+    Slot(&'n str),
+    /// An operator has ended the sleep with this deadline, in milliseconds.
+    Woken(&'n str),
+    /// The deadline of the wait for a signal with this id.
+    Begun(&'n str),
+    /// The entry that has ended that wait.
+    Ended(&'n str),
+    /// The step that has followed that wait, if the wait has no name.
+    Next(&'n str),
+    /// The whole name of a step that was saved inside others.
+    Inner(&'n str),
+    /// The steps around it.
+    Outer(&'n str),
+    /// A note that this release does not know.
+    OtherNote(&'n str),
+}
+
+impl<'n> StepName<'n> {
+    /// Tells the kind of a saved step.
+    pub fn parse(name: &'n str) -> Self {
+        let kinds: [fn(&'n str) -> Self; 16] = [
+            Self::Awaited,
+            Self::Spawn,
+            Self::Patch,
+            Self::Entry,
+            Self::UnnamedSleep,
+            Self::UnnamedChildren,
+            Self::Sleep,
+            Self::Children,
+            Self::Slot,
+            Self::Woken,
+            Self::Begun,
+            Self::Ended,
+            Self::Next,
+            Self::Inner,
+            Self::Outer,
+            Self::OtherNote,
+        ];
+        let matching = |kind: fn(&'n str) -> Self| name.strip_prefix(kind("").parts().0).map(kind);
+        kinds.into_iter().find_map(matching).unwrap_or(Self::Handler(name))
+    }
+
+    /// The prefix of its kind, and the rest.
+    pub fn parts(self) -> (&'static str, &'n str) {
+        match self {
+            Self::Handler(rest) => ("", rest),
+            Self::Awaited(rest) => ("acta.await:", rest),
+            Self::Spawn(rest) => (SPAWN_PREFIX, rest),
+            Self::Patch(rest) => ("acta.patch:", rest),
+            Self::Entry(rest) => ("wait:", rest),
+            Self::UnnamedSleep(rest) => ("sleep:", rest),
+            Self::UnnamedChildren(rest) => (WAIT_PREFIX, rest),
+            Self::Sleep(rest) => ("acta.wait:sleep:", rest),
+            Self::Children(rest) => ("acta.wait:children:", rest),
+            Self::Slot(rest) => ("acta.wait:slot:", rest),
+            Self::Woken(rest) => ("acta.wait:woken:", rest),
+            Self::Begun(rest) => ("acta.wait:until:", rest),
+            Self::Ended(rest) => ("acta.wait:end:", rest),
+            Self::Next(rest) => ("acta.wait:next:", rest),
+            Self::Inner(rest) => ("acta.wait:inner:", rest),
+            Self::Outer(rest) => ("acta.wait:outer:", rest),
+            Self::OtherNote(rest) => (NOTE_PREFIX, rest),
+        }
+    }
+
+    /// Whether it counts towards the limit of notes, and not towards that of steps.
+    pub fn is_note(self) -> bool {
+        self.parts().0.starts_with(NOTE_PREFIX)
+    }
+
+    /// Whether its value comes from the application. All others hold only times, names and counts.
+    pub fn has_application_value(self) -> bool {
+        matches!(self, Self::Handler(_) | Self::Awaited(_) | Self::Entry(_))
+    }
+
+    /// Whether every run that passes the place where it was saved comes to it again.
+    pub(crate) fn marks_a_place(self) -> bool {
+        match self {
+            Self::Sleep(_) | Self::Children(_) | Self::Begun(_) => true,
+            Self::Patch(_) => false,
+            other => !other.is_note(),
+        }
+    }
+}
+
+impl fmt::Display for StepName<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (prefix, rest) = self.parts();
+        write!(f, "{prefix}{rest}")
+    }
+}
+
+/// Replaces a long name with its digest, so that it fits in a step name of at most 200 bytes.
+pub fn short(name: &str) -> String {
+    if name.len() <= 64 { name.into() } else { sha256(name)[..32].into() }
+}

@@ -1,0 +1,44 @@
+//! Tells whether an earlier run of a job has gone past the place of a patch.
+
+use super::question::check_name;
+use super::{Resolver, WaitAnswer};
+use crate::model::steps::{StepName, short};
+use crate::value::Result;
+
+impl Resolver<'_> {
+    pub(super) fn patch(&mut self, name: &str, ahead: &[String], is_last_look: bool) -> Result<WaitAnswer> {
+        check_name("patch", name)?;
+        let label = short(name);
+        let step = StepName::Patch(&label);
+        let mut patched = self.get(step)?;
+        if patched.is_none() {
+            let is_new = !self.has_been_further(ahead)?;
+            // What lies ahead may belong to another branch.
+            if is_new || is_last_look {
+                patched = Some(self.keep(step, is_new)?);
+            }
+        }
+        Ok(WaitAnswer { patched, ..WaitAnswer::default() })
+    }
+
+    fn has_been_further(&self, ahead: &[String]) -> Result<bool> {
+        // The log is the only trace of the waits of a release that saves no deadlines.
+        let has_deadlines = self.names().any(|name| matches!(name, StepName::Begun(_)));
+        for step in ahead.iter().map(|name| StepName::parse(name)) {
+            let counts = step.marks_a_place() && !(has_deadlines && matches!(step, StepName::Entry(_)));
+            if counts && !self.is_skipped(step)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether no run comes to this step again, because it belongs to a step that has been saved since.
+    fn is_skipped(&self, step: StepName<'_>) -> Result<bool> {
+        let plain = if let StepName::Awaited(name) = step { StepName::Handler(name) } else { step };
+        let mut labels = [step, plain].into_iter().map(|name| short(&name.to_string()));
+        let Some(label) = labels.find(|label| self.has(StepName::Inner(label))) else { return Ok(false) };
+        let is_saved = |outer: &String| self.has(StepName::Handler(outer)) || self.has(StepName::Awaited(outer));
+        Ok(self.get::<Vec<String>>(StepName::Outer(&label))?.is_none_or(|outer| outer.iter().any(is_saved)))
+    }
+}

@@ -1,0 +1,48 @@
+//! Joins the waits of a run that are not over into the one outcome that the ledger takes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::interface::Outcome;
+use crate::model::CHILDREN_SIGNAL;
+use crate::model::waits::{ANY_SIGNAL, ANY_SIGNAL_OR_CHILDREN};
+use crate::value::{Name, Timestamp};
+
+/// A wait that is not over.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct PendingWait {
+    /// A sleep has none, and a wait for children has `acta.children`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal: Option<Name>,
+    /// Its deadline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<Timestamp>,
+}
+
+/// The outcome that wakes a job when the first of these waits ends.
+pub fn suspension(waits: &[PendingWait], now: Timestamp, can_wait_for_any: bool) -> Outcome {
+    let earliest = waits.iter().filter_map(|wait| wait.until).min();
+    let (children, signals): (Vec<_>, Vec<_>) = waits
+        .iter()
+        .filter_map(|wait| Some((wait.signal.as_ref()?, wait.until)))
+        .partition(|(name, _)| name.as_str() == CHILDREN_SIGNAL);
+    // Only the ledger knows whether a signal arrived before the deadline.
+    if let Some((name, until)) = signals.iter().find(|(_, until)| until.is_some_and(|at| at <= now)) {
+        return Outcome::Wait { until: *until, signal: Some((*name).clone()) };
+    }
+    // A wait for one signal must miss nothing, and must not log a timeout at a sleep's deadline.
+    let is_enough = |first: &Name| {
+        children.is_empty()
+            && signals.iter().all(|(name, _)| *name == first)
+            && signals.iter().any(|(_, until)| *until == earliest)
+    };
+    let signal = match signals.first() {
+        None if children.is_empty() => return Outcome::Snooze(earliest.unwrap_or(now)),
+        None => CHILDREN_SIGNAL,
+        Some((first, _)) if is_enough(first) || !can_wait_for_any => first.as_str(),
+        Some(_) if children.is_empty() => ANY_SIGNAL,
+        Some(_) => ANY_SIGNAL_OR_CHILDREN,
+    };
+    Outcome::Wait { until: earliest, signal: Some(Name::trusted(signal)) }
+}

@@ -1,0 +1,68 @@
+//! Matches each sleep to its saved deadline.
+
+use serde::{Deserialize, Serialize};
+
+use super::{PendingWait, Resolver, WaitAnswer, WaitCall};
+use crate::model::steps::{StepName, short};
+use crate::model::waits::woken_note;
+use crate::value::{Result, Timestamp};
+
+/// An unnamed sleep. Its number passes to another if the handler changes, or if branches run in another order.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Slot {
+    /// The duration that it first asked for.
+    ms: i64,
+    /// The step before it.
+    pub(super) after: Option<String>,
+    /// `<count>:<step>`, if it is inside a step.
+    pub(super) inside: Option<String>,
+    until: Timestamp,
+}
+
+impl Resolver<'_> {
+    pub(super) fn sleep(&mut self, call: &WaitCall, asked: Timestamp) -> Result<WaitAnswer> {
+        if call.name.is_none() {
+            return self.unnamed_sleep(call, asked);
+        }
+        let id = format!("{}:{}", call.count, call.label()?);
+        let until = self.mark(call, StepName::Sleep(&id), asked)?;
+        Ok(self.sleep_until(StepName::Sleep(&id), until))
+    }
+
+    /// It is a saved sleep of its number if it has the same duration, or else follows the same step.
+    fn unnamed_sleep(&mut self, call: &WaitCall, asked: Timestamp) -> Result<WaitAnswer> {
+        // Later runs skip a sleep inside a step, so it must not change the numbers of the others.
+        let inside = call.within.last().map(|step| format!("{}:{}", call.count, short(step)));
+        let number = if inside.is_some() { call.outside.saturating_add(1) } else { call.count }.to_string();
+        let first_deadline = self.mark(call, StepName::UnnamedSleep(&number), asked)?;
+        let (ms, slots) = (asked.since_ms(self.now), self.slots(&number)?);
+        let same_length = slots.iter().position(|slot| slot.inside == inside && slot.ms == ms);
+        let same_place = slots.iter().rposition(|slot| slot.inside == inside && slot.after == call.after);
+        let index = same_length.or(same_place).unwrap_or(slots.len());
+        // A release without slots may have begun the sleep.
+        let until = if slots.is_empty() { first_deadline } else { asked };
+        let slot = Slot { ms, after: call.after.clone(), inside, until };
+        let slot = self.keep(StepName::Slot(&format!("{number}:{index}")), slot)?;
+        Ok(self.sleep_in_slot(&number, index, &slot))
+    }
+
+    pub(super) fn slots(&self, number: &str) -> Result<Vec<Slot>> {
+        (0..self.steps.len())
+            .map_while(|index| self.get(StepName::Slot(&format!("{number}:{index}"))).transpose())
+            .collect()
+    }
+
+    pub(super) fn sleep_in_slot(&self, number: &str, index: usize, slot: &Slot) -> WaitAnswer {
+        let (first, id) = (StepName::UnnamedSleep(number), format!("{number}:{index}"));
+        let WaitAnswer { pending, .. } =
+            self.sleep_until(if index == 0 { first } else { StepName::Slot(&id) }, slot.until);
+        WaitAnswer { pending, ..WaitAnswer::reaching(first) }
+    }
+
+    /// `step` has the deadline. An operator can only have meant a saved sleep, not a new one with the same deadline.
+    pub(super) fn sleep_until(&self, step: StepName<'_>, until: Timestamp) -> WaitAnswer {
+        let is_over = until <= self.now || (self.has(step) && self.steps.contains_key(&woken_note(until)));
+        let pending = (!is_over).then_some(PendingWait { signal: None, until: Some(until) });
+        WaitAnswer { pending, ..WaitAnswer::reaching(step) }
+    }
+}
