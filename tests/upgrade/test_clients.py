@@ -58,6 +58,12 @@ CHANGED_TYPESCRIPT_TESTS = [
     # They rewrite the delays of the client, but the ledger now chooses those.
     "a run until idle with a handler ends although jobs without their key keep coming back",
     "a run until idle with a batch handler ends although jobs without their key keep coming back",
+    # A worker needs this release's server, which joins the waits itself.
+    "with an older server, the job waits for its first signal, and a sleep's deadline times no wait out",
+    # An unnamed sleep no longer saves its call site, and keeps its deadline whether the code has changed or not.
+    "unnamed waits save the steps that the other clients read",
+    "no sleep ends early when an earlier sleep is removed, with no step between",
+    "no sleep ends early when a duration grows",
     # Its job is now given back. The name of its suite would select it too.
     "a handler that ignores its signal is left to its lease",
     "signals",

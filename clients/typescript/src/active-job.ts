@@ -130,7 +130,8 @@ export interface ActiveJob<Payload = unknown> {
    * Gives the job back for a duration, or until a time. The handler then runs again from the top, and passes this call.
    *
    * Like every wait, it uses no attempt, and leaves the handler by throwing `Suspension`. Put every side effect in a
-   * step, and name the wait with the option `step`, so that it survives a change of the handler.
+   * step, and name the wait with the option `step`, so that it survives a change of the handler. Waits without a name
+   * are deprecated.
    *
    * In a `Promise.all`, each wait keeps its own deadline. The job is given back as soon as no branch has a call on it
    * in progress, so put a branch's other asynchronous work in steps. A named wait throws `ValidationError` while the

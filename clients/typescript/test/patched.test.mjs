@@ -77,3 +77,21 @@ test("a job that has saved a step inside an unfinished one gets false before it"
   await play(steps, { outcome: "release" });
   assert.deepEqual(await finish((job) => job.patched("before")), [false, 0]);
 });
+
+for (const rethrows of [true, false]) {
+  test(`a step after a failure that the handler ${rethrows ? "rethrows leaves a job new" : "ignores makes a job old"}`, async () => {
+    const { run, finish } = await oneJob(server);
+    const handler = async (job) => {
+      try {
+        await job.step("charge", () => assert.notEqual(job.fence, 1));
+      } catch (error) {
+        await job.step("notify", () => null);
+        if (rethrows) throw error;
+        await rest(job);
+      }
+      return job.patched("v2");
+    };
+    await run(handler).catch(() => undefined);
+    assert.equal((await finish(handler))[0], rethrows);
+  });
+}

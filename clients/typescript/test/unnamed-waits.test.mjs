@@ -14,7 +14,6 @@ function script(...parts) {
     if (part.startsWith("?")) return `payloads.push(await job.waitForSignal("${part.slice(1)}"));`;
     return `await job.step("${part}", () => null);`;
   });
-  // From source text, so that each sleep has a call site of its own, and an edit changes the handler's text.
   return runInThisContext(["async (job) => {", "const payloads = [];", ...lines, "return payloads; }"].join("\n"));
 }
 
@@ -23,12 +22,10 @@ test("unnamed waits save the steps that the other clients read", async () => {
   await signal("go", 1);
   await finish(script("ask", 1, "?go", "pay"));
   const saved = await steps();
-  const { site } = saved["acta.wait:slot:1:0"];
-  assert.match(site, /^4:11:[0-9a-f]{16}$/);
   assert.deepEqual(saved, {
     ask: null,
     "sleep:1": saved["sleep:1"],
-    "acta.wait:slot:1:0": { ms: HOUR_MS, after: "ask", inside: null, until: saved["sleep:1"], site },
+    "acta.wait:slot:1:0": { ms: HOUR_MS, after: "ask", inside: null, until: saved["sleep:1"] },
     "acta.wait:until:1:go:": null,
     "wait:1": { signal: "go", payload: 1 },
     "acta.wait:end:1:go:": { step: "wait:1", after: "ask" },
@@ -53,9 +50,7 @@ test("a long sleep after a slow step does not take the deadline of a short one b
 
 for (const [what, before, after, hours] of [
   ["an earlier sleep is removed", [1, "mail", 100], ["mail", 100], 101],
-  ["an earlier sleep is removed, with no step between", [1, 100], [100], 100],
   ["an earlier sleep is added", ["mail", 1, "remind", 100], [50, "mail", 1, "remind", 100], 152],
-  ["a duration grows", ["mail", 1], ["mail", 100], 100],
 ]) {
   test(`no sleep ends early when ${what}`, async () => {
     const { run, finish } = await oneJob(server);
@@ -63,6 +58,20 @@ for (const [what, before, after, hours] of [
     assert.deepEqual(await finish(script(...after)), [[], hours]);
   });
 }
+
+test("a sleep after the same step keeps its deadline, whatever the handler now asks for", async () => {
+  for (const [before, after] of [
+    [
+      ["mail", 1],
+      ["mail", 100],
+    ],
+    [[1, 100], [100]],
+  ]) {
+    const { run, finish } = await oneJob(server);
+    await run(script(...before));
+    assert.deepEqual(await finish(script(...after)), [[], 1]);
+  }
+});
 
 test("a sleep with a computed duration, or until a time, keeps its first deadline", async () => {
   const growing = await oneJob(server);

@@ -2,8 +2,7 @@
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { startOlderServer } from "./proxy.mjs";
-import { fixture, sharedServer, test, unique } from "./support.mjs";
+import { sharedServer, test, unique } from "./support.mjs";
 import { HOUR_MS, inHours, oneJob } from "./waiting.mjs";
 
 const server = await sharedServer();
@@ -244,18 +243,3 @@ for (const step of ["long", undefined]) {
     assert.equal(await twice.state(), "scheduled");
   });
 }
-
-test("with an older server, the job waits for its first signal, and a sleep's deadline times no wait out", async (context) => {
-  const { queue, signal, read } = await oneJob(server);
-  const { drain } = fixture(await startOlderServer(context, server), { queue: queue.name });
-  const handler = (job) =>
-    Promise.all([job.sleep("1h", { step: "rest" }), job.waitForSignal("a", { timeout: "9h" }), job.waitForSignal("b")]);
-  await drain(handler);
-  assert.equal((await read()).raw.wait.signal, "a");
-  await server.skip("2h", []);
-  await drain(handler);
-  await signal("b", 2);
-  await signal("a", 1);
-  await drain(handler);
-  assert.deepEqual((await read()).output, [null, 1, 2]);
-});

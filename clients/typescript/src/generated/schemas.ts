@@ -68,6 +68,7 @@ export interface components {
             count?: number | null;
             lease?: components["schemas"]["Span"] | null;
             names?: components["schemas"]["Names"] | null;
+            protocol?: components["schemas"]["Protocol"] | null;
             robot: components["schemas"]["Label"];
             wait?: components["schemas"]["Span"] | null;
         };
@@ -136,6 +137,7 @@ export interface components {
             traceparent?: components["schemas"]["Traceparent"];
             wait?: components["schemas"]["Wait"];
         };
+        Deadline: number | components["schemas"]["Timestamp"];
         Diagnosis: {
             advice: string;
             blocker?: components["schemas"]["Blocker"];
@@ -303,6 +305,10 @@ export interface components {
             status: components["schemas"]["LinkStatus"];
         };
         Json: unknown;
+        KnownWait: {
+            answer: components["schemas"]["WaitAnswer"];
+            place?: components["schemas"]["WaitPlace"];
+        };
         Label: string;
         Lease: {
             fence: number;
@@ -356,6 +362,10 @@ export interface components {
             reason?: string;
             since: components["schemas"]["Timestamp"];
         };
+        PendingWait: {
+            signal?: components["schemas"]["Name"] | null;
+            until?: components["schemas"]["Timestamp"] | null;
+        };
         Problem: {
             code: string;
             detail: string;
@@ -363,6 +373,7 @@ export interface components {
             status: number;
             title: string;
         };
+        Protocol: "2";
         QueueActivity: {
             at: components["schemas"]["Timestamp"];
             minutes: components["schemas"]["Minute"][];
@@ -418,6 +429,7 @@ export interface components {
         };
         QueuesClaimRequest: {
             lease?: components["schemas"]["Span"] | null;
+            protocol?: components["schemas"]["Protocol"] | null;
             queues: components["schemas"]["QueueClaim"][];
             robot: components["schemas"]["Label"];
             wait?: components["schemas"]["Span"] | null;
@@ -498,6 +510,7 @@ export interface components {
             retryAfter?: components["schemas"]["Span"] | null;
             signal?: components["schemas"]["Name"] | null;
             until?: components["schemas"]["Timestamp"] | null;
+            waits?: components["schemas"]["PendingWait"][];
         };
         Span: string;
         Spawned: {
@@ -510,6 +523,13 @@ export interface components {
         Step: {
             name: string;
             value: components["schemas"]["Json"];
+        };
+        Steps: {
+            items: components["schemas"]["Step"][];
+            known: {
+                [key: string]: components["schemas"]["KnownWait"];
+            };
+            waitsForAny: boolean;
         };
         Suspension: {
             actor?: components["schemas"]["Label"];
@@ -524,6 +544,50 @@ export interface components {
         Wait: {
             signal: components["schemas"]["Name"];
             until?: components["schemas"]["Timestamp"];
+        };
+        WaitAnswer: {
+            changed?: string;
+            children?: components["schemas"]["ChildCounts"];
+            entry?: string;
+            nextNote?: string;
+            patched?: boolean;
+            pending?: components["schemas"]["PendingWait"];
+            reached: string[];
+        };
+        WaitCall: {
+            after?: string | null;
+            count: number;
+            name?: string | null;
+            outside?: number;
+            within?: string[];
+        };
+        WaitPlace: {
+            after?: string;
+            before?: string;
+        };
+        WaitQuestion: {
+            call: components["schemas"]["WaitCall"];
+            kind: "sleep";
+            until: components["schemas"]["Deadline"];
+        } | {
+            call: components["schemas"]["WaitCall"];
+            kind: "signal";
+            passed?: string[];
+            signal: components["schemas"]["Name"];
+            until?: components["schemas"]["Deadline"] | null;
+        } | {
+            call: components["schemas"]["WaitCall"];
+            kind: "children";
+            spawned: number;
+        } | {
+            ahead: string[];
+            kind: "patch";
+            last: boolean;
+            name: string;
+        } | {
+            kind: "inside";
+            steps: string[];
+            within: string[];
         };
         When: string;
         WorkerInfo: {

@@ -105,10 +105,9 @@ export class Attempt {
     return this.timeoutAtMs !== undefined && passedMs >= Math.max(UNFAIR_PART * this.#timeoutMs, MIN_BLOCK_MS);
   }
 
-  /** How often the job was given back for this reason. A server of 0.3 keeps no counts, so any earlier claim may have. */
+  /** How often the job was given back for this reason. */
   count(reason: Reason): number {
-    const { interruptions } = this.raw;
-    return interruptions ? (interruptions[reason] ?? 0) : this.fence - 1;
+    return this.raw.interruptions?.[reason] ?? 0;
   }
 
   noteOutage(): void {

@@ -17,6 +17,9 @@ export interface SendOptions {
 
 type Claimed = { items?: Wire<"Item">[] | null } | undefined;
 
+/** The version of the API that a worker needs. An older server refuses it, before the worker has a job. */
+export const PROTOCOL = "2";
+
 /** One logical claim, which may be sent several times. Its key makes a repeat return the items of the first. */
 export class Claim<Fields> {
   readonly key = randomUUID();

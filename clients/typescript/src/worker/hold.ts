@@ -1,7 +1,7 @@
 // Holds a job's limit for all workers.
 
 import type { HoldOptions } from "../active-job.js";
-import { ApiError, explainOlderServer, refuseUnknown, ValidationError } from "../errors.js";
+import { ApiError, refuseUnknown, ValidationError } from "../errors.js";
 import { checkName } from "../names.js";
 import { formatMoment, moment, type Time } from "../time.js";
 import { plain } from "./outcome.js";
@@ -23,7 +23,7 @@ export async function holdLimit(journal: Journal, time: Time, options: HoldOptio
   const fields = typeof end === "number" ? { duration: formatMoment(end), limit } : { until, limit };
   const hold = { until, limit, isGranted: true };
   try {
-    ({ until } = await journal.post<{ until: string }>("hold", fields).catch(explainOlderServer("holdLimit")));
+    ({ until } = await journal.post<{ until: string }>("hold", fields));
   } catch (error) {
     if (!(error instanceof ApiError && error.code === "refused")) throw error;
     run.queueWorker.link.logger.warn(`${run.attempt.id} waits without holding a limit: ${error.message}`);

@@ -6,7 +6,6 @@ import { type ActaError, AttemptTimeoutError, CancelledError, ShutdownError, Una
 import { BusinessError, SystemError } from "../failures.js";
 import { clip, encode, withMember } from "../json.js";
 import { hasCause, messageOf, nameOf, traceOf } from "../thrown.js";
-import { formatMoment } from "../time.js";
 import type { Wire } from "../wire.js";
 
 export interface Outcome {
@@ -38,9 +37,8 @@ interface Failure {
 
 const MAX_TEXT_BYTES = 64 * 1024;
 const MAX_CODE_BYTES = 200;
-const FALLBACK_DELAY_MS = 30_000;
 
-export function plain(fields: Pick<Wire<"SettlementInput">, "outcome" | "until" | "signal" | "reason">): Outcome {
+export function plain(fields: Pick<Wire<"SettlementInput">, "outcome" | "until" | "waits" | "reason">): Outcome {
   return { name: fields.outcome, json: JSON.stringify(fields) };
 }
 
@@ -96,13 +94,7 @@ function unsavable(message: string): Outcome {
 }
 
 /** What to send instead of an outcome that the server has refused. */
-export function replacement(refused: Outcome, why: string, nowMs: number): Outcome {
-  const { reason, until } = JSON.parse(refused.json) as Wire<"SettlementInput">;
-  if (reason) {
-    // A server of 0.3 knows no reasons, and does not delay a job that needs another worker.
-    const due = reason === "missing-key" ? formatMoment(FALLBACK_DELAY_MS, nowMs) : until;
-    return { ...refused, ...(due ? plain({ outcome: "snooze", until: due }) : RELEASE) };
-  }
+export function replacement(refused: Outcome, why: string): Outcome {
   const kind = refused.name === "succeeded" ? "business" : (refused.failure?.kind ?? "system");
   return failed({ kind, message: `the server refused the outcome: ${why}`, code: "invalid-outcome" });
 }

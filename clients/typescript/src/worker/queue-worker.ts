@@ -1,8 +1,9 @@
 import { messageOf, revive, traceOf } from "../thrown.js";
+import { explainOlderServer } from "../errors.js";
 import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
-import { Claim, Claims, type SendOptions } from "./claims.js";
+import { Claim, Claims, PROTOCOL, type SendOptions } from "./claims.js";
 import type { Handlers, Route } from "./handlers.js";
 import { Leases, type Terms } from "./leases.js";
 import { isRefusedBody, type Link } from "./link.js";
@@ -118,8 +119,11 @@ export class QueueWorker {
       robot: this.link.robot,
       ...this.#claimFields(claim),
       wait: `${Math.ceil(waitMs)}ms`,
+      protocol: PROTOCOL,
     };
-    const reply = await this.#claims.post(`/queues/${this.link.queue}/claim`, JSON.stringify(body), claim, sendOptions);
+    const reply = await this.#claims
+      .post(`/queues/${this.link.queue}/claim`, JSON.stringify(body), claim, sendOptions)
+      .catch(explainOlderServer("this worker"));
     if (!reply.body) this.#noteEmptyClaim(reply.headers);
     this.receive(reply.attempts);
     return reply.attempts;
@@ -181,7 +185,7 @@ export class QueueWorker {
   }
 
   #replaceOutcome(attempt: Attempt, why: string): void {
-    attempt.outcome = replacement(attempt.outcome ?? RELEASE, why, attempt.nowMs());
+    attempt.outcome = replacement(attempt.outcome ?? RELEASE, why);
   }
 
   /** Only the answer to a settle tells whether a failure is final. */

@@ -5,7 +5,7 @@ import { ActaError, explainOlderServer } from "../errors.js";
 import { messageOf } from "../thrown.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
-import { Claim, Claims, type SendOptions } from "./claims.js";
+import { Claim, Claims, PROTOCOL, type SendOptions } from "./claims.js";
 import { FAILURE_SUFFIX, type Handlers } from "./handlers.js";
 import { type Link, NO_RETRY } from "./link.js";
 import { Order, type Weights } from "./order.js";
@@ -164,10 +164,11 @@ export class QueueWorkers {
       queues: claim.fields,
       lease: this.#options.lease,
       wait: `${Math.ceil(waitMs)}ms`,
+      protocol: PROTOCOL,
     };
     const { body, attempts } = await this.#claims
       .post<Wire<"ClaimedFromQueue"> | undefined>("/claim", JSON.stringify(fields), claim, sendOptions)
-      .catch(explainOlderServer("a worker of several queues"));
+      .catch(explainOlderServer("this worker"));
     const queueWorker = this.all.find(({ link }) => link.queue === body?.queue);
     if (body && !queueWorker)
       throw new ActaError(`the server sent jobs of ${body.queue}, which this worker does not serve`);

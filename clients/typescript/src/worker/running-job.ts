@@ -17,7 +17,6 @@ import { attachmentsOf, Results } from "./files.js";
 import { FAILURE_SUFFIX } from "./handlers.js";
 import { holdLimit } from "./hold.js";
 import { Run } from "./run.js";
-import { callSite } from "./waits/call-site.js";
 import { Family } from "./waits/family.js";
 import { Journal } from "./waits/journal.js";
 import type { Place } from "./waits/run-progress.js";
@@ -118,11 +117,7 @@ class RunningJob implements ActiveJob {
   sleep(until: Time, options: WaitOptions = {}): Promise<void> {
     return this.#wait(async (place) => {
       refuseUnknown(options, ["step"]);
-      const end = moment("a sleep", until);
-      if (options.step !== undefined) return this.#waits.namedSleep(end, options.step);
-      // eslint-disable-next-line @typescript-eslint/unbound-method -- It only marks a frame of the stack.
-      const site = callSite(RunningJob.prototype.sleep, this.#run.call.route.handler);
-      return this.#waits.unnamedSleep(end, { after: place.after, site });
+      return this.#waits.sleep(moment("a sleep", until), options.step, place);
     });
   }
 
@@ -154,10 +149,10 @@ class RunningJob implements ActiveJob {
   }
 
   waitForChildren(options: WaitOptions = {}): Promise<Children> {
-    return this.#wait(async () => {
+    return this.#wait(async (place) => {
       refuseUnknown(options, ["step"]);
       const family = this.#family;
-      const counts = await this.#waits.children(family, options.step);
+      const counts = await this.#waits.children(family, options.step, place);
       return {
         counts,
         async *results<Result>(options: { status?: LinkStatus | undefined } = {}) {

@@ -8,16 +8,14 @@ const { client } = server;
 const queue = client.queue("plain/a");
 const nothing = () => undefined;
 
-await queue.enqueueMany([{ name: "row" }, { name: "row" }, { name: "hold" }]);
-const { states } = await client.worker(queue).handleBatch("row", { size: 2 }, nothing).run({ untilIdle: true });
-assert.equal(states.succeeded, 2);
+await queue.enqueueMany([{ name: "row" }, { name: "row" }]);
 
 for (const use of [
   () => queue.enqueue(0, { metadata: { tenant: "north" } }),
   () => queue.enqueue(0, { cost: 2 }),
   () => client.worker([queue, "plain/b"]).handle(nothing).run(),
   () => client.worker(queue).onFailure(nothing).run(),
-  () => server.runDue(client.worker(queue).handle((job) => job.holdLimit("1s"))),
+  () => client.worker(queue).handle(nothing).run(),
 ]) {
   await assert.rejects(use, /needs a newer server/);
 }

@@ -6,7 +6,7 @@ import { bounded } from "../../bounds.js";
 import { writeThrough } from "../../enqueue-hooks.js";
 import { batchTryMs, paged, type Query } from "../../http.js";
 import { type CheckedItem, formatItems, type NamedItem } from "../../items.js";
-import { type ChildCounts, type LinkedJob, toChildCounts, toLinkedJob } from "../../job.js";
+import { type LinkedJob, toLinkedJob } from "../../job.js";
 import { traceHeaders } from "../../tracing.js";
 import type { Wire } from "../../wire.js";
 import type { Journal } from "./journal.js";
@@ -16,7 +16,7 @@ const MAX_SPAWNED = 5000;
 
 export class Family {
   readonly #journal: Journal;
-  readonly #spawns: Promise<unknown>[] = [];
+  readonly #spawns: Promise<Wire<"Spawned">>[] = [];
 
   constructor(journal: Journal) {
     this.#journal = journal;
@@ -36,22 +36,15 @@ export class Family {
         return saved.ids.map((id) => ({ id }));
       });
       return saved;
-    });
+    }) as Promise<Wire<"Spawned">>;
     this.#spawns.push(spawned);
-    return spawned as Promise<Wire<"Spawned">>;
+    return spawned;
   }
 
-  /** Counts the children that a wait covers. `step` saves how many those are, so that later spawns add none. */
-  async count(step: string): Promise<ChildCounts> {
-    const journal = this.#journal;
-    // It also covers the spawns that the handler has begun but not awaited.
+  /** How many children the spawns of this run await, including the spawns that the handler has not awaited. */
+  async spawned(): Promise<number> {
     const ended = await Promise.allSettled(this.#spawns);
-    await journal.load();
-    const saved = await journal.keep(step, childrenOf(journal.valuesUnder(SPAWN_PREFIX)));
-    // A deploy may have put another spawn before the wait.
-    const passed = ended.flatMap((spawn) => (spawn.status === "fulfilled" ? [spawn.value] : []));
-    const first = Math.max(saved, childrenOf(passed));
-    return toChildCounts(first > 0 ? await journal.read<Wire<"ChildCounts">>("children/counts", { first }) : undefined);
+    return ended.reduce((most, spawn) => Math.max(most, spawn.status === "fulfilled" ? spawn.value.children : 0), 0);
   }
 
   linked(route: "children" | "dependencies", filter: Query): AsyncGenerator<LinkedJob, void> {
@@ -70,9 +63,4 @@ export class Family {
     const signals = [run.attempt.signal, run.queueWorker.link.lifetime];
     return bounded({}, Infinity, (scope) => uploadInputs(send, queue, items, scope), signals);
   }
-}
-
-/** Each spawn has the number of awaited children up to itself. */
-function childrenOf(spawns: unknown[]): number {
-  return (spawns as Wire<"Spawned">[]).reduce((most, { children }) => Math.max(most, children), 0);
 }

@@ -2,36 +2,44 @@
 
 import type { Scope } from "../../bounds.js";
 import type { Cipher } from "../../encryption/cipher.js";
-import { ApiError, DecryptionError, LeaseLostError, ValidationError } from "../../errors.js";
-import { get, type Page, type Query, type Reply, type Request } from "../../http.js";
+import { ApiError, DecryptionError, LeaseLostError, Suspension, ValidationError } from "../../errors.js";
+import { get, type Query, type Reply, type Request } from "../../http.js";
 import { decode, encode, isRecord, withMember } from "../../json.js";
 import { messageOf } from "../../thrown.js";
 import type { Wire } from "../../wire.js";
 import type { Run } from "../run.js";
 import { RunProgress } from "./run-progress.js";
 import { asStepOf, stepsOf } from "./step-context.js";
-import { AWAITED_PREFIX, ENTRY_PREFIX, INNER_PREFIX, OUTER_PREFIX, short } from "./step-names.js";
-
-type StepList = Page<Wire<"Step">> & { waitsForAny?: boolean };
+import { AWAITED_PREFIX, ENTRY_PREFIX } from "./step-names.js";
 
 export class Journal {
   readonly runProgress = new RunProgress();
   readonly #saved = new Map<string, unknown>();
-  readonly #earlier = new Set<string>();
   readonly #reached = new Set<string>();
   readonly #begun = new Map<string, Promise<unknown>>();
   #loaded: Promise<void> | undefined;
-  #list: Promise<StepList> | undefined;
+  /** What the server has said about the steps of earlier runs. */
+  #earlier: Wire<"Steps"> | undefined;
+  /** The last step that has failed, and the steps and spawns that have begun since. */
+  #errorPath: { failed: string; steps: string[] } | undefined;
+  #lastQuestion: Promise<unknown> = Promise.resolve();
   #lastReport: Promise<unknown> = Promise.resolve();
 
-  constructor(readonly run: Run) {}
+  constructor(readonly run: Run) {
+    run.beforeFailure = () => this.#noteErrorPath();
+  }
 
   /** Calls `work` and saves its value, unless one is saved under `name`. */
   step(name: string, work: () => unknown): Promise<unknown> {
     const { run } = this;
-    return this.perform(name, async () =>
-      this.#save(name, await asStepOf(run, name, work), run.queueWorker.link.cipher),
-    );
+    return this.perform(name, async () => {
+      const value = await asStepOf(run, name, work).catch((error: unknown) => {
+        if (!(error instanceof Suspension)) this.#errorPath = { failed: name, steps: [] };
+        throw error;
+      });
+      if (this.#errorPath?.failed === name) this.#errorPath = undefined;
+      return this.#save(name, value, run.queueWorker.link.cipher);
+    });
   }
 
   /** The value of the handler's step or spawn `name`. If none is saved, `save` does the work and saves it. */
@@ -46,40 +54,30 @@ export class Journal {
     const { nextNotes } = this.runProgress.place;
     return this.#once(name, async () => {
       if (outer.length > 0) {
-        await this.keep(OUTER_PREFIX + short(name), outer);
-        await this.keep(INNER_PREFIX + short(name), name);
+        await this.ask({ kind: "inside", steps: [name], within: outer });
       } else {
-        for (const note of nextNotes.splice(0)) await this.keep(note, name);
+        for (const note of nextNotes.splice(0)) await this.#once(note, () => this.#save(note, name));
+        // The steps of other branches have nothing to do with the failure.
+        if (this.run.branches.operations.size === 1) this.#errorPath?.steps.push(name);
       }
       return save();
     });
   }
 
-  /** The value of the client's own step `name`, which is `value` if none is saved. */
-  keep<Value>(name: string, value: Value): Promise<Value> {
-    return this.#once(name, () => this.#save(name, value)) as Promise<Value>;
-  }
-
-  /** Reads the saved steps, once. `has`, `get`, `earlier` and `unreached` need that. */
-  load(): Promise<void> {
-    return (this.#loaded ??= this.#load());
-  }
-
-  has(name: string): boolean {
-    return this.#saved.has(name);
+  /** Reads the saved steps, once, and throws if work should stop. `get`, `known` and `ahead` need that. */
+  async ready(): Promise<void> {
+    await (this.#loaded ??= this.#load());
+    this.run.throwIfDecided();
+    await this.run.check();
   }
 
   get(name: string): unknown {
     return this.#saved.get(name);
   }
 
-  valuesUnder(prefix: string): unknown[] {
-    return [...this.#saved].filter(([name]) => name.startsWith(prefix)).map(([, value]) => value);
-  }
-
-  /** The names of the steps that were saved before this run. */
-  get earlier(): ReadonlySet<string> {
-    return this.#earlier;
+  /** The answer that the server has given in advance for a wait or a patch. */
+  known(key: string): Wire<"KnownWait"> | undefined {
+    return this.#earlier?.known[key];
   }
 
   /** Notes that this run has come to a step. */
@@ -87,19 +85,30 @@ export class Journal {
     this.#reached.add(name).add(AWAITED_PREFIX + name);
   }
 
-  /** The earlier steps that this run has not come to. Those inside a saved step are left out: a replay skips them. */
-  unreached(): string[] {
-    const isSaved = (step: string) => this.has(step) || this.has(AWAITED_PREFIX + step);
-    const isSkipped = (name: string) =>
-      (this.get(OUTER_PREFIX + short(name)) as string[] | undefined)?.some(isSaved) ?? true;
-    const skipped = (this.valuesUnder(INNER_PREFIX) as string[]).filter(isSkipped);
-    const inner = new Set(skipped.flatMap((name) => [name, AWAITED_PREFIX + name]));
-    return [...this.#earlier].filter((name) => !this.#reached.has(name) && !inner.has(name));
+  /** The steps of earlier runs that this one has not come to. */
+  ahead(): string[] {
+    return (this.#earlier?.items ?? []).map(({ name }) => name).filter((name) => !this.#reached.has(name));
   }
 
-  /** Whether the ledger can wake a job at any signal. */
-  async waitsForAny(): Promise<boolean> {
-    return (await this.#readList()).waitsForAny === true;
+  /** Sends one question at a time, so that two branches cannot take the same signal. */
+  ask(question: Wire<"WaitQuestion">): Promise<Wire<"WaitAnswer">> {
+    const answer = this.#lastQuestion
+      .then(() => this.post<Wire<"WaitAnswer">>("waits", { question }))
+      .catch((error: unknown) => {
+        throw error instanceof ApiError && error.code === "invalid" ? new ValidationError(error.message) : error;
+      });
+    this.#lastQuestion = answer.catch(() => undefined);
+    return answer;
+  }
+
+  /** Records the steps that the last failed step has led to, which a run without that failure does not come to. */
+  async #noteErrorPath(): Promise<void> {
+    const { attempt, queueWorker } = this.run;
+    if (!this.#errorPath?.steps.length || attempt.lost) return;
+    const { failed, steps } = this.#errorPath;
+    await this.ask({ kind: "inside", steps, within: [failed] }).catch((error: unknown) => {
+      queueWorker.link.logger.warn(`could not record how ${attempt.id} handled a failure: ${messageOf(error)}`);
+    });
   }
 
   /** The ledger's time, in the whole milliseconds that it saves. */
@@ -148,10 +157,10 @@ export class Journal {
     this.reach(name);
     const begun = this.#begun.get(name);
     if (begun) return begun;
-    const promise = this.load().then(async () => {
+    const promise = (this.#loaded ??= this.#load()).then(async () => {
       await this.run.check();
-      if (this.has(name)) return this.get(name);
-      if (this.has(AWAITED_PREFIX + name)) return this.get(AWAITED_PREFIX + name);
+      if (this.#saved.has(name)) return this.get(name);
+      if (this.#saved.has(AWAITED_PREFIX + name)) return this.get(AWAITED_PREFIX + name);
       const value = await save();
       this.#saved.set(name, value);
       return value;
@@ -180,20 +189,14 @@ export class Journal {
   async #load(): Promise<void> {
     // A job has no steps before its first claim.
     if (this.run.attempt.fence === 1) return;
-    for (const { name, value } of (await this.#readList()).items) {
-      this.#saved.set(name, this.#decrypt(name, value));
-      this.#earlier.add(name);
-    }
+    this.#earlier = await this.read<Wire<"Steps">>("steps");
+    for (const { name, value } of this.#earlier.items) this.#saved.set(name, this.#decrypt(name, value));
   }
 
   #decrypt(name: string, stored: unknown): unknown {
     if (name.startsWith(ENTRY_PREFIX) && isRecord(stored))
       return { ...stored, payload: this.run.decrypt(`the signal "${String(stored.signal)}"`, stored.payload) };
     return this.run.decrypt(`the step "${name}"`, stored);
-  }
-
-  #readList(): Promise<StepList> {
-    return (this.#list ??= this.read<StepList>("steps"));
   }
 
   /** Sends a request of this job, and notices from a refusal that the job is lost. */

@@ -18,9 +18,12 @@ export class RunProgress {
   }
 
   /** Tells which steps had ended at the time of this call. */
-  passedSoFar(): (step: string) => boolean {
+  passedSoFar(): { has: (step: string) => boolean; all: () => string[] } {
     const count = this.#passed.size;
-    return (step) => (this.#passed.get(step) ?? Infinity) < count;
+    return {
+      has: (step) => (this.#passed.get(step) ?? Infinity) < count,
+      all: () => [...this.#passed.keys()].slice(0, count),
+    };
   }
 
   /** `ended` must be the promise that the handler gets. */
