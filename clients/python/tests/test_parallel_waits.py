@@ -278,3 +278,23 @@ def test_a_server_that_cannot_wait_for_any_signal_waits_for_the_first(app):
             client.signal(app.id, name, name)
         worker.run(wait=0)
     assert app.job.output == ["a", "b", None]
+
+
+def test_a_wait_lets_another_branch_pass_through_nested_tasks_to_its_own(app):
+    async def nested(depth):
+        await (asyncio.gather(nested(depth - 1)) if depth else asyncio.sleep(0))
+
+    async def handler(item):
+        async def late_branch():
+            await item.aio.step("first", int)
+            await nested(4)
+            await item.aio.sleep(HOUR, step="short")
+            return await item.aio.step("woken", lambda: app.hours(item))
+
+        async def early_branch():
+            await item.aio.sleep(DAY, step="long")
+
+        return (await asyncio.gather(early_branch(), late_branch()))[1]
+
+    app.start(handler)
+    assert app.finish() == 1
