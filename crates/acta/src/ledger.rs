@@ -14,13 +14,13 @@ use tokio::sync::OnceCell;
 
 use crate::context::QueueHandle;
 use crate::encryption::Encryption;
-use crate::internal::admission::Admission;
-use crate::job::{Job, definition_of, namespace_of};
-use crate::job_set::JobSet;
+use crate::enqueue::job::{Job, definition_of, namespace_of};
+use crate::enqueue::job_set::JobSet;
+use crate::enqueue::prepare::{Prepared, new_jobs};
+use crate::maintenance::admission::Admission;
 use crate::middleware::{Inheritance, Middleware, Stack};
 use crate::ops::remote::{Performer, Remote};
 use crate::ops::{Author, Followers, JobAction};
-use crate::prepare::{Prepared, new_jobs};
 use crate::schema::Schemas;
 
 /// A handle to a ledger. Cheap to clone; clones share one store.

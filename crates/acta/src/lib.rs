@@ -6,20 +6,15 @@
 //!
 #![doc = include_str!(concat!("../", env!("CARGO_PKG_README")))]
 
-mod batch;
-mod blocking;
-#[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
-mod caller;
+mod access;
 mod compat;
 mod context;
 mod encryption;
+mod enqueue;
 mod error;
-mod exchange;
 mod handler;
 #[doc(hidden)]
 pub mod internal;
-mod job;
-mod job_set;
 mod ledger;
 mod maintenance;
 mod middleware;
@@ -27,20 +22,11 @@ mod observed;
 pub mod ops;
 #[cfg(any(feature = "sqlite", feature = "postgres"))]
 pub mod outbox;
-mod prefetch;
-mod prepare;
-mod presence;
-mod probe;
-mod pruning;
+mod records;
 mod schedule;
 mod schema;
-mod served;
-mod shutdown;
-mod stop_signal;
-mod stuck;
 pub mod testing;
 mod worker;
-mod worker_loop;
 
 /// The rules and all types of the [`Store`] trait, for applications that depend on `acta` alone.
 pub use acta_core;
@@ -58,21 +44,21 @@ pub use acta_core::{
 };
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 pub use acta_store::Caller;
-#[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
-pub use caller::Wake;
 pub use context::{Children, Context, Wait};
 pub use encryption::Encryption;
+#[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
+pub use enqueue::caller::Wake;
+pub use enqueue::job::Job;
+pub use enqueue::job_set::JobSet;
+pub use enqueue::prepare::Prepared;
 pub use error::JobError;
-pub use job::Job;
-pub use job_set::JobSet;
 pub use ledger::Ledger;
 pub use middleware::{Middleware, Next, NextBatch};
 pub use observed::Observed;
-pub use prepare::Prepared;
-pub use probe::HealthProbe;
 pub use schedule::{BusinessDay, Calendar, Missed, Overlap, Schedule, ScheduleStatus, Scheduler};
-pub use shutdown::shutdown_signal;
 pub use worker::Worker;
+pub use worker::probe::HealthProbe;
+pub use worker::shutdown::shutdown_signal;
 
 /// Runs the Rust examples of the manual.
 #[cfg(doctest)]

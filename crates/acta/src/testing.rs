@@ -12,14 +12,14 @@ use acta_core::worker::Ticket;
 use acta_core::{Clock, Item, JobId, Label, ManualClock, Result, Span, State, Timestamp};
 use acta_store::internal::memory_store;
 
-use crate::batch::{is_spared, spared};
+use crate::enqueue::job::{Job, name_of, namespace_of};
+use crate::handler::batch::{is_spared, spared};
 use crate::handler::{Handler, panicked};
 use crate::internal::test_clock::catch_up;
-use crate::job::{Job, name_of, namespace_of};
 use crate::ledger::Ledger;
-use crate::prefetch::{Call, Prefetched};
-use crate::served::Served;
 use crate::worker::Worker;
+use crate::worker::prefetch::{Call, Prefetched};
+use crate::worker::served::Served;
 
 /// The initial time: 2026-01-01T00:00:00Z.
 const START_MS: i64 = 1_767_225_600_000;

@@ -1,25 +1,24 @@
 //! Support for the Orchestrator's server and command line beyond [`crate::ops`]. It is not for applications, and may
 //! change in any release.
 
-pub mod admission;
-pub mod drains;
-pub mod freezes;
-pub mod grants;
-pub mod leftovers;
-pub mod notifications;
-pub(crate) mod records;
-pub mod rights;
-pub mod sessions;
-pub mod spelling;
 pub mod test_clock;
 pub mod text;
-pub mod timeline;
-pub mod tokens;
 
+pub use crate::access::grants;
+pub use crate::access::rights;
+pub use crate::access::sessions;
+pub use crate::access::tokens;
 pub use crate::encryption::{misfit, undecrypted};
+pub use crate::handler::freezes;
+pub use crate::maintenance::admission;
+pub use crate::ops::alerts::notifications;
+pub use crate::ops::caller_ops::Session;
+pub use crate::ops::claims::drains;
+pub use crate::ops::claims::leftovers;
+pub use crate::ops::imports::spelling;
+pub use crate::ops::jobs::timeline;
 pub use crate::ops::remote::api as remote;
 pub use crate::ops::replacing::{Cell, GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, RESPELT, SheetRow, TAKE_AS_WRITTEN};
-pub use crate::ops::session::Session;
 pub use crate::schema::Schema;
 pub use acta_core::internal::sha256;
 use acta_core::{Error, Result};

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::BATCH;
 use crate::Ledger;
 use crate::internal::random_hex;
-use crate::internal::records::Records;
+use crate::records::Records;
 
 const ENTRIES: Records<AuditEntry> = Records::of(RecordKind::Audit);
 const KEPT_MS: i64 = 90 * 86_400_000;

@@ -7,7 +7,7 @@ use acta_core::limit::LimitUsage;
 use acta_core::{JobId, Namespace, Result};
 
 use super::{LimitView, QueueSummary, Session, SummaryOptions};
-use crate::internal::grants::Right;
+use crate::access::grants::Right;
 
 const HIDDEN_PARTITION: &str = "(hidden)";
 const HIDDEN_JOB: &str = "a job of another queue";
@@ -49,7 +49,7 @@ impl Session<'_> {
         self.visible_usage(&queue).await
     }
 
-    /// [`Limits::list`](super::Limits::list) for a caller who may read or change the queue's limits.
+    /// [`Limits::list`](crate::ops::Limits::list) for a caller who may read or change the queue's limits.
     pub async fn limits(&self, queue: &Namespace) -> Result<Vec<LimitView>> {
         self.ledger.queue_at(queue).limits().views(self.visible_usage(queue).await?).await
     }
@@ -59,7 +59,7 @@ impl Session<'_> {
         self.ledger.queue_at(queue).suspensions_in(self.troubles(Some(queue.clone())).await?).await
     }
 
-    /// [`Queue::summary`](super::Queue::summary) for the caller.
+    /// [`Queue::summary`](crate::ops::Queue::summary) for the caller.
     pub async fn summary(&self, queue: &Namespace) -> Result<QueueSummary> {
         let mut summary = self.ledger.queue_at(queue).summary(SummaryOptions::default()).await?;
         if !self.rights.sees(queue) && summary.is_suspended() {

@@ -6,7 +6,7 @@ use acta_core::store::{self, Finding, Openness, QueueFilter};
 use acta_core::{Error, Format, Process, Result, checks};
 
 use crate::Ledger;
-use crate::internal::admission::PROCESSES;
+use crate::maintenance::admission::PROCESSES;
 
 /// The operations on a ledger's storage. See [`Ledger::storage`].
 #[derive(Clone, Debug)]

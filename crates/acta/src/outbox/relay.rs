@@ -13,9 +13,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::source_relay::SourceRelay;
-use crate::internal::admission::Role;
 use crate::ledger::Ledger;
-use crate::shutdown::{Shutdown, run_with_shutdown};
+use crate::maintenance::admission::Role;
+use crate::worker::shutdown::{Shutdown, run_with_shutdown};
 
 /// How long rows may stay undelivered, or a call may hang, before that is logged.
 const STALL: Duration = Duration::from_secs(5);

@@ -4,9 +4,9 @@ use acta_core::Result;
 use acta_core::relay::Staged;
 use acta_store::outbox::TableName;
 
-use crate::job::{Job, namespace_of};
+use crate::enqueue::job::{Job, namespace_of};
+use crate::enqueue::prepare::new_jobs;
 use crate::middleware::{Middleware, Stack};
-use crate::prepare::new_jobs;
 
 /// The application's handle to its outbox table. A staged job reaches the ledger after the transaction commits, and a
 /// rollback discards it.

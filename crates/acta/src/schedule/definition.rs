@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::timetable::Timetable;
 use super::{BusinessDay, Calendar};
-use crate::job::{Job, definition_of, namespace_of};
+use crate::enqueue::job::{Job, definition_of, namespace_of};
 use crate::ledger::unwritable;
 
 /// Schedulers parse the expression every second. One that lists every value of every field is about half as long.

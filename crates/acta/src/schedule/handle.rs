@@ -6,7 +6,7 @@ use super::ScheduleStatus;
 use super::clock::LedgerClock;
 use super::status::{REMOVED, SCHEDULES};
 use crate::Ledger;
-use crate::internal::grants::{Right, Scope};
+use crate::access::grants::{Right, Scope};
 use crate::ops::Session;
 use crate::ops::remote::ScheduleChange;
 

@@ -17,8 +17,8 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::Ledger;
-use crate::internal::admission::Role;
-use crate::shutdown::{Shutdown, run_with_shutdown};
+use crate::maintenance::admission::Role;
+use crate::worker::shutdown::{Shutdown, run_with_shutdown};
 use clock::LedgerClock;
 
 pub use calendar::{BusinessDay, Calendar};

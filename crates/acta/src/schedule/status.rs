@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Missed, Schedule};
 use crate::Ledger;
-use crate::internal::records::Records;
+use crate::records::Records;
 
 pub(super) const SCHEDULES: Records<ScheduleStatus> = Records::of(RecordKind::Schedule);
 pub(super) const REMOVED: Records<bool> = Records::of(RecordKind::ScheduleRemoved);

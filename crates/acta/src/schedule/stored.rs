@@ -9,7 +9,7 @@ use super::clock::LedgerClock;
 use super::status::{REMOVED, SCHEDULES, SKEW_MS};
 use super::{Schedule, ScheduleHandle, ScheduleStatus, Scheduler, pause, report};
 use crate::Ledger;
-use crate::internal::tokens;
+use crate::access::tokens;
 
 /// Schedulers read all stored schedules every second, so their number and size are limited.
 const MAX_STORED: usize = 1_000;

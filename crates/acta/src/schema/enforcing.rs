@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep};
 
 use super::Schema;
 use crate::Ledger;
+use crate::access::grants::Right;
 use crate::encryption::undecrypted;
-use crate::internal::grants::Right;
 use crate::ops::{Queue, Session, SummaryOptions};
 
 /// How long a process relies on the schema that it has read.

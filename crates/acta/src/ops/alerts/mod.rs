@@ -1,6 +1,8 @@
 //! What an operator should look at. The dashboard, the command line and webhooks show the same alerts.
 
 mod failing;
+#[doc(hidden)]
+pub mod notifications;
 mod robots;
 mod sampling;
 mod schedules;

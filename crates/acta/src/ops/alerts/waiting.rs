@@ -11,7 +11,7 @@ use super::sampling::Samples;
 use super::{Alert, AlertKind, optional};
 use crate::Ledger;
 use crate::internal::text::{CountExt, MillisExt, TimeExt};
-use crate::ops::failure_queues::if_handler_is_gone;
+use crate::ops::queue::failure_queues::if_handler_is_gone;
 use crate::ops::{LaneSummary, QueueSummary};
 
 /// Only the queues with the most blocked jobs are searched for stuck lanes.

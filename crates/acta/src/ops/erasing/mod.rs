@@ -10,10 +10,10 @@ use acta_core::internal::gate::Gate;
 use acta_core::store::{Amendment, JobQuery, Operated};
 use acta_core::{Error, JobId, Namespace, Result};
 
-use super::actions::{complete, is_fault, midway};
-use super::failure_queues::if_handler_is_gone;
+use super::alerts::notifications;
+use super::jobs::actions::{complete, is_fault, midway};
+use super::queue::failure_queues::if_handler_is_gone;
 use super::{BATCH, JobView, Jobs, Target};
-use crate::internal::notifications;
 use crate::maintenance::purge_step;
 pub use finding::{Erasure, Match};
 

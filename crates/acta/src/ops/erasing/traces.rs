@@ -7,10 +7,10 @@ use acta_core::store::{Action, Amendment, JobQuery, Operation, RecordKind};
 use acta_core::{JobId, Namespace, QueueConfig, Result};
 use serde_json::Value;
 
-use crate::internal::notifications;
-use crate::internal::records::Records;
-use crate::ops::actions::complete;
+use crate::ops::alerts::notifications;
+use crate::ops::jobs::actions::complete;
 use crate::ops::{AlertKind, BATCH, JobView, Jobs};
+use crate::records::Records;
 
 /// The tenant whose turn it is, after a prefix and three digits for the priority, and how many jobs it has started.
 const TURNS: Records<(String, u32)> = Records::of(RecordKind::Turn);

@@ -5,8 +5,8 @@ use acta_core::{Job, Result, State, Timestamp};
 use acta_store::internal::health::Recurring;
 
 use super::{Import, ImportCounts, SKEW_MS};
-use crate::internal::records::Stored;
 use crate::ops::{JobView, Session};
+use crate::records::Stored;
 
 /// An import of up to this many jobs is counted whenever it is read.
 const SMALL: u64 = 2_000;

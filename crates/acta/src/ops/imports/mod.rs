@@ -3,8 +3,11 @@
 //! Each job names its import, so progress is counted from the jobs, and adds nothing to a claim or a settlement.
 
 mod counting;
+pub(crate) mod mapping;
 mod naming;
 mod recording;
+#[doc(hidden)]
+pub mod spelling;
 
 use std::time::Duration;
 
@@ -16,9 +19,9 @@ use tokio::time::Instant;
 
 use super::{BATCH, BulkOutcome, Queue, Session};
 use crate::Ledger;
-use crate::internal::grants::Right;
-use crate::internal::records::{Records, Stored};
+use crate::access::grants::Right;
 use crate::internal::text::CountExt;
+use crate::records::{Records, Stored};
 pub(crate) use recording::SourceFile;
 pub(super) use recording::repeated_key;
 

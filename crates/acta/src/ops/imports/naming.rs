@@ -7,9 +7,9 @@ use acta_core::store::{JobQuery, RecordKind};
 use acta_core::{Name, Namespace, Result};
 
 use super::{IMPORTS, KEPT_MS};
-use crate::internal::grants::Right;
-use crate::internal::records::Records;
+use crate::access::grants::Right;
 use crate::ops::{BATCH, Queue, Session};
+use crate::records::Records;
 
 /// The jobdefs that workers have started with, by queue and name. A robot may be switched off when a file arrives.
 /// The value is the jobdef's current name, which differs from that in the key once it was renamed.

@@ -9,11 +9,11 @@ use acta_core::{Error, Label, Name, Namespace, Result};
 
 use super::{IMPORTS, Import, ImportCounts, KEPT_MS};
 use crate::internal::random_hex;
-use crate::internal::records::Records;
 use crate::internal::text::TimeExt;
-use crate::ops::adding::MAX_WARNINGS;
+use crate::ops::jobs::adding::MAX_WARNINGS;
 use crate::ops::replacing::SheetRow;
 use crate::ops::{AddOutcome, AddRequest, Added, Queue, Session};
+use crate::records::Records;
 
 /// The latest import of each file, by queue and digest.
 const FILES: Records<Name> = Records::of(RecordKind::Request);

@@ -12,10 +12,10 @@ use serde_json::value::RawValue;
 use super::Performer;
 use super::declare::calls;
 use crate::ScheduleStatus;
-use crate::internal::grants::Scope;
+use crate::access::grants::Scope;
+use crate::ops::claims::workers::Troubles;
 use crate::ops::imports::SourceFile;
 use crate::ops::replacing::{Cell, SheetRow};
-use crate::ops::workers::Troubles;
 use crate::ops::{
     AddOutcome, AddPreview, Added, Author, BulkOutcome, Change, ClaimRequest, EmptyDetails, Exported, Import,
     ImportMapping, JobAction, Session, SkippedRow,

@@ -7,8 +7,8 @@ use acta_core::{Error, JobId, Label, Namespace, QueueConfig, Result};
 
 use super::calls::{Call, MAX_LANES, Request, WATCH, answer, frame};
 use crate::Ledger;
-use crate::internal::grants::{Right, Scope};
-use crate::internal::rights::Rights;
+use crate::access::grants::{Right, Scope};
+use crate::access::rights::Rights;
 use crate::internal::{random_hex, sha256};
 use crate::ops::{AddRequest, BATCH, Renewal, Session};
 

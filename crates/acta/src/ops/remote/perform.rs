@@ -6,8 +6,8 @@ use acta_core::{Attachment, AttachmentId, FileName, JobId, Namespace, Result};
 use super::Remote;
 use super::calls::{Call, UploadStep};
 use crate::Ledger;
+use crate::access::rights::Rights;
 use crate::internal::random_hex;
-use crate::internal::rights::Rights;
 use crate::ops::{AddOutcome, AddPreview, AddRequest, Added, Session};
 
 /// See [`Ledger::perform`]. Most of its methods are generated from the table in `calls.rs`.

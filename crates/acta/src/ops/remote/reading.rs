@@ -6,7 +6,7 @@ use acta_core::trend::Trend;
 use acta_core::workflow::{LinkPage, LinkQuery, Relation};
 use acta_core::{Error, Identity, Job, JobId, JobState, Json, Label, Namespace, Result};
 
-use crate::internal::grants::{Right, Scope};
+use crate::access::grants::{Right, Scope};
 use crate::ops::{BATCH, Session};
 
 /// Reduces a job to its id, its state and when it became claimable. A refused settle or signal also shows the state.

@@ -6,7 +6,7 @@ use acta_core::{Attachment, AttachmentId, Error, JobId, Namespace, Result, State
 use sha2::{Digest, Sha256};
 
 use super::calls::UploadStep;
-use crate::internal::grants::{Right, Scope};
+use crate::access::grants::{Right, Scope};
 use crate::ops::{BATCH, Session};
 
 impl Session<'_> {

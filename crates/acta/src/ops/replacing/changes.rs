@@ -6,9 +6,9 @@ use indexmap::IndexMap;
 use serde::Serialize;
 
 use super::candidates::Row;
-use crate::internal::spelling::{depends_on_order, is_respelling, is_rounded, is_same_value, lost_separator};
 use crate::ops::JobView;
-use crate::ops::adding::CORRECT_ENCRYPTED;
+use crate::ops::imports::spelling::{depends_on_order, is_respelling, is_rounded, is_same_value, lost_separator};
+use crate::ops::jobs::adding::CORRECT_ENCRYPTED;
 use crate::schema::Schema;
 
 /// The start of the warning about the values that a correction leaves as they were.

@@ -9,7 +9,7 @@ use acta_core::{JobId, Label, Result};
 use super::candidates::{Row, dedup_key};
 use super::changes::TAKE_AS_WRITTEN;
 use super::{is_rival, skipped};
-use crate::internal::spelling::other_spellings;
+use crate::ops::imports::spelling::other_spellings;
 use crate::ops::{Added, BATCH, Queue};
 
 /// A job that has a key.

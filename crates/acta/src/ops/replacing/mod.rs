@@ -10,9 +10,9 @@ use acta_core::policy::MAX_BYTES_PER_CALL;
 use acta_core::store::{Amendment, Restart};
 use acta_core::{Error, JobId, Label, Result, State, Timestamp};
 
-use super::adding::MAX_WARNINGS;
+use super::imports::spelling::is_respelling;
+use super::jobs::adding::MAX_WARNINGS;
 use super::{AddOutcome, AddRequest, Added, BATCH, JobView, Queue};
-use crate::internal::spelling::is_respelling;
 use crate::internal::text::CountExt;
 use crate::schema::Schema;
 use candidates::{Candidates, Row, dedup_key};

@@ -1,0 +1,318 @@
+//! The context passed to a job handler.
+
+mod children;
+mod files;
+mod progress;
+mod steps;
+pub(crate) mod stop_signal;
+mod waits;
+
+pub use children::Children;
+pub use waits::Wait;
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use acta_core::history::EndReason;
+use acta_core::internal::{Interruption, SavedSteps};
+use acta_core::job::FailureKind;
+use acta_core::store::{Claimant, Failure, JobUpdate, Outcome, Report};
+use acta_core::worker::{StopReason, Ticket};
+use acta_core::{Clock, FailedJob, JobId, Name, Namespace, Result, Span, Store, Timestamp, Traceparent};
+use tokio::sync::{OnceCell, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::context::stop_signal::StopSignal;
+use crate::encryption::{Encryption, undecrypted};
+use crate::error::JobError;
+
+/// Gives a handler access to its job, cancellation, durable steps and waits. Cheap to clone.
+///
+/// A handler that [waits](Context::named) returns and later runs again *from the beginning*, possibly in another
+/// process. Wrap work in [`Context::step`] to avoid repeating it.
+#[derive(Clone, Debug)]
+pub struct Context {
+    inner: Arc<Inner>,
+}
+
+#[derive(Debug)]
+struct Inner {
+    queue: QueueHandle,
+    job: acta_core::Job,
+    stop_signal: Arc<StopSignal>,
+    /// The saved step results, loaded on first use.
+    kept: OnceCell<Mutex<SavedSteps>>,
+    progress: Mutex<progress::RunProgress>,
+    /// The number of steps and waits in progress, excluding any that are only waiting for the others.
+    busy: watch::Sender<isize>,
+    /// The outcome, whatever the handler returns, once it has met a value that cannot be decrypted.
+    undecrypted: OnceLock<Box<Outcome>>,
+    /// The end of the hold that the handler has put on a limit.
+    held_until: OnceLock<Timestamp>,
+    /// Whether a call has had to wait for the ledger, and whether one has given up.
+    has_waited: AtomicBool,
+    was_cut_off: AtomicBool,
+    /// Whether the handler stood still for a while before it timed out.
+    has_frozen: AtomicBool,
+    /// The task of the handler.
+    task: Option<tokio::task::Id>,
+}
+
+/// A queue's store, namespace and clock.
+#[derive(Clone)]
+pub(crate) struct QueueHandle {
+    pub(crate) ledger: crate::Ledger,
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) namespace: Namespace,
+}
+
+impl std::fmt::Debug for QueueHandle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("QueueHandle").field(&self.namespace).finish()
+    }
+}
+
+/// The initial and maximum delay before a failed report is retried.
+const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// A ledger that has not answered after this long counts as unreachable.
+const SILENCE: Duration = Duration::from_secs(2);
+
+impl Context {
+    pub(crate) fn new(queue: QueueHandle, job: acta_core::Job, stop_signal: Arc<StopSignal>) -> Self {
+        let (kept, progress, busy, undecrypted) = Default::default();
+        Self {
+            inner: Arc::new(Inner {
+                queue,
+                job,
+                stop_signal,
+                kept,
+                progress,
+                busy,
+                undecrypted,
+                held_until: OnceLock::new(),
+                has_waited: AtomicBool::new(false),
+                was_cut_off: AtomicBool::new(false),
+                has_frozen: AtomicBool::new(false),
+                task: tokio::task::try_id(),
+            }),
+        }
+    }
+
+    /// The job's id.
+    pub fn id(&self) -> &JobId {
+        &self.inner.job.identity.id
+    }
+
+    /// The tick for which a schedule enqueued the job, however late it runs. A manual trigger has none.
+    pub fn scheduled_at(&self) -> Option<Timestamp> {
+        self.inner.job.identity.scheduled_at()
+    }
+
+    /// Which attempt this is, from 1. Durable waits do not count.
+    pub fn attempt(&self) -> u32 {
+        self.inner.job.standing.attempts
+    }
+
+    /// The fencing token of this claim, which increases with every claim of the job. Pass it to external systems so
+    /// that they can reject writes from an outdated attempt.
+    pub fn fence(&self) -> u64 {
+        self.inner.job.standing.fence
+    }
+
+    /// When this attempt times out, if it has a timeout.
+    pub fn timeout_at(&self) -> Option<Timestamp> {
+        self.inner.job.standing.timeout_at()
+    }
+
+    #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
+    pub(crate) fn parts(&self) -> (&Namespace, &StopSignal) {
+        (&self.inner.queue.namespace, &self.inner.stop_signal)
+    }
+
+    pub(crate) fn stop_signal(&self) -> &StopSignal {
+        &self.inner.stop_signal
+    }
+
+    pub(crate) fn queue(&self) -> &QueueHandle {
+        &self.inner.queue
+    }
+
+    pub(crate) fn encryption(&self) -> &Encryption {
+        self.inner.queue.ledger.encryption()
+    }
+
+    pub(crate) fn note_if_undecrypted(&self, error: &acta_core::Error) {
+        if let Some(outcome) = undecrypted(error, self.job(), self.now()) {
+            self.inner.undecrypted.get_or_init(|| Box::new(outcome));
+        }
+    }
+
+    pub(crate) fn undecrypted(&self) -> Option<Outcome> {
+        self.inner.undecrypted.get().map(|outcome| Outcome::clone(outcome))
+    }
+
+    pub(crate) fn held_until(&self) -> Option<Timestamp> {
+        self.inner.held_until.get().copied()
+    }
+
+    pub(crate) fn note_freeze(&self, has_frozen: bool) {
+        self.inner.has_frozen.store(has_frozen, Relaxed);
+    }
+
+    /// What replaces a failure that a shutdown, a freeze or an outage of the ledger has caused.
+    pub(crate) fn excuse(&self, outcome: &Outcome) -> Option<Outcome> {
+        let outcome = outcome.without_reason();
+        let Outcome::Failed(failure @ Failure { kind: FailureKind::System, .. }) = &*outcome else { return None };
+        if self.stop_reason() == Some(StopReason::Stop) {
+            return Some(Interruption::shut_down().into());
+        }
+        if self.inner.has_frozen.load(Relaxed) && self.job().standing.retryable {
+            return Some(Interruption::instead_of(EndReason::Interrupted, failure).into());
+        }
+        let outage = if failure.is_timeout() { &self.inner.has_waited } else { &self.inner.was_cut_off };
+        outage.load(Relaxed).then(|| Interruption::instead_of(EndReason::Outage, failure).into())
+    }
+
+    /// The job as it was claimed.
+    pub fn job(&self) -> &acta_core::Job {
+        &self.inner.job
+    }
+
+    /// The `traceparent` header value captured when the job was enqueued, if any.
+    pub fn traceparent(&self) -> Option<&Traceparent> {
+        self.inner.job.identity.traceparent.as_ref()
+    }
+
+    /// The job's queue.
+    pub fn namespace(&self) -> &Namespace {
+        &self.inner.queue.namespace
+    }
+
+    /// The job's metadata, which the jobs that its handler enqueues inherit.
+    pub fn metadata(&self) -> &BTreeMap<String, String> {
+        &self.inner.job.identity.attributes().metadata
+    }
+
+    /// In an [on-failure handler](crate::Worker::on_failure): the job that has failed, and why.
+    pub fn failure(&self) -> Option<&FailedJob> {
+        self.inner.job.identity.attributes().failure.as_deref()
+    }
+
+    /// Lets no job under this one's most specific limit or partition start for `duration`, on any worker. Return the
+    /// error, and this job waits as long without using an attempt. It also does so if it has no limit.
+    #[must_use = "return the error, or the job will not run again"]
+    pub async fn hold_limit(&self, duration: Duration) -> JobError {
+        self.hold(None, duration).await
+    }
+
+    /// Like [`Context::hold_limit`], for the limit with this name.
+    #[must_use = "return the error, or the job will not run again"]
+    pub async fn hold_named_limit(&self, limit: &str, duration: Duration) -> JobError {
+        self.hold(Some(Name::trusted(limit)), duration).await
+    }
+
+    async fn hold(&self, limit: Option<Name>, duration: Duration) -> JobError {
+        let (claims, until) = (self.queue().ledger.queue_at(self.namespace()).claims(), self.after(duration));
+        match self
+            .with_retries(|| claims.hold_limit(self.id(), Claimant::fence(self.fence()), limit.clone(), until))
+            .await
+        {
+            Err(error) if error.is_invalid() => return error.into(),
+            Err(error) => tracing::warn!(job = %self.id(), %error, "no limit was held, so only this job waits"),
+            Ok(()) => {}
+        }
+        self.inner.held_until.get_or_init(|| until);
+        JobError::wait(Outcome::Snooze(until))
+    }
+
+    /// The current time by the ledger's clock.
+    pub fn now(&self) -> Timestamp {
+        // Never return a time before the claim, even if the local clock lags behind the store's.
+        let now = self.inner.queue.clock.now();
+        self.inner.job.standing.claimed_at.map_or(now, |claimed_at| now.max(claimed_at))
+    }
+
+    /// The reason the handler should stop, if any: cancellation, a lost lease or the end of the shutdown grace period.
+    /// A timeout counts as a lost lease.
+    pub fn stop_reason(&self) -> Option<StopReason> {
+        self.inner.stop_signal.word()
+    }
+
+    /// Whether the handler should stop.
+    pub fn is_cancelled(&self) -> bool {
+        self.stop_reason().is_some()
+    }
+
+    /// Resolves to the stop reason once the handler should stop.
+    ///
+    /// That is on a cancel request, on a lost lease, or at the end of the [grace period](crate::Worker::grace).
+    pub async fn cancelled(&self) -> StopReason {
+        self.stop_reason_changed(None).await
+    }
+
+    /// Resolves when the stop reason differs from `known`. For example, a job that is being cancelled may also lose its
+    /// lease.
+    pub async fn stop_reason_changed(&self, known: Option<StopReason>) -> StopReason {
+        self.inner.stop_signal.changed_from(known).await
+    }
+
+    /// Marks the job as `running`, or `processing` in a transaction queue. This is optional and costs one write.
+    pub async fn started(&self) -> Result<()> {
+        self.report(JobUpdate::Started).await
+    }
+
+    /// Saves a human-readable progress message of at most 4 KiB.
+    pub async fn progress(&self, text: impl Into<String>) -> Result<(), JobError> {
+        Ok(self.report(JobUpdate::Progress(text.into())).await?)
+    }
+
+    /// The current time plus `duration`.
+    pub fn after(&self, duration: Duration) -> Timestamp {
+        self.now().plus_ms(Span::of(duration).as_millis())
+    }
+
+    async fn report(&self, mut news: JobUpdate) -> Result<()> {
+        self.encryption().encrypt_update(self.id(), &mut news)?;
+        let QueueHandle { store, namespace, .. } = &self.inner.queue;
+        let Ticket { id, fence } = Ticket::of(&self.inner.job);
+        self.with_retries(|| {
+            let claimant = Claimant::fence(fence);
+            store.report(Report { namespace: namespace.clone(), id: id.clone(), claimant, news: news.clone() })
+        })
+        .await
+    }
+
+    /// Retries a call while the ledger is unreachable, for at most the length of a lease.
+    async fn with_retries<T, F: Future<Output = Result<T>>>(&self, call: impl Fn() -> F) -> Result<T> {
+        let job_state = &self.inner.job.standing;
+        let lease =
+            job_state.claimed_at.zip(job_state.lease_expires_at).map_or(0, |(from, until)| until.since_ms(from));
+        let patience = Duration::from_millis(lease.unsigned_abs());
+        let (start, mut pause) = (Instant::now(), RETRY_DELAYS.0);
+        loop {
+            let mut call = pin!(call());
+            let answer = if let Ok(answer) = timeout(SILENCE, &mut call).await {
+                answer
+            } else {
+                self.inner.has_waited.store(true, Relaxed);
+                call.await
+            };
+            if !answer.as_ref().is_err_and(acta_core::Error::is_unavailable) {
+                return answer;
+            }
+            self.inner.has_waited.store(true, Relaxed);
+            if start.elapsed() >= patience {
+                self.inner.was_cut_off.store(true, Relaxed);
+                return answer;
+            }
+            drop(answer);
+            sleep(pause).await;
+            pause = (pause * 2).min(RETRY_DELAYS.1);
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Registered workers, the job names that they run, and what keeps them from working.
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+
+use acta_core::internal::gate::Gate;
+use acta_core::internal::if_supported;
+use acta_core::policy::{WORKER_KEPT, WORKER_LOST};
+use acta_core::stats::{Activity, WorkerView};
+use acta_core::store::{QueueFilter, RecordKind};
+use acta_core::{Label, Name, Namespace, Result, Timestamp};
+use serde::Serialize;
+
+use crate::Ledger;
+use crate::access::grants::{Right, Scope};
+use crate::ops::queue::suspensions::GATES;
+use crate::ops::{BATCH, Queue, Session};
+use crate::records::{Records, Stored};
+
+const NAMES: Records<Vec<Name>> = Records::of(RecordKind::Worker);
+const STUCK: Records<u32> = Records::of(RecordKind::Stuck);
+
+/// A registered worker. It dereferences to its registry entry.
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct WorkerStatus {
+    #[serde(flatten)]
+    view: WorkerView,
+    /// The job names that it claims. Absent if it claims any; beyond 1,000 workers, also for a lost one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub names: Option<Vec<Name>>,
+    /// How many of its handlers have not stopped after their timeout. It has given their slots to other jobs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stuck: Option<u32>,
+}
+
+impl Deref for WorkerStatus {
+    type Target = WorkerView;
+
+    fn deref(&self) -> &WorkerView {
+        &self.view
+    }
+}
+
+fn key(queue: &Namespace, worker: &str) -> String {
+    format!("{queue} {worker}")
+}
+
+/// The gates of queues and the stuck handlers of workers, by the keys of their records. Most have none.
+#[derive(Debug, Default)]
+pub(crate) struct Troubles {
+    pub(crate) gates: BTreeMap<String, Gate>,
+    pub(crate) stuck: BTreeMap<String, u32>,
+}
+
+impl Troubles {
+    /// Reads the gates and stuck handlers of one queue, or of all queues.
+    pub(crate) async fn read(ledger: &Ledger, only: Option<&Namespace>) -> Result<Self> {
+        ledger.unless_unknown_call(ledger.perform().troubles(only.cloned()).await)
+    }
+}
+
+/// The job names of workers, by the key of their record.
+pub(crate) struct WorkerNames(BTreeMap<String, Vec<Name>>);
+
+impl WorkerNames {
+    /// Reads the job names for one queue or for all queues, unless `activity` has no worker.
+    pub(crate) async fn read(
+        ledger: &Ledger,
+        only: Option<&Namespace>,
+        activity: &BTreeMap<Namespace, Activity>,
+    ) -> Result<Self> {
+        let has_workers = activity.values().any(|activity| !activity.workers.is_empty());
+        Ok(Self(if has_workers { ledger.perform().worker_names(only.cloned()).await? } else { BTreeMap::new() }))
+    }
+
+    pub(crate) fn attach(&self, queue: &Namespace, workers: Vec<WorkerView>, troubles: &Troubles) -> Vec<WorkerStatus> {
+        let status = |view: WorkerView| {
+            let key = key(queue, view.worker.card.id.as_str());
+            WorkerStatus { names: self.0.get(&key).cloned(), stuck: troubles.stuck.get(&key).copied(), view }
+        };
+        workers.into_iter().map(status).collect()
+    }
+}
+
+impl Queue {
+    /// Up to 1,000 of the queue's workers, ordered by start time.
+    pub async fn workers(&self) -> Result<Vec<WorkerStatus>> {
+        let filter = QueueFilter { namespace: Some(self.namespace.clone()), activity: Some(0) };
+        let mut activity = self.ledger.store().queues(filter).await?.activity;
+        let names = WorkerNames::read(&self.ledger, Some(&self.namespace), &activity).await?;
+        Ok(names.attach(
+            &self.namespace,
+            activity.remove(&self.namespace).map(|activity| activity.workers).unwrap_or_default(),
+            &Troubles::read(&self.ledger, Some(&self.namespace)).await?,
+        ))
+    }
+
+    /// The job names of its workers, even if the queue does not exist yet.
+    pub(crate) async fn names_of_workers(&self) -> Result<Vec<Name>> {
+        let records = NAMES.first(&self.ledger, &key(&self.namespace, ""), BATCH).await?;
+        Ok(records.into_iter().flat_map(|record| record.value).collect())
+    }
+
+    /// Stores a worker's number of stuck handlers, for as long as a silent worker counts as live.
+    pub(crate) async fn keep_stuck(&self, worker: &Label, count: u32) -> Result<()> {
+        let (key, now) = (key(&self.namespace, worker.as_str()), self.ledger.clock().now());
+        let expires_at = if count == 0 { Timestamp::MIN } else { now.plus_ms(WORKER_LOST.as_millis()) };
+        let read = STUCK.get(&self.ledger, &key).await?.map(|stored| stored.version);
+        STUCK.put(&self.ledger, &key, read, &count, expires_at).await.map(drop)
+    }
+
+    /// Stores a worker's job names for as long as a silent worker stays listed. Rewrites them after half that time.
+    pub(crate) async fn keep_worker_names(&self, worker: &Label, names: &[Name]) -> Result<()> {
+        self.ledger.perform().keep_worker_names(self.namespace.clone(), worker.clone(), names.to_vec(), false).await
+    }
+
+    /// Deletes the job names of a worker that has stopped.
+    pub(crate) async fn forget_worker_names(&self, worker: &Label, names: &[Name]) -> Result<()> {
+        self.ledger.perform().keep_worker_names(self.namespace.clone(), worker.clone(), names.to_vec(), true).await
+    }
+}
+
+impl Session<'_> {
+    pub(crate) async fn troubles(&self, only: Option<Namespace>) -> Result<Troubles> {
+        self.require_own(only.as_slice())?;
+        let (gates, stuck) = if let Some(queue) = &only {
+            let gate = if_supported(GATES.get(&self.ledger, &queue.to_string()).await)?;
+            (Vec::from_iter(gate), STUCK.first(&self.ledger, &key(queue, ""), BATCH).await)
+        } else {
+            (if_supported(GATES.first(&self.ledger, "", BATCH).await)?, STUCK.first(&self.ledger, "", BATCH).await)
+        };
+        let (gates, stuck) = (gates.into_iter(), if_supported(stuck)?.into_iter());
+        let is_shown = |key: &str| {
+            let queue = key.split(' ').next().and_then(|queue| queue.parse().ok());
+            only.is_some() || queue.is_some_and(|queue| self.rights.sees(&queue))
+        };
+        let shown = |Stored { key, value: mut gate, .. }: Stored<Gate>| {
+            gate.forget_other_queues(&key);
+            if only.as_ref().is_some_and(|queue| !self.rights.sees(queue)) {
+                gate.conceal(|robot| self.rights.owns(robot));
+            }
+            (key, gate)
+        };
+        Ok(Troubles {
+            gates: gates.filter(|record| is_shown(&record.key)).map(shown).collect(),
+            stuck: stuck.filter(|record| is_shown(&record.key)).map(|record| (record.key, record.value)).collect(),
+        })
+    }
+
+    /// Reads one page of the job-name records. Beyond that page, only the records of live workers are added.
+    pub(crate) async fn worker_names(&self, only: Option<Namespace>) -> Result<BTreeMap<String, Vec<Name>>> {
+        self.require_own(only.as_slice())?;
+        let page =
+            NAMES.first(&self.ledger, &only.as_ref().map(|queue| key(queue, "")).unwrap_or_default(), BATCH).await?;
+        let mut page: BTreeMap<_, _> = page.into_iter().map(|record| (record.key, record.value)).collect();
+        let (is_whole, mut names) = (page.len() < BATCH, BTreeMap::new());
+        if is_whole && self.reads_all() {
+            return Ok(page);
+        }
+        for (queue, activity) in self.queues(QueueFilter { namespace: only, activity: Some(0) }).await?.activity {
+            for view in activity.workers {
+                let key = key(&queue, view.worker.card.id.as_str());
+                match page.remove_entry(&key) {
+                    None if !is_whole && !view.lost => {
+                        names.extend(NAMES.get(&self.ledger, &key).await?.map(|record| (record.key, record.value)));
+                    }
+                    listed => names.extend(listed),
+                }
+            }
+        }
+        Ok(names)
+    }
+
+    pub(crate) async fn keep_worker_names(
+        &self,
+        queue: Namespace,
+        worker: Label,
+        names: Vec<Name>,
+        is_gone: bool,
+    ) -> Result<()> {
+        self.rights.require(Right::Consume, Scope::Queue(&queue))?;
+        let (key, now) = (key(&queue, worker.as_str()), self.ledger.clock().now());
+        if is_gone {
+            return NAMES.withdraw(&self.ledger, &key, &names).await.map(drop);
+        }
+        let stored = NAMES.get(&self.ledger, &key).await?;
+        let kept_ms = WORKER_KEPT.as_millis();
+        if stored.as_ref().is_none_or(|stored| stored.value != names || stored.expires_at < now.plus_ms(kept_ms / 2)) {
+            let read = stored.map(|stored| stored.version);
+            NAMES.put(&self.ledger, &key, read, &names, now.plus_ms(kept_ms)).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,439 @@
+//! Acting on one job, or on many.
+
+use acta_core::store::{Action, Amendment, Amendments, JobQuery, Operated, Operation, Restart};
+use acta_core::{Error, Job, JobId, Json, Label, Name, Namespace, Result, State};
+use acta_store::internal::health::Recurring;
+
+use crate::access::grants::{Right, Scope};
+use crate::internal::text::CountExt;
+use crate::ops::{Author, BATCH, JobPage, JobView, Jobs, Session};
+
+/// Releases of earlier formats would restart a handled job.
+const HANDLED_SINCE: u32 = 4;
+/// How many ids an entry of the audit log lists.
+const AUDITED_IDS: usize = 5;
+
+/// Anything that an operator can do to a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum JobAction {
+    /// Cancel, pause, restart and so on.
+    Operate(Action),
+    /// Correct the job, mark it as handled and so on.
+    Amend(Amendment),
+}
+
+impl JobAction {
+    /// A restart. Without options it is an [`Action`], which every store supports.
+    pub fn restart(restart: Restart) -> Self {
+        if restart == Restart::default() { Self::Operate(Action::Restart) } else { Amendment::Restart(restart).into() }
+    }
+
+    /// A signal. With a `key`, it reaches a job once, however often it is sent.
+    pub fn signal(name: Name, payload: Json, key: Option<Label>) -> Self {
+        match key {
+            Some(key) => Amendment::SignalOnce { name, payload, key }.into(),
+            None => Self::Operate(Action::Signal { name, payload }),
+        }
+    }
+
+    fn is_signal(&self) -> bool {
+        matches!(self, Self::Operate(Action::Signal { .. }) | Self::Amend(Amendment::SignalOnce { .. }))
+    }
+
+    /// Whether the job currently allows this action. The action may still be refused for other reasons.
+    pub fn applies_to(&self, job: &Job) -> bool {
+        let (state, is_handled) = (job.standing.state, job.handled().is_some());
+        match self {
+            Self::Operate(Action::Skip) if job.standing.holds_lane() => true,
+            Self::Operate(action) => action.applies_to(state) && !is_handled,
+            Self::Amend(Amendment::Erase) => state.is_final(),
+            Self::Amend(amendment) => amendment.applies_to(state) && is_handled == (*amendment == Amendment::Reopen),
+        }
+    }
+}
+
+impl From<&Action> for JobAction {
+    fn from(action: &Action) -> Self {
+        Self::Operate(action.clone())
+    }
+}
+
+impl From<Amendment> for JobAction {
+    fn from(amendment: Amendment) -> Self {
+        Self::Amend(amendment)
+    }
+}
+
+impl From<&Self> for JobAction {
+    fn from(action: &Self) -> Self {
+        action.clone()
+    }
+}
+
+/// A job to act on.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Target {
+    /// The job's queue.
+    pub namespace: Namespace,
+    /// The job's id.
+    pub id: JobId,
+    /// The job's state when it was selected.
+    pub state: State,
+}
+
+impl From<&JobView> for Target {
+    fn from(job: &JobView) -> Self {
+        Self { namespace: job.namespace.clone(), id: job.id().clone(), state: job.state() }
+    }
+}
+
+/// The jobs that an action would apply to.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Selection {
+    /// Oldest first.
+    pub targets: Vec<Target>,
+    /// The errors of queue files that cannot be read.
+    pub unreadable: Vec<Error>,
+}
+
+impl Selection {
+    /// How many of the targets are cancelled. In a job queue, those have the status `failed` too.
+    pub fn cancelled(&self) -> usize {
+        self.targets.iter().filter(|target| target.state == State::Cancelled).count()
+    }
+}
+
+/// The result of an action on many jobs.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct BulkOutcome {
+    /// How many jobs changed.
+    pub changed: usize,
+    /// How many refused the action.
+    pub refused: usize,
+    /// The first 100 refusals.
+    pub refusals: Vec<(JobId, Error)>,
+}
+
+impl BulkOutcome {
+    pub(crate) fn count(&mut self, id: &JobId, result: Result<Operated>) {
+        match result {
+            Ok(operated) => self.changed += usize::from(operated.changed),
+            Err(error) => {
+                self.refused += 1;
+                self.refusals.extend((self.refused <= 100).then(|| (id.clone(), error)));
+            }
+        }
+    }
+}
+
+/// Whether an error in a job's result is that of a transaction that has failed, and no refusal of the job.
+pub(crate) fn is_fault(error: &Error) -> bool {
+    !error.is_job_specific()
+}
+
+/// The error of an action that may already have changed some of its jobs, and so must not deny that.
+pub(crate) fn midway(error: Error) -> Error {
+    match &error {
+        Error::Busy { place, why, .. } | Error::Unavailable { place, why } if !error.is_outcome_unknown() => {
+            Error::outcome_unknown(place, &format!("{why}; the action has stopped part of the way"))
+        }
+        _ => error,
+    }
+}
+
+/// The results of a store's action, unless a part of it has failed.
+pub(crate) fn complete(results: Vec<Result<Operated>>) -> Result<Vec<Result<Operated>>> {
+    let fault = results.iter().filter_map(|result| result.as_ref().err()).find(|error| is_fault(error));
+    fault.cloned().map(midway).map_or(Ok(results), Err)
+}
+
+/// # Actions
+impl Jobs {
+    /// Keeps a job from being claimed.
+    pub async fn pause(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, &Action::Pause).await
+    }
+
+    /// Lets a paused job be claimed again.
+    pub async fn resume(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, &Action::Resume).await
+    }
+
+    /// Runs a failed or cancelled job again, from the end of its queue or lane. A job that holds its lane runs first,
+    /// and a job in a workflow keeps its position.
+    pub async fn restart(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, &Action::Restart).await
+    }
+
+    /// Like [`Jobs::restart`], with a new payload. The job keeps its id and keys; its history keeps the old payload.
+    pub async fn correct(&self, id: &JobId, payload: Json) -> Result<Operated> {
+        self.apply(id, Amendment::Restart(Restart::with_payload(payload))).await
+    }
+
+    /// Gives a job that waits for a claim or a retry a new payload. Its history keeps the old one.
+    pub async fn edit(&self, id: &JobId, payload: Json) -> Result<Operated> {
+        self.apply(id, Amendment::Edit { payload, fence: None }).await
+    }
+
+    /// Like [`Jobs::restart`], but the job keeps its saved steps, and so resumes at the one that failed.
+    pub async fn restart_keeping_steps(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, Amendment::Restart(Restart::default().keeping_steps(true))).await
+    }
+
+    /// Marks a failed job as handled. The note is the reason given to [`Ledger::acting_as`](crate::Ledger::acting_as).
+    pub async fn mark_handled(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, Amendment::Handle).await
+    }
+
+    /// Reopens a failure that was marked as handled.
+    pub async fn reopen(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, Amendment::Reopen).await
+    }
+
+    /// Cancels an unclaimed job immediately, or asks a running one to stop.
+    pub async fn cancel(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, &Action::Cancel { force: false }).await
+    }
+
+    /// Applies any action to a job, and records who did it.
+    pub async fn apply(&self, id: &JobId, action: impl Into<JobAction>) -> Result<Operated> {
+        self.apply_to(&self.outline(id).await?, action.into()).await
+    }
+
+    /// Like [`Jobs::apply`], for a job that has been read.
+    #[doc(hidden)]
+    pub async fn apply_to(&self, found: &JobView, action: JobAction) -> Result<Operated> {
+        let id = found.id();
+        let sent = self.ledger.encryption().encrypt_action(id, action.clone())?;
+        let result =
+            self.ledger.perform().operate(found.namespace.clone(), vec![found.id().clone()], sent).await?.pop();
+        self.pass_on(&action).await;
+        result.unwrap_or_else(|| Err(Error::not_found("job", id.as_str())))
+    }
+
+    /// The later job that has replaced a debounced one, which therefore cannot be restarted.
+    #[doc(hidden)]
+    pub async fn successor(&self, ended: &JobView) -> Result<Option<JobId>> {
+        let Job { identity, standing: job_state, .. } = &ended.job;
+        let is_restartable = Action::Restart.applies_to(job_state.state) && !job_state.holds_lane();
+        let Some(key) = identity.dedup_key.as_ref().filter(|_| is_restartable) else { return Ok(None) };
+        let owner = self.ledger.store().key_holder(ended.namespace.clone(), key.clone()).await?;
+        let Some(owner) = owner.filter(|owner| owner != ended.id()) else { return Ok(None) };
+        let is_debounced = identity.attributes().replaces() || self.outline(&owner).await?.attributes().replaces();
+        Ok(is_debounced.then_some(owner))
+    }
+
+    /// Propagates an action to linked jobs at once. The action is already saved, so an error here is only logged.
+    pub(crate) async fn pass_on(&self, action: &JobAction) {
+        static DELAYED: Recurring = Recurring::new("linked jobs will learn of an action only at their next claim");
+        if matches!(
+            action,
+            JobAction::Operate(Action::Cancel { .. } | Action::Skip | Action::Restart | Action::Resume)
+                | JobAction::Amend(Amendment::Restart(_) | Amendment::CancelUnclaimed | Amendment::Withdraw)
+        ) {
+            self.ledger.follow_links().await.unwrap_or_else(|error| DELAYED.warn(&error));
+        }
+    }
+
+    /// Selects the matching jobs that allow `action` and that `keep` accepts. This changes nothing, so it is a dry run.
+    /// It refuses a query with a blank condition. For erasing, a search works as in [`Jobs::select_to_erase`].
+    pub async fn select(
+        &self,
+        query: JobQuery,
+        action: impl Into<JobAction>,
+        keep: impl Fn(&JobView) -> bool,
+    ) -> Result<Selection> {
+        query.check_for_action()?;
+        let (action, mut targets) = (action.into(), Vec::new());
+        if action == Amendment::Erase.into() && query.clone().take_search().is_some() {
+            let Selection { targets, unreadable } = Box::pin(self.select_to_erase(query, false)).await?.selection;
+            let ids: Vec<_> = targets.into_iter().map(|target| target.id).collect();
+            return Ok(Selection { unreadable, ..self.select_ids(&ids, action, keep).await? });
+        }
+        let visit = |job: JobView| {
+            targets.extend((action.applies_to(&job.job) && keep(&job)).then(|| Target::from(&job)));
+            Ok(())
+        };
+        let unreadable = self.for_each(query, visit).await?;
+        Ok(Selection { targets, unreadable })
+    }
+
+    /// Like [`Jobs::select`], from one page of the query, oldest first. Also returns the cursor of the next page.
+    #[doc(hidden)]
+    pub async fn select_page(&self, query: JobQuery, action: &JobAction) -> Result<(Selection, Option<u64>)> {
+        query.check_for_action()?;
+        let JobPage { jobs, next, unreadable, .. } = self.list(query.oldest_first()).await?;
+        let targets = jobs.iter().filter(|job| action.applies_to(&job.job)).map(Target::from).collect();
+        Ok((Selection { targets, unreadable }, next))
+    }
+
+    /// Like [`Jobs::select`], from a list. Ids that do not exist are left out.
+    pub async fn select_ids(
+        &self,
+        ids: &[JobId],
+        action: impl Into<JobAction>,
+        keep: impl Fn(&JobView) -> bool,
+    ) -> Result<Selection> {
+        let (action, jobs) = (action.into(), self.by_ids(&Vec::from_iter(ids), false).await?);
+        let mut jobs: Vec<_> = jobs.values().filter(|job| action.applies_to(&job.job) && keep(job)).collect();
+        jobs.sort_by_key(|job| job.job.row);
+        Ok(Selection { targets: jobs.into_iter().map(Target::from).collect(), unreadable: Vec::new() })
+    }
+
+    /// Applies an action in batches, in order within each queue. A job that refuses it does not stop the others.
+    pub async fn apply_all(&self, targets: Vec<Target>, action: impl Into<JobAction>) -> Result<BulkOutcome> {
+        let mut outcome = BulkOutcome::default();
+        let count = |id: &JobId, result| {
+            outcome.count(id, result);
+            Ok::<_, Error>(())
+        };
+        self.apply_each(targets, action, count).await.map(|()| outcome)
+    }
+
+    /// Like [`Jobs::apply_all`], and passes each job's result to `report`, whose error ends the run.
+    pub async fn apply_each<E: From<Error>>(
+        &self,
+        mut targets: Vec<Target>,
+        action: impl Into<JobAction>,
+        mut report: impl FnMut(&JobId, Result<Operated>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let action = action.into();
+        targets.sort_by(|one, other| one.namespace.cmp(&other.namespace));
+        if action == Amendment::Erase.into() {
+            return Box::pin(self.erase_all(&targets, report)).await;
+        }
+        let queues = targets.chunk_by(|one, other| one.namespace == other.namespace);
+        // A signal is encrypted for each job.
+        let size = if action.is_signal() && self.ledger.encrypts() { 1 } else { BATCH };
+        let batches: Vec<_> = queues.flat_map(|queue| queue.chunks(size)).collect();
+        for (index, batch) in batches.into_iter().enumerate() {
+            let ids = batch.iter().map(|target| target.id.clone()).collect();
+            let sent = self.ledger.encryption().encrypt_action(&batch[0].id, action.clone())?;
+            let results = self.ledger.perform().operate(batch[0].namespace.clone(), ids, sent).await;
+            let results = results.map_err(|error| if index > 0 { midway(error) } else { error })?;
+            for (target, result) in batch.iter().zip(results) {
+                match result {
+                    Err(error) if is_fault(&error) => return Err(midway(error).into()),
+                    result => report(&target.id, result)?,
+                }
+            }
+        }
+        self.pass_on(&action).await;
+        Ok(())
+    }
+
+    /// Amends jobs. After an error, the first of them may have changed.
+    pub(crate) async fn amend(
+        &self,
+        queue: &Namespace,
+        jobs: Vec<(JobId, Amendment)>,
+    ) -> Result<Vec<Result<Operated>>> {
+        complete(self.amend_in_parts(queue, jobs).await?)
+    }
+
+    /// Like [`Jobs::amend`], with the results of the first jobs also if a later part [has failed](is_fault).
+    pub(crate) async fn amend_in_parts(
+        &self,
+        queue: &Namespace,
+        jobs: Vec<(JobId, Amendment)>,
+    ) -> Result<Vec<Result<Operated>>> {
+        let mut amendments = Amendments::new(queue.clone(), jobs);
+        Author { actor: amendments.actor, reason: amendments.reason } = self.ledger.author().clone();
+        let restarts = amendments.jobs.iter().any(|(_, amendment)| matches!(amendment, Amendment::Restart(_)));
+        let results = self.ledger.store().amend(amendments).await?;
+        if restarts {
+            Box::pin(self.ledger.withdraw_failures(queue)).await;
+        }
+        Ok(results)
+    }
+
+    /// Lists the changed jobs in the audit log, for an action that their histories do not keep.
+    pub(crate) async fn audit_changed(
+        &self,
+        verb: &str,
+        queue: &Namespace,
+        ids: &[JobId],
+        results: &[Result<Operated>],
+    ) {
+        let changed = ids.iter().zip(results).filter(|(_, result)| result.as_ref().is_ok_and(|done| done.changed));
+        let ids: Vec<_> = changed.map(|(id, _)| id.as_str()).collect();
+        if !ids.is_empty() {
+            let (listed, more) =
+                (ids[..ids.len().min(AUDITED_IDS)].join(", "), if ids.len() > AUDITED_IDS { ", …" } else { "" });
+            let count = (ids.len() as u64).of("job");
+            self.ledger.audit(format!("{verb} {count} of {queue:#}: {listed}{more}")).await;
+        }
+    }
+}
+
+impl Session<'_> {
+    pub(crate) async fn operate(
+        &self,
+        queue: Namespace,
+        ids: Vec<JobId>,
+        action: JobAction,
+    ) -> Result<Vec<Result<Operated>>> {
+        self.rights.require(if action.is_signal() { Right::Signal } else { Right::Operate }, Scope::Queue(&queue))?;
+        if !matches!(action, JobAction::Operate(Action::Restart) | JobAction::Amend(Amendment::Restart(_))) {
+            return self.operate_once(queue, ids, action).await;
+        }
+        let mut results = self.operate_once(queue.clone(), ids.clone(), action.clone()).await?;
+        // The ledger refuses the rows of a cancelled import until their keys are known to be free.
+        let is_cancelled = |result: &Result<_>| matches!(result, Err(Error::Refused { state: State::Cancelled, .. }));
+        let refused: Vec<_> =
+            ids.iter().zip(&results).filter(|(_, result)| is_cancelled(result)).map(|(id, _)| id).collect();
+        if !refused.is_empty() {
+            let free = Box::pin(self.ledger.queue_at(&queue).reinstate(&refused)).await?;
+            let (indexes, free): (Vec<_>, Vec<_>) =
+                ids.into_iter().enumerate().filter(|(_, id)| free.contains(id)).unzip();
+            for (index, result) in indexes.into_iter().zip(self.operate_once(queue, free, action).await?) {
+                results[index] = result;
+            }
+        }
+        Ok(results)
+    }
+
+    async fn operate_once(
+        &self,
+        queue: Namespace,
+        ids: Vec<JobId>,
+        action: JobAction,
+    ) -> Result<Vec<Result<Operated>>> {
+        let amendment = match action {
+            JobAction::Amend(Amendment::Erase) => {
+                return Box::pin(self.ledger.jobs().erase_with_copies(&queue, &ids)).await;
+            }
+            JobAction::Amend(amendment) => amendment,
+            JobAction::Operate(action) => {
+                let Author { actor, reason } = self.ledger.author().clone();
+                let restarts = action == Action::Restart;
+                let operation = Operation { namespace: queue.clone(), ids, action, actor, reason };
+                let results = self.ledger.store().operate(operation).await?;
+                if restarts {
+                    Box::pin(self.ledger.withdraw_failures(&queue)).await;
+                }
+                return Ok(results);
+            }
+        };
+        if amendment == Amendment::Handle {
+            self.ledger.store().format().await?.require("marking a failure as handled", HANDLED_SINCE)?;
+        }
+        if let Amendment::Edit { payload, .. } | Amendment::Restart(Restart { payload: Some(payload), .. }) = &amendment
+        {
+            self.ledger.policy(&queue).await?.1.map_or(Ok(()), |schema| schema.check(payload))?;
+        }
+        let jobs = self.ledger.jobs();
+        let results =
+            jobs.amend_in_parts(&queue, ids.iter().map(|id| (id.clone(), amendment.clone())).collect()).await?;
+        match amendment {
+            Amendment::Handle => jobs.audit_changed("mark as handled", &queue, &ids, &results).await,
+            Amendment::Reopen => jobs.audit_changed("reopen", &queue, &ids, &results).await,
+            _ => {}
+        }
+        Ok(results)
+    }
+}

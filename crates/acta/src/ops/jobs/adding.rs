@@ -1,0 +1,325 @@
+//! Adding jobs that have no Rust type.
+
+use acta_core::internal::envelope::is_encrypted;
+use acta_core::internal::has_value_at;
+use acta_core::store::{Delivered, Enqueued, JobBatch, JobQuery, JobSpec, RequestKey};
+use acta_core::{Error, JobId, Label, Namespace, QueueConfig, Result, State, rules};
+use serde::Serialize;
+
+use crate::Middleware as _;
+use crate::access::grants::Right;
+use crate::ops::imports::SourceFile;
+use crate::ops::replacing::{Fate, SheetRow};
+use crate::ops::{Exported, Import, Queue, Session};
+
+/// The most keys to check for warnings.
+const MAX_CHECKED: usize = 1_000;
+pub(crate) const MAX_WARNINGS: usize = 10;
+/// How many of a queue's latest jobs show whether it is encrypted.
+const LATEST: usize = 10;
+const IMPORT_ENCRYPTED: &str = "the queue's jobs are encrypted, and this file would be stored as plain text; import it \
+    with `orchestrator jobs import` where the encryption keys are set";
+pub(crate) const CORRECT_ENCRYPTED: &str = "rows cannot correct encrypted jobs; use `orchestrator jobs restart ID \
+    --payload` where the encryption keys are set";
+
+/// Jobs to add, all or none.
+#[derive(Clone, Debug)]
+pub struct AddRequest {
+    pub(crate) jobs: Vec<JobSpec>,
+    pub(crate) key_and_digest: Option<(String, String)>,
+    /// Set if failed jobs are replaced.
+    pub(crate) origins: Option<Vec<Option<Exported>>>,
+    pub(crate) file: Option<SourceFile>,
+    pub(crate) is_shared: bool,
+}
+
+impl AddRequest {
+    /// A request for these jobs.
+    pub fn new(jobs: Vec<JobSpec>) -> Self {
+        Self { jobs, key_and_digest: None, origins: None, file: None, is_shared: false }
+    }
+
+    /// Says whether the jobs come from separate callers. A queue with a cap on its backlog then refuses the request,
+    /// because it would accept it whole although there may be room for only some.
+    #[doc(hidden)]
+    pub fn shared(self, is_shared: bool) -> Self {
+        Self { is_shared, ..self }
+    }
+
+    /// Records the request as the [`Import`] of a file with this name and hexadecimal SHA-256. Jobs without a name get
+    /// the one that the queue's workers run, if they run only one.
+    pub fn imported_from(self, name: &str, sha256: &str) -> Self {
+        Self { file: Some(SourceFile { name: name.into(), sha256: sha256.into(), rows: Vec::new() }), ..self }
+    }
+
+    /// For an imported table: the row of each job.
+    #[doc(hidden)]
+    pub fn with_rows(self, rows: Vec<SheetRow>) -> Self {
+        Self { file: self.file.map(|file| SourceFile { rows, ..file }), ..self }
+    }
+
+    /// Makes each job that matches a failed job replace that job's payload and restart it. A job that matches any other
+    /// existing job is skipped, and the rest are added.
+    ///
+    /// Jobs match by key, unless `origins` names an existing job at the same index, as a report does. The request takes
+    /// up to 50,000 jobs. It is not atomic, but can be repeated.
+    pub fn replacing_failed(mut self, origins: Vec<Option<Exported>>) -> Self {
+        // A job with an origin is never added, so its dependencies need not exist any more.
+        for (job, _) in self.jobs.iter_mut().zip(&origins).filter(|(_, origin)| origin.is_some()) {
+            (job.attributes.after, job.attributes.always) = (Vec::new(), false);
+        }
+        Self { origins: Some(origins), ..self }
+    }
+
+    /// Makes the request safe to repeat under `key`. `digest` identifies its content: for an hour, a different digest
+    /// is refused. A repeat is recognised for a day, or for the queue's key retention if that is set.
+    pub fn idempotent(self, key: &str, digest: &str) -> Self {
+        Self { key_and_digest: Some((key.into(), digest.into())), ..self }
+    }
+}
+
+/// The result for one job.
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Added {
+    /// Its id, or that of the job which existed.
+    pub id: JobId,
+    /// False if the item existed, by its deduplication key or the request's idempotency key.
+    pub created: bool,
+    /// Absent in the answer to a repeated request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state: Option<State>,
+    /// The existing item has another payload.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub payload_differs: bool,
+    /// The existing item got this payload: it had failed and was restarted, or `onDuplicate` is `replace`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub replaced: bool,
+    /// Why the existing item was not replaced, if that was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub skipped: Option<String>,
+}
+
+impl Added {
+    /// Whether it answers a request that was sent before under the same idempotency key.
+    pub(crate) fn is_repeat(&self) -> bool {
+        self.state.is_none() && self.skipped.is_none()
+    }
+
+    pub(crate) fn existing(id: JobId, state: Option<State>) -> Self {
+        Self { id, created: false, state, payload_differs: false, replaced: false, skipped: None }
+    }
+}
+
+impl From<Enqueued> for Added {
+    fn from(Enqueued { id, created, state, payload_differs }: Enqueued) -> Self {
+        Self { created, payload_differs, ..Self::existing(id, Some(state)) }
+    }
+}
+
+/// The result of an [`AddRequest`].
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+#[cfg_attr(feature = "openapi", schema(as = AddedItems))]
+pub struct AddOutcome {
+    /// One for each job, in order.
+    pub items: Vec<Added>,
+    /// What the sender may not have intended, such as a key or a file that was added again.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// For a file that added or replaced items: its import.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub import: Option<Import>,
+}
+
+impl Queue {
+    /// Adds jobs, and creates the queue if needed.
+    pub async fn add(&self, request: AddRequest) -> Result<AddOutcome> {
+        // A local add encrypts later, after the other middleware.
+        let request = if self.ledger.is_remote() { self.encrypted(request)? } else { request };
+        self.ledger.perform().add(self.namespace.clone(), request).await
+    }
+
+    pub(crate) fn encrypted(&self, mut request: AddRequest) -> Result<AddRequest> {
+        self.check_comparable(&request)?;
+        self.ledger.encryption().encrypt_jobs(&mut request.jobs).map(|()| request)
+    }
+
+    /// A correction compares its rows with the stored jobs, possibly on a server.
+    fn check_comparable(&self, request: &AddRequest) -> Result<()> {
+        if request.origins.is_some() && self.ledger.encrypts() {
+            return Err(Error::conflict(CORRECT_ENCRYPTED));
+        }
+        Ok(())
+    }
+
+    /// Refuses a file that would bring plain text into a queue whose latest jobs are encrypted.
+    async fn check_stays_encrypted(&self, request: &AddRequest) -> Result<()> {
+        self.check_comparable(request)?;
+        let is_plain = |job: &JobSpec| !self.ledger.encrypts() && !is_encrypted(&job.payload);
+        let why = match request {
+            AddRequest { origins: Some(_), .. } => CORRECT_ENCRYPTED,
+            AddRequest { file: Some(_), jobs, .. } if jobs.iter().any(is_plain) => IMPORT_ENCRYPTED,
+            _ => return Ok(()),
+        };
+        match self.ledger.store().search(JobQuery::new().queue(&self.namespace).limit(LATEST)).await {
+            Ok(latest) if latest.jobs.iter().any(|found| is_encrypted(&found.job.identity.payload)) => {
+                Err(Error::conflict(why))
+            }
+            Err(error) if !error.is_not_found() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) async fn add_or_replace(&self, request: AddRequest) -> Result<AddOutcome> {
+        if request.origins.is_some() || request.file.is_some() {
+            let fates = Box::pin(self.fates(&request)).await?;
+            if request.origins.is_some() || fates.iter().any(|fate| !matches!(fate, Fate::New)) {
+                return Box::pin(self.carry_out(request, fates)).await;
+            }
+        }
+        self.add_new(request).await
+    }
+
+    pub(crate) async fn add_new(&self, request: AddRequest) -> Result<AddOutcome> {
+        let AddRequest { mut jobs, key_and_digest, is_shared, .. } = request;
+        for (index, job) in jobs.iter_mut().enumerate() {
+            self.ledger.stack.enqueue(&self.namespace, job).map_err(|error| error.at(index))?;
+        }
+        let store = self.ledger.store();
+        let (config, schema) = self.ledger.policy(&self.namespace).await?;
+        let request_key = key_and_digest.map(|(key, digest)| self.request_key(&key, &digest)).transpose()?;
+        if is_shared && config.max_backlog.is_some() && !self.has_seen(request_key.as_ref()).await? {
+            return Err(Error::invalid(
+                "shared",
+                "true",
+                "is refused by a queue with a maxBacklog; send each item alone",
+            ));
+        }
+        schema.map_or(Ok(()), |schema| schema.check_all(&jobs))?;
+        let keys: Vec<_> = jobs.iter().map(|job| Some(config.complete(job).dedup.as_ref()?.key.clone())).collect();
+        let unreadable = jobs.first().and_then(|job| unreadable_warning(&config, job));
+        let replacing: Vec<_> = jobs.iter().map(|job| job.attributes.replaces()).collect();
+        let mut items: Vec<Added> = match request_key {
+            Some(key) => self.add_once(jobs, &keys, key).await?,
+            None => store.add(JobBatch::new(self.namespace.clone(), jobs)).await?.into_iter().map(Into::into).collect(),
+        };
+        for (item, _) in items.iter_mut().zip(replacing).filter(|(_, replaces)| *replaces) {
+            (item.replaced, item.payload_differs) = (!item.created && item.state.is_some(), false);
+        }
+        let mut warnings = Vec::from_iter(keyless_warning(&config, keys.iter().filter(|key| key.is_none()).count()));
+        warnings.extend(unreadable);
+        // The jobs are added, so a failed check must not fail the call.
+        warnings
+            .extend(self.key_warnings(&config, &keys, &items).await.unwrap_or_else(|error| vec![error.to_string()]));
+        Ok(AddOutcome { items, warnings, import: None })
+    }
+
+    pub(crate) fn request_key(&self, key: &str, digest: &str) -> Result<RequestKey> {
+        RequestKey::new(&self.namespace, key, digest, self.ledger.clock().now())
+    }
+
+    /// Whether an earlier request with this key was accepted.
+    async fn has_seen(&self, key: Option<&RequestKey>) -> Result<bool> {
+        let Some(record) = key.map(RequestKey::record) else { return Ok(false) };
+        Ok(!self.ledger.store().records(record.kind.clone(), Some(record.key.clone())).await?.is_empty())
+    }
+
+    /// `unique` has the key under which each job is deduplicated, if any.
+    async fn add_once(&self, jobs: Vec<JobSpec>, unique: &[Option<Label>], key: RequestKey) -> Result<Vec<Added>> {
+        let store = self.ledger.store();
+        let unique: Vec<_> =
+            jobs.iter().zip(unique).map(|(job, key)| Some((key.as_ref()?, rules::digest(&job.payload)))).collect();
+        let delivered = store.add_request(JobBatch::new(self.namespace.clone(), jobs), key).await?;
+        let mut items: Vec<Added> = delivered.into_iter().map(added).collect::<Result<_>>()?;
+        let existing = items.iter_mut().zip(unique).filter(|(item, _)| !item.created);
+        let (keys, existing): (Vec<_>, Vec<_>) =
+            existing.filter_map(|(item, unique)| unique.map(|(key, digest)| (key.clone(), (item, digest)))).unzip();
+        if !keys.is_empty() {
+            let owners = store.key_records(self.namespace.clone(), keys).await?;
+            for (owner, (item, digest)) in owners.into_iter().zip(existing) {
+                item.payload_differs = owner.is_some_and(|owner| owner.id == item.id && owner.digest != digest);
+            }
+        }
+        Ok(items)
+    }
+
+    async fn key_warnings(&self, config: &QueueConfig, keys: &[Option<Label>], items: &[Added]) -> Result<Vec<String>> {
+        let keyed = keys.iter().zip(items).filter_map(|(key, added)| Some((key.as_ref()?, added))).take(MAX_CHECKED);
+        let (created, mut ended): (Vec<_>, Vec<_>) = keyed.partition(|(_, added)| added.created);
+        ended.retain(|(_, added)| added.state.is_some_and(State::is_final));
+        let (store, mut warnings) = (self.ledger.store(), Vec::new());
+        if !ended.is_empty() {
+            let keys = ended.iter().map(|(key, _)| (*key).clone()).collect();
+            for ((key, added), owner) in ended.into_iter().zip(store.key_records(self.namespace.clone(), keys).await?) {
+                if owner.is_none_or(|owner| owner.expires_at.is_some()) {
+                    let (name, id, kept) = (key.as_str(), &added.id, config.retention_of_key(key));
+                    warnings.push(format!(
+                        "key {name:?} belongs to {id}, which was pruned; a key stays taken for {kept} after its job ends"
+                    ));
+                }
+            }
+        }
+        if !created.is_empty() {
+            let keys = created.iter().map(|(key, added)| ((*key).clone(), added.id.row())).collect();
+            for ((key, _), earlier) in created.into_iter().zip(store.newest_by_key(self.namespace.clone(), keys).await?)
+            {
+                if let Some(earlier) = earlier.filter(|earlier| earlier.dedup_key.as_ref() != Some(key)) {
+                    let (name, id) = (key.as_str(), earlier.id);
+                    warnings
+                        .push(format!("key {name:?} was added again: {id} has it too, but was not added as unique"));
+                }
+            }
+        }
+        warnings.truncate(MAX_WARNINGS);
+        Ok(warnings)
+    }
+}
+
+pub(crate) fn keyless_warning(config: &QueueConfig, keyless: usize) -> Option<String> {
+    (config.unique_keys && keyless > 0)
+        .then(|| format!("the queue has unique keys, but items without a key are never deduplicated: {keyless}"))
+}
+
+fn unreadable_warning(config: &QueueConfig, job: &JobSpec) -> Option<String> {
+    let limits = config.limits.iter().filter(|limit| limit.job.is_none() || limit.job == job.name);
+    let mut pointers = limits.flat_map(|limit| &limit.by).chain(&config.fair_by);
+    let hidden = pointers.find(|pointer| is_encrypted(&job.payload) && !has_value_at(&job.payload, pointer))?;
+    Some(format!(
+        "{hidden} is not readable in the encrypted payload, so the queue's limits and turns see only one tenant"
+    ))
+}
+
+fn added(delivered: Delivered) -> Result<Added> {
+    match delivered {
+        Delivered::Now { id, created, state } => Ok(Added { created, ..Added::existing(id, Some(state)) }),
+        Delivered::Before(id) => Ok(Added::existing(id, None)),
+        Delivered::Closed => Err(Error::conflict("this Idempotency-Key is closed; use a new key")),
+    }
+}
+
+impl Session<'_> {
+    /// The queue, if the caller may add these jobs to it.
+    pub(crate) async fn admit(&self, namespace: &Namespace, request: &AddRequest) -> Result<Queue> {
+        let queue = self.queue(if request.origins.is_some() { Right::Operate } else { Right::Add }, namespace)?;
+        queue.check_stays_encrypted(request).await?;
+        self.rights.check_dependencies(&self.ledger, namespace, &request.jobs).await.map(|()| queue)
+    }
+
+    /// [`Queue::add`] for the caller.
+    pub async fn add(&self, namespace: &Namespace, mut request: AddRequest) -> Result<AddOutcome> {
+        let queue = self.admit(namespace, &request).await?;
+        self.rights.sign(namespace, &mut request.jobs);
+        let plain_text = self.ledger.encryption().plain_text_warning(&request.jobs);
+        let mut outcome = match &request.file {
+            Some(file) => Box::pin(self.import_file(&queue, queue.new_import(file)?, request)).await?,
+            None => queue.add_or_replace(request).await?,
+        };
+        outcome.warnings.extend(plain_text);
+        Ok(outcome)
+    }
+}

@@ -1,0 +1,174 @@
+//! Following a job until it has finished.
+//!
+//! A settle sends no notification and can happen in any process, so one task per queue polls all followed jobs
+//! together. Only a settle through this process's [`Claims`](crate::ops::Claims) wakes the followers directly.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use acta_core::store::{JobQuery, Settlement};
+use acta_core::{Job, JobId, Namespace, Result};
+use acta_store::internal::health::Health;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+
+use crate::Ledger;
+use crate::ops::{BATCH, JobView, Jobs};
+
+const MIN_PAUSE: Duration = Duration::from_millis(10);
+/// The pause after an error, and the minimum pause if the ledger is behind a server.
+const LONG_PAUSE: Duration = Duration::from_millis(250);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// The pause is at least this many times as long as the read.
+const REST_FACTOR: u32 = 4;
+/// The pause is at least the shortest wait so far divided by this, so following a job for days costs little.
+const AGE_DIVISOR: u32 = 5_000;
+
+/// The changes of one job. See [`Jobs::follow`].
+#[derive(Debug)]
+pub struct Following {
+    ledger: Ledger,
+    id: JobId,
+    /// The queue, row and version of the job as it was last returned.
+    seen: Option<(Namespace, u64, String)>,
+    has_ended: bool,
+}
+
+impl Jobs {
+    /// Follows a job's state, attempts and progress.
+    pub fn follow(&self, id: &JobId) -> Following {
+        Following { ledger: self.ledger.clone(), id: id.clone(), seen: None, has_ended: false }
+    }
+}
+
+impl Following {
+    /// Returns the job immediately at first, then after each change. Returns `None` after the finished job.
+    ///
+    /// Changes in quick succession may arrive as one. The call keeps waiting through outages, and is safe to cancel.
+    pub async fn next(&mut self) -> Result<Option<JobView>> {
+        let mut health = Health::new(format!("following {}", self.id));
+        while !self.has_ended {
+            if let Some((queue, row, version)) = self.seen.clone() {
+                let _ = self.ledger.followers().add(&self.ledger, queue, (row, self.id.clone()), version).await;
+            }
+            let job = match self.ledger.jobs().get(&self.id).await {
+                Err(error) if error.is_permanent() || !error.is_unavailable() => return Err(error),
+                job => health.observe(job),
+            };
+            let Some(job) = job else {
+                sleep(LONG_PAUSE).await;
+                continue;
+            };
+            let seen = Some((job.namespace.clone(), job.job.row, job.version()));
+            if self.seen != seen {
+                (self.seen, self.has_ended) = (seen, job.state().is_final());
+                return Ok(Some(job));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl JobView {
+    /// A string that changes with the job's state, attempts and progress.
+    #[doc(hidden)]
+    pub fn version(&self) -> String {
+        version_of(&self.job)
+    }
+}
+
+fn version_of(Job { standing: job_state, detail, .. }: &Job) -> String {
+    let parts = serde_json::json!([job_state.state, job_state.attempts, detail.progress]);
+    crate::internal::sha256(parts.to_string())[..16].into()
+}
+
+pub(crate) struct Follower {
+    row: u64,
+    id: JobId,
+    version: String,
+    since: Instant,
+    /// Dropping it wakes the follower.
+    waker: oneshot::Sender<()>,
+}
+
+/// The followers of each queue. The queue's task owns them, so they wake if its runtime ends.
+#[derive(Default)]
+pub(crate) struct Followers(Mutex<HashMap<Namespace, Weak<Mutex<Vec<Follower>>>>>);
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Followers {
+    /// Resolves when the job may no longer have this version.
+    fn add(
+        &self,
+        ledger: &Ledger,
+        queue: Namespace,
+        (row, id): (u64, JobId),
+        version: String,
+    ) -> oneshot::Receiver<()> {
+        let ((waker, woken), mut queues) = (oneshot::channel(), lock(&self.0));
+        let followers = queues.get(&queue).and_then(Weak::upgrade).unwrap_or_else(|| {
+            queues.retain(|_, followers| followers.strong_count() > 0);
+            let followers = Arc::default();
+            queues.insert(queue.clone(), Arc::downgrade(&followers));
+            tokio::spawn(watch(ledger.clone(), queue, Arc::clone(&followers)));
+            followers
+        });
+        lock(&followers).push(Follower { row, id, version, since: Instant::now(), waker });
+        woken
+    }
+
+    /// Takes the followers of jobs that are about to be settled. They wake when the result is dropped.
+    pub(crate) fn take(&self, queue: &Namespace, settlements: &[Settlement]) -> Vec<Follower> {
+        let Some(followers) = lock(&self.0).get(queue).and_then(Weak::upgrade) else { return Vec::new() };
+        let ids: HashSet<_> = settlements.iter().map(|settlement| &settlement.id).collect();
+        lock(&followers).extract_if(.., |follower| ids.contains(&follower.id)).collect()
+    }
+}
+
+/// Wakes the followers whose jobs have changed, until none is left.
+async fn watch(ledger: Ledger, queue: Namespace, followers: Arc<Mutex<Vec<Follower>>>) {
+    let least = if ledger.is_remote() { LONG_PAUSE } else { MIN_PAUSE };
+    let mut health = Health::new(format!("following jobs of {queue:#}"));
+    loop {
+        sleep(least).await;
+        let (began, rows) = (Instant::now(), lock(&followers).iter().map(|follower| follower.row).collect());
+        let versions = health.observe(versions(&ledger, &queue, rows).await);
+        if versions.is_none() {
+            // All followers wake after this pause, and each gets the error from its own read.
+            sleep(LONG_PAUSE).await;
+        }
+        let (versions, mut pause) = (versions.unwrap_or_default(), MAX_PAUSE);
+        {
+            let mut followers = lock(&followers);
+            followers.retain(|follower| {
+                let is_same = follower.since > began || versions.get(&follower.row) == Some(&follower.version);
+                is_same && !follower.waker.is_closed()
+            });
+            let Some(latest) = followers.last() else { return };
+            pause = pause.min((latest.since.elapsed() / AGE_DIVISOR).max(began.elapsed() * REST_FACTOR));
+        }
+        sleep(pause.saturating_sub(least)).await;
+    }
+}
+
+async fn versions(ledger: &Ledger, queue: &Namespace, mut rows: Vec<u64>) -> Result<HashMap<u64, String>> {
+    rows.sort_unstable();
+    rows.dedup();
+    let mut versions = HashMap::new();
+    for rows in rows.chunks(BATCH) {
+        let mut query = JobQuery::new().queue(queue).without_payloads();
+        query.rows = rows.to_vec();
+        let note = |job: JobView| {
+            versions.insert(job.job.row, version_of(&job.job));
+            Ok(())
+        };
+        if let Some(unreadable) = ledger.jobs().for_each(query, note).await?.pop() {
+            return Err(unreadable);
+        }
+    }
+    Ok(versions)
+}

@@ -1,0 +1,163 @@
+//! One queue: pausing and deleting it.
+
+pub(crate) mod failure_queues;
+pub(crate) mod lanes;
+pub(crate) mod limit_holds;
+pub(crate) mod limits;
+pub(crate) mod settings;
+pub(crate) mod summary;
+pub(crate) mod suspensions;
+
+use acta_core::internal::gate::Gate;
+use acta_core::internal::if_found;
+use acta_core::store::{Hold, QueueFilter};
+use acta_core::{Error, Family, Label, Namespace, Result};
+use acta_store::internal::health::Recurring;
+
+use super::{Author, Session, SummaryOptions};
+use crate::Ledger;
+use crate::access::grants::Right;
+use crate::maintenance::purge_step;
+
+/// The operations on one queue, which need not exist yet. See [`Ledger::queue`].
+#[derive(Clone, Debug)]
+pub struct Queue {
+    pub(crate) ledger: Ledger,
+    pub(super) namespace: Namespace,
+}
+
+/// # Queues
+impl Ledger {
+    /// The queue `jobs/NAME`, `transactions/NAME` or `plain/NAME`.
+    pub fn queue(&self, name: &str) -> Result<Queue> {
+        Ok(self.queue_at(&name.parse()?))
+    }
+
+    /// Like [`Ledger::queue`], for a name that is already parsed.
+    pub fn queue_at(&self, namespace: &Namespace) -> Queue {
+        Queue { ledger: self.clone(), namespace: namespace.clone() }
+    }
+}
+
+impl Queue {
+    /// The queue's name.
+    pub fn namespace(&self) -> &Namespace {
+        &self.namespace
+    }
+
+    /// Stops claims. Running jobs finish.
+    pub async fn pause(&self) -> Result<()> {
+        self.ledger.perform().hold(self.namespace.clone(), None, true).await
+    }
+
+    /// Lets jobs be claimed again, including jobs that the breaker has suspended. Paused robots stay paused.
+    pub async fn resume(&self) -> Result<()> {
+        self.ledger.perform().hold(self.namespace.clone(), None, false).await
+    }
+
+    /// Deletes the queue with its jobs, keys, logs, stored schedules and on-failure queue. Unfinished jobs prevent that
+    /// unless `force` is set.
+    ///
+    /// The queue is gone at once. Its storage is freed in batches; if that is interrupted, maintenance finishes it.
+    pub async fn delete(&self, force: bool) -> Result<()> {
+        self.ledger.perform().delete(self.namespace.clone(), force).await
+    }
+
+    /// Whether the queue exists, as far as the caller may see.
+    pub async fn exists(&self) -> Result<bool> {
+        let filter = QueueFilter { namespace: Some(self.namespace.clone()), activity: None };
+        match self.ledger.store().queues(filter).await {
+            Err(Error::CaseDiffers { .. } | Error::Forbidden { .. }) => Ok(false),
+            found => Ok(!found?.queues.is_empty()),
+        }
+    }
+
+    /// The existing queues of other kinds that have this queue's name.
+    pub async fn namesakes(&self) -> Result<Vec<Namespace>> {
+        let mut found = Vec::new();
+        for family in [Family::JobQueue, Family::TransactionQueue, Family::Plain] {
+            let other = Namespace::new(family, self.namespace.name().clone());
+            if other != self.namespace && self.ledger.queue_at(&other).exists().await? {
+                found.push(other);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Suggests queues of other kinds with the same name, if any. Use it when this queue does not exist.
+    pub async fn suggestion(&self) -> Result<Option<String>> {
+        let others: Vec<_> = self.namesakes().await?.iter().map(Namespace::path).collect();
+        Ok((!others.is_empty()).then(|| format!("did you mean {}?", others.join(" or "))))
+    }
+}
+
+impl Session<'_> {
+    pub(crate) async fn hold(&self, namespace: Namespace, lane: Option<Label>, paused: bool) -> Result<()> {
+        let queue = self.queue(Right::Operate, &namespace)?;
+        let Author { actor, reason } = self.ledger.author().clone();
+        let subject = lane.as_ref().map_or_else(|| namespace.path(), |lane| format!("lane {lane} of {namespace:#}"));
+        let resumes_queue = lane.is_none() && !paused;
+        self.ledger.store().hold(Hold { namespace, lane, paused, actor, reason }).await?;
+        if resumes_queue {
+            queue
+                .change_gate(|gate| {
+                    gate.close_circuits(None);
+                    Ok(())
+                })
+                .await?;
+        }
+        self.ledger.audit(format!("{} {subject}", if paused { "pause" } else { "resume" })).await;
+        Ok(())
+    }
+
+    pub(crate) async fn delete(&self, namespace: Namespace, force: bool) -> Result<()> {
+        let queue = self.queue(Right::Operate, &namespace)?;
+        if !force && let Some(failures) = queue.failure_queue().await? {
+            let unfinished = failures.summary(SummaryOptions::counts()).await?.count(|state| !state.is_final());
+            if unfinished > 0 {
+                return Err(Error::conflict(format!(
+                    "{namespace:#} has unfinished on-failure jobs ({unfinished}) in {}; finish or cancel them, or force \
+                     the deletion",
+                    failures.namespace.path()
+                )));
+            }
+        }
+        let mut deleted = self.delete_one(&namespace, force).await;
+        if deleted.as_ref().is_err_and(|error| !error.is_not_found()) {
+            return deleted;
+        }
+        // A repeat finishes a deletion that was interrupted here.
+        if self.ledger.withdraw_schedules(&namespace).await? {
+            // A tick may have brought the queue back meanwhile.
+            deleted = Ok(if_found(self.delete_one(&namespace, force).await)?);
+        }
+        match queue.failure_queue().await? {
+            Some(failures) => self.delete_one(&failures.namespace, true).await,
+            None => deleted,
+        }
+    }
+
+    async fn delete_one(&self, namespace: &Namespace, force: bool) -> Result<()> {
+        static LEFT: Recurring = Recurring::new("maintenance will free the rest of a deleted queue's storage");
+        let queue = self.ledger.queue_at(namespace);
+        self.ledger.store().delete_queue(namespace.clone(), force).await?;
+        self.ledger.audit(format!("delete queue {namespace:#}")).await;
+        queue
+            .forget_imports()
+            .await
+            .unwrap_or_else(|error| tracing::warn!(%error, "a deleted queue keeps its imports"));
+        queue
+            .forget_mapping()
+            .await
+            .unwrap_or_else(|error| tracing::warn!(%error, "a deleted queue keeps its import mapping"));
+        queue
+            .change_gate(|gate| {
+                *gate = Gate::default();
+                Ok(())
+            })
+            .await
+            .unwrap_or_else(|error| tracing::warn!(%error, "a deleted queue keeps its paused robots"));
+        while purge_step(&**self.ledger.store()).await.map_err(|error| LEFT.warn(&error)) == Ok(true) {}
+        Ok(())
+    }
+}

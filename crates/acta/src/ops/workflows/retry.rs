@@ -1,0 +1,175 @@
+//! Restarting what has failed in a workflow.
+
+use std::collections::{BTreeMap, HashSet};
+
+use acta_core::history::EventKind;
+use acta_core::store::{Action, Amendment, Found, Restart};
+use acta_core::workflow::{DEPENDENCY_FAILED, LinkQuery, PARENT_CANCELLED, Relation};
+use acta_core::{Error, JobId, Namespace, Result, State, Timestamp};
+
+use crate::access::grants::{Right, Scope};
+use crate::ops::{BATCH, BulkOutcome, Jobs, Session, Target};
+
+/// The largest workflow that can be retried. A retry keeps every job id in memory.
+const MAX_JOBS: usize = 2_000_000;
+/// How many jobs, and how many dependents of each, are searched for a hint.
+const MAX_HINTED: usize = 100;
+/// A parent must not run before its children are restarted. It gets this base delay plus this much for each job, so
+/// that it still runs if the retry is interrupted.
+const PARENT_DELAY_MS: (i64, i64) = (60_000, 20);
+
+/// A job that has failed or was cancelled.
+struct Ended {
+    target: Target,
+    parent: Option<JobId>,
+    /// Whether the job failed, or the ledger cancelled it because of another job.
+    is_due: bool,
+    /// The start time of a job that has never run.
+    run_at: Option<Timestamp>,
+}
+
+#[derive(Default)]
+struct Survey {
+    /// The unsuccessful jobs of a workflow, by row.
+    ended: BTreeMap<u64, Ended>,
+    /// The jobs that an interrupted retry may have left delayed, and until when.
+    deferred: Vec<(Target, Timestamp)>,
+}
+
+impl Jobs {
+    /// Restarts the failed jobs connected to this one and the jobs they cancelled, in their original order and with
+    /// their saved steps. If this job was cancelled, it restarts too. Successes and handled failures are left alone.
+    ///
+    /// It is not atomic, but can be repeated.
+    pub async fn retry(&self, id: &JobId) -> Result<BulkOutcome> {
+        self.ledger.perform().retry(id.clone()).await
+    }
+
+    /// Like [`Jobs::retry`]. Jobs in queues that `may_restart` refuses count as refused.
+    pub async fn retry_within(&self, id: &JobId, may_restart: impl Fn(&Namespace) -> bool) -> Result<BulkOutcome> {
+        self.ledger.follow_links().await?;
+        let (mut outcome, mut chosen, mut cancelled) = (BulkOutcome::default(), Vec::new(), HashSet::new());
+        let Survey { ended, deferred } = self.survey(id).await?;
+        for job in ended.into_values() {
+            let Target { id: own, namespace, state } = &job.target;
+            if !(job.is_due || own == id || job.parent.as_ref().is_some_and(|parent| cancelled.contains(parent))) {
+                continue;
+            }
+            if !may_restart(namespace) {
+                outcome.count(own, Err(Error::conflict(format!("job {own} is in a queue that you may not operate"))));
+                continue;
+            }
+            cancelled.extend((*state == State::Cancelled).then(|| own.clone()));
+            chosen.push(job);
+        }
+        let parents: HashSet<_> = chosen.iter().filter_map(|job| job.parent.clone()).collect();
+        let delay = PARENT_DELAY_MS.0 + PARENT_DELAY_MS.1 * i64::try_from(chosen.len()).unwrap_or_default();
+        let now = self.ledger.clock().now();
+        let (until, mut delayed) = (now.plus_ms(delay), Vec::new());
+        for (parent, run_at) in deferred.into_iter().filter(|(parent, at)| *at > now && may_restart(&parent.namespace))
+        {
+            let history = self.history(&parent.id).await?;
+            let restart = history.iter().rfind(|entry| entry.event == EventKind::Restarted);
+            delayed.extend(restart.is_some_and(|restart| restart.run_at == Some(run_at)).then_some(parent));
+        }
+        let runs = chosen.chunk_by(|one, next| one.target.namespace == next.target.namespace);
+        for batch in runs.flat_map(|run| run.chunks(BATCH)).collect::<Vec<_>>() {
+            let restart = |job: &Ended| {
+                let mut restart = Restart::default().keeping_steps(true);
+                restart.run_at = parents.contains(&job.target.id).then_some(until).or(job.run_at);
+                (job.target.id.clone(), Amendment::Restart(restart))
+            };
+            let results = self.amend(&batch[0].target.namespace, batch.iter().map(restart).collect()).await?;
+            for (Ended { target, .. }, result) in batch.iter().zip(results) {
+                delayed.extend((result.is_ok() && parents.contains(&target.id)).then(|| target.clone()));
+                outcome.count(&target.id, result);
+            }
+        }
+        self.apply_all(delayed, &Action::Postpone(Timestamp::MIN)).await?;
+        self.ledger.follow_links().await.map(|()| outcome)
+    }
+
+    /// A hint for when the failure of these restarted jobs had cancelled other jobs, which stay cancelled.
+    #[doc(hidden)]
+    pub async fn retry_hint(&self, restarted: &[JobId]) -> Option<String> {
+        let is_left = |found: &Found| {
+            found.job.standing.state == State::Cancelled && found.job.detail.is_cancelled_by_dependency()
+        };
+        for id in restarted.iter().take(MAX_HINTED) {
+            let query = LinkQuery::new(id.clone(), Relation::Dependents).without_payloads().limit(MAX_HINTED);
+            // Ignore errors: the restart is saved, and an alert also names these jobs.
+            let page = self.ledger.store().links(query).await.ok()?;
+            if page.links.iter().filter_map(|link| link.found.as_ref()).any(is_left) {
+                return Some(format!(
+                    "the jobs that depend on {id} stay cancelled; `jobs retry {id}` restarts them too"
+                ));
+            }
+        }
+        None
+    }
+
+    async fn survey(&self, id: &JobId) -> Result<Survey> {
+        let (mut seen, mut survey) = (HashSet::from([id.clone()]), Survey::default());
+        let mut pending = Vec::from_iter(visit(&self.outline(id).await?.into_stored(), true, &mut survey));
+        while let Some(Lead { id, parent, after, leads_on }) = pending.pop() {
+            if let Some(parent) = parent.filter(|parent| seen.insert(parent.clone())) {
+                pending.extend(self.find_parent(&parent).await?.and_then(|found| visit(&found, true, &mut survey)));
+            }
+            let mut relations =
+                Vec::from_iter(after.iter().any(|id| !seen.contains(id)).then_some(Relation::Dependencies));
+            relations.extend([Relation::Children, Relation::Dependents].into_iter().filter(|_| leads_on));
+            for relation in relations {
+                let mut related = self.related(LinkQuery::new(id.clone(), relation).without_payloads());
+                while let Some(link) = related.next_link().await? {
+                    let Some(found) = link.found.filter(|_| seen.insert(link.id)) else { continue };
+                    let lead = visit(&found, link.leads_on, &mut survey);
+                    pending.extend(
+                        lead.filter(|lead| {
+                            lead.leads_on || !lead.after.is_empty() || lead.parent.as_ref() != Some(&id)
+                        }),
+                    );
+                    if seen.len() > MAX_JOBS {
+                        return Err(Error::conflict(format!(
+                            "the workflow has more than {MAX_JOBS} jobs; restart its failed jobs by filter instead"
+                        )));
+                    }
+                }
+            }
+        }
+        Ok(survey)
+    }
+}
+
+/// The links of a job that the survey has yet to follow.
+struct Lead {
+    id: JobId,
+    parent: Option<JobId>,
+    after: Vec<JobId>,
+    /// Whether it may have children or dependents.
+    leads_on: bool,
+}
+
+fn visit(Found { namespace, job }: &Found, leads_on: bool, survey: &mut Survey) -> Option<Lead> {
+    let (id, state, parent) = (job.identity.id.clone(), job.standing.state, job.identity.awaiting_parent().cloned());
+    if matches!(state, State::Failed | State::Cancelled) && job.handled().is_none() {
+        let code = job.detail.exception.as_ref().and_then(|exception| exception.code.as_deref());
+        let is_due = state == State::Failed || matches!(code, Some(DEPENDENCY_FAILED | PARENT_CANCELLED));
+        let target = Target { namespace: namespace.clone(), id: id.clone(), state };
+        let run_at = job.standing.run_at.filter(|_| job.standing.fence == 0);
+        survey.ended.insert(job.row, Ended { target, parent: parent.clone(), is_due, run_at });
+    } else if leads_on && !state.is_final() && job.standing.fence > 0 && job.standing.attempts == 0 {
+        let target = Target { namespace: namespace.clone(), id: id.clone(), state };
+        survey.deferred.extend(job.standing.run_at.map(|run_at| (target, run_at)));
+    }
+    let after = job.identity.attributes().after.clone();
+    (parent.is_some() || !after.is_empty() || leads_on).then_some(Lead { id, parent, after, leads_on })
+}
+
+impl Session<'_> {
+    /// [`Jobs::retry`] in the queues that the caller may operate.
+    pub async fn retry(&self, id: JobId) -> Result<BulkOutcome> {
+        let jobs = self.ledger.jobs();
+        self.rights.require(Right::Operate, Scope::Queue(&jobs.outline(&id).await?.namespace))?;
+        jobs.retry_within(&id, |queue| self.rights.may(Right::Operate, Scope::Queue(queue))).await
+    }
+}

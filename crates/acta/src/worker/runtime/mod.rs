@@ -1,0 +1,433 @@
+//! The worker runtime: performs the state machine's store calls, handlers and timers.
+
+mod notes;
+mod requests;
+
+use std::collections::HashMap;
+use std::future::Future;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use acta_core::policy::WORKER_PAUSE;
+use acta_core::store::Outcome;
+use acta_core::worker::{Action, Event, Note, Settings, StopReason, Ticket, Worker};
+use acta_core::{Error, JobId, Label, Random, Result};
+use futures_util::future::join_all;
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use self::requests::Watch;
+use super::blocking::Spare;
+use super::exchange::{Ask, Tried};
+use super::prefetch::{Call, Prefetched};
+use super::presence::Registration;
+use super::probe::{Pulse, lock};
+use super::served::{Rota, Served};
+use super::stuck::Stuck;
+use crate::context::stop_signal::StopSignal;
+use crate::handler::batch::{is_spared, log_failure, spared};
+use crate::handler::{Handler, died, panicked};
+use crate::ledger::Ledger;
+use crate::maintenance;
+
+/// The result of a spawned task.
+enum TaskOutput {
+    Event(Event),
+    /// The outcomes of a handler's jobs.
+    Handled(Vec<Outcome>),
+    Exchanged(Event, Tried),
+    /// A queue's index and its current change token.
+    Seen(usize, Result<u64>),
+}
+
+/// A task's purpose, needed to report its failure if it panics.
+enum TaskKind {
+    /// A handler's jobs, each with whether it [is spared](is_spared).
+    Handler(Vec<(Ticket, bool)>),
+    Exchange(u64),
+    Heartbeat,
+    Watch(usize),
+}
+
+/// How long results are held for handlers that have not started, unless those handlers occupy every thread.
+const BATCH_DELAY: Duration = Duration::from_millis(5);
+/// From this many slots on, two half batches on two connections are faster than one batch.
+const PARALLEL_FROM_SLOTS: usize = 64;
+
+/// How often the loop checks for stuck handlers, and updates the health probe.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A callback for worker events.
+pub(crate) type Listener = Arc<dyn Fn(&Note) + Send + Sync>;
+
+/// A running worker.
+pub(crate) struct WorkerLoop {
+    ledger: Ledger,
+    queues: Arc<[Served]>,
+    /// One for each queue, as are the watches.
+    registrations: Arc<[Registration]>,
+    watches: Vec<Watch>,
+    rota: Rota,
+    robot: Label,
+    concurrency: usize,
+    prefetch: usize,
+    has_batches: bool,
+    until_idle: bool,
+    /// How often each job whose key is missing has come back since a job last started.
+    returns: HashMap<JobId, u32>,
+    /// The number of running handlers.
+    calls: usize,
+    /// The claims that have been answered since the state machine's last step.
+    answered: Vec<Ask>,
+    worker: Worker,
+    prefetched: Prefetched,
+    listener: Option<Listener>,
+    random: Box<dyn Random>,
+    tasks: JoinSet<TaskOutput>,
+    task_kinds: HashMap<Id, (TaskKind, AbortHandle)>,
+    /// The stop signals of running handlers.
+    stop_signal: HashMap<Ticket, Arc<StopSignal>>,
+    /// The handlers that completed their job in a transaction and have returned since the state machine's last step.
+    completed: Vec<Ticket>,
+    /// Tasks whose results the loop does not need.
+    background: JoinSet<()>,
+    spare: Spare,
+    stuck: Stuck,
+    pulse: Arc<Mutex<Pulse>>,
+    /// When the stuck handlers are reported again, and when a held-back claim is next explained.
+    report_at: Instant,
+    explain_at: Instant,
+    /// Each handler holds a receiver until it has started.
+    beginning: watch::Sender<()>,
+    /// The time from which an empty claim asks for its reason; `None` if it always does.
+    reason_from: Option<Instant>,
+    /// The origin of the state machine's clock.
+    start: Instant,
+}
+
+impl WorkerLoop {
+    pub(crate) fn new(
+        ledger: &Ledger,
+        queues: Vec<Served>,
+        (robot, version): (Label, &Label),
+        settings: Settings,
+        prefetch: usize,
+        listener: Option<Listener>,
+    ) -> Result<Self> {
+        let mut random: Box<dyn Random> = Box::new(ledger.random()?);
+        let register = |served: &Served| {
+            let queue = ledger.queue_at(&served.queue.namespace);
+            Registration::new(queue, robot.clone(), version.clone(), &served.names(), settings.slots, random.as_mut())
+        };
+        let registrations = queues.iter().map(register).collect::<Result<_>>()?;
+        let handlers = queues.iter().flat_map(|served| served.handlers.values());
+        let batch_size = handlers.filter_map(Handler::batching).map(|batching| batching.size).max();
+        let concurrency = settings.slots.max(1);
+        let mut with_prefetch =
+            settings.with_slots(concurrency.saturating_add(prefetch).saturating_mul(batch_size.unwrap_or(1)));
+        if queues.len() > 1 || batch_size.is_some() {
+            // Each claim depends on what the one before it has found.
+            with_prefetch.flights = 1;
+        } else if ledger.store().is_parallel() && with_prefetch.slots >= PARALLEL_FROM_SLOTS {
+            with_prefetch.flights = 2;
+        }
+        Ok(Self {
+            ledger: ledger.clone(),
+            registrations,
+            watches: vec![Watch::default(); queues.len()],
+            rota: Rota::new(&queues),
+            queues: queues.into(),
+            robot,
+            concurrency,
+            prefetch,
+            has_batches: batch_size.is_some(),
+            until_idle: settings.until_idle,
+            returns: HashMap::new(),
+            calls: 0,
+            answered: Vec::new(),
+            prefetched: Prefetched::default(),
+            worker: Worker::new(with_prefetch),
+            listener,
+            random,
+            tasks: JoinSet::new(),
+            task_kinds: HashMap::new(),
+            stop_signal: HashMap::new(),
+            completed: Vec::new(),
+            background: JoinSet::new(),
+            spare: Spare::start(),
+            stuck: Stuck::default(),
+            pulse: Arc::new(Mutex::new(Pulse { at: std::time::Instant::now(), stuck: 0, concurrency })),
+            report_at: Instant::now(),
+            explain_at: Instant::now(),
+            beginning: watch::Sender::default(),
+            reason_from: (ledger.store().is_parallel() && !settings.until_idle).then(Instant::now),
+            start: Instant::now(),
+        })
+    }
+
+    pub(crate) fn pulse(&self) -> &Arc<Mutex<Pulse>> {
+        &self.pulse
+    }
+
+    /// Runs until the shutdown completes, then aborts any remaining tasks.
+    pub(crate) async fn run(mut self, shutdown: impl Future<Output = ()>) -> Result<()> {
+        let (mut shutdown, mut check) = (pin!(shutdown), pin!(sleep(CHECK_INTERVAL)));
+        let (mut is_shutting_down, mut fault) = (false, None);
+        self.start_background();
+        let mut events = vec![Event::Tick];
+        loop {
+            let (now, now_ms) = (Instant::now(), self.now_ms());
+            self.update_room();
+            let actions = self.worker.step(now_ms, events.drain(..), self.random.as_mut());
+            // No sooner, or a batch would start before the jobs that were claimed for it have joined it.
+            let answered = std::mem::take(&mut self.answered);
+            self.set_asked(&answered, true);
+            for action in actions {
+                if matches!(action, Action::End) {
+                    join_all(self.registrations.iter().zip(&*self.queues).map(|(own, served)| own.end(&served.queue)))
+                        .await;
+                    return fault.map_or(Ok(()), Err);
+                }
+                self.act(action, &mut events);
+            }
+            self.completed.clear();
+            self.start_handlers();
+            let timed = self.prefetched.remove_timed(self.free_slots());
+            events.extend(timed.into_iter().map(|ticket| Event::Returned(ticket, Outcome::Release)));
+            if !events.is_empty() {
+                continue;
+            }
+            self.update_room();
+            if self.worker.awaits_changes() {
+                self.watch();
+            }
+            let alarm = self.worker.alarm_ms().map(|at_ms| self.start + Duration::from_millis(at_ms));
+            let alarm = alarm.into_iter().chain(self.prefetched.alarm(self.free_slots(), now)).min();
+            tokio::select! {
+                biased;
+                () = &mut check => {
+                    check.as_mut().reset(Instant::now() + CHECK_INTERVAL);
+                    if let Some(error) = self.check(&mut events).filter(|_| fault.is_none()) {
+                        tracing::error!(namespace = %self.queues[0].queue.namespace, "{error}");
+                        fault = Some(error);
+                        self.shut_down(&mut events);
+                    }
+                }
+                () = &mut shutdown, if !is_shutting_down => {
+                    is_shutting_down = true;
+                    self.shut_down(&mut events);
+                }
+                Some(output) = self.tasks.join_next_with_id() => {
+                    self.take(output, &mut events);
+                    self.gather(&mut events).await;
+                }
+                () = sleep_until(alarm.unwrap_or(self.start)), if alarm.is_some() => {
+                    events.push(Event::Tick);
+                    self.gather(&mut events).await;
+                }
+            }
+        }
+    }
+
+    fn start_background(&mut self) {
+        let mut maintained = Vec::new();
+        for (served, registration) in self.queues.iter().zip(&*self.registrations) {
+            // A server maintains its own ledger, and a remote worker has registered what its token allows.
+            if !self.ledger.is_remote() {
+                // An on-failure handler has the name of the failed job, whose definition it must not replace.
+                if served.source.is_none() {
+                    let definitions = served.handlers.values().map(|handler| handler.definition.clone()).collect();
+                    self.background.spawn(maintenance::register(self.ledger.clone(), definitions));
+                }
+                // Jobs must expire and time out even if only their on-failure handlers have a worker.
+                let is_unserved = |source: &&_| self.queues.iter().all(|other| other.queue.namespace != **source);
+                maintained.extend(served.source.iter().filter(is_unserved).chain([&served.queue.namespace]).cloned());
+            }
+            self.background.spawn(registration.clone().keep(served.queue.clone()));
+        }
+        if !maintained.is_empty() {
+            let pace = maintenance::Pace::new(self.random.next_u64());
+            self.background.spawn(maintenance::maintain(self.ledger.clone(), maintained, pace));
+        }
+    }
+
+    fn free_slots(&self) -> usize {
+        self.concurrency.saturating_sub(self.calls)
+    }
+
+    fn shut_down(&mut self, events: &mut Vec<Event>) {
+        tracing::info!(namespace = %self.queues[0].queue.namespace, running = self.worker.running(), "shutting down");
+        events.push(Event::ShutDown);
+        let waiting = self.prefetched.drain().flat_map(|call| call.jobs);
+        events.extend(waiting.map(|job| Event::Returned(Ticket::of(&job), Outcome::Release)));
+    }
+
+    /// Frees the slots of stuck handlers, and reports them. Returns an error if there are too many.
+    fn check(&mut self, events: &mut Vec<Event>) -> Option<Error> {
+        while self.background.try_join_next().is_some() {}
+        for task in self.stuck.abandon() {
+            let Some((TaskKind::Handler(jobs), _)) = self.task_kinds.remove(&task) else { continue };
+            let (namespace, job) = (&self.queues[self.rota.home(&jobs[0].0)].queue.namespace, &jobs[0].0.id);
+            tracing::error!(%namespace, %job, "the handler blocks its thread, so its slot goes to other jobs");
+            for (ticket, _) in &jobs {
+                self.stop_signal.get(ticket).inspect(|signal| signal.tell(StopReason::Lost));
+            }
+            self.fail_call(jobs, &acta_core::internal::timed_out(), events);
+        }
+        let (mut pulse, count) = (lock(&self.pulse), self.stuck.count());
+        if count != pulse.stuck || (count > 0 && self.report_at <= Instant::now()) {
+            self.report_at = Instant::now() + WORKER_PAUSE.to_std();
+            self.background.spawn(self.registrations[0].clone().keep_stuck(count));
+        }
+        (pulse.at, pulse.stuck) = (std::time::Instant::now(), count);
+        self.stuck.overflow(pulse.concurrency)
+    }
+
+    /// Collects all ready events, so that their results share one store call. Briefly waits for handlers that have not
+    /// started, since they may finish just as quickly.
+    async fn gather(&mut self, events: &mut Vec<Event>) {
+        let over = Instant::now() + BATCH_DELAY;
+        loop {
+            let have_begun = self.beginning.is_closed();
+            while let Some(output) = self.tasks.try_join_next_with_id() {
+                self.take(output, events);
+            }
+            // Quick handlers work through the prefetched jobs before their results are sent, which keeps batches large.
+            let running = self.calls;
+            self.start_handlers();
+            if have_begun && self.calls == running {
+                return;
+            }
+            if Instant::now() >= over {
+                // A handler that blocks must not delay every later batch too.
+                self.beginning = watch::Sender::default();
+                return;
+            }
+            tokio::select! {
+                biased;
+                Some(output) = self.tasks.join_next_with_id() => self.take(output, events),
+                () = self.beginning.closed() => {}
+                () = sleep_until(over) => {}
+            }
+        }
+    }
+
+    /// Starts handlers for claimed jobs, as far as the concurrency allows.
+    fn start_handlers(&mut self) {
+        let now_ms = self.now_ms();
+        while let Some(call) = self.prefetched.next(self.free_slots(), |ticket| self.worker.has_lease(ticket, now_ms)) {
+            self.start_call(call);
+        }
+        self.registrations.iter().for_each(|registration| registration.set_running(self.calls));
+    }
+
+    fn start_call(&mut self, call: Call) {
+        let (served, timeout, count) = (&self.queues[call.queue], call.timeout(), call.jobs.len());
+        let Some(handler) = served.handler_of(&call.jobs[0]) else { unreachable!("only handled jobs wait") };
+        let tickets = call.jobs.iter().map(|job| (Ticket::of(job), is_spared(job, count))).collect();
+        let with_signal = |job| {
+            let signal = Arc::clone(self.stop_signal.entry(Ticket::of(&job)).or_default());
+            (job, signal)
+        };
+        let timeout = timeout.filter(|_| !handler.outlasts_timeout);
+        let running = handler.call(served.queue.clone(), call.jobs.into_iter().map(with_signal).collect(), timeout);
+        let running = self.spare.guard(running, self.beginning.subscribe());
+        let task = self.spawn(TaskKind::Handler(tickets), async move { TaskOutput::Handled(running.await) });
+        self.calls += 1;
+        if let Some(timeout) = timeout {
+            self.stuck.watch(task, timeout, count);
+        }
+    }
+
+    fn end_call(&mut self, jobs: Vec<(Ticket, bool)>, outcomes: Vec<Outcome>, events: &mut Vec<Event>) {
+        self.calls -= 1;
+        for ((ticket, _), outcome) in jobs.into_iter().zip(outcomes) {
+            if self.stop_signal.remove(&ticket).is_some_and(|signal| signal.completion().is_some()) {
+                self.completed.push(ticket.clone());
+            }
+            events.push(Event::Returned(ticket, outcome));
+        }
+    }
+
+    /// Ends a call that has panicked or is stuck.
+    fn fail_call(&mut self, jobs: Vec<(Ticket, bool)>, failure: &Outcome, events: &mut Vec<Event>) {
+        log_failure(jobs.len(), failure);
+        let outcomes = jobs
+            .iter()
+            .map(|(_, is_spared)| if *is_spared { spared(failure, None) } else { failure.clone() })
+            .collect();
+        self.end_call(jobs, outcomes, events);
+    }
+
+    /// Drops the handlers that have not stopped at a shutdown, before their jobs are given back.
+    fn abort_handlers(&mut self) {
+        for (_, (_, task)) in self.task_kinds.extract_if(|_, (kind, _)| matches!(kind, TaskKind::Handler(_))) {
+            task.abort();
+        }
+    }
+
+    fn now_ms(&self) -> u64 {
+        u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    fn spawn(&mut self, kind: TaskKind, task: impl Future<Output = TaskOutput> + Send + 'static) -> AbortHandle {
+        let task = self.tasks.spawn(task);
+        self.task_kinds.insert(task.id(), (kind, task.clone()));
+        task
+    }
+
+    /// Converts a task's result or panic to an event.
+    fn take(&mut self, output: Result<(Id, TaskOutput), JoinError>, events: &mut Vec<Event>) {
+        let id = match &output {
+            Ok((id, _)) => *id,
+            Err(task) => task.id(),
+        };
+        let kind = self.task_kinds.remove(&id).map(|(kind, _)| kind);
+        if self.stuck.end(id) {
+            return;
+        }
+        match (output.map(|(_, output)| output), kind) {
+            (Ok(TaskOutput::Event(event)), _) => events.push(event),
+            (Ok(TaskOutput::Exchanged(event, tried)), _) => self.take_exchanged(event, tried, events),
+            (Ok(TaskOutput::Seen(queue, token)), _) => events.extend(self.watches[queue].end(token.ok())),
+            (Ok(TaskOutput::Handled(outcomes)), Some(TaskKind::Handler(jobs))) => self.end_call(jobs, outcomes, events),
+            (Err(task), Some(TaskKind::Handler(jobs))) => self.fail_call(jobs, &panicked(task), events),
+            (Err(task), Some(TaskKind::Exchange(number))) => {
+                events.push(Event::Exchanged { number, answer: Err(died(&task)) });
+            }
+            (Err(task), Some(TaskKind::Heartbeat)) => events.push(Event::Beaten(Err(died(&task)))),
+            (Err(_), Some(TaskKind::Watch(queue))) => events.extend(self.watches[queue].end(None)),
+            (Ok(TaskOutput::Handled(_)), _) | (Err(_), None) => {}
+        }
+    }
+
+    fn act(&mut self, action: Action, events: &mut Vec<Event>) {
+        match action {
+            Action::Exchange { number, settlements, wanted } => self.exchange(number, settlements, wanted),
+            Action::Start(job) => {
+                self.postpone_reason();
+                self.returns.clear();
+                let ticket = Ticket::of(&job);
+                let queue = self.rota.home(&ticket);
+                match self.queues[queue].handler_of(&job) {
+                    Some(handler) => self.prefetched.push(queue, *job, handler.batching()),
+                    // Not expected: a worker claims only jobs that it has handlers for.
+                    None => events.push(Event::Returned(ticket, Outcome::Release)),
+                }
+            }
+            Action::Tell(ticket, reason) => {
+                if let Some(stop_signal) = self.stop_signal.get(&ticket) {
+                    stop_signal.tell(reason);
+                } else if self.prefetched.remove(&ticket) {
+                    // The ledger turns this into a cancellation if one was requested.
+                    events.push(Event::Returned(ticket, Outcome::Release));
+                }
+            }
+            Action::Heartbeat(tickets) => self.heartbeat(tickets),
+            Action::Note(note) => self.take_note(&note, events),
+            Action::End => {}
+        }
+    }
+}
