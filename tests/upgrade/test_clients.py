@@ -42,6 +42,7 @@ CHANGED_PYTHON_EXPECTATIONS = [
 # Private names that the imports, fixtures and helpers of the old tests use, and where they are now.
 MOVED_PYTHON_NAMES = {
     "acta._call_site": "acta._worker.waits.call_site",
+    "acta._health": "acta._worker.health.check",
     "acta._in_process": "acta._worker.in_process",
     "acta._key": "acta._encryption.keys",
     "acta._probe": "acta._worker.health.server",
