@@ -8,6 +8,9 @@ use acta_core::store::{Failure, Outcome};
 use acta_core::{Json, Span};
 use serde::Serialize;
 
+/// The code of a failure whose cause is a result that the ledger refuses.
+pub(crate) const UNSTORABLE: &str = "output";
+
 /// Why a handler did not finish its job.
 ///
 /// `?` converts any error to a system failure, which is retried while attempts remain. The message includes the error's
@@ -81,6 +84,12 @@ impl fmt::Debug for JobError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("JobError").field(&self.0).finish()
     }
+}
+
+/// The outcome of a handler whose output is refused. A retry would repeat the work, and be refused too.
+pub(crate) fn unstorable(error: &impl std::fmt::Display) -> Outcome {
+    let message = format!("the handler succeeded, but its output cannot be stored: {error}");
+    JobError::business(UNSTORABLE, message).into_outcome()
 }
 
 /// Formats an error and its sources on one line, skipping a source that the message already ends with.

@@ -25,6 +25,7 @@ pub mod outbox;
 mod records;
 mod schedule;
 mod schema;
+mod shutdown;
 pub mod testing;
 mod worker;
 
@@ -56,9 +57,9 @@ pub use ledger::Ledger;
 pub use middleware::{Middleware, Next, NextBatch};
 pub use observed::Observed;
 pub use schedule::{BusinessDay, Calendar, Missed, Overlap, Schedule, ScheduleStatus, Scheduler};
+pub use shutdown::shutdown_signal;
 pub use worker::Worker;
 pub use worker::probe::HealthProbe;
-pub use worker::shutdown::shutdown_signal;
 
 /// Runs the Rust examples of the manual.
 #[cfg(doctest)]

@@ -144,7 +144,7 @@ impl Context {
 
 /// A retry would repeat the step's work, and its result would be refused again.
 fn unsavable(step: &str, error: &impl std::fmt::Display) -> JobError {
-    JobError::business(crate::handler::UNSTORABLE, format!("the result of the step {step:?} cannot be stored: {error}"))
+    JobError::business(crate::error::UNSTORABLE, format!("the result of the step {step:?} cannot be stored: {error}"))
 }
 
 /// Decodes a saved value. An error names the field and the type, and does not quote a value that `is_secret`.

@@ -33,7 +33,7 @@ impl Encryption {
     /// Like [`Encryption::encrypt_output`], and turns an error into the job's failure.
     pub(crate) fn encrypt_outcome(&self, id: &JobId, outcome: &mut Outcome) {
         if let Err(error) = self.encrypt_output(id, outcome) {
-            *outcome = crate::handler::unstorable(&error);
+            *outcome = crate::error::unstorable(&error);
         }
     }
 

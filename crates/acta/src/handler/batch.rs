@@ -13,9 +13,9 @@ use acta_core::store::Outcome;
 use acta_core::{Error, Result, Timestamp};
 use serde::Serialize;
 
+use super::is_suspect;
 use super::{Handler, Run, decode, outcome_of};
 use crate::enqueue::job::definition_of;
-use crate::worker::served::is_suspect;
 use crate::{Context, Job, JobError, NextBatch};
 
 const MAX_SIZE: usize = 1_000;

@@ -20,13 +20,10 @@ use crate::context::stop_signal::StopSignal;
 use crate::context::{Context, QueueHandle};
 use crate::encryption::misfit;
 use crate::enqueue::job::{Job, definition_of};
-use crate::error::JobError;
+use crate::error::{JobError, UNSTORABLE, unstorable};
 use crate::handler::batch::{Batching, RunBatch};
 use crate::handler::freezes::noticing_freezes;
 use crate::middleware::{Middleware as _, Next};
-
-/// The code of a failure whose cause is a result that the ledger refuses.
-pub(crate) const UNSTORABLE: &str = "output";
 
 /// The handler of one job name.
 #[derive(Clone)]
@@ -123,6 +120,11 @@ impl Handler {
     }
 }
 
+/// Whether a job may be what crashes its workers.
+pub(crate) fn is_suspect(job: &acta_core::Job) -> bool {
+    job.standing.lost_leases >= acta_core::policy::APART_AFTER
+}
+
 /// Runs a handler. At its timeout, signals a lost lease and drops the handler.
 async fn within<T>(timeout: Option<Duration>, mut running: Next<T>, jobs: &[Context]) -> Result<T, Outcome> {
     let Some(timeout) = timeout else { return Ok(running.await) };
@@ -173,12 +175,6 @@ pub(crate) fn outcome_of<T: Serialize>(result: Result<T, JobError>) -> Outcome {
         Ok(Err(error)) => unstorable(&error),
         Err(error) => error.into_outcome(),
     }
-}
-
-/// The outcome of a handler whose output is refused. A retry would repeat the work, and be refused too.
-pub(crate) fn unstorable(error: &impl std::fmt::Display) -> Outcome {
-    let message = format!("the handler succeeded, but its output cannot be stored: {error}");
-    JobError::business(UNSTORABLE, message).into_outcome()
 }
 
 /// A job queue retries even business failures, but work whose result could not be stored must not run again.

@@ -41,7 +41,7 @@ impl Admission {
 
     fn process(&self) -> Process {
         let (mut process, roles) = (Process::default(), self.roles());
-        (process.host, process.pid) = (crate::worker::presence::host(), std::process::id());
+        (process.host, process.pid) = (acta_store::internal::host_name(), std::process::id());
         (process.release, process.format) = (env!("CARGO_PKG_VERSION").into(), Format::CURRENT);
         process.roles = roles.keys().take(MAX_ROLES).cloned().collect();
         process.roles.extend((roles.len() > MAX_ROLES).then(|| format!("{} more", roles.len() - MAX_ROLES)));

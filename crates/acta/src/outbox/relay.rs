@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::source_relay::SourceRelay;
 use crate::ledger::Ledger;
 use crate::maintenance::admission::Role;
-use crate::worker::shutdown::{Shutdown, run_with_shutdown};
+use crate::shutdown::{Shutdown, run_with_shutdown};
 
 /// How long rows may stay undelivered, or a call may hang, before that is logged.
 const STALL: Duration = Duration::from_secs(5);

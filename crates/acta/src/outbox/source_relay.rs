@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use super::round::{Failed, Queues, Round, RoundResult};
 use crate::ledger::Ledger;
-use crate::worker::presence::host;
+use acta_store::internal::host_name as host;
 
 /// The relay's state for one outbox.
 pub(super) struct SourceRelay {

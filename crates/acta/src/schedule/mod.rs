@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::Ledger;
 use crate::maintenance::admission::Role;
-use crate::worker::shutdown::{Shutdown, run_with_shutdown};
+use crate::shutdown::{Shutdown, run_with_shutdown};
 use clock::LedgerClock;
 
 pub use calendar::{BusinessDay, Calendar};

@@ -5,17 +5,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use acta_core::internal::if_supported;
-use acta_core::job::FailureKind;
-use acta_core::store::{Claimant, Failure, JobQuery, JobSpec, Outcome, Settlement};
+use acta_core::store::{JobQuery, JobSpec};
 use acta_core::{Error, Job, Namespace, QueueConfig, Result, State};
-use acta_store::internal::health::Recurring;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::Schema;
 use crate::Ledger;
 use crate::access::grants::Right;
-use crate::encryption::undecrypted;
 use crate::ops::{Queue, Session, SummaryOptions};
 
 /// How long a process relies on the schema that it has read.
@@ -84,60 +81,14 @@ impl Ledger {
         schema.map_or(Ok(()), |schema| schema.check_all(jobs))
     }
 
-    /// Decrypts claimed jobs for their robot. It settles and leaves out those that do not fit the queue's schema or
-    /// cannot be decrypted. If the schema is unknown, it releases all of them.
-    pub(crate) async fn runnable(&self, queue: &Namespace, mut jobs: Vec<Job>) -> Result<Vec<Job>> {
+    /// The queue's schema, for checking jobs that were just claimed. An outage must not cost the claim.
+    pub(crate) async fn schema_for_claimed(&self, queue: &Namespace, jobs: &[Job]) -> Result<Option<Schema>> {
         let all_fit = |schema: &Schema| jobs.iter().all(|job| schema.misfit(&job.identity.payload).is_none());
-        let schema = match self.schema_unless(queue, all_fit).await {
-            // An outage must not cost the claim.
+        match self.schema_unless(queue, all_fit).await {
             Err(error) => self.schemas().lock().get(queue).map(|(_, schema)| schema.clone()).ok_or(error),
             schema => schema,
-        };
-        let outcome = |job: &mut Job| {
-            let Ok(schema) = &schema else { return Some(Outcome::Release) };
-            let misfit = schema.as_ref().and_then(|schema| failure(schema, job));
-            misfit.or_else(|| undecrypted(&self.encryption().decrypt_job(job).err()?, job, self.clock().now()))
-        };
-        self.withhold(queue, &mut jobs, outcome).await;
-        schema.map(|_| jobs)
-    }
-
-    /// Settles and removes the claimed jobs that get an `outcome` without running.
-    pub(crate) async fn withhold(
-        &self,
-        queue: &Namespace,
-        jobs: &mut Vec<Job>,
-        outcome: impl Fn(&mut Job) -> Option<Outcome>,
-    ) {
-        static UNSETTLED: Recurring =
-            Recurring::new("a job that was kept from its robot stays claimed until its lease ends");
-        let mut settlements = Vec::new();
-        jobs.retain_mut(|job| {
-            let Some(outcome) = outcome(job) else { return true };
-            settlements.push(Settlement {
-                id: job.identity.id.clone(),
-                claimant: Claimant::fence(job.standing.fence),
-                outcome,
-            });
-            false
-        });
-        if !settlements.is_empty()
-            && let Err(error) = Box::pin(self.queue_at(queue).claims().settle(settlements)).await
-        {
-            UNSETTLED.warn(&error);
         }
     }
-}
-
-fn failure(schema: &Schema, job: &Job) -> Option<Outcome> {
-    let message = format!("the payload {}", schema.misfit(&job.identity.payload)?);
-    // A job queue retries even a business failure, and waiting would only hold up the lane.
-    let retry_after = Some(acta_core::Span::from_millis(0));
-    Some(Outcome::Failed(Failure {
-        code: Some("schema".into()),
-        retry_after,
-        ..Failure::new(FailureKind::Business, message)
-    }))
 }
 
 impl Queue {

@@ -7,7 +7,6 @@ pub(crate) mod presence;
 pub(crate) mod probe;
 pub(crate) mod runtime;
 pub(crate) mod served;
-pub(crate) mod shutdown;
 pub(crate) mod stuck;
 
 use std::collections::BTreeMap;
@@ -31,10 +30,10 @@ use crate::handler::batch::{self, Batching};
 use crate::ledger::Ledger;
 use crate::maintenance::admission::Role;
 use crate::middleware::Middleware;
+use crate::shutdown::{Shutdown, run_with_shutdown};
 use crate::worker::probe::HealthProbe;
 use crate::worker::runtime::{Listener, WorkerLoop};
 use crate::worker::served::Served;
-use crate::worker::shutdown::{Shutdown, run_with_shutdown};
 
 /// Claims jobs from one or more queues, runs a handler for each and settles them.
 ///
@@ -410,5 +409,5 @@ fn millis(duration: Duration) -> u64 {
 
 fn default_robot() -> Result<Label> {
     let number = LAST_WORKER.fetch_add(1, Ordering::Relaxed) + 1;
-    Label::new("robot", &format!("{}~{}-{number}", crate::worker::presence::host(), std::process::id()))
+    Label::new("robot", &format!("{}~{}-{number}", acta_store::internal::host_name(), std::process::id()))
 }

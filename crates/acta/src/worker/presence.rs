@@ -9,7 +9,7 @@ use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{Beat, EmptyClaim, Heartbeats};
 use acta_core::{Label, Name, Random, Result};
 use acta_store::internal::health::{Health, Recurring};
-pub(crate) use acta_store::internal::host_name as host;
+use acta_store::internal::host_name as host;
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep_until, timeout};
 

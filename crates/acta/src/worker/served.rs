@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use acta_core::internal::failure_queue;
 use acta_core::internal::gate::alone_until;
-use acta_core::policy::APART_AFTER;
 use acta_core::store::Outcome;
 use acta_core::worker::Ticket;
 use acta_core::{Job, Name, Namespace, Result, Span};
@@ -14,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::context::QueueHandle;
 use crate::handler::Handler;
+use crate::handler::is_suspect;
 
 /// How often a busy worker looks into a failure queue that was empty.
 const FAILURES_INTERVAL: Duration = Duration::from_secs(1);
@@ -86,11 +86,6 @@ impl Served {
         let Some(source) = &self.source else { return Ok(()) };
         self.queue.ledger.queue_at(source).report_failures(Some(&self.names())).await
     }
-}
-
-/// Whether a job may be what crashes its workers.
-pub(crate) fn is_suspect(job: &Job) -> bool {
-    job.standing.lost_leases >= APART_AFTER
 }
 
 /// A queue's claim to go first.

@@ -15,6 +15,7 @@ mod footprint;
 mod guide;
 mod imports;
 mod interruptions;
+mod layers;
 mod middleware;
 mod observed;
 mod operating;

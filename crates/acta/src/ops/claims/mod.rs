@@ -5,6 +5,7 @@ pub mod drains;
 #[doc(hidden)]
 pub mod leftovers;
 pub(crate) mod receipts;
+mod screening;
 pub(crate) mod workers;
 
 use std::time::Duration;
