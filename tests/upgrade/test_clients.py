@@ -29,6 +29,11 @@ CHANGED_PYTHON_TESTS = [
     "test_command.py::test_a_replacement_that_cannot_be_loaded_is_tried_again",
     "test_fork.py::test_fork[children_run_a_worker_of_the_parent]",
     "test_remainder.py::test_a_paused_robot_warns_once_and_waits_for_no_limit",
+    # A worker needs this release's server, which joins the waits itself.
+    "test_parallel_waits.py::test_a_server_that_cannot_wait_for_any_signal_waits_for_the_first",
+    # An unnamed sleep keeps its deadline whether the code has changed or not.
+    "test_waits.py::test_an_unnamed_sleep_whose_constant_has_changed_counts_from_its_start",
+    "test_waits.py::test_the_call_site_of_a_sleep_is_the_same_in_each_process",
     # Only a failed call shrinks a batch.
     "test_batches.py::test_a_job_that_ends_the_call_uses_no_attempt_of_the_others[sleep-scheduled]",
 ]
@@ -36,12 +41,18 @@ CHANGED_PYTHON_TESTS = [
 CHANGED_PYTHON_EXPECTATIONS = [
     # An input that a Robocorp loop leaves open is retried.
     ("test_robocorp_endings.py", '("business", "left-open"', '("system", "left-open"'),
+    # An unnamed sleep saves nothing about the code.
+    ("test_waits.py", ', "site": ANY', ""),
+    ("test_waits.py", 'app.steps["acta.wait:slot:1:0:varies"])', "True)"),
+    # The server words this message, for every language.
+    ("test_waits.py", "the signal 'approve' took", 'the signal \\"approve\\" took'),
+    ("test_waits.py", "the step 'pay', and", 'the step \\"pay\\", and'),
+    ("test_waits.py", "the step 'ask', and now comes", 'the step \\"ask\\", which no longer comes'),
     # A duration may be text.
     ("test_children.py", 'item.sleep("1d")', 'item.sleep("soon")'),
 ]
 # Private names that the imports, fixtures and helpers of the old tests use, and where they are now.
 MOVED_PYTHON_NAMES = {
-    "acta._call_site": "acta._worker.waits.call_site",
     "acta._health": "acta._worker.health.check",
     "acta._in_process": "acta._worker.in_process",
     "acta._key": "acta._encryption.keys",

@@ -1,16 +1,13 @@
 """Parallel branches each keep their own deadline, and their job wakes at the earliest."""
 
 import asyncio
-import json
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import suppress
 
 import pytest
 
-import acta
 from deploys import DAY, HOUR
-from support.proxy import Proxy
 
 
 async def in_a_task_group(*branches):
@@ -253,31 +250,6 @@ def test_patched_does_not_take_another_branchs_steps_for_its_own_future(app):
     app.start(version(False))
     app.deploy(version(True))
     assert (app.finish(), app.steps["acta.patch:v2"]) == ([False, True], True)
-
-
-def test_a_server_that_cannot_wait_for_any_signal_waits_for_the_first(app):
-    def as_released(exchange):
-        if exchange.operation == "steps" and exchange.response.status_code == 200:
-            exchange.response._content = json.dumps({"items": exchange.response.json()["items"]}).encode()
-
-    async def handler(item):
-        return await asyncio.gather(
-            item.aio.wait_signal("a", step="a"), item.aio.wait_signal("b", step="b"), item.aio.sleep(HOUR, step="nap")
-        )
-
-    app.enqueue()
-    with closing(Proxy(app.server.url)) as proxy, acta.Client(proxy.url) as client:
-        proxy.drops, worker = as_released, acta.Worker(client.queue(app.queue.name))
-        worker.handler(handler)
-        worker.run(wait=0)
-        assert app.job.raw["wait"]["signal"] == "a"
-        app.server.driver().skip(DAY)
-        for name in "ba":
-            worker.run(wait=0)
-            assert app.job.state == "waiting"
-            client.signal(app.id, name, name)
-        worker.run(wait=0)
-    assert app.job.output == ["a", "b", None]
 
 
 def test_a_wait_lets_another_branch_pass_through_nested_tasks_to_its_own(app):

@@ -3,8 +3,6 @@
 import hashlib
 import itertools
 import random
-import re
-import sys
 from contextlib import suppress
 from unittest.mock import ANY
 
@@ -12,7 +10,6 @@ import pytest
 
 import acta
 from deploys import DAY, HOUR
-from support import run
 
 CHILD = {"name": "child"}
 
@@ -51,7 +48,7 @@ def test_the_saved_steps_are_those_of_the_other_languages(app):
         "acta.spawn:none": ANY,
         "acta.wait:children:1:all": 0,
         "sleep:1": ANY,
-        "acta.wait:slot:1:0": {"ms": 3_600_000, "after": "acta.spawn:none", "inside": None, "until": ANY, "site": ANY},
+        "acta.wait:slot:1:0": {"ms": 3_600_000, "after": "acta.spawn:none", "inside": None, "until": ANY},
         "acta.wait:until:1:go:": None,
         "acta.wait:end:1:go:": {"step": "wait:1", "after": "acta.spawn:none"},
         "acta.wait:next:1:go:": "outer",
@@ -97,11 +94,11 @@ def test_an_unnamed_sleep_does_not_take_the_deadline_of_one_that_was_removed(app
     assert app.hours() == 31 * 24
 
 
-def test_an_unnamed_sleep_whose_constant_has_changed_counts_from_its_start(app):
+def test_an_unnamed_sleep_keeps_its_deadline_when_its_line_and_its_duration_change(app):
     app.start(lambda item: item.sleep(DAY))
     app.deploy(lambda item: item.sleep(30 * DAY))
     app.finish()
-    assert app.hours() == 30 * 24
+    assert app.hours() == 24
 
 
 @pytest.mark.parametrize("step", ["nap", None])
@@ -126,7 +123,7 @@ def test_changed_code_that_computes_its_duration_keeps_the_saved_deadline(app):
     app.start(lambda item: item.sleep(DAY))
     app.deploy(lambda item: item.sleep(item.fence * DAY))
     app.finish()
-    assert (app.hours(), app.steps["acta.wait:slot:1:0:varies"]) == (24, True)
+    assert app.hours() == 24
 
 
 def test_unchanged_code_keeps_its_deadline_when_it_computes_another_duration_that_then_stays_the_same(app):
@@ -143,17 +140,6 @@ def test_changed_code_does_not_shorten_a_sleep(app):
     app.deploy(lambda item: item.sleep(HOUR))
     app.finish()
     assert app.hours() == 96
-
-
-def test_the_call_site_of_a_sleep_is_the_same_in_each_process():
-    program = """
-from acta._worker.waits.call_site import call_site
-def handler(name):
-    return call_site(), name in {"a", "b", "c", "d"}, lambda: name
-print(handler("a")[0])
-"""
-    (site,) = {run(sys.executable, "-c", program, PYTHONHASHSEED=seed).strip() for seed in "12"}
-    assert re.fullmatch("4:[0-9a-f]{16}", site)
 
 
 @pytest.mark.parametrize("step", ["pause", None])
@@ -205,8 +191,8 @@ def test_unnamed_waits_for_different_signals_may_change_places(app):
 @pytest.mark.parametrize(
     ("order", "problem"),
     [
-        (["ask", "pay", "wait"], "before the step 'pay', and now comes after it"),
-        (["wait", "ask", "pay"], "after the step 'ask', and now comes before it"),
+        (["ask", "pay", "wait"], 'before the step "pay", and now comes after it'),
+        (["wait", "ask", "pay"], 'after the step "ask", which no longer comes before it'),
     ],
 )
 def test_an_unnamed_signal_wait_that_has_moved_stops_the_job(app, order, problem):
@@ -223,7 +209,7 @@ def test_an_unnamed_signal_wait_that_has_moved_stops_the_job(app, order, problem
     app.deploy(in_order(order), raise_errors=False)
     failure = app.driver.finish(app.id).failure
     assert (failure.kind, failure.code) == ("system", "wait-changed")
-    assert f"the unnamed wait for the signal 'approve' took its signal {problem}" in failure.message
+    assert f'the unnamed wait for the signal "approve" took its signal {problem}' in failure.message
     assert "patched()" in failure.message
 
 
@@ -378,3 +364,20 @@ def test_an_isolated_handler_waits(client, queue):
         assert client.job(job.id).failure is None
         worker.run(wait=0.2)
     assert client.result(job.id) == [True, 1]
+
+
+def recovers(item):
+    try:
+        1 / (item.fence - 1)
+    except ZeroDivisionError:
+        item.step("notify", int)
+        raise
+    return item.patched("v2")
+
+
+@pytest.mark.parametrize("isolation", [False, True])
+def test_a_step_that_handled_a_failure_does_not_make_a_job_old(client, queue, isolation):
+    job, worker = queue.enqueue(max_attempts=2, backoff="none"), acta.Worker(queue, isolation=isolation)
+    worker.handler(recovers)
+    worker.run(wait=0)
+    assert client.result(job.id, 0) is True

@@ -177,7 +177,6 @@ def ungroup(error: BaseException) -> BaseException:
 
 def explain_missing_route(error: ApiError, feature: str) -> None:
     """Raise a clearer error if the server does not know the request at all."""
-    # An older server takes a new action of a robot for one of an operator.
-    if "no such route" in str(error) or "unknown field `robot`" in str(error):
+    if "no such route" in str(error) or "unknown field `protocol`" in str(error):
         detail = f"{feature} needs a newer server; upgrade `orchestrator` ({error})"
         raise ApiError(detail, error.status, error.code) from None

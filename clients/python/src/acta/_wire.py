@@ -94,10 +94,6 @@ def to_ms(time: datetime) -> int:
     return (time - _EPOCH) // _MILLISECOND
 
 
-def parse_ms(value: str) -> int:
-    return to_ms(parse_time(value))
-
-
 def format_ms(epoch_ms: int) -> str:
     return timestamp("the time", _EPOCH + epoch_ms * _MILLISECOND)
 

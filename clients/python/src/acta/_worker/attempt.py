@@ -31,13 +31,15 @@ from .._errors import (
 )
 from .._job import Job, parse_failure
 from .._json import UNENCODABLE
+from .._logger import logger
 from .._middleware import Chain
 from .._process import Owner
 from .._request import Operation
-from .._wire import FOREVER, job_path, parse_time, to_ms
+from .._wire import FOREVER, job_path, parse_time
 from .branches import AsyncCalls
 from .failure_log import FailureLog
 from .outcome import (
+    ERROR_PATH,
     RELEASE,
     STOPPED,
     TIMED_OUT,
@@ -152,7 +154,7 @@ class Attempt(Job):
     def leave(self) -> Suspend:
         """The exception that ends the run for its pending waits. Other branches may still add theirs."""
         self.pending.is_leaving = True
-        return Suspend(lambda: self.pending.outcome(to_ms(self.now()), bool(self.history.waits_for_any)))
+        return Suspend(self.pending.outcome)
 
     def stop_if_halted(self) -> None:
         """`gather(return_exceptions=True)` and `asyncio.wait` go on as if a pending wait were over."""
@@ -174,9 +176,7 @@ class Attempt(Job):
         return True
 
     def times_given_back(self, reason: Reason) -> int:
-        """A server of 0.3 keeps no counts, so any earlier claim may have ended for this reason."""
-        counts = self.raw.get("interruptions")
-        return self.fence - 1 if counts is None else int(counts.get(reason, 0))
+        return int(self.raw.get("interruptions", {}).get(reason, 0))
 
     def must_run_alone(self) -> bool:
         until = self.raw.get("aloneUntil")
@@ -228,6 +228,9 @@ class Attempt(Job):
             self.outcome = self.interrupted(from_exception(error))
         else:
             self.outcome = self.outcome_of_error(error)
+            if self.history.error_path and self.outcome["outcome"] == "failed":
+                within = [self.history.failed_step] if self.history.failed_step else []
+                self.outcome = {**self.outcome, ERROR_PATH: {"steps": self.history.error_path, "within": within}}
             self.failure_log.note(self.outcome, error)
 
     def _is_final(self, error: BaseException) -> bool:
@@ -280,6 +283,14 @@ class Attempt(Job):
         self.is_sent, self.outcome = True, outcome
         self.send_outcome()
         self._require_lease()
+
+    def send_error_path(self) -> None:
+        """Before a failure: record the steps that handled it, which a run without that failure does not come to."""
+        if question := (self.imposed or self.outcome or {}).pop(ERROR_PATH, None):
+            try:
+                self.report("waits", question={"kind": "inside", **question})
+            except (LeaseLost, ApiError) as error:
+                logger.warning("could not record how %s handled a failure: %s", self.id, error)
 
     def send_outcome(self) -> None:
         try:

@@ -197,7 +197,8 @@ class Item(Job):
     def sleep(self, duration: datetime | Duration, *, step: str | None = None) -> None:
         """Give the item back for `duration`, or until a time. Its code then runs from the top and passes this call.
 
-        `step` names the wait, which then keeps its deadline however the code around it changes.
+        `step` names the wait, which then keeps its deadline however the code around it changes. Waits without a name
+        are deprecated.
 
         Every wait leaves the handler with a `BaseException`, so `finally` blocks run.
         """

@@ -1,7 +1,6 @@
 """How a claim ends, in the form that the settle request takes."""
 
 import traceback
-from datetime import datetime
 from typing import Any, Literal
 
 from .._encryption.cipher import Cipher
@@ -16,7 +15,7 @@ from .._errors import (
     WaitChanged,
 )
 from .._json import UNENCODABLE, snapshot
-from .._wire import Duration, fields, format_ms, text, to_ms
+from .._wire import Duration, fields, text
 
 Outcome = dict[str, Any]
 # Why a worker gives a job back. The ledger counts each, and fails a job that has had too many of the first four.
@@ -24,13 +23,15 @@ Reason = Literal["shut-down", "outage", "interrupted", "batch-failed", "missing-
 
 RELEASE: Outcome = {"outcome": "release"}
 
+# The member of a failure that is sent by itself. It travels with the outcome from an isolated handler's process.
+ERROR_PATH = "errorPath"
+
 REFUSED_CODE = "invalid-outcome"
 UNSAVABLE_CODES = (REFUSED_CODE, UnsavableResult._code)
 
 _MAX_TEXT = 64 * 1024
 # Each job of a batch repeats it, in one request.
 _MAX_REASON_TEXT = 1024
-_FALLBACK_DELAY_MS = 30_000
 
 
 def success(cipher: Cipher, job_id: str, output: Any) -> Outcome:
@@ -68,13 +69,6 @@ def give_back(reason: Reason, cause: Outcome) -> Outcome:
         "reason": reason,
         **fields({"message": cause["message"][:_MAX_REASON_TEXT], "code": cause.get("code")}),
     }
-
-
-def without_reason(outcome: Outcome, now: datetime) -> Outcome:
-    """What a server of 0.3 accepts instead. It does not delay a job that needs another worker."""
-    if outcome["reason"] in ("missing-key", "not-started"):
-        return {"outcome": "snooze", "until": format_ms(to_ms(now) + _FALLBACK_DELAY_MS)}
-    return {key: value for key, value in outcome.items() if key in ("outcome", "until")}
 
 
 TIMED_OUT = failure("the attempt did not finish within its timeout", code="timeout")

@@ -14,7 +14,7 @@ import httpx
 
 from .._attempts import REFUSED_BODY
 from .._clock import monotonic
-from .._errors import ActaError, ApiError, AttemptTimedOut
+from .._errors import ActaError, ApiError, AttemptTimedOut, explain_missing_route
 from .._http import Http
 from .._logger import logger
 from .._middleware import Chain
@@ -26,7 +26,7 @@ from .._version import __version__
 from .._wire import FOREVER, Duration, fields, format_ms, parse_time, to_ms
 from .attempt import Attempt
 from .claims import Claim, poll
-from .outcome import REFUSED_CODE, RELEASE, STOPPED, Outcome, failure, give_back, without_reason
+from .outcome import REFUSED_CODE, RELEASE, STOPPED, Outcome, failure, give_back
 from .shutdown import Shutdown
 from .undecryptable import decrypt_claimed
 
@@ -36,6 +36,8 @@ T = TypeVar("T")
 MAX_PER_REQUEST = 10_000
 # Heartbeats also fetch cancel requests, so they are frequent even under a long lease.
 _MAX_HEARTBEAT_INTERVAL = 5.0
+# The version of the API that a worker needs. An older server refuses it, before the worker has a job.
+_PROTOCOL = "2"
 _HEARTBEAT_TIMEOUT = 10.0
 RECOVERY_TIMEOUT = 5.0
 _MAX_REQUEST_THREADS = 64
@@ -153,8 +155,14 @@ class QueueWorker:
         return self._send_claim("claim", {**self._fields_of(claim), **fields({"wait": wait})}, claim)[1]
 
     def post_claim(self, path: str, body: dict[str, Any], claim: Claim, **options: Any) -> httpx.Response:
-        with Untraced():
-            return self.post(path, body, headers=claim.headers, retry_while=claim.should_retry, **options)
+        if path.endswith("/claim"):
+            body = {**body, "protocol": _PROTOCOL}
+        try:
+            with Untraced():
+                return self.post(path, body, headers=claim.headers, retry_while=claim.should_retry, **options)
+        except ApiError as error:
+            explain_missing_route(error, "this worker")
+            raise
 
     def accept(self, claim: Claim, reply: dict[str, Any], response: httpx.Response) -> list[Attempt]:
         """Take charge of the items in a claim's reply, and return those that this robot can run."""
@@ -182,6 +190,8 @@ class QueueWorker:
     def settle(self, attempts: list[Attempt], claim: int = 0) -> list[Attempt]:
         """Send the items' outcomes, and claim up to `claim` more in the same write."""
         try:
+            for attempt in attempts:
+                attempt.send_error_path()
             return self._settle(attempts, claim)
         except ApiError as error:
             if error.status not in REFUSED_BODY:
@@ -190,9 +200,7 @@ class QueueWorker:
             if len(attempts) > 1:
                 return self.settle(attempts[::2]) + self.settle(attempts[1::2])
             attempt = attempts[0]
-            if "reason" in (outcome := _outcome_of(attempt)):
-                attempt.imposed = without_reason(outcome, attempt.now())
-                return self._settle(attempts, 0)
+            outcome = _outcome_of(attempt)
             logger.warning("%s failed: the server refused its outcome: %s", attempt.id, error)
             # Another attempt would repeat work that is done, but a system failure keeps its retries.
             is_final = outcome.get("outcome") == "succeeded" or outcome.get("kind") == "business"

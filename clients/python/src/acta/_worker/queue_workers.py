@@ -159,7 +159,6 @@ class QueueWorkers:
         except ApiError as error:
             if error.status < 500:
                 self._unanswered.pop(claim, None)
-            explain_missing_route(error, "a worker with several queues")
             raise
         reply = response.json() if response.status_code != 204 else None
         attempts = by_name[reply["queue"]].accept(claim, reply, response) if reply else []

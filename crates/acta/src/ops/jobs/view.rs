@@ -104,8 +104,6 @@ impl Serialize for JobView {
         }
         let (timeout_at, holds_lane) = (self.job.standing.timeout_at(), self.job.standing.holds_lane());
         let parent = self.job.identity.parent();
-        // Empty counts tell the worker of a later claim that this server keeps them.
-        let is_claimed_again = self.job.standing.state.is_held() && self.job.standing.fence > 1;
         let detached = parent.is_some() && self.job.identity.awaiting_parent().is_none();
         Fields {
             parent,
@@ -115,8 +113,7 @@ impl Serialize for JobView {
             handled: self.handled(),
             timeout_at,
             holds_lane,
-            interruptions: Some(self.job.identity.interruptions())
-                .filter(|counts| is_claimed_again || !counts.is_empty()),
+            interruptions: Some(self.job.identity.interruptions()).filter(|counts| !counts.is_empty()),
             alone_until: alone_until(&self.job.standing),
         }
         .serialize(serializer)

@@ -109,10 +109,6 @@ def pass_spawn(attempt: Attempt, step: str) -> Spawned:
     return Spawned._parse(steps.replay(attempt, SPAWN_PREFIX + step, SPAWN_PREFIX + step))
 
 
-def count_first(attempt: Attempt, first: int) -> ChildCounts:
-    return ChildCounts._parse(_get(attempt, "children/counts", {"first": first}))
-
-
 def related(attempt: Attempt, route: str, **selection: Any) -> Iterator[JobResult]:
     for page in related_pages(attempt, route, **selection):
         yield from page

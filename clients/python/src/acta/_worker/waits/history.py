@@ -1,6 +1,7 @@
 """What a job's earlier runs have saved, and how far this run has come through it."""
 
 import hashlib
+import sys
 import threading
 from contextvars import ContextVar
 from typing import Any, NamedTuple
@@ -8,36 +9,19 @@ from typing import Any, NamedTuple
 from typing_extensions import Self
 
 SPAWN_PREFIX = "acta.spawn:"
-CHILDREN_PREFIX = "acta.children:"
 # Marks a step whose function is not async but returned an awaitable, as `lambda: fetch()` does. A later run does not
 # call the function, and so has no other way to know that its caller will await the result.
 AWAITED_PREFIX = "acta.await:"
-PATCH_PREFIX = "acta.patch:"
-WAIT_PREFIX = "acta.wait:"
-UNTIL_PREFIX = "acta.wait:until:"
-END_PREFIX = "acta.wait:end:"
-INNER_PREFIX = "acta.wait:inner:"
-OUTER_PREFIX = "acta.wait:outer:"
 # The ledger's log of the signals that it has delivered, and of the timeouts that it has confirmed.
 ENTRY_PREFIX = "wait:"
 
-_WAIT_MARKERS = ("acta.wait:sleep:", UNTIL_PREFIX, "acta.wait:children:")
 _MAX_SHORT_BYTES = 64
 
 
 def short(text: str) -> str:
-    """`text`, or a digest of it that fits into a step's name."""
+    """`text` or its digest, as the server has it in the keys of its known answers."""
     encoded = text.encode()
     return text if len(encoded) <= _MAX_SHORT_BYTES else hashlib.sha256(encoded).hexdigest()[:32]
-
-
-def entry_number(name: str) -> int:
-    return int(name.removeprefix(ENTRY_PREFIX))
-
-
-def is_marker(name: str) -> bool:
-    """Whether a run comes to this step whenever it passes the place that saved it."""
-    return name.startswith(_WAIT_MARKERS) or not name.startswith((WAIT_PREFIX, PATCH_PREFIX))
 
 
 class Branch(NamedTuple):
@@ -65,8 +49,8 @@ class History:
         self.saved: dict[str, Any] | None = None
         # The names of those that earlier runs have saved.
         self.earlier: frozenset[str] = frozenset()
-        # Whether the ledger can wait for any signal. None until it has said so.
-        self.waits_for_any: bool | None = None
+        # The answers that the server has given in advance, for the waits and patches of earlier runs.
+        self.known: dict[str, Any] = {}
         # The saved steps that this run has come to.
         self.reached: set[str] = set()
         # The handler's steps and spawns that have ended in this run, and how many children those have.
@@ -74,7 +58,11 @@ class History:
         self.children = 0
         # The key of each named wait that has begun and is neither over nor cancelled, by its kind and name.
         self.open_waits: dict[tuple[str, ...], object] = {}
-        # Held from reading the steps of a wait until they are saved.
+        # The last step whose function has raised, and the steps that this run has saved while handling an exception.
+        self.failed_step: str | None = None
+        self.error_path: list[str] = []
+        self._began_in_except = sys.exc_info()[0] is not None
+        # Held during a question to the server, so that two branches cannot take the same signal.
         self.lock = threading.RLock()
         self._counts: dict[tuple[str, ...], int] = {}
         self._counting = threading.Lock()
@@ -95,32 +83,14 @@ class History:
             count = self._counts[identity] = self._counts.get(identity, 0) + by
         return count
 
-    def starting_with(self, prefix: str) -> dict[str, Any]:
-        steps = list((self.saved or {}).items())  # Another branch may be saving one.
-        return {name: value for name, value in steps if name.startswith(prefix)}
-
-    def free_entries(self) -> dict[str, Any]:
-        """The log's entries that no wait has taken, oldest first."""
-        entries = self.starting_with(ENTRY_PREFIX)
-        free = entries.keys() - {end["step"] for end in self.starting_with(END_PREFIX).values()}
-        return {name: entries[name] for name in sorted(free, key=entry_number)}
-
-    def is_replaying(self) -> bool:
-        """Whether an earlier run went further than this one has."""
-        ahead = self.earlier - self.reached - self._skipped()
-        if any(is_marker(name) and not name.startswith(ENTRY_PREFIX) for name in ahead):
-            return True
-        # The log is the only trace of the waits of a client that does not declare them.
-        return not self.starting_with(UNTIL_PREFIX) and bool(self.free_entries())
-
-    def _skipped(self) -> set[str]:
-        """The markers inside saved steps, which no run comes to again."""
-        saved, skipped = self.saved or {}, set()
-        for marker in self.starting_with(INNER_PREFIX).values():
-            outer = saved.get(OUTER_PREFIX + short(marker))
-            if outer is None or any(step in saved or AWAITED_PREFIX + step in saved for step in outer):
-                skipped.add(marker)
-        return skipped
+    def note_pass(self, name: str, saved_as: str) -> None:
+        """Call it in the handler's own task or thread, which knows whether it is handling an exception."""
+        if sys.exc_info()[0] and not self._began_in_except and saved_as not in self.earlier:
+            self.error_path.append(saved_as)
+        if name == self.failed_step:
+            self.failed_step = None
+        self.passed.add(name)
+        self.reached.add(saved_as)
 
 
 class Within:
@@ -128,11 +98,14 @@ class Within:
 
     def __init__(self, history: History, step: str) -> None:
         self._outside = history.branch._replace(next_notes=())
+        self._history = history
         self._step = step
 
     def __enter__(self) -> Self:
         current_branch.set(self._outside._replace(steps=(*self._outside.steps, self._step)))
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        if kind and issubclass(kind, Exception):
+            self._history.failed_step = self._step
         current_branch.set(self._outside)

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from ..._errors import ApiError, LeaseLost, Suspend, explain_missing_route
+from ..._errors import ApiError, LeaseLost, Suspend
 from ..._logger import logger
-from ..._wire import Duration, fields, parse_time, seconds, timestamp, to_ms
+from ..._wire import Duration, fields, format_ms, parse_time, seconds, timestamp, to_ms
 from ..attempt import Attempt
-from . import steps
-from .pending import Pending
 
 
 class Held(Suspend):
@@ -38,12 +36,11 @@ def hold(attempt: Attempt, until: datetime | Duration, limit: str | None, warns:
     try:
         end = parse_time(attempt.report("hold", **body, **fields({"limit": limit})).json()["until"])
     except ApiError as error:
-        explain_missing_route(error, "hold_limit")
         if error.code != "refused":
             raise
         if warns:
             logger.warning("%s waits, but holds no limit: %s", attempt.id, error)
         end = until if isinstance(until, datetime) else attempt.now() + timedelta(seconds=seconds("until", until))
-    steps.add_pending(attempt, Held, Pending(None, to_ms(end)))
+    attempt.pending.add(Held, {"until": format_ms(to_ms(end))})
     attempt.pending.is_held = True
     return end

@@ -11,22 +11,10 @@ from ..._wire import job_path
 from ..attempt import Attempt
 from ..outcome import REFUSED_CODE
 from ..undecryptable import decrypt
-from .history import (
-    AWAITED_PREFIX,
-    CHILDREN_PREFIX,
-    ENTRY_PREFIX,
-    INNER_PREFIX,
-    OUTER_PREFIX,
-    PATCH_PREFIX,
-    SPAWN_PREFIX,
-    WAIT_PREFIX,
-    is_marker,
-    short,
-)
-from .pending import Pending
+from .history import AWAITED_PREFIX, ENTRY_PREFIX, SPAWN_PREFIX
 from .step_values import freeze, thaw
 
-_RESERVED = ("sleep:", ENTRY_PREFIX, SPAWN_PREFIX, CHILDREN_PREFIX, AWAITED_PREFIX, WAIT_PREFIX, PATCH_PREFIX)
+_RESERVED = ("sleep:", ENTRY_PREFIX, SPAWN_PREFIX, "acta.children:", AWAITED_PREFIX, "acta.wait:", "acta.patch:")
 _MAX_NAME_BYTES = 200
 
 
@@ -48,16 +36,16 @@ def read(attempt: Attempt) -> dict[str, Any]:
         return history.saved
     with history.lock:
         if history.saved is None:
-            saved = {} if attempt.fence == 1 else fetch(attempt)
+            saved = {} if attempt.fence == 1 else _fetch(attempt)
             history.earlier, history.saved = frozenset(saved), saved
         return history.saved
 
 
-def fetch(attempt: Attempt) -> dict[str, Any]:
+def _fetch(attempt: Attempt) -> dict[str, Any]:
     """Ask the ledger for the steps, and note what it says about waits."""
     with attempt.explaining_refusals():
         reply = attempt.holder.get(f"{job_path(attempt.id)}/steps")
-    attempt.history.waits_for_any = reply.get("waitsForAny", False)
+    attempt.history.known = reply["known"]
     steps = {step["name"]: decrypt(attempt, step["value"]) for step in reply["items"]}
     for name, entry in steps.items():
         if name.startswith(ENTRY_PREFIX) and "payload" in entry:
@@ -65,17 +53,20 @@ def fetch(attempt: Attempt) -> dict[str, Any]:
     return steps
 
 
-def add_pending(attempt: Attempt, key: object, wait: Pending) -> None:
-    """May make a request, so that choosing the outcome needs none."""
-    attempt.pending.add(key, wait)
-    if attempt.history.waits_for_any is None and attempt.pending.needs_any_signal:
-        fetch(attempt)
+def ask(attempt: Attempt, kind: str, **question: Any) -> dict[str, Any]:
+    """Have the server decide about a wait or a patch."""
+    try:
+        with attempt.history.lock, attempt.explaining_refusals():
+            return dict(attempt.report("waits", question={"kind": kind, **question}).json())
+    except ApiError as error:
+        if error.code == "invalid":
+            raise ValueError(str(error)) from None
+        raise
 
 
-def save(attempt: Attempt, name: str, result: Any, *, is_own: bool = False) -> None:
-    """The client's own steps are never encrypted, because the ledger reads them."""
+def save(attempt: Attempt, name: str, result: Any) -> None:
     problem = f"the result of the step {name.removeprefix(AWAITED_PREFIX)!r} cannot be saved"
-    encrypts = attempt.cipher.encrypts and not is_own
+    encrypts = attempt.cipher.encrypts
     try:
         value = freeze(result, encrypts=encrypts)
         thaw(value)
@@ -99,26 +90,18 @@ def save(attempt: Attempt, name: str, result: Any, *, is_own: bool = False) -> N
     read(attempt).setdefault(name, value)
 
 
-def keep(attempt: Attempt, name: str, value: Any) -> Any:
-    """Save one of the client's own steps unless it exists, and return the value that stands."""
-    with attempt.history.lock:
-        if name not in read(attempt):
-            save(attempt, name, value, is_own=True)
-    attempt.history.reached.add(name)
-    return read(attempt)[name]
-
-
 def note_if_inner(attempt: Attempt, name: str) -> None:
     """No run comes to a step inside another one again once that is saved, which `patched` has to know."""
-    if (outer := attempt.history.branch.steps) and is_marker(name):
-        keep(attempt, OUTER_PREFIX + short(name), outer)
-        keep(attempt, INNER_PREFIX + short(name), name)
+    if outer := attempt.history.branch.steps:
+        ask(attempt, "inside", steps=[name], within=outer)
 
 
 def note_start(attempt: Attempt, name: str) -> None:
     """Before a step's or a spawn's work: tie it to the unnamed signal waits that it follows."""
     for note in attempt.history.branch.next_notes:
-        keep(attempt, note, name)
+        if note not in read(attempt):
+            attempt.report("steps", name=note, value=name)
+            read(attempt)[note] = name
 
 
 def replay(attempt: Attempt, name: str, saved_as: str) -> Any:
@@ -126,8 +109,7 @@ def replay(attempt: Attempt, name: str, saved_as: str) -> Any:
     history, value = attempt.history, read(attempt)[saved_as]
     if name in history.passed:
         logger.warning("%s used the step name %r twice, so the first result stands for both", attempt.id, name)
-    history.passed.add(name)
-    history.reached.add(saved_as)
+    history.note_pass(name, saved_as)
     if name.startswith(SPAWN_PREFIX):
         history.children = max(history.children, value["children"])
     if not history.branch.within:
