@@ -75,9 +75,26 @@ worker.handle("relay", async (job) => {
   const ahead = await job.patched("ahead");
   const votes = [];
   for (const step of ["first", "second"]) votes.push(await job.waitForSignal("vote", { step }));
-  await job.step("count", () => 0);
+  await job.step("count", () => record("counted") ?? 0);
   await job.sleep("1h");
   return { patched: [passed, ahead], votes: [...votes, await job.waitForSignal("vote")] };
+});
+
+worker.handle("recover", async (job) => {
+  try {
+    await job.step("pay", () => {
+      if (job.fence === 1) throw new Error("declined");
+    });
+  } catch (error) {
+    await job.step("notify", () => 0);
+    throw error;
+  }
+  return job.patched("new");
+});
+
+worker.handle("stamp", async (job) => {
+  const invoice = await job.attachments.bytes("invoice.txt");
+  await job.attach({ name: "stamped.txt", data: Buffer.from(invoice.toString().toUpperCase()) });
 });
 
 worker.handle("report", (job) => outputs(job.dependencies()));

@@ -1,4 +1,4 @@
-"""The Python side of the scenarios. app.mjs offers the same commands and jobs."""
+"""The Python side of the scenarios. app.mjs and app.rs offer the same commands and jobs."""
 
 import asyncio
 import json
@@ -68,6 +68,12 @@ async def total(item):
     return {"sum": sum(squares) + offset, "failed": children.counts.failed}
 
 
+async def count():
+    """Python saves a step that returns this coroutine under another name."""
+    record("counted")
+    return 0
+
+
 @worker.handler("relay")
 async def relay(item):
     # As if a deploy had added this call after the first run.
@@ -75,9 +81,24 @@ async def relay(item):
     await item.aio.sleep(3600, step="rest")
     ahead = await item.aio.patched("ahead")
     votes = [await item.aio.wait_signal("vote", step=name) for name in ("first", "second")]
-    await item.aio.step("count", int)
+    await item.aio.step("count", lambda: count())
     await item.aio.sleep(3600)
     return {"patched": [passed, ahead], "votes": [*votes, await item.aio.wait_signal("vote")]}
+
+
+@worker.handler("recover")
+async def recover(item):
+    try:
+        await item.aio.step("pay", lambda: 1 / (item.fence - 1))
+    except ZeroDivisionError:
+        await item.aio.step("notify", int)
+        raise
+    return await item.aio.patched("new")
+
+
+@worker.handler("stamp")
+def stamp(item):
+    item.attach(item.read_attachment("invoice.txt").upper(), "stamped.txt")
 
 
 @worker.handler("report")

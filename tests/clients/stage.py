@@ -9,10 +9,12 @@ from pathlib import Path
 
 import acta
 from endings import endings
-from support import TIMEOUT, eventually, run, tool
+from support import BINARY, TIMEOUT, eventually, run, tool
 
 HERE = Path(__file__).parent
 PROGRAMS = {"python": [sys.executable, HERE / "app.py"], "typescript": [tool("node"), HERE / "app.mjs"]}
+# Rust opens the ledger itself, so it plays no scenario about HTTP or the server's test clock.
+PLAYERS = PROGRAMS | {"rust": [Path(BINARY).parent / "examples/player"]}
 WORKERS = {
     "python": [sys.executable, HERE / "bad.py"],
     "typescript": [tool("prlimit"), "--core=0", tool("node"), "--max-old-space-size=64", HERE / "bad-main.mjs"],
@@ -34,7 +36,8 @@ class Stage:
         self.queue = self.client.queue(QUEUE)
 
     def start(self, language, command, url=None, env=None, **options):
-        return self.spawn([*PROGRAMS[language], command, json.dumps({"queue": QUEUE, **options})], url, env)
+        env = {"ACTA_LEDGER": f"sqlite:{self.folder / 'ledger/acta.db'}"} | (env or {})
+        return self.spawn([*PLAYERS[language], command, json.dumps({"queue": QUEUE, **options})], url, env)
 
     def start_worker(self, language, **options):
         given = {name: value for name, value in options.items() if value is not None}
@@ -104,3 +107,19 @@ class Stage:
             return job.state in ("succeeded", "failed", "cancelled") and job
 
         return eventually(look)
+
+
+def play_relay(stage, runs):
+    """Takes a job through every kind of wait. Each of the six functions does one run of it."""
+    job = stage.queue.enqueue(name="relay")
+    votes = iter([1, 2, 3])
+    for work, state in zip(runs, ["scheduled", "waiting", "waiting", "scheduled", "waiting", "succeeded"], strict=True):
+        work()
+        found = stage.client.job(job.id)
+        assert found.state == state, found.failure
+        if state == "scheduled":
+            run(*stage.server.command, "jobs", "run-now", job.id)
+        elif state == "waiting":
+            stage.client.signal(job.id, "vote", next(votes))
+    assert (found.output, found.raw["fence"]) == ({"patched": [False, True], "votes": [1, 2, 3]}, 6)
+    assert stage.count("counted") == 1

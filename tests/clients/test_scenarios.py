@@ -1,13 +1,14 @@
-"""One list of scenarios, which each client plays against a real server. Its side of them is app.py or app.mjs."""
+"""One list of scenarios, which each language plays on a real ledger. Its side of them is app.py, app.mjs or app.rs."""
 
 import json
 import signal
 import socket
 import subprocess
 from contextlib import closing
+from itertools import permutations
 
 import pytest
-from stage import QUEUE, Stage
+from stage import PLAYERS, QUEUE, Stage, play_relay
 
 from databases import PostgresServer, create_outbox, database, execute
 from support import TIMEOUT, Server, eventually, run
@@ -16,35 +17,35 @@ from support.proxy import Proxy
 
 LARGE = 2**64 + 1
 
+each_player = pytest.mark.parametrize("language", PLAYERS)
+each_pair = pytest.mark.parametrize(("language", "other"), list(permutations(PLAYERS, 2)))
 
+
+@each_pair
 def test_a_job_is_worked_in_the_other_language(stage, language, other):
     stage.start(other, "work")
     assert stage.client.result(stage.call(language, "enqueue"), TIMEOUT) == {"payload": LARGE, "by": other}
 
 
-def test_the_runs_of_a_job_alternate_between_the_languages(stack, tmp_path, language, other):
-    stage = Stage(stack, tmp_path, Server(tmp_path / "ledger", "--test-clock"))
-    job = stage.queue.enqueue(name="relay")
+@each_pair
+def test_the_runs_of_a_job_alternate_between_the_languages(stage, language, other):
+    play_relay(stage, [lambda: stage.call(language, "drain"), lambda: stage.call(other, "drain")] * 3)
 
-    def run_in(language):
-        stage.call(language, "drain")
-        return stage.client.job(job.id)
 
-    def end_sleep():
-        stage.client._http.request("POST", "/test/clock", {"to": stage.client.job(job.id).raw["runAt"]})
+@each_pair
+def test_a_step_on_an_error_path_does_not_make_a_job_old(stage, language, other):
+    job = stage.queue.enqueue(name="recover", max_attempts=2, backoff=3600)
+    stage.call(language, "drain")
+    run(*stage.server.command, "jobs", "run-now", job.id)
+    stage.call(other, "drain")
+    assert stage.client.result(job.id, 0) is True
 
-    assert run_in(language).state == "scheduled"
-    end_sleep()
-    assert run_in(other).state == "waiting"
-    stage.client.signal(job.id, "vote", 1)
-    assert run_in(language).state == "waiting"
-    stage.client.signal(job.id, "vote", 2)
-    assert run_in(other).state == "scheduled"
-    end_sleep()
-    assert run_in(language).state == "waiting"
-    stage.client.signal(job.id, "vote", 3)
-    ended = run_in(other)
-    assert (ended.output, ended.raw["fence"]) == ({"patched": [False, True], "votes": [1, 2, 3]}, 6)
+
+@each_player
+def test_attachments(stage, language):
+    job = stage.queue.enqueue(name="stamp", attachments={"invoice.txt": b"total: 120"})
+    stage.call(language, "drain")
+    assert stage.client.read_attachment(job.id, "stamped.txt") == b"TOTAL: 120"
 
 
 def test_restart(stage, language):
@@ -115,6 +116,7 @@ def test_kill(stage, language, other):
     assert (stage.ended(job).output, stage.count("charged")) == (LARGE, 1)
 
 
+@each_player
 def test_cancel(stage, language):
     job = stage.queue.enqueue(name="charge", lease=6)
     stage.start(language, "work")
@@ -123,6 +125,7 @@ def test_cancel(stage, language):
     assert (stage.ended(job).state, stage.count("aborted")) == ("cancelled", 1)
 
 
+@each_player
 def test_attempt_timeout(stage, language):
     stage.start(language, "work")
     job = stage.begin_with_timeout("wait", "waiting")
@@ -138,6 +141,7 @@ def test_call_timeout(stage, language):
 
 
 @pytest.mark.parametrize(("grace", "outcome"), [(TIMEOUT, ("succeeded", 1)), (0.1, ("ready", 0))])
+@each_player
 def test_shutdown(stage, language, grace, outcome):
     stage.queue.enqueue_many([{"name": "charge"}] * 2)
     worker = stage.start(language, "work", concurrency=1, grace=grace)
@@ -167,6 +171,7 @@ def test_rollback(stack, tmp_path, language, other, route):
     assert execute(url, "SELECT * FROM orders") == [("commit",)]
 
 
+@each_pair
 def test_workflow(stage, language, other):
     total = stage.queue.enqueue([2, -1, 3], name="sum", max_attempts=1)
     report = stage.queue.enqueue(name="report", after=total)
@@ -185,6 +190,7 @@ def test_workflow(stage, language, other):
 
 
 @pytest.mark.parametrize("queue", [QUEUE, "jobs/q"])
+@each_player
 def test_unsavable_result(stage, language, queue):
     job = stage.client.queue(queue).enqueue(name="unsavable", max_attempts=3, backoff="none")
     stage.start(language, "work", queue=queue)

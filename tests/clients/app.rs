@@ -1,0 +1,180 @@
+//! The Rust side of the scenarios. It opens the server's ledger itself. app.py offers the same commands and jobs.
+
+use std::io::Write as _;
+use std::path::Path;
+use std::time::Duration;
+
+use acta::ops::LinkStatus;
+use acta::{Context, Job, JobError, Json, Ledger, Worker};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+const LARGE: u128 = (1 << 64) + 1;
+const HOUR: Duration = Duration::from_hours(1);
+
+macro_rules! jobs {
+    ($($type:ident($payload:ty) = $name:literal in $queue:literal,)*) => {$(
+        #[derive(Serialize, Deserialize)]
+        struct $type($payload);
+
+        impl Job for $type {
+            const NAME: &'static str = $name;
+            const QUEUE: &'static str = $queue;
+        }
+    )*};
+}
+
+jobs! {
+    Echo(Json) = "echo" in "plain/q",
+    Charge(Value) = "charge" in "plain/q",
+    Wait(Value) = "wait" in "plain/q",
+    Unsavable(Value) = "unsavable" in "plain/q",
+    UnsavableJob(Value) = "unsavable" in "jobs/q",
+    Square(i64) = "square" in "plain/q",
+    Sum(Vec<i64>) = "sum" in "plain/q",
+    Relay(Value) = "relay" in "plain/q",
+    Recover(Value) = "recover" in "plain/q",
+    Stamp(Value) = "stamp" in "plain/q",
+    Report(Value) = "report" in "plain/q",
+}
+
+#[derive(Deserialize)]
+struct Options {
+    queue: String,
+    concurrency: Option<usize>,
+    grace: Option<f64>,
+}
+
+#[derive(Serialize)]
+struct Echoed {
+    payload: Json,
+    by: &'static str,
+}
+
+fn record(event: &str) -> std::io::Result<()> {
+    std::fs::File::options().create(true).append(true).open("events")?.write_all(format!("{event}\n").as_bytes())
+}
+
+/// Records that a handler was dropped, or has given up, before it was let go.
+struct Waiting;
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        let _ = record("aborted");
+    }
+}
+
+async fn wait(context: &Context) -> Result<(), JobError> {
+    record("waiting")?;
+    let waiting = Waiting;
+    while !Path::new("go").exists() {
+        if context.is_cancelled() {
+            return Err(JobError::system("it was asked to stop"));
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    std::mem::forget(waiting);
+    Ok(())
+}
+
+async fn charge(_: Charge, context: Context) -> Result<u128, JobError> {
+    let amount = context.step("pay", async || Ok(record("charged").map(|()| LARGE)?)).await?;
+    wait(&context).await.map(|()| amount)
+}
+
+async fn unsavable<J>(_: J, context: Context) -> Result<(), JobError> {
+    context.step("pay", async || Ok(record("charged").map(|()| "x".repeat(2 << 20))?)).await.map(drop)
+}
+
+async fn square(Square(number): Square, _: Context) -> Result<i64, JobError> {
+    if number < 0 { Err(JobError::business("NEGATIVE", "negative")) } else { Ok(number * number) }
+}
+
+#[expect(deprecated, reason = "unnamed waits must be the same in every language")]
+async fn sum(Sum(numbers): Sum, context: Context) -> Result<Value, JobError> {
+    let squares: Vec<_> = numbers.into_iter().map(Square).collect();
+    context.spawn("squares", &squares).await?;
+    let children = context.wait_for_children().await?;
+    context.sleep(Duration::from_millis(50)).await?;
+    let (mut sum, mut results) = (context.wait_signal::<i64>("offset", None).await?.unwrap_or(0), children.results());
+    while let Some(child) = results.next().await? {
+        if let Some(output) = child.output.filter(|_| child.status == LinkStatus::Succeeded) {
+            sum += output.as_str().parse::<i64>()?;
+        }
+    }
+    Ok(json!({ "sum": sum, "failed": children.counts().failed }))
+}
+
+#[expect(deprecated, reason = "unnamed waits must be the same in every language")]
+async fn relay(_: Relay, context: Context) -> Result<Value, JobError> {
+    // As if a deploy had added this call after the first run.
+    let passed = context.fence() > 1 && context.patched("passed").await?;
+    context.named("rest").sleep(HOUR).await?;
+    let (ahead, mut votes) = (context.patched("ahead").await?, Vec::<Option<Value>>::new());
+    for name in ["first", "second"] {
+        votes.push(context.named(name).wait_signal("vote", None).await?);
+    }
+    context.step("count", async || Ok(record("counted").map(|()| 0)?)).await?;
+    context.sleep(HOUR).await?;
+    votes.push(context.wait_signal("vote", None).await?);
+    Ok(json!({ "patched": [passed, ahead], "votes": votes }))
+}
+
+async fn recover(_: Recover, context: Context) -> Result<bool, JobError> {
+    let is_first = context.fence() == 1;
+    let pay = async move || if is_first { Err(JobError::system("declined")) } else { Ok(()) };
+    if let Err(error) = context.step("pay", pay).await {
+        context.step("notify", async || Ok(())).await?;
+        return Err(error);
+    }
+    context.patched("new").await
+}
+
+async fn stamp(_: Stamp, context: Context) -> Result<(), JobError> {
+    let invoice = context.read_attachment("invoice.txt").await?;
+    context.attach("stamped.txt", &invoice.to_ascii_uppercase()).await?;
+    Ok(())
+}
+
+async fn report(_: Report, context: Context) -> Result<Vec<Option<Json>>, JobError> {
+    let (mut results, mut outputs) = (context.dependencies(), Vec::new());
+    while let Some(result) = results.next().await? {
+        outputs.push(result.output);
+    }
+    Ok(outputs)
+}
+
+fn worker(ledger: &Ledger, options: &Options) -> Worker {
+    let worker = Worker::new(ledger, &options.queue)
+        .concurrency(options.concurrency.unwrap_or(4))
+        .grace(Duration::from_secs_f64(options.grace.unwrap_or(60.0)));
+    if options.queue == UnsavableJob::QUEUE {
+        return worker.handle(unsavable::<UnsavableJob>);
+    }
+    worker
+        .handle(|Echo(payload), _| async { Ok(Echoed { payload, by: "rust" }) })
+        .handle(|_: Wait, context| async move { wait(&context).await })
+        .handle(charge)
+        .handle(unsavable::<Unsavable>)
+        .handle(square)
+        .handle(sum)
+        .handle(relay)
+        .handle(recover)
+        .handle(stamp)
+        .handle(report)
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let [_, command, options] = &std::env::args().collect::<Vec<_>>()[..] else {
+        return Err("pass a command and its options".into());
+    };
+    let (ledger, options) = (Ledger::open(&std::env::var("ACTA_LEDGER")?).await?, serde_json::from_str(options)?);
+    let result = match command.as_str() {
+        "work" => json!(worker(&ledger, &options).run(acta::shutdown_signal()).await?),
+        "drain" => json!(worker(&ledger, &options).until_idle().run(acta::shutdown_signal()).await?),
+        "enqueue" => json!(ledger.enqueue(&Echo(Json::new(LARGE.to_string())?)).await?.id),
+        other => return Err(format!("there is no command {other}").into()),
+    };
+    Ok(writeln!(std::io::stdout(), "{result}")?)
+}
