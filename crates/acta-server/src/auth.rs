@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
-use acta::internal::Session;
+use acta::internal::CallerOps;
 use acta::internal::grants::{Right, Scope};
 use acta::internal::rights::Rights;
 use acta::internal::sessions;
@@ -245,8 +245,8 @@ impl Caller {
     }
 
     /// The operations that check the caller's rights themselves.
-    pub(crate) fn session(&self, app: &App, reason: Option<&str>) -> Result<Session<'_>, Problem> {
-        Ok(Session::new(self.acting(app, reason)?, self.rights()))
+    pub(crate) fn ops(&self, app: &App, reason: Option<&str>) -> Result<CallerOps<'_>, Problem> {
+        Ok(CallerOps::new(self.acting(app, reason)?, self.rights()))
     }
 
     pub(crate) fn robot(&self, robot: Label) -> Result<Label, Problem> {

@@ -166,7 +166,7 @@ async fn add(
         let digest = sha256(sha256(without_metadata(&upload.bytes)) + uri.query().unwrap_or_default());
         request = request.idempotent(&format!("{} {key}", caller.name()), &digest);
     }
-    let mut outcome = caller.session(&app, None)?.add(&namespace, request).await?;
+    let mut outcome = caller.ops(&app, None)?.add(&namespace, request).await?;
     if intent.remember && caller.rights().may_remember_mapping(&queue).await {
         outcome.warnings.extend(imported.remember(&queue, &mapping).await);
     } else if intent.remember
@@ -229,7 +229,7 @@ async fn preview(
     let (mut imported, _) = read(&app, &queue, intent, params, &upload, NewItem::default()).await?;
     let (count, items) =
         (imported.jobs.len(), imported.jobs.iter().take(PREVIEWED).cloned().map(Preview::from).collect());
-    let mut outcome = caller.session(&app, None)?.preview(&namespace, &imported.request(intent.replace_failed)).await?;
+    let mut outcome = caller.ops(&app, None)?.preview(&namespace, &imported.request(intent.replace_failed)).await?;
     let Imported { columns, notes, warnings, .. } = imported;
     let warnings = joined(warnings, std::mem::take(&mut outcome.warnings));
     for skip in &mut outcome.skip_reasons {

@@ -51,11 +51,11 @@ struct CancelledImport {
 async fn all(State(app): AppState, caller: Caller, params: Params) -> Reply<List<Import>> {
     let ImportQuery { queue, limit } = params.parse()?;
     let queue = queue.as_deref().map(str::parse).transpose()?;
-    Ok(list(caller.session(&app, None)?.imports(queue, limit.unwrap_or(50)).await?))
+    Ok(list(caller.ops(&app, None)?.imports(queue, limit.unwrap_or(50)).await?))
 }
 
 async fn show(State(app): AppState, caller: Caller, Path(Id { id }): Path<Id>) -> Reply<Import> {
-    Ok(Json(caller.session(&app, None)?.import(id).await?))
+    Ok(Json(caller.ops(&app, None)?.import(id).await?))
 }
 
 async fn cancel(
@@ -64,6 +64,6 @@ async fn cancel(
     Path(Id { id }): Path<Id>,
     Body(body): Body<WithReason>,
 ) -> Reply<CancelledImport> {
-    let outcome = caller.session(&app, body.reason.as_deref())?.cancel_import(id).await?;
+    let outcome = caller.ops(&app, body.reason.as_deref())?.cancel_import(id).await?;
     Ok(Json(CancelledImport { cancelled: outcome.changed, running: outcome.refused }))
 }

@@ -166,7 +166,7 @@ async fn history(State(app): AppState, Job(found): Job) -> Reply<List<HistoryEnt
 }
 
 async fn explain(State(app): AppState, caller: Caller, Job(found): Job) -> Reply<Diagnosis> {
-    Ok(Json(caller.session(&app, None)?.explain(found.id().clone()).await?))
+    Ok(Json(caller.ops(&app, None)?.explain(found.id().clone()).await?))
 }
 
 #[derive(Clone, Debug, Serialize, ToSchema)]

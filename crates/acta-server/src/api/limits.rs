@@ -42,7 +42,7 @@ struct Named {
 }
 
 async fn all(State(app): AppState, caller: Caller, Queue(queue): Queue) -> Reply<List<LimitView>> {
-    Ok(list(caller.session(&app, None)?.limits(&queue).await?))
+    Ok(list(caller.ops(&app, None)?.limits(&queue).await?))
 }
 
 /// A queue's limits, if the caller may operate every queue that shares `limit` or is `joining` it.
@@ -71,7 +71,7 @@ async fn set(
     let (reason, joining) = (params.parse::<WithReason>()?.reason, request.shared_with.clone().unwrap_or_default());
     let limits = permitted(&app, &caller, (&queue.0, &limit), &joining, reason).await?;
     let warnings = limits.apply(limit.as_str(), request).await?;
-    let mut views = caller.session(&app, None)?.limits(&queue.0).await?;
+    let mut views = caller.ops(&app, None)?.limits(&queue.0).await?;
     for view in views.iter_mut().filter(|view| view.limit.name == limit && !warnings.is_empty()) {
         view.warning = Some(warnings.iter().cloned().chain(view.warning.take()).collect::<Vec<_>>().join(". "));
     }

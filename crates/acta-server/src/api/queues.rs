@@ -82,7 +82,7 @@ async fn all(State(app): AppState, caller: Caller) -> Reply<List<QueueSummary>> 
 }
 
 async fn show(State(app): AppState, caller: Caller, Queue(queue): Queue) -> Reply<QueueSummary> {
-    Ok(Json(caller.session(&app, None)?.summary(&queue).await?))
+    Ok(Json(caller.ops(&app, None)?.summary(&queue).await?))
 }
 
 #[derive(Serialize, ToSchema)]

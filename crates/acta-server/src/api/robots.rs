@@ -168,7 +168,7 @@ async fn claim(
     // There is no reason when other robots were claiming the remaining jobs at that moment.
     let reason = serde_json::json!(empty.map(|empty| empty.why)).as_str().unwrap_or("leased").to_owned();
     let next_at = empty.and_then(|empty| empty.next_at).map(|at| [("acta-next-at", at.to_string())]);
-    let details = caller.session(&app, None)?.claim_details(queue, empty, Some(claim)).await?;
+    let details = caller.ops(&app, None)?.claim_details(queue, empty, Some(claim)).await?;
     let others: Vec<_> = details.namesakes.iter().map(Namespace::path).collect();
     let others = (!others.is_empty()).then(|| [("acta-other-queues", others.join(", "))]);
     let limits = details.limits.iter().map(|usage| ("acta-limit", usage.to_string()));

@@ -99,7 +99,7 @@ async fn spawn(
     let mut spawn =
         Spawn::new(found.namespace.clone(), found.id().clone(), claimant, &body.step, JobBatch::new(queue, jobs));
     spawn.detached = body.detached;
-    Ok(Json(caller.session(&app, None)?.spawn(spawn).await?))
+    Ok(Json(caller.ops(&app, None)?.spawn(spawn).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -169,7 +169,7 @@ struct Retried {
 async fn retry(State(app): AppState, caller: Caller, Job(found): Job, Body(body): Body<WithReason>) -> Reply<Retried> {
     // Use a separate task, so that the retry continues if the client disconnects.
     let retrying =
-        async move { Ok::<_, Problem>(caller.session(&app, body.reason.as_deref())?.retry(found.id().clone()).await?) };
+        async move { Ok::<_, Problem>(caller.ops(&app, body.reason.as_deref())?.retry(found.id().clone()).await?) };
     let done = tokio::spawn(retrying).await.map_err(Problem::internal)??;
     let refusals = done.refusals.into_iter().map(|(id, error)| ItemResult::of(&id, Err(error))).collect();
     Ok(Json(Retried { changed: done.changed, refused: done.refused, refusals }))

@@ -24,11 +24,7 @@ struct ImportsPage {
 }
 
 pub(super) async fn list(State(app): AppState, page: Page, caller: Caller) -> Rendered {
-    render(&ImportsPage {
-        page,
-        imports: caller.session(&app, None)?.imports(None, MAX_IMPORTS).await?,
-        now: app.now(),
-    })
+    render(&ImportsPage { page, imports: caller.ops(&app, None)?.imports(None, MAX_IMPORTS).await?, now: app.now() })
 }
 
 #[derive(Template)]
@@ -54,7 +50,7 @@ impl ImportPage {
 
 pub(super) async fn show(State(app): AppState, page: Page, caller: Caller, Path(Id { id }): Path<Id>) -> Rendered {
     let query = JobQuery::new().import(&id).open_failures().oldest_first().without_payloads().limit(MAX_FAILURES);
-    let (upload, mut imports) = (caller.session(&app, None)?.import(id).await?, Vec::new());
+    let (upload, mut imports) = (caller.ops(&app, None)?.import(id).await?, Vec::new());
     for id in &upload.corrects {
         imports.extend(optional(app.ledger.imports().get(id.as_str()).await)?);
     }

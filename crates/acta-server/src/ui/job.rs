@@ -168,7 +168,7 @@ pub(super) async fn show(
         None => None,
     };
     let upload = match job.identity.attributes().import() {
-        Some(id) => optional(caller.session(&app, None)?.import_record(id.to_string()).await)?,
+        Some(id) => optional(caller.ops(&app, None)?.import_record(id.to_string()).await)?,
         None => None,
     };
     let workflow = Drawing::new(graph, id);
@@ -191,7 +191,7 @@ pub(super) async fn show(
 
 async fn causes(app: &App, page: &Page, caller: &Caller, found: &JobView) -> Result<Vec<(Cause, Vec<Job>)>, Problem> {
     let mut causes = Vec::new();
-    for mut cause in caller.session(app, None)?.explain(found.id().clone()).await?.causes {
+    for mut cause in caller.ops(app, None)?.explain(found.id().clone()).await?.causes {
         if matches!(cause.code, CauseCode::NoWorker | CauseCode::NoName) {
             let queue = app.ledger.queue_at(&found.namespace).summary(SummaryOptions::default()).await?;
             // An unregistered robot is active, and may claim any name.

@@ -159,7 +159,7 @@ pub(super) async fn show(
         charts: charts(&[&handle.trend(query.range.minutes()).await?], query.range),
         mapping: if page.may_add() { handle.mapping().await?.unwrap_or_default() } else { ImportMapping::default() },
         processors: caller.processors(&app, if page.may_operate() { Right::Operate } else { Right::Add }),
-        limits: caller.session(&app, None)?.limits(&namespace).await?,
+        limits: caller.ops(&app, None)?.limits(&namespace).await?,
         imports: app.ledger.imports().list(Some(&namespace), RECENT_IMPORTS).await?,
         now: app.now(),
         page,

@@ -12,7 +12,7 @@ pub use crate::encryption::{misfit, undecrypted};
 pub use crate::handler::freezes;
 pub use crate::maintenance::admission;
 pub use crate::ops::alerts::notifications;
-pub use crate::ops::caller_ops::Session;
+pub use crate::ops::caller_ops::CallerOps;
 pub use crate::ops::claims::drains;
 pub use crate::ops::claims::leftovers;
 pub use crate::ops::imports::spelling;

@@ -1,9 +1,9 @@
 //! The operations that a server can perform for a caller.
 //!
-//! Each is a method of [`Session`], defined next to the public method that it implements, and first checks the caller's
+//! Each is a method of [`CallerOps`], defined next to the public method that it implements, and first checks the caller's
 //! rights. Local calls, remote commands and the HTTP API all use these methods.
 //!
-//! A public method that a session calls on its ledger runs with all rights, so check before calling it.
+//! A public method that one of them calls on its ledger runs with all rights, so check before calling it.
 
 use acta_core::store::{Claimant, Found};
 use acta_core::{JobId, Label, Namespace, Result};
@@ -16,13 +16,13 @@ use crate::access::rights::Rights;
 
 /// A local ledger, and what its caller may do there.
 #[derive(Debug)]
-pub struct Session<'t> {
+pub struct CallerOps<'t> {
     pub(crate) ledger: Ledger,
     pub(crate) rights: Rights<'t>,
 }
 
-impl<'t> Session<'t> {
-    /// A session for a caller with these rights.
+impl<'t> CallerOps<'t> {
+    /// The operations for a caller with these rights.
     pub fn new(ledger: Ledger, rights: Rights<'t>) -> Self {
         Self { ledger, rights }
     }

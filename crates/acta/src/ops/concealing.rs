@@ -6,13 +6,13 @@ use acta_core::explain::{CauseCode, Diagnosis, Suspension};
 use acta_core::limit::LimitUsage;
 use acta_core::{JobId, Namespace, Result};
 
-use super::{LimitView, QueueSummary, Session, SummaryOptions};
+use super::{CallerOps, LimitView, QueueSummary, SummaryOptions};
 use crate::access::grants::Right;
 
 const HIDDEN_PARTITION: &str = "(hidden)";
 const HIDDEN_JOB: &str = "a job of another queue";
 
-impl Session<'_> {
+impl CallerOps<'_> {
     /// Those of these jobs that are neither in `queue` nor in one that the caller may read.
     async fn hidden_jobs(&self, queue: &Namespace, ids: Vec<&JobId>) -> Result<HashSet<JobId>> {
         if self.reads_all() || ids.is_empty() {

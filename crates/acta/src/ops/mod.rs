@@ -36,7 +36,7 @@ pub use acta_core::{Attachment, AttachmentId, FileName, Handled};
 pub use alerts::{Alert, AlertKind, RecentAttempts};
 pub(crate) use audit::Author;
 pub use audit::{AuditEntry, AuditPage};
-pub(crate) use caller_ops::Session;
+pub(crate) use caller_ops::CallerOps;
 pub use claims::workers::WorkerStatus;
 pub use claims::{ClaimRequest, Claims, EmptyDetails, Renewal};
 pub use erasing::{Erasure, Match};

@@ -7,7 +7,7 @@ use super::clock::LedgerClock;
 use super::status::{REMOVED, SCHEDULES};
 use crate::Ledger;
 use crate::access::grants::{Right, Scope};
-use crate::ops::Session;
+use crate::ops::CallerOps;
 use crate::ops::remote::ScheduleChange;
 
 /// The operations on one schedule, which take effect for all schedulers. See [`Ledger::schedule`].
@@ -100,7 +100,7 @@ impl ScheduleHandle {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     pub(crate) async fn schedules(&self) -> Result<Vec<ScheduleStatus>> {
         self.rights.require(Right::Read, Scope::SomeQueue)?;
         let mut schedules = SCHEDULES.values(&self.ledger).await?;

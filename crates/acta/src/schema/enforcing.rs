@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::Schema;
 use crate::Ledger;
 use crate::access::grants::Right;
-use crate::ops::{Queue, Session, SummaryOptions};
+use crate::ops::{CallerOps, Queue, SummaryOptions};
 
 /// How long a process relies on the schema that it has read.
 const FRESH: Duration = Duration::from_secs(1);
@@ -121,7 +121,7 @@ impl Queue {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     pub(crate) async fn schema(&self, queue: Namespace) -> Result<Option<String>> {
         self.queue(Right::Add, &queue)?;
         Ok(self.ledger.policy(&queue).await?.0.schema.map(|document| document.to_string()))

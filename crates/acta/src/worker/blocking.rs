@@ -17,36 +17,36 @@ const NUDGE_INTERVAL: Duration = Duration::from_millis(250);
 static IN_PLACE: AtomicUsize = AtomicUsize::new(0);
 
 /// One handler's share of [`IN_PLACE`], released on drop, including during a panic.
-struct Seat;
+struct InPlacePermit;
 
-impl Seat {
-    fn take(seats: usize) -> Option<Self> {
-        let (taken, seat) = (IN_PLACE.fetch_add(1, Relaxed), Self);
-        (taken < seats).then_some(seat)
+impl InPlacePermit {
+    fn take(permits: usize) -> Option<Self> {
+        let (taken, permit) = (IN_PLACE.fetch_add(1, Relaxed), Self);
+        (taken < permits).then_some(permit)
     }
 }
 
-impl Drop for Seat {
+impl Drop for InPlacePermit {
     fn drop(&mut self) {
         IN_PLACE.fetch_sub(1, Relaxed);
     }
 }
 
 /// Leaves one of the runtime's threads free of handlers, for as long as it exists.
-pub(crate) struct Spare {
+pub(crate) struct BlockingGuard {
     /// How many handlers may be polled in place at once; `None` if the runtime cannot hand its work to another thread.
-    seats: Option<usize>,
+    permits: Option<usize>,
     /// Dropping it ends the thread that nudges the runtime.
     _nudging: Option<mpsc::Sender<()>>,
 }
 
-impl Spare {
+impl BlockingGuard {
     pub(crate) fn start() -> Self {
         let runtime = Handle::current();
         if runtime.runtime_flavor() != RuntimeFlavor::MultiThread {
-            return Self { seats: None, _nudging: None };
+            return Self { permits: None, _nudging: None };
         }
-        let (seats, (nudging, stopped)) = (runtime.metrics().num_workers() - 1, mpsc::channel());
+        let (permits, (nudging, stopped)) = (runtime.metrics().num_workers() - 1, mpsc::channel());
         // If the blocked thread was the one that watched the timers and sockets, the others sleep until a task arrives.
         let nudge = move || {
             while stopped.recv_timeout(NUDGE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
@@ -58,17 +58,17 @@ impl Spare {
         if let Err(error) = std::thread::Builder::new().name("acta-nudge".into()).spawn(nudge) {
             tracing::warn!(%error, "could not start a thread, so a handler that blocks may stop this worker");
         }
-        Self { seats: Some(seats), _nudging: Some(nudging) }
+        Self { permits: Some(permits), _nudging: Some(nudging) }
     }
 
     /// Polls a handler and drops `first` after the first poll. A task woken before then would wait for this thread.
     pub(crate) fn guard<T, O>(&self, mut running: Next<O>, first: T) -> impl Future<Output = O> + use<T, O> {
-        let (seats, mut first) = (self.seats, Some(first));
+        let (permits, mut first) = (self.permits, Some(first));
         poll_fn(move |context| {
             let _first = first.take();
-            match seats.map(Seat::take) {
+            match permits.map(InPlacePermit::take) {
                 Some(None) => tokio::task::block_in_place(|| running.as_mut().poll(context)),
-                _seat => running.as_mut().poll(context),
+                _permit => running.as_mut().poll(context),
             }
         })
     }

@@ -102,7 +102,7 @@ enum Turn {
 }
 
 /// Orders a worker's queues, which it knows by their indexes, and remembers where each claimed job is from.
-pub(crate) struct Rota {
+pub(crate) struct QueueOrder {
     turns: Vec<Turn>,
     /// The queues of the jobs that are not from the first one.
     homes: HashMap<Ticket, usize>,
@@ -110,7 +110,7 @@ pub(crate) struct Rota {
     suspect: Option<(Ticket, Option<Instant>)>,
 }
 
-impl Rota {
+impl QueueOrder {
     pub(crate) fn new(queues: &[Served]) -> Self {
         let turn = |served: &Served| match served.weight {
             _ if served.source.is_some() => Turn::Due(Instant::now()),
@@ -135,7 +135,7 @@ impl Rota {
         order
     }
 
-    /// Notes that a queue has given these jobs. For a claim in [`Rota::order`], `empty` are the queues before it.
+    /// Notes that a queue has given these jobs. For a claim in [`QueueOrder::order`], `empty` are the queues before it.
     pub(crate) fn claimed(&mut self, queue: usize, jobs: &[Job], empty: impl Iterator<Item = usize>) {
         let mut reached = 0;
         match &mut self.turns[queue] {

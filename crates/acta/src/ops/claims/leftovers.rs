@@ -6,7 +6,7 @@ use acta_core::explain::CauseCode;
 use acta_core::store::{Found, JobQuery};
 use acta_core::{Name, Namespace, Result, State};
 
-use crate::ops::{Session, SummaryOptions};
+use crate::ops::{CallerOps, SummaryOptions};
 
 /// One line for each state that has unfinished jobs: their number, and why the oldest was not claimed.
 ///
@@ -46,7 +46,7 @@ async fn why(ledger: &Ledger, found: &Found, names: Option<&[Name]>) -> Result<S
     })
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     pub(crate) async fn leftovers(&self, queue: Namespace, names: Option<Vec<Name>>) -> Result<Vec<String>> {
         let ledger = &self.ledger;
         let summary = match self.queue(Right::Read, &queue)?.summary(SummaryOptions::counts()).await {

@@ -25,7 +25,7 @@ use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span};
 use acta_store::internal::health::Recurring;
 use tokio::time::Instant;
 
-use super::{Queue, Session};
+use super::{CallerOps, Queue};
 use crate::Ledger;
 use crate::access::grants::{Right, Scope};
 
@@ -282,7 +282,7 @@ pub(super) async fn timed_out_holder(ledger: &Ledger, id: &JobId, claimant: &Cla
         .filter(|holder| claimant.robot.as_ref().is_none_or(|robot| robot == holder)))
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     /// [`Claims::details_for`] for the caller.
     pub async fn claim_details(
         &self,

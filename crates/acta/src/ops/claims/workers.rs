@@ -14,7 +14,7 @@ use serde::Serialize;
 use crate::Ledger;
 use crate::access::grants::{Right, Scope};
 use crate::ops::queue::suspensions::GATES;
-use crate::ops::{BATCH, Queue, Session};
+use crate::ops::{BATCH, CallerOps, Queue};
 use crate::records::{Records, Stored};
 
 const NAMES: Records<Vec<Name>> = Records::of(RecordKind::Worker);
@@ -123,7 +123,7 @@ impl Queue {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     pub(crate) async fn troubles(&self, only: Option<Namespace>) -> Result<Troubles> {
         self.require_own(only.as_slice())?;
         let (gates, stuck) = if let Some(queue) = &only {

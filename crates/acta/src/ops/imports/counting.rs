@@ -5,7 +5,7 @@ use acta_core::{Job, Result, State, Timestamp};
 use acta_store::internal::health::Recurring;
 
 use super::{Import, ImportCounts, SKEW_MS};
-use crate::ops::{JobView, Session};
+use crate::ops::{CallerOps, JobView};
 use crate::records::Stored;
 
 /// An import of up to this many jobs is counted whenever it is read.
@@ -94,7 +94,7 @@ impl Import {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     pub(super) async fn recount(&self, Stored { value: before, version, .. }: Stored<Import>) -> Result<Import> {
         static UNSAVED: Recurring = Recurring::new("could not save the progress of an import");
         let (mut tally, now) = (Tally::default(), self.ledger.clock().now());

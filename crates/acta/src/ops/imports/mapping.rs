@@ -6,7 +6,7 @@ use acta_core::{Error, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::access::grants::{Right, Scope};
-use crate::ops::{Queue, Session};
+use crate::ops::{CallerOps, Queue};
 use crate::records::Records;
 
 const MAPPINGS: Records<ImportMapping> = Records::of(RecordKind::Mapping);
@@ -70,7 +70,7 @@ impl Queue {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     pub(crate) async fn mapping(&self, queue: Namespace) -> Result<Option<ImportMapping>> {
         self.rights.require(Right::Add, Scope::Queue(&queue))?;
         Ok(MAPPINGS.get(&self.ledger, &queue.path()).await?.map(|stored| stored.value))

@@ -17,7 +17,7 @@ use acta_core::{Error, Json, Label, Name, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{BATCH, BulkOutcome, Queue, Session};
+use super::{BATCH, BulkOutcome, CallerOps, Queue};
 use crate::Ledger;
 use crate::access::grants::Right;
 use crate::internal::text::CountExt;
@@ -184,7 +184,7 @@ impl Queue {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     async fn stored_import(&self, id: &str, right: Right) -> Result<Stored<Import>> {
         let stored = IMPORTS.get(&self.ledger, Name::new("import", id)?.as_str()).await?;
         let stored = stored.ok_or_else(|| Error::not_found("import", id))?;

@@ -8,7 +8,7 @@ use acta_core::{Name, Namespace, Result};
 
 use super::{IMPORTS, KEPT_MS};
 use crate::access::grants::Right;
-use crate::ops::{BATCH, Queue, Session};
+use crate::ops::{BATCH, CallerOps, Queue};
 use crate::records::Records;
 
 /// The jobdefs that workers have started with, by queue and name. A robot may be switched off when a file arrives.
@@ -78,7 +78,7 @@ impl Queue {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     pub(crate) async fn has_unnamed_rows(&self, namespace: Namespace, name: Name) -> Result<bool> {
         let queue = self.queue(Right::Consume, &namespace)?;
         let latest = if_supported(IMPORTS.last(&self.ledger, None, BATCH).await)?;

@@ -12,7 +12,7 @@ use crate::internal::random_hex;
 use crate::internal::text::TimeExt;
 use crate::ops::jobs::adding::MAX_WARNINGS;
 use crate::ops::replacing::SheetRow;
-use crate::ops::{AddOutcome, AddRequest, Added, Queue, Session};
+use crate::ops::{AddOutcome, AddRequest, Added, CallerOps, Queue};
 use crate::records::Records;
 
 /// The latest import of each file, by queue and digest.
@@ -86,7 +86,7 @@ impl Queue {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     async fn earlier_import(&self, queue: &Namespace, sha256: &str) -> Result<Option<Import>> {
         let Some(id) = FILES.get(&self.ledger, &file_key(queue, sha256)?).await? else { return Ok(None) };
         match IMPORTS.get(&self.ledger, id.value.as_str()).await? {

@@ -6,7 +6,7 @@ use acta_store::internal::health::Recurring;
 
 use crate::access::grants::{Right, Scope};
 use crate::internal::text::CountExt;
-use crate::ops::{Author, BATCH, JobPage, JobView, Jobs, Session};
+use crate::ops::{Author, BATCH, CallerOps, JobPage, JobView, Jobs};
 
 /// Releases of earlier formats would restart a handled job.
 const HANDLED_SINCE: u32 = 4;
@@ -370,7 +370,7 @@ impl Jobs {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     pub(crate) async fn operate(
         &self,
         queue: Namespace,

@@ -10,7 +10,7 @@ use crate::Middleware as _;
 use crate::access::grants::Right;
 use crate::ops::imports::SourceFile;
 use crate::ops::replacing::{Fate, SheetRow};
-use crate::ops::{Exported, Import, Queue, Session};
+use crate::ops::{CallerOps, Exported, Import, Queue};
 
 /// The most keys to check for warnings.
 const MAX_CHECKED: usize = 1_000;
@@ -302,7 +302,7 @@ fn added(delivered: Delivered) -> Result<Added> {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     /// The queue, if the caller may add these jobs to it.
     pub(crate) async fn admit(&self, namespace: &Namespace, request: &AddRequest) -> Result<Queue> {
         let queue = self.queue(if request.origins.is_some() { Right::Operate } else { Right::Add }, namespace)?;

@@ -8,7 +8,7 @@ use acta_core::{JobId, Name, Result};
 
 use crate::ops::claims::drains;
 use crate::ops::queue::failure_queues::if_handler_is_gone;
-use crate::ops::{JobView, Jobs, Session};
+use crate::ops::{CallerOps, JobView, Jobs};
 
 impl Jobs {
     /// Explains a job's state, with everything that keeps it from starting.
@@ -62,7 +62,7 @@ impl Jobs {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     /// [`Jobs::explain`] for the caller.
     pub async fn explain(&self, id: JobId) -> Result<Diagnosis> {
         self.require_job(&id).await?;

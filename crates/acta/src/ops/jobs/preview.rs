@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::adding::{MAX_WARNINGS, keyless_warning};
 use crate::ops::imports::{SourceFile, repeated_key};
 use crate::ops::replacing::{self, Fate};
-use crate::ops::{AddRequest, BATCH, Change, JobView, Queue, Session};
+use crate::ops::{AddRequest, BATCH, CallerOps, Change, JobView, Queue};
 use crate::schema::Schema;
 
 const LISTED_REASONS: usize = 20;
@@ -89,7 +89,7 @@ impl Queue {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     /// [`Queue::preview`] for the caller.
     pub async fn preview(&self, namespace: &Namespace, request: &AddRequest) -> Result<AddPreview> {
         let queue = self.admit(namespace, request).await?;

@@ -5,7 +5,7 @@ use acta_core::store::Claimant;
 use acta_core::{Error, JobId, Name, Namespace, Result, Timestamp};
 
 use crate::access::grants::Right;
-use crate::ops::{Claims, Session};
+use crate::ops::{CallerOps, Claims};
 
 impl Claims {
     /// Lets no job start before `until` under a limit of a claimed job, or under its partition of that limit. The
@@ -21,7 +21,7 @@ impl Claims {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     pub(crate) async fn hold_limit(
         &self,
         namespace: Namespace,

@@ -14,7 +14,7 @@ use acta_core::store::{Hold, QueueFilter};
 use acta_core::{Error, Family, Label, Namespace, Result};
 use acta_store::internal::health::Recurring;
 
-use super::{Author, Session, SummaryOptions};
+use super::{Author, CallerOps, SummaryOptions};
 use crate::Ledger;
 use crate::access::grants::Right;
 use crate::maintenance::purge_step;
@@ -91,7 +91,7 @@ impl Queue {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     pub(crate) async fn hold(&self, namespace: Namespace, lane: Option<Label>, paused: bool) -> Result<()> {
         let queue = self.queue(Right::Operate, &namespace)?;
         let Author { actor, reason } = self.ledger.author().clone();

@@ -9,7 +9,7 @@ use acta_core::{Definition, Error, JobState, Namespace, QueueConfig, Result, Sta
 use serde_json::json;
 
 use crate::access::grants::{Right, Scope};
-use crate::ops::{BATCH, Queue, Session};
+use crate::ops::{BATCH, CallerOps, Queue};
 use crate::schema::Schemas;
 
 /// How often a change is tried. Each conflict means that another change succeeded.
@@ -176,7 +176,7 @@ pub(crate) fn without_limits(mut config: QueueConfig) -> QueueConfig {
     config
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     pub(crate) async fn register(&self, definition: Definition, queue: Option<Namespace>) -> Result<()> {
         if let Some(queue) = queue.as_ref().filter(|_| !self.rights.may(Right::Consume, Scope::AllQueues)) {
             return Box::pin(self.queue(Right::Consume, queue)?.register_here(definition)).await;

@@ -8,7 +8,7 @@ use acta_core::{Label, Namespace, Result, Timestamp};
 
 use crate::access::grants::Right;
 use crate::ops::claims::workers::Troubles;
-use crate::ops::{Author, BATCH, Queue, Session};
+use crate::ops::{Author, BATCH, CallerOps, Queue};
 use crate::records::Records;
 
 pub(crate) const GATES: Records<Gate> = Records::of(RecordKind::Gate);
@@ -52,7 +52,7 @@ impl Queue {
     }
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     pub(crate) async fn hold_robot(&self, namespace: Namespace, robot: Label, paused: bool) -> Result<()> {
         let robot = robot_of(&robot);
         let queue = self.queue(Right::Operate, &namespace)?;

@@ -17,8 +17,8 @@ use crate::ops::claims::workers::Troubles;
 use crate::ops::imports::SourceFile;
 use crate::ops::replacing::{Cell, SheetRow};
 use crate::ops::{
-    AddOutcome, AddPreview, Added, Author, BulkOutcome, Change, ClaimRequest, EmptyDetails, Exported, Import,
-    ImportMapping, JobAction, Session, SkippedRow,
+    AddOutcome, AddPreview, Added, Author, BulkOutcome, CallerOps, Change, ClaimRequest, EmptyDetails, Exported,
+    Import, ImportMapping, JobAction, SkippedRow,
 };
 
 /// How long a server keeps a [`Call::Changed`] waiting.
@@ -27,7 +27,7 @@ pub(super) const WATCH: Duration = Duration::from_secs(20);
 pub(super) const MAX_LANES: usize = 10_000;
 
 calls! {
-    // Methods of `Session`. Each runs entirely here or entirely on the server, because it audits or keeps records.
+    // Methods of `CallerOps`. Each runs entirely here or entirely on the server, because it audits or keeps records.
     operations {
         ClaimDetails: claim_details(queue: Namespace, empty: Option<EmptyClaim>, request: Option<ClaimRequest>) -> EmptyDetails;
         AppendLog: append_log(id: JobId, text: String, fence: Option<u64>, robot: Option<Label>, queue: Option<Namespace>) -> ();
@@ -60,17 +60,17 @@ calls! {
         Troubles: troubles(only: Option<Namespace>) -> Troubles;
     }
 
-    // Methods of `Store`. If there is a `where` check, the server runs it and calls its own store. Otherwise `Session`
+    // Methods of `Store`. If there is a `where` check, the server runs it and calls its own store. Otherwise `CallerOps`
     // has a method that omits what the caller may not see.
-    reads(session) {
-        History: history(id: JobId) -> Vec<Entry> where session.require_job(&id).await;
-        Steps: steps(id: JobId) -> Vec<(String, Json)> where session.require_job(&id).await;
-        Log: read_log(id: JobId, offset: u64) -> String where session.require_job(&id).await;
-        ChildCounts: child_counts(id: JobId, first: Option<u64>) -> ChildCounts where session.require_job(&id).await;
-        Attachments: attachments(id: JobId) -> Vec<Attachment> where session.require_job(&id).await;
-        Config: config(queue: Namespace) -> QueueConfig where session.rights.require_read_own(Scope::Queue(&queue));
-        Policies: policies(queues: Vec<Namespace>) -> Vec<QueueConfig> where session.require_own(&queues);
-        HandledCounts: handled_counts(queues: Vec<Namespace>) -> Vec<u64> where session.require_own(&queues);
+    reads(ops) {
+        History: history(id: JobId) -> Vec<Entry> where ops.require_job(&id).await;
+        Steps: steps(id: JobId) -> Vec<(String, Json)> where ops.require_job(&id).await;
+        Log: read_log(id: JobId, offset: u64) -> String where ops.require_job(&id).await;
+        ChildCounts: child_counts(id: JobId, first: Option<u64>) -> ChildCounts where ops.require_job(&id).await;
+        Attachments: attachments(id: JobId) -> Vec<Attachment> where ops.require_job(&id).await;
+        Config: config(queue: Namespace) -> QueueConfig where ops.rights.require_read_own(Scope::Queue(&queue));
+        Policies: policies(queues: Vec<Namespace>) -> Vec<QueueConfig> where ops.require_own(&queues);
+        HandledCounts: handled_counts(queues: Vec<Namespace>) -> Vec<u64> where ops.require_own(&queues);
         LimitUsage: limit_usage(queue: Namespace) -> Vec<LimitUsage>;
         Job: job(id: JobId) -> Found;
         Outline: outline(id: JobId) -> Found;

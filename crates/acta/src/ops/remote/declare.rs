@@ -1,10 +1,10 @@
 //! Generates both sides of a call from its one declaration.
 
-/// Generates the enum `Call`, the operations of `Performer`, the reads of `Remote`, and `Session::answer`.
+/// Generates the enum `Call`, the operations of `Performer`, the reads of `Remote`, and `CallerOps::answer`.
 macro_rules! calls {
     (
         operations { $($operation:ident: $perform:ident($($given:ident: $given_type:ty),*) -> $result:ty;)+ }
-        reads($session:ident) { $($read:ident: $method:ident($($asked:ident: $asked_type:ty),*) -> $found:ty $(where $check:expr)?;)+ }
+        reads($ops:ident) { $($read:ident: $method:ident($($asked:ident: $asked_type:ty),*) -> $found:ty $(where $check:expr)?;)+ }
         others { $($other:ident($($field:ident: $field_type:ty),*) -> $answer:ty;)+ }
     ) => {
         #[derive(Debug)]
@@ -22,7 +22,7 @@ macro_rules! calls {
             $(pub(crate) fn $perform(self, $($given: $given_type),*) -> BoxFuture<'l, Result<$result>> {
                 match self.remote {
                     Some(remote) => Box::pin(remote.act(self.ledger, Call::$operation { $($given),* })),
-                    None => Box::pin(async move { self.session().$perform($($given),*).await }),
+                    None => Box::pin(async move { self.ops().$perform($($given),*).await }),
                 }
             })+
         }
@@ -36,16 +36,16 @@ macro_rules! calls {
         }
         pub(super) use remote_reads;
 
-        impl Session<'_> {
+        impl CallerOps<'_> {
             /// Answers an operation or a read.
             pub(super) fn answer(&self, call: Call) -> BoxFuture<'_, Result<Vec<u8>>> {
-                let $session = self;
+                let $ops = self;
                 match call {
                     $(Call::$operation { $($given),* } => Box::pin(async move {
-                        answer::<$result>($session.$perform($($given),*).await)
+                        answer::<$result>($ops.$perform($($given),*).await)
                     }),)+
                     $(Call::$read { $($asked),* } => Box::pin(async move {
-                        answer::<$found>(calls!(@reader $session $($check)?).$method($($asked),*).await)
+                        answer::<$found>(calls!(@reader $ops $($check)?).$method($($asked),*).await)
                     }),)+
                     _ => Box::pin(async { Err(malformed("this server does not answer its call")) }),
                 }
@@ -64,8 +64,8 @@ macro_rules! calls {
             }
         }
     };
-    (@reader $session:ident) => { $session };
-    (@reader $session:ident $check:expr) => { $check.map(|_| $session.ledger.store())? };
+    (@reader $ops:ident) => { $ops };
+    (@reader $ops:ident $check:expr) => { $check.map(|_| $ops.ledger.store())? };
 }
 
 pub(super) use calls;

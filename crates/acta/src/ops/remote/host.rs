@@ -1,4 +1,4 @@
-//! The server's side: binds a call to the caller's token, and runs it in a [`Session`].
+//! The server's side: binds a call to the caller's token, and runs it in a [`CallerOps`].
 
 use acta_core::internal::check_size;
 use acta_core::stats::Presence;
@@ -10,7 +10,7 @@ use crate::Ledger;
 use crate::access::grants::{Right, Scope};
 use crate::access::rights::Rights;
 use crate::internal::{random_hex, sha256};
-use crate::ops::{AddRequest, BATCH, Renewal, Session};
+use crate::ops::{AddRequest, BATCH, CallerOps, Renewal};
 
 /// Answers the calls of remote commands.
 #[derive(Debug)]
@@ -40,9 +40,9 @@ impl Host {
         // The client can give any user name, so record it with the token's name as a prefix.
         let user = user.map(|user| rights.robot(user)).transpose()?;
         let actor = user.as_ref().map_or(if rights.0.is_some() { rights.name() } else { "" }, Label::as_str);
-        let session = Session::new(self.ledger.acting_as(actor, reason.as_deref())?, rights);
-        let claims = |queue| session.queue(Right::Consume, queue).map(|queue| queue.claims());
-        match Box::pin(session.bind(call)).await? {
+        let ops = CallerOps::new(self.ledger.acting_as(actor, reason.as_deref())?, rights);
+        let claims = |queue| ops.queue(Right::Consume, queue).map(|queue| queue.claims());
+        match Box::pin(ops.bind(call)).await? {
             Call::Claim { ref queue, settlements, request } => {
                 answer(claims(queue)?.settle_and_claim(settlements, &request).await)
             }
@@ -61,9 +61,9 @@ impl Host {
                 answer(Ok((self.instance.clone(), token.unwrap_or(Ok(seen.unwrap_or_default()))?)))
             }
             Call::WriteFile { queue, file, step, claim } => {
-                answer(Box::pin(session.write_file(&queue, &file, step, claim, chunk)).await)
+                answer(Box::pin(ops.write_file(&queue, &file, step, claim, chunk)).await)
             }
-            call => Box::pin(session.answer_other(call)).await,
+            call => Box::pin(ops.answer_other(call)).await,
         }
     }
 }
@@ -96,7 +96,7 @@ fn keep_newer_settings(before: &mut QueueConfig, after: &mut QueueConfig, curren
     (before.jobdefs, after.jobdefs) = (current.jobdefs.clone(), current.jobdefs);
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     /// Scopes a worker's id to the token, so that no token can register or remove another token's worker.
     fn worker(&self, id: &Label) -> Label {
         Label::trusted(&sha256(format!("{} {id}", self.rights.name()))[..16])

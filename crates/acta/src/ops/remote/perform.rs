@@ -8,7 +8,7 @@ use super::calls::{Call, UploadStep};
 use crate::Ledger;
 use crate::access::rights::Rights;
 use crate::internal::random_hex;
-use crate::ops::{AddOutcome, AddPreview, AddRequest, Added, Session};
+use crate::ops::{AddOutcome, AddPreview, AddRequest, Added, CallerOps};
 
 /// See [`Ledger::perform`]. Most of its methods are generated from the table in `calls.rs`.
 #[derive(Clone, Copy)]
@@ -18,14 +18,14 @@ pub(crate) struct Performer<'l> {
 }
 
 impl Performer<'_> {
-    /// A session with all rights, because the caller has direct access to the ledger.
-    pub(super) fn session(self) -> Session<'static> {
-        Session::new(self.ledger.clone(), Rights(None))
+    /// The operations with all rights, because the caller has direct access to the ledger.
+    pub(super) fn ops(self) -> CallerOps<'static> {
+        CallerOps::new(self.ledger.clone(), Rights(None))
     }
 
     /// Adds jobs. A request to a server always gets an idempotency key, so that it can be resent after a lost response.
     pub(crate) async fn add(self, queue: Namespace, request: AddRequest) -> Result<AddOutcome> {
-        let Some(remote) = self.remote else { return self.session().add(&queue, request).await };
+        let Some(remote) = self.remote else { return self.ops().add(&queue, request).await };
         let AddRequest { jobs, key_and_digest, origins, file, .. } = request;
         // A server of 0.2.0 would store an unreadable cell as text. It refuses this call.
         if file.iter().flat_map(|file| &file.rows).flat_map(|row| &row.cells).any(|cell| cell.fault.is_some()) {
@@ -47,7 +47,7 @@ impl Performer<'_> {
     }
 
     pub(crate) async fn preview(self, queue: Namespace, request: &AddRequest) -> Result<AddPreview> {
-        let Some(remote) = self.remote else { return self.session().preview(&queue, request).await };
+        let Some(remote) = self.remote else { return self.ops().preview(&queue, request).await };
         let AddRequest { jobs, origins, file, .. } = request.clone();
         remote.call(Call::Preview { queue, jobs, origins, file }).await
     }
@@ -57,7 +57,7 @@ impl Performer<'_> {
         let (file, step) = (AttachmentId::new(&random_hex::<16>()?)?, UploadStep::Begin(name));
         let Some(remote) = self.remote else {
             self.ledger.queue_at(&queue).claims().check_claim(&claim.0, &claim.1).await?;
-            return Box::pin(self.session().write_file(&queue, &file, step, None, Vec::new())).await;
+            return Box::pin(self.ops().write_file(&queue, &file, step, None, Vec::new())).await;
         };
         remote.call(Call::WriteFile { queue, file, step, claim: Some(claim) }).await
     }

@@ -7,7 +7,7 @@ use acta_core::workflow::{LinkPage, LinkQuery, Relation};
 use acta_core::{Error, Identity, Job, JobId, JobState, Json, Label, Namespace, Result};
 
 use crate::access::grants::{Right, Scope};
-use crate::ops::{BATCH, Session};
+use crate::ops::{BATCH, CallerOps};
 
 /// Reduces a job to its id, its state and when it became claimable. A refused settle or signal also shows the state.
 fn concealed(Found { namespace, job }: Found) -> Result<Found> {
@@ -40,7 +40,7 @@ fn as_result(found: Found) -> Result<Found> {
     Ok(result)
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     /// Drops the errors unless the caller may read all queues, because an error may name a hidden queue.
     fn hide_errors(&self, unreadable: &mut Vec<Error>) {
         unreadable.retain(|_| self.reads_all());

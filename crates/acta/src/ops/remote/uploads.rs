@@ -7,9 +7,9 @@ use sha2::{Digest, Sha256};
 
 use super::calls::UploadStep;
 use crate::access::grants::{Right, Scope};
-use crate::ops::{BATCH, Session};
+use crate::ops::{BATCH, CallerOps};
 
-impl Session<'_> {
+impl CallerOps<'_> {
     pub(super) async fn write_file(
         &self,
         namespace: &Namespace,

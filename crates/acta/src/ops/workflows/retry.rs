@@ -8,7 +8,7 @@ use acta_core::workflow::{DEPENDENCY_FAILED, LinkQuery, PARENT_CANCELLED, Relati
 use acta_core::{Error, JobId, Namespace, Result, State, Timestamp};
 
 use crate::access::grants::{Right, Scope};
-use crate::ops::{BATCH, BulkOutcome, Jobs, Session, Target};
+use crate::ops::{BATCH, BulkOutcome, CallerOps, Jobs, Target};
 
 /// The largest workflow that can be retried. A retry keeps every job id in memory.
 const MAX_JOBS: usize = 2_000_000;
@@ -165,7 +165,7 @@ fn visit(Found { namespace, job }: &Found, leads_on: bool, survey: &mut Survey) 
     (parent.is_some() || !after.is_empty() || leads_on).then_some(Lead { id, parent, after, leads_on })
 }
 
-impl Session<'_> {
+impl CallerOps<'_> {
     /// [`Jobs::retry`] in the queues that the caller may operate.
     pub async fn retry(&self, id: JobId) -> Result<BulkOutcome> {
         let jobs = self.ledger.jobs();

@@ -19,12 +19,12 @@ use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::requests::Watch;
-use super::blocking::Spare;
+use super::blocking::BlockingGuard;
 use super::exchange::{Ask, Tried};
 use super::prefetch::{Call, Prefetched};
 use super::presence::Registration;
 use super::probe::{Pulse, lock};
-use super::served::{Rota, Served};
+use super::served::{QueueOrder, Served};
 use super::stuck::Stuck;
 use crate::context::stop_signal::StopSignal;
 use crate::handler::batch::{is_spared, log_failure, spared};
@@ -69,7 +69,7 @@ pub(crate) struct WorkerLoop {
     /// One for each queue, as are the watches.
     registrations: Arc<[Registration]>,
     watches: Vec<Watch>,
-    rota: Rota,
+    queue_order: QueueOrder,
     robot: Label,
     concurrency: usize,
     prefetch: usize,
@@ -93,7 +93,7 @@ pub(crate) struct WorkerLoop {
     completed: Vec<Ticket>,
     /// Tasks whose results the loop does not need.
     background: JoinSet<()>,
-    spare: Spare,
+    blocking_guard: BlockingGuard,
     stuck: Stuck,
     pulse: Arc<Mutex<Pulse>>,
     /// When the stuck handlers are reported again, and when a held-back claim is next explained.
@@ -137,7 +137,7 @@ impl WorkerLoop {
             ledger: ledger.clone(),
             registrations,
             watches: vec![Watch::default(); queues.len()],
-            rota: Rota::new(&queues),
+            queue_order: QueueOrder::new(&queues),
             queues: queues.into(),
             robot,
             concurrency,
@@ -156,7 +156,7 @@ impl WorkerLoop {
             stop_signal: HashMap::new(),
             completed: Vec::new(),
             background: JoinSet::new(),
-            spare: Spare::start(),
+            blocking_guard: BlockingGuard::start(),
             stuck: Stuck::default(),
             pulse: Arc::new(Mutex::new(Pulse { at: std::time::Instant::now(), stuck: 0, concurrency })),
             report_at: Instant::now(),
@@ -269,7 +269,7 @@ impl WorkerLoop {
         while self.background.try_join_next().is_some() {}
         for task in self.stuck.abandon() {
             let Some((TaskKind::Handler(jobs), _)) = self.task_kinds.remove(&task) else { continue };
-            let (namespace, job) = (&self.queues[self.rota.home(&jobs[0].0)].queue.namespace, &jobs[0].0.id);
+            let (namespace, job) = (&self.queues[self.queue_order.home(&jobs[0].0)].queue.namespace, &jobs[0].0.id);
             tracing::error!(%namespace, %job, "the handler blocks its thread, so its slot goes to other jobs");
             for (ticket, _) in &jobs {
                 self.stop_signal.get(ticket).inspect(|signal| signal.tell(StopReason::Lost));
@@ -333,7 +333,7 @@ impl WorkerLoop {
         };
         let timeout = timeout.filter(|_| !handler.outlasts_timeout);
         let running = handler.call(served.queue.clone(), call.jobs.into_iter().map(with_signal).collect(), timeout);
-        let running = self.spare.guard(running, self.beginning.subscribe());
+        let running = self.blocking_guard.guard(running, self.beginning.subscribe());
         let task = self.spawn(TaskKind::Handler(tickets), async move { TaskOutput::Handled(running.await) });
         self.calls += 1;
         if let Some(timeout) = timeout {
@@ -410,7 +410,7 @@ impl WorkerLoop {
                 self.postpone_reason();
                 self.returns.clear();
                 let ticket = Ticket::of(&job);
-                let queue = self.rota.home(&ticket);
+                let queue = self.queue_order.home(&ticket);
                 match self.queues[queue].handler_of(&job) {
                     Some(handler) => self.prefetched.push(queue, *job, handler.batching()),
                     // Not expected: a worker claims only jobs that it has handlers for.

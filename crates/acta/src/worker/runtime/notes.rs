@@ -13,11 +13,11 @@ impl WorkerLoop {
         if let Note::Settled(ticket, ..) | Note::Dropped(ticket, ..) | Note::Lost(ticket, _) | Note::Abandoned(ticket) =
             note
         {
-            queue = self.rota.home(ticket);
+            queue = self.queue_order.home(ticket);
             if matches!(note, Note::Abandoned(_)) {
                 self.abort_handlers();
             } else {
-                events.extend(self.rota.forget(ticket).then_some(Event::Changed));
+                events.extend(self.queue_order.forget(ticket).then_some(Event::Changed));
             }
         }
         match note {

@@ -70,7 +70,7 @@ impl WorkerLoop {
 
     /// The claims to try: first those that fill batches, and then one for each queue.
     fn asks(&self, wanted: usize) -> Vec<Ask> {
-        let (mut order, count) = (self.rota.order(), wanted.min(self.room_for_calls()));
+        let (mut order, count) = (self.queue_order.order(), wanted.min(self.room_for_calls()));
         if self.until_idle {
             // An empty claim may have failed a job, whose on-failure handler must run before the worker ends.
             order.extend(order.clone().into_iter().filter(|queue| self.queues[*queue].source.is_some()));
@@ -90,7 +90,10 @@ impl WorkerLoop {
 
     pub(super) fn exchange(&mut self, number: u64, results: Vec<(Ticket, Outcome)>, wanted: usize) {
         let settlement = |(ticket, outcome): (Ticket, Outcome)| {
-            (self.rota.home(&ticket), Settlement { id: ticket.id, claimant: Claimant::fence(ticket.fence), outcome })
+            (
+                self.queue_order.home(&ticket),
+                Settlement { id: ticket.id, claimant: Claimant::fence(ticket.fence), outcome },
+            )
         };
         let exchange = Exchange {
             settlements: ByQueue::split(results.into_iter().map(settlement)),
@@ -128,11 +131,11 @@ impl WorkerLoop {
             && let Some((last, empty)) = asks.split_last().filter(|_| !answer.claimed.is_empty())
         {
             let empty = empty.iter().filter(|ask| ask.fills.is_none()).map(|ask| ask.queue);
-            self.rota.claimed(last.queue, &answer.claimed, empty);
+            self.queue_order.claimed(last.queue, &answer.claimed, empty);
             // Even a short claim says nothing about the other queues, or about the room in a batch.
             events.extend((self.queues.len() > 1 || self.has_batches).then_some(Event::Changed));
         }
-        if self.rota.suspect().is_some()
+        if self.queue_order.suspect().is_some()
             && matches!(&event, Event::Exchanged { answer: Ok(answer), .. } if !answer.settled.is_empty())
         {
             // The other queues were not asked, so the worker must not take itself for idle.
@@ -149,7 +152,7 @@ impl WorkerLoop {
     }
 
     pub(super) fn heartbeat(&mut self, tickets: Vec<Ticket>) {
-        let beat = |ticket: Ticket| (self.rota.home(&ticket), (ticket.id, Claimant::fence(ticket.fence)));
+        let beat = |ticket: Ticket| (self.queue_order.home(&ticket), (ticket.id, Claimant::fence(ticket.fence)));
         let mut beats = ByQueue::split(tickets.into_iter().map(beat));
         let calls = join_all(std::mem::take(&mut beats.parts).into_iter().map(|(index, beats)| {
             let (queue, registration) = (self.queues[index].queue.clone(), self.registrations[index].clone());
