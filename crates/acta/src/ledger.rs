@@ -29,6 +29,8 @@ pub struct Ledger {
     inner: Arc<Inner>,
     author: Arc<Author>,
     pub(crate) stack: Stack,
+    /// Whether a run that uses a step's name twice fails, as a strict test wants.
+    pub(crate) is_strict: bool,
 }
 
 struct Inner {
@@ -122,7 +124,12 @@ impl Ledger {
     }
 
     fn of(inner: Inner) -> Self {
-        Self { stack: Stack::new(Arc::clone(&inner.inheritance)), inner: Arc::new(inner), author: Arc::default() }
+        Self {
+            stack: Stack::new(Arc::clone(&inner.inheritance)),
+            inner: Arc::new(inner),
+            author: Arc::default(),
+            is_strict: false,
+        }
     }
 
     /// The operations that run here, or on the server if the ledger is behind one.

@@ -36,6 +36,8 @@ export class Attempt {
   error: unknown;
   /** Whether it has failed because a termination signal ended a program of the handler. */
   isTerminated = false;
+  /** The warning, if its handler has used a step's name twice. */
+  reuse: string | undefined;
   /** Hears every reason to stop, also those after the first. */
   onStop: ((reason: ActaError) => void) | undefined;
   /** Set if a timeout would not be the job's own fault. */

@@ -66,7 +66,7 @@ impl Context {
             Some(saved) => Spawned::from_step(&saved)?,
             None => self.spawn_anew(&name, step, jobs, detached).await?,
         };
-        self.pass(&name);
+        self.pass(&name)?;
         let mut run = self.run();
         run.children = run.children.max(spawned.children);
         Ok(spawned)

@@ -47,7 +47,7 @@ impl Context {
             saved.map_err(|error| if error.is_invalid() { unsavable(name, &error) } else { error.into() })?;
             result
         };
-        self.pass(name);
+        self.pass(name)?;
         Ok(result)
     }
 
@@ -89,18 +89,20 @@ impl Context {
     }
 
     /// Records that a step or a spawn has ended.
-    pub(super) fn pass(&self, name: &str) {
+    pub(super) fn pass(&self, name: &str) -> Result<(), JobError> {
         let mut run = self.run();
         if within().is_empty() {
             run.anchor = Some(name.into());
         }
         run.error_path.take_if(|(failed, _)| failed == name);
         if !run.passed.insert(name.into()) {
-            tracing::warn!(
-                step = name,
-                "a step name was used twice, so the first result stands for both; give each its own"
-            );
+            let message = format!("the step name {name:?} was used twice, so the first result stands for both");
+            if self.queue().ledger.is_strict {
+                return Err(JobError::business("step-reused", message));
+            }
+            tracing::warn!(job = %self.id(), "{message}; give each step its own");
         }
+        Ok(())
     }
 
     /// After a failed run: records the steps that its last failed step has led to, which a run without that failure

@@ -103,3 +103,26 @@ async fn failures_and_panics_match_a_real_worker() {
     assert_eq!(messages, ["nobody is there", "the handler panicked: no"]);
     assert!(test.enqueued::<Remind>().await.unwrap().is_empty());
 }
+
+#[tokio::test]
+async fn a_strict_test_fails_a_loop_that_reuses_the_name_of_a_step() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Bill;
+
+    impl acta::Job for Bill {
+        const NAME: &'static str = "bill";
+        const QUEUE: &'static str = "plain/bills";
+    }
+
+    for (test, code) in [(TestLedger::new(), None), (TestLedger::new().strict(), Some("step-reused"))] {
+        let worker = Worker::new(test.ledger(), "plain/bills").handle(|_: Bill, context: Context| async move {
+            for _ in 0..2 {
+                context.step("charge", async || Ok(())).await?;
+            }
+            Ok(())
+        });
+        let id = test.ledger().enqueue(&Bill).await.unwrap().id;
+        let exception = test.finish(&[&worker], &id).await.unwrap().exception;
+        assert_eq!(exception.and_then(|exception| exception.code).as_deref(), code);
+    }
+}

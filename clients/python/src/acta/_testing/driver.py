@@ -63,7 +63,9 @@ class Driver:
     ```
     """
 
-    def __init__(self, client: Client, workers: Sequence[Worker], has_clock: bool, raise_errors: bool) -> None:
+    def __init__(
+        self, client: Client, workers: Sequence[Worker], has_clock: bool, raise_errors: bool, strict: bool = False
+    ) -> None:
         for worker in workers:
             if not isinstance(worker, Worker):
                 raise TypeError(f"driver() takes the workers whose jobs it runs, not {worker!r}")
@@ -71,6 +73,7 @@ class Driver:
         self._workers = workers
         self._has_clock = has_clock
         self._raise_errors = raise_errors
+        self._is_strict = strict
 
     @property
     def now(self) -> datetime:
@@ -137,6 +140,8 @@ class Driver:
             # Such as Ctrl+C and `pytest.fail`.
             if cause and not isinstance(cause, Exception | Suspend):
                 raise cause
+            if self._is_strict and attempt.history.reuse:
+                raise ActaError(attempt.history.reuse)
             if self._raise_errors and isinstance(cause, Exception) and outcome["outcome"] != "cancelled":
                 raise cause
             if self._raise_errors and outcome["outcome"] == "failed" and attempt in unsent:

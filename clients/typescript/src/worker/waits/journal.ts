@@ -46,9 +46,8 @@ export class Journal {
   perform(name: string, save: () => Promise<unknown>): Promise<unknown> {
     const { attempt, queueWorker } = this.run;
     if (this.#begun.has(name)) {
-      queueWorker.link.logger.warn(
-        `${attempt.id} used the step name ${JSON.stringify(name)} twice, so the first result stands for both`,
-      );
+      attempt.reuse = `${attempt.id} used the step name ${JSON.stringify(name)} twice, so the first result stands for both`;
+      queueWorker.link.logger.warn(attempt.reuse);
     }
     const outer = stepsOf(this.run);
     const { nextNotes } = this.runProgress.place;

@@ -56,6 +56,8 @@ class History:
         # The handler's steps and spawns that have ended in this run, and how many children those have.
         self.passed: set[str] = set()
         self.children = 0
+        # The warning, if one of their names was used twice.
+        self.reuse: str | None = None
         # The key of each named wait that has begun and is neither over nor cancelled, by its kind and name.
         self.open_waits: dict[tuple[str, ...], object] = {}
         # The last step whose function has raised, and the steps that this run has saved while handling an exception.

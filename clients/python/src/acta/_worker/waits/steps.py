@@ -108,7 +108,8 @@ def replay(attempt: Attempt, name: str, saved_as: str) -> Any:
     """Pass a saved step or spawn, and return its result. Call it in the handler's own task or thread."""
     history, value = attempt.history, read(attempt)[saved_as]
     if name in history.passed:
-        logger.warning("%s used the step name %r twice, so the first result stands for both", attempt.id, name)
+        history.reuse = f"{attempt.id} used the step name {name!r} twice, so the first result stands for both"
+        logger.warning("%s", history.reuse)
     history.note_pass(name, saved_as)
     if name.startswith(SPAWN_PREFIX):
         history.children = max(history.children, value["children"])
