@@ -1,0 +1,42 @@
+"""Each language resumes the jobs that the previous release's clients have begun, and the reverse."""
+
+import shutil
+import sys
+from contextlib import ExitStack
+
+import pytest
+
+from support import REPOSITORY, TIMEOUT, Server, run, tool
+
+from .releases import binaries, extract_previous
+from .test_clients import build_typescript
+
+sys.path.append(str(REPOSITORY / "tests/clients"))
+from stage import PLAYERS, QUEUE, Stage, play_relay
+
+
+@pytest.fixture(scope="module")
+def old_players(tmp_path_factory):
+    """Today's programs on the previous release's clients, each with its environment."""
+    release = extract_previous(tmp_path_factory.mktemp("release"))
+    build_typescript(release / "clients/typescript")
+    run("npm", "run", "build", "--", "--noCheck", cwd=REPOSITORY / "clients/typescript")
+    program = shutil.copy(REPOSITORY / "tests/clients/app.mjs", release / "tests/clients")
+    return {
+        "python": (PLAYERS["python"], {"PYTHONPATH": str(release / "clients/python/src")}),
+        "typescript": ([tool("node"), program], {}),
+    }
+
+
+@pytest.mark.parametrize("order", ["old new old new old new", "new old new old new old", "old old old old new new"])
+@pytest.mark.parametrize("new", PLAYERS)
+@pytest.mark.parametrize("old", ["python", "typescript"])
+def test_the_runs_of_a_job_alternate_between_the_releases(tmp_path, old_players, old, new, order):
+    def run_old():
+        program, environment = old_players[old]
+        assert stage.spawn([*program, "drain", f'{{"queue": "{QUEUE}"}}'], env=environment).wait(TIMEOUT) == 0
+
+    with ExitStack() as stack:
+        stage = Stage(stack, tmp_path, Server(tmp_path / "ledger", binary=binaries("CURRENT")[0]))
+        runs = {"old": run_old, "new": lambda: stage.call(new, "drain")}
+        play_relay(stage, [runs[release] for release in order.split()])
