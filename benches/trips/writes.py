@@ -191,6 +191,7 @@ FIGURES = [
     by_robot("start"),
     by_robot("progress", text="half"),
     by_robot("steps", name="step", value=1),
+    by_robot("waits", question={"kind": "sleep", "call": {"name": "rest", "count": 1}, "until": 1000}),
     by_robot("logs", text="line\n"),
     by_robot("children", step="spawn", items=[item()] * 10),
     by_robot("hold", limited, duration="1m"),

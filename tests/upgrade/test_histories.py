@@ -1,18 +1,16 @@
 """Each language resumes the jobs that the previous release's clients have begun, and the reverse."""
 
 import shutil
-import sys
 from contextlib import ExitStack
 
 import pytest
+from stage import PLAYERS, QUEUE, Stage, play_relay
 
 from support import REPOSITORY, TIMEOUT, Server, run, tool
 
 from .releases import binaries, extract_previous
 from .test_clients import build_typescript
 
-sys.path.append(str(REPOSITORY / "tests/clients"))
-from stage import PLAYERS, QUEUE, Stage, play_relay
 
 
 @pytest.fixture(scope="module")

@@ -14,6 +14,7 @@ const FREEZE: Duration = Duration::from_secs(3);
 /// When this process was last seen running, and how often it has stood still. A thread of its own keeps this current,
 /// because no job can block that thread.
 static PULSE: LazyLock<Option<Mutex<(std::time::Instant, u64)>>> = LazyLock::new(|| {
+    #[expect(clippy::disallowed_methods, reason = "the thread has nothing else to do")]
     let beat = || {
         loop {
             std::thread::sleep(TICK);

@@ -61,12 +61,12 @@ pub fn known_waits(steps: &SavedSteps, now: Timestamp) -> Result<BTreeMap<String
                 let place = WaitPlace { after: end.after.clone(), before: resolver.get(StepName::Next(id))? };
                 add(format!("signal:{id}"), resolver.ended(id, end), is_unlabelled(id).then_some(place));
             }
-            StepName::Begun(id) if !resolver.has(StepName::Ended(id)) && !free.contains(signal_of(id)) => {
-                // The id has only the digest of a long signal.
-                if !is_digest(signal_of(id)) {
-                    let answer = waiting(id, Name::trusted(signal_of(id)), resolver.get(name)?.flatten());
-                    add(format!("signal:{id}"), answer, None);
-                }
+            // A wait that may end has to ask. So has one whose id holds only the digest of its signal.
+            StepName::Begun(id)
+                if resolver.has(StepName::Ended(id)) || free.contains(signal_of(id)) || is_digest(signal_of(id)) => {}
+            StepName::Begun(id) => {
+                let answer = waiting(id, Name::trusted(signal_of(id)), resolver.get(name)?.flatten());
+                add(format!("signal:{id}"), answer, None);
             }
             StepName::Patch(label) => {
                 let answer = WaitAnswer { patched: resolver.get(name)?, ..WaitAnswer::default() };
