@@ -12,7 +12,6 @@ from .releases import binaries, extract_previous
 from .test_clients import build_typescript
 
 
-
 @pytest.fixture(scope="module")
 def old_players(tmp_path_factory):
     """Today's programs on the previous release's clients, each with its environment."""

@@ -240,12 +240,12 @@ def test_a_real_ledger_refuses_to_move_its_clock(client):
     assert refusal.value.status == 409
 
 
-def test_a_strict_driver_fails_a_loop_that_reuses_the_name_of_a_step(acta_server, acta_client):
-    queue = acta_client.queue("plain/bills")
+def test_a_strict_driver_fails_a_loop_that_reuses_the_name_of_a_step(kit):
+    queue = acta.Client(kit.url).queue("plain/bills")
     worker = acta.Worker(queue)
     worker.handler(lambda item: [item.step("charge", int) for _ in range(12)])
     queue.enqueue()
-    acta_server.driver(worker).run_due()
+    kit.driver(worker).run_due()
     queue.enqueue()
     with pytest.raises(acta.ActaError, match="the step name 'charge' twice"):
-        acta_server.driver(worker, strict=True).run_due()
+        kit.driver(worker, strict=True).run_due()

@@ -1,15 +1,17 @@
 """Waits keep their identity when the handler changes between the runs of a job."""
 
+import asyncio
 import hashlib
 import itertools
 import random
-from contextlib import suppress
+from contextlib import closing, suppress
 from unittest.mock import ANY
 
 import pytest
 
 import acta
 from deploys import DAY, HOUR
+from support.proxy import Proxy
 
 CHILD = {"name": "child"}
 
@@ -381,3 +383,48 @@ def test_a_step_that_handled_a_failure_does_not_make_a_job_old(client, queue, is
     worker.handler(recovers)
     worker.run(wait=0)
     assert client.result(job.id, 0) is True
+
+
+def test_a_step_after_a_timeout_makes_a_job_old_although_its_run_has_failed(app):
+    def handler(item):
+        try:
+            item.wait_signal("paid", 0, step="payment")
+        except TimeoutError:
+            is_new = item.fence > 2 and item.patched("v2")
+            item.step("remind", int)
+            return [is_new, 1 / (item.fence - 2)][0]
+
+    app.enqueue(max_attempts=2, backoff="none")
+    app.deploy(handler, raise_errors=False)
+    assert app.finish() is False
+
+
+def test_a_sleep_inside_a_step_is_not_taken_for_a_named_one(app):
+    app.start(lambda item: [item.sleep(HOUR, step="in review"), item.step("review", lambda: item.sleep(DAY))])
+    app.finish()
+    assert app.hours() == 25
+
+
+async def votes(item):
+    await asyncio.gather(*(item.aio.wait_signal("f" * 32, step=str(number)) for number in range(10)))
+
+
+def polls(item):
+    for _ in range(10):
+        item.wait_for_children(step="none")
+        item.sleep(0)
+        item.wait_signal("f" * 32, step="next")
+
+
+@pytest.mark.parametrize(("handler", "questions"), [(votes, 20), (polls, 40)])
+def test_a_replay_asks_about_no_wait_again(client, queue, server, handler, questions):
+    job, asked = queue.enqueue(), []
+    with closing(Proxy(server.url)) as proxy, acta.Client(proxy.url) as counted:
+        proxy.drops = lambda exchange: asked.append(exchange.operation)
+        worker = acta.Worker(counted.queue(queue.name))
+        worker.handler(handler)
+        worker.run(wait=0)
+        for _ in range(10):
+            client.signal(job.id, "f" * 32)
+            worker.run(wait=0)
+    assert (client.job(job.id).state, asked.count("waits")) == ("succeeded", questions)

@@ -36,10 +36,10 @@ export function traceOf(error: unknown): string {
   return stacks.join(CAUSED_BY);
 }
 
-/** Whether the error or one of its causes is of this class. */
-export function hasCause(error: unknown, type: new () => Error, depth = MAX_CAUSES): boolean {
+/** Whether the error or one of its causes matches. */
+export function hasCause(error: unknown, matches: (cause: unknown) => boolean, depth = MAX_CAUSES): boolean {
   try {
-    return error instanceof type || (depth > 1 && hasCause((error as Error | undefined)?.cause, type, depth - 1));
+    return matches(error) || (depth > 1 && hasCause((error as Error | undefined)?.cause, matches, depth - 1));
   } catch {
     return false;
   }

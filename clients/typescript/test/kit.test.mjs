@@ -203,7 +203,7 @@ test("a strict run rejects if a loop reuses the name of a step", async (context)
   context.after(server.stop);
   const queue = server.client.queue("plain/bills");
   const worker = server.client.worker(queue).handle(async (job) => {
-    for (let month = 0; month < 12; month++) await job.step("charge", () => month);
+    for (let month = 0; month < 2; month++) await job.step("charge", () => month);
   });
   await queue.enqueue();
   await server.runDue(worker);

@@ -85,9 +85,8 @@ for (const rethrows of [true, false]) {
       try {
         await job.step("charge", () => assert.notEqual(job.fence, 1));
       } catch (error) {
-        await job.step("notify", () => null);
-        if (rethrows) throw error;
-        await rest(job);
+        await Promise.all(["release", "notify"].map((name) => job.step(name, () => null)));
+        throw new Error("the run has failed", rethrows ? { cause: error } : {});
       }
       return job.patched("v2");
     };

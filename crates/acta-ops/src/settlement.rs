@@ -65,7 +65,7 @@ impl SettlementInput {
 
     /// Replaces the `waits` of a wait with the outcome that serves them all.
     pub fn join_waits(&mut self, now: Timestamp, can_wait_for_any: bool) {
-        if self.outcome != OutcomeName::Wait || self.waits.is_empty() {
+        if self.outcome != OutcomeName::Wait || self.waits.is_empty() || self.signal.is_some() || self.until.is_some() {
             return;
         }
         match suspension(&std::mem::take(&mut self.waits), now, can_wait_for_any) {
@@ -88,7 +88,7 @@ impl SettlementInput {
             ("retryAfter", self.retry_after.is_some(), &[Failed]),
             ("until", self.until.is_some(), &[Snooze, Wait]),
             ("signal", self.signal.is_some(), &[Wait]),
-            ("waits", !self.waits.is_empty(), &[Wait]),
+            ("waits", !self.waits.is_empty(), &[]),
             ("reason", self.reason.is_some(), &[Release, Snooze]),
         ];
         let ignored =

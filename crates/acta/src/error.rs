@@ -69,6 +69,10 @@ impl JobError {
         Self(Box::new(outcome))
     }
 
+    pub(crate) fn outcome(&self) -> &Outcome {
+        &self.0
+    }
+
     pub(crate) fn into_outcome(self) -> Outcome {
         *self.0
     }

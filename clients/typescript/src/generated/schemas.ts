@@ -307,6 +307,7 @@ export interface components {
         Json: unknown;
         KnownWait: {
             answer: components["schemas"]["WaitAnswer"];
+            needs: string[];
             place?: components["schemas"]["WaitPlace"];
         };
         Label: string;
@@ -564,6 +565,7 @@ export interface components {
         WaitPlace: {
             after?: string;
             before?: string;
+            ms?: number;
         };
         WaitQuestion: {
             call: components["schemas"]["WaitCall"];

@@ -121,7 +121,9 @@ function encodeDetails(details: unknown): string {
 
 export function fromError(error: unknown): Outcome {
   const outcome = failureOf(error);
-  return outcome.failure?.kind === "system" && hasCause(error, UnavailableError) ? excused(outcome, "outage") : outcome;
+  return outcome.failure?.kind === "system" && hasCause(error, (cause) => cause instanceof UnavailableError)
+    ? excused(outcome, "outage")
+    : outcome;
 }
 
 function failureOf(error: unknown): Outcome {

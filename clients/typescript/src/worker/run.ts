@@ -36,7 +36,7 @@ export class Run {
   /** Hears that the job has its outcome, with a message if it or its batch has failed. */
   onEnd: ((failure: string | undefined) => void) | undefined;
   /** Runs before the handler's error becomes the job's outcome. It never rejects. */
-  beforeFailure: (() => Promise<void>) | undefined;
+  beforeFailure: ((error: unknown) => Promise<void>) | undefined;
   #branches: Branches | undefined;
   #streams: Set<Readable> | undefined;
   #suspension: Wait | undefined;
@@ -191,7 +191,7 @@ export class Run {
     const { attempt } = this;
     // Libraries wrap or replace an abort's reason, so any error counts as that reason once the handler can have seen it.
     const outcome = attempt.noticedReason ? stopped(attempt.noticedReason) : fromError(error);
-    if (outcome.failure && this.beforeFailure) await this.beforeFailure();
+    if (outcome.failure && this.beforeFailure) await this.beforeFailure(error);
     attempt.isTerminated = outcome.failure !== undefined && isTermination(error);
     const isShared = attempt.isTerminated && (await sharesSignal());
     return this.end(isShared ? excused(outcome, "interrupted") : outcome, error);

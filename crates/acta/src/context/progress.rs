@@ -5,6 +5,7 @@ use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use acta_core::internal::PendingWait;
+use acta_core::store::Outcome;
 
 use super::Context;
 
@@ -28,6 +29,15 @@ fn depth() -> isize {
 /// The kind of a wait with its signal, its name, and the innermost step around it.
 pub(super) type WaitIdentity = (String, Option<String>, Option<String>);
 
+/// A step that has failed, and what the handler has done since.
+#[derive(Debug)]
+pub(super) struct ErrorPath {
+    pub(super) failed: String,
+    pub(super) outcome: Outcome,
+    /// The steps and spawns that have begun since.
+    pub(super) steps: Vec<String>,
+}
+
 /// What has happened in this run.
 #[derive(Debug, Default)]
 pub(super) struct RunProgress {
@@ -39,8 +49,8 @@ pub(super) struct RunProgress {
     pub(super) anchor: Option<String>,
     /// The notes of unnamed waits that should record the name of the next step to start.
     pub(super) next_notes: Vec<String>,
-    /// The last step that has failed, and the steps and spawns that have begun since.
-    pub(super) error_path: Option<(String, Vec<String>)>,
+    /// The steps that have failed while no other branch had begun.
+    pub(super) error_paths: Vec<ErrorPath>,
     /// Whether operations have overlapped, so that their order says nothing about the handler's code.
     pub(super) has_branches: bool,
     /// The number of calls of each wait.

@@ -5,13 +5,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use acta_core::internal::steps::StepName;
 use acta_core::internal::{SavedSteps, WaitQuestion};
 use acta_core::job::FailureKind;
-use acta_core::store::{Failure, JobUpdate};
+use acta_core::store::{Failure, JobUpdate, Outcome};
 use acta_core::{Error, Json};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Context;
-use super::progress::{WITHIN, within};
+use super::progress::{ErrorPath, WITHIN, within};
 use crate::JobError;
 use crate::encryption::misfit;
 
@@ -38,8 +38,8 @@ impl Context {
         } else {
             Box::pin(self.begin(name)).await?;
             let result = WITHIN.scope([within(), vec![name.into()]].concat(), work()).await;
-            if result.as_ref().is_err_and(|error| !error.is_wait()) {
-                self.run().error_path = Some((name.into(), Vec::new()));
+            if let Err(error) = &result {
+                self.note_failure(name, error);
             }
             let result = result?;
             let value = serde_json::to_string(&result).map_err(|error| unsavable(name, &error))?;
@@ -82,8 +82,8 @@ impl Context {
         }
         if !within().is_empty() {
             self.ask(WaitQuestion::Inside { steps: vec![name.into()], within: within() }).await?;
-        } else if let Some((_, steps)) = self.run().error_path.as_mut().filter(|_| !has_branches) {
-            steps.push(name.into());
+        } else {
+            self.run().error_paths.iter_mut().for_each(|path| path.steps.push(name.into()));
         }
         Ok(())
     }
@@ -94,7 +94,7 @@ impl Context {
         if within().is_empty() {
             run.anchor = Some(name.into());
         }
-        run.error_path.take_if(|(failed, _)| failed == name);
+        run.error_paths.retain(|path| path.failed != name);
         if !run.passed.insert(name.into()) {
             let message = format!("the step name {name:?} was used twice, so the first result stands for both");
             if self.queue().ledger.is_strict {
@@ -105,10 +105,23 @@ impl Context {
         Ok(())
     }
 
-    /// After a failed run: records the steps that its last failed step has led to, which a run without that failure
-    /// does not come to.
-    pub(crate) async fn note_error_path(&self) {
-        let Some((failed, steps)) = self.run().error_path.take() else { return };
+    fn note_failure(&self, step: &str, error: &JobError) {
+        let mut run = self.run();
+        if !error.is_wait() && !run.has_branches {
+            run.error_paths.push(ErrorPath {
+                failed: step.into(),
+                outcome: error.outcome().clone(),
+                steps: Vec::new(),
+            });
+        }
+    }
+
+    /// If the run has ended with a step's error: records the steps since, which a run without that error does not come to.
+    pub(crate) async fn note_error_path(&self, outcome: &Outcome) {
+        let paths = std::mem::take(&mut self.run().error_paths);
+        let Some(ErrorPath { failed, steps, .. }) = paths.into_iter().rfind(|path| path.outcome == *outcome) else {
+            return;
+        };
         if let Err(error) = self.ask(WaitQuestion::Inside { steps, within: vec![failed] }).await {
             tracing::warn!(job = %self.id(), ?error, "could not record the steps that handled a failure");
         }

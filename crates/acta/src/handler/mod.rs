@@ -111,7 +111,7 @@ impl Handler {
                     *outcome = Interruption::new(EndReason::Held, "the handler has held a limit").until(until).into();
                 }
                 if matches!(outcome, Outcome::Failed(_)) {
-                    Box::pin(context.note_error_path()).await;
+                    Box::pin(context.note_error_path(outcome)).await;
                 }
                 stack.encryption.encrypt_outcome(context.id(), outcome);
             }

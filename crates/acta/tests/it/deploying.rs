@@ -455,7 +455,7 @@ async fn a_patch_is_on_for_a_new_job_that_has_saved_a_step_on_its_error_path() {
                 if rethrows {
                     return Err(error);
                 }
-                context.named("rest").sleep(Duration::from_secs(1)).await?;
+                return Err(JobError::system("something else has failed later"));
             }
             context.patched("p").await
         });

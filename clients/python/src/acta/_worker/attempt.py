@@ -209,6 +209,7 @@ class Attempt(Job):
         if error is None and self.pending.has_halted:
             error = self.leave()
         error = self.calls.find_forgotten() if error is None else ungroup(error)
+        error_path = self.history.take_error_path(error)
         if error is not None and (rollback := self.rollbacks.find()) and not self._is_final(error):
             rollback.__cause__, error = error, rollback
         if error is None:
@@ -228,9 +229,8 @@ class Attempt(Job):
             self.outcome = self.interrupted(from_exception(error))
         else:
             self.outcome = self.outcome_of_error(error)
-            if self.history.error_path and self.outcome["outcome"] == "failed":
-                within = [self.history.failed_step] if self.history.failed_step else []
-                self.outcome = {**self.outcome, ERROR_PATH: {"steps": self.history.error_path, "within": within}}
+            if error_path and self.outcome["outcome"] == "failed":
+                self.outcome = {**self.outcome, ERROR_PATH: error_path}
             self.failure_log.note(self.outcome, error)
 
     def _is_final(self, error: BaseException) -> bool:

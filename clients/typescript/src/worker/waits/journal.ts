@@ -2,10 +2,10 @@
 
 import type { Scope } from "../../bounds.js";
 import type { Cipher } from "../../encryption/cipher.js";
-import { ApiError, DecryptionError, LeaseLostError, Suspension, ValidationError } from "../../errors.js";
+import { ApiError, DecryptionError, LeaseLostError, ValidationError } from "../../errors.js";
 import { get, type Query, type Reply, type Request } from "../../http.js";
 import { decode, encode, isRecord, withMember } from "../../json.js";
-import { messageOf } from "../../thrown.js";
+import { hasCause, messageOf } from "../../thrown.js";
 import type { Wire } from "../../wire.js";
 import type { Run } from "../run.js";
 import { RunProgress } from "./run-progress.js";
@@ -20,13 +20,13 @@ export class Journal {
   #loaded: Promise<void> | undefined;
   /** What the server has said about the steps of earlier runs. */
   #earlier: Wire<"Steps"> | undefined;
-  /** The last step that has failed, and the steps and spawns that have begun since. */
-  #errorPath: { failed: string; steps: string[] } | undefined;
+  /** The steps that have failed beside no other branch, each with the steps and spawns that have begun since. */
+  #errorPaths: { failed: string; error: unknown; steps: string[] }[] = [];
   #lastQuestion: Promise<unknown> = Promise.resolve();
   #lastReport: Promise<unknown> = Promise.resolve();
 
   constructor(readonly run: Run) {
-    run.beforeFailure = () => this.#noteErrorPath();
+    run.beforeFailure = (error) => this.#noteErrorPath(error);
   }
 
   /** Calls `work` and saves its value, unless one is saved under `name`. */
@@ -34,10 +34,10 @@ export class Journal {
     const { run } = this;
     return this.perform(name, async () => {
       const value = await asStepOf(run, name, work).catch((error: unknown) => {
-        if (!(error instanceof Suspension)) this.#errorPath = { failed: name, steps: [] };
+        if (run.branches.operations.size === 1) this.#errorPaths.push({ failed: name, error, steps: [] });
         throw error;
       });
-      if (this.#errorPath?.failed === name) this.#errorPath = undefined;
+      this.#errorPaths = this.#errorPaths.filter(({ failed }) => failed !== name);
       return this.#save(name, value, run.queueWorker.link.cipher);
     });
   }
@@ -53,11 +53,10 @@ export class Journal {
     const { nextNotes } = this.runProgress.place;
     return this.#once(name, async () => {
       if (outer.length > 0) {
-        await this.ask({ kind: "inside", steps: [name], within: outer });
+        await this.ask(() => ({ kind: "inside", steps: [name], within: outer }));
       } else {
         for (const note of nextNotes.splice(0)) await this.#once(note, () => this.#save(note, name));
-        // The steps of other branches have nothing to do with the failure.
-        if (this.run.branches.operations.size === 1) this.#errorPath?.steps.push(name);
+        for (const { steps } of this.#errorPaths) steps.push(name);
       }
       return save();
     });
@@ -76,7 +75,8 @@ export class Journal {
 
   /** The answer that the server has given in advance for a wait or a patch. */
   known(key: string): Wire<"KnownWait"> | undefined {
-    return this.#earlier?.known[key];
+    const known = this.#earlier?.known[key];
+    return known?.needs.every((step) => this.#reached.has(step)) ? known : undefined;
   }
 
   /** Notes that this run has come to a step. */
@@ -89,10 +89,17 @@ export class Journal {
     return (this.#earlier?.items ?? []).map(({ name }) => name).filter((name) => !this.#reached.has(name));
   }
 
-  /** Sends one question at a time, so that two branches cannot take the same signal. */
-  ask(question: Wire<"WaitQuestion">): Promise<Wire<"WaitAnswer">> {
+  /**
+   * Takes one question at a time, so that two branches cannot get the same signal. `known` may answer it instead of the
+   * server. The steps of the answer count as reached.
+   */
+  ask(question: () => Wire<"WaitQuestion">, known?: () => Wire<"WaitAnswer"> | undefined): Promise<Wire<"WaitAnswer">> {
     const answer = this.#lastQuestion
-      .then(() => this.post<Wire<"WaitAnswer">>("waits", { question }))
+      .then(async () => {
+        const found = known?.() ?? (await this.post<Wire<"WaitAnswer">>("waits", { question: question() }));
+        for (const step of found.reached) this.reach(step);
+        return found;
+      })
       .catch((error: unknown) => {
         throw error instanceof ApiError && error.code === "invalid" ? new ValidationError(error.message) : error;
       });
@@ -100,12 +107,12 @@ export class Journal {
     return answer;
   }
 
-  /** Records the steps that the last failed step has led to, which a run without that failure does not come to. */
-  async #noteErrorPath(): Promise<void> {
+  /** If the run has ended with a step's error: records the steps since, which a run without that error does not come to. */
+  async #noteErrorPath(thrown: unknown): Promise<void> {
     const { attempt, queueWorker } = this.run;
-    if (!this.#errorPath?.steps.length || attempt.lost) return;
-    const { failed, steps } = this.#errorPath;
-    await this.ask({ kind: "inside", steps, within: [failed] }).catch((error: unknown) => {
+    const path = this.#errorPaths.find(({ error }) => hasCause(thrown, (cause) => cause === error));
+    if (!path?.steps.length || attempt.lost) return;
+    await this.ask(() => ({ kind: "inside", steps: path.steps, within: [path.failed] })).catch((error: unknown) => {
       queueWorker.link.logger.warn(`could not record how ${attempt.id} handled a failure: ${messageOf(error)}`);
     });
   }

@@ -12,14 +12,16 @@ import type { Place } from "./run-progress.js";
 import { isInStepOf } from "./step-context.js";
 import { labelOf, short } from "./step-names.js";
 
-type Question = Wire<"WaitQuestion">;
-
 /** A call of a wait by the handler. */
 interface Asked {
   kind: "sleep" | "signal" | "children";
   signal?: string;
   name: string | undefined;
   place: Place;
+  /** The duration of a sleep. */
+  ms?: unknown;
+  /** How many children the spawns before a wait for them have. */
+  spawned?: Promise<number>;
 }
 
 export class Waits {
@@ -38,7 +40,7 @@ export class Waits {
 
   async sleep(end: Moment, name: string | undefined, place: Place): Promise<void> {
     const until = typeof end === "number" ? Math.floor(end) : end.toISOString();
-    await this.#pass({ kind: "sleep", name, place }, (call) => ({ kind: "sleep", call, until }));
+    await this.#pass({ kind: "sleep", name, place, ms: until }, (call) => ({ kind: "sleep", call, until }));
   }
 
   async signal(signal: string, timeoutMs: number, name: string | undefined, place: Place): Promise<unknown> {
@@ -52,9 +54,8 @@ export class Waits {
   }
 
   async children(family: Family, name: string | undefined, place: Place): Promise<ChildCounts> {
-    const { children } = await this.#pass({ kind: "children", name, place }, async (call) => {
-      return { kind: "children", call, spawned: await family.spawned() };
-    });
+    const asked: Asked = { kind: "children", name, place, spawned: family.spawned() };
+    const { children } = await this.#pass(asked, (call, _, spawned) => ({ kind: "children", call, spawned }));
     return toChildCounts(children ?? undefined);
   }
 
@@ -62,7 +63,7 @@ export class Waits {
     const journal = this.#journal;
     const key = `patch:1::${labelOf("a patch's name", name)}`;
     const ask = async (last: boolean) =>
-      (await journal.ask({ kind: "patch", name, ahead: journal.ahead(), last })).patched;
+      (await journal.ask(() => ({ kind: "patch", name, ahead: journal.ahead(), last }))).patched;
     // The step around this call would never end.
     const mayYield = !isInStepOf(journal.run);
     await journal.ready();
@@ -75,8 +76,8 @@ export class Waits {
 
   /** Returns the answer once the wait is over. The wait gets its identity at the call, before any await. */
   async #pass(
-    { kind, signal = "", name, place }: Asked,
-    question: (call: Wire<"WaitCall">, passed: string[]) => Question | Promise<Question>,
+    { kind, signal = "", name, place, ms, spawned }: Asked,
+    question: (call: Wire<"WaitCall">, passed: string[], spawned: number) => Wire<"WaitQuestion">,
   ): Promise<Wire<"WaitAnswer">> {
     const journal = this.#journal;
     const id = `${short(signal)}:${name === undefined ? "" : labelOf("step, the name of a wait,", name)}`;
@@ -87,17 +88,20 @@ export class Waits {
     const index = this.#pending.push(undefined) - 1;
     return this.#alone(identity, name, async () => {
       await journal.ready();
-      const known = journal.known(`${kind}:${count}:${id}`);
-      const { after = place.after, before } = known?.place ?? {};
-      const answer =
-        known && after === place.after && !(before && passed.has(before))
-          ? known.answer
-          : await journal.ask(await question({ name, count, after: place.after }, passed.all()));
+      const children = (await spawned) ?? 0;
+      const known = () => {
+        const { answer, place: saved } = journal.known(`${kind}:${count}:${id}`) ?? {};
+        const isSame = !saved || saved.after === place.after || (ms !== undefined && saved.ms === ms);
+        return isSame && !(saved?.before && passed.has(saved.before)) && children === 0 ? answer : undefined;
+      };
+      const answer = await journal.ask(
+        () => question({ name, count, after: place.after }, passed.all(), children),
+        known,
+      );
       if (answer.changed) journal.run.halt("wait-changed", answer.changed);
-      for (const step of answer.reached) journal.reach(step);
       if (answer.nextNote) place.nextNotes.push(answer.nextNote);
       if (!answer.pending) return answer;
-      this.#pending[index] = answer.pending;
+      this.#pending[index] = signal ? { ...answer.pending, signal } : answer.pending;
       return journal.run.suspend(() => plain({ outcome: "wait", waits: this.#pending.flatMap((wait) => wait ?? []) }));
     });
   }

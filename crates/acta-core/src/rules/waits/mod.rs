@@ -21,6 +21,7 @@ pub use self::known::{KnownWait, known_waits};
 pub use self::pending::{PendingWait, suspension};
 pub use self::question::{Deadline, WaitAnswer, WaitCall, WaitQuestion};
 use crate::interface::Spawned;
+use crate::model::ChildCounts;
 use crate::model::steps::{StepName, short};
 use crate::value::{Error, Json, Result, Timestamp};
 
@@ -79,7 +80,7 @@ impl<'s> Resolver<'s> {
         if let Some(saved) = self.get(name)? {
             return Ok(saved);
         }
-        self.unsaved.push((name.to_string(), Json::trusted(serde_json::json!(value).to_string())));
+        self.unsaved.push((name.to_string(), Json::new(serde_json::json!(value).to_string())?));
         Ok(value)
     }
 
@@ -98,11 +99,19 @@ impl<'s> Resolver<'s> {
         self.keep(StepName::Inner(&short(step)), step.to_owned()).map(drop)
     }
 
+    /// The innermost step around a saved one.
+    fn step_around(&self, step: StepName<'_>) -> Result<Option<String>> {
+        Ok(self.get::<Vec<String>>(StepName::Outer(&short(&step.to_string())))?.and_then(|mut steps| steps.pop()))
+    }
+
     /// A wait covers the children that were spawned before it was first reached, so later spawns add none.
     fn children(&mut self, call: &WaitCall, spawned: u64) -> Result<WaitAnswer> {
         let (id, number) =
             (format!("{}:{}", call.count, call.label()?), call.outside.saturating_add(call.count).to_string());
-        let step = if call.name.is_some() { StepName::Children(&id) } else { StepName::UnnamedChildren(&number) };
+        let numbered = StepName::UnnamedChildren(&number);
+        // Later runs skip the waits inside a saved step, so one of those may have taken this number.
+        let is_taken = self.has(numbered) && self.step_around(numbered)?.as_ref() != call.within.last();
+        let step = if call.name.is_some() || is_taken { StepName::Children(&id) } else { numbered };
         let mut so_far = 0;
         if !self.has(step) {
             for (_, value) in self.steps.iter().filter(|(name, _)| matches!(StepName::parse(name), StepName::Spawn(_)))
@@ -111,12 +120,15 @@ impl<'s> Resolver<'s> {
             }
         }
         // A changed handler may now have another spawn before this wait.
-        let uncounted = self.mark(call, step, so_far)?.max(spawned);
-        Ok(WaitAnswer { uncounted, children: Some(crate::model::ChildCounts::default()), ..WaitAnswer::reaching(step) })
+        Ok(WaitAnswer::covering(step, self.mark(call, step, so_far)?.max(spawned)))
     }
 }
 
 impl WaitAnswer {
+    fn covering(step: StepName<'_>, children: u64) -> Self {
+        Self { uncounted: children, children: Some(ChildCounts::default()), ..Self::reaching(step) }
+    }
+
     fn reaching(step: StepName<'_>) -> Self {
         Self { reached: vec![step.to_string()], ..Self::default() }
     }

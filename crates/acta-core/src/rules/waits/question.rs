@@ -99,7 +99,7 @@ pub(super) fn check_name(what: &'static str, name: &str) -> Result<()> {
 /// When a wait ends.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(untagged)]
+#[serde(untagged, expecting = "expected a whole number of milliseconds or an RFC 3339 time as `until`")]
 pub enum Deadline {
     /// Milliseconds from now.
     After(i64),

@@ -15,9 +15,9 @@ use crate::value::{Error, Name, Result, Timestamp};
 pub(super) struct Entry {
     pub(super) signal: String,
     #[serde(default)]
-    timed_out: bool,
+    pub(super) timed_out: bool,
     #[serde(skip)]
-    step: String,
+    pub(super) step: String,
     #[serde(skip)]
     pub(super) is_taken: bool,
 }

@@ -11,7 +11,7 @@ use crate::value::{Result, Timestamp};
 #[derive(Serialize, Deserialize)]
 pub(super) struct Slot {
     /// The duration that it first asked for.
-    ms: i64,
+    pub(super) ms: i64,
     /// The step before it.
     pub(super) after: Option<String>,
     /// `<count>:<step>`, if it is inside a step.

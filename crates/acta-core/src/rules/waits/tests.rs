@@ -78,6 +78,17 @@ fn a_timeout_at_the_deadline_of_a_sleep_does_not_end_a_wait_for_a_signal() {
     assert_eq!(deadline(ask(&mut steps, &question, 1)), Some(9));
 }
 
+#[test]
+fn an_unnamed_wait_for_children_does_not_take_the_count_of_one_inside_a_step() {
+    let spawn =
+        |children| Json::trusted(format!(r#"{{"ids":[],"duplicates":[],"detached":false,"children":{children}}}"#));
+    let wait = |within| WaitQuestion::Children { call: call(None, within, None), spawned: 0 };
+    let mut steps = SavedSteps::from([("acta.spawn:a".into(), spawn(1))]);
+    assert_eq!(ask(&mut steps, &wait(Some("first")), 0).uncounted, 1);
+    steps.insert("acta.spawn:b".into(), spawn(2));
+    assert_eq!([None, Some("first")].map(|within| ask(&mut steps, &wait(within), 0).uncounted), [2, 1]);
+}
+
 /// A sleep or a wait for a signal, with the key of its known answer.
 fn any_question() -> impl Strategy<Value = (String, WaitQuestion)> {
     let one_of = |names: [&'static str; 2]| prop::option::of(prop::sample::select(names.to_vec()));
@@ -88,7 +99,9 @@ fn any_question() -> impl Strategy<Value = (String, WaitQuestion)> {
         let (call, until) = (WaitCall { count, ..call(name, within, after) }, Deadline::After(tens * 10));
         let label = call.label().unwrap();
         let Some(signal) = signal else {
-            return (format!("sleep:{count}::{label}"), WaitQuestion::Sleep { call, until });
+            let id =
+                within.filter(|_| name.is_none()).map_or(format!(":{label}"), |step| format!("inside:{}", short(step)));
+            return (format!("sleep:{count}:{id}"), WaitQuestion::Sleep { call, until });
         };
         let (key, passed) = (format!("signal:{count}:{signal}:{label}"), call.after.iter().cloned().collect());
         (key, WaitQuestion::Signal { call, signal: Name::trusted(signal), until: Some(until), passed })
@@ -106,7 +119,9 @@ proptest! {
             }
             let (WaitQuestion::Sleep { call, .. } | WaitQuestion::Signal { call, .. }) = &question else { unreachable!() };
             let known = known_waits(&steps, Timestamp::from_millis(now)).unwrap().remove(&key);
-            let known = known.filter(|known| known.place.as_ref().is_none_or(|place| place.after == call.after));
+            let ms = if let WaitQuestion::Sleep { until: Deadline::After(ms), .. } = question { Some(ms) } else { None };
+            let fits = |place: &known::WaitPlace| place.after == call.after || (ms.is_some() && place.ms == ms);
+            let known = known.filter(|known| known.needs.is_empty() && known.place.as_ref().is_none_or(fits));
             let (before, answer) = (steps.len(), ask(&mut steps, &question, now));
             if let Some(known) = known {
                 prop_assert_eq!((&known.answer, steps.len()), (&answer, before));

@@ -19,7 +19,11 @@ impl Jobs {
     /// Answers a question of the job's handler, and saves what later runs need to get the same answer.
     pub async fn resolve_wait(&self, job: &JobView, claimant: Claimant, question: &WaitQuestion) -> Result<WaitAnswer> {
         check_claim(job, &claimant)?;
-        let steps = self.ledger.store().steps(job.id().clone()).await?.into_iter().collect();
+        let steps = match question {
+            // Its notes depend on no other step, and saving one again changes nothing.
+            WaitQuestion::Inside { .. } => BTreeMap::new(),
+            _ => self.ledger.store().steps(job.id().clone()).await?.into_iter().collect(),
+        };
         let (mut answer, unsaved) = resolve(&steps, question, self.time_of(job))?;
         let claims = self.ledger.queue_at(&job.namespace).claims();
         for (name, value) in unsaved {

@@ -60,10 +60,9 @@ class History:
         self.reuse: str | None = None
         # The key of each named wait that has begun and is neither over nor cancelled, by its kind and name.
         self.open_waits: dict[tuple[str, ...], object] = {}
-        # The last step whose function has raised, and the steps that this run has saved while handling an exception.
-        self.failed_step: str | None = None
-        self.error_path: list[str] = []
-        self._began_in_except = sys.exc_info()[0] is not None
+        # The errors of steps, and the errors that the handler was handling when it saved a step, each with that step.
+        self.failed_steps: list[tuple[BaseException, str]] = []
+        self._handling_steps: list[tuple[BaseException, str]] = []
         # Held during a question to the server, so that two branches cannot take the same signal.
         self.lock = threading.RLock()
         self._counts: dict[tuple[str, ...], int] = {}
@@ -87,12 +86,32 @@ class History:
 
     def note_pass(self, name: str, saved_as: str) -> None:
         """Call it in the handler's own task or thread, which knows whether it is handling an exception."""
-        if sys.exc_info()[0] and not self._began_in_except and saved_as not in self.earlier:
-            self.error_path.append(saved_as)
-        if name == self.failed_step:
-            self.failed_step = None
+        if (handled := sys.exc_info()[1]) and saved_as not in self.earlier:
+            self._handling_steps.append((handled, saved_as))
         self.passed.add(name)
         self.reached.add(saved_as)
+
+    def take_error_path(self, ending: BaseException | None) -> dict[str, list[str]] | None:
+        """The steps that handled the error with which the run has ended, and the step that raised it, if one did.
+
+        It lets go of the errors, whose tracebacks hold the handler's locals.
+        """
+        failed, handling = self.failed_steps, self._handling_steps
+        self.failed_steps, self._handling_steps = [], []
+        for error, _ in handling:
+            within = [name for raised, name in failed if raised is error][-1:]
+            # Another error may have no more to do with it than to be raised in the same block.
+            if _has_led_to(error, ending, "__cause__") or (within and _has_led_to(error, ending, "__context__")):
+                return {"steps": [name for handled, name in handling if handled is error], "within": within}
+        return None
+
+
+def _has_led_to(error: BaseException, later: BaseException | None, link: str) -> bool:
+    seen = set()
+    while later is not None and later is not error and id(later) not in seen:
+        seen.add(id(later))
+        later = getattr(later, link)
+    return later is error
 
 
 class Within:
@@ -107,7 +126,7 @@ class Within:
         current_branch.set(self._outside._replace(steps=(*self._outside.steps, self._step)))
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if kind and issubclass(kind, Exception):
-            self._history.failed_step = self._step
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, Exception):
+            self._history.failed_steps.append((error, self._step))
         current_branch.set(self._outside)

@@ -38,7 +38,8 @@ class Wait(ABC, Generic[T]):
         count = history.count(*self._identity)
         outside = history.count(kind, signal, step or "", "", by=0) if branch.within else 0
         self._call = {"name": step, "within": branch.steps, "count": count, "outside": outside, "after": branch.anchor}
-        self._known_as = f"{kind}:{count}:{short(signal)}:{_label(step, branch.within)}"
+        self._signal = signal
+        self._known_as = f"{kind}:{count}:{_known_id(signal, step, branch.within)}"
 
     def run(self) -> T:
         with self.holding_name():
@@ -77,21 +78,24 @@ class Wait(ABC, Generic[T]):
         attempt.stop_if_halted()
         attempt.check()
         steps.read(attempt)
-        self._answer = answer = self._known_answer() or steps.ask(
-            attempt, self._kind, call=self._call, **self._question()
-        )
+        with self._history.lock:
+            answer = self._known_answer() or steps.ask(attempt, self._kind, call=self._call, **self._question())
+            self._history.reached.update(answer["reached"])
         if "changed" in answer:
             raise WaitChanged(answer["changed"])
-        self._history.reached.update(answer["reached"])
         if "pending" in answer:
-            attempt.pending.add(self.key, answer["pending"])
+            attempt.pending.add(self.key, answer["pending"] | ({"signal": self._signal} if self._signal else {}))
+        self._answer = answer
         return "pending" not in answer
 
     def _known_answer(self) -> dict[str, Any] | None:
-        known = self._history.known.get(self._known_as, {})
-        place = known.get("place")
-        has_moved = place and (place["after"] != self._call["after"] or place["before"] in self._history.passed)
-        return None if has_moved else known.get("answer")
+        known = self._history.known.get(self._known_as)
+        if not known or not self._history.reached.issuperset(known["needs"]):
+            return None
+        return known["answer"] if "place" not in known or self._is_at(known["place"]) else None
+
+    def _is_at(self, place: dict[str, Any]) -> bool:
+        return place["after"] == self._call["after"] and place["before"] not in self._history.passed
 
     @abstractmethod
     def result(self) -> T:
@@ -115,6 +119,9 @@ class Sleep(Wait[None]):
     def result(self) -> None:
         pass
 
+    def _is_at(self, place: dict[str, Any]) -> bool:
+        return super()._is_at(place) or place["ms"] == self._until
+
     def _question(self) -> dict[str, Any]:
         # In a later run, a duration that is computed from a date may be negative.
         if not (isinstance(self._duration, datetime) or self._history.earlier):
@@ -127,7 +134,6 @@ class SignalWait(Wait[Any]):
         if not is_name(signal):
             raise ValueError(f"invalid signal name {signal!r}: use {NAME_RULE}")
         super().__init__(attempt, step, "signal", signal)
-        self._signal = signal
         self._timeout = timeout
 
     def result(self) -> Any:
@@ -153,6 +159,9 @@ class ChildrenWait(Wait[ChildCounts]):
     def result(self) -> ChildCounts:
         return ChildCounts._parse(self._answer["children"])
 
+    def _known_answer(self) -> dict[str, Any] | None:
+        return None if self._spawned else super()._known_answer()
+
     def _question(self) -> dict[str, Any]:
         return {"spawned": self._spawned}
 
@@ -174,11 +183,13 @@ def patched(attempt: Attempt, name: str, *, is_last_look: bool = True) -> bool |
     return bool(history.known[key]["answer"]["patched"])
 
 
-def _label(name: str | None, within: str | None) -> str:
-    """The last part of the key of a known answer."""
-    if name is None:
-        return f"in {within}" if within else ""
-    return short(f"{name} in {within}" if within else name)
+def _known_id(signal: str, name: str | None, within: str | None) -> str:
+    """The last two parts of the key of a known answer."""
+    if not within:
+        return f"{short(signal)}:{short(name or '')}"
+    if name:
+        return f"{short(signal)}:{short(f'{name} in {within}')}"
+    return f"{short(signal)}:in {within}" if signal else f"inside:{within}"
 
 
 def _signed_ms(name: str, duration: Duration) -> int:
