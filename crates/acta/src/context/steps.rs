@@ -80,10 +80,10 @@ impl Context {
         for note in notes.into_iter().filter(|_| !has_branches) {
             self.save(&note, Json::new(serde_json::to_string(name)?)?).await?;
         }
-        if !within().is_empty() {
-            self.ask(WaitQuestion::Inside { steps: vec![name.into()], within: within() }).await?;
-        } else {
+        if within().is_empty() {
             self.run().error_paths.iter_mut().for_each(|path| path.steps.push(name.into()));
+        } else {
+            self.ask(WaitQuestion::Inside { steps: vec![name.into()], within: within() }).await?;
         }
         Ok(())
     }
