@@ -16,7 +16,7 @@ pub(crate) fn install(args: &Args, printer: &Printer) {
         .with_targets([("acta", LevelFilter::INFO), ("orchestrator", LevelFilter::INFO)]);
     if matches!(args.command, Command::Worker(_) | Command::Demo(_)) {
         // A worker prints these events itself, and the failures of the demo are intended.
-        filter = filter.with_target("acta::worker_loop", LevelFilter::OFF);
+        filter = filter.with_target("acta::worker::runtime", LevelFilter::OFF);
     }
     match std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty()).map(|text| text.parse()) {
         Some(Ok(chosen)) => filter = chosen,
