@@ -58,7 +58,7 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
             (
                 "POST",
                 "claim" | "settle" | "heartbeat" | "start" | "progress" | "steps" | "logs" | "children" | "attachments"
-                | "hold" | "on-failure",
+                | "hold" | "waits" | "on-failure",
             ) => "robot",
             _ => "",
         };

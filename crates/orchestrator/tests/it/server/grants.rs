@@ -19,7 +19,7 @@ fn each_right_opens_only_its_routes_and_shows_no_payload() {
         ("metrics", "GET demand, GET metrics"),
         (
             "consume=transactions/t",
-            "GET demand, GET t, POST attachments, POST children, POST claim, POST claim, POST heartbeat, POST hold, POST logs, POST on-failure, POST progress, POST settle, POST start, POST steps",
+            "GET demand, GET t, POST attachments, POST children, POST claim, POST claim, POST heartbeat, POST hold, POST logs, POST on-failure, POST progress, POST settle, POST start, POST steps, POST waits",
         ),
         // The queues of `/claim` are in its body, which is empty here.
         ("add=jobs/t --grant consume=plain/t --grant signal=transactions/other", "POST claim"),
