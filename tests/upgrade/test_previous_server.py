@@ -1,11 +1,13 @@
 """The new clients against the previous release's server: they enqueue, and their workers stop before any claim."""
 
-from contextlib import closing
+from contextlib import ExitStack, closing
 
 import pytest
+from stage import PROGRAMS, Stage
 
 import acta
-from support import REPOSITORY, Server, run
+from support import REPOSITORY, Server, eventually, run
+from support.proxy import Proxy
 
 from .releases import binaries
 
@@ -32,3 +34,17 @@ def test_a_worker_asks_for_a_newer_server_before_it_claims_a_job(tmp_path, work)
         added = client.queue("plain/q").enqueue()
         work(server.url)
         assert (client.job(added.id).state, client.job(added.id).raw.get("fence")) == ("ready", None)
+
+
+@pytest.mark.parametrize("language", PROGRAMS)
+def test_a_job_that_waits_is_postponed_if_the_server_is_rolled_back_before_its_worker(tmp_path, language):
+    run("npm", "run", "build", "--", "--noCheck", cwd=REPOSITORY / "clients/typescript")
+    with ExitStack() as stack:
+        stage = Stage(stack, tmp_path, Server(tmp_path / "ledger", binary=binaries("PREVIOUS")[0]))
+        proxy = stack.enter_context(closing(Proxy(stage.server.url)))
+        # As if a newer server had answered the claim.
+        proxy.on_sent = lambda piece, _: piece.replace(b',"protocol":"2"', b" " * 15)
+        job = stage.queue.enqueue(name="relay", max_attempts=1)
+        stage.start(language, "work", url=proxy.url)
+        eventually(lambda: stage.client.job(job.id).state in ("scheduled", "failed"))
+        assert stage.client.job(job.id).state == "scheduled"

@@ -175,8 +175,13 @@ def ungroup(error: BaseException) -> BaseException:
     return (failures or members)[0] if all(isinstance(member, BusinessException) for member in failures) else error
 
 
+def is_from_older_server(error: ApiError) -> bool:
+    """Whether the server does not know the request at all. Released servers say so only in these words."""
+    # They take a new action of a robot for one of an operator.
+    return any(words in str(error) for words in ("no such route", "unknown field `protocol`", "unknown field `robot`"))
+
+
 def explain_missing_route(error: ApiError, feature: str) -> None:
-    """Raise a clearer error if the server does not know the request at all."""
-    if "no such route" in str(error) or "unknown field `protocol`" in str(error):
+    if is_from_older_server(error):
         detail = f"{feature} needs a newer server; upgrade `orchestrator` ({error})"
         raise ApiError(detail, error.status, error.code) from None

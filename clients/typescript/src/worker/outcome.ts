@@ -6,6 +6,7 @@ import { type ActaError, AttemptTimeoutError, CancelledError, ShutdownError, Una
 import { BusinessError, SystemError } from "../failures.js";
 import { clip, encode, withMember } from "../json.js";
 import { hasCause, messageOf, nameOf, traceOf } from "../thrown.js";
+import { formatMoment } from "../time.js";
 import type { Wire } from "../wire.js";
 
 export interface Outcome {
@@ -37,6 +38,7 @@ interface Failure {
 
 const MAX_TEXT_BYTES = 64 * 1024;
 const MAX_CODE_BYTES = 200;
+const POSTPONE_MS = 30_000;
 
 export function plain(fields: Pick<Wire<"SettlementInput">, "outcome" | "until" | "waits" | "reason">): Outcome {
   return { name: fields.outcome, json: JSON.stringify(fields) };
@@ -93,8 +95,17 @@ function unsavable(message: string): Outcome {
   return failed({ kind: "business", message, code: "invalid-outcome" });
 }
 
+/** For a job that this worker and this server cannot take further. */
+export function postponed(nowMs: number): Outcome {
+  return plain({ outcome: "snooze", until: formatMoment(POSTPONE_MS, nowMs) });
+}
+
 /** What to send instead of an outcome that the server has refused. */
-export function replacement(refused: Outcome, why: string): Outcome {
+export function replacement(refused: Outcome, why: string, nowMs: number): Outcome {
+  // A server that was rolled back knows neither reasons nor a list of waits. That must not fail a healthy job.
+  const { reason, until, waits } = JSON.parse(refused.json) as Wire<"SettlementInput">;
+  if (waits || reason === "missing-key") return { ...refused, ...postponed(nowMs) };
+  if (reason) return { ...refused, ...(until ? plain({ outcome: "snooze", until }) : RELEASE) };
   const kind = refused.name === "succeeded" ? "business" : (refused.failure?.kind ?? "system");
   return failed({ kind, message: `the server refused the outcome: ${why}`, code: "invalid-outcome" });
 }

@@ -185,7 +185,7 @@ export class QueueWorker {
   }
 
   #replaceOutcome(attempt: Attempt, why: string): void {
-    attempt.outcome = replacement(attempt.outcome ?? RELEASE, why);
+    attempt.outcome = replacement(attempt.outcome ?? RELEASE, why, attempt.nowMs());
   }
 
   /** Only the answer to a settle tells whether a failure is final. */

@@ -1,6 +1,7 @@
 """How a claim ends, in the form that the settle request takes."""
 
 import traceback
+from datetime import datetime
 from typing import Any, Literal
 
 from .._encryption.cipher import Cipher
@@ -15,7 +16,7 @@ from .._errors import (
     WaitChanged,
 )
 from .._json import UNENCODABLE, snapshot
-from .._wire import Duration, fields, text
+from .._wire import Duration, fields, format_ms, text, to_ms
 
 Outcome = dict[str, Any]
 # Why a worker gives a job back. The ledger counts each, and fails a job that has had too many of the first four.
@@ -32,6 +33,7 @@ UNSAVABLE_CODES = (REFUSED_CODE, UnsavableResult._code)
 _MAX_TEXT = 64 * 1024
 # Each job of a batch repeats it, in one request.
 _MAX_REASON_TEXT = 1024
+_POSTPONE_MS = 30_000
 
 
 def success(cipher: Cipher, job_id: str, output: Any) -> Outcome:
@@ -69,6 +71,18 @@ def give_back(reason: Reason, cause: Outcome) -> Outcome:
         "reason": reason,
         **fields({"message": cause["message"][:_MAX_REASON_TEXT], "code": cause.get("code")}),
     }
+
+
+def postponed(now: datetime) -> Outcome:
+    """For a job that this worker and this server cannot take further."""
+    return {"outcome": "snooze", "until": format_ms(to_ms(now) + _POSTPONE_MS)}
+
+
+def for_older_server(outcome: Outcome, now: datetime) -> Outcome:
+    """A server that was rolled back knows neither reasons nor a list of waits. That must not fail a healthy job."""
+    if "waits" in outcome or outcome["reason"] in ("missing-key", "not-started"):
+        return postponed(now)
+    return {key: value for key, value in outcome.items() if key in ("outcome", "until")}
 
 
 TIMED_OUT = failure("the attempt did not finish within its timeout", code="timeout")

@@ -26,7 +26,7 @@ from .._version import __version__
 from .._wire import FOREVER, Duration, fields, format_ms, parse_time, to_ms
 from .attempt import Attempt
 from .claims import Claim, poll
-from .outcome import REFUSED_CODE, RELEASE, STOPPED, Outcome, failure, give_back
+from .outcome import REFUSED_CODE, RELEASE, STOPPED, Outcome, failure, for_older_server, give_back
 from .shutdown import Shutdown
 from .undecryptable import decrypt_claimed
 
@@ -200,7 +200,9 @@ class QueueWorker:
             if len(attempts) > 1:
                 return self.settle(attempts[::2]) + self.settle(attempts[1::2])
             attempt = attempts[0]
-            outcome = _outcome_of(attempt)
+            if "reason" in (outcome := _outcome_of(attempt)) or "waits" in outcome:
+                attempt.imposed = for_older_server(outcome, attempt.now())
+                return self._settle(attempts, 0)
             logger.warning("%s failed: the server refused its outcome: %s", attempt.id, error)
             # Another attempt would repeat work that is done, but a system failure keeps its retries.
             is_final = outcome.get("outcome") == "succeeded" or outcome.get("kind") == "business"

@@ -2,11 +2,12 @@
 
 import type { Scope } from "../../bounds.js";
 import type { Cipher } from "../../encryption/cipher.js";
-import { ApiError, DecryptionError, LeaseLostError, ValidationError } from "../../errors.js";
+import { ApiError, DecryptionError, isFromOlderServer, LeaseLostError, ValidationError } from "../../errors.js";
 import { get, type Query, type Reply, type Request } from "../../http.js";
 import { decode, encode, isRecord, withMember } from "../../json.js";
 import { hasCause, messageOf } from "../../thrown.js";
 import type { Wire } from "../../wire.js";
+import { postponed } from "../outcome.js";
 import type { Run } from "../run.js";
 import { RunProgress } from "./run-progress.js";
 import { asStepOf, stepsOf } from "./step-context.js";
@@ -19,7 +20,7 @@ export class Journal {
   readonly #begun = new Map<string, Promise<unknown>>();
   #loaded: Promise<void> | undefined;
   /** What the server has said about the steps of earlier runs. */
-  #earlier: Wire<"Steps"> | undefined;
+  #earlier: Partial<Wire<"Steps">> | undefined;
   /** The steps that have failed beside no other branch, each with the steps and spawns that have begun since. */
   #errorPaths: { failed: string; error: unknown; steps: string[] }[] = [];
   #lastQuestion: Promise<unknown> = Promise.resolve();
@@ -75,7 +76,7 @@ export class Journal {
 
   /** The answer that the server has given in advance for a wait or a patch. */
   known(key: string): Wire<"KnownWait"> | undefined {
-    const known = this.#earlier?.known[key];
+    const known = this.#earlier?.known?.[key];
     return known?.needs.every((step) => this.#reached.has(step)) ? known : undefined;
   }
 
@@ -101,6 +102,10 @@ export class Journal {
         return found;
       })
       .catch((error: unknown) => {
+        if (isFromOlderServer(error)) {
+          this.run.queueWorker.link.logger.warn(`${this.run.attempt.id} is postponed: its waits need a newer server`);
+          this.run.suspendNow(postponed(this.nowMs()));
+        }
         throw error instanceof ApiError && error.code === "invalid" ? new ValidationError(error.message) : error;
       });
     this.#lastQuestion = answer.catch(() => undefined);
@@ -195,8 +200,8 @@ export class Journal {
   async #load(): Promise<void> {
     // A job has no steps before its first claim.
     if (this.run.attempt.fence === 1) return;
-    this.#earlier = await this.read<Wire<"Steps">>("steps");
-    for (const { name, value } of this.#earlier.items) this.#saved.set(name, this.#decrypt(name, value));
+    const { items } = (this.#earlier = await this.read<Wire<"Steps">>("steps"));
+    for (const { name, value } of items) this.#saved.set(name, this.#decrypt(name, value));
   }
 
   #decrypt(name: string, stored: unknown): unknown {

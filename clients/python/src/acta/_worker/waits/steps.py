@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from ..._codec import describe_encrypted
-from ..._errors import ApiError, TooLarge, Undecryptable, UnsavableResult
+from ..._errors import ApiError, TooLarge, Undecryptable, UnsavableResult, is_from_older_server
 from ..._logger import logger
 from ..._wire import job_path
 from ..attempt import Attempt
-from ..outcome import REFUSED_CODE
+from ..outcome import REFUSED_CODE, postponed
 from ..undecryptable import decrypt
 from .history import AWAITED_PREFIX, ENTRY_PREFIX, SPAWN_PREFIX
 from .step_values import freeze, thaw
@@ -45,7 +45,7 @@ def _fetch(attempt: Attempt) -> dict[str, Any]:
     """Ask the ledger for the steps, and note what it says about waits."""
     with attempt.explaining_refusals():
         reply = attempt.holder.get(f"{job_path(attempt.id)}/steps")
-    attempt.history.known = reply["known"]
+    attempt.history.known = reply.get("known", {})
     steps = {step["name"]: decrypt(attempt, step["value"]) for step in reply["items"]}
     for name, entry in steps.items():
         if name.startswith(ENTRY_PREFIX) and "payload" in entry:
@@ -59,6 +59,10 @@ def ask(attempt: Attempt, kind: str, **question: Any) -> dict[str, Any]:
         with attempt.history.lock, attempt.explaining_refusals():
             return dict(attempt.report("waits", question={"kind": kind, **question}).json())
     except ApiError as error:
+        if is_from_older_server(error):
+            logger.warning("%s is postponed: its waits need a newer server", attempt.id)
+            attempt.pending.halt(postponed(attempt.now()))
+            raise attempt.leave() from None
         if error.code == "invalid":
             raise ValueError(str(error)) from None
         raise
