@@ -46,7 +46,8 @@ pub struct SettlementInput {
     /// The signal to wait for.
     signal: Option<Name>,
     /// Instead of `signal` and `until`: each `pending` of the run. The job wakes when the first of them ends.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "acta_core::internal::bounded::list::<30_000, _, _>")]
+    #[schema(max_items = 30_000)]
     waits: Vec<PendingWait>,
     /// Why a release or a snooze gives the job back: `shut-down`, `outage`, `interrupted`, `batch-failed`, `held`,
     /// `missing-key` or `not-started`. It may have a `message` and a `code`.

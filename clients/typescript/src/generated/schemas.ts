@@ -556,11 +556,11 @@ export interface components {
             reached: string[];
         };
         WaitCall: {
-            after?: string | null;
+            after?: components["schemas"]["Label"] | null;
             count: number;
-            name?: string | null;
+            name?: components["schemas"]["Label"] | null;
             outside?: number;
-            within?: string[];
+            within?: components["schemas"]["Label"][];
         };
         WaitPlace: {
             after?: string;
@@ -574,7 +574,7 @@ export interface components {
         } | {
             call: components["schemas"]["WaitCall"];
             kind: "signal";
-            passed?: string[];
+            passed?: components["schemas"]["Label"][];
             signal: components["schemas"]["Name"];
             until?: components["schemas"]["Deadline"] | null;
         } | {
@@ -582,14 +582,14 @@ export interface components {
             kind: "children";
             spawned: number;
         } | {
-            ahead: string[];
+            ahead: components["schemas"]["Label"][];
             kind: "patch";
             last: boolean;
-            name: string;
+            name: components["schemas"]["Label"];
         } | {
             kind: "inside";
-            steps: string[];
-            within: string[];
+            steps: components["schemas"]["Label"][];
+            within: components["schemas"]["Label"][];
         };
         When: string;
         WorkerInfo: {

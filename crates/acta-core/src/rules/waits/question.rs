@@ -1,11 +1,26 @@
 //! What a handler asks when it comes to a wait or a patch, and the answer.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::PendingWait;
 use crate::model::steps::short;
-use crate::model::{CHILDREN_SIGNAL, ChildCounts};
-use crate::value::{Error, Name, Result, Timestamp};
+use crate::model::{CHILDREN_SIGNAL, ChildCounts, bounded};
+use crate::value::{Error, Label, Name, Result, Timestamp};
+
+/// More than a job can have steps and notes.
+const MAX_NAMES: usize = 65_536;
+
+fn name<'de, D: Deserializer<'de>>(input: D) -> Result<String, D::Error> {
+    Ok(Label::deserialize(input)?.to_string())
+}
+
+fn optional_name<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
+    Ok(Option::<Label>::deserialize(input)?.as_ref().map(Label::to_string))
+}
+
+fn names<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
+    Ok(bounded::list::<MAX_NAMES, _, Label>(input)?.iter().map(Label::to_string).collect())
+}
 
 /// What a handler has come to.
 #[derive(Clone, Debug, Deserialize)]
@@ -28,7 +43,8 @@ pub enum WaitQuestion {
         /// Its timeout, unless an earlier run has begun the wait.
         until: Option<Deadline>,
         /// If it has no name: the saved names of the steps and spawns that this run has passed.
-        #[serde(default)]
+        #[serde(default, deserialize_with = "names")]
+        #[cfg_attr(feature = "openapi", schema(value_type = Vec<crate::value::Label>, max_items = 65_536))]
         passed: Vec<String>,
     },
     /// A wait for children.
@@ -41,8 +57,12 @@ pub enum WaitQuestion {
     /// A call of `patched`.
     Patch {
         /// The name of the patch.
+        #[serde(deserialize_with = "name")]
+        #[cfg_attr(feature = "openapi", schema(value_type = crate::value::Label))]
         name: String,
         /// The steps that earlier runs have saved, and that this run has not reached.
+        #[serde(deserialize_with = "names")]
+        #[cfg_attr(feature = "openapi", schema(value_type = Vec<crate::value::Label>, max_items = 65_536))]
         ahead: Vec<String>,
         /// Whether all other branches have gone as far as they can. Until then, the answer is never a new `false`.
         last: bool,
@@ -50,8 +70,12 @@ pub enum WaitQuestion {
     /// Steps that no run comes to again once one of the steps `within` is saved, or at all if that list is empty.
     Inside {
         /// Their saved names.
+        #[serde(deserialize_with = "names")]
+        #[cfg_attr(feature = "openapi", schema(value_type = Vec<crate::value::Label>, max_items = 65_536))]
         steps: Vec<String>,
         /// The steps around them, or the one whose failure has led to them.
+        #[serde(deserialize_with = "names")]
+        #[cfg_attr(feature = "openapi", schema(value_type = Vec<crate::value::Label>, max_items = 65_536))]
         within: Vec<String>,
     },
 }
@@ -62,9 +86,12 @@ pub enum WaitQuestion {
 #[serde(deny_unknown_fields)]
 pub struct WaitCall {
     /// The name that the handler has given it.
+    #[serde(default, deserialize_with = "optional_name")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<crate::value::Label>))]
     pub name: Option<String>,
     /// The steps whose work makes the call, outermost first.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "names")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<crate::value::Label>, max_items = 65_536))]
     pub within: Vec<String>,
     /// Its number, from 1, among the run's calls with the same kind, signal, name and innermost step.
     pub count: u32,
@@ -72,6 +99,8 @@ pub struct WaitCall {
     #[serde(default)]
     pub outside: u32,
     /// The saved name of the last step or spawn that its branch has passed outside all steps.
+    #[serde(default, deserialize_with = "optional_name")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<crate::value::Label>))]
     pub after: Option<String>,
 }
 

@@ -58,7 +58,7 @@ impl Document {
                 .filter(|(name, _)| schema["required"].as_array().is_some_and(|names| names.contains(&json!(name))))
                 .map(|(name, member)| (name.clone(), self.sample(member, name)))
                 .collect(),
-            _ => json!(1),
+            _ => variants(schema).next().map_or(json!(1), |variant| self.sample(variant, name)),
         }
     }
 
