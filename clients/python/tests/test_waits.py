@@ -428,3 +428,12 @@ def test_a_replay_asks_about_no_wait_again(client, queue, server, handler, quest
             client.signal(job.id, "f" * 32)
             worker.run(wait=0)
     assert (client.job(job.id).state, asked.count("waits")) == ("succeeded", questions)
+
+
+@pytest.mark.parametrize(
+    "wait", [acta.Item.sleep, lambda item, length, step: item.wait_signal("go", length, step=step)]
+)
+def test_a_negative_duration_of_a_new_wait_is_refused_in_a_later_run(app, wait):
+    app.start(lambda item: [item.sleep(HOUR, step="first"), wait(item, -5, step="second")])
+    with pytest.raises(ValueError, match="non-negative"):
+        app.finish()

@@ -94,6 +94,11 @@ class Wait(ABC, Generic[T]):
             return None
         return known["answer"] if "place" not in known or self._is_at(known["place"]) else None
 
+    @property
+    def _is_new(self) -> bool:
+        """Whether no earlier run has come to it. For an unnamed wait, only the server could tell."""
+        return self._known_as not in self._history.known if self._name else not self._history.earlier
+
     def _is_at(self, place: dict[str, Any]) -> bool:
         return place["after"] == self._call["after"] and place["before"] not in self._history.passed
 
@@ -124,7 +129,7 @@ class Sleep(Wait[None]):
 
     def _question(self) -> dict[str, Any]:
         # In a later run, a duration that is computed from a date may be negative.
-        if not (isinstance(self._duration, datetime) or self._history.earlier):
+        if self._is_new and not isinstance(self._duration, datetime):
             seconds("duration", self._duration)
         return {"until": self._until}
 
@@ -145,7 +150,7 @@ class SignalWait(Wait[Any]):
         return entry["payload"]
 
     def _question(self) -> dict[str, Any]:
-        if not self._history.earlier:
+        if self._is_new:
             seconds("timeout", self._timeout)
         until = None if to_seconds(self._timeout) == FOREVER else _signed_ms("timeout", self._timeout)
         return {"signal": self._signal, "until": until, "passed": [] if self._name else list(self._history.passed)}
