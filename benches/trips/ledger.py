@@ -59,12 +59,14 @@ class Queue:
         self.many_ready()
         self.settle(self.claim(MANY_JOBS), FAILURE)
 
-    def failed_workflow(self) -> Job:
+    def failed_workflow(self, is_chain: bool = False) -> Job:
         """Returns its first job, whose failure has cancelled all the others."""
-        first = self.add({"ref": "first"}, *[{"after": ["first"]}] * (MANY_JOBS - 1))[0]
+        rest = [{"ref": f"j{nth}", "after": [f"j{nth - 1 if is_chain else 0}"]} for nth in range(1, MANY_JOBS)]
+        first = self.add({"ref": "j0"}, *rest)[0]
         self.settle(self.claim(), FAILURE)
         # Without maintenance, a claim passes the failure on.
-        self.post("claim", robot=ROBOT)
+        for _ in range(MANY_JOBS if is_chain else 1):
+            self.post("claim", robot=ROBOT)
         return first
 
     def failed_children(self) -> None:
@@ -114,13 +116,14 @@ def holder(job: Job) -> Job:
 
 
 def fill(client: Client, count: int) -> Contents:
-    """Besides the `count` alike queues, there are four for two workflows, a parent job and an import."""
+    """Besides the `count` alike queues, there are five for three workflows, a parent job and an import."""
     queues = [Queue(client, f"jobs/q{number}") for number in range(count)]
     for number, queue in enumerate(queues):
         fill_queue(queue, number)
     orders = Queue(client, "transactions/orders")
     ids = {"import": orders.imported(), "drain": orders.drain()}
     ids["workflow"] = Queue(client, "jobs/workflow").failed_workflow()["id"]
+    ids["chain"] = Queue(client, "jobs/chain").failed_workflow(is_chain=True)["id"]
     ids["pairs"] = Queue(client, "jobs/pairs").finished_pairs()["id"]
     return Contents([queue.name for queue in queues], ids | add_parent(Queue(client, "jobs/parent")))
 

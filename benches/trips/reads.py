@@ -49,6 +49,7 @@ FIGURES = [
     *(read(f"/jobs/{{id}}/{name}") for name in OF_A_JOB.split()),
     read("/jobs/{id}/dependencies", "/jobs/{dependent}/dependencies"),
     read("/jobs/{id}/graph", "/jobs/{workflow}/graph", case="workflow of 200"),
+    read("/jobs/{id}/graph", "/jobs/{chain}/graph", case="chain of 200"),
     read("/jobs/{id}/graph", "/jobs/{pairs}/graph", case="three levels of 81 jobs"),
     read("/"),
     read("/ui/"),

@@ -150,6 +150,10 @@ def retry(queue: Queue) -> Request:
     return Request(id=queue.failed_workflow()["id"], expected={"changed": MANY_JOBS})
 
 
+def retry_chain(queue: Queue) -> Request:
+    return Request(id=queue.failed_workflow(is_chain=True)["id"], expected={"changed": MANY_JOBS})
+
+
 def claim_of_queues(queue: Queue) -> Request:
     queue.ready()
     return Request({"robot": ROBOT, "queues": [{"queue": queue.name}]})
@@ -203,6 +207,7 @@ FIGURES = [
     write("POST /jobs/bulk/restart", restart_families, f"{MANY_JOBS // 2} families"),
     write("POST /jobs/bulk/erase", erase_workflow, "workflow of 81"),
     write("POST /jobs/{id}/retry", retry, f"workflow of {MANY_JOBS}"),
+    write("POST /jobs/{id}/retry", retry_chain, f"chain of {MANY_JOBS}"),
     write("POST /imports/{id}/cancel", lambda queue: Request(id=queue.imported())),
     write(f"PUT {QUEUE}", after(body={"maxAttempts": 5})),
     write(f"PATCH {QUEUE}", after(body={"maxAttempts": 5})),

@@ -148,6 +148,12 @@ impl Record {
         Self { expires_at, ..self }
     }
 
+    /// Whether one of the `current` records of its kind has its key and its value.
+    #[doc(hidden)]
+    pub fn is_among(&self, current: &[Self]) -> bool {
+        current.iter().any(|other| other.key == self.key && other.value == self.value)
+    }
+
     /// Deserializes the document.
     pub fn decode<T: serde::de::DeserializeOwned>(&self) -> Result<T> {
         serde_json::from_str(self.value.as_str())

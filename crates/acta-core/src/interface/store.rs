@@ -50,6 +50,12 @@ forwardable!(
             request::record_then_add(self, batch, key).await
         }
 
+        /// Like [`Store::add`], and adds nothing unless the ledger still holds `record`. The default reads that first.
+        async fn add_if(&self, batch: JobBatch, record: Record) -> Result<Vec<Enqueued>> {
+            let current = self.records(record.kind.clone(), Some(record.key.clone())).await?;
+            if record.is_among(&current) { self.add(batch).await } else { Ok(Vec::new()) }
+        }
+
         /// Keeps the deliveries with these keys from being accepted, unless they already were. Returns one result each.
         async fn close_deliveries(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Delivered>> {
             released::close_deliveries(self, namespace, keys).await
@@ -225,6 +231,12 @@ forwardable!(
             Ok(pages)
         }
 
+        /// Up to `limit` jobs that a walk from this one along dependencies, dependents and children would reach, nearest
+        /// first. It saves a round trip for each job of a chain, and may leave out any. The default returns none.
+        async fn links_ahead(&self, id: JobId, limit: usize) -> Result<Vec<Link>> {
+            Ok(Vec::new())
+        }
+
         /// Counts the children of each job. A missing job has none.
         async fn child_counts_of(&self, ids: Vec<JobId>) -> Result<Vec<ChildCounts>> {
             let mut counts = Vec::with_capacity(ids.len());
@@ -317,6 +329,18 @@ forwardable!(
 
         /// Namespaces with their job counts and activity.
         async fn queues(&self, filter: QueueFilter) -> Result<Overview>;
+
+        /// Whether each of these queues exists, with exactly this name.
+        async fn existing(&self, queues: Vec<Namespace>) -> Result<Vec<bool>> {
+            let mut existing = Vec::with_capacity(queues.len());
+            for queue in queues {
+                existing.push(match self.queues(QueueFilter { namespace: Some(queue), activity: None }).await {
+                    Err(Error::CaseDiffers { .. } | Error::Forbidden { .. }) => false,
+                    found => !found?.queues.is_empty(),
+                });
+            }
+            Ok(existing)
+        }
 
         /// The settings of a queue; the defaults if the queue does not exist.
         async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {

@@ -161,9 +161,15 @@ impl<S: Shared> Store for S {
     }
 
     async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
-        let has_links = batch.jobs.iter().any(|job| !job.attributes.after.is_empty());
-        change(self, move |store| store.on_linked(&batch.namespace, (true, has_links), |rules| rules.add(&batch.jobs)))
-            .await
+        change(self, move |store| store.add(&batch)).await
+    }
+
+    async fn add_if(&self, batch: JobBatch, record: Record) -> Result<Vec<Enqueued>> {
+        change(self, move |store| {
+            let is_held = record.is_among(&store.records(&record.kind, Some(&record.key))?);
+            if is_held { store.add(&batch) } else { Ok(Vec::new()) }
+        })
+        .await
     }
 
     async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::interface::{Contents, Found, LinkPage, LinkQuery, Record, Relation, Spawn, Spawned};
+use crate::interface::{Contents, Enqueued, Found, JobBatch, LinkPage, LinkQuery, Record, Relation, Spawn, Spawned};
 use crate::memory::{Edges, MemoryQueue};
 use crate::model::{ChildCounts, LinkStatus, SPAWN_PREFIX};
 use crate::rules::Rules;
@@ -46,6 +46,11 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         // Loading a manually edited file may have allocated row numbers to its jobs.
         loaded.common_mut().last_number = self.keeper.view_common()?.last_number;
         Ok(())
+    }
+
+    pub(super) fn add(&mut self, batch: &JobBatch) -> Result<Vec<Enqueued>> {
+        let has_links = batch.jobs.iter().any(|job| !job.attributes.after.is_empty());
+        self.on_linked(&batch.namespace, (true, has_links), |rules| rules.add(&batch.jobs))
     }
 
     /// Like `on` or, with `creates`, `on_new`, for an operation that may follow links.

@@ -76,6 +76,12 @@ impl<K: Clone + Eq + Hash + Send + 'static, T: Send + 'static, R: Send + 'static
     }
 }
 
+/// Divides the results of one call among its requests, each of which takes the next `count`. All get its error.
+pub fn share_out<R>(results: Result<Vec<R>>, counts: impl Iterator<Item = usize>) -> Vec<Result<Vec<R>>> {
+    let mut results = results.map(Vec::into_iter);
+    counts.map(|count| Ok(results.as_mut().map_err(|error| error.clone())?.take(count).collect())).collect()
+}
+
 struct Sender<K: Eq + Hash, T, R> {
     batcher: Arc<Batcher<K, T, R>>,
     /// `None` once the entry is removed.

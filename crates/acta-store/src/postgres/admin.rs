@@ -14,9 +14,10 @@ use acta_core::{Clock, Error, Format, Namespace, Result, SystemClock};
 use super::PostgresStore;
 use super::codec::{self, get};
 use super::connection::Param;
+use super::connection::capacity::Call;
 use super::migrate::raise_format;
 use super::rows::PgRows;
-use super::session::{NamespaceNumber, Session, params, statement};
+use super::session::{NamespaceNumber, Session, definition, params, statement};
 use super::transaction::{ROW_BY_ROW, existing, with_context, with_rules};
 use crate::bulk::Bulk;
 
@@ -70,6 +71,15 @@ impl PostgresStore {
     }
 
     pub(super) async fn define_one(&self, define: Define) -> Result<()> {
+        // Every worker registers all its definitions as it starts, and most have not changed.
+        if let Define::Job(wanted) = &define {
+            let row = self.look_up_one(Call::Other, statement!("definitions"), "", wanted.name.to_string()).await?;
+            if get(&row, 1)?
+                && definition(self.db.place(), &row).is_ok_and(|(_, stored)| stored.as_ref() == Some(wanted))
+            {
+                return Ok(());
+            }
+        }
         self.write(move |session| {
             session.defer(statement!("begin"), &[])?;
             match &define {

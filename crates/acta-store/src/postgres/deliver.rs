@@ -37,7 +37,7 @@ impl PostgresStore {
         let answers = loop {
             let (deliver, clock, stems) = (Arc::clone(&deliver), clock.clone(), stems.clone());
             // An application's open transaction may have locked a needed key. That must not delay other queues.
-            let done = self.write_as(Call::Delivery, move |session| {
+            let done = self.db.write_as(Call::Delivery, move |session| {
                 session.all(statement!("begin"), &[])?;
                 let (ns, _) = session.ensure_namespace(&deliver.namespace)?;
                 let now = transaction::now(session, clock.as_deref())?;

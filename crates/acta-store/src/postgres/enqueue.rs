@@ -3,16 +3,16 @@
 use std::borrow::Borrow;
 
 use acta_core::internal::shrinking;
-use acta_core::store::{Delivered, Enqueued, JobBatch, JobSpec, RequestKey};
+use acta_core::store::{Delivered, Enqueued, JobBatch, JobSpec, Record, RequestKey};
 use acta_core::{JobId, Label, Name, Result, Span, Traceparent};
 use tokio_postgres::Row;
 
 use super::PostgresStore;
-use super::codec;
 use super::composite::{Composites, Fields, Jsonb};
 use super::connection::Param;
 use super::rows::cells::millis;
-use super::session::{count_of, params, statement, written};
+use super::session::{Session, count_of, params, statement, written};
+use super::{codec, records};
 
 /// The first arguments of `acta._add` and `acta._add_request`.
 pub(super) struct NewJobs {
@@ -86,6 +86,23 @@ fn delivered(rows: &[Row]) -> Result<Vec<Delivered>> {
 impl PostgresStore {
     pub(super) async fn enqueue_jobs(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
         self.add_with(batch, (statement!("enqueue"), params![false => BOOL]), enqueued, |added| added.created).await
+    }
+
+    pub(super) async fn enqueue_if(&self, batch: JobBatch, record: Record) -> Result<Vec<Enqueued>> {
+        batch.check()?;
+        let (mut randoms, queue, now) = (self.randoms().await, batch.namespace.clone(), self.given_now());
+        let jobs = NewJobs::of(&batch, self.stems(&mut randoms, &queue, batch.jobs.len()), now)?;
+        let add = move |session: &Session| {
+            if !record.is_among(&records::hold(session, &record.kind, &[&record.key], now)?) {
+                return Ok(Vec::new());
+            }
+            let params = jobs.params(params![false => BOOL]);
+            enqueued(&session.all_in(Some(batch.namespace.family()), statement!("enqueue"), &params)?)
+        };
+        let added = self.write(add).await?;
+        randoms.take(added.iter().filter(|job| job.created).count());
+        self.wake(&queue).await;
+        Ok(added)
     }
 
     pub(super) async fn enqueue_request(&self, batch: JobBatch, key: &RequestKey) -> Result<Vec<Delivered>> {

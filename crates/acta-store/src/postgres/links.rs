@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use acta_core::internal::if_found;
 use acta_core::internal::links::{EndedWaiter, Links, MAX_LISTED_DEPENDENTS, Peer};
-use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
+use acta_core::workflow::{ChildCounts, Link, LinkPage, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
 use acta_core::{Error, JobId, Json, Label, Namespace, Result};
 use tokio_postgres::Row;
 
@@ -62,6 +62,16 @@ pub(super) fn page(session: &Session, query: &LinkQuery) -> Result<LinkPage> {
         let params = params![job => INT8, after => INT8, last => INT8, status => INT2, limit => INT8, is_child => BOOL];
         session.all(statement!("awaited_jobs"), params)?
     };
+    page_of(session, query, &rows)
+}
+
+pub(super) fn ahead(session: &Session, id: JobId, limit: usize) -> Result<Vec<Link>> {
+    let params = params![id.row().map(u64::cast_signed) => INT8, id.as_str() => TEXT, most(limit) => INT8];
+    let rows = session.all(statement!("links_ahead"), params)?;
+    Ok(page_of(session, &LinkQuery::new(id, Relation::Dependents).without_payloads(), &rows)?.links)
+}
+
+fn page_of(session: &Session, query: &LinkQuery, rows: &[Row]) -> Result<LinkPage> {
     let read = |row| Ok((get(row, 0)?, get(row, 1)?, get(row, 2)?, get(row, 3)?, get(row, 4)?));
     links::page(&mut Indexes(session), query, rows.iter().map(read).collect::<Result<_>>()?)
 }

@@ -24,6 +24,7 @@ mod list;
 mod listener;
 mod lockstep;
 mod logs;
+mod lookups;
 mod maintenance;
 mod migrate;
 mod notify;
@@ -64,7 +65,7 @@ use acta_core::store::{
     SettleAnswer, Sieve, Sifted, Wave,
 };
 use acta_core::trend::Trend;
-use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
+use acta_core::workflow::{ChildCounts, Link, LinkPage, LinkQuery, Spawn, Spawned};
 use acta_core::{Attachment, AttachmentId, Identity, QueueConfig};
 use acta_core::{Clock, Error, Format, JobId, Json, Label, Namespace, Result, Seeded, Store, SystemClock, Timestamp};
 use async_trait::async_trait;
@@ -116,6 +117,8 @@ pub struct PostgresStore {
     rng: std::sync::Mutex<Seeded>,
     reports: Arc<Batcher<Namespace, Report, ()>>,
     outlooks: Arc<Batcher<(), outlook::Claims, Vec<Outlook>>>,
+    lookups: Arc<lookups::Lookups>,
+    shared_records: Arc<records::Shared>,
     /// Whether the last trial write succeeded.
     has_room: AtomicBool,
     pub(crate) log_files: LogFiles,
@@ -135,6 +138,8 @@ impl PostgresStore {
             rng: std::sync::Mutex::new(system_random()?),
             reports: Arc::default(),
             outlooks: Arc::default(),
+            lookups: Arc::default(),
+            shared_records: Arc::default(),
             has_room: AtomicBool::new(false),
             log_files: LogFiles::default(),
         })
@@ -356,6 +361,10 @@ impl Store for PostgresStore {
         self.enqueue_jobs(batch).await
     }
 
+    async fn add_if(&self, batch: JobBatch, record: Record) -> Result<Vec<Enqueued>> {
+        self.enqueue_if(batch, record).await
+    }
+
     async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
         self.deliver_all(deliver::Request { namespace, jobs, closed: Vec::new() }).await
     }
@@ -421,16 +430,15 @@ impl Store for PostgresStore {
     }
 
     async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
-        records::list(&self.db, &kind, key.as_deref(), self.given_now()).await
+        self.list_records(&kind, key).await
     }
 
     async fn record_page(&self, query: RecordQuery) -> Result<Vec<Record>> {
-        records::page(&self.db, &query, self.given_now()).await
+        self.page_of_records(query).await
     }
 
     async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
-        let now = self.given_now();
-        self.write(move |session| records::swap(session, expected.as_ref(), &record, now)).await
+        self.swap_one_record((expected, record)).await
     }
 
     async fn exchange_once(&self, wave: Wave, claim: Claim, key: String) -> Result<claim::Exchanged> {
@@ -560,6 +568,14 @@ impl Store for PostgresStore {
 
     async fn link_pages(&self, queries: Vec<LinkQuery>) -> Result<Vec<LinkPage>> {
         self.read_in_order(move |session| links::pages(session, &queries)).await
+    }
+
+    async fn links_ahead(&self, id: JobId, limit: usize) -> Result<Vec<Link>> {
+        self.read_in_order(move |session| links::ahead(session, id, limit)).await
+    }
+
+    async fn existing(&self, queues: Vec<Namespace>) -> Result<Vec<bool>> {
+        self.existing_among(&queues).await
     }
 
     async fn child_counts_of(&self, ids: Vec<JobId>) -> Result<Vec<ChildCounts>> {

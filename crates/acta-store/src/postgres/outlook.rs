@@ -11,6 +11,7 @@ use super::PostgresStore;
 use super::codec::get;
 use super::connection::Connections;
 use super::session::{params, statement};
+use crate::internal::batcher::share_out;
 
 pub(super) type Claims = Vec<(Claim, ClaimOptions)>;
 
@@ -33,16 +34,8 @@ async fn answer(db: Arc<Connections>, now: Option<i64>, calls: Vec<Claims>) -> V
     }
     let params =
         params![queues => TEXT_ARRAY, names => TEXT_ARRAY, sources => TEXT_ARRAY, receipts => TEXT_ARRAY, now => INT8];
-    match db.all(None, statement!("outlooks"), params).await {
-        Ok(rows) => {
-            let mut rows = rows.iter();
-            calls
-                .iter()
-                .map(|claims| rows.by_ref().take(claims.len()).map(decode).collect::<Vec<_>>().into_iter().collect())
-                .collect()
-        }
-        Err(error) => vec![Err(error); calls.len()],
-    }
+    let rows = db.all(None, statement!("outlooks"), params).await;
+    share_out(rows.and_then(|rows| rows.iter().map(decode).collect()), calls.iter().map(Vec::len))
 }
 
 fn decode(row: &Row) -> Result<Outlook> {

@@ -11,6 +11,7 @@ use acta_core::{Error, Identity, JobId, Label, Namespace, QueueConfig, Result, R
 
 use super::PostgresStore;
 use super::codec::{self, get};
+use super::connection::capacity::Call;
 use super::rows::PgRows;
 use super::session::{NamespaceNumber, Session, params, statement};
 use super::stats::Figures;
@@ -105,7 +106,7 @@ impl PostgresStore {
 
     async fn stored_policies(&self, queues: &[Namespace]) -> Result<Vec<QueueConfig>> {
         let paths: Vec<String> = queues.iter().map(ToString::to_string).collect();
-        let rows = self.db.all(None, statement!("policies"), params![paths => TEXT_ARRAY]).await?;
+        let rows = self.look_up(Call::Other, statement!("policies"), "", paths).await?;
         let decode = |text| serde_json::from_str(text).map_err(|error| self.db.unreadable("policy", error));
         rows.iter().map(|row| decode(get(row, 0)?)).collect()
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta_core::store::{Beat, Claimant, Heartbeats, JobUpdate, Report};
-use acta_core::{Error, JobId, Result, Span, Timestamp};
+use acta_core::{Error, JobId, Namespace, Result, Span, Timestamp};
 use tokio_postgres::Row;
 
 use super::PostgresStore;
@@ -30,6 +30,11 @@ impl PostgresStore {
             .map(super::stats::encode_worker)
             .transpose()
             .map_err(|error| self.db.unreadable("a worker", error))?;
+        if let Some(worker) = worker.as_deref().filter(|_| beats.beats.is_empty())
+            && self.is_registered_with_others(&beats.namespace, worker).await?
+        {
+            return Ok(Vec::new());
+        }
         let sql = if worker.is_some() { statement!("heartbeat_of") } else { statement!("heartbeat") };
         let (lease, now) = (beats.lease.map(Span::as_millis), self.given_now());
         let mut results = vec![None; beats.beats.len()];
@@ -54,6 +59,17 @@ impl PostgresStore {
             tokio::time::sleep(BUSY_PAUSE).await;
         }
         Err(super::errors::unavailable(self.db.place(), "another transaction keeps a job's row locked".into()))
+    }
+
+    /// Registers or removes a worker in a statement that concurrent calls share. False if it needs one of its own.
+    async fn is_registered_with_others(&self, queue: &Namespace, worker: &str) -> Result<bool> {
+        let path = queue.to_string();
+        let item = serde_json::json!([path, worker]).to_string();
+        match self.look_up_one(Call::Heartbeat, statement!("presences"), "", item).await {
+            // One of the queues was deleted meanwhile.
+            Err(error) if error.is_not_found() => Ok(false),
+            row => Ok(get::<Option<&str>>(&row?, 0)?.ok_or_else(|| Error::not_found("queue", &path))? == path),
+        }
     }
 
     /// Concurrent reports to one queue share a round trip.

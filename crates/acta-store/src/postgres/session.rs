@@ -188,7 +188,7 @@ impl Session {
 
     /// The error for stored data that cannot be decoded.
     pub(super) fn unreadable(&self, what: &str, why: impl std::fmt::Display) -> Error {
-        Error::Unreadable { place: format!("{}, {what}", self.place), why: why.to_string() }
+        unreadable(&self.place, what, why)
     }
 
     /// The namespace's number and row, if it exists.
@@ -236,33 +236,12 @@ impl Session {
             let given = name.to_string();
             return Err(Error::CaseDiffers { what: "name", given, existing: existing.to_owned() });
         }
-        self.definition(&row).map(Some)
+        definition(&self.place, &row).map(Some)
     }
 
     /// All registered job names, with their definitions.
     pub(super) fn names(&self) -> Result<Vec<(Name, Option<Definition>)>> {
-        self.all(statement!("names"), &[])?.iter().map(|row| self.definition(row)).collect()
-    }
-
-    fn definition(&self, row: &Row) -> Result<(Name, Option<Definition>)> {
-        let name = Name::trusted(get::<&str>(row, 0)?);
-        if !get::<bool>(row, 1)? {
-            return Ok((name, None));
-        }
-        let span = |column| Ok::<_, Error>(get::<Option<i64>>(row, column)?.map(Span::from_millis));
-        let backoff = get::<Option<&str>>(row, 6)?.map(serde_json::from_str::<Backoff>).transpose();
-        let priority = get::<Option<i16>>(row, 3)?.map(u8::try_from).transpose();
-        let definition = Definition {
-            name: name.clone(),
-            lane: codec::label(row, 2)?,
-            priority: priority.map_err(|error| self.unreadable("names", error))?,
-            max_attempts: get::<Option<i32>>(row, 4)?.map(i32::unsigned_abs),
-            retryable: get(row, 5)?,
-            backoff: backoff.map_err(|error| self.unreadable("names", error))?,
-            lease: span(7)?,
-            retention: span(8)?,
-        };
-        Ok((name, Some(definition.with_timeout(span(9)?))))
+        self.all(statement!("names"), &[])?.iter().map(|row| definition(&self.place, row)).collect()
     }
 
     /// Registers a job name.
@@ -328,6 +307,32 @@ impl Session {
     pub(super) fn now(&self) -> Result<Timestamp> {
         Ok(Timestamp::from_millis(get(&self.one(statement!("now"), &[])?, 0)?))
     }
+}
+
+/// Decodes a job name with its definition, if any.
+pub(super) fn definition(place: &str, row: &Row) -> Result<(Name, Option<Definition>)> {
+    let name = Name::trusted(get::<&str>(row, 0)?);
+    if !get::<bool>(row, 1)? {
+        return Ok((name, None));
+    }
+    let span = |column| Ok::<_, Error>(get::<Option<i64>>(row, column)?.map(Span::from_millis));
+    let backoff = get::<Option<&str>>(row, 6)?.map(serde_json::from_str::<Backoff>).transpose();
+    let priority = get::<Option<i16>>(row, 3)?.map(u8::try_from).transpose();
+    let definition = Definition {
+        name: name.clone(),
+        lane: codec::label(row, 2)?,
+        priority: priority.map_err(|error| unreadable(place, "names", error))?,
+        max_attempts: get::<Option<i32>>(row, 4)?.map(i32::unsigned_abs),
+        retryable: get(row, 5)?,
+        backoff: backoff.map_err(|error| unreadable(place, "names", error))?,
+        lease: span(7)?,
+        retention: span(8)?,
+    };
+    Ok((name, Some(definition.with_timeout(span(9)?))))
+}
+
+fn unreadable(place: &str, what: &str, why: impl std::fmt::Display) -> Error {
+    Error::Unreadable { place: format!("{place}, {what}"), why: why.to_string() }
 }
 
 /// Encodes a back-off for storage.

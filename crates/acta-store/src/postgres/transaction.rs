@@ -9,8 +9,8 @@ use tokio_postgres::Row;
 
 use super::PostgresStore;
 use super::codec::{self, get};
-use super::connection::Client;
 use super::connection::capacity::Call;
+use super::connection::{Client, Connections};
 use super::rows::PgRows;
 use super::session::{Session, params, statement};
 use crate::erased::Erased;
@@ -89,30 +89,7 @@ impl PostgresStore {
     }
 
     fn run_once<'s>(&'s self, begin: &'s str, work: Work) -> BoxFuture<'s, Result<Erased>> {
-        Box::pin(async move { self.transaction_on(self.db.get().await?, (begin.into(), COMMIT), work).await })
-    }
-
-    async fn transaction_on(
-        &self,
-        client: Client,
-        (begin, commit): (String, &'static str),
-        work: Work,
-    ) -> Result<Erased> {
-        let session = Session::new(Handle::current(), client.clone(), self.db.place(), begin);
-        let run = move || {
-            let result =
-                std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work(&session))).unwrap_or_else(|_| {
-                    // A panic must not return an open transaction to the pool.
-                    Err(super::errors::unavailable(session.place(), "the operation panicked".into()))
-                });
-            let result = result.and_then(|value| session.commit(commit).map(|()| value));
-            if result.is_err() {
-                session.roll_back();
-            }
-            result
-        };
-        let gone = |error: tokio::task::JoinError| super::errors::unavailable(self.db.place(), error.to_string());
-        client.attend(tokio::task::spawn_blocking(run)).await.map_err(gone)?
+        Box::pin(async move { self.db.transaction_on(self.db.get().await?, (begin.into(), COMMIT), work).await })
     }
 
     /// A write transaction with bounded lock waits. `work` runs again if a lock timeout rolled it back.
@@ -120,25 +97,7 @@ impl PostgresStore {
         &self,
         work: impl Fn(&Session) -> Result<T> + Send + Sync + 'static,
     ) -> Result<T> {
-        self.write_as(Call::Other, work).await
-    }
-
-    pub(super) async fn write_as<T: Send + 'static>(
-        &self,
-        call: Call,
-        work: impl Fn(&Session) -> Result<T> + Send + Sync + 'static,
-    ) -> Result<T> {
-        self.run_with_retries(call, Arc::new(move |session| work(session).map(Erased::new))).await.map(Erased::restore)
-    }
-
-    fn run_with_retries(&self, call: Call, work: RepeatableWork) -> BoxFuture<'_, Result<Erased>> {
-        let format = call.declared_format();
-        let attempt = move |client, lock_timeout| {
-            let settings = format!("SET LOCAL lock_timeout = {lock_timeout}; SET LOCAL acta.format = '{format}'");
-            let (work, begin) = (Arc::clone(&work), format!("{BEGIN_WRITE}; {NO_SCANS}; {settings}"));
-            self.transaction_on(client, (begin, COMMIT_WRITE), Box::new(move |session| work(session)))
-        };
-        Box::pin(self.db.bounded(call, attempt))
+        self.db.write_as(Call::Other, work).await
     }
 
     /// Like [`PostgresStore::read`], for lookups that must use their indexes.
@@ -163,5 +122,48 @@ impl PostgresStore {
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         self.transaction(BEGIN_READ, work).await
+    }
+}
+
+impl Connections {
+    async fn transaction_on(
+        &self,
+        client: Client,
+        (begin, commit): (String, &'static str),
+        work: Work,
+    ) -> Result<Erased> {
+        let session = Session::new(Handle::current(), client.clone(), self.place(), begin);
+        let run = move || {
+            let result =
+                std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work(&session))).unwrap_or_else(|_| {
+                    // A panic must not return an open transaction to the pool.
+                    Err(super::errors::unavailable(session.place(), "the operation panicked".into()))
+                });
+            let result = result.and_then(|value| session.commit(commit).map(|()| value));
+            if result.is_err() {
+                session.roll_back();
+            }
+            result
+        };
+        let gone = |error: tokio::task::JoinError| super::errors::unavailable(self.place(), error.to_string());
+        client.attend(tokio::task::spawn_blocking(run)).await.map_err(gone)?
+    }
+
+    pub(super) async fn write_as<T: Send + 'static>(
+        &self,
+        call: Call,
+        work: impl Fn(&Session) -> Result<T> + Send + Sync + 'static,
+    ) -> Result<T> {
+        self.run_with_retries(call, Arc::new(move |session| work(session).map(Erased::new))).await.map(Erased::restore)
+    }
+
+    fn run_with_retries(&self, call: Call, work: RepeatableWork) -> BoxFuture<'_, Result<Erased>> {
+        let format = call.declared_format();
+        let attempt = move |client, lock_timeout| {
+            let settings = format!("SET LOCAL lock_timeout = {lock_timeout}; SET LOCAL acta.format = '{format}'");
+            let (work, begin) = (Arc::clone(&work), format!("{BEGIN_WRITE}; {NO_SCANS}; {settings}"));
+            self.transaction_on(client, (begin, COMMIT_WRITE), Box::new(move |session| work(session)))
+        };
+        Box::pin(self.bounded(call, attempt))
     }
 }

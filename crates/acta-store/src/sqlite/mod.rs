@@ -372,6 +372,18 @@ impl Store for SqliteStore {
         self.create_and_change(batch.namespace, move |rules| rules.add_owned(batch.jobs)).await
     }
 
+    async fn add_if(&self, batch: JobBatch, record: Record) -> Result<Vec<Enqueued>> {
+        let now = self.environment.clock.now();
+        self.write(move |session| {
+            if !record.is_among(&records::list(session.db, &record.kind, Some(&record.key), now)?) {
+                return Ok(Vec::new());
+            }
+            session.ensure_namespace(&batch.namespace)?;
+            existing(session, &batch.namespace, |rules| rules.add_owned(batch.jobs))
+        })
+        .await
+    }
+
     async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
         self.create_and_change(namespace, move |rules| rules.add_once(&jobs)).await
     }

@@ -1,7 +1,8 @@
 //! Queue policies, deletion, logs, records and search.
 
 use acta_core::job::FailureKind;
-use acta_core::store::{Failure, JobFilter, JobQuery, Outcome, Record};
+use acta_core::stats::Presence;
+use acta_core::store::{Failure, Heartbeats, JobBatch, JobFilter, JobQuery, Outcome, Record, RecordKind};
 use acta_core::{Backoff, Name, QueueConfig, State, Timestamp};
 
 use crate::fixture::{Fixture, in_lane, json, label, namespace, new_job, with_key};
@@ -76,6 +77,37 @@ pub async fn records_are_compared_and_swapped(fixture: Fixture) {
     fixture.pass(5);
     assert_eq!(fixture.store.swap_record(None, record(3).expiring(Timestamp::MIN)).await, Ok(true));
     assert_eq!(fixture.store.records("kind".into(), Some("key".into())).await, Ok(Vec::new()));
+}
+
+/// An add that depends on a record creates no queue once the record has changed.
+pub async fn an_add_can_depend_on_a_record(fixture: Fixture) {
+    let (store, record) = (&fixture.store, |value: u8| Record::new("kind", "key", &value).unwrap());
+    let add_if = async |value| store.add_if(JobBatch::new(namespace("q"), vec![new_job()]), record(value)).await;
+    let existing = async || store.existing(vec![namespace("other"), namespace("q"), namespace("Q")]).await;
+    assert_eq!(add_if(1).await, Ok(Vec::new()));
+    assert_eq!(store.swap_record(None, record(2)).await, Ok(true));
+    assert_eq!((add_if(1).await, existing().await), (Ok(Vec::new()), Ok(vec![false; 3])));
+    let added = add_if(2).await.unwrap();
+    assert_eq!(existing().await, Ok(vec![false, true, false]));
+    assert_eq!(fixture.claim_one("q", "r").await.identity.id, added[0].id);
+}
+
+/// Calls that are made together get their own answers, although a store may send them as one.
+pub async fn concurrent_registrations_get_their_own_answers(fixture: Fixture) {
+    let (store, kind) = (&fixture.store, RecordKind::Worker.name());
+    let swap = |key, value: u8| store.swap_record(None, Record::new(kind, key, &value).unwrap());
+    let (a, b, again) = tokio::join!(swap("a", 1), swap("b", 2), swap("b", 2));
+    assert_eq!((a, b.unwrap() ^ again.unwrap()), (Ok(true), true));
+    let find = async |key: &str| store.records(kind.into(), Some(key.into())).await.unwrap().pop().map(|one| one.value);
+    assert_eq!(tokio::join!(find("b"), find("c"), find("a")), (Some(json("2")), None, Some(json("1"))));
+
+    fixture.add_one("q", new_job()).await;
+    let leave = |queue| {
+        let worker = Some(Presence::Gone(label("w")));
+        store.heartbeat(Heartbeats { namespace: namespace(queue), beats: Vec::new(), lease: None, worker })
+    };
+    let (missing, found, other_case) = tokio::join!(leave("z"), leave("q"), leave("Q"));
+    assert!(missing.unwrap_err().is_not_found() && found.is_ok() && other_case.unwrap_err().is_invalid());
 }
 
 /// Whichever index a search uses, its pages hold exactly the matching jobs.

@@ -43,6 +43,8 @@ macro_rules! conformance {
                 a_deleted_queue_starts_empty_and_others_stay,
                 a_log_is_bounded_and_pruned_with_its_job,
                 records_are_compared_and_swapped,
+                an_add_can_depend_on_a_record,
+                concurrent_registrations_get_their_own_answers,
                 every_combination_of_filters_pages_through_its_matches,
             ],
             attaching: [

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use acta_core::{Definition, Namespace, Random, Result, Seeded, Store};
 use acta_store::internal::health::Health;
+use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::ledger::Ledger;
@@ -106,14 +107,15 @@ pub(crate) async fn purge_step(store: &dyn Store) -> Result<bool> {
 /// Registers definitions, retrying each until it succeeds.
 pub(crate) async fn register(ledger: Ledger, definitions: Vec<Definition>) {
     const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_mins(1));
-    for definition in definitions {
+    let register = async |definition: Definition| {
         let mut pause = PAUSES.0;
         let mut health = Health::new(format!("registration of {}", definition.name));
         while health.observe(ledger.register(definition.clone()).await).is_none() {
             sleep(pause).await;
             pause = (pause * 2).min(PAUSES.1);
         }
-    }
+    };
+    join_all(definitions.into_iter().map(register)).await;
 }
 
 impl Ledger {

@@ -205,6 +205,7 @@ fn verb(method: &'static str) -> &'static str {
         "oldest_ready" => "search",
         "config" | "policies" => "policy",
         "swap_config" => "swap_policy",
+        "existing" => "queues",
         "record_page" => "records",
         "close_deliveries" => "deliver",
         "export_parts" => "export",
@@ -225,6 +226,7 @@ fn queue_in(argument: &dyn Any) -> Option<&Namespace> {
 /// Generates the body of each method. Methods that add, claim or settle jobs also count those jobs.
 macro_rules! observe {
     ($this:ident.add($batch:ident)) => { added(&$batch.namespace.clone(), $this.store.add($batch)).await };
+    ($this:ident.add_if($batch:ident, $record:ident)) => { added(&$batch.namespace.clone(), $this.store.add_if($batch, $record)).await };
     ($this:ident.enqueue($batch:ident)) => { added(&$batch.namespace.clone(), $this.store.enqueue($batch)).await };
     ($this:ident.add_once($queue:ident, $jobs:ident)) => { delivered(&$queue.clone(), $this.store.add_once($queue, $jobs)).await };
     ($this:ident.add_request($batch:ident, $key:ident)) => { delivered(&$batch.namespace.clone(), $this.store.add_request($batch, $key)).await };

@@ -10,7 +10,8 @@ mod timetable;
 
 use std::time::Duration;
 
-use acta_core::{Error, Result, Timestamp};
+use acta_core::store::{Record, RecordKind};
+use acta_core::{Error, Json, Result, Timestamp};
 use acta_store::internal::health::Health;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::Mutex;
@@ -155,7 +156,7 @@ impl Scheduler {
             if status.schedule != before.schedule {
                 ledger.register(own.definition.clone()).await?;
             } else if status == before {
-                self.fire(&mut status, now, is_blocked).await?;
+                self.fire(&mut status, loaded.as_ref(), now, is_blocked).await?;
             }
             if status != before && !status.save(ledger, loaded).await? {
                 continue;
@@ -169,14 +170,22 @@ impl Scheduler {
     }
 
     /// Enqueues the pending tick, or else decides on the one that is due.
-    async fn fire(&self, status: &mut ScheduleStatus, now: Timestamp, is_blocked: bool) -> Result<()> {
-        let Some(tick) = status.pending.take() else { return status.advance(now, is_blocked) };
-        let added = self.ledger.store().add(status.job(Some(tick))).await?.pop();
-        if let Some(job) = added.as_ref().filter(|job| !job.created && Some(tick) < status.rewound_from) {
+    async fn fire(
+        &self,
+        status: &mut ScheduleStatus,
+        loaded: Option<&Json>,
+        now: Timestamp,
+        is_blocked: bool,
+    ) -> Result<()> {
+        let Some(tick) = status.pending else { return status.advance(now, is_blocked) };
+        // The schedule may have been removed since it was loaded, with its queue, which an add would create again.
+        let record = Record::new(RecordKind::Schedule.name(), status.schedule.name.as_str(), &loaded)?;
+        let Some(job) = self.ledger.store().add_if(status.job(Some(tick)), record).await?.pop() else { return Ok(()) };
+        if !job.created && Some(tick) < status.rewound_from {
             let schedule = status.schedule.name.as_str();
             tracing::warn!(schedule, %tick, job = %job.id, "the clock was set back, and this tick already has a job");
         }
-        status.last_job = added.map(|job| job.id);
+        (status.pending, status.last_job) = (None, Some(job.id));
         Ok(())
     }
 }

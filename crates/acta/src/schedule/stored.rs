@@ -225,7 +225,7 @@ impl Scheduler {
             let is_blocked = status.due(now).is_some() && super::is_blocked(&self.ledger, &status).await?;
             let is_set_back = status.follow_clock(now)?;
             if !is_set_back {
-                self.fire(&mut status, now, is_blocked).await?;
+                self.fire(&mut status, Some(&record.version), now, is_blocked).await?;
             }
             if status == before {
                 return Ok(status.next_at);

@@ -253,6 +253,47 @@ async fn deleting_a_queue_withdraws_only_its_stored_schedules() -> acta::Result<
     Ok(())
 }
 
+/// Deletes the queue `q` just before a tick's job reaches the store.
+struct DeletesFirst(Ledger);
+
+macro_rules! delete_first {
+    ($this:ident.add_if($($argument:ident),*)) => {{
+        $this.0.queue("q")?.delete(true).await?;
+        $this.0.store().add_if($($argument),*).await
+    }};
+    ($this:ident.$method:ident($($argument:ident),*)) => { $this.0.store().$method($($argument),*).await };
+}
+
+#[allow(deprecated, clippy::wildcard_imports, reason = "the generated methods use the types of every call")]
+const _: () = {
+    use std::path::PathBuf;
+
+    use acta_core::{
+        explain::*, history::Entry, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*, workflow::*, *,
+    };
+
+    impl Store for DeletesFirst {
+        forward_store!(delete_first);
+
+        fn is_parallel(&self) -> bool {
+            false
+        }
+    }
+};
+
+#[tokio::test]
+async fn a_tick_that_is_under_way_does_not_bring_a_deleted_queue_back() -> acta::Result<()> {
+    let fixture = Fixture::open(reference);
+    let ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
+    ledger.store_schedule(every("@every 1m")?).await?;
+    fixture.add_one("q", acta_testkit::fixture::new_job()).await;
+    fixture.pass(60);
+    let racing = Ledger::by_clock(Arc::new(DeletesFirst(ledger.clone())), fixture.clock.clone());
+    Scheduler::new(&racing).with_stored().tick().await?;
+    assert!(ledger.schedules().await?.is_empty() && !ledger.queue("q")?.exists().await?);
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_tick_waits_for_room_in_a_full_queue() {
     let fixture = Fixture::open(reference);

@@ -10,7 +10,7 @@ pub(crate) mod suspensions;
 
 use acta_core::internal::gate::Gate;
 use acta_core::internal::if_found;
-use acta_core::store::{Hold, QueueFilter};
+use acta_core::store::Hold;
 use acta_core::{Error, Family, Label, Namespace, Result};
 use acta_store::internal::health::Recurring;
 
@@ -65,23 +65,16 @@ impl Queue {
 
     /// Whether the queue exists, as far as the caller may see.
     pub async fn exists(&self) -> Result<bool> {
-        let filter = QueueFilter { namespace: Some(self.namespace.clone()), activity: None };
-        match self.ledger.store().queues(filter).await {
-            Err(Error::CaseDiffers { .. } | Error::Forbidden { .. }) => Ok(false),
-            found => Ok(!found?.queues.is_empty()),
-        }
+        Ok(self.ledger.store().existing(vec![self.namespace.clone()]).await? == [true])
     }
 
     /// The existing queues of other kinds that have this queue's name.
     pub async fn namesakes(&self) -> Result<Vec<Namespace>> {
-        let mut found = Vec::new();
-        for family in [Family::JobQueue, Family::TransactionQueue, Family::Plain] {
-            let other = Namespace::new(family, self.namespace.name().clone());
-            if other != self.namespace && self.ledger.queue_at(&other).exists().await? {
-                found.push(other);
-            }
-        }
-        Ok(found)
+        let families = [Family::JobQueue, Family::TransactionQueue, Family::Plain];
+        let mut others = Vec::from(families.map(|family| Namespace::new(family, self.namespace.name().clone())));
+        others.retain(|other| *other != self.namespace);
+        let existing = self.ledger.store().existing(others.clone()).await?;
+        Ok(others.into_iter().zip(existing).filter_map(|(other, exists)| exists.then_some(other)).collect())
     }
 
     /// Suggests queues of other kinds with the same name, if any. Use it when this queue does not exist.

@@ -1,10 +1,10 @@
 //! The workflow around a job, small enough to draw.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use acta_core::internal::if_supported;
 use acta_core::store::Found;
-use acta_core::workflow::{ChildCounts, LinkQuery, LinkStatus, Relation};
+use acta_core::workflow::{ChildCounts, Link, LinkPage, LinkQuery, LinkStatus, Relation};
 use acta_core::{Identity, JobId, Label, Name, Namespace, Result, State};
 use serde::Serialize;
 
@@ -90,32 +90,65 @@ impl GraphNode {
     }
 }
 
+/// What has been read of a workflow, which may be more than the graph shows.
+#[derive(Default)]
+struct Known {
+    jobs: HashMap<JobId, Reached>,
+    /// The jobs whose links have been read.
+    links: HashMap<JobId, Links>,
+}
+
+struct Reached {
+    found: Option<Found>,
+    /// Whether it may have children or dependents.
+    leads_on: bool,
+}
+
+#[derive(Default)]
+struct Links {
+    counts: Option<ChildCounts>,
+    /// The children that are shown.
+    children: Vec<JobId>,
+    dependents: Vec<JobId>,
+}
+
+impl Known {
+    fn add(&mut self, Link { id, found, leads_on, .. }: Link) {
+        self.jobs.entry(id).or_insert(Reached { found, leads_on });
+    }
+
+    /// The job, unless it is missing or `sees` refuses its queue.
+    fn visible(&self, id: &JobId, sees: &impl Fn(&Namespace) -> bool) -> Option<&Found> {
+        self.jobs.get(id)?.found.as_ref().filter(|found| sees(&found.namespace))
+    }
+}
+
 /// A breadth-first walk, so that a truncated graph keeps the jobs nearest to the start.
 #[derive(Default)]
 struct Walk {
     seen: BTreeSet<JobId>,
-    /// The jobs of the next level, each with whether it may have children or dependents.
-    pending: Vec<(JobId, Option<Found>, bool)>,
+    next_level: Vec<JobId>,
     edges: BTreeSet<GraphEdge>,
     is_truncated: bool,
 }
 
 impl Walk {
-    /// Follows a link from the job `source` to its `relation`, the job `id`.
-    fn follow(&mut self, source: &JobId, relation: Relation, id: &JobId, (found, leads_on): (Option<Found>, bool)) {
-        let (from, to) = if relation == Relation::Dependencies { (id, source) } else { (source, id) };
-        let edge = GraphEdge { from: from.clone(), to: to.clone(), child: relation == Relation::Children };
-        self.reach(id, (found, leads_on), edge);
+    fn follow_links(&mut self, job: &Identity, links: &Links) {
+        let edge = |from: &JobId, to: &JobId, child| GraphEdge { from: from.clone(), to: to.clone(), child };
+        job.awaiting_parent().into_iter().for_each(|id| self.reach(id, edge(id, &job.id, true)));
+        job.attributes().after.iter().for_each(|id| self.reach(id, edge(id, &job.id, false)));
+        links.dependents.iter().for_each(|id| self.reach(id, edge(&job.id, id, false)));
+        links.children.iter().for_each(|id| self.reach(id, edge(&job.id, id, true)));
     }
 
-    fn reach(&mut self, id: &JobId, (found, leads_on): (Option<Found>, bool), edge: GraphEdge) {
+    fn reach(&mut self, id: &JobId, edge: GraphEdge) {
         if !self.seen.contains(id) {
             if self.seen.len() == MAX_NODES {
                 self.is_truncated = true;
                 return;
             }
             self.seen.insert(id.clone());
-            self.pending.push((id.clone(), found, leads_on));
+            self.next_level.push(id.clone());
         }
         self.edges.insert(edge);
     }
@@ -125,37 +158,37 @@ fn links_of(id: &JobId, relation: Relation, limit: usize) -> LinkQuery {
     LinkQuery::new(id.clone(), relation).limit(limit).without_payloads()
 }
 
+fn is_folded(counts: ChildCounts) -> bool {
+    counts.total() > MAX_CHILDREN as u64
+}
+
+fn shown_children(id: &JobId, counts: ChildCounts) -> Option<LinkQuery> {
+    if !is_folded(counts) {
+        return Some(links_of(id, Relation::Children, MAX_CHILDREN));
+    }
+    (counts.failed > 0).then(|| links_of(id, Relation::Children, MAX_FAILED).status(LinkStatus::Failed))
+}
+
 impl Jobs {
     /// The workflow around a job. It ends at jobs in queues that `sees` refuses. A job without links is its only node.
     pub async fn graph(&self, id: &JobId, sees: impl Fn(&Namespace) -> bool) -> Result<Graph> {
-        let (mut walk, mut nodes) = (Walk::default(), BTreeMap::new());
+        let (mut known, mut walk, mut nodes) = (Known::default(), Walk::default(), BTreeMap::new());
+        known.jobs.insert(id.clone(), Reached { found: Some(self.outline(id).await?.into_stored()), leads_on: true });
         walk.seen.insert(id.clone());
-        walk.pending.push((id.clone(), Some(self.outline(id).await?.into_stored()), true));
-        while !walk.pending.is_empty() {
-            let (mut queries, mut parents) = (Vec::new(), Vec::new());
-            for (id, found, leads_on) in std::mem::take(&mut walk.pending) {
-                let place = (found.as_ref().map_or(0, |found| found.job.row), id.clone());
-                let found = found.filter(|found| sees(&found.namespace));
-                nodes.insert(place.clone(), GraphNode::new(id.clone(), found.as_ref()));
-                let Some(Found { job, .. }) = found else { continue };
-                queries.extend(self.look_back(&job.identity, &mut walk).await?);
-                if leads_on {
-                    queries.push(links_of(&id, Relation::Dependents, MAX_NODES));
-                    // Only a job that has run can have children.
-                    parents.extend((job.standing.fence > 0).then_some(place));
+        walk.next_level.push(id.clone());
+        while !walk.next_level.is_empty() {
+            let level = std::mem::take(&mut walk.next_level);
+            self.read_level(&level, &mut known, &walk, &sees).await?;
+            for id in level {
+                let found = known.visible(&id, &sees);
+                let mut node = GraphNode::new(id.clone(), found);
+                if let Some((found, links)) = found.zip(known.links.get(&id)) {
+                    (node.children, node.folded) = (links.counts, links.counts.is_some_and(is_folded));
+                    walk.follow_links(&found.job.identity, links);
                 }
+                let row = known.jobs.get(&id).and_then(|job| job.found.as_ref()).map_or(0, |found| found.job.row);
+                nodes.insert((row, id), node);
             }
-            for (place, counts) in parents.iter().zip(self.count_children(&parents).await?) {
-                if let Some(node) = nodes.get_mut(place).filter(|_| counts.total() > 0) {
-                    (node.children, node.folded) = (Some(counts), counts.total() > MAX_CHILDREN as u64);
-                    if !node.folded {
-                        queries.push(links_of(&node.id, Relation::Children, MAX_CHILDREN));
-                    } else if counts.failed > 0 {
-                        queries.push(links_of(&node.id, Relation::Children, MAX_FAILED).status(LinkStatus::Failed));
-                    }
-                }
-            }
-            self.follow_links(queries, &mut walk).await?;
         }
         Ok(Graph {
             nodes: nodes.into_values().collect(),
@@ -164,45 +197,93 @@ impl Jobs {
         })
     }
 
-    /// Reaches a job's parent and dependencies. If those have to be read, it returns their query instead.
-    async fn look_back(&self, job: &Identity, walk: &mut Walk) -> Result<Option<LinkQuery>> {
-        if let Some(parent) = job.awaiting_parent() {
-            let found = if walk.seen.contains(parent) { None } else { self.find_parent(parent).await? };
-            walk.reach(parent, (found, true), GraphEdge { from: parent.clone(), to: job.id.clone(), child: true });
-        }
-        let after = &job.attributes().after;
-        if walk.seen.len() < MAX_NODES && !after.iter().all(|dependency| walk.seen.contains(dependency)) {
-            return Ok(Some(links_of(&job.id, Relation::Dependencies, MAX_NODES)));
-        }
-        for dependency in after {
-            walk.follow(&job.id, Relation::Dependencies, dependency, (None, false));
-        }
-        Ok(None)
-    }
-
-    async fn count_children(&self, parents: &[(u64, JobId)]) -> Result<Vec<ChildCounts>> {
-        if parents.is_empty() {
-            return Ok(Vec::new());
-        }
-        if_supported(self.ledger.store().child_counts_of(parents.iter().map(|(_, id)| id.clone()).collect()).await)
-    }
-
-    async fn follow_links(&self, queries: Vec<LinkQuery>, walk: &mut Walk) -> Result<()> {
-        if queries.is_empty() {
-            return Ok(());
-        }
-        for (query, page) in queries.iter().zip(if_supported(self.ledger.store().link_pages(queries.clone()).await)?) {
-            for link in page.links {
-                walk.follow(&query.id, query.relation, &link.id, (link.found, link.leads_on));
+    /// Reads the links of a level's jobs, unless they are known, and those of the jobs that later levels may reach.
+    async fn read_level(
+        &self,
+        level: &[JobId],
+        known: &mut Known,
+        walk: &Walk,
+        sees: &impl Fn(&Namespace) -> bool,
+    ) -> Result<()> {
+        let is_unread = |known: &Known, id: &JobId| known.visible(id, sees).is_some() && !known.links.contains_key(id);
+        let mut ids: BTreeSet<_> = level.iter().filter(|id| is_unread(known, id)).cloned().collect();
+        let has_room = walk.seen.len() < MAX_NODES;
+        // A job without links is the usual case, and the first level shows that.
+        if let Some(id) = ids.first().filter(|_| has_room && walk.seen.len() > 1) {
+            for link in self.ledger.store().links_ahead(id.clone(), MAX_NODES).await? {
+                ids.insert(link.id.clone());
+                known.add(link);
             }
+            ids.retain(|id| is_unread(known, id));
+        }
+        let (mut queries, mut parents, mut counted) = (Vec::new(), Vec::new(), Vec::new());
+        for id in ids {
+            let Some(Reached { found: Some(Found { job, .. }), leads_on }) = known.jobs.get(&id) else { continue };
+            let is_new = |id: &JobId| has_room && !known.jobs.contains_key(id);
+            parents.extend(job.identity.awaiting_parent().filter(|parent| is_new(parent)).cloned());
+            if job.identity.attributes().after.iter().any(is_new) {
+                queries.push(links_of(&id, Relation::Dependencies, MAX_NODES));
+            }
+            if *leads_on {
+                queries.push(links_of(&id, Relation::Dependents, MAX_NODES));
+                // Only a job that has run can have children.
+                counted.extend((job.standing.fence > 0).then(|| id.clone()));
+            }
+            known.links.insert(id, Links::default());
+        }
+        for found in self.find_parents(parents).await? {
+            known.jobs.insert(found.job.identity.id.clone(), Reached { found: Some(found), leads_on: true });
+        }
+        for (id, counts) in counted.iter().zip(self.count_children(&counted).await?) {
+            if counts.total() > 0 {
+                known.links.entry(id.clone()).or_default().counts = Some(counts);
+                queries.extend(shown_children(id, counts));
+            }
+        }
+        for (query, page) in queries.iter().zip(if_supported(self.link_pages(&queries).await)?) {
+            let (links, ids) =
+                (known.links.entry(query.id.clone()).or_default(), page.links.iter().map(|link| &link.id));
+            match query.relation {
+                Relation::Children => links.children.extend(ids.cloned()),
+                Relation::Dependents => links.dependents.extend(ids.cloned()),
+                _ => {}
+            }
+            page.links.into_iter().for_each(|link| known.add(link));
         }
         Ok(())
     }
 
-    pub(crate) async fn find_parent(&self, id: &JobId) -> Result<Option<Found>> {
-        match self.outline(id).await {
-            Err(error) if error.is_not_found() || error.is_forbidden() => Ok(None),
-            found => Ok(Some(found?.into_stored())),
+    async fn count_children(&self, parents: &[JobId]) -> Result<Vec<ChildCounts>> {
+        if parents.is_empty() {
+            return Ok(Vec::new());
         }
+        if_supported(self.ledger.store().child_counts_of(parents.to_vec()).await)
+    }
+
+    pub(super) async fn link_pages(&self, queries: &[LinkQuery]) -> Result<Vec<LinkPage>> {
+        if queries.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.ledger.store().link_pages(queries.to_vec()).await
+    }
+
+    /// The outlines of these jobs, except those that are missing or that the caller may not read.
+    pub(super) async fn find_parents(&self, mut ids: Vec<JobId>) -> Result<Vec<Found>> {
+        ids.sort();
+        ids.dedup();
+        // What this misses is read alone, also if a token may not read one of the jobs.
+        let mut found = self.by_rows(&Vec::from_iter(&ids), false).await.unwrap_or_default();
+        let mut parents = Vec::new();
+        for id in &ids {
+            let parent = match found.remove(id) {
+                Some(parent) => Ok(parent),
+                None => self.outline(id).await,
+            };
+            match parent {
+                Err(error) if error.is_not_found() || error.is_forbidden() => {}
+                parent => parents.push(parent?.into_stored()),
+            }
+        }
+        Ok(parents)
     }
 }

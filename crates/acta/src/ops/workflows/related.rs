@@ -135,7 +135,7 @@ impl JobResults {
         Ok(results)
     }
 
-    pub(crate) async fn next_link(&mut self) -> Result<Option<Link>> {
+    async fn next_link(&mut self) -> Result<Option<Link>> {
         if let Some(query) = self.query.clone().filter(|_| self.page.is_empty()) {
             let page = self.ledger.store().links(query.clone()).await?;
             (self.query, self.page) = (page.next.map(|next| query.after(next)), page.links.into());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use acta_core::history::EventKind;
 use acta_core::store::{Action, Amendment, Found, Restart};
-use acta_core::workflow::{DEPENDENCY_FAILED, LinkQuery, PARENT_CANCELLED, Relation};
+use acta_core::workflow::{DEPENDENCY_FAILED, Link, LinkQuery, PARENT_CANCELLED, Relation};
 use acta_core::{Error, JobId, Namespace, Result, State, Timestamp};
 
 use crate::access::grants::{Right, Scope};
@@ -12,6 +12,8 @@ use crate::ops::{BATCH, BulkOutcome, CallerOps, Jobs, Target};
 
 /// The largest workflow that can be retried. A retry keeps every job id in memory.
 const MAX_JOBS: usize = 2_000_000;
+/// How many jobs' links are read together.
+const LEADS_AT_ONCE: usize = 100;
 /// How many jobs, and how many dependents of each, are searched for a hint.
 const MAX_HINTED: usize = 100;
 /// A parent must not run before its children are restarted. It gets this base delay plus this much for each job, so
@@ -30,6 +32,8 @@ struct Ended {
 
 #[derive(Default)]
 struct Survey {
+    seen: HashSet<JobId>,
+    leads: Vec<Lead>,
     /// The unsuccessful jobs of a workflow, by row.
     ended: BTreeMap<u64, Ended>,
     /// The jobs that an interrupted retry may have left delayed, and until when.
@@ -49,7 +53,7 @@ impl Jobs {
     pub async fn retry_within(&self, id: &JobId, may_restart: impl Fn(&Namespace) -> bool) -> Result<BulkOutcome> {
         self.ledger.follow_links().await?;
         let (mut outcome, mut chosen, mut cancelled) = (BulkOutcome::default(), Vec::new(), HashSet::new());
-        let Survey { ended, deferred } = self.survey(id).await?;
+        let Survey { ended, deferred, .. } = self.survey(id).await?;
         for job in ended.into_values() {
             let Target { id: own, namespace, state } = &job.target;
             if !(job.is_due || own == id || job.parent.as_ref().is_some_and(|parent| cancelled.contains(parent))) {
@@ -109,31 +113,34 @@ impl Jobs {
     }
 
     async fn survey(&self, id: &JobId) -> Result<Survey> {
-        let (mut seen, mut survey) = (HashSet::from([id.clone()]), Survey::default());
-        let mut pending = Vec::from_iter(visit(&self.outline(id).await?.into_stored(), true, &mut survey));
-        while let Some(Lead { id, parent, after, leads_on }) = pending.pop() {
-            if let Some(parent) = parent.filter(|parent| seen.insert(parent.clone())) {
-                pending.extend(self.find_parent(&parent).await?.and_then(|found| visit(&found, true, &mut survey)));
+        let mut survey = Survey::default();
+        survey.visit(&self.outline(id).await?.into_stored(), true);
+        // The further pages of long lists.
+        let mut queries: Vec<LinkQuery> = Vec::new();
+        while !survey.leads.is_empty() || !queries.is_empty() {
+            if let Some(lead) = survey.leads.last().filter(|_| survey.leads.len() < LEADS_AT_ONCE) {
+                survey.follow(self.ledger.store().links_ahead(lead.id.clone(), 2 * LEADS_AT_ONCE).await?);
             }
-            let mut relations =
-                Vec::from_iter(after.iter().any(|id| !seen.contains(id)).then_some(Relation::Dependencies));
-            relations.extend([Relation::Children, Relation::Dependents].into_iter().filter(|_| leads_on));
-            for relation in relations {
-                let mut related = self.related(LinkQuery::new(id.clone(), relation).without_payloads());
-                while let Some(link) = related.next_link().await? {
-                    let Some(found) = link.found.filter(|_| seen.insert(link.id)) else { continue };
-                    let lead = visit(&found, link.leads_on, &mut survey);
-                    pending.extend(
-                        lead.filter(|lead| {
-                            lead.leads_on || !lead.after.is_empty() || lead.parent.as_ref() != Some(&id)
-                        }),
-                    );
-                    if seen.len() > MAX_JOBS {
-                        return Err(Error::conflict(format!(
-                            "the workflow has more than {MAX_JOBS} jobs; restart its failed jobs by filter instead"
-                        )));
-                    }
-                }
+            let room = LEADS_AT_ONCE.saturating_sub(queries.len());
+            let mut parents = Vec::new();
+            for Lead { id, parent, after, leads_on } in survey.leads.split_off(survey.leads.len().saturating_sub(room))
+            {
+                let is_new = |id: &JobId| !survey.seen.contains(id);
+                parents.extend(parent.filter(is_new));
+                let back = after.iter().any(is_new).then_some(Relation::Dependencies);
+                let on = [Relation::Children, Relation::Dependents].into_iter().filter(|_| leads_on);
+                queries.extend(on.chain(back).map(|relation| LinkQuery::new(id.clone(), relation).without_payloads()));
+            }
+            self.find_parents(parents).await?.iter().for_each(|parent| survey.visit(parent, true));
+            let pages = self.link_pages(&queries).await?;
+            for (query, page) in std::mem::take(&mut queries).into_iter().zip(pages) {
+                queries.extend(page.next.map(|next| query.after(next)));
+                survey.follow(page.links);
+            }
+            if survey.seen.len() > MAX_JOBS {
+                return Err(Error::conflict(format!(
+                    "the workflow has more than {MAX_JOBS} jobs; restart its failed jobs by filter instead"
+                )));
             }
         }
         Ok(survey)
@@ -149,20 +156,33 @@ struct Lead {
     leads_on: bool,
 }
 
-fn visit(Found { namespace, job }: &Found, leads_on: bool, survey: &mut Survey) -> Option<Lead> {
-    let (id, state, parent) = (job.identity.id.clone(), job.standing.state, job.identity.awaiting_parent().cloned());
-    if matches!(state, State::Failed | State::Cancelled) && job.handled().is_none() {
-        let code = job.detail.exception.as_ref().and_then(|exception| exception.code.as_deref());
-        let is_due = state == State::Failed || matches!(code, Some(DEPENDENCY_FAILED | PARENT_CANCELLED));
-        let target = Target { namespace: namespace.clone(), id: id.clone(), state };
-        let run_at = job.standing.run_at.filter(|_| job.standing.fence == 0);
-        survey.ended.insert(job.row, Ended { target, parent: parent.clone(), is_due, run_at });
-    } else if leads_on && !state.is_final() && job.standing.fence > 0 && job.standing.attempts == 0 {
-        let target = Target { namespace: namespace.clone(), id: id.clone(), state };
-        survey.deferred.extend(job.standing.run_at.map(|run_at| (target, run_at)));
+impl Survey {
+    fn follow(&mut self, links: Vec<Link>) {
+        for Link { found, leads_on, .. } in links {
+            found.inspect(|found| self.visit(found, leads_on));
+        }
     }
-    let after = job.identity.attributes().after.clone();
-    (parent.is_some() || !after.is_empty() || leads_on).then_some(Lead { id, parent, after, leads_on })
+
+    fn visit(&mut self, Found { namespace, job }: &Found, leads_on: bool) {
+        let (id, state, parent) =
+            (job.identity.id.clone(), job.standing.state, job.identity.awaiting_parent().cloned());
+        if !self.seen.insert(id.clone()) {
+            return;
+        }
+        let target = || Target { namespace: namespace.clone(), id: id.clone(), state };
+        if matches!(state, State::Failed | State::Cancelled) && job.handled().is_none() {
+            let code = job.detail.exception.as_ref().and_then(|exception| exception.code.as_deref());
+            let is_due = state == State::Failed || matches!(code, Some(DEPENDENCY_FAILED | PARENT_CANCELLED));
+            let run_at = job.standing.run_at.filter(|_| job.standing.fence == 0);
+            self.ended.insert(job.row, Ended { target: target(), parent: parent.clone(), is_due, run_at });
+        } else if leads_on && !state.is_final() && job.standing.fence > 0 && job.standing.attempts == 0 {
+            self.deferred.extend(job.standing.run_at.map(|run_at| (target(), run_at)));
+        }
+        let after = &job.identity.attributes().after;
+        if leads_on || parent.iter().chain(after).any(|id| !self.seen.contains(id)) {
+            self.leads.push(Lead { id, parent, after: after.clone(), leads_on });
+        }
+    }
 }
 
 impl CallerOps<'_> {

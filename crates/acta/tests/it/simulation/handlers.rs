@@ -7,7 +7,7 @@ use acta::{Clock as _, Context, Job, JobError, JobId, Timestamp, Worker};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::process::Link;
+use super::process::Connection;
 use super::world::{OTHER_QUEUE, QUEUE};
 
 pub(super) const BATCH_SIZE: usize = 16;
@@ -65,7 +65,7 @@ impl Job for Elsewhere {
 pub(super) struct Run {
     pub(super) job: acta_core::Job,
     pub(super) task: Single,
-    pub(super) process: Arc<Link>,
+    pub(super) process: Arc<Connection>,
     /// The index of the first run of its call.
     pub(super) call: usize,
     pub(super) started_at: Timestamp,
@@ -86,7 +86,7 @@ pub(super) struct Journal {
 
 #[derive(Clone)]
 pub(super) struct Application {
-    pub(super) process: Arc<Link>,
+    pub(super) process: Arc<Connection>,
     pub(super) journal: Arc<Mutex<Journal>>,
 }
 

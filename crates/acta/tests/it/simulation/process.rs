@@ -40,7 +40,7 @@ pub(super) struct Condition {
 }
 
 /// The part of a process that its handlers and the judge see too.
-pub(super) struct Link {
+pub(super) struct Connection {
     pub(super) name: String,
     pub(super) has_key: bool,
     pub(super) clock: Arc<ManualClock>,
@@ -51,7 +51,7 @@ pub(super) struct Link {
     pub(super) stop: Notify,
 }
 
-impl Link {
+impl Connection {
     pub(super) fn condition(&self) -> MutexGuard<'_, Condition> {
         self.condition.lock().unwrap()
     }
@@ -131,7 +131,7 @@ macro_rules! unreliably {
 }
 
 #[allow(deprecated)]
-impl Store for Link {
+impl Store for Connection {
     forward_store!(unreliably);
 
     fn is_parallel(&self) -> bool {
@@ -140,7 +140,7 @@ impl Store for Link {
 }
 
 pub(super) struct Process {
-    pub(super) link: Arc<Link>,
+    pub(super) link: Arc<Connection>,
     runtime: Runtime,
     main: JoinHandle<Result<()>>,
     /// The time that has passed while it was frozen.
@@ -148,7 +148,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn start(link: Arc<Link>, main: impl Future<Output = Result<()>> + Send + 'static) -> Self {
+    pub(super) fn start(link: Arc<Connection>, main: impl Future<Output = Result<()>> + Send + 'static) -> Self {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         Self { link, main: runtime.spawn(main), runtime, missed: Duration::ZERO }
     }

@@ -14,7 +14,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::handlers::{Act, Application, Batched, Elsewhere, Journal, Single};
 use super::outbox::Outbox;
-use super::process::{Fault, Link, Process, STEP_MS};
+use super::process::{Connection, Fault, Process, STEP_MS};
 
 pub(super) const QUEUE: &str = "plain/q";
 pub(super) const OTHER_QUEUE: &str = "plain/r";
@@ -251,7 +251,7 @@ impl World {
 
     fn start(&mut self, robot: &str, has_key: bool) {
         self.started += 1;
-        let link = Arc::new(Link {
+        let link = Arc::new(Connection {
             name: if self.has(FixedNames) { robot.into() } else { format!("{robot}~{}", self.started) },
             has_key,
             clock: Arc::clone(&self.fixture.clock),

@@ -27,8 +27,13 @@ pub(crate) async fn queue_of(ledger: &Ledger, jobdef: &Jobdef) -> Result<Namespa
 }
 
 /// The queues of the jobdefs. They have equal weights, because a strict order could starve the later ones.
-pub(super) async fn homes(ledger: &Ledger, all: &[(PathBuf, Jobdef)]) -> Result<Vec<(Namespace, Option<u32>)>> {
-    let homes: BTreeSet<_> = side_by_side(all.iter().map(|(_, jobdef)| queue_of(ledger, jobdef))).try_collect().await?;
+pub(super) async fn homes(
+    settings: &Settings,
+    ledger: &Ledger,
+    all: &[(PathBuf, Jobdef)],
+) -> Result<Vec<(Namespace, Option<u32>)>> {
+    let homes: BTreeSet<_> =
+        side_by_side(settings, all.iter().map(|(_, jobdef)| queue_of(ledger, jobdef))).try_collect().await?;
     if homes.is_empty() {
         return Err(CliError::new(Exit::Usage, "there are no job definitions").hint(HINT).into());
     }

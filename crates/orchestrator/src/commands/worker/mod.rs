@@ -40,7 +40,7 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let probe = args.health.as_deref().map(HealthProbe::listen).transpose()?;
     let waits = settings.server().is_some() && !args.once;
     while weighted.is_empty() {
-        match jobdefs::homes(&settings.open_quietly().await?, &files).await {
+        match jobdefs::homes(settings, &settings.open_quietly().await?, &files).await {
             Ok(homes) => weighted = homes,
             Err(error) => wait_for_server(printer, error.downcast()?, waits).await?,
         }
@@ -53,7 +53,7 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let registering = queues.iter().map(|(queue, jobdefs)| register(&ledger, queue, printer, jobdefs, waits));
     tokio::select! {
         biased;
-        registered = side_by_side(registering).try_collect::<()>() => registered?,
+        registered = side_by_side(settings, registering).try_collect::<()>() => registered?,
         () = interrupts.next(), if settings.server().is_some() => return Ok(Exit::Done),
     }
     let (news, mut events) = mpsc::unbounded_channel();
@@ -68,7 +68,8 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
         .on_note(move |note| drop(news.send(Notice::Note(note.clone()))));
     let worker = if args.once { worker.until_idle() } else { worker };
     let worker = probe.iter().fold(worker, Worker::health);
-    let unnamed = side_by_side(queues.iter().map(|(queue, jobdefs)| unnamed_rows(&ledger, queue, printer, jobdefs)));
+    let unnamed =
+        side_by_side(settings, queues.iter().map(|(queue, jobdefs)| unnamed_rows(&ledger, queue, printer, jobdefs)));
     let worker = unnamed.collect::<Vec<_>>().await.into_iter().flatten().fold(worker, Worker::taking_unnamed);
     let (shut_down, shutting_down) = oneshot::channel();
     let mut running = pin!(worker.run(async { drop(shutting_down.await) }));
@@ -123,10 +124,9 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     })
 }
 
-/// Prepares a few queues at a time, so that a worker with many of them starts quickly on a distant ledger.
-fn side_by_side<F: Future>(queues: impl Iterator<Item = F>) -> impl Stream<Item = F::Output> {
-    const AT_ONCE: usize = 8;
-    futures_util::stream::iter(queues).buffered(AT_ONCE)
+/// Prepares many queues at once, so that their calls share statements. Each call to a server needs a connection.
+fn side_by_side<F: Future>(settings: &Settings, queues: impl Iterator<Item = F>) -> impl Stream<Item = F::Output> {
+    futures_util::stream::iter(queues).buffered(if settings.server().is_some() { 8 } else { 1_000 })
 }
 
 /// With `waits`, pauses if the server is unreachable, so that a robot may start first. Otherwise returns the error.

@@ -36,6 +36,19 @@ FROM acta._heartbeat($1, $2, $3, $4, $5, $6, $7)
 SELECT fault, state, fence, holder, lease_expires_at, cancel_requested
 FROM acta._heartbeat_of($8::text::json, $1, $2, $3, $4, $5, $6, $7)
 
+-- name: presences
+-- Registers or removes workers, each given as `[queue, worker]`, in the order of their rows' locks. Returns the name of
+-- each one's queue, which is null if that is missing. If the name differs by case, the worker is left out.
+SELECT p.path FROM (
+    SELECT q.nth, q.path, CASE WHEN q.path = q.item ->> 0 THEN (
+        SELECT count(*) FROM acta._heartbeat_of((q.item ->> 1)::json, q.path, '{}', '{}', '{}', '{}', NULL, $3)) END
+    FROM (SELECT i.nth, i.item::json, (SELECT n.path FROM acta.namespaces n
+                                       WHERE lower(n.path) = lower((i.item::json ->> 0) COLLATE "C"))
+          FROM unnest($1) WITH ORDINALITY i (item, nth) WHERE (SELECT acta._begin(true)::text) <> ''
+          ORDER BY i.item COLLATE "C") q (nth, item, path)
+    OFFSET 0) p
+ORDER BY p.nth
+
 -- name: history
 SELECT job, at, kind, lane, fence, actor, reason, run_at, exception
 FROM acta.events

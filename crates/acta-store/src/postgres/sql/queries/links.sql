@@ -96,6 +96,22 @@ FROM (SELECT DISTINCT o.job FROM acta.links o WHERE o.source = $1 AND NOT o.is_c
      LATERAL (SELECT o.state FROM acta.standing o WHERE o.job = l.job LIMIT 1) s
 WHERE $3 IS NULL OR {LINK_STATUS} = $3 ORDER BY l.job LIMIT $4
 
+-- name: links_ahead
+-- The recursion is breadth-first, and ends at the limit. It takes few links of each job, so that it gets far.
+WITH RECURSIVE near (job) AS (
+    SELECT l.job FROM {LOCATED}
+    UNION
+    SELECT o.job FROM near n, LATERAL (
+        (SELECT l.source FROM acta.links l WHERE l.job = n.job AND NOT l.is_child ORDER BY l.position LIMIT 8)
+        UNION ALL
+        (SELECT l.source FROM acta.links l WHERE l.job = n.job AND l.is_child ORDER BY l.position LIMIT 8)
+        UNION ALL
+        (SELECT l.job FROM acta.links l WHERE l.source = n.job AND NOT l.is_child ORDER BY l.job LIMIT 8)) o (job))
+SELECT l.job, (SELECT j.id FROM acta.jobs j WHERE j.job = l.job), {LINK_STATUS}, l.job,
+       coalesce((SELECT true FROM acta.links o WHERE o.source = l.job AND NOT o.is_child ORDER BY o.job LIMIT 1),
+                (SELECT true FROM acta.links o WHERE o.job = l.job AND o.is_child ORDER BY o.position LIMIT 1), false)
+FROM (SELECT job FROM near LIMIT $3) l, LATERAL (SELECT o.state FROM acta.standing o WHERE o.job = l.job LIMIT 1) s
+
 -- name: parent_claim
 SELECT * FROM acta._parent_claim($1, $2, $3, $4, $5)
 

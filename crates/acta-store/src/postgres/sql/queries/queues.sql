@@ -18,6 +18,15 @@ SELECT name, is_defined, lane, priority, max_attempts, retryable, backoff, lease
 FROM acta.names
 WHERE lower(name) = lower($1 COLLATE "C")
 
+-- name: definitions
+-- Like any write, it refuses a closed ledger, and waits until the standbys have what it finds.
+SELECT n.name, coalesce(n.is_defined, false), n.lane, n.priority, n.max_attempts, n.retryable, n.backoff, n.lease_ms,
+       n.retention_ms, n.timeout_ms
+FROM unnest($1) WITH ORDINALITY i (name, nth)
+LEFT JOIN LATERAL (SELECT * FROM acta.names o WHERE lower(o.name) = lower(i.name COLLATE "C") LIMIT 1) n ON true
+WHERE (SELECT acta._begin(true)::text || acta._await_standbys()::text) IS NOT NULL
+ORDER BY i.nth
+
 -- name: names
 SELECT name, is_defined, lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms, timeout_ms
 FROM acta.names
@@ -25,6 +34,10 @@ ORDER BY number
 
 -- name: namespace
 SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces WHERE lower(path) = lower($1 COLLATE "C")
+
+-- name: existing
+SELECT coalesce((SELECT true FROM acta.namespaces n WHERE n.path = q.path COLLATE "C"), false)
+FROM unnest($1) WITH ORDINALITY q (path, nth) ORDER BY q.nth
 
 -- name: context
 -- A queue, with what else most rules read.
@@ -39,13 +52,10 @@ WHERE path >= {FIRST_PATH} ORDER BY lower(path) COLLATE "C"
 SELECT acta._numbers($1)
 
 -- name: save_definition
--- Every worker registers its definitions at startup, so skip the write if nothing changed.
 UPDATE acta.names
 SET is_defined = true, lane = $2, priority = $3, max_attempts = $4, retryable = $5, backoff = $6, lease_ms = $7,
     retention_ms = $8, timeout_ms = $9
 WHERE name = $1
-  AND (NOT is_defined OR (lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms, timeout_ms)
-                         IS DISTINCT FROM ($2, $3, $4, $5, $6, $7, $8, $9))
 
 -- name: save_namespace_paused
 UPDATE acta.namespaces SET paused = $2 WHERE ns = $1

@@ -14,10 +14,15 @@ WHERE kind = $1 AND expires_at > acta._now($2) AND key >= $3 AND key < $4 ORDER 
 -- name: find_record
 SELECT kind, key, value, expires_at FROM acta.records WHERE kind = $1 AND expires_at > acta._now($2) AND key = $3
 
--- name: hold_record
--- A restart replaces a failure's record without the lock of `lock_record`.
-SELECT kind, key, value, expires_at FROM acta.records WHERE kind = $1 AND expires_at > acta._now($2) AND key = $3
-FOR UPDATE
+-- name: find_records
+SELECT r.kind, r.key, r.value, r.expires_at FROM unnest($1) WITH ORDINALITY i (key, nth) LEFT JOIN LATERAL (
+    SELECT * FROM acta.records o WHERE o.kind = $2 AND o.key = i.key AND o.expires_at > acta._now($3) LIMIT 1) r ON true
+ORDER BY i.nth
+
+-- name: hold_records
+-- A restart replaces a failure's record without the lock of `lock_records`.
+SELECT r.kind, r.key, r.value, r.expires_at FROM unnest($3) i (key), LATERAL (
+    SELECT * FROM acta.records o WHERE o.kind = $1 AND o.key = i.key AND o.expires_at > acta._now($2) FOR UPDATE) r
 
 -- name: export_records
 SELECT kind, key, value, expires_at FROM acta.records
@@ -29,6 +34,7 @@ ON CONFLICT (kind, key) DO UPDATE SET value = excluded.value, expires_at = exclu
 -- name: remove_expired_records
 SELECT acta._remove_expired_records(acta._now($1))
 
--- name: lock_record
+-- name: lock_records
 -- A row lock would not cover a record that does not exist yet.
-SELECT acta._begin(true), pg_advisory_xact_lock({RECORD_LOCK}, hashtext($1))
+SELECT acta._begin(true), pg_advisory_xact_lock({RECORD_LOCK}, k.hash)
+FROM (SELECT DISTINCT hashtext(key) FROM unnest($1) key ORDER BY 1) k (hash)
