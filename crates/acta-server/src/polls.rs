@@ -122,7 +122,12 @@ impl Empty {
 /// The index and the jobs of the first claim that has any, or else why each has none.
 type Attempt = Result<(usize, ClaimOutcome), Vec<Empty>>;
 
-impl Poll<'_> {
+impl<'a> Poll<'a> {
+    fn new(app: &'a App, caller: &'a Caller, asked: &'a [(Namespace, ClaimRequest)]) -> Self {
+        let claims = asked.iter().map(|(queue, claim)| (app.ledger.queue_at(queue).claims(), claim)).collect();
+        Self { app, caller, claims }
+    }
+
     async fn outlooks(&self) -> Result<Vec<Outlook>> {
         self.app.ledger.outlooks(&self.claims).await
     }
@@ -188,8 +193,7 @@ pub(crate) async fn claim(
     asked: &[(Namespace, ClaimRequest)],
     wait: Duration,
 ) -> Result<(usize, ClaimOutcome), Problem> {
-    let claims = asked.iter().map(|(queue, claim)| (app.ledger.queue_at(queue).claims(), claim)).collect();
-    let poll = Poll { app, caller, claims };
+    let poll = Poll::new(app, caller, asked);
     if wait.is_zero() {
         return poll.once().await;
     }
@@ -254,6 +258,24 @@ pub(crate) async fn claim(
         if held_at.elapsed() + MARGIN >= apart_for {
             return nothing;
         }
+    }
+}
+
+/// Like [`claim`]. Without jobs, it gives the reason of every queue.
+pub(crate) async fn claim_or_explain(
+    app: &App,
+    caller: &Caller,
+    asked: &mut [(Namespace, ClaimRequest)],
+    wait: Duration,
+) -> Result<Result<(usize, ClaimOutcome), Vec<Option<EmptyClaim>>>, Problem> {
+    asked[0].1.explain = asked.len() == 1;
+    match claim(app, caller, asked, wait).await? {
+        (_, ClaimOutcome::Nothing(reason)) if asked.len() == 1 => Ok(Err(vec![reason])),
+        (_, ClaimOutcome::Nothing(_)) => {
+            let attempt = Poll::new(app, caller, asked).claim(&vec![Outlook::default(); asked.len()], true).await?;
+            Ok(attempt.map_err(|empties| empties.into_iter().map(Empty::reason).collect()))
+        }
+        claimed => Ok(Ok(claimed)),
     }
 }
 

@@ -22,6 +22,9 @@ pub(crate) struct Problem {
     pub(crate) detail: String,
     /// For programs, such as `invalid`, `not-found`, `refused`, `lease-lost`, `queue-full` or `unavailable`.
     pub(crate) code: &'static str,
+    /// Tells some causes of one `code` apart: `damaged-file`, `missing-key`, `outcome-unknown` or `unsupported`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cause: Option<&'static str>,
     /// The field or parameter at fault, such as `items[2].lane`.
     #[serde(skip_serializing_if = "Option::is_none")]
     field: Option<String>,
@@ -45,6 +48,7 @@ impl Problem {
             title: status.canonical_reason().unwrap_or_default(),
             detail: detail.into(),
             code,
+            cause: None,
             field: None,
         }
     }
@@ -67,6 +71,10 @@ impl Problem {
     pub(crate) fn internal(error: impl std::fmt::Display) -> Self {
         tracing::error!(%error, "a request failed");
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "the request failed; see the server's log")
+    }
+
+    pub(crate) fn caused_by(self, cause: Option<&'static str>) -> Self {
+        Self { cause, ..self }
     }
 
     /// Prefixes the problem's field with `list[index]`.
@@ -92,10 +100,12 @@ impl From<Error> for Problem {
             _ if error.is_forbidden() => Self::forbidden(detail),
             _ if error.is_not_found() => Self::new(StatusCode::NOT_FOUND, detail),
             _ if error.is_lease_lost() => Self { code: "lease-lost", ..Self::new(StatusCode::CONFLICT, detail) },
-            _ if error.is_refused() || error.is_closed() => Self::new(StatusCode::CONFLICT, detail),
+            _ if error.is_refused() || error.is_closed() => {
+                Self::new(StatusCode::CONFLICT, detail).caused_by(error.code())
+            }
             _ => {
                 LEDGER_FAILURES.warn(&detail);
-                Self::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+                Self::new(StatusCode::SERVICE_UNAVAILABLE, detail).caused_by(error.code())
             }
         }
     }

@@ -15,7 +15,7 @@ use crate::compat::store::{self as released, Deliver, Enqueue, Explanation};
 use crate::model::{
     ChildCounts, Diagnosis, Entry, Identity, JobSpec, KeyRecord, LaneView, LimitUsage, Queue, QueueConfig, Trend,
 };
-use crate::value::error::if_found;
+use crate::value::error::{if_found, if_supported};
 use crate::value::{
     Attachment, AttachmentId, Error, Format, JobId, Json, Label, Namespace, Result, State, Timestamp, digest,
 };
@@ -355,6 +355,12 @@ forwardable!(
         /// The partitions of a queue's limits that have running jobs or recent starts.
         async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
             Err(Error::unsupported("limit_usage"))
+        }
+
+        /// Whether the queue has limits, and jobs that only those could keep from this claim. It stays true if a limit
+        /// lets go just after an empty claim. The default tells only whether a limit is reached.
+        async fn awaits_limits(&self, claim: Claim) -> Result<bool> {
+            Ok(if_supported(self.limit_usage(claim.namespace).await)?.iter().any(LimitUsage::is_blocking))
         }
 
         /// For each of these queues, in order: its running jobs, and up to 10,000 more that could start now, given

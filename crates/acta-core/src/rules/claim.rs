@@ -207,6 +207,16 @@ impl<R: Rows> Rules<'_, R> {
         }
     }
 
+    /// Whether the queue has limits, and jobs that only those could keep from this claim.
+    pub fn awaits_limits(&mut self, claim: &Claim) -> Result<bool> {
+        let is_barred = self.rows.queue().paused || self.gate()?.is_paused(&claim.robot);
+        if is_barred || self.policy()?.limits.is_empty() || self.kept_apart_until(&claim.robot)?.is_some() {
+            return Ok(false);
+        }
+        let narrowed = self.narrowed_names(claim)?;
+        self.has_candidates(narrowed.as_deref().or(claim.names.as_deref()))
+    }
+
     /// Why a claim finds nothing, and when that may change.
     pub fn why_nothing(&mut self, claim: &Claim) -> Result<EmptyClaim> {
         let names = claim.names.as_deref();

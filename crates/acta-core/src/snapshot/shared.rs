@@ -202,6 +202,10 @@ impl<S: Shared> Store for S {
         read(self, move |store| store.under_limits(&namespace, |rules| rules.limit_usage())).await
     }
 
+    async fn awaits_limits(&self, claim: Claim) -> Result<bool> {
+        read(self, move |store| store.under_limits(&claim.namespace, |rules| rules.awaits_limits(&claim))).await
+    }
+
     async fn demand(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
         read(self, move |store| queues.iter().map(|queue| store.under_limits(queue, |rules| rules.demand())).collect())
             .await

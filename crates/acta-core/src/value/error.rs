@@ -110,6 +110,8 @@ pub enum Error {
     Conflict {
         /// What is in the way, and what to do.
         why: String,
+        /// See [`Error::code`].
+        code: Option<&'static str>,
     },
     /// The database refuses the call until an operator changes its set-up: a privilege, a password, a missing table.
     #[error("{place}: {why}")]
@@ -119,6 +121,8 @@ pub enum Error {
         place: String,
         /// The database's message.
         why: String,
+        /// See [`Error::code`].
+        code: Option<&'static str>,
     },
     /// The ledger no longer admits this release. Jobs that the process holds can still be renewed and settled.
     #[error(
@@ -141,10 +145,9 @@ pub enum Error {
     },
 }
 
-/// Ends the message of an [`Error::Unavailable`] whose call may have taken effect.
+// Programs construct and match `Unavailable` and `Busy`, so those cannot get a field for a code. These markers stand for
+// it, also in the messages of remote commands, and must never be reworded.
 const OUTCOME_UNKNOWN: &str = "; the outcome is unknown";
-
-/// Begins the message of an [`Error::Busy`] for a full queue. Released remote commands could not read a new variant.
 const QUEUE_FULL: &str = "the queue is full";
 
 /// A name as people read it. The error's fields keep the stored spelling of a queue.
@@ -184,6 +187,17 @@ impl Error {
         Self::NotFound { what, given: shortened(given) }
     }
 
+    /// A stable name for a cause that the variant does not tell: `outcome-unknown`, `queue-full`, `unsupported` or
+    /// `missing-key`. Later releases may add others.
+    pub fn code(&self) -> Option<&'static str> {
+        match self.root() {
+            Self::Conflict { code, .. } | Self::Misconfigured { code, .. } => *code,
+            Self::Unavailable { why, .. } => why.ends_with(OUTCOME_UNKNOWN).then_some("outcome-unknown"),
+            Self::Busy { why, .. } => why.starts_with(QUEUE_FULL).then_some("queue-full"),
+            _ => None,
+        }
+    }
+
     /// The error for a connection that was lost after the call was sent.
     pub fn outcome_unknown(place: &str, why: &str) -> Self {
         Self::Unavailable { place: place.into(), why: format!("{why}{OUTCOME_UNKNOWN}") }
@@ -191,7 +205,7 @@ impl Error {
 
     /// Whether a write may have been committed. A settle is safe to repeat, as is an enqueue with a deduplication key.
     pub fn is_outcome_unknown(&self) -> bool {
-        matches!(self.root(), Self::Unavailable { why, .. } if why.ends_with(OUTCOME_UNKNOWN))
+        self.code() == Some("outcome-unknown")
     }
 
     /// The error for an add to a queue whose backlog has reached its cap.
@@ -203,12 +217,18 @@ impl Error {
 
     /// Whether nothing was added because the queue's backlog has reached its cap. The call may be retried later.
     pub fn is_queue_full(&self) -> bool {
-        matches!(self.root(), Self::Busy { why, .. } if why.starts_with(QUEUE_FULL))
+        self.code() == Some("queue-full")
     }
 
     /// Creates an [`Error::Conflict`]: the current state does not allow the call.
     pub fn conflict(why: impl Into<String>) -> Self {
-        Self::Conflict { why: why.into() }
+        Self::Conflict { why: why.into(), code: None }
+    }
+
+    /// Like [`Error::conflict`], with a [code](Error::code).
+    #[doc(hidden)]
+    pub fn coded_conflict(code: &'static str, why: impl Into<String>) -> Self {
+        Self::Conflict { why: why.into(), code: Some(code) }
     }
 
     /// Creates an [`Error::Forbidden`]: the caller's token does not allow the call.
@@ -218,17 +238,21 @@ impl Error {
 
     /// The error for a method that a custom store does not implement.
     pub(crate) fn unsupported(what: &str) -> Self {
-        Self::misconfigured("the store", format!("does not support {what}"))
+        Self::Misconfigured {
+            place: "the store".into(),
+            why: format!("does not support {what}"),
+            code: Some("unsupported"),
+        }
     }
 
     /// Whether a store lacks the method that was called.
     pub fn is_unsupported(&self) -> bool {
-        matches!(self, Self::Misconfigured { place, why } if place == "the store" && why.starts_with("does not support"))
+        self.code() == Some("unsupported")
     }
 
     /// Creates an [`Error::Misconfigured`]: the database at `place` is not set up for the call.
     pub fn misconfigured(place: impl Into<String>, why: impl Into<String>) -> Self {
-        Self::Misconfigured { place: place.into(), why: why.into() }
+        Self::Misconfigured { place: place.into(), why: why.into(), code: None }
     }
 
     /// Creates an [`Error::NotAdmitted`]: the ledger at `place` admits only format `oldest` and later.
@@ -372,4 +396,20 @@ pub fn if_supported<T: Default>(answer: Result<T>) -> Result<T> {
 /// Replaces the error for something that does not exist with an empty answer.
 pub fn if_found<T: Default>(answer: Result<T>) -> Result<T> {
     answer.or_else(|error| if error.is_not_found() { Ok(T::default()) } else { Err(error) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_errors_of_released_stores_and_servers_keep_their_codes() {
+        let (place, queue) = (String::from("db"), "q".parse().unwrap());
+        let lost = Error::Unavailable { place: place.clone(), why: "closed; the outcome is unknown".into() };
+        assert_eq!((&lost, lost.code()), (&Error::outcome_unknown("db", "closed"), Some("outcome-unknown")));
+        let why = "the queue is full: its unfinished jobs have reached the maxBacklog of 5".into();
+        let full = Error::Busy { place: Namespace::path(&queue), why };
+        assert_eq!((&full, full.clone().at(3).code()), (&Error::queue_full(&queue, 5), Some("queue-full")));
+        assert_eq!(Error::Unavailable { place, why: "closed".into() }.code(), None);
+    }
 }

@@ -110,7 +110,7 @@ wire_enums! {
         Invalid { what, given, why }, CaseDiffers { what, given, existing }, NotFound { what, given },
         Refused { id, state, why }, LeaseLost { id, given, fence, state, holder }, At { index, source },
         Closed { place, why }, Unreadable { place, why }, Unavailable { place, why }, Busy { place, why },
-        Conflict { why }, Misconfigured { place, why }, NotAdmitted { place, oldest }, Forbidden { why },
+        Conflict { why, code }, Misconfigured { place, why, code }, NotAdmitted { place, oldest }, Forbidden { why },
     }
 }
 

@@ -22,7 +22,7 @@ mod xls;
 use std::fmt::Display;
 use std::io::{Cursor, Read};
 
-use acta::internal::{GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, RESPELT, Schema, SheetRow, TAKE_AS_WRITTEN};
+use acta::internal::{GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, Schema, SheetRow, TAKE_AS_WRITTEN};
 use acta::ops::{AddRequest, Exported, ImportMapping, Queue};
 use acta_core::policy::MAX_ENQUEUED;
 use acta_core::store::JobSpec;
@@ -204,9 +204,6 @@ impl Imported {
 
 /// A warning or a reason for skipping a row, with the options that its remedies need.
 pub fn with_advice(mut message: String, syntax: Syntax) -> String {
-    if message.starts_with(RESPELT) {
-        message = format!("{message}; if the new spelling is the correction, {TAKE_AS_WRITTEN}");
-    }
     for (remedy, option) in
         [(TAKE_AS_WRITTEN, AS_WRITTEN), (GIVE_DATE_ORDER, DATE_FORMAT), (GIVE_DECIMAL_MARK, DECIMAL_MARK)]
     {

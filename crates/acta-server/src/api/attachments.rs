@@ -179,7 +179,7 @@ async fn download(State(app): AppState, Job(found): Job, Path(named): Path<Named
         // Unlike an outage, this error is permanent.
         acta_core::Error::Unreadable { .. } => {
             LEDGER_FAILURES.warn(&error);
-            Problem::new(StatusCode::CONFLICT, error.to_string())
+            Problem::new(StatusCode::CONFLICT, error.to_string()).caused_by(Some("damaged-file"))
         }
         error => error.into(),
     })?;

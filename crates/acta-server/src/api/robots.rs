@@ -1,5 +1,8 @@
 //! What robots do: claim, heartbeat and settle.
 
+use std::time::Duration;
+
+use acta::internal::Verdict;
 use acta::internal::grants::Right;
 use acta::ops::{self, Claims, JobView, Renewal};
 use acta_core::policy::MAX_PER_CALL;
@@ -17,7 +20,7 @@ use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
 use super::route::{Route, route};
-use crate::app::AppState;
+use crate::app::{App, AppState};
 use crate::auth::claimant;
 use crate::auth::{Access, Caller};
 use crate::extract::{Body, IdempotencyKey, Queue};
@@ -36,8 +39,8 @@ pub(super) fn routes() -> Vec<Route> {
             .header("Idempotency-Key", KEY)
             .header("Acta-Reports-Timeouts", TIMEOUTS)
             .body::<ClaimRequest>()
-            .lists::<ClaimedItem>()
-            .no_content("Nothing to claim. `Acta-Reason` says why, `Acta-Next-At` until when, `Acta-Limit` which limits are reached, `Acta-Suspended` what is paused or suspended, and `Acta-Other-Queues` which queues have the name of a missing one.")
+            .returns::<Claimed>()
+            .no_content("Nothing to claim, and no `explain`.")
             .explained_by(&[
                 ("Acta-Reason", "Why nothing was claimed, such as `empty` or `deferred`."),
                 ("Acta-Next-At", "When that may change."),
@@ -45,24 +48,39 @@ pub(super) fn routes() -> Vec<Route> {
                 ("Acta-Suspended", "A pause or a suspension that binds this robot. May be repeated."),
                 ("Acta-Other-Queues", "The queues that have the name of this missing one."),
             ]),
-        route("POST /claim claimFromQueues", ROBOT, claim_first, "Claim items from the first of several queues that has any")
-            .header("Idempotency-Key", KEY)
-            .header("Acta-Reports-Timeouts", TIMEOUTS)
-            .body::<QueuesClaimRequest>()
-            .returns::<ClaimedFromQueue>()
-            .no_content("Nothing to claim."),
+        route(
+            "POST /claim claimFromQueues",
+            ROBOT,
+            claim_first,
+            "Claim items from the first of several queues that has any",
+        )
+        .header("Idempotency-Key", KEY)
+        .header("Acta-Reports-Timeouts", TIMEOUTS)
+        .body::<QueuesClaimRequest>()
+        .returns::<ClaimedFromQueue>()
+        .no_content("Nothing to claim, and no `explain`."),
         route("POST Q/settle settleItems", ROBOT, settle, "Settle items in one write, and optionally claim the next")
             .header("Idempotency-Key", KEY)
             .header("Acta-Reports-Timeouts", TIMEOUTS)
             .body::<SettleRequest>()
             .returns::<Settled>(),
-        route("POST Q/heartbeat renewLeases", ROBOT, heartbeat, "Extend leases; reports cancel requests and lost leases")
-            .header("Acta-Stuck-Handlers", "How many of the worker's handlers have not stopped after their timeout.")
-            .body::<HeartbeatRequest>()
-            .returns::<Renewed>(),
-        route("POST Q/on-failure reportFailures", ROBOT, on_failure, "Have final failures add jobs to the queue NAME.on-failure")
-            .body::<OnFailureRequest>()
-            .no_content("Recorded."),
+        route(
+            "POST Q/heartbeat renewLeases",
+            ROBOT,
+            heartbeat,
+            "Extend leases; reports cancel requests and lost leases",
+        )
+        .header("Acta-Stuck-Handlers", "How many of the worker's handlers have not stopped after their timeout.")
+        .body::<HeartbeatRequest>()
+        .returns::<Renewed>(),
+        route(
+            "POST Q/on-failure reportFailures",
+            ROBOT,
+            on_failure,
+            "Have final failures add jobs to the queue NAME.on-failure",
+        )
+        .body::<OnFailureRequest>()
+        .no_content("Recorded."),
     ]
 }
 
@@ -79,14 +97,32 @@ struct ClaimRequest {
     names: Option<Names>,
     /// How long to wait for a job, up to 60s.
     wait: Option<Span>,
+    explain: Option<Explain>,
     #[expect(dead_code, reason = "parsing it is the check")]
     protocol: Option<Protocol>,
+}
+
+/// Asks for `verdicts` if there is nothing to claim. With `remainder` they have `next` and `states`.
+#[derive(Clone, Copy, PartialEq, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+enum Explain {
+    Reasons,
+    Remainder,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Claimed {
+    #[schema(value_type = Vec<ClaimedItem>)]
+    items: Vec<JobView>,
+    /// One for each queue, if there are no items.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    verdicts: Vec<Verdict>,
 }
 
 /// The version of this API that the worker needs, so that an older server refuses it before it has a job.
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 enum Protocol {
-    /// The server resolves waits.
+    /// The server resolves waits, and gives verdicts.
     #[serde(rename = "2")]
     Second,
 }
@@ -100,6 +136,7 @@ impl PartialSchema for NextClaim {
         if let RefOr::T(Schema::Object(object)) = &mut schema {
             object.required.clear();
             object.properties.remove("wait");
+            object.properties.remove("explain");
         }
         schema
     }
@@ -159,24 +196,43 @@ async fn claim(
 ) -> Result<Response, Problem> {
     let robot =
         caller.robot(request.robot.take().ok_or_else(|| Problem::invalid("robot", "name the robot that claims"))?)?;
-    let wait = polls::checked_wait(request.wait)?;
-    let claims = app.ledger.queue_at(&queue).claims();
-    let mut claim = request.into_claim(&claims, robot, headers)?;
-    claim.explain = true;
-    let (_, outcome) = polls::claim(&app, &caller, &[(queue.clone(), claim.clone())], wait).await?;
-    let ClaimOutcome::Nothing(empty) = outcome else { return Ok(super::list(items(&queue, outcome)).into_response()) };
-    // There is no reason when other robots were claiming the remaining jobs at that moment.
-    let reason = serde_json::json!(empty.map(|empty| empty.why)).as_str().unwrap_or("leased").to_owned();
-    let next_at = empty.and_then(|empty| empty.next_at).map(|at| [("acta-next-at", at.to_string())]);
-    let details = caller.ops(&app, None)?.claim_details(queue, empty, Some(claim)).await?;
-    let others: Vec<_> = details.namesakes.iter().map(Namespace::path).collect();
-    let others = (!others.is_empty()).then(|| [("acta-other-queues", others.join(", "))]);
-    let limits = details.limits.iter().map(|usage| ("acta-limit", usage.to_string()));
-    let suspensions = details.suspensions.iter().map(|suspension| ("acta-suspended", format!("the {suspension}")));
-    let printable = |text: String| text.replace(|character| !(' '..='~').contains(&character), "?");
-    let causes = limits.chain(suspensions).map(|(name, text)| (name, printable(text)));
-    Ok((StatusCode::NO_CONTENT, [("acta-reason", reason)], next_at, others, axum::response::AppendHeaders(causes), ())
-        .into_response())
+    let (wait, explain) = (polls::checked_wait(request.wait)?, request.explain);
+    let claim = request.into_claim(&app.ledger.queue_at(&queue).claims(), robot, headers)?;
+    let explained = claim_or_judge(&app, &caller, vec![(queue, claim)], wait, explain.unwrap_or(Explain::Reasons));
+    let ClaimedFromQueue { items, verdicts, .. } = explained.await?;
+    Ok(match verdicts.first().filter(|_| explain.is_none()) {
+        Some(verdict) => in_headers(verdict),
+        None => Json(Claimed { items, verdicts }).into_response(),
+    })
+}
+
+async fn claim_or_judge(
+    app: &App,
+    caller: &Caller,
+    mut asked: Vec<(Namespace, ops::ClaimRequest)>,
+    wait: Duration,
+    explain: Explain,
+) -> Result<ClaimedFromQueue, Problem> {
+    let reasons = match polls::claim_or_explain(app, caller, &mut asked, wait).await? {
+        Ok((index, outcome)) => return Ok(ClaimedFromQueue::new(&asked[index].0, outcome)),
+        Err(reasons) => reasons,
+    };
+    let (ops, mut verdicts) = (caller.ops(app, None)?, Vec::new());
+    for ((queue, claim), empty) in asked.iter().zip(reasons) {
+        verdicts.push(ops.verdict(queue, claim, empty, explain == Explain::Remainder).await?);
+    }
+    Ok(ClaimedFromQueue { queue: asked[0].0.path(), items: Vec::new(), verdicts })
+}
+
+/// The answer to an empty claim that has not asked for verdicts.
+fn in_headers(Verdict { reason, next_at, limits, suspensions, other_queues, .. }: &Verdict) -> Response {
+    let mut headers = vec![("acta-reason", serde_json::json!(reason).as_str().unwrap_or_default().to_owned())];
+    headers.extend(next_at.map(|at| ("acta-next-at", at.to_string())));
+    headers.extend((!other_queues.is_empty()).then(|| ("acta-other-queues", other_queues.join(", "))));
+    let printable = |text: &String| text.replace(|character| !(' '..='~').contains(&character), "?");
+    headers.extend(limits.iter().map(|limit| ("acta-limit", printable(limit))));
+    headers.extend(suspensions.iter().map(|suspension| ("acta-suspended", printable(suspension))));
+    (StatusCode::NO_CONTENT, axum::response::AppendHeaders(headers), ()).into_response()
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -190,6 +246,8 @@ struct QueuesClaimRequest {
     lease: Option<Span>,
     /// How long to wait for a job, up to 60s.
     wait: Option<Span>,
+    explain: Option<Explain>,
+    #[expect(dead_code, reason = "parsing it is the check")]
     protocol: Option<Protocol>,
 }
 
@@ -206,10 +264,19 @@ struct QueueClaim {
 
 #[derive(Serialize, ToSchema)]
 struct ClaimedFromQueue {
-    /// The qualified name, such as `jobs/mail`.
+    /// The qualified name, such as `jobs/mail`. Without items, it is the first queue.
     queue: String,
     #[schema(value_type = Vec<ClaimedItem>)]
     items: Vec<JobView>,
+    /// One for each queue, if there are no items.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    verdicts: Vec<Verdict>,
+}
+
+impl ClaimedFromQueue {
+    fn new(queue: &Namespace, outcome: ClaimOutcome) -> Self {
+        Self { queue: queue.path(), items: items(queue, outcome), verdicts: Vec::new() }
+    }
 }
 
 async fn claim_first(
@@ -221,7 +288,7 @@ async fn claim_first(
     let (robot, wait, mut asked) = (caller.robot(request.robot)?, polls::checked_wait(request.wait)?, Vec::new());
     for (index, QueueClaim { queue, names, count }) in request.queues.into_iter().enumerate() {
         let one =
-            ClaimRequest { robot: None, count, lease: request.lease, names, wait: None, protocol: request.protocol };
+            ClaimRequest { robot: None, count, lease: request.lease, names, wait: None, explain: None, protocol: None };
         let claim = one.into_claim(&app.ledger.queue_at(&queue).claims(), robot.clone(), headers.clone());
         let claim = caller.require_queue(&queue).and(claim).map_err(|problem| problem.within("queues", index))?;
         asked.push((queue, claim));
@@ -229,12 +296,12 @@ async fn claim_first(
     if asked.is_empty() {
         return Err(Problem::invalid("queues", "list at least one queue"));
     }
+    if let Some(explain) = request.explain {
+        return Ok(Json(claim_or_judge(&app, &caller, asked, wait, explain).await?).into_response());
+    }
     Ok(match polls::claim(&app, &caller, &asked, wait).await? {
         (_, ClaimOutcome::Nothing(_)) => StatusCode::NO_CONTENT.into_response(),
-        (index, outcome) => {
-            let (queue, _) = &asked[index];
-            Json(ClaimedFromQueue { queue: queue.path(), items: items(queue, outcome) }).into_response()
-        }
+        (index, outcome) => Json(ClaimedFromQueue::new(&asked[index].0, outcome)).into_response(),
     })
 }
 
@@ -339,6 +406,9 @@ async fn settle(
     let (results, items) = match request.claim {
         Some(ClaimRequest { wait: Some(_), .. }) => {
             return Err(Problem::invalid("claim.wait", "a settle does not wait; long-poll with a separate claim"));
+        }
+        Some(next) if next.explain.is_some() => {
+            return Err(Problem::invalid("claim.explain", "a settle gives no verdicts; ask with a separate claim"));
         }
         Some(mut next) => {
             let robot = next.robot.take().map_or(Ok(robot), |robot| caller.robot(robot))?;

@@ -44,7 +44,12 @@ impl PostgresStore {
                 DeliveryContext { session, ns, now }.deliver(&deliver, stems.clone(), given)
             });
             match done.await {
-                Err(error) if tries < TRIES && is_contended(&error) => tries += 1,
+                Err(error) if error.code() == Some(CONTENDED) => {
+                    if tries == TRIES {
+                        return Err(errors::unavailable(self.db.place(), error.to_string()));
+                    }
+                    tries += 1;
+                }
                 done => break done?,
             }
         };
@@ -59,11 +64,7 @@ impl PostgresStore {
 
 /// The maximum attempts when concurrent calls deliver the same rows.
 const TRIES: usize = 5;
-const CONTENDED: &str = "another relay is delivering the same rows";
-
-fn is_contended(error: &Error) -> bool {
-    matches!(error, Error::Unavailable { why, .. } if why == CONTENDED)
-}
+const CONTENDED: &str = "contended";
 
 /// A transaction with its namespace and timestamp.
 struct DeliveryContext<'s> {
@@ -116,7 +117,7 @@ impl DeliveryContext<'_> {
             self.now.as_millis() => INT8,
         ];
         if self.session.execute(statement!("keep_deliveries"), params)? < kept.len() as u64 {
-            return Err(errors::unavailable(self.session.place(), CONTENDED.into()));
+            return Err(Error::coded_conflict(CONTENDED, "another relay is delivering the same rows"));
         }
         Ok(())
     }

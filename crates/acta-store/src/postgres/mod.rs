@@ -399,6 +399,10 @@ impl Store for PostgresStore {
         Ok(self.query(&namespace, |rules| rules.limit_usage()).await?.unwrap_or_default())
     }
 
+    async fn awaits_limits(&self, claim: Claim) -> Result<bool> {
+        Ok(self.query(&claim.namespace.clone(), move |rules| rules.awaits_limits(&claim)).await? == Some(true))
+    }
+
     async fn demand(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
         let clock = self.clock.clone();
         self.read_rows(move |session| limits::demand(session, clock.as_deref(), &queues)).await

@@ -427,6 +427,12 @@ impl Store for SqliteStore {
             .await
     }
 
+    async fn awaits_limits(&self, claim: Claim) -> Result<bool> {
+        self.reader
+            .run(move |session| Ok(session.rules(&claim.namespace, |rules| rules.awaits_limits(&claim))? == Some(true)))
+            .await
+    }
+
     async fn demand(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
         let mut demand = Vec::with_capacity(queues.len());
         // One call for each queue, so that other reads get a turn.

@@ -106,7 +106,7 @@ impl Encryption {
 pub fn undecrypted(error: &Error, job: &Job, now: Timestamp) -> Option<Outcome> {
     static LEFT: Recurring = Recurring::new("leaving an encrypted job for a worker that has its key");
     match error {
-        Error::Conflict { why, .. } if why.starts_with(MISSING_KEY) => {
+        Error::Conflict { why, code: Some(MISSING_KEY), .. } => {
             LEFT.warn(&format_args!("{}: {why}", job.identity.id));
             Some(Interruption::new(EndReason::MissingKey, why).until(now.plus_ms(FALLBACK_DELAY_MS)).into())
         }

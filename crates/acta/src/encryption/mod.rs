@@ -16,7 +16,7 @@ use key::Key;
 use readable::Readable;
 
 /// Begins the error for a missing key.
-const MISSING_KEY: &str = "a value is encrypted, and this process lacks its key";
+const MISSING_KEY: &str = "missing-key";
 /// What the error for a damaged value is about.
 const SUBJECT: &str = "the encrypted value";
 
@@ -75,7 +75,10 @@ impl Encryption {
         let key = self.keys.iter().find(|key| key.header.split_once('.') == Some((version, id)));
         let key = key.ok_or_else(|| {
             let fix = if version == "1" { "add that to its encryption keys" } else { "it needs a later release" };
-            Error::conflict(format!("{MISSING_KEY} {id}; {fix}"))
+            Error::coded_conflict(
+                MISSING_KEY,
+                format!("a value is encrypted, and this process lacks its key {id}; {fix}"),
+            )
         })?;
         let has_copies =
             |plain: &Json| envelope.readable.is_empty() || readable::contains(plain.as_str(), &envelope.readable);

@@ -6,18 +6,17 @@ pub mod drains;
 pub mod leftovers;
 pub(crate) mod receipts;
 mod screening;
+pub(crate) mod verdicts;
 pub(crate) mod workers;
 
 use std::time::Duration;
 
-use acta_core::explain::Suspension;
 use acta_core::history::EndReason;
 use acta_core::internal::cut_short;
-use acta_core::limit::LimitUsage;
 use acta_core::rules::Refusal;
 use acta_core::stats::Presence;
 use acta_core::store::{
-    Beat, Claim, ClaimOptions, ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Heartbeats, JobUpdate, Outcome, Report,
+    Beat, Claim, ClaimOptions, ClaimOutcome, Claimant, EmptyClaim, Heartbeats, JobUpdate, Outcome, Report,
     SettleAnswer, Settlement, Wave,
 };
 use acta_core::workflow::{Spawn, Spawned};
@@ -25,12 +24,11 @@ use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span};
 use acta_store::internal::health::Recurring;
 use tokio::time::Instant;
 
+use self::verdicts::EmptyDetails;
 use super::{CallerOps, Queue};
 use crate::Ledger;
 use crate::access::grants::{Right, Scope};
 
-/// The most limits, and the most suspensions, listed in the details of an empty claim.
-const MAX_LIMITS: usize = 5;
 /// How long a claim goes on failing jobs that do not fit the schema before it tells the robot to ask again.
 const MISFIT_TIME: Duration = Duration::from_secs(5);
 
@@ -115,18 +113,6 @@ impl Renewal {
     pub fn new(claims: Vec<(JobId, Claimant)>, lease: Option<Span>) -> Self {
         Self { claims, lease, ..Self::default() }
     }
-}
-
-/// Additional information about why a claim was empty.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct EmptyDetails {
-    /// The first partitions that are at their limit.
-    pub limits: Vec<LimitUsage>,
-    /// If the queue does not exist: the queues of other kinds with its name.
-    pub namesakes: Vec<Namespace>,
-    /// The first pauses and suspensions that apply to the robot.
-    pub suspensions: Vec<Suspension>,
 }
 
 impl Queue {
@@ -283,32 +269,6 @@ pub(super) async fn timed_out_holder(ledger: &Ledger, id: &JobId, claimant: &Cla
 }
 
 impl CallerOps<'_> {
-    /// [`Claims::details_for`] for the caller.
-    pub async fn claim_details(
-        &self,
-        namespace: Namespace,
-        empty: Option<EmptyClaim>,
-        request: Option<ClaimRequest>,
-    ) -> Result<EmptyDetails> {
-        let queue = self.queue(Right::Consume, &namespace)?;
-        let mut details = EmptyDetails::default();
-        if let Some(request) = request.filter(|_| empty.is_some_and(|empty| empty.why == EmptyReason::Held)) {
-            let (robot, all) = (self.rights.robot(request.robot)?, self.suspensions(&namespace).await?.into_iter());
-            details.suspensions =
-                all.filter(|suspension| suspension.binds(&robot, request.names.as_deref())).take(MAX_LIMITS).collect();
-        }
-        match empty.map(|empty| empty.why) {
-            Some(EmptyReason::NoSuchQueue) => details.namesakes = queue.namesakes().await?,
-            Some(EmptyReason::Leased | EmptyReason::Deferred | EmptyReason::Held) => {
-                let usage = self.visible_usage(&namespace).await?;
-                details.limits = usage.into_iter().filter(LimitUsage::is_blocking).take(MAX_LIMITS).collect();
-            }
-            _ => {}
-        }
-        details.namesakes.retain(|other| self.rights.require_read_own(Scope::Queue(other)).is_ok());
-        Ok(details)
-    }
-
     /// [`Claims::spawn`] for the caller.
     pub async fn spawn(&self, mut spawn: Spawn) -> Result<Spawned> {
         let (queue, children) = (self.queue(Right::Consume, &spawn.namespace)?, &spawn.children);

@@ -11,8 +11,6 @@ use crate::ops::imports::spelling::{depends_on_order, is_respelling, is_rounded,
 use crate::ops::jobs::adding::CORRECT_ENCRYPTED;
 use crate::schema::Schema;
 
-/// The start of the warning about the values that a correction leaves as they were.
-pub const RESPELT: &str = "a cell that is only respelt keeps its value";
 /// A remedy that messages name. The command line and the server add the name of its option.
 pub const TAKE_AS_WRITTEN: &str = "take the column as written";
 /// Like [`TAKE_AS_WRITTEN`].

@@ -17,7 +17,7 @@ use crate::internal::text::CountExt;
 use crate::schema::Schema;
 use candidates::{Candidates, Row, dedup_key};
 use changes::Correction;
-pub use changes::{Cell, Change, GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, RESPELT, SheetRow, TAKE_AS_WRITTEN};
+pub use changes::{Cell, Change, GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, SheetRow, TAKE_AS_WRITTEN};
 
 /// The most rows in one request.
 const MAX_ROWS: usize = 50_000;
@@ -89,7 +89,12 @@ pub(super) fn warnings(fates: &[Fate]) -> Vec<String> {
             }
         }
     }
-    let kept = (!respelt.is_empty()).then(|| format!("{RESPELT}, in {}", Vec::from_iter(respelt).join(", ")));
+    let kept = (!respelt.is_empty()).then(|| {
+        format!(
+            "a cell that is only respelt keeps its value, in {}; if the new spelling is the correction, {TAKE_AS_WRITTEN}",
+            Vec::from_iter(respelt).join(", ")
+        )
+    });
     let others = counts.into_iter().map(|(warning, count)| format!("{warning} in {}", count.of("item")));
     kept.into_iter().chain(others).take(MAX_WARNINGS).collect()
 }

@@ -52,7 +52,9 @@ fn a_download_is_never_a_page_and_a_damaged_one_is_refused() {
     }
     damage(&fixture);
     let answer = server.send(&line, &[], "");
-    assert!(answer.status == 409 && answer.text.contains("digest"), "{answer:?}");
+    // Released clients match these words.
+    assert!(answer.status == 409 && answer.text.contains("does not match its digest"), "{answer:?}");
+    assert_eq!(answer.json["cause"], "damaged-file");
 }
 
 #[test]

@@ -36,6 +36,7 @@ mod survival;
 mod suspensions;
 mod test_clock;
 mod totals;
+mod verdicts;
 mod ways_in;
 mod webhooks;
 mod workflows;
