@@ -2,7 +2,7 @@
 
 import { bounded, type CallOptions, pause, type Scope } from "./bounds.js";
 import { Cipher } from "./encryption/cipher.js";
-import { ActaError, ApiError, LeaseLostError, QueueFullError, UnavailableError } from "./errors.js";
+import { ActaError, ApiError, AttachmentError, LeaseLostError, QueueFullError, UnavailableError } from "./errors.js";
 import { decode } from "./json.js";
 import type { Logger } from "./logger.js";
 import { startTimer } from "./time.js";
@@ -12,8 +12,6 @@ import type { Wire } from "./wire.js";
 export interface Request extends Exchange {
   /** Decides whether to try again. By default, that is done while the server is unavailable. */
   retry?: ((error: ActaError, tries: number) => boolean) | undefined;
-  /** Sees the error of each try first. It may throw, to end the request, or prepare the next try. */
-  onError?: ((error: ActaError) => void) | undefined;
   /** Hears of each failed try that the server may have applied, or may still apply. */
   onDoubt?: (() => void) | undefined;
   /** Hears that the request has to wait for the server. */
@@ -86,7 +84,6 @@ export class Http {
         error = thrown;
       }
       if (!unsent && !isRefusal(error)) request.onDoubt?.();
-      request.onError?.(error);
       const isSafe = unsent || !request.unrepeatable;
       if (!(request.retry ? request.retry(error, tries) : isSafe && error instanceof UnavailableError)) throw error;
       if (!this.#inOutage) this.logger.warn(`${error.message}; retrying`);
@@ -140,6 +137,7 @@ export class Http {
       status === 407 ? "; check the user and password in the proxy's URL" : " is not an Acta response; check the URL";
     const detail = said(problem.detail) ?? heading + advice;
     if (problem.code === "lease-lost") throw new LeaseLostError(detail);
+    if (problem.cause === "damaged-file") throw new AttachmentError(detail);
     throw new ApiError(detail, status, said(problem.code) ?? "unexpected", said(problem.field));
   }
 }

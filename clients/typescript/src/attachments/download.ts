@@ -43,12 +43,7 @@ export async function download(send: Send, jobPath: string, file: Attachment, si
     };
   };
 
-  // For a damaged file of one chunk the server refuses the request.
-  const onError = ({ message }: Error) => {
-    if (message.includes("does not match its digest")) throw new AttachmentError(message);
-  };
-
-  await send({ ...get(`${jobPath}/attachments/${file.id}`), receive, onError }, scope);
+  await send({ ...get(`${jobPath}/attachments/${file.id}`), receive }, scope);
   if (receivedBytes !== file.size || hash.digest("hex") !== file.sha256) throw damaged("does not match its digest");
   if (last) await deliver(last);
 }

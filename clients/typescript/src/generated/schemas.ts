@@ -66,15 +66,21 @@ export interface components {
         };
         ClaimRequest: {
             count?: number | null;
+            explain?: components["schemas"]["Explain"] | null;
             lease?: components["schemas"]["Span"] | null;
             names?: components["schemas"]["Names"] | null;
             protocol?: components["schemas"]["Protocol"] | null;
             robot: components["schemas"]["Label"];
             wait?: components["schemas"]["Span"] | null;
         };
+        Claimed: {
+            items: components["schemas"]["ClaimedItem"][];
+            verdicts?: components["schemas"]["Verdict"][];
+        };
         ClaimedFromQueue: {
             items: components["schemas"]["ClaimedItem"][];
             queue: string;
+            verdicts?: components["schemas"]["Verdict"][];
         };
         ClaimedItem: {
             after?: components["schemas"]["JobId"][];
@@ -155,6 +161,7 @@ export interface components {
             kind: components["schemas"]["FailureKind"];
             message: string;
         };
+        Explain: "reasons" | "remainder";
         FailedJob: {
             attempts: number;
             code?: string;
@@ -356,6 +363,7 @@ export interface components {
             unique?: boolean | null;
             whileLive?: boolean | null;
         };
+        NextStep: "claim" | "wait" | "finish";
         OutcomeName: "succeeded" | "failed" | "wait" | "snooze" | "release" | "cancelled";
         Overlap: "allow" | "skip" | "queue";
         Pause: {
@@ -368,6 +376,7 @@ export interface components {
             until?: components["schemas"]["Timestamp"] | null;
         };
         Problem: {
+            cause?: string;
             code: string;
             detail: string;
             field?: string;
@@ -429,6 +438,7 @@ export interface components {
             warnings?: string[];
         };
         QueuesClaimRequest: {
+            explain?: components["schemas"]["Explain"] | null;
             lease?: components["schemas"]["Span"] | null;
             protocol?: components["schemas"]["Protocol"] | null;
             queues: components["schemas"]["QueueClaim"][];
@@ -542,6 +552,18 @@ export interface components {
         };
         Timestamp: string;
         Traceparent: string;
+        Verdict: {
+            limits: string[];
+            next?: components["schemas"]["NextStep"];
+            nextAt?: components["schemas"]["Timestamp"];
+            otherQueues: string[];
+            queue: string;
+            reason: string;
+            states?: {
+                [key: string]: number;
+            };
+            suspensions: string[];
+        };
         Wait: {
             signal: components["schemas"]["Name"];
             until?: components["schemas"]["Timestamp"];

@@ -136,7 +136,7 @@ export class Driver {
   }
 
   async #drain(queueWorkers: QueueWorkers, limit: number): Promise<void> {
-    for (let delivery; (delivery = await queueWorkers.claimInTurn(1, ONE_TRY));) {
+    for (let delivery; (delivery = await queueWorkers.claim(1, 0, ONE_TRY, "reasons"));) {
       const groups = await collect(queueWorkers, delivery);
       try {
         for (const group of groups) await this.#run(group, limit);
@@ -199,9 +199,8 @@ function partsOf(worker: Worker, server: Http) {
   return { http, weights, handlers, queue: worker.queue };
 }
 
-function nextAtMs({ emptyClaim }: QueueWorker): number {
-  const [time] = emptyClaim["acta-next-at"] ?? [];
-  return time ? Date.parse(time) : Infinity;
+function nextAtMs({ verdict }: QueueWorker): number {
+  return verdict?.nextAt ? Date.parse(verdict.nextAt) : Infinity;
 }
 
 function toTestRun({ id, raw, outcome, error: thrown }: Attempt): TestRun {

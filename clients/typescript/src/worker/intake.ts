@@ -3,11 +3,13 @@
 import { pause, type Scope } from "../bounds.js";
 import type { ActaError } from "../errors.js";
 import { clearTimeout, performance, setTimeout } from "../timers.js";
+import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
 import type { Group } from "./batches/group.js";
 import type { SendOptions } from "./claims.js";
+import type { QueueWorker } from "./queue-worker.js";
 import type { Delivery, QueueWorkers } from "./queue-workers.js";
-import { addUp, describe, mayBeHeldBack, readRemainder, type Remainder } from "./remainder.js";
+import { addUp, describe, type Remainder, remainderOf } from "./remainder.js";
 import { Undecryptable } from "./undecryptable.js";
 
 // A stopping worker lets its poll return, because the server may be claiming for it just then. So polls are short.
@@ -15,12 +17,6 @@ const LONG_POLL_MS = 2000;
 const POLL_OVERDUE_MS = LONG_POLL_MS + 3000;
 // A server that is shutting down answers polls at once.
 const MIN_POLL_MS = 50;
-// The server looks up the limits after the claim, so it does not name one that has let go in between. Ready jobs without a
-// named limit therefore get a few more short polls. They may also just be paused.
-const RECHECKS = 3;
-const RECHECK_POLL_MS = 100;
-// How often an idle worker of several queues asks each why it gives nothing, to warn of suspensions.
-const SURVEY_MS = 30_000;
 
 interface QueueRemainder {
   queue: string;
@@ -36,7 +32,6 @@ export class Intake {
   readonly #undecryptable = new Undecryptable();
   #stopped = false;
   #overdue: NodeJS.Timeout | undefined;
-  #surveyAtMs = 0;
   #warnedOfLimit = false;
 
   /** An outage ends the run once it has lasted for `idleMs` and `outageMs`. */
@@ -70,12 +65,11 @@ export class Intake {
   }
 
   /** Claims for this many slots in one poll, which is shorter than `waitMs` if that is long. */
-  async poll(slots: number, waitMs: number, outageMs = Infinity): Promise<Delivery | undefined> {
-    const delivery = await this.#poll(waitMs, outageMs, async (pollMs, sendOptions) => {
+  poll(slots: number, waitMs: number, outageMs = Infinity, explain?: Wire<"Explain">): Promise<Delivery | undefined> {
+    return this.#poll(waitMs, outageMs, async (pollMs, sendOptions) => {
       await this.#queueWorkers.register(sendOptions);
-      return this.#queueWorkers.claim(slots, pollMs, sendOptions);
+      return this.#queueWorkers.claim(slots, pollMs, sendOptions, explain);
     });
-    return delivery ?? (performance.now() < this.#surveyAtMs ? undefined : this.#survey(slots, waitMs + outageMs));
   }
 
   /** The same for the room in a batch. */
@@ -88,27 +82,41 @@ export class Intake {
 
   /** Claims for a worker that holds nothing. No jobs means that its run is over. */
   async claimOrFinish(slots: number): Promise<Delivery | undefined> {
-    if (this.isFutile) return this.#finish(await this.#readRemainders("undecryptable"));
-    const { logger } = this.#queueWorkers.link;
-    for (let waitMs = this.idleMs, rechecks = 0, wasLimited = false; ;) {
-      const delivery = (await this.#pollFor(slots, waitMs)) ?? (await this.#survey(slots, this.outageMs));
+    if (this.isFutile) return this.#giveUp();
+    const { all } = this.#queueWorkers;
+    for (let waitMs = this.idleMs, hasWaited = false; ;) {
+      const delivery = await this.#pollFor(slots, waitMs);
       if (delivery || this.#stopped) return delivery;
-      const queues = await this.#readRemainders();
-      const heldBack = queues.filter(({ remainder }) => this.waitForLimits && mayBeHeldBack(remainder));
-      const limited = heldBack.find(({ remainder }) => remainder.limits.length > 0);
-      if (limited) {
+      const limited = all.filter(({ verdict }) => verdict?.next === "wait");
+      if (all.some(({ verdict }) => verdict?.next === "claim")) {
+        waitMs = 0;
+      } else if (this.waitForLimits && limited.length > 0) {
         this.#undecryptable.reset();
-        if (wasLimited && !this.#warnedOfLimit) {
-          logger.warn(`waiting for a limit on ${limited.queue}: ${describe(limited.remainder)}`);
-          this.#warnedOfLimit = true;
-        }
-        [waitMs, rechecks, wasLimited] = [LONG_POLL_MS, 0, true];
-      } else if (heldBack.length > 0 && rechecks < RECHECKS) {
-        [waitMs, rechecks] = [RECHECK_POLL_MS, rechecks + 1];
+        if (hasWaited) this.#warnOfLimit(limited);
+        [waitMs, hasWaited] = [LONG_POLL_MS, true];
       } else {
-        return this.#finish(queues);
+        return this.#finish(all.map(({ link, verdict }) => ({ queue: link.queue, remainder: remainderOf(verdict) })));
       }
     }
+  }
+
+  #warnOfLimit(limited: QueueWorker[]): void {
+    // A verdict does not name a limit that has let go since the claim.
+    const named = limited.find(({ verdict }) => verdict?.limits.length);
+    if (!named || this.#warnedOfLimit) return;
+    this.#warnedOfLimit = true;
+    named.link.logger.warn(`waiting for a limit on ${named.link.queue}: ${describe(remainderOf(named.verdict))}`);
+  }
+
+  /** The claims of a futile run are not empty, so no verdict has the counts. */
+  async #giveUp(): Promise<undefined> {
+    const sendOptions = this.#retryFor(this.outageMs);
+    const queues = this.#queueWorkers.all.map(async (queueWorker) => {
+      const states = await queueWorker.countJobs(sendOptions);
+      const remainder = remainderOf({ ...queueWorker.verdict, reason: "undecryptable", states });
+      return { queue: queueWorker.link.queue, remainder };
+    });
+    return this.#finish(await Promise.all(queues));
   }
 
   #finish(queues: QueueRemainder[]): undefined {
@@ -118,20 +126,16 @@ export class Intake {
     this.remainder = queues.map(({ remainder }) => remainder).reduce(addUp);
   }
 
+  /** Polls for all of `waitMs`. Only the last poll asks for the remainder, because counting is costly. */
   async #pollFor(slots: number, waitMs: number): Promise<Delivery | undefined> {
     const deadlineMs = performance.now() + waitMs;
-    do {
-      const delivery = await this.poll(slots, Math.max(deadlineMs - performance.now(), 0), this.outageMs);
-      if (delivery) return delivery;
-    } while (!this.#stopped && performance.now() < deadlineMs);
-    return undefined;
-  }
-
-  /** An empty claim on several queues gives no reasons, so this asks each queue. */
-  async #survey(slots: number, outageMs: number): Promise<Delivery | undefined> {
-    if (this.#queueWorkers.all.length === 1 || this.#stopped) return undefined;
-    this.#surveyAtMs = performance.now() + SURVEY_MS;
-    return this.#poll(0, outageMs, (_, sendOptions) => this.#queueWorkers.claimInTurn(slots, sendOptions));
+    for (;;) {
+      const leftMs = Math.max(deadlineMs - performance.now(), 0);
+      const isLast = leftMs <= LONG_POLL_MS;
+      const delivery = await this.poll(slots, leftMs, this.outageMs, isLast ? "remainder" : undefined);
+      if (delivery || this.#stopped) return delivery;
+      if (isLast && performance.now() >= deadlineMs) return undefined;
+    }
   }
 
   async #poll(
@@ -151,16 +155,6 @@ export class Intake {
       if (!this.#stopped) throw error;
     }
     return undefined;
-  }
-
-  #readRemainders(reason?: string): Promise<QueueRemainder[]> {
-    const sendOptions = this.#retryFor(this.outageMs);
-    return Promise.all(
-      this.#queueWorkers.all.map(async (queueWorker) => ({
-        queue: queueWorker.link.queue,
-        remainder: await readRemainder(queueWorker, sendOptions, reason),
-      })),
-    );
   }
 
   #retryFor(durationMs: number): SendOptions {

@@ -1,5 +1,6 @@
 import { messageOf, revive, traceOf } from "../thrown.js";
-import { explainOlderServer } from "../errors.js";
+import { ApiError, explainOlderServer } from "../errors.js";
+import { get } from "../http.js";
 import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
@@ -24,9 +25,9 @@ const KEY_WARNING_INTERVAL_MS = 60_000;
 /** One worker's claims and settles on one queue. */
 export class QueueWorker {
   readonly leases: Leases;
-  /** The headers of the latest empty claim. */
-  emptyClaim: NodeJS.Dict<string[]> = {};
-  #emptyClaimAtMs = 0;
+  /** The server's verdict on the latest empty claim that asked for one. */
+  verdict: Wire<"Verdict"> | undefined;
+  #verdictAtMs = 0;
   #warnedOfOtherQueues = false;
   readonly #terms: Terms;
   readonly #claims: Claims<Wanted>;
@@ -45,16 +46,6 @@ export class QueueWorker {
     this.leases.start(terms, standby);
   }
 
-  /** The pauses and suspensions that held the latest empty claim back. */
-  get suspensions(): string[] {
-    return this.emptyClaim["acta-suspended"] ?? [];
-  }
-
-  /** If the queue does not exist, the queues of other kinds with its name. */
-  get otherQueues(): string[] {
-    return this.emptyClaim["acta-other-queues"]?.flatMap((names) => names.split(", ")) ?? [];
-  }
-
   routeOf({ raw }: Attempt): Route {
     return this.handlers.find(this.link.queue, raw.name);
   }
@@ -68,8 +59,38 @@ export class QueueWorker {
   }
 
   /** Claims with a long poll of `waitMs`. */
-  claim(wanted: Wanted, waitMs: number, sendOptions: SendOptions): Promise<Attempt[]> {
-    return this.#poll(new Claim(wanted), waitMs, sendOptions);
+  claim(
+    wanted: Wanted,
+    waitMs: number,
+    sendOptions: SendOptions,
+    explain: Wire<"Explain"> = "reasons",
+  ): Promise<Attempt[]> {
+    return this.#poll(new Claim(wanted), waitMs, sendOptions, explain);
+  }
+
+  /** Keeps the verdict on an empty claim, and warns of what is new in it. */
+  noteVerdict(verdict: Wire<"Verdict"> | undefined): void {
+    const { logger, queue } = this.link;
+    const previous = performance.now() - this.#verdictAtMs < SUSPENSION_MEMORY_MS ? this.verdict : undefined;
+    [this.verdict, this.#verdictAtMs] = [verdict, performance.now()];
+    if (!verdict) return;
+    for (const suspension of verdict.suspensions) {
+      if (!previous?.suspensions.includes(suspension)) logger.warn(`${queue} holds jobs back: ${suspension}`);
+    }
+    // A missing queue alone is no cause for a warning: workers often start before the first enqueue.
+    if (this.#warnedOfOtherQueues || verdict.otherQueues.length === 0) return;
+    this.#warnedOfOtherQueues = true;
+    logger.warn(`${queue} does not exist; did you mean ${verdict.otherQueues.join(" or ")}?`);
+  }
+
+  /** The queue's jobs by state, if they can be counted. */
+  async countJobs({ retry, scope }: SendOptions): Promise<Wire<"Verdict">["states"]> {
+    try {
+      const request = { ...get(`/queues/${this.link.queue}`), retry };
+      return (await this.link.sendUntraced<Wire<"QueueSummary">>(request, scope)).body.states;
+    } catch (error) {
+      return error instanceof ApiError && error.code === "not-found" ? {} : undefined;
+    }
   }
 
   /** Takes charge of claimed jobs. */
@@ -114,31 +135,25 @@ export class QueueWorker {
     if (held.size > 0) this.link.logger.warn(`${held.size} unsettled jobs will run again when their leases expire`);
   }
 
-  async #poll(claim: Claim<Wanted>, waitMs: number, sendOptions: SendOptions): Promise<Attempt[]> {
+  async #poll(
+    claim: Claim<Wanted>,
+    waitMs: number,
+    sendOptions: SendOptions,
+    explain?: Wire<"Explain">,
+  ): Promise<Attempt[]> {
     const body: Wire<"ClaimRequest"> = {
       robot: this.link.robot,
       ...this.#claimFields(claim),
       wait: `${Math.ceil(waitMs)}ms`,
+      explain,
       protocol: PROTOCOL,
     };
     const reply = await this.#claims
-      .post(`/queues/${this.link.queue}/claim`, JSON.stringify(body), claim, sendOptions)
+      .post<Wire<"Claimed"> | undefined>(`/queues/${this.link.queue}/claim`, JSON.stringify(body), claim, sendOptions)
       .catch(explainOlderServer("this worker"));
-    if (!reply.body) this.#noteEmptyClaim(reply.headers);
+    if (explain && reply.attempts.length === 0) this.noteVerdict(reply.body?.verdicts?.[0]);
     this.receive(reply.attempts);
     return reply.attempts;
-  }
-
-  #noteEmptyClaim(headers: NodeJS.Dict<string[]>): void {
-    const known = performance.now() - this.#emptyClaimAtMs < SUSPENSION_MEMORY_MS ? this.suspensions : [];
-    [this.emptyClaim, this.#emptyClaimAtMs] = [headers, performance.now()];
-    for (const suspension of this.suspensions) {
-      if (!known.includes(suspension)) this.link.logger.warn(`${this.link.queue} holds jobs back: ${suspension}`);
-    }
-    // A missing queue alone is no cause for a warning: workers often start before the first enqueue.
-    if (this.#warnedOfOtherQueues || this.otherQueues.length === 0) return;
-    this.#warnedOfOtherQueues = true;
-    this.link.logger.warn(`${this.link.queue} does not exist; did you mean ${this.otherQueues.join(" or ")}?`);
   }
 
   async #settle(

@@ -3,6 +3,7 @@
 import { bounded } from "../bounds.js";
 import { ActaError, explainOlderServer } from "../errors.js";
 import { messageOf } from "../thrown.js";
+import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
 import { Claim, Claims, PROTOCOL, type SendOptions } from "./claims.js";
@@ -32,6 +33,8 @@ type Entries = Wire<"QueueClaim">[];
 
 const SIGN_OFF_MS = 3500;
 const FAILURE_INTERVAL_MS = 1000;
+// How often an idle worker of several queues asks why they give nothing, to warn of suspensions. It costs a claim in each.
+const REASONS_INTERVAL_MS = 30_000;
 
 /** A backlog of such jobs must not keep the worker from its other queues. */
 function isStillUnreadable(attempt: Attempt): boolean {
@@ -44,6 +47,7 @@ export class QueueWorkers {
   readonly #order: Order<QueueWorker>;
   readonly #claims: Claims<Entries>;
   readonly #unregistered: Set<string>;
+  #reasonsDueAtMs = 0;
 
   constructor(
     readonly link: Link,
@@ -79,26 +83,31 @@ export class QueueWorkers {
     return this.all.every((other) => other === queueWorker || !other.leases.hasSuspect);
   }
 
-  /** Claims for this many slots from the first queue that has jobs, with a long poll of `waitMs`. */
-  async claim(slots: number, waitMs: number, sendOptions: SendOptions): Promise<Delivery | undefined> {
+  /**
+   * Claims for this many slots from the first queue that has jobs, with a long poll of `waitMs`. With `explain`, an empty
+   * claim leaves a verdict with each queue's worker. Without, it does so only as often as the warnings need.
+   */
+  async claim(
+    slots: number,
+    waitMs: number,
+    sendOptions: SendOptions,
+    explain?: Wire<"Explain">,
+  ): Promise<Delivery | undefined> {
     const order = this.#allowed();
     const [first] = order;
     if (!first) return undefined;
     if (order.length === 1)
-      return this.#note(order, first, await first.claim(first.wanted(slots), waitMs, sendOptions));
-    const entries = order.map((queueWorker) => ({ queue: queueWorker.link.queue, ...queueWorker.wanted(slots) }));
-    const { queueWorker = first, attempts } = await this.#pollAll(new Claim(entries), waitMs, sendOptions);
-    return this.#note(order, queueWorker, attempts);
-  }
+      return this.#note(order, first, await first.claim(first.wanted(slots), waitMs, sendOptions, explain));
 
-  /** The same without waiting, in a request for each queue. Only those tell why a queue has given nothing. */
-  async claimInTurn(slots: number, sendOptions: SendOptions): Promise<Delivery | undefined> {
-    const order = this.#allowed();
-    for (const queueWorker of order) {
-      const attempts = await queueWorker.claim(queueWorker.wanted(slots), 0, sendOptions);
-      if (attempts.length > 0) return this.#note(order, queueWorker, attempts);
+    if (performance.now() >= this.#reasonsDueAtMs) explain ??= "reasons";
+    const entries = order.map((queueWorker) => ({ queue: queueWorker.link.queue, ...queueWorker.wanted(slots) }));
+    const answer = await this.#pollAll(new Claim(entries), waitMs, sendOptions, explain);
+    const { queueWorker = first, attempts, verdicts } = answer;
+    if (explain && attempts.length === 0) {
+      this.#reasonsDueAtMs = performance.now() + REASONS_INTERVAL_MS;
+      for (const asked of order) asked.noteVerdict(verdicts?.find(({ queue }) => queue === asked.link.queue));
     }
-    return undefined;
+    return this.#note(order, queueWorker, attempts);
   }
 
   /** Claims more jobs for a batch. */
@@ -157,13 +166,14 @@ export class QueueWorkers {
     return delivery;
   }
 
-  async #pollAll(claim: Claim<Entries>, waitMs: number, sendOptions: SendOptions) {
+  async #pollAll(claim: Claim<Entries>, waitMs: number, sendOptions: SendOptions, explain?: Wire<"Explain">) {
     const { robot } = this.link;
     const fields: Wire<"QueuesClaimRequest"> = {
       robot,
       queues: claim.fields,
       lease: this.#options.lease,
       wait: `${Math.ceil(waitMs)}ms`,
+      explain,
       protocol: PROTOCOL,
     };
     const { body, attempts } = await this.#claims
@@ -173,7 +183,7 @@ export class QueueWorkers {
     if (body && !queueWorker)
       throw new ActaError(`the server sent jobs of ${body.queue}, which this worker does not serve`);
     queueWorker?.receive(attempts);
-    return { queueWorker, attempts };
+    return { queueWorker, attempts, verdicts: body?.verdicts };
   }
 
   async #releaseUnanswered(sendOptions: SendOptions): Promise<void> {

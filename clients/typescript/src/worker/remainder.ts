@@ -1,11 +1,7 @@
 // What a worker leaves in its queues when it finds nothing more to claim.
 
-import { ApiError } from "../errors.js";
-import { get } from "../http.js";
 import { dateOf, isFinished, type JobState } from "../job.js";
 import type { Wire } from "../wire.js";
-import type { SendOptions } from "./claims.js";
-import type { QueueWorker } from "./queue-worker.js";
 
 /** A queue at the time when a worker found nothing more to claim. Several queues are added up. */
 export interface Remainder {
@@ -28,28 +24,20 @@ export interface Remainder {
   suspensions: string[];
 }
 
-/** @internal */
-export async function readRemainder(
-  queueWorker: QueueWorker,
-  { retry, scope }: SendOptions,
-  reason?: string,
-): Promise<Remainder> {
-  const { link, emptyClaim, suspensions, otherQueues } = queueWorker;
-  let states: Record<string, number> | undefined;
-  try {
-    ({ states } = (
-      await link.sendUntraced<Wire<"QueueSummary">>({ ...get(`/queues/${link.queue}`), retry }, scope)
-    ).body);
-  } catch (error) {
-    if (error instanceof ApiError && error.code === "not-found") states = {};
-  }
+/**
+ * A claim that was answered with status 204 has no verdict.
+ *
+ * @internal
+ */
+export function remainderOf(verdict: Partial<Wire<"Verdict">> = {}): Remainder {
+  const { states, reason = "unknown", nextAt, limits = [], otherQueues = [], suspensions = [] } = verdict;
   return {
     states,
     unfinished:
       states && Object.entries(states).reduce((sum, [state, count]) => sum + (isFinished(state) ? 0 : count), 0),
-    reason: reason ?? emptyClaim["acta-reason"]?.[0] ?? "unknown",
-    nextAt: dateOf(emptyClaim["acta-next-at"]?.[0]),
-    limits: emptyClaim["acta-limit"] ?? [],
+    reason,
+    nextAt: dateOf(nextAt),
+    limits,
     otherQueues,
     suspensions,
   };
@@ -70,13 +58,6 @@ export function addUp(one: Remainder, other: Remainder): Remainder {
     otherQueues: [...one.otherQueues, ...other.otherQueues],
     suspensions: [...one.suspensions, ...other.suspensions],
   };
-}
-
-export function mayBeHeldBack({ states, reason, nextAt, limits, suspensions }: Remainder): boolean {
-  // The robot is paused.
-  if (suspensions.length > 0 && !nextAt) return false;
-  if (!states) return limits.length > 0;
-  return reason !== "queue-paused" && reason !== "other-names" && (states.ready ?? 0) > 0;
 }
 
 export function describe({ unfinished, reason, nextAt, limits, suspensions }: Remainder): string {
