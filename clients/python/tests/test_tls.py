@@ -1,6 +1,8 @@
+import asyncio
 import os
 import shutil
 import signal
+import ssl
 from contextlib import closing
 
 import pytest
@@ -31,6 +33,24 @@ def test_a_removed_ca_is_no_longer_trusted(tls_server, tmp_path_factory):
         shutil.copy(other.certificate, trusted)
         with pytest.raises(acta.ActaError, match="not trusted"):
             client.queue("q").enqueue()
+
+
+def test_an_async_client_names_an_untrusted_server(tls_server):
+    async def enqueue():
+        async with acta.AsyncClient(tls_server.url) as client:
+            await client.queue("q").enqueue()
+
+    with pytest.raises(acta.ActaError, match="not trusted"):
+        asyncio.run(enqueue())
+
+
+def test_the_callers_own_certificate_error_is_not_taken_for_the_servers(own_server):
+    own_server.close()
+    try:
+        raise ssl.SSLCertVerificationError
+    except ssl.SSLError:
+        with pytest.raises(acta.Unavailable):
+            acta.Client(own_server.url, retry_for=0).queue("q").enqueue()
 
 
 def test_a_half_written_ca_file_changes_nothing(tls_server, tmp_path, caplog):

@@ -8,8 +8,9 @@ from typing import Any
 import httpx
 
 from ._clock import monotonic
+from ._connections import UntrustedServer
 from ._endpoint import Endpoint
-from ._errors import ActaError, ApiError, BadAttachment, CallTimedOut, LeaseLost, QueueFull, Unavailable
+from ._errors import ActaError, ApiError, BadAttachment, CallTimedOut, LeaseLost, QueueFull, Unavailable, unknown_part
 from ._json import encode
 from ._logger import logger
 from ._request import MAX_PATIENCE, Request
@@ -154,9 +155,9 @@ def _is_success(response: httpx.Response) -> bool:
 def _error_of(outcome: httpx.Response | httpx.TransportError, host: str) -> Exception:
     if isinstance(outcome, httpx.LocalProtocolError):
         return ValueError(f"invalid request: {outcome}")
+    if isinstance(outcome, UntrustedServer):
+        return ActaError(f"{host} is not trusted ({outcome}); set SSL_CERT_FILE to its CA")
     if isinstance(outcome, httpx.TransportError):
-        if "CERTIFICATE_VERIFY_FAILED" in str(outcome):
-            return ActaError(f"{host} is not trusted ({outcome}); set SSL_CERT_FILE to its CA")
         return Unavailable(f"no response from `orchestrator serve` at {host}: {outcome!r}")
     if (status := outcome.status_code) == 407:
         return ApiError(
@@ -164,7 +165,7 @@ def _error_of(outcome: httpx.Response | httpx.TransportError, host: str) -> Exce
         )
     problem = outcome.json() if outcome.headers.get("content-type", "").startswith("application/problem+json") else {}
     detail = problem.get("detail", f"HTTP {status} from {host} is not an Acta response; check the URL")
-    if status == 409 and "does not match its digest" in detail:
+    if problem.get("cause") == "damaged-file":
         return BadAttachment(detail)
     if problem.get("code") == "queue-full":
         return QueueFull(detail)
@@ -176,6 +177,6 @@ def _error_of(outcome: httpx.Response | httpx.TransportError, host: str) -> Exce
         return unavailable
     if problem.get("code") == "lease-lost":
         return LeaseLost(detail)
-    if detail.startswith(("unknown field `metadata`", "unknown field `cost`")):
+    if unknown_part(detail) in ("metadata", "cost"):
         detail = "this option needs a newer server; upgrade `orchestrator`"
     return ApiError(detail, status, problem.get("code", "unexpected"), problem.get("field"))

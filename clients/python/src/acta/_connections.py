@@ -6,6 +6,7 @@ import asyncio
 import encodings.idna  # noqa: F401
 import os
 import socket
+import ssl
 import threading
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
@@ -85,6 +86,10 @@ class Connections:
         return pools[loop]
 
 
+class UntrustedServer(httpx.ConnectError):
+    """The server's certificate has failed verification."""
+
+
 class _LoopPool:
     def __init__(self, client: httpx.AsyncClient) -> None:
         self.client = client
@@ -93,8 +98,16 @@ class _LoopPool:
 
 def _without_frames(error: BaseException) -> BaseException:
     """The HTTP library's variables hold the token, and error reporters print variables."""
-    error.__context__ = None
-    return error.with_traceback(None)
+    is_untrusted = _is_untrusted(error)
+    error.__context__ = error.__cause__ = error.__traceback__ = None
+    return UntrustedServer(str(error)) if is_untrusted else error
+
+
+def _is_untrusted(error: BaseException) -> bool:
+    """httpcore keeps the socket's error as its argument. `__context__` may lead to one that the caller is handling."""
+    if not isinstance(error, httpx.TransportError) or error.__cause__ is None:
+        return False
+    return any(isinstance(argument, ssl.SSLCertVerificationError) for argument in error.__cause__.args)
 
 
 def _watch_stream(event: str, info: dict[str, Any]) -> None:

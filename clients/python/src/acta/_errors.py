@@ -1,6 +1,7 @@
 """Exceptions."""
 
 import builtins
+import re
 from collections.abc import Callable
 from functools import cache
 from typing import Any
@@ -175,10 +176,18 @@ def ungroup(error: BaseException) -> BaseException:
     return (failures or members)[0] if all(isinstance(member, BusinessException) for member in failures) else error
 
 
+def unknown_part(detail: str) -> str | None:
+    """The field that a server does not know, or "route". Released servers say so only in these words."""
+    if "no such route" in detail:
+        return "route"
+    match = re.search(r"unknown field `(\w+)`", detail)
+    return match[1] if match else None
+
+
 def is_from_older_server(error: ApiError) -> bool:
-    """Whether the server does not know the request at all. Released servers say so only in these words."""
-    # They take a new action of a robot for one of an operator.
-    return any(words in str(error) for words in ("no such route", "unknown field `protocol`", "unknown field `robot`"))
+    """Whether the server does not know the request at all."""
+    # Released servers take a new action of a robot for one of an operator, which has no `robot`.
+    return unknown_part(str(error)) in ("route", "protocol", "explain", "robot")
 
 
 def explain_missing_route(error: ApiError, feature: str) -> None:

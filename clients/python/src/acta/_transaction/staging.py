@@ -40,6 +40,7 @@ _PROBE = """SELECT CAST(json_build_array(
 _ENQUEUE = """SELECT CAST(json_agg(to_json(added) ORDER BY ordinality) AS text)
 FROM acta.enqueue_many(CAST(? AS text), CAST(CAST(? AS text) AS json)) WITH ORDINALITY added"""
 _WAKE = "SELECT CAST(acta.wake(CAST(? AS text)) AS text)"
+_MYSQL_NO_SUCH_TABLE = 1146
 
 
 class Staging:
@@ -82,7 +83,12 @@ class Staging:
 
     def is_missing_table(self, error: Exception) -> bool:
         """Whether this is SQLite's or MySQL's error for an absent outbox."""
-        return bool(re.search(rf"no such table: \S*{self.table}|{self.table}' doesn't exist", str(error)))
+        # SQLAlchemy and Django raise their own error from the driver's.
+        for raised in (error, error.__cause__):
+            if raised is not None and raised.args[:1] == (_MYSQL_NO_SUCH_TABLE,):
+                return f"{self.table}'" in str(raised.args[-1])
+        # SQLite has no code for it.
+        return bool(re.search(rf"no such table: \S*{self.table}", str(error)))
 
 
 def _as_in_sql(index: int, job: dict[str, Any], now: datetime) -> dict[str, Any]:
