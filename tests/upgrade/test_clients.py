@@ -34,6 +34,9 @@ CHANGED_PYTHON_TESTS = [
     # An unnamed sleep keeps its deadline whether the code has changed or not.
     "test_waits.py::test_an_unnamed_sleep_whose_constant_has_changed_counts_from_its_start",
     "test_waits.py::test_the_call_site_of_a_sleep_is_the_same_in_each_process",
+    # They drop the request for a queue's counts, or look for a header. An empty claim's verdict has replaced both.
+    "test_remainder.py::test_counts_that_cannot_be_read_are_not_taken_for_zero",
+    "test_queue_names.py::test_a_waiting_worker_warns_once_when_another_kind_appears",
     # Only a failed call shrinks a batch.
     "test_batches.py::test_a_job_that_ends_the_call_uses_no_attempt_of_the_others[sleep-scheduled]",
 ]

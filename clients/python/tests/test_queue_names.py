@@ -142,7 +142,7 @@ def test_a_waiting_worker_warns_once_when_another_kind_appears(gateway, gated, c
     try:
         eventually(lambda: gateway.seen("claim"))
         client.queue(f"jobs/{name}").enqueue()
-        eventually(lambda: sum("acta-other-queues" in claim.response.headers for claim in gateway.seen("claim")) > 1)
+        eventually(lambda: sum(f"jobs/{name}" in claim.response.text for claim in gateway.seen("claim")) > 1)
     finally:
         worker.stop()
     running.result(TIMEOUT)

@@ -1,3 +1,4 @@
+import json
 import logging
 import socket
 from datetime import datetime, timezone
@@ -26,6 +27,12 @@ def limit(operate, queue):
 def reports(caplog):
     caplog.set_level(logging.INFO, "acta")
     return lambda: [(line.levelname, line.message) for line in caplog.records if "nothing more" in line.message]
+
+
+def run_until_idle(queues, wait=0):
+    worker = acta.Worker(queues)
+    worker.handler(lambda _: None)
+    worker.run(wait=wait)
 
 
 def test_unfinished_items_are_a_warning(drain, queue, reports):
@@ -105,13 +112,59 @@ def test_a_run_that_is_cut_short_has_no_remainder(queue):
     assert queue.remainder is None
 
 
-def test_counts_that_cannot_be_read_are_not_taken_for_zero(gateway, queue, reports):
+@pytest.mark.parametrize("count", [1, 2])
+def test_counts_that_the_server_does_not_give_are_not_taken_for_zero(gateway, queue, plain, reports, count):
+    def drop_verdicts(exchange):
+        if exchange.operation == "claim":
+            exchange.response.status_code, exchange.response._content = 204, b""
+
     queue.enqueue(run_at=86400)
-    gateway.drops = lambda exchange: exchange.response.request.method == "GET"
-    gated = acta.Client(gateway.url, retry_for=0).queue(queue.name)
-    assert list(gated.items()) == []
-    assert [level for level, _ in reports()] == ["WARNING"]
-    assert (gated.remainder.unfinished, gated.remainder.reason) == (None, "deferred")
+    gateway.drops = drop_verdicts
+    queues = list(map(acta.Client(gateway.url).queue, [queue.name, plain.name][:count]))
+    run_until_idle(queues)
+    assert [level for level, _ in reports()] == ["WARNING"] * count
+    assert {(each.remainder.unfinished, each.remainder.reason) for each in queues} == {(None, "unknown")}
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_one_claim_ends_a_run(gateway, queue, plain, count):
+    queue.enqueue(run_at=86400)
+    queues = list(map(acta.Client(gateway.url).queue, [queue.name, plain.name][:count]))
+    run_until_idle(queues)
+    assert [operation for operation in gateway.operations if operation != "heartbeat"] == ["claim"]
+    assert [each.remainder.unfinished for each in queues] == [1, 0][:count]
+
+
+@pytest.mark.parametrize(("count", "usual"), [(1, "reasons"), (2, None)])
+def test_only_the_last_polls_ask_for_the_remainder(gateway, queue, plain, monkeypatch, count, usual):
+    def note_explain(piece, _):
+        if "protocol" in (body := json.loads(piece)):
+            asked.append(body.get("explain"))
+        return piece
+
+    asked, gateway.on_sent = [], note_explain
+    # Each poll takes 4 seconds, so the third ends after the deadline.
+    monkeypatch.setattr("acta._worker.claims.LONG_POLL", 0.01)
+    monkeypatch.setattr("acta._worker.claims.monotonic", lambda: len(asked) * 4)
+    run_until_idle(list(map(acta.Client(gateway.url).queue, [queue.name, plain.name][:count])), wait=10)
+    assert asked == ["reasons", usual, usual, "remainder"]
+
+
+def test_a_claim_that_stopped_early_does_not_end_a_run(drain, gateway, gated, queue):
+    def stop_early():
+        response = gateway.seen("claim")[0].response
+        response._content = response.content.replace(b'"finish"', b'"claim"')
+        queue.enqueue()
+
+    gateway.on_first("claim", stop_early)
+    assert drain(gated, wait_for_limits=False)().states == {"succeeded": 1}
+
+
+def test_a_limit_of_a_later_queue_does_not_end_a_run(queue, plain, limit):
+    queue.enqueue_many([{}] * 2)
+    limit(rate="1/1s")
+    run_until_idle([plain, queue])
+    assert queue.remainder.states == {"succeeded": 2}
 
 
 def test_a_paused_robot_warns_once_and_waits_for_no_limit(drain, queue, operate, limit, reports, caplog):

@@ -219,7 +219,7 @@ class Driver:
 def _next_calls(handlers: Handlers, queue_workers: QueueWorkers) -> Generator[Call, None, None]:
     """The calls that one claim leads to. A batch takes the jobs that are due, without waiting for more."""
     batches, has_yielded = Batches(handlers, queue_workers), False
-    while not has_yielded and (calls := deque(batches.group(queue_workers.claim_or_explain(1, 0)))):
+    while not has_yielded and (calls := deque(batches.group(queue_workers.claim(1, 0, lambda: False, "reasons")))):
         while calls:
             if (call := calls.popleft()).handler.size:
                 batches.fill(call, 0, lambda: False, calls.extend)
@@ -230,12 +230,8 @@ def _next_calls(handlers: Handlers, queue_workers: QueueWorkers) -> Generator[Ca
 
 
 def _next_due(robots: _Robots, now: datetime, next_tick: datetime | None) -> datetime | None:
-    headers = (
-        queue_worker.empty_claim.get("acta-next-at")
-        for _, queue_workers in robots
-        for queue_worker in queue_workers.queues
-    )
-    times = [next_tick, *(parse_time(header) for header in headers if header)]
+    verdicts = [queue_worker.take_verdict() for _, queue_workers in robots for queue_worker in queue_workers.queues]
+    times = [next_tick, *(verdict.next_at for verdict in verdicts)]
     return min((time for time in times if time and time > now), default=None)
 
 

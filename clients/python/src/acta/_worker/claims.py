@@ -12,12 +12,13 @@ import httpx
 
 from .._clock import monotonic
 from .._errors import Unavailable
+from .verdict import Explain
 
 T = TypeVar("T")
 
 # Windows cannot interrupt a blocked read, so the length of a long poll bounds the time that a shutdown takes.
 LONG_POLL = 2.0
-# A run whose wait is over ends once it has passed one job over this often, without finding any that it can run.
+# A run whose wait is over gives up on a queue once it has passed one job over this often, and found none to run.
 _MAX_PASSES = 20
 
 
@@ -30,8 +31,11 @@ class Claim:
         self.count = count
         self.headers = {"Idempotency-Key": uuid.uuid4().hex, "Acta-Reports-Timeouts": "true"}
         self.retry_while = retry_while
-        # The ids of the jobs that it took and this robot cannot run. Others may be ready behind those.
-        self.passed_over: list[str] = []
+        self.explain: Explain | None = None
+        # The queue's path and the id of each job that it took and this robot cannot run. Others may be ready behind.
+        self.passed_over: list[tuple[str, str]] = []
+        # The paths of the queues from which it wants a verdict, but no job.
+        self.given_up: set[str] = set()
         self._first_sent = monotonic()
         self._repeated = False
 
@@ -56,25 +60,32 @@ def poll(
     wait: float,
     retry_for: float,
     stopped: Callable[[], bool],
+    explain: Explain | None,
 ) -> list[T]:
-    """Send long polls until one has items. Returns none at an empty claim after `wait` seconds, or once `stopped`."""
+    """Send long polls until one has items. Returns none at an empty claim after `wait` seconds, or once `stopped`.
+
+    `explain` is for the polls that may be the last.
+    """
     deadline, answered_at = monotonic() + wait, 0.0
-    passes: Counter[str] = Counter()
+    passes: Counter[tuple[str, str]] = Counter()
 
     def should_retry() -> bool:
         return not stopped() and monotonic() < max(deadline, answered_at) + retry_for
 
     while not stopped():
+        time_left = max(deadline - monotonic(), 0)
         claim = Claim(count, should_retry)
-        poll_wait = min(max(deadline - monotonic(), 0), LONG_POLL)
+        claim.explain = explain if time_left <= LONG_POLL else None
+        claim.given_up = {path for (path, _), times in passes.items() if times >= _MAX_PASSES}
         try:
-            if items := send(claim, poll_wait):
+            if items := send(claim, min(time_left, LONG_POLL)):
                 return items
         except Unavailable:
             if not stopped():
                 raise
         if (answered_at := monotonic()) >= deadline:
             passes.update(claim.passed_over)
-            if not claim.passed_over or any(passes[job] >= _MAX_PASSES for job in claim.passed_over):
+            # A delayed poll may pass the deadline without having asked for verdicts.
+            if time_left <= LONG_POLL and not claim.passed_over:
                 break
     return []

@@ -29,6 +29,7 @@ from .claims import Claim, poll
 from .outcome import REFUSED_CODE, RELEASE, STOPPED, Outcome, failure, for_older_server, give_back
 from .shutdown import Shutdown
 from .undecryptable import decrypt_claimed
+from .verdict import Explain, Verdict
 
 T = TypeVar("T")
 
@@ -77,11 +78,10 @@ class QueueWorker:
         # The handlers that the worker has abandoned, and that have not returned.
         self.stuck_handlers = 0
         self._may_be_listed_as_stuck = False
-        # The headers of the latest empty claim.
-        self.empty_claim = httpx.Headers()
-        self._empty_claim_at = 0.0
-        # Whether the latest claim took items that this robot cannot run.
-        self.has_passed_over = False
+        self._verdict = Verdict()
+        # Those of the latest verdict, and its time.
+        self._suspensions: tuple[str, ...] = ()
+        self._verdict_at = 0.0
         # When a claim last took only such items, all of which had been passed over before.
         self.fruitless_at = 0.0
         self._obstacle = obstacle
@@ -111,16 +111,6 @@ class QueueWorker:
         self._sign_on()
 
     @property
-    def other_queues(self) -> tuple[str, ...]:
-        """If the latest empty claim found no queue: the queues of other kinds that have its name."""
-        return tuple(self.empty_claim.get_list("acta-other-queues", split_commas=True))
-
-    @property
-    def suspensions(self) -> tuple[str, ...]:
-        """The pauses and suspensions that held the latest empty claim back."""
-        return tuple(self.empty_claim.get_list("acta-suspended"))
-
-    @property
     def holds_suspect(self) -> bool:
         return any(attempt.must_run_alone() for attempt in self._suspects.copy())
 
@@ -147,12 +137,45 @@ class QueueWorker:
         options.setdefault("retry_while", lambda: not self.is_closed)
         return self.http.send("POST", path, {"robot": self.robot, **body}, **options)
 
-    def claim(self, count: int, wait: float, stopped: Callable[[], bool] = lambda: False) -> list[Attempt]:
+    def claim(self, count: int, wait: float, stopped: Callable[[], bool], explain: Explain) -> list[Attempt]:
         """Claim up to `count` items. Returns none after `wait` seconds, or once `stopped`."""
-        return poll(self.claim_once, count, wait, self.http.retry_for, partial(self.has_ended, stopped))
+        return poll(self.poll_once, count, wait, self.http.retry_for, partial(self.has_ended, stopped), explain)
 
-    def claim_once(self, claim: Claim, wait: float) -> list[Attempt]:
-        return self._send_claim("claim", {**self._fields_of(claim), **fields({"wait": wait})}, claim)[1]
+    def poll_once(self, claim: Claim, wait: float) -> list[Attempt]:
+        """It asks at least for the reasons, to warn of a misspelt queue or a suspension."""
+        body = {**self._fields_of(claim), **fields({"wait": wait}), "explain": claim.explain or "reasons"}
+        reply, attempts = self._send_claim("claim", body, claim)
+        for verdict in reply.get("verdicts", []):
+            self.note_verdict(claim, Verdict.parse(verdict))
+        return attempts
+
+    def claim_once(self, claim: Claim, **options: Any) -> list[Attempt]:
+        """Without a wait or a verdict."""
+        return self._send_claim("claim", self._fields_of(claim), claim, **options)[1]
+
+    def names_for(self, claim: Claim) -> list[str] | None:
+        """No job matches an empty list."""
+        return [] if self.path in claim.given_up else claim.names or self.names
+
+    def note_verdict(self, claim: Claim, verdict: Verdict) -> None:
+        if self.path in claim.given_up:
+            self._verdict = Verdict("undecryptable", states=verdict.states)
+            return
+        known = self._suspensions if monotonic() - self._verdict_at < _SUSPENSION_MEMORY else ()
+        self._verdict, self._suspensions, self._verdict_at = verdict, verdict.suspensions, monotonic()
+        queue = self.path.removeprefix("/queues/")
+        for suspension in verdict.suspensions:
+            if suspension not in known:
+                logger.warning("%s holds jobs back: %s", queue, suspension)
+        # A missing queue alone is no cause for a warning: robots often start before the first enqueue.
+        if verdict.other_queues and not self._warned_of_other_queues:
+            self._warned_of_other_queues = True
+            logger.warning("%s does not exist; %s", queue, suggest(verdict.other_queues))
+
+    def take_verdict(self) -> Verdict:
+        """The latest one, only once, so that it cannot stand for a later claim that got none."""
+        verdict, self._verdict = self._verdict, Verdict()
+        return verdict
 
     def post_claim(self, path: str, body: dict[str, Any], claim: Claim, **options: Any) -> httpx.Response:
         if path.endswith("/claim"):
@@ -174,9 +197,8 @@ class QueueWorker:
             self._screen(attempt)
         runnable = [attempt for attempt in attempts if not attempt.outcome]
         passed_over = [attempt for attempt in attempts if attempt.outcome]
-        self.has_passed_over = bool(passed_over)
         if passed_over:
-            claim.passed_over += [attempt.id for attempt in passed_over]
+            claim.passed_over += [(self.path, attempt.id) for attempt in passed_over]
             if not runnable and all(map(_was_passed_over, passed_over)):
                 self.fruitless_at = monotonic()
             self.settle(passed_over)
@@ -260,7 +282,7 @@ class QueueWorker:
                 self.settle(attempts)
             for claim in self._unanswered.copy():
                 # The server keeps a keyed claim's items after a disconnect. Only a repeat tells which they are.
-                self._send_claim("claim", self._fields_of(claim), claim, timeout=RECOVERY_TIMEOUT)
+                self.claim_once(claim, timeout=RECOVERY_TIMEOUT)
             self._thread.join()
             if self._reporter:
                 self._reporter.join()
@@ -300,7 +322,7 @@ class QueueWorker:
         return {**self._worker, "stopped": self.is_closed}
 
     def _fields_of(self, claim: Claim) -> dict[str, Any]:
-        return {"count": claim.count, "names": claim.names or self.names, **self.lease}
+        return {"count": claim.count, "names": self.names_for(claim), **self.lease}
 
     def _settle(self, attempts: list[Attempt], count: int, **options: Any) -> list[Attempt]:
         claim = Claim(count, lambda: not self.is_closed) if count else None
@@ -328,26 +350,8 @@ class QueueWorker:
             if error.status < 500:
                 self._unanswered.discard(claim)
             raise
-        if response.status_code == 204:
-            reply = {}
-            self._note_empty_claim(response.headers)
-        else:
-            reply = response.json()
+        reply = response.json() if response.status_code != 204 else {}
         return reply, self.accept(claim, reply, response)
-
-    def _note_empty_claim(self, headers: httpx.Headers) -> None:
-        known = self.suspensions if monotonic() - self._empty_claim_at < _SUSPENSION_MEMORY else ()
-        self.empty_claim, self._empty_claim_at = headers, monotonic()
-        for suspension in self.suspensions:
-            if suspension not in known:
-                logger.warning("%s holds jobs back: %s", self.path.removeprefix("/queues/"), suspension)
-        self._warn_of_other_queues()
-
-    def _warn_of_other_queues(self) -> None:
-        """A missing queue alone is no cause for a warning: robots often start before the first enqueue."""
-        if (others := self.other_queues) and not self._warned_of_other_queues:
-            self._warned_of_other_queues = True
-            logger.warning("%s does not exist; %s", self.path.removeprefix("/queues/"), suggest(others))
 
     def _track(self, claim: Claim, attempts: list[Attempt]) -> list[Attempt]:
         """Keep the items' leases alive, or release the items if the queue worker has closed."""

@@ -18,8 +18,9 @@ from .order import Order
 from .queue_worker import RECOVERY_TIMEOUT, QueueWorker, queue_worker_of
 from .served import FAILURE_SUFFIX
 from .shutdown import join_until
+from .verdict import Explain, Verdict
 
-# How often an idle worker asks each queue why it is empty, to warn of a misspelt queue or a suspension.
+# How often an idle worker asks why its queues are empty, to warn of a misspelt queue or a suspension.
 _EXPLAIN_INTERVAL = 30.0
 
 Stopped = Callable[[], bool]
@@ -64,7 +65,7 @@ class QueueWorkers:
         """Only a repeat tells which jobs a claim has taken. A closed queue worker releases them."""
         with suppress(ActaError, RuntimeError):
             for claim, order in self._unanswered.copy().items():
-                self._claim_first(order, claim, 0, timeout=RECOVERY_TIMEOUT)
+                self._claim_first(order, claim, {}, timeout=RECOVERY_TIMEOUT)
 
     def register_failures(self, retry_while: Callable[[], bool]) -> None:
         """Have the ledger keep final failures for the on-failure handlers."""
@@ -77,21 +78,16 @@ class QueueWorkers:
                 raise
             self._unregistered.pop()
 
-    def claim(self, count: int, wait: float, stopped: Stopped = lambda: False) -> list[Attempt]:
+    def claim(self, count: int, wait: float, stopped: Stopped, explain: Explain | None = None) -> list[Attempt]:
         """Like `QueueWorker.claim`, from the first queue that has jobs."""
-        return self._poll(self._claim, count, wait, stopped)
-
-    def claim_or_explain(self, count: int, wait: float, stopped: Stopped = lambda: False) -> list[Attempt]:
-        """If there are no jobs, each queue worker's `empty_claim` then says why."""
-        if (attempts := self.claim(count, wait, stopped)) or len(self.queues) == 1:
-            return attempts
-        return self._poll(lambda claim, _: self._claim_each(claim), count, 0, stopped)
+        first = self._first
+        return poll(self._claim, count, wait, first.http.retry_for, partial(first.has_ended, stopped), explain)
 
     def claim_more(self, queue_worker: QueueWorker, name: str, count: int, stopped: Stopped) -> list[Attempt]:
         """For a batch. It waits out an outage, but not for jobs."""
         if queue_worker in self._allowed():
             with suppress(Unavailable):
-                return self._count(queue_worker.claim_once(Claim(count, lambda: not stopped(), [name]), 0))
+                return self._count(queue_worker.claim_once(Claim(count, lambda: not stopped(), [name])))
         return []
 
     def settle(self, attempts: list[Attempt], claim: int) -> list[Attempt]:
@@ -104,12 +100,6 @@ class QueueWorkers:
             if queue_worker is not first:
                 queue_worker.settle(wave)
         return self._count(first.settle(waves[first], claim)) if first in waves else []
-
-    def _poll(
-        self, send: Callable[[Claim, float], list[Attempt]], count: int, wait: float, stopped: Stopped
-    ) -> list[Attempt]:
-        first = self._first
-        return poll(send, count, wait, first.http.retry_for, partial(first.has_ended, stopped))
 
     def _allowed(self) -> list[QueueWorker]:
         """A job that keeps losing its lease may be what crashes the worker, so other queues' jobs stay away from it."""
@@ -134,25 +124,22 @@ class QueueWorkers:
     def _claim(self, claim: Claim, wait: float) -> list[Attempt]:
         self.register_failures(claim.retry_while)
         if len(order := self._allowed()) == 1:
-            return self._count(order[0].claim_once(claim, wait))
-        if attempts := self._claim_first(order, claim, wait):
+            return self._count(order[0].poll_once(claim, wait))
+        explain = claim.explain or ("reasons" if wait and monotonic() >= self._explain_at else None)
+        if attempts := self._claim_first(order, claim, fields({"wait": wait, "explain": explain})):
             return self._count(attempts, order[: order.index(queue_worker_of(attempts[0]))])
         self._order.note_empty(order)
-        return self._claim_each(claim) if wait and monotonic() >= self._explain_at else []
-
-    def _claim_each(self, like: Claim) -> list[Attempt]:
-        self._explain_at, order = monotonic() + _EXPLAIN_INTERVAL, self._allowed()
-        for index, queue_worker in enumerate(order):
-            claim = Claim(like.count, like.retry_while)
-            if attempts := queue_worker.claim_once(claim, 0):
-                return self._count(attempts, order[:index])
-            like.passed_over += claim.passed_over
         return []
 
-    def _claim_first(self, order: list[QueueWorker], claim: Claim, wait: float, **options: Any) -> list[Attempt]:
+    def _claim_first(
+        self, order: list[QueueWorker], claim: Claim, poll_fields: dict[str, Any], **options: Any
+    ) -> list[Attempt]:
         by_name = {self.queues[queue_worker].name: queue_worker for queue_worker in order}
-        entries = [fields({"queue": name, "names": each.names, "count": claim.count}) for name, each in by_name.items()]
-        body = {"queues": entries, **self._first.lease, **fields({"wait": wait})}
+        entries = [
+            fields({"queue": name, "names": queue_worker.names_for(claim), "count": claim.count})
+            for name, queue_worker in by_name.items()
+        ]
+        body = {"queues": entries, **self._first.lease, **poll_fields}
         self._unanswered[claim] = order
         try:
             response = self._first.post_claim("/claim", body, claim, **options)
@@ -160,9 +147,12 @@ class QueueWorkers:
             if error.status < 500:
                 self._unanswered.pop(claim, None)
             raise
-        reply = response.json() if response.status_code != 204 else None
+        reply = response.json() if response.status_code != 204 else {}
         attempts = by_name[reply["queue"]].accept(claim, reply, response) if reply else []
         self._unanswered.pop(claim, None)
+        for verdict in reply.get("verdicts", []):
+            by_name[verdict["queue"]].note_verdict(claim, Verdict.parse(verdict))
+            self._explain_at = monotonic() + _EXPLAIN_INTERVAL
         return attempts
 
 

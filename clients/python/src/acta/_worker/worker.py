@@ -290,7 +290,7 @@ class Worker:
                 shutdown.add_worker()
                 batches = Batches(self._handlers, queue_workers)
                 pool = Pool(queue_workers, batches, shutdown, self._concurrency, self._prefetch, health)
-                intake = Intake(queue_workers.queues, queue_workers.claim_or_explain, wait, wait_for_limits)
+                intake = Intake(queue_workers.queues, queue_workers.claim, wait, wait_for_limits)
                 pool.run(self._runner(pool, loop), intake, self._grace)
             finally:
                 shutdown.remove_worker()
