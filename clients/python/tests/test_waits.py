@@ -437,3 +437,15 @@ def test_a_negative_duration_of_a_new_wait_is_refused_in_a_later_run(app, wait):
     app.start(lambda item: [item.sleep(HOUR, step="first"), wait(item, -5, step="second")])
     with pytest.raises(ValueError, match="non-negative"):
         app.finish()
+
+
+def test_a_negative_unnamed_sleep_is_refused_in_a_later_run_only_if_it_is_new(app):
+    def sleep_twice(item):
+        item.sleep(HOUR if item.fence == 1 else -5)
+        item.step("woken", int)
+        item.sleep(-5)
+
+    app.start(sleep_twice)
+    with pytest.raises(ValueError, match="non-negative"):
+        app.finish()
+    assert "woken" in app.steps

@@ -9,6 +9,8 @@ from typing import Any, NamedTuple
 from typing_extensions import Self
 
 SPAWN_PREFIX = "acta.spawn:"
+# The first deadline of the unnamed sleep whose number follows.
+SLEEP_PREFIX = "sleep:"
 # Marks a step whose function is not async but returned an awaitable, as `lambda: fetch()` does. A later run does not
 # call the function, and so has no other way to know that its caller will await the result.
 AWAITED_PREFIX = "acta.await:"

@@ -11,10 +11,10 @@ from ..._wire import job_path
 from ..attempt import Attempt
 from ..outcome import REFUSED_CODE, postponed
 from ..undecryptable import decrypt
-from .history import AWAITED_PREFIX, ENTRY_PREFIX, SPAWN_PREFIX
+from .history import AWAITED_PREFIX, ENTRY_PREFIX, SLEEP_PREFIX, SPAWN_PREFIX
 from .step_values import freeze, thaw
 
-_RESERVED = ("sleep:", ENTRY_PREFIX, SPAWN_PREFIX, "acta.children:", AWAITED_PREFIX, "acta.wait:", "acta.patch:")
+_RESERVED = (SLEEP_PREFIX, ENTRY_PREFIX, SPAWN_PREFIX, "acta.children:", AWAITED_PREFIX, "acta.wait:", "acta.patch:")
 _MAX_NAME_BYTES = 200
 
 

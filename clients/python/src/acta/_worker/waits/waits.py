@@ -17,7 +17,7 @@ from ..._wire import DURATION_RULE, FOREVER, NAME_RULE, Duration, is_name, secon
 from ..._workflow import ChildCounts
 from ..attempt import Attempt
 from . import steps
-from .history import short
+from .history import SLEEP_PREFIX, short
 
 T = TypeVar("T")
 
@@ -38,6 +38,8 @@ class Wait(ABC, Generic[T]):
         count = history.count(*self._identity)
         outside = history.count(kind, signal, step or "", "", by=0) if branch.within else 0
         self._call = {"name": step, "within": branch.steps, "count": count, "outside": outside, "after": branch.anchor}
+        # An unnamed sleep inside a step shares the number of the next one outside.
+        self._number = outside + 1 if branch.within else count
         self._signal = signal
         self._known_as = f"{kind}:{count}:{_known_id(signal, step, branch.within)}"
 
@@ -96,7 +98,7 @@ class Wait(ABC, Generic[T]):
 
     @property
     def _is_new(self) -> bool:
-        """Whether no earlier run has come to it. For an unnamed wait, only the server could tell."""
+        """Whether no earlier run has come to it. For an unnamed signal wait, only the server could tell."""
         return self._known_as not in self._history.known if self._name else not self._history.earlier
 
     def _is_at(self, place: dict[str, Any]) -> bool:
@@ -123,6 +125,10 @@ class Sleep(Wait[None]):
 
     def result(self) -> None:
         pass
+
+    @property
+    def _is_new(self) -> bool:
+        return super()._is_new if self._name else f"{SLEEP_PREFIX}{self._number}" not in self._history.earlier
 
     def _is_at(self, place: dict[str, Any]) -> bool:
         return super()._is_at(place) or place["ms"] == self._until
