@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use acta_core::{Namespace, Result};
+use acta_core::internal::{join_config, sharing};
+use acta_core::{Namespace, QueueConfig, QueueSettings, Result, Span};
 use tokio_postgres::Row;
 
-use super::PostgresStore;
 use super::codec::get;
 use super::connection::capacity::Call;
 use super::session::{params, statement};
+use super::{PostgresStore, admin};
 use crate::internal::batcher::{Batcher, share_out};
 
 /// The keys of the waiting calls, by their statement and its scope.
@@ -41,6 +42,19 @@ impl PostgresStore {
     pub(super) async fn look_up_one(&self, call: Call, sql: &'static str, scope: &str, key: String) -> Result<Row> {
         let row = self.look_up(call, sql, scope, vec![key]).await?.pop();
         row.ok_or_else(|| self.db.unreadable("a query result", "has no row"))
+    }
+
+    pub(super) async fn config_of(&self, namespace: Namespace) -> Result<QueueConfig> {
+        let row = self.look_up_one(Call::Other, statement!("configs"), "", namespace.to_string()).await?;
+        let span = |column| get::<Option<i64>>(&row, column).map(|millis| millis.map(Span::from_millis));
+        let policy = serde_json::from_str(get(&row, 2)?).map_err(|error| self.db.unreadable("policy", error))?;
+        let (config, is_same_case) =
+            (join_config(&QueueSettings { lease: span(0)?, retention: span(1)? }, policy), get(&row, 3)?);
+        if is_same_case && sharing::owners(&config).next().is_none() {
+            return Ok(config);
+        }
+        // A shared limit is read from another queue, in the same snapshot.
+        self.read(move |session| admin::config(session, &namespace)).await
     }
 
     pub(super) async fn existing_among(&self, queues: &[Namespace]) -> Result<Vec<bool>> {

@@ -383,7 +383,7 @@ impl Store for PostgresStore {
     }
 
     async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {
-        self.read(move |session| admin::config(session, &namespace)).await
+        self.config_of(namespace).await
     }
 
     async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {

@@ -72,7 +72,10 @@ async fn pass(ledger: &Ledger, only: Option<&[Namespace]>, mut purges: bool) -> 
             }
         }
         if delivers {
-            let queues = only.map_or(vec![None], |queues| queues.iter().map(Some).collect());
+            let queues = match only {
+                Some(own) => ledger.with_pending_failures(&Vec::from_iter(own)).await?.into_iter().map(Some).collect(),
+                None => vec![None],
+            };
             for queue in queues {
                 ledger.deliver_failures(queue, RECOVERY_INTERVAL).await.unwrap_or_else(&mut note);
             }

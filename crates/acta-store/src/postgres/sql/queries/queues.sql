@@ -39,6 +39,12 @@ SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces WHERE lower
 SELECT coalesce((SELECT true FROM acta.namespaces n WHERE n.path = q.path COLLATE "C"), false)
 FROM unnest($1) WITH ORDINALITY q (path, nth) ORDER BY q.nth
 
+-- name: configs
+SELECT n.lease_ms, n.retention_ms, coalesce(n.policy::text, '{}'), coalesce(n.path = q.path, true)
+FROM unnest($1) WITH ORDINALITY q (path, nth)
+LEFT JOIN LATERAL (SELECT * FROM acta.namespaces o WHERE lower(o.path) = lower(q.path COLLATE "C") LIMIT 1) n ON true
+ORDER BY q.nth
+
 -- name: context
 -- A queue, with what else most rules read.
 SELECT n.ns, n.path, n.lease_ms, n.retention_ms, n.paused, n.policy::text, acta._now(NULL), g.format, g.oldest_format
