@@ -1,5 +1,7 @@
 //! The Rust side of the scenarios. It opens the server's ledger itself. app.py offers the same commands and jobs.
 
+mod relay;
+
 use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
@@ -9,8 +11,9 @@ use acta::{Context, Job, JobError, Json, Ledger, Worker};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use self::relay::{record, relay};
+
 const LARGE: u128 = (1 << 64) + 1;
-const HOUR: Duration = Duration::from_hours(1);
 
 macro_rules! jobs {
     ($($type:ident($payload:ty) = $name:literal in $queue:literal,)*) => {$(
@@ -32,7 +35,6 @@ jobs! {
     UnsavableJob(Value) = "unsavable" in "jobs/q",
     Square(i64) = "square" in "plain/q",
     Sum(Vec<i64>) = "sum" in "plain/q",
-    Relay(Value) = "relay" in "plain/q",
     Recover(Value) = "recover" in "plain/q",
     Stamp(Value) = "stamp" in "plain/q",
     Report(Value) = "report" in "plain/q",
@@ -49,10 +51,6 @@ struct Options {
 struct Echoed {
     payload: Json,
     by: &'static str,
-}
-
-fn record(event: &str) -> std::io::Result<()> {
-    std::fs::File::options().create(true).append(true).open("events")?.write_all(format!("{event}\n").as_bytes())
 }
 
 /// Records that a handler was dropped, or has given up, before it was let go.
@@ -103,21 +101,6 @@ async fn sum(Sum(numbers): Sum, context: Context) -> Result<Value, JobError> {
         }
     }
     Ok(json!({ "sum": sum, "failed": children.counts().failed }))
-}
-
-#[expect(deprecated, reason = "unnamed waits must be the same in every language")]
-async fn relay(_: Relay, context: Context) -> Result<Value, JobError> {
-    // As if a deploy had added this call after the first run.
-    let passed = context.fence() > 1 && context.patched("passed").await?;
-    context.named("rest").sleep(HOUR).await?;
-    let (ahead, mut votes) = (context.patched("ahead").await?, Vec::<Option<Value>>::new());
-    for name in ["first", "second"] {
-        votes.push(context.named(name).wait_signal("vote", None).await?);
-    }
-    context.step("count", async || Ok(record("counted").map(|()| 0)?)).await?;
-    context.sleep(HOUR).await?;
-    votes.push(context.wait_signal("vote", None).await?);
-    Ok(json!({ "patched": [passed, ahead], "votes": votes }))
 }
 
 async fn recover(_: Recover, context: Context) -> Result<bool, JobError> {
