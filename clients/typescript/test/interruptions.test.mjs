@@ -236,6 +236,15 @@ describe("a worker's process", { concurrency: 3 }, () => {
     });
   }
 
+  test("a neighbour that is not retryable does not run again after a blocked event loop", FULL, async (context) => {
+    const { client, queue } = fixture(server);
+    const neighbour = { name: "neighbour", ...SHORT, retryable: false };
+    const [added] = await queue.enqueueMany([neighbour, { name: "block-later", payload: PAST_SHORT_MS, ...SHORT }]);
+    startWorker(context, server, queue, { concurrency: 2 });
+    await client.result(added).catch(() => {});
+    assert.equal((await client.job(added.id)).raw.fence, 1);
+  });
+
   for (const [cause, item] of Object.entries({ "a timeout": SHORT, "the worker's death": LONG })) {
     test(`${cause} ends the detached descendants of an isolated handler`, FULL, async (context) => {
       if (process.platform !== "linux") return context.skip("needs /proc");

@@ -138,7 +138,8 @@ export class Attempt {
   conclude(outcome: Outcome, error?: unknown): void {
     if (this.timeoutAtMs !== undefined) noteProgress();
     if (this.outcome) return;
-    this.outcome = outcome.isTimeout && this.excuse ? givenBack(this.excuse) : outcome;
+    // The handler may have done its work, so a job that must not run twice fails all the same.
+    this.outcome = outcome.isTimeout && this.excuse && this.raw.retryable ? givenBack(this.excuse) : outcome;
     this.error = error;
   }
 
