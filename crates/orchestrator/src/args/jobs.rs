@@ -10,7 +10,7 @@ use super::{AddArgs, QueueArgs};
 pub(crate) enum JobsCommand {
     /// Add a job and print its id
     #[command(after_help = "Example:
-  orchestrator jobs add --queue jobs/mail --job-name welcome --payload '{\"user\": 17}' --key user-17 --unique")]
+  orchestrator jobs add --queue plain/mail --job-name welcome --payload '{\"user\": 17}' --key user-17 --unique")]
     #[command(mut_args = hiding(&["from", "Reading files"]))]
     Add(Box<AddArgs>),
     /// Add a job for each row of a file, all or none, and print their ids
@@ -48,7 +48,7 @@ pub(crate) enum JobsCommand {
     Children(ChildrenArgs),
     /// Count the unfinished jobs that need the old code of a patch
     #[command(after_help = "Example:
-  orchestrator jobs patch second-reminder --queue jobs/trials --job-name trial")]
+  orchestrator jobs patch second-reminder --queue plain/trials --job-name trial")]
     Patch(PatchArgs),
     /// Restart the failed jobs of a job's workflow and those that they cancelled; successes and saved steps stay
     Retry(RetryArgs),

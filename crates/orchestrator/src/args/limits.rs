@@ -9,9 +9,9 @@ use super::{QueueArgs, WhyArgs};
 pub(crate) enum LimitsCommand {
     /// Add or replace a limit; it also applies to jobs already queued
     #[command(after_help = "Examples:
-  orchestrator limits set per-tenant --queue jobs/reports --by /tenant --concurrency 2
-  orchestrator limits set api --queue jobs/mail --rate 100/1m
-  orchestrator limits set crm --queue jobs/sync --share-with jobs/export --window 10/1s --window 5000/1d")]
+  orchestrator limits set per-tenant --queue plain/reports --by /tenant --concurrency 2
+  orchestrator limits set api --queue plain/mail --rate 100/1m
+  orchestrator limits set crm --queue plain/sync --share-with plain/export --window 10/1s --window 5000/1d")]
     Set {
         #[command(flatten)]
         limit: LimitArgs,

@@ -28,11 +28,11 @@ pub(crate) enum QueuesCommand {
     #[command(after_help = "Example:
   orchestrator queues set transactions/invoices --max-attempts 5 --backoff 1s..5m")]
     Set(Box<QueueSetArgs>),
-    /// Delete a queue with its finished jobs, keys, logs and stored schedules
+    /// Delete a queue with its finished jobs, keys, logs, stored schedules and on-failure queue
     Delete {
         #[command(flatten)]
         target: QueueWhyArgs,
-        /// Delete unfinished jobs too
+        /// Also if it has unfinished jobs, or jobs on which other queues depend
         #[arg(long)]
         force: bool,
         /// Do not ask for confirmation on a terminal
