@@ -92,3 +92,18 @@ test("an operator turns on the breaker, ends a suspension, and pauses a robot", 
   await assertAccessible(page);
   await assertFitsPhone(page);
 });
+
+test("the workers page shows what each worker holds now, not what it last reported", async (t) => {
+  const { server, page } = await open(t);
+  const queue = new Queue(server, "plain/mail");
+  await queue.add({ key: "first" }, { key: "second" });
+  const claimed = await queue.claim({ count: 2 });
+  const worker = { host: "desk", pid: 1, version: "1", concurrency: 2 };
+  await queue.post("heartbeat", { robot: queue.robot, items: claimed.map(({ id, fence }) => ({ id, fence })), worker });
+  await page.goto("/ui/workers");
+  assert.match(await page.innerText("tbody tr"), /2 of 2 busy\s+first\s+for \d+m?s\s+second\s+for \d+m?s/);
+  await assertAccessible(page);
+  await assertFitsPhone(page);
+  await queue.settle(claimed, { outcome: "succeeded" });
+  await page.locator("tbody tr", { hasText: /0 of 2 busy\s+no jobs/ }).waitFor();
+});

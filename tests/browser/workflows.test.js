@@ -66,6 +66,22 @@ test("the graph follows its jobs without a reload, and links to them", async (t)
   assert.equal(await page.locator("#workflow, #children").count(), 0);
 });
 
+test("children without a key are named by what sets their payloads apart, and show how long they ran", async (t) => {
+  const { server, page } = await open(t);
+  const rows = new Queue(server, "plain/rows");
+  const items = times(3, (row) => ({ name: "book", payload: { account: "<b>a</b>", row } }));
+  const [parent] = await new Queue(server, "plain/sheets").fanOut({ key: "October" }, rows, items);
+  await rows.settle(await rows.claim(), { outcome: "succeeded" });
+  await page.goto(`/ui/jobs/${parent}`);
+  assert.deepEqual(await listed(page), times(3, (row) => `row: ${row}, account: <b>a</b>`));
+  assert.deepEqual((await names(page)).map((name) => name.slice(0, 7)), ["October", "row: 0,", "row: 1,", "row: 2,"]);
+  assert.match(await page.innerText("#children li"), /succeeded\s+\d+m?s$/);
+  assert.equal(await page.locator("#children svg").count(), 1);
+  assert.match(await page.innerText("#phases"), /Claim 1: began to wait · robot-1\s+Steps: spawn.*Wait for children/s);
+  await assertAccessible(page);
+  await assertFitsPhone(page);
+});
+
 test("a fan-out of 200 children", async (t) => {
   const { server, page } = await open(t);
   const { queue, parent, children } = await sheet(server, invoices(1, 200));

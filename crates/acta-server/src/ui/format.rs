@@ -1,5 +1,7 @@
 //! Formats jobs, queues and URLs. Methods are used because templates hold values at varying reference depths.
 
+use std::ops::Range;
+
 pub(super) use acta::internal::text::{CountExt, MillisExt, TextExt, TimeExt};
 use acta_core::internal::envelope::Envelope;
 use acta_core::internal::waits::takes_any;
@@ -57,6 +59,8 @@ pub(super) trait JobExt {
     fn title(&self) -> String;
     /// What the job is doing, shown after the name of its state.
     fn activity(&self, now: Timestamp) -> String;
+    /// When its latest claim began and ended, if it is running or if it has succeeded or failed.
+    fn run(&self, now: Timestamp) -> Option<Range<Timestamp>>;
     /// The attempts that count towards the maximum.
     fn attempts(&self) -> u32;
 }
@@ -85,6 +89,12 @@ impl JobExt for Job {
             (state, ..) if state.is_final() => "just finished".into(),
             _ => "not claimed yet".into(),
         }
+    }
+
+    fn run(&self, now: Timestamp) -> Option<Range<Timestamp>> {
+        let standing = &self.standing;
+        let has_run = standing.state.is_held() || matches!(standing.state, State::Succeeded | State::Failed);
+        Some(standing.claimed_at.filter(|_| has_run)?..standing.finished_at.unwrap_or(now))
     }
 
     fn attempts(&self) -> u32 {

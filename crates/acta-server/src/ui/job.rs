@@ -1,5 +1,9 @@
 //! The page of one job.
 
+use std::collections::HashMap;
+use std::ops::Range;
+
+use acta::internal::phases::phases;
 use acta::internal::timeline::Timeline;
 use acta::ops::{Amendment, Attachment, Cause, CauseCode, Import, JobAction, JobView, SummaryOptions};
 use acta_core::internal::if_supported;
@@ -13,10 +17,12 @@ use axum::extract::State;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::axis::Axis;
 use super::children::ChildList;
-use super::format::{CountExt, JobExt, JsonExt, QueueExt, TextExt, TimeExt, encode, job_title};
+use super::format::{CountExt, JobExt, JsonExt, MillisExt, QueueExt, TextExt, TimeExt, encode, job_title};
 use super::lanes::optional;
 use super::page::{Page, Rendered, render};
+use super::titles;
 use super::workflow::{Drawing, JobBox, WIDTH};
 use crate::app::{App, AppState};
 use crate::auth::Caller;
@@ -25,7 +31,8 @@ use crate::problem::Problem;
 
 const MAX_BLOCKERS: usize = 10;
 const MAX_STEPS: usize = 200;
-
+/// The most jobs of a graph whose payloads are read, to name and time them.
+const MAX_DESCRIBED: usize = 24;
 const MAX_HISTORY: usize = 100;
 
 #[derive(Template)]
@@ -40,10 +47,15 @@ struct JobPage {
     /// Why the job is not running. Each cause comes with the jobs that block this one.
     causes: Vec<(Cause, Vec<Job>)>,
     timeline: Timeline,
+    axis: Option<Axis>,
     steps: Vec<(String, Json)>,
     attachments: Vec<Attachment>,
     workflow: Option<Drawing>,
     children: Option<ChildList>,
+    /// The listed children and the first jobs of the graph.
+    related: HashMap<JobId, Job>,
+    /// What sets those apart that have no key.
+    titles: HashMap<JobId, String>,
     /// The later job that has replaced this one.
     successor: Option<JobId>,
     upload: Option<Import>,
@@ -68,6 +80,14 @@ impl JobPage {
         self.allows(Amendment::Edit { payload: Json::null(), fence: None })
             && self.steps.is_empty()
             && !self.is_encrypted()
+    }
+
+    fn title_of(&self, id: &JobId, key: Option<&Label>) -> String {
+        self.titles.get(id).cloned().unwrap_or_else(|| job_title(id, key))
+    }
+
+    fn run_of(&self, id: &JobId) -> Option<Range<Timestamp>> {
+        self.related.get(id)?.run(self.now)
     }
 
     fn is_encrypted(&self) -> bool {
@@ -158,8 +178,9 @@ pub(super) async fn show(
     let successor = app.ledger.jobs().successor(&found).await?;
     let Found { namespace, job } = found.into_stored();
     let id = &job.identity.id;
-    let timeline = Timeline::new(&job, app.ledger.jobs().history(id).await?, MAX_HISTORY);
-    let steps = app.ledger.jobs().steps(id).await?;
+    let (history, steps) = (app.ledger.jobs().history(id).await?, app.ledger.jobs().steps(id).await?);
+    let axis = Axis::new(phases(&job, &history, &steps, app.now()));
+    let timeline = Timeline::new(&job, history, MAX_HISTORY);
     let attachments = if_supported(app.ledger.jobs().attachments(id).await)?;
     let path = format!("/jobs/{}", encode(id.as_str()));
     let graph = app.ledger.jobs().graph(id, |queue| page.sees(queue)).await?;
@@ -171,7 +192,13 @@ pub(super) async fn show(
         Some(id) => optional(caller.ops(&app, None)?.import_record(id.to_string()).await)?,
         None => None,
     };
-    let workflow = Drawing::new(graph, id);
+    let listed = children.iter().flat_map(|list| &list.page).filter(|child| child.queue.is_some());
+    let drawn = graph.nodes.iter().filter(|node| node.queue.is_some() && node.id != *id).take(MAX_DESCRIBED);
+    let ids: Vec<_> = listed.map(|child| &child.id).chain(drawn.map(|node| &node.id)).collect();
+    let related = app.ledger.jobs().by_ids(&ids, true).await?.into_iter().map(|(id, job)| (id, job.into_stored().job));
+    let related: HashMap<_, _> = related.chain([(id.clone(), job.clone())]).collect();
+    let titles = titles::by_payload(related.values().chain(causes.iter().flat_map(|(_, blockers)| blockers)));
+    let workflow = Drawing::new(graph, id, &titles);
     render(&JobPage {
         page: page.about(&namespace),
         now: app.now(),
@@ -180,10 +207,13 @@ pub(super) async fn show(
         job,
         causes,
         timeline,
+        axis,
         steps,
         attachments,
         workflow,
         children,
+        related,
+        titles,
         successor,
         upload,
     })
@@ -207,12 +237,10 @@ async fn causes(app: &App, page: &Page, caller: &Caller, found: &JobView) -> Res
             cause.blockers.sort();
         }
         cause.blockers.dedup();
-        let mut blockers = Vec::new();
-        for id in cause.blockers.iter().take(MAX_BLOCKERS) {
-            blockers.extend(
-                optional(app.ledger.job(id).await)?.filter(|found| page.sees(&found.namespace)).map(|found| found.job),
-            );
-        }
+        let ids = Vec::from_iter(cause.blockers.iter().take(MAX_BLOCKERS));
+        let mut found = app.ledger.jobs().by_ids(&ids, true).await?;
+        let blockers = ids.into_iter().filter_map(|id| found.remove(id)).filter(|found| page.sees(&found.namespace));
+        let blockers: Vec<_> = blockers.map(|found| found.into_stored().job).collect();
         if let Some((words, _)) = cause.message.split_once(',').filter(|_| is_workflow && !blockers.is_empty()) {
             cause.message = words.to_owned();
         }

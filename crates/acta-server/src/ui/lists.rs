@@ -1,5 +1,6 @@
 //! The pages that are plain lists: queues, schedules, workers, drains, outboxes and the audit log.
 
+use acta::internal::HeldJobs;
 use acta::internal::drains::{Drain, DrainState};
 use acta::internal::grants::{Right, Scope};
 use acta::ops::{AuditPage, QueueSummary};
@@ -12,7 +13,7 @@ use askama::Template;
 use axum::extract::State;
 use serde::Deserialize;
 
-use super::format::{CountExt, MillisExt, QueueExt, TextExt, TimeExt};
+use super::format::{CountExt, JobExt, MillisExt, QueueExt, TextExt, TimeExt};
 use super::page::{Page, Rendered, render};
 use super::summary::{HOUR, SummaryExt, visible};
 use crate::app::{AppState, SECOND};
@@ -20,6 +21,7 @@ use crate::auth::Caller;
 use crate::extract::Params;
 
 const MAX_DRAINS: usize = 100;
+const MAX_HELD: usize = 5;
 const QUARANTINE_PAGE: usize = 25;
 const AUDIT_PAGE: usize = 100;
 
@@ -56,6 +58,7 @@ struct WorkersPage {
     page: Page,
     now: Timestamp,
     queues: Vec<QueueSummary>,
+    held: HeldJobs,
 }
 
 /// Whether a worker's own robot is paused or suspended.
@@ -67,7 +70,8 @@ fn is_held(queue: &QueueSummary, worker: &acta::ops::WorkerStatus) -> bool {
 pub(super) async fn workers(State(app): AppState, page: Page, caller: Caller) -> Rendered {
     let (mut queues, _) = visible(&app, &caller, Some(HOUR)).await?;
     queues.retain(|queue| queue.workers().next().is_some() || queue.has_claims());
-    render(&WorkersPage { page, now: app.now(), queues })
+    let held = HeldJobs::read(&app.ledger, queues.iter().map(|queue| queue.namespace.clone()).collect()).await?;
+    render(&WorkersPage { page, now: app.now(), queues, held })
 }
 
 #[derive(Template)]

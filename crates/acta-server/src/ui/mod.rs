@@ -1,6 +1,7 @@
 //! The dashboard. Pages are rendered here; their actions call the JSON API.
 
 mod assets;
+mod axis;
 mod chart;
 mod children;
 mod failures;
@@ -18,6 +19,7 @@ mod queue;
 mod reference;
 mod session;
 mod summary;
+mod titles;
 mod workflow;
 
 use std::sync::Arc;

@@ -1,11 +1,12 @@
 //! The drawing of a workflow on a job's page: dependencies and parents on the left, and what follows them on the right.
 
 use std::collections::HashMap;
+use std::ops::Range;
 
 use acta::ops::{ChildCounts, Graph, GraphNode};
-use acta_core::{JobId, State};
+use acta_core::{JobId, Namespace, State, Timestamp};
 
-use super::format::job_title;
+use super::format::{MillisExt, job_title};
 
 pub(super) const WIDTH: u64 = 184;
 const HEIGHT: u64 = 52;
@@ -39,7 +40,11 @@ pub(super) struct JobBox {
 
 impl Drawing {
     /// `None` for a job that is in no workflow.
-    pub(super) fn new(Graph { nodes, edges, truncated, .. }: Graph, focus: &JobId) -> Option<Self> {
+    pub(super) fn new(
+        Graph { nodes, edges, truncated, .. }: Graph,
+        focus: &JobId,
+        titles: &HashMap<JobId, String>,
+    ) -> Option<Self> {
         if edges.is_empty() && nodes.iter().all(|node| node.children.is_none()) {
             return None;
         }
@@ -50,9 +55,16 @@ impl Drawing {
                 || (node.state == Some(State::Cancelled) && node.id == *focus)
         };
         let has_failures = nodes.iter().any(is_failure);
+        // A name is enough for a job that alone has it.
+        let is_ambiguous = |node: &GraphNode| nodes.iter().filter(|other| other.name == node.name).nth(1).is_some();
+        let titles: Vec<_> = nodes
+            .iter()
+            .map(|node| titles.get(&node.id).filter(|_| node.name.is_none() || is_ambiguous(node)))
+            .collect();
         let (mut boxes, mut bottoms) = (Vec::<JobBox>::new(), HashMap::<u64, u64>::new());
         // Every edge leads to a later node, so a node's predecessors are already placed.
-        for node in nodes {
+        for (mut node, title) in nodes.into_iter().zip(titles) {
+            node.label = node.label.or(title.cloned());
             let before = edges.iter().filter(|edge| edge.to == node.id);
             let before: Vec<_> = before
                 .filter_map(|edge| Some((boxes.iter().find(|of| of.node.id == edge.from)?, edge.child)))
@@ -102,11 +114,12 @@ impl JobBox {
         self.node.state.map_or("neutral", State::word)
     }
 
-    /// The name of the job's queue, clipped to fit beside the state.
-    pub(super) fn queue(&self) -> String {
-        let name =
-            self.node.queue.as_ref().map(|queue| clipped(queue.name().as_str(), MAX_CHARS + 1 - self.state().len()));
-        name.map(|name| format!(" · {name}")).unwrap_or_default()
+    /// What fits beside the state: how long the job ran, and its queue unless that is the page's.
+    pub(super) fn facts(&self, run: Option<Range<Timestamp>>, own: &Namespace) -> String {
+        let queue = self.node.queue.as_ref().filter(|queue| *queue != own).map(|queue| queue.name().to_string());
+        let facts = run.map(|run| run.end.since_ms(run.start).duration()).into_iter().chain(queue);
+        let text = facts.flat_map(|fact| [" · ".to_owned(), fact]).collect::<String>();
+        clipped(&text, MAX_CHARS + 4 - self.state().len())
     }
 
     pub(super) fn short_title(&self) -> String {

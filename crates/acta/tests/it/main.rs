@@ -20,6 +20,7 @@ mod middleware;
 mod observed;
 mod operating;
 mod partition;
+mod phases;
 mod prefetching;
 mod processes;
 mod promises;

@@ -7,8 +7,8 @@ use acta_core::internal::gate::Gate;
 use acta_core::internal::if_supported;
 use acta_core::policy::{WORKER_KEPT, WORKER_LOST};
 use acta_core::stats::{Activity, WorkerView};
-use acta_core::store::{QueueFilter, RecordKind};
-use acta_core::{Label, Name, Namespace, Result, Timestamp};
+use acta_core::store::{Found, JobQuery, QueueFilter, RecordKind};
+use acta_core::{Job, Label, Name, Namespace, Result, State, Timestamp};
 use serde::Serialize;
 
 use crate::Ledger;
@@ -82,6 +82,49 @@ impl WorkerNames {
             WorkerStatus { names: self.0.get(&key).cloned(), stuck: troubles.stuck.get(&key).copied(), view }
         };
         workers.into_iter().map(status).collect()
+    }
+}
+
+/// The jobs that workers hold now, which is more recent than the load that they report.
+#[derive(Debug, Default)]
+pub struct HeldJobs {
+    /// By the robot that has claimed them, oldest claim first.
+    by_robot: BTreeMap<Label, Vec<Found>>,
+    is_complete: bool,
+}
+
+impl HeldJobs {
+    /// Reads up to 1,000 claimed and 1,000 running jobs of these queues, without their payloads.
+    pub async fn read(ledger: &Ledger, queues: Vec<Namespace>) -> Result<Self> {
+        let (mut held, now) = (Self { is_complete: true, ..Self::default() }, ledger.clock().now());
+        for state in [State::Claimed, State::Running].into_iter().filter(|_| !queues.is_empty()) {
+            let mut query = JobQuery::new().state(state).oldest_first().without_payloads().limit(BATCH);
+            query.within.clone_from(&queues);
+            let page = ledger.store().search(query).await?;
+            held.is_complete &= page.next.is_none();
+            for found in page.jobs.into_iter().filter(|found| found.job.standing.state == state) {
+                if let Some(robot) =
+                    found.job.standing.claimed_by.clone().filter(|_| !found.job.standing.is_lapsed(now))
+                {
+                    held.by_robot.entry(robot).or_default().push(found);
+                }
+            }
+        }
+        held.by_robot.values_mut().for_each(|jobs| jobs.sort_by_key(|found| found.job.standing.claimed_at));
+        Ok(held)
+    }
+
+    /// The jobs that the worker's robot holds in this queue.
+    pub fn of(&self, worker: &WorkerStatus, queue: &Namespace) -> Vec<&Job> {
+        let all = self.by_robot.get(&worker.worker.card.robot).into_iter().flatten();
+        all.filter(|found| found.namespace == *queue).map(|found| &found.job).collect()
+    }
+
+    /// How many of the worker's slots its jobs in all of these queues fill.
+    pub fn load(&self, worker: &WorkerStatus) -> u32 {
+        let card = &worker.worker.card;
+        let held = self.by_robot.get(&card.robot).map_or(0, |jobs| u32::try_from(jobs.len()).unwrap_or(u32::MAX));
+        if self.is_complete { held.min(card.concurrency) } else { card.running }
     }
 }
 

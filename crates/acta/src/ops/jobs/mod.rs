@@ -7,6 +7,8 @@ pub(crate) mod diagnosis;
 pub(crate) mod failures;
 pub(crate) mod following;
 pub(crate) mod lookup;
+#[doc(hidden)]
+pub mod phases;
 pub(crate) mod preview;
 pub(crate) mod search;
 #[doc(hidden)]
@@ -65,7 +67,8 @@ impl Jobs {
     }
 
     /// The existing jobs with these ids, which it reads in batches. The payloads may be null unless `with_payloads`.
-    pub(crate) async fn by_ids(&self, ids: &[&JobId], with_payloads: bool) -> Result<HashMap<JobId, JobView>> {
+    #[doc(hidden)]
+    pub async fn by_ids(&self, ids: &[&JobId], with_payloads: bool) -> Result<HashMap<JobId, JobView>> {
         let (store, mut found) = (self.ledger.store(), self.by_rows(ids, with_payloads).await?);
         for id in ids.iter().copied().collect::<HashSet<_>>() {
             if !found.contains_key(id) {

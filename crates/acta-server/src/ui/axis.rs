@@ -1,0 +1,50 @@
+//! The time axis on a job's page, which its phases and its children share.
+
+use acta::internal::phases::Phase;
+use acta_core::Timestamp;
+
+use super::format::MillisExt;
+
+const MAX_PHASES: usize = 40;
+/// The axis is this many units wide.
+pub(super) const UNITS: i64 = 1_000;
+/// Even an instant is visible.
+const MIN_WIDTH: i64 = 6;
+
+pub(super) struct Axis {
+    pub(super) start: Timestamp,
+    length_ms: i64,
+    pub(super) phases: Vec<Phase>,
+    /// How many earlier phases are left out.
+    pub(super) omitted: usize,
+}
+
+pub(super) struct Bar {
+    pub(super) x: i64,
+    pub(super) width: i64,
+}
+
+impl Axis {
+    /// `None` for a job to which nothing has happened yet.
+    pub(super) fn new(mut phases: Vec<Phase>) -> Option<Self> {
+        let omitted = phases.len().saturating_sub(MAX_PHASES);
+        phases.drain(..omitted);
+        let (start, end) = (phases.first()?.from, phases.iter().map(|phase| phase.to).max()?);
+        Some(Self { start, length_ms: end.since_ms(start).max(1), phases, omitted })
+    }
+
+    pub(super) fn bar(&self, from: Timestamp, to: Timestamp) -> Bar {
+        let place = |at: Timestamp| at.since_ms(self.start).clamp(0, self.length_ms) * UNITS / self.length_ms;
+        let x = place(from).min(UNITS - MIN_WIDTH);
+        Bar { x, width: (place(to) - x).max(MIN_WIDTH) }
+    }
+
+    /// The labels of the middle and the end.
+    pub(super) fn marks(&self) -> [String; 2] {
+        [self.length_ms / 2, self.length_ms].map(|millis| format!("+{}", millis.duration()))
+    }
+
+    pub(super) fn has_estimates(&self) -> bool {
+        self.phases.iter().any(|phase| !phase.is_exact)
+    }
+}
