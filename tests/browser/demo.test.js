@@ -18,7 +18,7 @@ const leftovers = (server) => readdirSync(server.folder).filter((name) => name !
 
 async function eventually(server, path, pattern) {
   const read = async () => JSON.stringify(await server.api("GET", path));
-  for (let tries = 0; tries < 100 && !pattern.test(await read()); tries++) await sleep(200);
+  for (let tries = 0; tries < 300 && !pattern.test(await read()); tries++) await sleep(200);
   assert.match(await read(), pattern);
 }
 
@@ -44,6 +44,11 @@ test("the demo has a past, does live work, and cleans up", async (t) => {
   const [[closing], [statement]] = [await jobs("name=close-month"), await jobs("name=write-statement")];
   await eventually(server, `/jobs/${closing.id}/children`, new RegExp(statement.id));
   await eventually(server, `/jobs/${statement.id}/attachments`, /statement\.txt/);
+
+  await eventually(server, "/jobs?key=harbour-cafe&status=waiting", /onboard-customer/);
+  const [onboarding] = await jobs("key=harbour-cafe");
+  const life = await (await fetch(`${server.url}/ui/jobs/${onboarding.id}`)).text();
+  assert.match(life, /Claim 1: lease lost.*create-account.*Sleep “cooling-off”.*send-contract.*signal “signed”/s);
 
   await server.stop("SIGINT");
   assert.deepEqual(leftovers(server), []);

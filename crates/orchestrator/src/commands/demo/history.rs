@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use acta::ops::ClaimRequest;
 use acta::{Job, Ledger, Outcome};
 use acta_core::store::{ClaimOutcome, Claimant, Settlement};
 use acta_core::{Json, Label, ManualClock, Name};
 use anyhow::Result;
 
 use super::jobs::{APPROVAL_CENTS, APPROVAL_SIGNAL, Invoice, Receipt, Shipment, scatter};
+use super::onboarding;
 use crate::settings::Settings;
 
 const MINUTE_MS: i64 = 60_000;
@@ -29,9 +31,15 @@ pub(super) async fn write(settings: &Settings) -> Result<u64> {
         }
         ledger.enqueue_many(&invoices).await?;
         ledger.enqueue_many(&numbers.map(|order| Shipment { order }).collect::<Vec<_>>()).await?;
-        run_batch::<Shipment>(&ledger, &clock, "warehouse", |_, _| Outcome::Succeeded(None)).await?;
+        // The accounting system was slow for a while, half an hour ago.
+        let run_ms =
+            (2_500 + scatter(minutes_ago, 1_500) + 700 * 8_u64.saturating_sub(minutes_ago.abs_diff(32))).cast_signed();
+        if minutes_ago == 1 {
+            onboarding::crash(&ledger).await?;
+        }
+        run_batch::<Shipment>(&ledger, &clock, ("warehouse", run_ms / 3), |_, _| Outcome::Succeeded(None)).await?;
         for _ in 1..CLAIMS_PER_MINUTE {
-            run_batch(&ledger, &clock, "billing-1", invoice_outcome).await?;
+            run_batch(&ledger, &clock, ("billing-1", run_ms), invoice_outcome).await?;
         }
     }
     Ok(next)
@@ -55,26 +63,26 @@ fn invoice_outcome(invoice: &Invoice, fence: u64) -> Outcome {
     }
 }
 
-/// Claims all eligible jobs of a queue, advances the clock and settles them.
+/// Claims all eligible jobs of a queue, and settles them after a run time that varies over the hour.
 async fn run_batch<J: Job>(
     ledger: &Ledger,
     clock: &ManualClock,
-    worker: &str,
+    (worker, run_ms): (&str, i64),
     outcome: fn(&J, u64) -> Outcome,
 ) -> Result<()> {
-    let (claims, mut claim) = (ledger.queue(J::QUEUE)?.claims(), acta::ops::ClaimRequest::new(Label::trusted(worker)));
+    let (claims, mut claim) = (ledger.queue(J::QUEUE)?.claims(), ClaimRequest::new(Label::trusted(worker)));
     claim.count = 100;
     let claimed = claims.claim(&claim).await?;
-    clock.advance_ms(MINUTE_MS / CLAIMS_PER_MINUTE);
-    let ClaimOutcome::Claimed(jobs) = claimed else { return Ok(()) };
+    clock.advance_ms(run_ms);
     let mut settlements = Vec::new();
-    for job in jobs {
+    for job in if let ClaimOutcome::Claimed(jobs) = claimed { jobs } else { Vec::new() } {
         let fence = job.standing.fence;
         let outcome = outcome(&serde_json::from_str(job.identity.payload.as_str())?, fence);
         settlements.push(Settlement { id: job.identity.id, claimant: Claimant::fence(fence), outcome });
     }
-    for result in claims.settle(settlements).await? {
-        result?;
+    if !settlements.is_empty() {
+        claims.settle(settlements).await?.into_iter().try_for_each(|result| result.map(drop))?;
     }
+    clock.advance_ms(MINUTE_MS / CLAIMS_PER_MINUTE - run_ms);
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod history;
 mod jobs;
 mod month_end;
+mod onboarding;
 mod shop;
 mod workload;
 

@@ -3,9 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use acta::ops::FileName;
 use acta::{Context, Job, JobError, Ledger, Worker};
-use acta_core::store::Claimant;
 use acta_ops::import::{self, Options};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
@@ -62,12 +60,7 @@ pub(super) async fn start(ledger: &Ledger) -> Result<()> {
 }
 
 pub(super) fn worker(ledger: &Ledger) -> Worker {
-    let ledger = ledger.clone();
-    Worker::new(&ledger, Closing::QUEUE)
-        .queue(Expense::QUEUE)
-        .handle(book)
-        .handle(close)
-        .handle(move |statement, context| write(statement, context, ledger.clone()))
+    Worker::new(ledger, Closing::QUEUE).queue(Expense::QUEUE).handle(book).handle(close).handle(write)
 }
 
 async fn book(expense: Expense, _: Context) -> Result<(), JobError> {
@@ -80,10 +73,9 @@ async fn close(_: Closing, context: Context) -> Result<(), JobError> {
     context.named("written").wait_for_children().await.map(drop)
 }
 
-async fn write(Statement { customer }: Statement, context: Context, ledger: Ledger) -> Result<(), JobError> {
-    let (claims, claimant) = (ledger.queue(Statement::QUEUE)?.claims(), Claimant::fence(context.fence()));
-    let mut upload = claims.upload(context.id(), &claimant, FileName::new("statement.txt")?).await?;
-    upload.write(format!("Statement for the {customer}\n\nAll invoices are paid.\n").as_bytes()).await?;
-    claims.attach(context.id(), claimant, &upload.finish(None).await?.id).await?;
+async fn write(Statement { customer }: Statement, context: Context) -> Result<(), JobError> {
+    tokio::time::sleep(Duration::from_millis(300 + scatter(context.job().row, 1_200))).await;
+    let text = format!("Statement for the {customer}\n\nAll invoices are paid.\n");
+    context.attach("statement.txt", text.as_bytes()).await?;
     Ok(())
 }

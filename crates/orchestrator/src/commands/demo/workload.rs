@@ -9,8 +9,8 @@ use futures_util::TryFutureExt;
 use futures_util::future::try_join_all;
 
 use super::jobs::{Invoice, Report, Shipment, scatter, work};
-use super::month_end;
 use super::shop::Shop;
+use super::{month_end, onboarding};
 
 /// Runs until it fails or is dropped. Nothing needs a graceful end, because the ledger is deleted.
 pub(super) async fn run(ledger: &Ledger, shop: Shop, first_number: u64) -> Result<()> {
@@ -22,6 +22,7 @@ pub(super) async fn run(ledger: &Ledger, shop: Shop, first_number: u64) -> Resul
         simple_worker::<Shipment>(ledger, "printing the shipping label").named("warehouse"),
         simple_worker::<Report>(ledger, "adding up the sales").named("reporting"),
         month_end::worker(ledger).named("month-end"),
+        onboarding::worker(ledger).named("accounts-2"),
     ];
     let workers = workers.map(|worker| worker.concurrency(2).heartbeat(Duration::from_secs(3)).run(pending()));
     let scheduler = Scheduler::new(ledger)
