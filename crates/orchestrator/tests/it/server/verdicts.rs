@@ -37,6 +37,10 @@ fn an_empty_claim_says_for_each_queue_whether_to_keep_waiting() {
         assert_eq!(verdicts("reasons", "otherQueues")[4], json!(["plain/full"]));
         assert!(verdicts("reasons", "limits")[1][0].as_str().unwrap().contains("allows the next start"));
 
+        post("/queues/plain/free/items", json!({"items": [{"payload": 1}]}));
+        let nameless = post("/queues/plain/free/claim", json!({"robot": "r", "names": [], "explain": "remainder"}));
+        assert_eq!(nameless["verdicts"][0]["states"], json!({"ready": 1}));
+
         post("/queues/plain/slow/pause", json!({}));
         post("/queues/plain/full/robots/r/pause", json!({}));
         let one = |queue: &str, robot: &str| {
