@@ -79,7 +79,8 @@ export interface ActiveJob<Payload = unknown> {
    *
    * - After a `CancelledError`, the job is cancelled. The worker notices a cancellation at its next heartbeat.
    * - After an `AttemptTimeoutError`, the job has a system failure with the code `timeout`. If it has lost its time
-   *   to an outage of the server or to a blocked event loop, it runs again without using an attempt.
+   *   to an outage of the server or to a blocked event loop, it runs again without using an attempt, unless it is
+   *   not retryable.
    * - After a `ShutdownError`, the job is released without using an attempt.
    * - After a `LeaseLostError`, the job is unchanged, because it no longer belongs to this worker.
    */

@@ -37,7 +37,7 @@ const FIRST_PAUSE_MS = 50;
 const MAX_PAUSE_MS = 2000;
 
 export class Http {
-  /** They hear of each outage that a request without an `onOutage` meets. */
+  /** Called at each outage that a request without an `onOutage` meets. */
   readonly outageListeners = new Set<() => void>();
   readonly #transport: Transport;
   #inOutage = false;

@@ -101,7 +101,7 @@ pub(crate) fn failures(db: &mut impl Searchable, wanted: &[Namespace], after: Op
     queues.retain(|_, queue| wanted.contains(queue));
     let (before, limit) =
         (after.and_then(|row| row.try_into().ok()).unwrap_or(i64::MAX), PAGE.try_into().unwrap_or(i64::MAX));
-    // The index of exceptions spans all queues. It is the shorter way only if these have a large backlog.
+    // The index of exceptions spans all queues, so it is faster only if the chosen queues have a large backlog.
     let mut among = None;
     if has_others {
         let may_be_open =

@@ -80,7 +80,7 @@ class Attempts:
 
     @property
     def usual_delay(self) -> float:
-        """How long the answer may take for the request's own sake."""
+        """How long a healthy server may take to answer: the time of a long poll, or any time for a file."""
         return FOREVER if self._request.source or self._request.sink else self._request.hold
 
     def next(self) -> dict[str, Any]:

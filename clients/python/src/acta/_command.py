@@ -36,7 +36,10 @@ def main() -> int:
 
 
 def run_workers(load: Load, arguments: argparse.Namespace) -> int:
-    """Return the exit status. `arguments` has the values of `add_options`, and `owns_process` if it will exit."""
+    """Run the workers, and return the exit status.
+
+    `arguments` has the values of `add_options`, and `owns_process`, which says whether the process exits afterwards.
+    """
     try:
         if arguments.processes == 1:
             return work(load, arguments, lambda: False, MISCONFIGURED)

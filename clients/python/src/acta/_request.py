@@ -52,7 +52,7 @@ class Request:
     # The file that is the request's body, or that takes the response's.
     source: Upload | None = None
     sink: Download | None = None
-    # When its call began, if that has already waited.
+    # When the call began, if it has waited before making this request.
     started: float | None = None
     # Asked before each repeat.
     is_wanted: Callable[[], bool] = field(default=lambda: True)

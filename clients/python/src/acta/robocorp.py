@@ -222,7 +222,7 @@ class ActaAdapter(BaseAdapter):
             raise ActaError(f"the start input failed: {start.failure}")
 
     def _fail_open_input(self, error: BaseException | None) -> None:
-        """Without a sign of failure, only keep its work. Closing the queue worker then releases it."""
+        """Fail the open input if there is a sign of failure. Otherwise only keep its work; closing releases it."""
         if (current := self._input) and not current.is_released:
             has_failed = isinstance(current, ClaimedInput) and isinstance(error, Exception | SystemExit)
             if has_failed or current.awaits_cause:

@@ -19,7 +19,7 @@ const CALLS_AFTER_REFUSAL = 200;
 
 export class Line {
   readonly #waiting: Caller[] = [];
-  /** Of the waiting jobs. Two with one key would get other results from one request than from two. */
+  /** The keys of the waiting jobs. Two jobs with one key must not share a request, or their results would change. */
   readonly #keys = new Set<string>();
   #characters = 0;
   #overdue: NodeJS.Timeout | undefined;

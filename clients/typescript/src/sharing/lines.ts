@@ -7,7 +7,7 @@ import type { Post } from "./caller.js";
 import { Line } from "./line.js";
 
 export class Lines {
-  /** Those with a request in flight, by queue and lane. */
+  /** The lines that have a request in flight, by queue and lane. */
   readonly #busy = new Map<string, Map<string, Line>>();
 
   /** `key` is the caller's idempotency key, which stands for a request with only these items. */

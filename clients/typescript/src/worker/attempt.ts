@@ -6,7 +6,7 @@ import { givenBack, type Interruption, type Outcome, type Reason, RELEASE } from
 
 const MIN_ESTIMATED_LEASE_MS = 300;
 const SUSPECT_LOST_LEASES = 2;
-// A job that has lost this part of its timeout has not had a fair attempt.
+// A job that has lost this fraction of its timeout has not had a fair attempt.
 const UNFAIR_PART = 0.2;
 
 const AFTER_OUTAGE: Interruption = {
@@ -138,7 +138,7 @@ export class Attempt {
   conclude(outcome: Outcome, error?: unknown): void {
     if (this.timeoutAtMs !== undefined) noteProgress();
     if (this.outcome) return;
-    // The handler may have done its work, so a job that must not run twice fails all the same.
+    // A job that is not retryable fails even with an excuse, because its handler may have done its work.
     this.outcome = outcome.isTimeout && this.excuse && this.raw.retryable ? givenBack(this.excuse) : outcome;
     this.error = error;
   }

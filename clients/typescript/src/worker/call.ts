@@ -10,7 +10,7 @@ import type { Leases } from "./leases.js";
 import type { Link } from "./link.js";
 import { excused, type Outcome, stopped, TIMED_OUT } from "./outcome.js";
 
-// The parts of the earliest timeout at which a shared call is stopped and given up.
+// The fractions of the earliest timeout at which a shared call is stopped and given up.
 const STOP_AT = 0.9;
 const GIVE_UP_AT = 0.95;
 // How long a handler has to react to its timeout before that is recorded, and its lane and limits pass on.

@@ -101,14 +101,14 @@ export class Intake {
   }
 
   #warnOfLimit(limited: QueueWorker[]): void {
-    // A verdict does not name a limit that has let go since the claim.
+    // A verdict does not name a limit that has gained room since the claim.
     const named = limited.find(({ verdict }) => verdict?.limits.length);
     if (!named || this.#warnedOfLimit) return;
     this.#warnedOfLimit = true;
     named.link.logger.warn(`waiting for a limit on ${named.link.queue}: ${describe(remainderOf(named.verdict))}`);
   }
 
-  /** The claims of a futile run are not empty, so no verdict has the counts. */
+  /** Ends a run that only gets undecryptable jobs. Its claims are never empty, so no verdict has the counts. */
   async #giveUp(): Promise<undefined> {
     const sendOptions = this.#retryFor(this.outageMs);
     const queues = this.#queueWorkers.all.map(async (queueWorker) => {

@@ -4,7 +4,7 @@ import { RELEASE } from "./outcome.js";
 // By then the ledger's delays have let the worker reach any job behind this one.
 const MAX_RETURNS = 20;
 
-/** Ends a run that returning jobs, whose key the worker lacks, keep from becoming idle. */
+/** Ends a run until idle that only gets back jobs whose key the worker lacks. */
 export class Undecryptable {
   isAllThatIsLeft = false;
   /** How often each job was given back since the worker last ran one. */

@@ -40,7 +40,7 @@ impl Claim {
     }
 }
 
-/// What a claim may have beside its [`Claim`].
+/// Further options of a [`Claim`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ClaimOptions {

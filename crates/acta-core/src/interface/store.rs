@@ -94,8 +94,8 @@ forwardable!(
             receipt::exchange_then_record(self, wave, claim, key).await
         }
 
-        /// Like [`Store::exchange`] or, without a wave, [`Store::claim`]. With the default, the ledger times out
-        /// every attempt itself, also that of a worker which has died.
+        /// Like [`Store::exchange`] or, without a wave, [`Store::claim`]. The default leaves every timeout to the
+        /// ledger, so a dead worker's job can time out instead of losing its lease.
         async fn exchange_with(
             &self,
             wave: Option<Wave>,
@@ -357,8 +357,8 @@ forwardable!(
             Err(Error::unsupported("limit_usage"))
         }
 
-        /// Whether the queue has limits, and jobs that only those could keep from this claim. It stays true if a limit
-        /// lets go just after an empty claim. The default tells only whether a limit is reached.
+        /// Whether the queue has jobs that this claim could take but for its limits. It stays true if a limit gains
+        /// room just after an empty claim. The default tells only whether a limit is reached.
         async fn awaits_limits(&self, claim: Claim) -> Result<bool> {
             Ok(if_supported(self.limit_usage(claim.namespace).await)?.iter().any(LimitUsage::is_blocking))
         }

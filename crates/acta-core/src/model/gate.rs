@@ -280,7 +280,7 @@ impl Gate {
         }
     }
 
-    /// Leaves only what concerns the claimers that `is_own` accepts of the failures' messages and the jobs' ids.
+    /// Hides the ids of jobs, and the entries and error messages of the claimers that `is_own` refuses.
     pub fn conceal(&mut self, is_own: impl Fn(&Label) -> bool) {
         self.apart.retain(|claimer, _| is_own(claimer));
         self.unstarted.clear();

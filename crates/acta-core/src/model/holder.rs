@@ -20,8 +20,8 @@ pub fn robot_of(claimer: &Label) -> Label {
     }
 }
 
-/// Whether an operator's `name` means the claimer `TOKEN/ROBOT~PROCESS`: as a whole, without its process, or as its token
-/// or its robot alone.
+/// Whether an operator's `name` matches the claimer `TOKEN/ROBOT~PROCESS`. It may be the whole name, `TOKEN/ROBOT`,
+/// `TOKEN` or `ROBOT`.
 pub fn is_named(claimer: &Label, name: &Label) -> bool {
     let robot = robot_of(claimer);
     let is_part = |(token, own)| token == name.as_str() || own == name.as_str();

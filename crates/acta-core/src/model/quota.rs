@@ -154,8 +154,8 @@ impl Quota {
         Self { windows, ..self }
     }
 
-    /// These numbers, and those of `other` where they have none: its concurrency, rate and burst, and its windows of
-    /// other lengths.
+    /// Fills in the concurrency, rate and burst that this quota lacks from `other`, and adds its windows of other
+    /// lengths.
     #[doc(hidden)]
     pub fn or(self, other: Self) -> Result<Self> {
         let is_further = |window: &Rate| self.windows.rates().all(|own| own.period != window.period);

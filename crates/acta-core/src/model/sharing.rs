@@ -201,7 +201,7 @@ impl Planner<'_> {
 }
 
 impl Limit {
-    /// Takes the place of the limit that `queue` has. Its partitions keep their quotas, and no cap may get lost.
+    /// Replaces the limit `other` of `queue`, keeping the quotas of its partitions. Fails if a cap would be lost.
     fn absorb(&mut self, queue: &Namespace, other: &Self) -> Result<()> {
         if self.quota.lacks_some_of(other.quota) {
             let why = format!("has a limit {} with further numbers ({}); give those too", other.name, other.quota);

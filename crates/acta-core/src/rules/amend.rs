@@ -32,7 +32,7 @@ impl<R: Rows> Rules<'_, R> {
         self.amend_while(amendments, &|| true)
     }
 
-    /// Like [`Rules::amend`], but it leaves out the rest of the jobs once it has no time.
+    /// Like [`Rules::amend`], but leaves out the remaining jobs once its time is up.
     #[doc(hidden)]
     pub fn amend_while(
         &mut self,

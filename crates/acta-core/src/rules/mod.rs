@@ -98,8 +98,8 @@ impl<'a, R: Rows> Rules<'a, R> {
         self
     }
 
-    /// The settings that apply to the queue. The lease and the retention are set only in a failure queue; see
-    /// [`Rows::queue`] for those of others.
+    /// The settings that apply to the queue. They include the lease and the retention only for a failure queue;
+    /// [`Rows::queue`] has those of other queues.
     pub fn policy(&mut self) -> Result<Arc<QueueConfig>> {
         if let Some(policy) = &self.policy {
             return Ok(Arc::clone(policy));

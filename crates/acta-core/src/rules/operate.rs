@@ -39,7 +39,7 @@ impl<R: Rows> Rules<'_, R> {
         self.operate_while(operation, &|| true)
     }
 
-    /// Like [`Rules::operate`], but it leaves out the rest of the jobs once it has no time.
+    /// Like [`Rules::operate`], but leaves out the remaining jobs once its time is up.
     #[doc(hidden)]
     pub fn operate_while(
         &mut self,

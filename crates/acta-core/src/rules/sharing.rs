@@ -43,7 +43,8 @@ impl Load {
         self.own(key, TURN).is_none_or(|own| place.interval_us < own.interval_us)
     }
 
-    /// Whether a queue's place ends with an offer. Renewing the place declines the offer.
+    /// Whether a queue has been offered its turn, so that its place ends with the offer. Renewing the place declines
+    /// it.
     fn is_offered(&self, queue: &Namespace, key: &str, place: Throttle) -> bool {
         self.stored[queue].get(&tagged(key, REST)).is_some_and(|rest| rest.interval_us == place.until_us)
     }

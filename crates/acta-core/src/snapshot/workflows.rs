@@ -15,8 +15,8 @@ use crate::value::{Error, JobId, Json, Namespace, Result, State, Timestamp};
 const SPAWN_INTENT: &str = "spawn";
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
-    /// Tells a loaded queue about the others, if the operation needs that, or the queue has unfinished linked jobs or
-    /// suspects, or shares a limit with them.
+    /// Gives a loaded queue a view of the other queues. That happens if `is_needed`, if the queue has unfinished linked
+    /// jobs or suspects, or if it shares a limit.
     pub(super) fn introduce(&mut self, loaded: &mut MemoryQueue, is_needed: bool) -> Result<()> {
         let own = loaded.contents().queue.namespace.clone();
         let policy = loaded.common().policy_of(&own)?;

@@ -153,7 +153,7 @@ impl<'o> Notation<'o> {
         };
         match kind {
             Kind::Text => Ok(quoted(cell)),
-            // It may be a code such as 0041 or (030), so it changes only where it would be misread as it is.
+            // It may be a code such as 0041 or (030), so rewrite it only if it would otherwise be misread.
             Kind::NumberOrText if !text.contains(['.', ',']) && amount(text).0.is_none() => Ok(quoted(cell)),
             Kind::NumberOrText => {
                 let number = self.number(column, text, is_plain)?;

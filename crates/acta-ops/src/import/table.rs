@@ -150,7 +150,7 @@ fn looks_like_data(header: &Row, body: &[Row]) -> bool {
     })
 }
 
-/// The line of a row that has words alone, after a blank line and above rows that all have numbers.
+/// The line of a likely header: a row of only words, after a blank line and above rows that all have numbers.
 fn later_header(header: &Row, body: &[Row]) -> Option<u64> {
     let is_header = |index: &usize| {
         let (row, below) = (&body[*index], &body[index + 1..]);

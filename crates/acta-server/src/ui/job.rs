@@ -54,7 +54,7 @@ struct JobPage {
     children: Option<ChildList>,
     /// The listed children and the first jobs of the graph.
     related: HashMap<JobId, Job>,
-    /// What sets those apart that have no key.
+    /// Titles for the related jobs that have no key.
     titles: HashMap<JobId, String>,
     /// The later job that has replaced this one.
     successor: Option<JobId>,

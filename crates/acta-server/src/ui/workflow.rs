@@ -55,7 +55,7 @@ impl Drawing {
                 || (node.state == Some(State::Cancelled) && node.id == *focus)
         };
         let has_failures = nodes.iter().any(is_failure);
-        // A name is enough for a job that alone has it.
+        // A job needs no title if no other job has its name.
         let is_ambiguous = |node: &GraphNode| nodes.iter().filter(|other| other.name == node.name).nth(1).is_some();
         let titles: Vec<_> = nodes
             .iter()

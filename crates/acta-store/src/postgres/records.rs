@@ -99,7 +99,7 @@ impl PostgresStore {
         self.shared_records.pages.submit(key, (), 0, send).await
     }
 
-    /// The records of workers share a transaction. Others do not, because they may wait for a lock.
+    /// Concurrent swaps of workers' records share a transaction. Other kinds do not, because they may wait for a lock.
     pub(super) async fn swap_one_record(&self, one: Swap) -> Result<bool> {
         let (db, now) = (Arc::clone(&self.db), self.given_now());
         if one.1.kind != RecordKind::Worker.name() {

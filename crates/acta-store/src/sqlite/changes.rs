@@ -10,7 +10,7 @@ use super::connection::{Db, statement};
 
 /// How often to check for commits that ring no bell, while a worker is waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The pause after a look at the queues is at least this long, and this many times as long as the look.
+/// The pause after a check of the queues is at least `MIN_REST`, and at least `REST_FACTOR` times the check's duration.
 const MIN_REST: Duration = Duration::from_millis(2);
 const REST_FACTOR: u32 = 5;
 

@@ -116,7 +116,7 @@ impl Context {
         }
     }
 
-    /// If the run has ended with a step's error: records the steps since, which a run without that error does not come to.
+    /// If a step's error has ended the run, records the later steps, which a run without that error will not reach.
     pub(crate) async fn note_error_path(&self, outcome: &Outcome) {
         let paths = std::mem::take(&mut self.run().error_paths);
         let Some(ErrorPath { failed, steps, .. }) = paths.into_iter().rfind(|path| path.outcome == *outcome) else {

@@ -81,7 +81,7 @@ impl Encryption {
         Cow::Owned(job)
     }
 
-    /// A value in plain text. If it cannot be decrypted, the error is its readable members.
+    /// Decrypts a value. If that fails, `Err` holds its readable members.
     pub(crate) fn readable_value(&self, value: &Json) -> Result<Json, Json> {
         let plain = self.decrypt(value).unwrap_or_else(|_| value.clone());
         let Some(Envelope { mut readable, .. }) = Envelope::of(&plain) else { return Ok(plain) };

@@ -103,7 +103,7 @@ impl Encryption {
         })
     }
 
-    /// A payload that another of the keys has encrypted, as the first would, with the same readable members.
+    /// Encrypts a payload again with the first key, if another key has encrypted it. Its readable members stay.
     pub(crate) fn with_first_key(&self, payload: &Json) -> Option<Json> {
         let old = Envelope::of(payload)?.sealed;
         let new = self.keys.first()?.seal("", self.decrypt(payload).ok()?.as_str())?;

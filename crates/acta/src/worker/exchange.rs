@@ -43,7 +43,7 @@ pub(crate) struct Tried {
     pub(crate) asks: Vec<Ask>,
     /// The queues whose claims may have been held back by a pause or a suspension.
     pub(crate) held: Vec<(usize, EmptyClaim)>,
-    /// The first job of each claim whose jobs were all given back, if that was not its first time.
+    /// The first job of each claim whose jobs were all given back, if that job had already come back for a missing key.
     pub(crate) unreadable: Vec<JobId>,
 }
 

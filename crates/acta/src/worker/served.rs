@@ -106,7 +106,8 @@ pub(crate) struct QueueOrder {
     turns: Vec<Turn>,
     /// The queues of the jobs that are not from the first one.
     homes: HashMap<Ticket, usize>,
-    /// The ledger keeps a suspect apart from the jobs of its own queue only. With the end of its probation, if it has one.
+    /// The suspect that is running, and the end of its probation if it has one. The ledger keeps a suspect apart only
+    /// from the jobs of its own queue.
     suspect: Option<(Ticket, Option<Instant>)>,
 }
 

@@ -25,7 +25,7 @@ const MIN_CHARS: usize = 4;
 const MAX_BYTES: usize = 32_000;
 /// Inside a longer word or number of an output, the short mask could pass for a part of the value.
 const MASK_IN_WORD: &str = "[masked secret]";
-/// In a secret that is JSON, a member is a secret of its own if its name has one of these words, or one of these ends.
+/// A member of a JSON secret is a secret too if its name contains one of these words, or has one of these endings.
 const SECRET_WORDS: [&str; 5] = ["passw", "passphrase", "pwd", "secret", "token"];
 const SECRET_ENDS: [&str; 4] = ["pass", "pw", "pin", "key"];
 
@@ -61,7 +61,8 @@ pub(crate) struct Secrets {
     /// The program's variables.
     pub(super) variables: Vec<(String, String)>,
     spellings: BTreeSet<String>,
-    /// The other values in a secret that is JSON. An output may well repeat a user name, so only text loses them.
+    /// The other values in a JSON secret. They are masked in text but not in outputs, which may well repeat a user
+    /// name.
     in_text: BTreeSet<String>,
 }
 

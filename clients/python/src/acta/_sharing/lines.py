@@ -59,7 +59,7 @@ class Sharing:
 
     @contextmanager
     def enter(self, call: Send, path: str, batch: list[dict[str, Any]], key: str | None) -> Iterator[Caller | None]:
-        """Around an enqueue with this idempotency key. It gets a caller if it must wait for a shared request."""
+        """Surround an enqueue. Yields a `Caller` if it must wait for a shared request, or None if it goes alone."""
         if key is not None or len(batch) != 1 or not _may_share(batch[0]) or self._is_stuck():
             yield None
             return

@@ -71,7 +71,7 @@ class SharedRequest:
         self._guarded_until = time.time() + _KEY_GUARD
 
     def send(self) -> Exception | None:
-        """Give every caller a verdict, and return the error of the shared request."""
+        """Give every caller its result, and return the error of the shared request."""
         request = self._request(self._callers)
         # While nothing can have been added, each caller can wait for the server alone, and leave without a job.
         request.is_wanted = lambda: request.is_in_doubt and not all(each.ended.is_set() for each in self._callers)

@@ -254,7 +254,7 @@ class Attempt(Job):
         return TIMED_OUT
 
     def excused(self, reason: Reason, cause: Outcome) -> Outcome:
-        """For a failure that is not the job's own. It stands only if the job must not run twice."""
+        """Give the job back for a failure that is not its own, unless it has begun and is not retryable."""
         return give_back(reason, cause) if self.raw["retryable"] or not self.has_begun else cause
 
     def interrupted(self, cause: Outcome) -> Outcome:
@@ -285,7 +285,7 @@ class Attempt(Job):
         self._require_lease()
 
     def send_error_path(self) -> None:
-        """Before a failure: record the steps that handled it, which a run without that failure does not come to."""
+        """Before a failure, record the steps that handled it, since a run without that failure will not reach them."""
         if question := (self.imposed or self.outcome or {}).pop(ERROR_PATH, None):
             try:
                 self.report("waits", question={"kind": "inside", **question})
@@ -354,7 +354,7 @@ class Attempt(Job):
         return max((self.timeout_at - self.now()).total_seconds(), 0) if self.timeout_at else None
 
     def time_until(self, part: float) -> float:
-        """The seconds until this part of the ledger's timeout has passed. `timeout_at` may have been moved."""
+        """The seconds until this fraction of the ledger's timeout has passed. `timeout_at` may have been moved."""
         if "timeoutAt" not in self.raw:
             return FOREVER
         start, end = parse_time(self.raw["claimedAt"]), parse_time(self.raw["timeoutAt"])

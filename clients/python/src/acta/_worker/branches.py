@@ -118,7 +118,7 @@ class AsyncCalls:
         await self.run_step(take_turns)
 
     async def wait_until_run_must_end(self, is_settled: Callable[[], bool]) -> None:
-        """For a pending wait. One in a task that nothing awaits, such as the loser of a race, does not end the run."""
+        """Wait until a pending wait ends the run. It does not if nothing awaits its task, as for a race's loser."""
         while True:
             # Longer than `patched` waits, which has to decide first.
             await self.let_others_go_on(_QUIET_TURNS * 2)

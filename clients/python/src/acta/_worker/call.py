@@ -46,7 +46,7 @@ class Call:
         self.queue_worker = queue_worker_of(attempts[0])
         self.name = attempts[0].name
         self.is_async = handler.is_async(attempts[0])
-        # Of a batch handler: an output or an exception for each job.
+        # For a batch handler: an output or an exception for each job.
         self.output: Any = None
         # The same as the handler gave it, before any hook.
         self._results: tuple[Any, ...] = ()

@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 # Windows cannot interrupt a blocked read, so the length of a long poll bounds the time that a shutdown takes.
 LONG_POLL = 2.0
-# A run whose wait is over gives up on a queue once it has passed one job over this often, and found none to run.
+# Once its wait is over, a run gives up on a queue after skipping one job this often without finding any to run.
 _MAX_PASSES = 20
 
 
@@ -26,13 +26,13 @@ class Claim:
     """Its idempotency key makes the server answer a repeat with the items that it claimed the first time."""
 
     def __init__(self, count: int, retry_while: Callable[[], bool], names: list[str] | None = None) -> None:
-        # In place of the queue worker's.
+        # The job names to claim, in place of the queue worker's.
         self.names = names
         self.count = count
         self.headers = {"Idempotency-Key": uuid.uuid4().hex, "Acta-Reports-Timeouts": "true"}
         self.retry_while = retry_while
         self.explain: Explain | None = None
-        # The queue's path and the id of each job that it took and this robot cannot run. Others may be ready behind.
+        # The queue's path and the id of each claimed job that this robot cannot run. Others may be ready behind them.
         self.passed_over: list[tuple[str, str]] = []
         # The paths of the queues from which it wants a verdict, but no job.
         self.given_up: set[str] = set()

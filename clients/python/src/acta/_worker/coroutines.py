@@ -114,7 +114,10 @@ class Watcher:
         return error
 
     def excuse_bystanders(self) -> None:
-        """From another thread, while the loop is blocked. A lone handler answers for any task but another job's."""
+        """From another thread, while the loop is blocked: excuse the handlers that are not blocking it.
+
+        A lone handler is excused only if another job's task is the blocker.
+        """
         watched = self._watched.copy()
         for call, task in watched.items():
             blocker = asyncio.current_task(task.get_loop())

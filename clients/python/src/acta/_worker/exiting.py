@@ -24,7 +24,7 @@ def disown_pool_threads() -> None:
 
 
 def exit_within(seconds: float, status: Callable[[], int]) -> None:
-    """For a command that is stopping. Its workers and exit handlers have until then."""
+    """Force a stopping command to exit after `seconds`, even if its workers or exit handlers have not ended."""
 
     def force() -> None:
         for child in multiprocessing.active_children():

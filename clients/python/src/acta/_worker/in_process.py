@@ -90,7 +90,10 @@ class InProcess:
             self._ready.put(None)
 
     def _drop_repeated_blockers(self) -> None:
-        """A job that blocks the loop may be why workers are restarted. Only lost leases part it from its neighbours."""
+        """Let the leases expire of async jobs that an earlier shutdown has already given back.
+
+        Such a job may block the loop and so cause the restarts. The ledger runs it alone only after lost leases.
+        """
         for call in self._calls.copy():
             if call.is_async:
                 running = [attempt for attempt in call.attempts if attempt.has_begun and not attempt.outcome]

@@ -81,7 +81,7 @@ class Item(Job):
     - `BusinessException` is a business failure, which is final in transaction and plain queues.
     - `AttemptTimedOut` is a system failure with the code `timeout`, and any other `Cancelled` cancels the item.
     - `Unavailable`, `KeyboardInterrupt` and a timeout that is not the job's own doing give the item back without using
-      an attempt, a limited number of times.
+      an attempt, a limited number of times. An item that is not retryable fails at `Unavailable` and at any timeout.
     - Any other exception is a system failure with its traceback, and is retried while attempts remain.
     - If the lease was lost, the item is unchanged. `item.lost` is set and a warning is logged.
 

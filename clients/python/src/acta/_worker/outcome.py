@@ -24,7 +24,8 @@ Reason = Literal["shut-down", "outage", "interrupted", "batch-failed", "missing-
 
 RELEASE: Outcome = {"outcome": "release"}
 
-# The member of a failure that is sent by itself. It travels with the outcome from an isolated handler's process.
+# The member of a failure that holds the steps which handled it. It is sent in a request of its own, but travels with
+# the outcome from an isolated handler's process.
 ERROR_PATH = "errorPath"
 
 REFUSED_CODE = "invalid-outcome"

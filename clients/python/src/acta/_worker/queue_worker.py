@@ -79,10 +79,10 @@ class QueueWorker:
         self.stuck_handlers = 0
         self._may_be_listed_as_stuck = False
         self._verdict = Verdict()
-        # Those of the latest verdict, and its time.
+        # The suspensions in the latest verdict, and when that verdict came.
         self._suspensions: tuple[str, ...] = ()
         self._verdict_at = 0.0
-        # When a claim last took only such items, all of which had been passed over before.
+        # When a claim last took only items that this robot cannot run and that had been passed over before.
         self.fruitless_at = 0.0
         self._obstacle = obstacle
         self._next_obstacle_warning = 0.0
@@ -142,7 +142,7 @@ class QueueWorker:
         return poll(self.poll_once, count, wait, self.http.retry_for, partial(self.has_ended, stopped), explain)
 
     def poll_once(self, claim: Claim, wait: float) -> list[Attempt]:
-        """It asks at least for the reasons, to warn of a misspelt queue or a suspension."""
+        """Send one long poll. It always asks for the reasons, to warn of a misspelt queue or a suspension."""
         body = {**self._fields_of(claim), **fields({"wait": wait}), "explain": claim.explain or "reasons"}
         reply, attempts = self._send_claim("claim", body, claim)
         for verdict in reply.get("verdicts", []):
@@ -154,7 +154,7 @@ class QueueWorker:
         return self._send_claim("claim", self._fields_of(claim), claim, **options)[1]
 
     def names_for(self, claim: Claim) -> list[str] | None:
-        """No job matches an empty list."""
+        """The job names to claim. An empty list takes no job, but still gets a verdict."""
         return [] if self.path in claim.given_up else claim.names or self.names
 
     def note_verdict(self, claim: Claim, verdict: Verdict) -> None:
@@ -173,7 +173,7 @@ class QueueWorker:
             logger.warning("%s does not exist; %s", queue, suggest(verdict.other_queues))
 
     def take_verdict(self) -> Verdict:
-        """The latest one, only once, so that it cannot stand for a later claim that got none."""
+        """Return the latest verdict and forget it, so that it cannot stand for a later claim that got none."""
         verdict, self._verdict = self._verdict, Verdict()
         return verdict
 
@@ -390,7 +390,7 @@ class QueueWorker:
             del attempts, late
 
     def _report_timeouts(self, late: list[Attempt], attempts: list[Attempt]) -> None:
-        """On another thread, because a slow settle must not hold up the heartbeats. Each of those tries again."""
+        """Report on another thread, so that a slow settle cannot delay the heartbeats. Each heartbeat retries."""
         for attempt in late:
             attempt.failure_log.note(_outcome_of(attempt), AttemptTimedOut(f"{attempt.id} has timed out"))
         is_reporting = self._reporter is not None and self._reporter.is_alive()

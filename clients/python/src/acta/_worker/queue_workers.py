@@ -113,7 +113,7 @@ class QueueWorkers:
         if not attempts or len(self.queues) == 1:
             return attempts
         queue_worker = queue_worker_of(attempts[0])
-        if queue_worker not in self._allowed():  # Such a job has arrived during this claim.
+        if queue_worker not in self._allowed():  # A suspect of another queue has arrived during this claim.
             queue_worker.release(attempts)
             return []
         for each in self.queues:

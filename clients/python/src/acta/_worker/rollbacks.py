@@ -62,6 +62,6 @@ class Rollbacks:
 
 
 def _in_transaction() -> list[Any]:
-    if not is_in_use() or sys.modules["django"].VERSION < (4, 1):  # An older one cannot list the connections in use.
+    if not is_in_use() or sys.modules["django"].VERSION < (4, 1):  # Older Django cannot list the open connections.
         return []
     return [each for each in sys.modules["django.db"].connections.all(initialized_only=True) if each.in_atomic_block]

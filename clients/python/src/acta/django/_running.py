@@ -32,7 +32,7 @@ class TaskHandler(Registration):
         try:
             _is_async(path)
         except (Exception, SystemExit) as error:
-            # A plain function may have become a task, but only the backend checks that before it enqueues.
+            # A newer release may have made this function a task. That is likely only if the backend enqueued the job.
             if _enqueued_path(job) or not isinstance(error, NotATask):
                 return f"this worker has no handler for {job.name}, and cannot import its task: {error!r}"
         return None

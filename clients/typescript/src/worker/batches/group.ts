@@ -36,7 +36,7 @@ export class Group {
   }
 }
 
-/** A quarter with each failed call, so that a job which breaks its batches is soon alone. */
+/** Each failed call divides the size by four, so that a job which breaks its batches is soon alone. */
 function capacityOf(attempt: Attempt, size: number): number {
   return attempt.isSuspect ? 1 : Math.max(Math.floor(size / 4 ** attempt.count("batch-failed")), 1);
 }

@@ -22,7 +22,7 @@ export function groupsOfDescendants(leader: number, marker: string): Set<number>
   return new Set(Array.from(family, ({ group }) => group).filter((group) => group > 1 && group !== leader));
 }
 
-/** Those that are no older than this one. */
+/** The processes that are no older than this one. */
 function recentProcesses(): Process[] {
   if (process.platform !== "linux") return [];
   const own = describe(process.pid);

@@ -21,7 +21,7 @@ export class Journal {
   #loaded: Promise<void> | undefined;
   /** What the server has said about the steps of earlier runs. */
   #earlier: Partial<Wire<"Steps">> | undefined;
-  /** The steps that have failed beside no other branch, each with the steps and spawns that have begun since. */
+  /** The steps that failed while no other branch ran, each with the steps and spawns that have begun since. */
   #errorPaths: { failed: string; error: unknown; steps: string[] }[] = [];
   #lastQuestion: Promise<unknown> = Promise.resolve();
   #lastReport: Promise<unknown> = Promise.resolve();
@@ -112,7 +112,7 @@ export class Journal {
     return answer;
   }
 
-  /** If the run has ended with a step's error: records the steps since, which a run without that error does not come to. */
+  /** If a step's error has ended the run, records the later steps, which a run without that error will not reach. */
   async #noteErrorPath(thrown: unknown): Promise<void> {
     const { attempt, queueWorker } = this.run;
     const path = this.#errorPaths.find(({ error }) => hasCause(thrown, (cause) => cause === error));

@@ -15,12 +15,12 @@ const MIN_POLL_MS: u64 = 10;
 pub(super) struct Pending {
     pub(super) ticket: Ticket,
     pub(super) outcome: Outcome,
-    /// Settling is retried until it expires.
+    /// The settle is retried until this lease expires.
     pub(super) lease: Lease,
 }
 
 impl Pending {
-    /// What became of it. Listeners see an interruption as what it amounted to.
+    /// The note for listeners. It shows an interruption as the release, snooze or failure that it became.
     pub(super) fn into_note(self, answer: Result<SettleAnswer>) -> Note {
         let outcome = match (Interruption::of(&self.outcome), &answer) {
             (Some(interruption), Ok(SettleAnswer { state: State::Failed, .. })) => {

@@ -92,7 +92,8 @@ impl Resolver<'_> {
         let payload = free.clone().find(|(_, entry)| !entry.timed_out);
         let chosen = match self.get::<Option<Timestamp>>(StepName::Begun(id))? {
             Some(Some(until)) if until <= self.now => payload.or_else(|| free.next_back()),
-            // A release that saves no deadlines may have begun the wait, unless another wait explains the timeouts.
+            // An earlier release, which saved no deadlines, may have begun this wait. Its timeouts are then this
+            // wait's, unless another wait explains them.
             None if may_be_undeclared && !awaited_signals(self.steps.keys()).contains(&&*short(signal)) => {
                 // A timeout from before a taken entry belongs to an earlier wait.
                 let last_taken = entries.iter().rposition(|entry| entry.is_taken);

@@ -162,7 +162,7 @@ impl Rows for PgRows<'_> {
     }
 
     fn save(&mut self, row: u64, job_state: &JobState) -> Result<()> {
-        // Also a job that was not read before, which may now be the first blocked member of its lane.
+        // Cache even a job that was not read before, because it may now be the first blocked member of its lane.
         self.known.states.insert(row, job_state.clone());
         self.write(Write::State, &Cells::of(job_state).behind(params![row.cast_signed() => INT8]))
     }
@@ -477,7 +477,7 @@ impl Rows for PgRows<'_> {
 
     fn forget(&mut self, row: u64) -> Result<()> {
         if [Write::Signal, Write::Step].into_iter().any(|kind| self.writes.borrow().has(kind)) {
-            // They would be sent after this deletion.
+            // Flush the pending signals and steps, which would otherwise be written after this deletion.
             self.db()?;
         }
         update(&mut self.known.step_names, &row, &Vec::new());

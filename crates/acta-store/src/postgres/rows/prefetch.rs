@@ -130,7 +130,7 @@ impl Prefetched {
         self.are_needed = None;
     }
 
-    /// Takes into account that a job is deleted with its links, after which no other job is needed more than before.
+    /// Updates the cache after a job is deleted with its links. That never makes a workflow need another job.
     pub(crate) fn drop_job(&mut self, row: u64) {
         self.states.remove(&row);
         if self.linkages.get(&row).is_none_or(Linkage::is_linked) {

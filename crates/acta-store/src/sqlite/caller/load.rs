@@ -229,7 +229,6 @@ async fn open_format(executor: &mut impl SqlExecutor, path: &Path) -> Result<For
     Ok(Format::of(format(1)?, format(2)?))
 }
 
-/// Loads the namespace, creating it if needed.
 /// The settings that apply to a queue, as `Rules::policy` gives them.
 async fn effective_policy(executor: &mut impl SqlExecutor, queue: &Queue) -> Result<QueueConfig> {
     let (stored, mut owners) = (stored_policy(executor, &queue.namespace).await?, BTreeMap::new());
@@ -251,6 +250,7 @@ async fn stored_policy(executor: &mut impl SqlExecutor, queue: &Namespace) -> Re
     serde_json::from_str(stored).map_err(|error| unreadable("policy", error))
 }
 
+/// Loads the namespace, creating it if needed.
 async fn namespace(executor: &mut impl SqlExecutor, namespace: &Namespace) -> Result<(i64, Queue)> {
     let path = namespace.to_string();
     let found = first(executor, statement!("namespace"), &[Cell::Text(&path)]).await?;

@@ -56,7 +56,7 @@ pub struct ClaimRequest {
     pub idempotency_key: Option<Label>,
     /// With `names`: also the jobs that have no name. It is never false, so that servers of 0.2.0 see no new field.
     pub(crate) takes_unnamed: Option<bool>,
-    /// Never false either.
+    /// Never false, so that older servers see no new field.
     pub(crate) reports_timeouts: Option<bool>,
 }
 

@@ -14,7 +14,7 @@ const RECEIPTS: Records<Receipt> = Records::of(RecordKind::Receipt);
 const GRACE_MS: i64 = 60_000;
 
 impl Ledger {
-    /// Whether [`Ledger::outlooks`] can find a claim idle, at a fraction of the cost of its reason.
+    /// Whether [`Ledger::outlooks`] can find a claim idle, which is much cheaper than making the claim.
     #[doc(hidden)]
     pub fn has_outlooks(&self) -> bool {
         self.store().is_parallel()

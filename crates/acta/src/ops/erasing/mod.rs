@@ -32,7 +32,7 @@ impl Jobs {
         mut report: impl FnMut(&JobId, Result<Operated>) -> Result<(), E>,
     ) -> Result<(), E> {
         let (mut open, mut has_erased) = (targets.iter().enumerate().collect::<Vec<_>>(), false);
-        // An on-failure job or an alert would be gone once its original is erased.
+        // Erase on-failure jobs and alerts first, because erasing their originals would remove them.
         let is_copy = |queue: &Namespace| failure_queue::source(queue).is_some() || *queue == notifications::queue();
         open.sort_by_key(|(_, target)| !is_copy(&target.namespace));
         loop {

@@ -111,7 +111,7 @@ impl std::fmt::Display for ImportCounts {
             (self.pruned, "pruned with an unknown outcome"),
             (self.remaining, "remaining"),
         ];
-        // None of these is news, unless the pruned jobs may have been some.
+        // Show zero only for "succeeded" and "failed", and only if no pruned job could have been among them.
         let is_news = |word: &str| matches!(word, "succeeded" | "failed") && self.pruned == 0;
         let shown = counts.iter().filter(|(count, word)| *count > 0 || is_news(word));
         f.write_str(&shown.map(|(count, word)| format!("{} {word}", count.grouped())).collect::<Vec<_>>().join(", "))

@@ -130,7 +130,7 @@ impl BulkOutcome {
     }
 }
 
-/// Whether an error in a job's result is that of a transaction that has failed, and no refusal of the job.
+/// Whether an error in a job's result means that the transaction has failed, rather than that the job was refused.
 pub(crate) fn is_fault(error: &Error) -> bool {
     !error.is_job_specific()
 }

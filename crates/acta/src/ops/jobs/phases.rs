@@ -155,7 +155,7 @@ impl Builder<'_> {
         }
     }
 
-    /// Adds the delay. One without a recorded end has ended by `limit`, or exactly then.
+    /// Adds the delay as a phase. Without a recorded end, it ended at `limit` if `is_exact`, and otherwise by then.
     fn finish_delay(&mut self, limit: Timestamp, is_exact: bool) {
         let Some((Delay { title, until, .. }, since)) = self.delay.take().zip(self.since) else { return };
         let phase = Phase::new(title, "warn", since, until.unwrap_or(limit).min(limit));

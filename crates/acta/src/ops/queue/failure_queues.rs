@@ -31,7 +31,7 @@ pub(crate) fn if_handler_is_gone(queue: &Namespace) -> Option<String> {
 }
 
 impl Queue {
-    /// Its failure queue, if that exists, with all the jobs that are due to it.
+    /// The queue's failure queue, if that exists, after delivering the pending failures to it.
     pub(crate) async fn failure_queue(&self) -> Result<Option<Self>> {
         let Ok(failures) = failure_queue::of(&self.namespace) else { return Ok(None) };
         self.ledger.deliver_failures(Some(&self.namespace), DELIVERY_TIME).await?;

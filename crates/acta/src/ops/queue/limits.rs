@@ -223,7 +223,7 @@ impl Ledger {
     }
 }
 
-/// A limit with what `given` leaves out taken from those that it replaces, which must agree on that.
+/// Fills in what `given` leaves out from the limits that it replaces, which must agree on those values.
 fn completed(given: &Limit, replaced: &[(&Namespace, &Limit)]) -> Result<Limit> {
     let mut limit = given.clone();
     let Some((first_queue, first)) = replaced.first() else {

@@ -271,7 +271,7 @@ impl Jobs {
     pub(super) async fn find_parents(&self, mut ids: Vec<JobId>) -> Result<Vec<Found>> {
         ids.sort();
         ids.dedup();
-        // What this misses is read alone, also if a token may not read one of the jobs.
+        // Jobs that this misses are read one by one. It misses all if the token may not read one of them.
         let mut found = self.by_rows(&Vec::from_iter(&ids), false).await.unwrap_or_default();
         let mut parents = Vec::new();
         for id in &ids {

@@ -13,7 +13,7 @@ from ..call import Call
 from ..handlers import Handlers
 from ..queue_workers import QueueWorkers
 
-# The parts of a job's timeout by which its batch must have begun, and ended.
+# The fractions of a job's timeout by which its batch must have begun, and ended.
 _BEGIN_BY = 0.1
 _END_BY = 0.9
 _TICK = 0.02

@@ -102,7 +102,7 @@ class History:
         self.failed_steps, self._handling_steps = [], []
         for error, _ in handling:
             within = [name for raised, name in failed if raised is error][-1:]
-            # Another error may have no more to do with it than to be raised in the same block.
+            # `__context__` alone is weak evidence: an unrelated error raised in the same `except` block has it too.
             if _has_led_to(error, ending, "__cause__") or (within and _has_led_to(error, ending, "__context__")):
                 return {"steps": [name for handled, name in handling if handled is error], "within": within}
         return None

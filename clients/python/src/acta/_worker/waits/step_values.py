@@ -46,7 +46,8 @@ _KINDS: dict[str, tuple[type, Callable[[Any], Any], Callable[[Any], Any]]] = {
     ),
 }
 
-# A spawned process imports the main module under another name, and jobs in flight have steps that hold attachments.
+# The module names to save. A spawned process imports the main module under another name, and the attachments in the
+# steps of unfinished jobs have their module's earlier name.
 _SAVED_MODULES = {"__mp_main__": "__main__", "acta._attachments.attachment": "acta._attachment"}
 
 # The class that was saved last under each name. A reloaded module or a function can define several with one name.

@@ -81,7 +81,7 @@ def save(attempt: Attempt, name: str, result: Any) -> None:
     note_if_inner(attempt, name)
     try:
         if encrypts:
-            value = attempt.cipher.decrypt(value)  # As later runs will get it, if it is an envelope already.
+            value = attempt.cipher.decrypt(value)  # If it is an envelope already, match what later runs will get.
         attempt.report(
             "steps", name=name, value=attempt.cipher.encrypt(value, f"{attempt.id} {name}") if encrypts else value
         )
