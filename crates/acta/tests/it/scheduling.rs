@@ -253,10 +253,14 @@ async fn deleting_a_queue_withdraws_only_its_stored_schedules() -> acta::Result<
     Ok(())
 }
 
-/// Deletes the queue `q` just before a tick's job reaches the store.
-struct DeletesFirst(Ledger);
+/// Deletes the queue `q` just before a tick's job reaches the store, and ticks just after a deletion.
+struct Racing(Ledger);
 
-macro_rules! delete_first {
+macro_rules! race {
+    ($this:ident.delete_queue($($argument:ident),*)) => {{
+        $this.0.store().delete_queue($($argument),*).await?;
+        Scheduler::new(&$this.0).with_stored().tick().await
+    }};
     ($this:ident.add_if($($argument:ident),*)) => {{
         $this.0.queue("q")?.delete(true).await?;
         $this.0.store().add_if($($argument),*).await
@@ -272,8 +276,8 @@ const _: () = {
         explain::*, history::Entry, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*, workflow::*, *,
     };
 
-    impl Store for DeletesFirst {
-        forward_store!(delete_first);
+    impl Store for Racing {
+        forward_store!(race);
 
         fn is_parallel(&self) -> bool {
             false
@@ -282,15 +286,21 @@ const _: () = {
 };
 
 #[tokio::test]
-async fn a_tick_that_is_under_way_does_not_bring_a_deleted_queue_back() -> acta::Result<()> {
-    let fixture = Fixture::open(reference);
-    let ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
-    ledger.store_schedule(every("@every 1m")?).await?;
-    fixture.add_one("q", acta_testkit::fixture::new_job()).await;
-    fixture.pass(60);
-    let racing = Ledger::by_clock(Arc::new(DeletesFirst(ledger.clone())), fixture.clock.clone());
-    Scheduler::new(&racing).with_stored().tick().await?;
-    assert!(ledger.schedules().await?.is_empty() && !ledger.queue("q")?.exists().await?);
+async fn a_tick_during_a_deletion_does_not_bring_the_queue_back() -> acta::Result<()> {
+    for is_tick_first in [true, false] {
+        let fixture = Fixture::open(reference);
+        let ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
+        ledger.store_schedule(every("@every 1m")?).await?;
+        fixture.configure("q", r#"{"maxAttempts": 2}"#).await;
+        fixture.pass(60);
+        let racing = Ledger::by_clock(Arc::new(Racing(ledger.clone())), fixture.clock.clone());
+        if is_tick_first {
+            Scheduler::new(&racing).with_stored().tick().await?;
+        } else {
+            racing.queue("q")?.delete(false).await?;
+        }
+        assert!(ledger.schedules().await?.is_empty() && !ledger.queue("q")?.exists().await?, "{is_tick_first}");
+    }
     Ok(())
 }
 

@@ -9,12 +9,12 @@ pub(crate) mod summary;
 pub(crate) mod suspensions;
 
 use acta_core::internal::gate::Gate;
-use acta_core::internal::if_found;
-use acta_core::store::Hold;
+use acta_core::internal::{SCHEDULE_PREFIX, if_found};
+use acta_core::store::{Action, Hold, JobQuery};
 use acta_core::{Error, Family, Label, Namespace, Result};
 use acta_store::internal::health::Recurring;
 
-use super::{Author, CallerOps, SummaryOptions};
+use super::{Author, BATCH, CallerOps, JobView, SummaryOptions, Target};
 use crate::Ledger;
 use crate::access::grants::Right;
 use crate::maintenance::purge_step;
@@ -121,12 +121,29 @@ impl CallerOps<'_> {
         }
         // A repeat finishes a deletion that was interrupted here.
         if self.ledger.withdraw_schedules(&namespace).await? {
-            // A tick may have brought the queue back meanwhile.
-            deleted = Ok(if_found(self.delete_one(&namespace, force).await)?);
+            deleted = Ok(self.delete_after_last_ticks(&namespace, force).await?);
         }
         match queue.failure_queue().await? {
             Some(failures) => self.delete_one(&failures.namespace, true).await,
             None => deleted,
+        }
+    }
+
+    /// Deletes the queue again, if a tick has brought it back before its schedule was withdrawn. If a producer has added
+    /// a job too, the queue stays, as it would after any later add.
+    async fn delete_after_last_ticks(&self, namespace: &Namespace, force: bool) -> Result<()> {
+        let jobs = self.ledger.jobs();
+        let added = if_found(
+            jobs.list(JobQuery::new().queue(namespace).without_payloads().limit(BATCH)).await.map(|page| page.jobs),
+        )?;
+        let is_tick = |job: &&JobView| {
+            job.job.identity.dedup_key.as_ref().is_some_and(|key| key.as_str().starts_with(SCHEDULE_PREFIX))
+        };
+        let target = |job: &JobView| Target { namespace: namespace.clone(), id: job.id().clone(), state: job.state() };
+        jobs.apply_all(added.iter().filter(is_tick).map(target).collect(), &Action::Cancel { force: true }).await?;
+        match self.delete_one(namespace, force).await {
+            Err(error) if error.is_not_found() || error.is_refused() => Ok(()),
+            deleted => deleted,
         }
     }
 
