@@ -209,8 +209,7 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Whether the queue has limits, and jobs that only those could keep from this claim.
     pub fn awaits_limits(&mut self, claim: &Claim) -> Result<bool> {
-        let is_barred = self.rows.queue().paused || self.gate()?.is_paused(&claim.robot);
-        if is_barred || self.policy()?.limits.is_empty() || self.kept_apart_until(&claim.robot)?.is_some() {
+        if self.rows.queue().paused || self.policy()?.limits.is_empty() || self.is_shut_out(&claim.robot)? {
             return Ok(false);
         }
         let narrowed = self.narrowed_names(claim)?;

@@ -101,11 +101,12 @@ impl PostgresStore {
 
     /// Concurrent swaps of workers' records share a transaction. Other kinds do not, because they may wait for a lock.
     pub(super) async fn swap_one_record(&self, one: Swap) -> Result<bool> {
-        let (db, now) = (Arc::clone(&self.db), self.given_now());
+        let (db, clock) = (Arc::clone(&self.db), self.clock.clone());
         if one.1.kind != RecordKind::Worker.name() {
-            return Ok(swap_all(db, vec![one], now).await? == [true]);
+            return Ok(swap_all(db, vec![one], self.given_now()).await? == [true]);
         }
         let send = move |swaps: Vec<Swap>| {
+            let now = clock.as_ref().map(|clock| clock.now().as_millis());
             let (count, written) = (swaps.len(), swap_all(Arc::clone(&db), swaps, now));
             async move {
                 written.await.map_or_else(|error| vec![Err(error); count], |all| all.into_iter().map(Ok).collect())

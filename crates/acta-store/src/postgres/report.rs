@@ -66,8 +66,8 @@ impl PostgresStore {
         let path = queue.to_string();
         let item = serde_json::json!([path, worker]).to_string();
         match self.look_up_one(Call::Heartbeat, statement!("presences"), "", item).await {
-            // One of the queues was deleted meanwhile.
-            Err(error) if error.is_not_found() => Ok(false),
+            // The queue of one of the calls was deleted meanwhile, or its row is locked.
+            Err(error) if error.is_not_found() || error.is_busy() => Ok(false),
             row => Ok(get::<Option<&str>>(&row?, 0)?.ok_or_else(|| Error::not_found("queue", &path))? == path),
         }
     }
