@@ -101,9 +101,9 @@ test("the workers page shows what each worker holds now, not what it last report
   const worker = { host: "desk", pid: 1, version: "1", concurrency: 2 };
   await queue.post("heartbeat", { robot: queue.robot, items: claimed.map(({ id, fence }) => ({ id, fence })), worker });
   await page.goto("/ui/workers");
-  assert.match(await page.innerText("tbody tr"), /2 of 2 busy\s+first\s+for \d+m?s\s+second\s+for \d+m?s/);
+  assert.match(await page.innerText("tbody tr"), /2 held, 2 slots\s+first\s+for \d+m?s\s+second\s+for \d+m?s/);
   await assertAccessible(page);
   await assertFitsPhone(page);
   await queue.settle(claimed, { outcome: "succeeded" });
-  await page.locator("tbody tr", { hasText: /0 of 2 busy\s+no jobs/ }).waitFor();
+  await page.locator("tbody tr", { hasText: /0 held, 2 slots\s+no jobs/ }).waitFor();
 });

@@ -25,11 +25,11 @@ pub(super) struct Bar {
 }
 
 impl Axis {
-    /// `None` for a job to which nothing has happened yet.
-    pub(super) fn new(mut phases: Vec<Phase>) -> Option<Self> {
+    /// An axis that reaches at least `until`. `None` for a job to which nothing has happened yet.
+    pub(super) fn new(mut phases: Vec<Phase>, until: Option<Timestamp>) -> Option<Self> {
         let omitted = phases.len().saturating_sub(MAX_PHASES);
         phases.drain(..omitted);
-        let (start, end) = (phases.first()?.from, phases.iter().map(|phase| phase.to).max()?);
+        let (start, end) = (phases.first()?.from, phases.iter().map(|phase| phase.to).chain(until).max()?);
         Some(Self { start, length_ms: end.since_ms(start).max(1), phases, omitted })
     }
 

@@ -179,7 +179,7 @@ pub(super) async fn show(
     let Found { namespace, job } = found.into_stored();
     let id = &job.identity.id;
     let (history, steps) = (app.ledger.jobs().history(id).await?, app.ledger.jobs().steps(id).await?);
-    let axis = Axis::new(phases(&job, &history, &steps, app.now()));
+    let phases = phases(&job, &history, &steps, app.now());
     let timeline = Timeline::new(&job, history, MAX_HISTORY);
     let attachments = if_supported(app.ledger.jobs().attachments(id).await)?;
     let path = format!("/jobs/{}", encode(id.as_str()));
@@ -197,6 +197,8 @@ pub(super) async fn show(
     let ids: Vec<_> = listed.map(|child| &child.id).chain(drawn.map(|node| &node.id)).collect();
     let related = app.ledger.jobs().by_ids(&ids, true).await?.into_iter().map(|(id, job)| (id, job.into_stored().job));
     let related: HashMap<_, _> = related.chain([(id.clone(), job.clone())]).collect();
+    let runs = children.iter().flat_map(|list| &list.page).filter_map(|child| related.get(&child.id)?.run(app.now()));
+    let axis = Axis::new(phases, runs.map(|run| run.end).max());
     let titles = titles::by_payload(related.values().chain(causes.iter().flat_map(|(_, blockers)| blockers)));
     let workflow = Drawing::new(graph, id, &titles);
     render(&JobPage {
@@ -237,7 +239,7 @@ async fn causes(app: &App, page: &Page, caller: &Caller, found: &JobView) -> Res
             cause.blockers.sort();
         }
         cause.blockers.dedup();
-        let ids = Vec::from_iter(cause.blockers.iter().take(MAX_BLOCKERS));
+        let ids: Vec<_> = cause.blockers.iter().take(MAX_BLOCKERS).collect();
         let mut found = app.ledger.jobs().by_ids(&ids, true).await?;
         let blockers = ids.into_iter().filter_map(|id| found.remove(id)).filter(|found| page.sees(&found.namespace));
         let blockers: Vec<_> = blockers.map(|found| found.into_stored().job).collect();

@@ -67,6 +67,11 @@ fn is_held(queue: &QueueSummary, worker: &acta::ops::WorkerStatus) -> bool {
     held.any(|robot| is_named(&worker.worker.card.robot, robot))
 }
 
+fn shares_name(queue: &QueueSummary, worker: &acta::ops::WorkerStatus) -> bool {
+    let card = &worker.worker.card;
+    queue.workers().any(|other| !other.lost && other.worker.card.robot == card.robot && other.worker.card.id != card.id)
+}
+
 pub(super) async fn workers(State(app): AppState, page: Page, caller: Caller) -> Rendered {
     let (mut queues, _) = visible(&app, &caller, Some(HOUR)).await?;
     queues.retain(|queue| queue.workers().next().is_some() || queue.has_claims());

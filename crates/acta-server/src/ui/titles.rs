@@ -20,7 +20,7 @@ pub(super) fn by_payload<'j>(jobs: impl Iterator<Item = &'j Job>) -> HashMap<Job
     let title = |(job, payload): &(&Job, Value)| {
         let alike = payloads.iter().filter(|(other, _)| other.identity.name == job.identity.name);
         let text = match payload {
-            Value::Object(members) => telling_members(members, &Vec::from_iter(alike.map(|(_, payload)| payload))),
+            Value::Object(members) => telling_members(members, &alike.map(|(_, payload)| payload).collect::<Vec<_>>()),
             Value::Null => String::new(),
             other => plain(other),
         };

@@ -1,9 +1,9 @@
 //! A job's life on a time axis, on a clock that the test moves.
 
 use acta::internal::phases::phases;
-use acta_core::JobId;
 use acta_core::job::FailureKind;
 use acta_core::store::{Action, Failure, Outcome};
+use acta_core::{JobId, Json, Name};
 use acta_testkit::fixture::{Fixture, new_job, reference};
 
 /// Each phase with its seconds. `~` marks one that lies somewhere between them.
@@ -16,6 +16,19 @@ async fn life(fixture: &Fixture, id: &JobId) -> Vec<String> {
         format!("{}{dash}{} {}{}", second(phase.from), second(phase.to), phase.title, actor.unwrap_or_default())
     };
     phases(&job, &history, &[], now).into_iter().map(line).collect()
+}
+
+#[tokio::test]
+async fn another_signal_does_not_end_a_wait() {
+    let fixture = Fixture::open(reference);
+    let id = fixture.add_one("q", new_job()).await;
+    let wait = Outcome::Wait { until: None, signal: Some(Name::trusted("paid")) };
+    fixture.settle("q", &fixture.claim_one("q", "a").await, wait).await.unwrap();
+    fixture.pass(1);
+    fixture.act("q", &id, Action::Signal { name: Name::trusted("other"), payload: Json::null() }).await.unwrap();
+    fixture.pass(2);
+    let life = life(&fixture, &id).await;
+    assert_eq!((life[1].as_str(), life.len()), ("0-3 Wait for the signal “paid”", 3), "{life:?}");
 }
 
 #[tokio::test]

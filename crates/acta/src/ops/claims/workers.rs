@@ -90,7 +90,8 @@ impl WorkerNames {
 pub struct HeldJobs {
     /// By the robot that has claimed them, oldest claim first.
     by_robot: BTreeMap<Label, Vec<Found>>,
-    is_complete: bool,
+    /// If false, later jobs are left out.
+    pub is_complete: bool,
 }
 
 impl HeldJobs {
@@ -114,17 +115,10 @@ impl HeldJobs {
         Ok(held)
     }
 
-    /// The jobs that the worker's robot holds in this queue.
+    /// The jobs that the worker's robot holds in this queue. Processes with the same name cannot be told apart.
     pub fn of(&self, worker: &WorkerStatus, queue: &Namespace) -> Vec<&Job> {
         let all = self.by_robot.get(&worker.worker.card.robot).into_iter().flatten();
         all.filter(|found| found.namespace == *queue).map(|found| &found.job).collect()
-    }
-
-    /// How many of the worker's slots its jobs in all of these queues fill.
-    pub fn load(&self, worker: &WorkerStatus) -> u32 {
-        let card = &worker.worker.card;
-        let held = self.by_robot.get(&card.robot).map_or(0, |jobs| u32::try_from(jobs.len()).unwrap_or(u32::MAX));
-        if self.is_complete { held.min(card.concurrency) } else { card.running }
     }
 }
 

@@ -35,7 +35,8 @@ struct Delay {
     title: String,
     /// Unknown for a wait that has no recorded end.
     until: Option<Timestamp>,
-    ends_with_signal: bool,
+    /// The signal that is known to end it.
+    signal: Option<String>,
 }
 
 struct Builder<'j> {
@@ -49,12 +50,22 @@ struct Builder<'j> {
     listed_steps: usize,
     /// The index of the latest claim among the phases.
     last_claim: Option<usize>,
+    last_fence: u64,
 }
 
 /// The phases in the order in which they began. `steps` are in the order in which they were saved.
 pub fn phases(job: &Job, history: &[Entry], steps: &[(String, Json)], now: Timestamp) -> Vec<Phase> {
     let (standing, since) = (&job.standing, Some(job.identity.created_at));
-    let mut builder = Builder { job, phases: Vec::new(), since, delay: None, steps, listed_steps: 0, last_claim: None };
+    let mut builder = Builder {
+        job,
+        phases: Vec::new(),
+        since,
+        delay: None,
+        steps,
+        listed_steps: 0,
+        last_claim: None,
+        last_fence: 0,
+    };
     // The history's delays replace the start time that the job was added with.
     if let Some(run_at) = standing.run_at.filter(|_| history.is_empty()) {
         builder.delay_until("Scheduled", Some(run_at));
@@ -95,7 +106,11 @@ fn marks_of_waits(history: &[Entry], steps: &[(String, Json)]) -> HashMap<usize,
     let mut marks: HashMap<_, _> =
         of_kind(EventKind::Snoozed).filter_map(|(index, entry)| Some((index, *sleeps.get(&entry.run_at?)?))).collect();
     // An entry does not name its wait, so parallel waits, or those that were over at once, leave all unnamed.
-    if of_kind(EventKind::Waited).count() == waits.len() {
+    let has_ended_before = |&[wait, next]: &[usize; 2]| match StepName::parse(&steps[wait].0) {
+        StepName::Begun(id) => steps[wait..next].iter().any(|(name, _)| StepName::parse(name) == StepName::Ended(id)),
+        _ => false,
+    };
+    if of_kind(EventKind::Waited).count() == waits.len() && waits.array_windows().all(has_ended_before) {
         marks.extend(of_kind(EventKind::Waited).map(|(index, _)| index).zip(waits));
     }
     marks
@@ -114,14 +129,15 @@ impl Builder<'_> {
             EventKind::Retried => self.delay_until("Back-off", entry.run_at),
             EventKind::Snoozed | EventKind::Released => self.delay_until(&title_of(mark, "Postponed"), entry.run_at),
             EventKind::Waited => {
-                let ends_with_signal = !matches!(mark, Some(StepName::Children(_) | StepName::UnnamedChildren(_)));
-                self.delay = Some(Delay { title: title_of(mark, "Wait"), until: None, ends_with_signal });
+                let signal = if let Some(StepName::Begun(id)) = mark { Some(signal_of(id).to_owned()) } else { None };
+                self.delay = Some(Delay { title: title_of(mark, "Wait"), until: None, signal });
             }
             EventKind::WaitTimedOut => self.end_delay(entry.at),
             EventKind::Signalled => {
                 let signal = Phase::new("Signal received", "accent", entry.at, entry.at);
                 self.phases.push(Phase { actor: entry.actor.clone(), ..signal });
-                if self.delay.as_ref().is_some_and(|delay| delay.ends_with_signal) {
+                // The entry has the signal's name, unless its sender gave a reason.
+                if self.delay.as_ref().is_some_and(|delay| delay.signal.is_some() && delay.signal == entry.reason) {
                     self.end_delay(entry.at);
                 }
             }
@@ -146,7 +162,7 @@ impl Builder<'_> {
     }
 
     fn delay_until(&mut self, title: &str, until: Option<Timestamp>) {
-        self.delay = (until > self.since).then(|| Delay { title: title.into(), until, ends_with_signal: false });
+        self.delay = (until > self.since).then(|| Delay { title: title.into(), until, signal: None });
     }
 
     fn end_delay(&mut self, at: Timestamp) {
@@ -176,6 +192,13 @@ impl Builder<'_> {
     fn claim(&mut self, fence: u64, ending: &str, tone: &'static str, mut actor: Option<Label>, end: Timestamp) {
         let standing = &self.job.standing;
         let start = standing.claimed_at.filter(|_| fence == standing.fence);
+        // A claim leaves no entry if it ends with a wait whose signal has already arrived.
+        if let Some(since) = self.since.filter(|_| fence > self.last_fence + 1) {
+            let (first, last) = (self.last_fence + 1, fence - 1);
+            let title = if first == last { format!("Claim {first}") } else { format!("Claims {first} to {last}") };
+            self.phases.push(Phase { is_exact: false, ..Phase::new(title, "info", since, start.unwrap_or(end)) });
+        }
+        self.last_fence = fence;
         if let Some(start) = start {
             self.wait_until(start);
             actor.clone_from(&standing.claimed_by);
@@ -205,12 +228,15 @@ fn current_wait(detail: &Detail) -> Option<String> {
     }
 }
 
+fn signal_of(wait: &str) -> &str {
+    wait.split(':').nth(1).unwrap_or_default()
+}
+
 fn title_of(mark: Option<StepName<'_>>, otherwise: &str) -> String {
-    let part = |id: &str| id.split(':').nth(1).unwrap_or_default().to_owned();
     match mark {
         Some(StepName::Sleep(id)) => format!("Sleep “{}”", id.split_once(':').map_or(id, |(_, name)| name)),
         Some(StepName::UnnamedSleep(_)) => "Sleep".into(),
-        Some(StepName::Begun(id)) => format!("Wait for the signal “{}”", part(id)),
+        Some(StepName::Begun(id)) => format!("Wait for the signal “{}”", signal_of(id)),
         Some(StepName::Children(_) | StepName::UnnamedChildren(_)) => "Wait for children".into(),
         _ => otherwise.into(),
     }
