@@ -30,6 +30,7 @@ mod transfer;
 mod wal;
 #[cfg(test)]
 mod work;
+mod writes;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -50,17 +51,17 @@ use acta_core::store::{
 use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
 use acta_core::{
-    Attachment, AttachmentId, Changes, Clock, Error, Format, Identity, JobId, Json, Label, Namespace, Result, Rules,
-    Seeded, Store, SystemClock, Timestamp,
+    Attachment, AttachmentId, Changes, Clock, Error, Format, Identity, JobId, Json, Label, Namespace, Result, Seeded,
+    Store, SystemClock, Timestamp,
 };
 use async_trait::async_trait;
 
 pub use connection::Synchronous;
 use connection::{Db, statement};
 pub(crate) use migrate::MIGRATION_FRAME;
-use rows::SqlRows;
-use session::{Environment, Session};
+use session::Environment;
 use threads::ConnectionThread;
+use writes::existing;
 
 use crate::bulk::Bulk;
 use crate::filesystem;
@@ -165,53 +166,6 @@ impl SqliteStore {
         self.changes.note(namespace);
         self.writer.bell.ring();
     }
-
-    /// Runs a write, unless the ledger is read-only or no longer admits this release.
-    async fn write<T: Send + 'static>(
-        &self,
-        operation: impl FnOnce(&mut Session<'_>) -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        self.writer
-            .run(|session| {
-                session.check_admitted()?;
-                session.check_open()?;
-                operation(session)
-            })
-            .await
-    }
-
-    /// An operation on jobs that this process holds. It is allowed even if this release is no longer admitted.
-    async fn finish<T: Send + 'static>(
-        &self,
-        namespace: Namespace,
-        operation: impl FnOnce(&mut Rules<'_, SqlRows<'_, '_>>) -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        self.writer
-            .run(move |session| session.check_open().and_then(|()| existing(session, &namespace, operation)))
-            .await
-    }
-
-    /// An operation that changes a namespace, which must exist.
-    async fn change<T: Send + 'static>(
-        &self,
-        namespace: Namespace,
-        operation: impl FnOnce(&mut Rules<'_, SqlRows<'_, '_>>) -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        self.write(move |session| existing(session, &namespace, operation)).await
-    }
-
-    /// Like `change`, and creates the namespace if needed.
-    async fn create_and_change<T: Send + 'static>(
-        &self,
-        namespace: Namespace,
-        operation: impl FnOnce(&mut Rules<'_, SqlRows<'_, '_>>) -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        self.write(move |session| {
-            session.ensure_namespace(&namespace)?;
-            existing(session, &namespace, operation)
-        })
-        .await
-    }
 }
 
 /// Runs a long task on the ledger's file, on a thread separate from the store's own.
@@ -225,15 +179,6 @@ async fn on_own_thread<T: Send + 'static>(
     let thread = std::thread::Builder::new().name(format!("acta-{task}"));
     thread.spawn(move || drop(sender.send(run(&path)))).map_err(|_| gone.clone())?;
     receiver.await.map_err(|_| gone)?
-}
-
-/// An operation on the rows of a namespace that must exist.
-fn existing<T>(
-    session: &mut Session<'_>,
-    namespace: &Namespace,
-    operation: impl FnOnce(&mut Rules<'_, SqlRows<'_, '_>>) -> Result<T>,
-) -> Result<T> {
-    session.rules(namespace, operation)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))
 }
 
 #[expect(clippy::redundant_closure_for_method_calls, reason = "a bare method is not general enough in its lifetimes")]
