@@ -49,7 +49,7 @@ pub async fn on_postgres() -> Result<Figures> {
         (Arc::new(PostgresStore::new(&url, options).expect("the URL is valid")), Box::new(()))
     });
     // Of all the calls made here, only this one begins a transaction block.
-    run(&fixture, async || Ok(fixture.store.config(namespace(KINDS[0])).await.map(drop)?)).await?;
+    run(&fixture, async || Ok(fixture.store.limit_usage(namespace(KINDS[0])).await.map(drop)?)).await?;
     figures("PostgreSQL", reports.path())
 }
 
