@@ -1,5 +1,6 @@
 """The new clients against the previous release's server: they enqueue, and their workers stop before any claim."""
 
+import re
 from contextlib import ExitStack, closing
 
 import pytest
@@ -43,7 +44,7 @@ def test_a_job_that_waits_is_postponed_if_the_server_is_rolled_back_before_its_w
         stage = Stage(stack, tmp_path, Server(tmp_path / "ledger", binary=binaries("PREVIOUS")[0]))
         proxy = stack.enter_context(closing(Proxy(stage.server.url)))
         # As if a newer server had answered the claim.
-        proxy.on_sent = lambda piece, _: piece.replace(b',"protocol":"2"', b" " * 15)
+        proxy.on_sent = lambda piece, _: re.sub(rb',"(protocol|explain)":"\w+"', lambda new: b" " * len(new[0]), piece)
         job = stage.queue.enqueue(name="relay", max_attempts=1)
         stage.start(language, "work", url=proxy.url)
         eventually(lambda: stage.client.job(job.id).state in ("scheduled", "failed"))
