@@ -7,7 +7,7 @@ use acta_core::policy::MAX_PER_CALL;
 use acta_core::store::{Amendments, Operated, Operation};
 use acta_core::{Clock, JobId, Namespace, Result, Rows, Rules};
 
-/// How long a transaction goes on to further jobs.
+/// How long a transaction keeps taking on further jobs.
 const MAX_MS: i64 = 100;
 
 /// An action, or amendments, for jobs of one queue.
@@ -50,7 +50,8 @@ impl Bulk {
 
     /// Acts on as many of the jobs as one transaction has time for, and returns their results.
     pub(crate) fn apply(&self, rules: &mut Rules<'_, impl Rows>, clock: &dyn Clock) -> Result<Vec<Result<Operated>>> {
-        // The time starts after the first job, which pays for the reads of all. Over a slow network they would use it up.
+        // The time starts after the first job, which loads the data of all jobs. Over a slow network, those reads alone
+        // would use up the time.
         let end = OnceCell::new();
         let has_time = || {
             let now = clock.now();
@@ -72,7 +73,7 @@ impl Bulk {
         let mut results = write(self.part(0..count.min(most))).await?;
         let mut done = results.len();
         while results.len() < count {
-            // A transaction locks all the jobs that it is given, so give it few more than the last one managed.
+            // A transaction locks all the jobs that it is given, so give it at most twice what the last one managed.
             let end = count.min(results.len() + most.min(2 * done));
             match write(self.part(results.len()..end)).await {
                 Ok(part) => {

@@ -75,10 +75,10 @@ pub(crate) trait Searchable {
     fn rows(&mut self, index: &Index<'_>, window: Window) -> Result<Vec<i64>>;
     /// The jobs in the order of `rows`, each with its queue's number, up to the one that reaches the byte budget.
     fn load(&mut self, rows: &[i64], without_payloads: bool) -> Result<Vec<(i64, Job)>>;
-    /// Up to `limit` open failures of these queues below the row `before`, newest first, within the byte budget.
-    /// `among` may list the only rows in question.
+    /// Up to `limit` open failures of these queues below the row `before`, newest first, within the byte budget. If
+    /// `among` is given, only those rows are considered.
     fn failures(&mut self, queues: &[i64], before: i64, limit: i64, among: Option<&[i64]>) -> Result<Vec<FailureRow>>;
-    /// Those of these rows, and of those in the range, whose state and finish time pass the sieve, in any order.
+    /// The rows from `rows` and from `range` whose state and finish time pass the sieve, in any order.
     fn sift_states(&mut self, rows: &[i64], range: RangeInclusive<i64>, sieve: &Sieve) -> Result<Vec<i64>>;
     /// Those of these rows that pass a [`Sieve::text`] or are larger than [`MAX_SIFTED_BYTES`], in any order.
     fn sift_texts(&mut self, rows: &[i64], text: &str) -> Result<Vec<i64>>;
@@ -175,7 +175,7 @@ pub(crate) fn sift(db: &mut impl Searchable, query: &JobQuery, sieve: &Sieve) ->
     if let Some(text) = sieve.text.as_ref().filter(|_| !passed.is_empty()) {
         passed = db.sift_texts(&passed, text)?;
     }
-    // The last job tells how far the search has got.
+    // Always load the last job, because it shows how far the search has got.
     passed.extend(rows.last());
     passed.sort_unstable();
     let wanted: Vec<_> = rows.iter().copied().filter(|row| passed.binary_search(row).is_ok()).collect();

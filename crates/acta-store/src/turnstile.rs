@@ -18,7 +18,7 @@ use acta_core::{Error, Result};
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// How long a writer waits for the turnstile before bypassing it.
 const TURNSTILE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The wait after a writer has bypassed the turnstile. It lets a holder that was only behind slow writers go first.
+/// The wait while the turnstile's holder seems stalled. A holder that was only behind slow writers can then go first.
 const HEAD_START: Duration = Duration::from_millis(2);
 /// Delay between lock attempts.
 const PAUSE: Duration = Duration::from_micros(300);

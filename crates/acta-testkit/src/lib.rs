@@ -25,12 +25,12 @@ pub fn scaled<T>(short: T, long: T) -> T {
     if std::env::var_os("ACTA_LONG").is_some() { long } else { short }
 }
 
-/// This run's share of a test's random cases, which `ACTA_SHARES` runs divide among them. By default it is a twentieth.
+/// How many of a test's random cases this run takes: one of `ACTA_SHARES` equal shares, or a twentieth by default.
 pub fn share_of(cases: u32) -> u32 {
     cases.div_ceil(std::env::var("ACTA_SHARES").map_or(20, |shares| shares.parse().expect("ACTA_SHARES is a number")))
 }
 
-/// Fails a test that uses a server in the run that stands for plain `cargo test`.
+/// Fails a test that needs a server if `ACTA_TEST_WITHOUT_SERVERS` is set, which mimics plain `cargo test`.
 fn require_server(name: &str) {
     assert!(std::env::var_os("ACTA_TEST_WITHOUT_SERVERS").is_none(), "this test needs {name}; say so in #[ignore]");
 }

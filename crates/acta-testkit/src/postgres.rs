@@ -250,7 +250,7 @@ impl Database {
             if !exists() {
                 let draft = Self::new(server, None);
                 fill(&draft.url());
-                // It fails if another process was faster.
+                // The rename fails if another process was faster.
                 let renamed = sql(server, &format!("ALTER DATABASE {} RENAME TO {name}", draft.name));
                 assert!(exists(), "{renamed:?}");
             }

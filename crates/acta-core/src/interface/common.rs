@@ -19,7 +19,7 @@ pub struct Common {
     pub openness: Openness,
     /// Which releases may use the ledger.
     pub format: Format,
-    /// The stored policies of the queues that have one. Only its owner has the numbers of a shared limit.
+    /// The stored policies of the queues that have one. A shared limit's quota is only in its owner's policy.
     pub policies: BTreeMap<Namespace, QueueConfig>,
     /// The state of rate limits, by queue and limit key.
     pub throttles: BTreeMap<Namespace, BTreeMap<String, crate::model::Throttle>>,

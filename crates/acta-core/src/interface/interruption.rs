@@ -1,7 +1,7 @@
 //! Giving a job back with a reason.
 //!
-//! Programs match on [`Outcome`], so it cannot gain a variant. An interruption travels as a failure with a reserved code,
-//! which also carries it through wrappers of a store. The ledger decides whether it counts as one.
+//! Programs match on [`Outcome`], so it cannot gain a variant. An interruption travels as a failure with a reserved
+//! code, which also carries it through wrappers of a store. The ledger decides whether it counts as a failure.
 
 use std::borrow::Cow;
 
@@ -33,7 +33,7 @@ impl Interruption {
         Self { reason, message: message.into(), code: None, until: None }
     }
 
-    /// Takes the place of a failure that something else may have caused.
+    /// An interruption to report instead of a failure that may not be the job's fault.
     pub fn instead_of(reason: EndReason, failure: &Failure) -> Self {
         Self { code: failure.code.clone(), ..Self::new(reason, &failure.message) }
     }

@@ -32,8 +32,8 @@ pub struct Sieve {
     pub finished_until: Option<Timestamp>,
     /// See [`JobQuery::cancelled`].
     pub is_cancelled: Option<bool>,
-    /// A text in lower case. A job passes if its id, keys, payload, output or stored exception has it in any case, and
-    /// also if one of them is encrypted, has an escape or is not ASCII.
+    /// A text in lower case. A job passes if its id, keys, payload, output or stored exception contains the text,
+    /// ignoring case. It also passes if one of those is encrypted, has an escape or is not ASCII.
     pub text: Option<String>,
 }
 
@@ -62,7 +62,7 @@ impl Scan {
     /// The conditions that a database can check first.
     pub fn sieve(&self) -> Sieve {
         let code = self.code.as_deref().and_then(Search::new);
-        // A database takes no NUL. Only a job with an escape can have one.
+        // A database accepts no NUL. A job can contain one only as an escape, so search for the backslash instead.
         let text = self.text.as_ref().or(code.as_ref()).map(|search| search.essence().replace('\0', "\\"));
         Sieve {
             finished_since: self.finished_since,
@@ -167,8 +167,8 @@ impl JobQuery {
         self
     }
 
-    /// Refuses a condition that is given but blank, as an empty variable in a script leaves it. An action would change
-    /// other jobs than those that were meant. [`JobQuery::check`] already refuses a blank status, name or group.
+    /// Refuses a condition that is given but blank, as happens when a script's variable is empty. The action would
+    /// otherwise change jobs that were not meant. [`JobQuery::check`] already refuses a blank status, name or group.
     #[doc(hidden)]
     pub fn check_for_action(&self) -> Result<()> {
         if self.has_blank_search {

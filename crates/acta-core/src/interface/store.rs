@@ -50,7 +50,7 @@ forwardable!(
             request::record_then_add(self, batch, key).await
         }
 
-        /// Like [`Store::add`], and adds nothing unless the ledger still holds `record`. The default reads that first.
+        /// Like [`Store::add`], and adds nothing unless the ledger still holds `record`. The default checks it first.
         async fn add_if(&self, batch: JobBatch, record: Record) -> Result<Vec<Enqueued>> {
             let current = self.records(record.kind.clone(), Some(record.key.clone())).await?;
             if record.is_among(&current) { self.add(batch).await } else { Ok(Vec::new()) }
@@ -164,13 +164,14 @@ forwardable!(
 
         /// Replaces the settings of a queue if they still equal `expected`, and returns whether it did. Creates the queue.
         ///
-        /// A shared limit changes in all of its queues, which are created too. A concurrent change of theirs also gives false.
+        /// A shared limit changes in all of its queues, which are also created if needed. The result is false too if
+        /// the settings of one of those queues have changed concurrently.
         async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
             released::swap_config(self, namespace, expected, config).await
         }
 
-        /// Lets no job of the partition `key`, which is `LIMIT:VALUE`, start before `until`. A longer hold stays, and
-        /// `None` ends it.
+        /// Lets no job of the partition `key`, which is `LIMIT:VALUE`, start before `until`. An existing hold that ends
+        /// later is kept. `None` ends the hold.
         async fn hold_limit(&self, namespace: Namespace, key: String, until: Option<Timestamp>) -> Result<()> {
             Err(Error::unsupported("hold_limit"))
         }
@@ -222,7 +223,7 @@ forwardable!(
             Err(Error::unsupported("child_counts"))
         }
 
-        /// The result of [`Store::links`] for each query. That of a missing job is empty.
+        /// The result of [`Store::links`] for each query. A missing job gets an empty page.
         async fn link_pages(&self, queries: Vec<LinkQuery>) -> Result<Vec<LinkPage>> {
             let mut pages = Vec::with_capacity(queries.len());
             for query in queries {
@@ -231,8 +232,9 @@ forwardable!(
             Ok(pages)
         }
 
-        /// Up to `limit` jobs that a walk from this one along dependencies, dependents and children would reach, nearest
-        /// first. It saves a round trip for each job of a chain, and may leave out any. The default returns none.
+        /// Up to `limit` jobs that a walk from this one along dependencies, dependents and children would reach,
+        /// nearest first. The call saves a round trip for each job of a chain. A store may leave out any of the jobs,
+        /// and the default returns none.
         async fn links_ahead(&self, id: JobId, limit: usize) -> Result<Vec<Link>> {
             Ok(Vec::new())
         }

@@ -71,11 +71,11 @@ pub struct Attributes {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) depth: Option<u32>,
-    /// The token that has added the job, if that is its only way to read it.
+    /// The token that added the job, if that token may read only the jobs that it has added.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) follower: Option<Box<Name>>,
-    /// See [`Identity::interruptions`]. Only this and the next change later.
+    /// See [`Identity::interruptions`]. Only this and `handled` change after the enqueue, unless the job is replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) interruptions: Option<Box<Interruptions>>,
@@ -207,7 +207,7 @@ impl Attributes {
 
     /// Whether no attribute is set.
     pub fn is_empty(&self) -> bool {
-        // Each enqueue asks this for every job, and a new default would have to be dropped again.
+        // Each enqueue calls this for every job, so avoid building and dropping a default value each time.
         static NONE: LazyLock<Attributes> = LazyLock::new(Attributes::default);
         *self == *NONE
     }

@@ -51,7 +51,7 @@ pub struct Gate {
 pub struct Apart {
     /// The suspect, or the first of several.
     pub job: JobId,
-    /// The job's fence before that claim.
+    /// The suspect's fence before the claim that runs it.
     pub fence: u64,
     /// The number of lost leases that decides the probation.
     #[serde(default)]
@@ -83,7 +83,8 @@ pub(crate) fn probation_ms(losses: u32, max_lost: u32) -> Option<i64> {
         .then(|| PROBATION_MS * 6_i64.pow(losses - APART_AFTER))
 }
 
-/// Until when the worker of a suspect leaves its other queues alone, unless it does so to the job's end.
+/// The end of a claimed suspect's probation, until which its worker claims nothing from its other queues. `None` if the
+/// job has no probation or runs alone until it ends.
 pub fn alone_until(job: &JobState) -> Option<Timestamp> {
     let claimed_at = job.claimed_at.filter(|_| job.state.is_held())?;
     Some(claimed_at.plus_ms(probation_ms(job.lost_leases, MAX_LOST_LEASES)?))
@@ -92,11 +93,11 @@ pub fn alone_until(job: &JobState) -> Option<Timestamp> {
 /// A job that its workers could not run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unstarted {
-    /// Its history has the cause.
+    /// The job, whose history shows the cause.
     pub job: JobId,
     /// Since when the queue has had other jobs ready each time that such a job was given back.
     pub(crate) busy_since: i64,
-    /// When the gate forgets it, unless it is given back again.
+    /// When the gate drops this entry, unless such a job is given back again.
     pub(crate) until: i64,
 }
 
@@ -280,7 +281,7 @@ impl Gate {
         }
     }
 
-    /// Hides the ids of jobs, and the entries and error messages of the claimers that `is_own` refuses.
+    /// Hides all job ids, and the entries and error messages of the claimers for which `is_own` is false.
     pub fn conceal(&mut self, is_own: impl Fn(&Label) -> bool) {
         self.apart.retain(|claimer, _| is_own(claimer));
         self.unstarted.clear();

@@ -12,7 +12,7 @@ const REPORTING_MS: i64 = 10_000;
 const TIMED_BY_LEDGER: i64 = 1;
 const TIMED_BY_HOLDER: i64 = 2;
 
-/// The robot that a claimer belongs to. In the name `ROBOT~PROCESS`, that part outlasts a restart.
+/// The robot that a claimer belongs to: the `ROBOT` of `ROBOT~PROCESS`, which stays the same after a restart.
 pub fn robot_of(claimer: &Label) -> Label {
     match claimer.as_str().rsplit_once('~') {
         Some((robot, _)) if !robot.is_empty() => Label::trusted(robot),

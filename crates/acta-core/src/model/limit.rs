@@ -37,7 +37,7 @@ pub struct Limit {
     /// The quota of each partition.
     #[serde(flatten)]
     pub quota: Quota,
-    /// Other numbers for single partitions. Those that are not set come from the limit.
+    /// Quotas for individual partitions. A value that such a quota does not set comes from the limit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub partitions: BTreeMap<String, Quota>,
     /// The other queues whose jobs count against the same quota.

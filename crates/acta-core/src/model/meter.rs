@@ -105,7 +105,8 @@ impl Meter<'_> {
         self.with_tag(|tag| tag == HOLD).map(|hold| hold.until_us).max()
     }
 
-    /// The units that must be free for a job to start. One that is older than its limit may cost more than all of them.
+    /// The units that must be free for a job to start. A job that was added before its limit may cost more than the
+    /// limit's capacity, and then needs the whole capacity.
     pub(crate) fn required(&self, cost: i64) -> i64 {
         self.quota.capacity().map_or(1, |most| cost.min(most.into()))
     }
@@ -114,7 +115,7 @@ impl Meter<'_> {
         self.with_tag(|tag| tag.starts_with(NEED))
     }
 
-    /// The throttle that saves up for a job of this cost.
+    /// The need that reserves units for a job of this cost.
     pub(crate) fn need(&self, cost: i64) -> Throttle {
         Throttle::new(self.now_us + NEED_US, cost)
     }

@@ -19,13 +19,13 @@ pub(crate) fn owner_among<'q>(queues: impl IntoIterator<Item = &'q Namespace>) -
 }
 
 impl Limit {
-    /// The limit as `queue` has it, which is one of `members`.
+    /// The limit as it appears in the settings of `queue`, which is one of the `members` that share it.
     fn seen_from<'q>(&self, queue: &Namespace, members: impl IntoIterator<Item = &'q Namespace>) -> Self {
         let others: BTreeSet<_> = members.into_iter().filter(|member| *member != queue).cloned().collect();
         Self { shared_with: Vec::from_iter(others), owner: None, ..self.clone() }
     }
 
-    /// The limit of `owner` as `queue` has it.
+    /// This limit, which `owner` stores, as it appears in the settings of `queue`.
     fn lent(&self, owner: &Namespace, queue: &Namespace) -> Self {
         self.seen_from(queue, self.shared_with.iter().chain([owner]))
     }

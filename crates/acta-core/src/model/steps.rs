@@ -41,9 +41,9 @@ pub enum StepName<'n> {
     Ended(&'n str),
     /// The step that has followed that wait, if the wait has no name.
     Next(&'n str),
-    /// The whole name of a step that was saved inside others.
+    /// The full name of a step that was saved inside other steps.
     Inner(&'n str),
-    /// The steps around it.
+    /// The steps that enclose such an inner step.
     Outer(&'n str),
     /// A note that this release does not know.
     OtherNote(&'n str),
@@ -107,7 +107,7 @@ impl<'n> StepName<'n> {
         matches!(self, Self::Handler(_) | Self::Awaited(_) | Self::Entry(_))
     }
 
-    /// Whether every run that passes the place where it was saved comes to it again.
+    /// Whether the step marks a place in the handler: every run that passes that place reaches the step again.
     pub(crate) fn marks_a_place(self) -> bool {
         match self {
             Self::Sleep(_) | Self::Children(_) | Self::Begun(_) => true,

@@ -32,7 +32,7 @@ impl<R: Rows> Rules<'_, R> {
         self.amend_while(amendments, &|| true)
     }
 
-    /// Like [`Rules::amend`], but leaves out the remaining jobs once its time is up.
+    /// Like [`Rules::amend`], but leaves out the remaining jobs once `has_time` returns false.
     #[doc(hidden)]
     pub fn amend_while(
         &mut self,
@@ -250,7 +250,7 @@ impl<R: Rows> Rules<'_, R> {
         }
         self.withdraw_failure(&identity, job_state)?;
         let is_linked = self.rows.links().map_or(Ok(false), |links| links.is_linked(row))?;
-        // The holder of a lane runs first, because a dependency may have been restarted behind it.
+        // A job that holds its lane does not wait for its dependencies: one may have been restarted behind it.
         let waits = !identity.attributes().after.is_empty() && !job_state.holds_lane();
         let place = if job_state.holds_lane() || is_linked { job_state.place } else { self.next_place()? };
         let mut event = Event::RestartNow;

@@ -207,7 +207,7 @@ impl<R: Rows> Rules<'_, R> {
         }
     }
 
-    /// Whether the queue has limits, and jobs that only those could keep from this claim.
+    /// Whether the queue has limits, and has jobs that this claim could take but for those limits.
     pub fn awaits_limits(&mut self, claim: &Claim) -> Result<bool> {
         if self.rows.queue().paused || self.policy()?.limits.is_empty() || self.is_shut_out(&claim.robot)? {
             return Ok(false);

@@ -120,8 +120,8 @@ impl<R: Rows> Rules<'_, R> {
         Ok(ranked.into_iter().map(|(_, slot)| slot).collect())
     }
 
-    /// The parked jobs that their partitions have room for. There may be one partition or thousands, so it reads more
-    /// of each until it has all, or enough.
+    /// The parked jobs that their partitions have room for. There may be one partition or thousands, so each round
+    /// reads more jobs per partition, until a round finds no more or reaches [`MAX_DEMAND`].
     fn first_parked(
         &mut self,
         names: Option<&[Name]>,

@@ -54,7 +54,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok((self.rows.queue().paused || job.lane_paused) && !self.frees_paused_slots()?)
     }
 
-    /// The jobs that time has changed, by due time and then position.
+    /// The jobs for which a timed transition is due, by due time and then position.
     pub(super) fn due_jobs(&mut self, limit: usize) -> Result<Vec<(u64, JobState)>> {
         let mut due = self.rows.due(self.now, !self.rows.queue().paused, limit)?;
         if self.frees_paused_slots()? {

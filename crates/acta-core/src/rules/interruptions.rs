@@ -5,9 +5,9 @@ use crate::interface::{Interruption, Outcome};
 use crate::model::{EndReason, Identity, JobState, Span, Unstarted, asked_delay_ms};
 use crate::value::{Result, Timestamp};
 
-/// The first delay of a job that needs another worker. It doubles until the gate notes the job.
+/// The first delay of a job that needs another worker. It doubles with each claim before [`ALERT_AFTER`].
 const FIRST_DELAY_MS: i64 = 1_000;
-/// After this many claims, which take about a minute, the gate notes the job for an alert. A deploy passes sooner.
+/// After this many claims, which take about a minute, the gate records the job for an alert. A deploy takes less time.
 const ALERT_AFTER: u32 = 7;
 /// The bounds of the delay from then on.
 const USUAL_DELAY_MS: i64 = 60_000;
@@ -33,8 +33,8 @@ impl<R: Rows> Rules<'_, R> {
 
     /// When a job is due again after `count` workers could not run it.
     ///
-    /// A postponed job keeps its place, so the first of a large backlog could be due again before a worker has reached
-    /// the jobs behind the last. The delay therefore grows for as long as the queue does not run out of ready jobs.
+    /// A postponed job keeps its place, so in a large backlog the first such job could be due again before a worker has
+    /// reached the jobs behind the last one. The delay therefore grows for as long as the queue has ready jobs.
     fn leave_for_another(&mut self, job: &Identity, reason: EndReason, count: u32) -> Result<Timestamp> {
         let delay_ms = if count < ALERT_AFTER {
             FIRST_DELAY_MS << (count - 1)

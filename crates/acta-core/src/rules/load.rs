@@ -215,15 +215,16 @@ impl<R: Rows> Rules<'_, R> {
         Ok(Some(load))
     }
 
-    /// Lifts the needs that are due, of the jobs that a claim for `names` could take.
+    /// Lifts the needs that are met or half expired, for the jobs that a claim for `names` could take.
     pub(super) fn lift_needs(&mut self, load: &mut Load, names: Option<&[Name]>) -> Result<()> {
         let lifted = load.lift_needs(names);
         if lifted.is_empty() { Ok(()) } else { self.rows.save_throttles(lifted, load.now_us) }
     }
 
-    /// How many of the chosen jobs their limits have the units for. They were chosen as if each cost one.
+    /// How many of the chosen jobs fit into the free units of their limits. They were chosen as if each cost one unit.
     ///
-    /// If that is none, the partition that is short saves up for the first, and the claim can choose among the others.
+    /// If not even the first job fits, the partition that lacks units reserves them for that job, and the claim can
+    /// choose among the other partitions.
     pub(super) fn affordable(&mut self, load: &mut Load, chosen: &[Candidate], slots: &[Slot]) -> Result<usize> {
         if chosen.iter().all(|(_, _, job)| cost_of(job) == 1) {
             return Ok(chosen.len());
@@ -236,7 +237,7 @@ impl<R: Rows> Rules<'_, R> {
                 if *units >= meter.required(cost) {
                     *units -= cost;
                 } else if index > 0 {
-                    // The short claim does not mean that the queue is empty.
+                    // The claim takes fewer jobs than it asked for, but the queue is not empty.
                     self.rows.wake();
                     return Ok(index);
                 } else {

@@ -39,7 +39,7 @@ impl<R: Rows> Rules<'_, R> {
         self.operate_while(operation, &|| true)
     }
 
-    /// Like [`Rules::operate`], but leaves out the remaining jobs once its time is up.
+    /// Like [`Rules::operate`], but leaves out the remaining jobs once `has_time` returns false.
     #[doc(hidden)]
     pub fn operate_while(
         &mut self,

@@ -78,7 +78,8 @@ impl<R: Rows> Rules<'_, R> {
         Ok(ended)
     }
 
-    /// Whether the next debounced job needs this one to find the lane of its unfinished predecessor.
+    /// Whether this finished job must be kept, because the next debounced job with its key needs it to find the lane of
+    /// an earlier job that is still unfinished.
     fn guides_next_successor(&mut self, job_state: &JobState, identity: &Identity) -> Result<bool> {
         let Some(key) = &identity.dedup_key else { return Ok(false) };
         Ok(self.has_left_predecessor(identity, job_state)?

@@ -130,8 +130,8 @@ pub trait Rows {
     fn upcoming(&mut self, now: Timestamp, names: Option<&[Name]>, limit: usize) -> Result<Vec<(u64, JobState)>> {
         Ok(self.candidates(now, names, limit)?.into_iter().map(|(row, state, _)| (row, state)).collect())
     }
-    /// The rows of the newest claimable jobs of one name, parked or not. With the default, the breaker's trials take
-    /// the first job.
+    /// The rows of the newest claimable jobs of one name, parked or not. The default returns none, so that each of the
+    /// breaker's trials takes the first job in the queue.
     fn newest_candidates(&mut self, now: Timestamp, name: &Name, limit: usize) -> Result<Vec<u64>> {
         Ok(Vec::new())
     }
@@ -314,8 +314,9 @@ pub trait Rows {
         Ok(false)
     }
 
-    /// A line number for each of these job names, or for each name that has parked jobs. This and the next two
-    /// methods are called only if the store [claims in rounds](Rows::claims_in_rounds).
+    /// The number that identifies the *line* of parked jobs for each of these job names, or for each name that has
+    /// parked jobs. This and the next two methods are called only if the store [claims in
+    /// rounds](Rows::claims_in_rounds).
     fn parked_lines(&mut self, names: Option<&[Name]>) -> Result<Vec<i64>> {
         Err(crate::value::Error::unsupported("turns"))
     }

@@ -94,7 +94,7 @@ impl<R: Rows> Rules<'_, R> {
             (Some(given), Event::Release | Event::SnoozeNow | Event::SnoozeLater) => {
                 facts.keeps_losses = given.reason != EndReason::Held;
             }
-            // The first claim has no earlier ones to forget.
+            // A wait resets the counts of interruptions. A job has none to reset during its first claim.
             (None, Event::Wait | Event::WaitMet | Event::SnoozeNow | Event::SnoozeLater) if job_state.fence > 1 => {
                 let identity = self.rows.outline(row)?;
                 self.forget_interruptions(row, &identity)?;

@@ -23,7 +23,7 @@ const OFFER_US: i64 = 5_000_000;
 const REST_FACTOR: i64 = 9;
 
 impl Load {
-    /// The places in line of the other queues that do not rest, with their limit keys.
+    /// The places in line that other queues hold, with their limit keys. Resting queues are left out.
     fn rivals(&self) -> impl Iterator<Item = (&Namespace, &str, Throttle)> {
         let others = self.stored.iter().filter(|(queue, _)| **queue != self.queue);
         others.flat_map(move |(queue, throttles)| {
@@ -69,7 +69,7 @@ impl Load {
     }
 }
 
-/// The rest of a queue that takes its turn at `taken_us`.
+/// The rest period of a queue that takes its turn at `taken_us`.
 fn rest(end_of_offer_us: i64, taken_us: i64) -> Throttle {
     let waited_us = taken_us - (end_of_offer_us - OFFER_US);
     Throttle::new(taken_us + waited_us * REST_FACTOR, end_of_offer_us)
@@ -135,7 +135,7 @@ impl<R: Rows> Rules<'_, R> {
             // Two queues must not each keep a turn that the other one needs.
             changed = load.leave_lines(load.policy.overall_key().iter());
         }
-        // Microseconds order the places of one millisecond.
+        // Places that are taken within one millisecond are ordered by adding microseconds.
         let mut next_places = BTreeMap::new();
         for (_, key, place) in load.rivals() {
             let next_us = next_places.entry(key).or_insert(0);

@@ -1,9 +1,9 @@
 //! Finding the job that crashes its workers.
 //!
-//! A *suspect* has lost two leases in a row. It starts with a *probation*, during which its process gets no other job, so
-//! that a crash costs no other a lease. Each probation that a process survives doubles the number of suspects that it
-//! may start together. A job that the next loss would fail waits until a process has finished its jobs of all queues,
-//! and runs alone to its end.
+//! A *suspect* has lost two leases in a row. It starts with a *probation*, during which its process gets no other job,
+//! so that a crash costs no other job its lease. Each probation that a process survives doubles the number of suspects
+//! that it may start together. A job that would fail with one more lost lease waits until a process has finished its
+//! jobs of all queues, and then runs alone until it ends.
 
 use super::claim::Candidate;
 use super::{Rows, Rules};
@@ -12,11 +12,11 @@ use crate::value::{Label, Result, State, Timestamp};
 
 /// How long a process waits for its other jobs before a probation. Long jobs must not hold up the queue.
 const QUIET_MS: i64 = 30_000;
-/// Enough for the largest claim.
+/// How often the number of suspects that start together can double. This is enough for the largest claim.
 const MAX_DOUBLINGS: i64 = 14;
 
 impl<R: Rows> Rules<'_, R> {
-    /// How many of these candidates, the first of which is a suspect, a claim may take. It records that in `gate`.
+    /// How many of these candidates, the first of which is a suspect, a claim may take. Records the decision in `gate`.
     pub(super) fn admit_suspects(&mut self, gate: &mut Gate, claimer: &Label, jobs: &[Candidate]) -> Result<usize> {
         let (now, (_, first, identity)) = (self.now.as_millis(), &jobs[0]);
         let earlier = gate.apart.remove(claimer);

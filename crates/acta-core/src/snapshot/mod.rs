@@ -139,7 +139,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// Loads a namespace, if it exists. Rejects a name that differs from an existing one only by case.
     fn find(&mut self, namespace: &Namespace) -> Result<Option<MemoryQueue>> {
-        // Calls for the source report why it cannot be read.
+        // Ignore an unreadable source queue. Calls for that queue report the error.
         let source = failure_queue::source(namespace).and_then(|source| self.keeper.queue(&source).ok()?);
         if let Some(contents) = self.keeper.load(namespace)? {
             let mut loaded = MemoryQueue::open(contents, self.keeper.common()?);

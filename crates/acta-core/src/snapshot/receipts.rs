@@ -49,7 +49,8 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         Ok((settled, answer))
     }
 
-    /// See [`Rules::sharers`]. Each queue is saved on its own, so an exchange that will be refused must not get this far.
+    /// Recovers the leases of the [sharers](Rules::sharers). Each queue is saved on its own, so the exchange is
+    /// validated first: a refused one must change no queue.
     #[expect(clippy::redundant_closure_for_method_calls, reason = "the method is not general enough in its lifetimes")]
     fn recover_sharers(&mut self, wave: &Wave, claim: &Claim) -> Result<()> {
         let policy = self.keeper.view_common()?.policy_of(&wave.namespace)?;

@@ -145,8 +145,8 @@ pub enum Error {
     },
 }
 
-// Programs construct and match `Unavailable` and `Busy`, so those cannot get a field for a code. These markers stand for
-// it, also in the messages of remote commands, and must never be reworded.
+// Programs construct and match `Unavailable` and `Busy`, so those variants cannot get a field for a code. These markers
+// stand for the code, also in the messages of remote commands, and must never be reworded.
 const OUTCOME_UNKNOWN: &str = "; the outcome is unknown";
 const QUEUE_FULL: &str = "the queue is full";
 
@@ -376,7 +376,7 @@ pub fn check_size(what: &'static str, size: usize, most: usize) -> Result<()> {
     Err(Error::invalid(what, &size.to_string(), format!("is more than the {most} allowed")))
 }
 
-/// The longest text of a time, a duration or a rate. Leading zeros and annotations could make one endless.
+/// The most bytes in the text of a time, a duration or a rate. Leading zeros and annotations would allow any length.
 pub const MAX_TIME_BYTES: usize = 100;
 
 /// Refuses a text of more than `most` bytes.

@@ -174,7 +174,7 @@ impl Wire for Json {
     }
 }
 
-/// The subject of an error. Only a server sends errors, and it knows few subjects, so each is kept for good.
+/// The subject of an error. Only a server sends errors, and it has few subjects, so each is leaked once and reused.
 impl Wire for &'static str {
     fn encode(&self, out: &mut String) {
         encode_by_serde(self, out);
@@ -196,7 +196,7 @@ impl Wire for &'static str {
     }
 }
 
-/// Those of a new job: a caller cannot set the ones that the ledger keeps for itself.
+/// The attributes of a new job. Decoding drops those that only the ledger may set.
 impl Wire for Attributes {
     fn encode(&self, out: &mut String) {
         if self.is_empty() { ().encode(out) } else { encode_by_serde(self, out) }
@@ -221,7 +221,7 @@ impl Wire for Attributes {
     }
 }
 
-/// Only a server sends it. As from a store, a damaged payload or attribute does not fail the whole claim or page.
+/// Sent only by a server. As in a store, a damaged payload or attribute does not fail the whole claim or page.
 impl Wire for Identity {
     fn encode(&self, out: &mut String) {
         let Self { id, name, lane, key, dedup_key, payload, created_at, backoff, lease, traceparent } = self;
@@ -258,7 +258,7 @@ impl Wire for Identity {
     }
 }
 
-/// Without the conditions that need a scan, which the caller checks.
+/// The conditions that need a scan are not sent, because the caller checks them.
 impl Wire for JobQuery {
     fn encode(&self, out: &mut String) {
         let Self {

@@ -14,7 +14,8 @@ pub use crate::platform::host_name;
 
 /// An empty store in memory, with repeatable ids.
 ///
-/// Every crate that turns a `MemoryStore` into a `dyn Store` compiles all rules. This one has them for the files anyway.
+/// Every crate that turns a `MemoryStore` into a `dyn Store` compiles all the rules. This crate compiles them for the
+/// file store anyway.
 #[inline(never)]
 pub fn memory_store(clock: Arc<dyn Clock>) -> Arc<dyn Store> {
     Arc::new(MemoryStore::new(clock, Box::new(Seeded::new(1))))

@@ -132,10 +132,10 @@ impl Dialect {
         }
     }
 
-    /// Expands a statement template for this database. `{in 1}` tests membership in the list of ids `$1`, and
-    /// `{in texts 1}` in a list of texts. `{free 1}` selects the rows with those ids for an update, skipping locked rows
-    /// on PostgreSQL. `{queue}` is the canonical name of a row's queue. Deferred and parked rows get it, so that they
-    /// hold back their lane in every spelling.
+    /// Expands a statement template for this database. `{in 1}` tests membership in the list of ids `$1`, and `{in
+    /// texts 1}` in a list of texts. `{free 1}` selects the rows with those ids for an update, skipping locked rows on
+    /// PostgreSQL. `{queue}` is the canonical name of a row's queue. Deferred and parked rows are given that name, so
+    /// that they hold back their lane however other rows spell the queue.
     fn statement(self, table: &TableName, text: &str) -> String {
         const QUEUE: &str = "CASE substr(@, 1, 5) WHEN 'jobs/' THEN replace(@, 'jobs/', 'queues/') \
                              ELSE CASE substr(@, 1, 6) WHEN 'plain/' THEN substr(@, 7) ELSE @ END END";

@@ -149,7 +149,7 @@ pub(super) fn swap_config(
     let plan = sharing::plan(namespace, (expected, new), format, &mut |other| config(session, other))?;
     for Change { queue, before, after, .. } in &plan.changes {
         if !before.limits.is_empty() && !after.is_partitioned_like(before) {
-            // Applications come first, so that workers go on meanwhile.
+            // Wait for applications' transactions before locking out claims, so that workers go on meanwhile.
             session.all(statement!("lock_limits"), params![queue.to_string() => TEXT])?;
         }
     }

@@ -19,7 +19,7 @@ use super::{PostgresStore, codec, errors, transaction};
 /// The result of each delivery, by key.
 type Known = BTreeMap<Label, Delivered>;
 
-/// Deliveries to accept, or else to close.
+/// The deliveries to accept, and the keys of those to close.
 pub(super) struct Request {
     pub(super) namespace: Namespace,
     pub(super) jobs: Vec<(Label, JobSpec)>,

@@ -123,7 +123,7 @@ impl PostgresStore {
         is_created: fn(&T) -> bool,
     ) -> Result<Vec<T>> {
         let mut randoms = self.randoms().await;
-        // A large batch is freed as it is encoded, and its encoding before the answers are read.
+        // To save memory, a large batch is freed as it is encoded, and its encoding is freed before reading answers.
         let (count, jobs) = (jobs.len(), encode(shrinking(jobs))?);
         let stems = self.stems(&mut randoms, &namespace, count);
         let jobs = NewJobs { queue: namespace.to_string(), jobs, stems, now: self.given_now() };

@@ -13,7 +13,8 @@ use super::connection::Param;
 use super::pipeline::Encoded;
 use super::session::Session;
 
-/// Each round repeats the work of the reads, so those that need more go on one at a time. They still share answers.
+/// The most rounds in lockstep. Each round repeats the work of the reads, so the reads that need more rounds continue
+/// one at a time. They still share answers.
 const MAX_ROUNDS: usize = 16;
 
 /// A statement and its parameters.
@@ -53,8 +54,8 @@ impl Answers {
 }
 
 impl Session {
-    /// The result of `read` for each item, `width` at a time. A read runs several times, so it must change nothing. It
-    /// shares the statements of [`Session::all`], and of the methods that call it.
+    /// The result of `read` for each item, `width` at a time. A read runs several times, so it must change nothing.
+    /// Only the statements that go through [`Session::all`], directly or not, share round trips.
     pub(super) fn in_lockstep<I, T>(
         &self,
         items: &[I],

@@ -83,7 +83,8 @@ impl Notifier {
         is_quiet
     }
 
-    /// Like `notify`, but waits for the NOTIFY, so that a short-lived process cannot lose it, unless one was just sent.
+    /// Like `notify`, but waits for the NOTIFY, so that a short-lived process cannot lose it. If a NOTIFY was just
+    /// sent, the change joins the next one and the call does not wait.
     pub(super) async fn notify_now(self: &Arc<Self>, namespace: &Namespace) {
         if self.take_turn() {
             self.wake_local(namespace);

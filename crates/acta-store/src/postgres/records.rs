@@ -14,7 +14,7 @@ use super::connection::capacity::Call;
 use super::session::{Session, params, statement};
 use crate::internal::batcher::Batcher;
 
-/// A record to write, after the value that it must still have.
+/// The value that a record must still have, and the record to write.
 type Swap = (Option<Json>, Record);
 
 pub(super) fn decode(row: &Row) -> Result<Record> {

@@ -61,7 +61,8 @@ impl PostgresStore {
         Err(super::errors::unavailable(self.db.place(), "another transaction keeps a job's row locked".into()))
     }
 
-    /// Registers or removes a worker in a statement that concurrent calls share. False if it needs one of its own.
+    /// Registers or removes a worker in a statement that concurrent calls share. Returns false if the call needs a
+    /// statement of its own.
     async fn is_registered_with_others(&self, queue: &Namespace, worker: &str) -> Result<bool> {
         let path = queue.to_string();
         let item = serde_json::json!([path, worker]).to_string();

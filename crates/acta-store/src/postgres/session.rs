@@ -108,7 +108,7 @@ impl Session {
         self.wait(self.client.batch_execute(sql)).map_err(|error| self.client.commit_error(None, &error))
     }
 
-    /// If this fails, the connection is gone and the server has rolled back.
+    /// Rolls back and ignores an error, which means that the connection is gone and the server has rolled back.
     pub(super) fn roll_back(&self) {
         self.deferred.take();
         if !self.has_ended.get() {

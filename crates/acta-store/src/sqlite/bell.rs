@@ -19,7 +19,7 @@ impl Bell {
         Self { file: Turnstile::path_of(ledger), listener: OnceLock::new() }
     }
 
-    /// A ring that fails only leaves the commit to the poll.
+    /// Ignores a failure, because the next poll finds the commit anyway.
     pub(super) fn ring(&self) {
         if cfg!(target_os = "linux") {
             drop(File::open(&self.file));

@@ -1,5 +1,5 @@
-//! Finds the queues whose waiting workers a commit concerns. It may come from any process, or from an application's
-//! own transaction, so only the data can tell.
+//! Finds the queues whose waiting workers must be woken after a commit. The commit may come from any process, or from
+//! an application's own transaction, so only the data can tell which queues it affects.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -27,7 +27,8 @@ impl Lookout {
         Ok(Self { version: db.data_version()?, due: HashMap::new(), not_before: Instant::now() })
     }
 
-    /// A ring during the pause is followed up at its end.
+    /// The time until the next poll. During the pause after a check, that is the end of the pause, so that a ring in
+    /// between is handled then.
     pub(super) fn next_poll_in(&self) -> Duration {
         self.not_before.checked_duration_since(Instant::now()).unwrap_or(POLL_INTERVAL)
     }
@@ -39,7 +40,7 @@ impl Lookout {
             && let Some(version) = db.data_version().ok().filter(|version| *version != self.version)
         {
             self.version = version;
-            // The workers' own claims report an error.
+            // After an error, wake all workers. Their own claims then report it.
             self.look(db, changes).unwrap_or_else(|_| changes.note_all());
             self.not_before = start + MIN_REST.max(start.elapsed() * REST_FACTOR);
         }

@@ -23,7 +23,7 @@ fn given_back(reason: EndReason) -> Outcome {
     Interruption::new(reason, "the \"ERP\" is\0away").into()
 }
 
-/// The next claimer's own choice applies to its claim.
+/// The next claimer does not report timeouts, so the ledger times out that claim.
 pub async fn a_dead_worker_that_reports_timeouts_loses_its_lease(fixture: Fixture) {
     fixture.configure("q", r#"{"maxAttempts": 1, "timeout": "60s"}"#).await;
     let id = fixture.add_one("q", new_job()).await;
@@ -43,7 +43,7 @@ pub async fn a_dead_worker_that_reports_timeouts_loses_its_lease(fixture: Fixtur
     assert_eq!(endings(&fixture, &id).await, [EndReason::WorkerLost, EndReason::TimedOut]);
 }
 
-/// Each shows in the history, and is safe to repeat.
+/// Each interruption shows in the history, and its settle is safe to repeat.
 pub async fn an_interruption_is_free_a_number_of_times(fixture: Fixture) {
     use EndReason::{BatchFailed, Failed, Interrupted, Outage, ShutDown};
     fixture.configure("q", r#"{"maxAttempts": 1}"#).await;
@@ -84,7 +84,7 @@ pub async fn a_wait_and_a_restart_reset_the_counts(fixture: Fixture) {
     assert!(fixture.found(&id).await.job.identity.attributes().is_empty());
 }
 
-/// It doubles up to a minute, and grows further only while other jobs are ready.
+/// The delay doubles up to a minute, and grows further only while other jobs are ready.
 pub async fn the_ledger_delays_a_job_that_needs_another_worker(fixture: Fixture) {
     let is_delayed_by = async |seconds: i64| {
         let job = fixture.claim_one("q", "r").await;

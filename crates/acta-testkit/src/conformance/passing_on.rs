@@ -40,7 +40,7 @@ pub async fn children_inherit_metadata(fixture: Fixture) {
     }
 }
 
-/// A retry, a cancel and a job without a handler leave none. A notice outlives its job.
+/// A retry, a cancel and a job without a handler leave no notice. A notice outlives its job.
 pub async fn every_kind_of_final_failure_leaves_a_notice(fixture: Fixture) {
     let settings =
         r#"{"onFailure": ["a"], "maxAttempts": 1, "maxLostLeases": 0, "backoff": "none", "retention": "1s"}"#;
@@ -88,7 +88,7 @@ pub async fn every_kind_of_final_failure_leaves_a_notice(fixture: Fixture) {
     assert_eq!(codes, ["expired", "last", "lease-lost", "restarted", "timeout"]);
 }
 
-/// It follows a later change too, until it has a setting of its own.
+/// The failure queue also follows later changes of its source, until it has a setting of its own.
 pub async fn a_failure_queue_has_the_lease_timeout_and_retention_of_its_source(fixture: Fixture) {
     fixture.add("q.on-failure", vec![new_job(); 2]).await;
     let run = async || {

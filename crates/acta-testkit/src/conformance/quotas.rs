@@ -46,7 +46,7 @@ pub async fn no_span_has_more_starts_than_its_window(fixture: Fixture) {
     assert_eq!(starts, [(0, 3), (1, 3), (2, 1), (62, 3), (63, 3), (64, 1)]);
 }
 
-/// Cheap jobs do not overtake it, and other partitions do not wait for it.
+/// Cheap jobs do not overtake the costly job, and other partitions do not wait for it.
 pub async fn a_costly_job_waits_for_its_units(fixture: Fixture) {
     limit(&fixture, "q", r#""by": "/t", "rate": "1/10s", "burst": 5"#).await;
     fixture.add("q", vec![costing("a", 3), costing("a", 5), costing("a", 1), costing("b", 2)]).await;
@@ -60,7 +60,7 @@ pub async fn a_costly_job_waits_for_its_units(fixture: Fixture) {
     assert_eq!(run(&fixture, "q").await, [1]);
 }
 
-/// Neither another queue nor another job name takes them, unless the job has gone or nobody claims it.
+/// Neither another queue nor another job name takes the saved units, unless the job has gone or nobody claims it.
 pub async fn units_are_saved_only_for_a_job_that_is_asked_for(fixture: Fixture) {
     share(&fixture, r#""windows": ["10/2s", "25/1d"]"#).await;
     // One worker serves both queues, so they take no turns.
@@ -98,7 +98,7 @@ pub async fn units_are_saved_only_for_a_job_that_is_asked_for(fixture: Fixture) 
     assert!(starts("jobs/r", "big").await);
 }
 
-/// One that was added before its limit runs when the whole quota is free.
+/// A job with such a cost that was added before its limit runs when the whole quota is free.
 pub async fn a_cost_that_never_fits_is_refused(fixture: Fixture) {
     fixture.add("q", vec![costing("a", 1), costing("a", 50)]).await;
     limit(&fixture, "q", r#""by": "/t", "windows": ["4/1m"], "partitions": {"big": {"windows": ["9/1m"]}}"#).await;

@@ -22,7 +22,7 @@ async fn pause(fixture: &Fixture, queue: &str, lane: Option<&str>) {
     fixture.store.hold(hold).await.unwrap();
 }
 
-/// Neither has seen the other's change.
+/// Neither of the joining queues has seen the other's change.
 pub async fn two_queues_that_join_one_form_a_single_group(fixture: Fixture) {
     for queue in ["c", "a"] {
         join(&fixture, queue, "b", r#""concurrency": 1"#).await;
@@ -67,7 +67,7 @@ pub async fn a_join_that_would_drop_a_window_is_refused(fixture: Fixture) {
     assert_eq!(sharers(&fixture, "a").await, [namespace("b")]);
 }
 
-/// The explanation names that job.
+/// The explanation names the job that holds the slot.
 pub async fn a_job_may_wait_for_the_slot_of_another_queue(fixture: Fixture) {
     join(&fixture, "a", "b", r#""concurrency": 1"#).await;
     let (holder, waiting) = (fixture.add_one("a", new_job()).await, fixture.add_one("b", new_job()).await);
@@ -76,7 +76,7 @@ pub async fn a_job_may_wait_for_the_slot_of_another_queue(fixture: Fixture) {
     assert_eq!((diagnosis.reason, &diagnosis.causes[0].blockers), (CauseCode::Limited, &vec![holder]));
 }
 
-/// Its queue has no worker, and it or its lane is paused.
+/// The dead worker's queue has no other worker, and that queue or the job's lane is paused.
 pub async fn a_dead_workers_slot_comes_back(fixture: Fixture) {
     join(&fixture, "a", "b", r#""concurrency": 1"#).await;
     let lost = fixture.add("a", vec![in_lane("x"), in_lane("y")]).await;
@@ -92,7 +92,7 @@ pub async fn a_dead_workers_slot_comes_back(fixture: Fixture) {
     }
 }
 
-/// The one that has just finished a job always asks first.
+/// The queue that has just finished a job always asks first.
 pub async fn queues_with_work_and_a_worker_take_turns(fixture: Fixture) {
     for (first, second, fields) in [("a", "b", r#""concurrency": 1"#), ("c", "d", r#""by": "/t", "concurrency": 1"#)] {
         join(&fixture, first, second, fields).await;
@@ -110,7 +110,7 @@ pub async fn queues_with_work_and_a_worker_take_turns(fixture: Fixture) {
     }
 }
 
-/// The others wait five seconds for it, and a worker that serves it too waits not at all.
+/// The other queues wait five seconds for that queue. A worker that also serves that queue does not wait at all.
 pub async fn a_queue_whose_worker_has_gone_loses_its_turn(fixture: Fixture) {
     join(&fixture, "a", "b", r#""concurrency": 1"#).await;
     fixture.add_one("b", new_job()).await;
@@ -128,7 +128,7 @@ pub async fn a_queue_whose_worker_has_gone_loses_its_turn(fixture: Fixture) {
     fixture.claim_one("a", "r").await;
 }
 
-/// Its place is about to expire, which does not mean that it has kept the others waiting.
+/// The queue's place in line is about to expire, which does not mean that it has kept the others waiting.
 pub async fn a_queue_that_comes_without_an_offer_does_not_rest(fixture: Fixture) {
     join(&fixture, "a", "b", r#""concurrency": 1"#).await;
     for queue in ["a", "b"] {

@@ -55,7 +55,7 @@ async fn subjects(fixture: &Fixture) -> Vec<String> {
     suspensions(fixture).await.iter().map(Suspension::subject).collect()
 }
 
-/// Its trials come at doubling intervals, and cost no job.
+/// The robot's trials come at doubling intervals, and fail no job.
 pub async fn a_broken_robot_is_suspended_while_the_others_work(fixture: Fixture) {
     fixture.configure("q", BREAKER).await;
     fixture.add("q", vec![new_job(); 30]).await;
@@ -74,13 +74,13 @@ pub async fn a_broken_robot_is_suspended_while_the_others_work(fixture: Fixture)
     assert_eq!((work_off(&fixture, "r", |_| true).await, subjects(&fixture).await), (10, Vec::new()));
 }
 
-/// The jobs that are in flight when it trips, and the trials, keep their attempts.
+/// The jobs that are in flight when the breaker trips, and the trials, keep their attempts.
 pub async fn an_outage_suspends_the_name_and_costs_four_jobs(fixture: Fixture) {
     fixture.configure("q", BREAKER).await;
     let added = fixture.add("q", vec![named("book"); 30]).await;
     let (earlier, in_flight) = (fixture.claim_one("q", "a").await, fixture.claim("q", "a", 8).await);
     assert_eq!(work_off(&fixture, "b", |_| false).await, 5);
-    // It was claimed before the outage, so it proves nothing.
+    // This job was claimed before the outage, so its success proves nothing.
     fixture.done("q", &earlier).await;
     for job in &in_flight {
         assert_eq!(fixture.settle("q", job, failure(FailureKind::System)).await.unwrap().state, State::Ready);
@@ -114,7 +114,7 @@ pub async fn an_outage_suspends_the_name_and_costs_four_jobs(fixture: Fixture) {
     assert!(fixture.store.records(RecordKind::Gate.name().into(), None).await.unwrap().is_empty());
 }
 
-/// That includes a robot that claims any name, and the jobs that have none.
+/// This also holds for a robot that claims any name, and for jobs without a name.
 pub async fn other_names_run_while_one_is_suspended(fixture: Fixture) {
     fixture.configure("q", BREAKER).await;
     fixture.add("q", [vec![named("book"); 10], vec![named("mail"); 3], vec![new_job(); 3]].concat()).await;
@@ -125,7 +125,7 @@ pub async fn other_names_run_while_one_is_suspended(fixture: Fixture) {
     assert_eq!((fixture.claim_with(claim("book")).await.len(), fixture.claim_with(claim("mail")).await.len()), (0, 1));
 }
 
-/// A limit of one shows the claim only the first job.
+/// With a concurrency limit of one, a claim sees only the first job.
 pub async fn bad_jobs_do_not_keep_a_queue_suspended(fixture: Fixture) {
     fixture.configure("q", r#"{"breaker": 5, "maxAttempts": 1, "limits": [{"name": "l", "concurrency": 1}]}"#).await;
     let bad = fixture.add("q", vec![new_job(); 8]).await;
@@ -137,7 +137,7 @@ pub async fn bad_jobs_do_not_keep_a_queue_suspended(fixture: Fixture) {
     assert_eq!(ends(&fixture).await, [5, 8]);
 }
 
-/// The trials are taken from behind them.
+/// The trials use the jobs behind the block.
 pub async fn a_block_of_bad_jobs_is_tried_only_once(fixture: Fixture) {
     fixture.configure("q", BREAKER).await;
     let bad = fixture.add("q", vec![new_job(); 14]).await;
@@ -149,7 +149,7 @@ pub async fn a_block_of_bad_jobs_is_tried_only_once(fixture: Fixture) {
     assert_eq!(ends(&fixture).await, [12, 14]);
 }
 
-/// By then no healthy job is left to end a suspension.
+/// When the retries run, no healthy job is left to end a suspension.
 pub async fn the_retries_of_scattered_bad_jobs_suspend_nothing(fixture: Fixture) {
     fixture.configure("q", r#"{"breaker": 5, "maxAttempts": 3, "backoff": {"initial": "1m", "max": "1m"}}"#).await;
     let bad: Vec<_> = fixture.add("q", vec![new_job(); 24]).await.into_iter().step_by(3).collect();
@@ -171,7 +171,7 @@ pub async fn retries_count_when_the_breaker_is_turned_on_during_an_outage(fixtur
     assert_eq!((work_off(&fixture, "r", |_| false).await, ends(&fixture).await), (5, [0, 4]));
 }
 
-/// They always ask first, and are not forgiven when the name is.
+/// The broken robots always ask first, and stay suspended when the suspension of the job name ends.
 pub async fn robots_that_stay_broken_do_not_keep_a_healthy_one_out(fixture: Fixture) {
     fixture.configure("q", BREAKER).await;
     fixture.add("q", vec![new_job(); 40]).await;
@@ -199,7 +199,7 @@ pub async fn robots_that_stay_broken_do_not_keep_a_healthy_one_out(fixture: Fixt
     assert_eq!(ends(&fixture).await, before);
 }
 
-/// Otherwise it would hold its lane for ever.
+/// Otherwise the job would hold its lane for ever.
 pub async fn the_only_job_to_try_fails_in_the_end(fixture: Fixture) {
     fixture.configure("q", BREAKER).await;
     let bad = fixture.add("q", vec![in_lane("l"); 5]).await;
@@ -228,7 +228,7 @@ pub async fn every_kind_of_claim_takes_the_same_trial(fixture: Fixture) {
     }
 }
 
-/// Twenty of them cost a drain seconds.
+/// Twenty adjacent bad jobs delay a drain by only seconds.
 pub async fn adjacent_bad_jobs_hardly_delay_the_others(fixture: Fixture) {
     fixture.configure("q", BREAKER).await;
     let added = fixture.add("q", vec![new_job(); 40]).await;
@@ -239,7 +239,7 @@ pub async fn adjacent_bad_jobs_hardly_delay_the_others(fixture: Fixture) {
     assert_eq!(ends(&fixture).await, [20, 20]);
 }
 
-/// Each has ten failures that use no attempt.
+/// Each job gets ten failures that use no attempt.
 pub async fn bad_jobs_that_take_turns_as_trials_fail_in_the_end(fixture: Fixture) {
     fixture.configure("q", BREAKER).await;
     fixture.add("q", vec![new_job(); 6]).await;
@@ -370,7 +370,7 @@ pub async fn a_busy_robot_waits_for_a_suspect_but_not_for_ever(fixture: Fixture)
     assert_eq!(fixture.claim("q", "third", 9).await.len(), 3, "the other robots go on");
 }
 
-/// Its neighbour might crash the process.
+/// Another job that runs beside it might crash the process.
 pub async fn a_job_that_a_loss_would_fail_waits_for_an_idle_process(fixture: Fixture) {
     fixture.configure("q", r#"{"maxLostLeases": 2}"#).await;
     let added = fixture.add("q", vec![new_job(); 2]).await;
@@ -386,7 +386,8 @@ pub async fn a_job_that_a_loss_would_fail_waits_for_an_idle_process(fixture: Fix
     assert_eq!(ids(&fixture.claim("q", "r", 9).await), added[..1]);
 }
 
-/// So might a job of another queue. The process gets no more of those, but only while the job waits for it.
+/// A job of another queue might crash the process too. The process gets no more such jobs, but only while the suspect
+/// is waiting for it.
 pub async fn a_job_that_a_loss_would_fail_waits_for_the_jobs_of_other_queues(fixture: Fixture) {
     fixture.configure("q", r#"{"maxLostLeases": 2}"#).await;
     let added = fixture.add("q", vec![new_job(); 2]).await;
@@ -428,7 +429,7 @@ pub async fn two_kills_do_not_make_a_worker_serial(fixture: Fixture) {
     assert_eq!(ids(&fixture.claim("q", "r", 16).await), added[16..]);
 }
 
-/// It outlives every probation, but no neighbour runs beside it when a loss would fail that one.
+/// The job outlives every probation. A job that one more lost lease would fail never runs beside it.
 pub async fn a_job_that_crashes_its_worker_late_fails_alone(fixture: Fixture) {
     let added = fixture.add("q", vec![new_job(); 3]).await;
     for restart in 0..9 {

@@ -100,7 +100,7 @@ pub struct ClaimShape {
 /// How a claimant identifies itself.
 #[derive(Clone, Copy, Debug)]
 pub enum ClaimantShape {
-    /// By the current fence, less this.
+    /// By the current fence minus this number.
     Fence(u8),
     /// By name.
     Robot(u8),

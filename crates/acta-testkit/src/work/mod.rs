@@ -7,15 +7,15 @@ use async_trait::async_trait;
 use crate::Fixture;
 use crate::postgres::{Server, sql};
 
-/// The smaller size. It is more than one transaction parks, ends or purges.
+/// The smaller size. It exceeds the number of jobs that one transaction parks, ends or purges.
 pub const SMALL: usize = 5_000;
 
 /// What a store has done. The unit is the provider's own: steps of SQLite's virtual machine, or PostgreSQL's buffers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Work {
-    /// Of the largest write: what other writers had to wait for.
+    /// The work of the largest write, which other writers had to wait for.
     pub largest: u64,
-    /// Of all reads and writes.
+    /// The work of all reads and writes.
     pub total: u64,
     /// The statements sent over a connection.
     pub statements: u64,

@@ -41,8 +41,8 @@ pub fn batches<T>(rows: Vec<(Row, T)>, queue: fn(&T) -> &Namespace, is_parallel:
     parts.filter(|rows| !rows.is_empty()).collect()
 }
 
-/// Removes the rejected row at `index` and the later rows of its lane, and those that follow one of them, which
-/// stay pending. The rest can be retried immediately.
+/// Removes the rejected row at `index`, the later rows of its lane, and the rows that [follow](take_followers) any of
+/// those. The followers stay pending. The rest of the batch can be retried immediately.
 pub fn cut<T>(batch: &mut Vec<(Row, T)>, index: usize) -> Option<Cut> {
     let (refused, _) = (index < batch.len()).then(|| batch.remove(index))?;
     let lane = refused.lane_key();
@@ -54,8 +54,9 @@ pub fn cut<T>(batch: &mut Vec<(Row, T)>, index: usize) -> Option<Cut> {
     Some(Cut { behind: behind.iter().map(|row| row.id).collect(), refused })
 }
 
-/// Removes and returns the rows that come after the given ids of their deduplication keys, and in turn those that follow
-/// these by key or lane. An older payload would otherwise replace a newer one.
+/// Removes and returns the *followers*: each row with a deduplication key in `keys` and a higher id than the one given
+/// there, and each later row that shares a key or a lane with a follower. If they were delivered now, an older payload
+/// would later replace a newer one.
 pub fn take_followers<T>(batch: &mut Vec<(Row, T)>, keys: impl Iterator<Item = (String, i64)>) -> Vec<Row> {
     let (mut keys, mut lanes) = (keys.collect::<HashMap<_, _>>(), HashSet::new());
     let follows = |(row, _): &mut (Row, T)| {

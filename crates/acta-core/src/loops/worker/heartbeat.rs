@@ -70,7 +70,8 @@ impl Worker {
             return;
         }
         let mut beats: Vec<Ticket> = self.leases().map(|(ticket, _)| ticket.clone()).collect();
-        // A settle that is stuck with its jobs' rows locked fails the heartbeat, which must not cost the running jobs.
+        // A stuck settle keeps its jobs' rows locked, which fails the whole heartbeat. After a failure, extend only the
+        // leases of the running jobs, so that those are not lost.
         if self.heartbeat.retry.is_failing() && beats.iter().any(|ticket| self.held.contains_key(ticket)) {
             beats.retain(|ticket| self.held.contains_key(ticket));
         }

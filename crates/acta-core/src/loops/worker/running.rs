@@ -67,7 +67,7 @@ impl Worker {
         };
         let outcome = match outcome {
             _ if held.is_stopped && has_given_up => Interruption::shut_down().into(),
-            // This process was frozen or cut off for a whole lease, so the time may not have gone to the job.
+            // This process was frozen or cut off for a whole lease, so the timeout may not be the job's fault.
             Outcome::Failed(failure) if failure.is_timeout() && now_ms >= held.lease.expires_at_ms() => {
                 Interruption::instead_of(EndReason::Interrupted, &failure).into()
             }

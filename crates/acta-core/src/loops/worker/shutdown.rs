@@ -4,7 +4,7 @@ use super::{Action, Note, Worker};
 use crate::interface::Interruption;
 use crate::value::Error;
 
-/// How long the ledger has for the last results.
+/// How long a shutdown waits for the ledger to confirm the last results.
 const LEAVING_MS: u64 = 2_000;
 
 /// The phase of a shutdown.

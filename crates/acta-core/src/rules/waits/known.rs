@@ -14,12 +14,13 @@ use crate::value::{Name, Result, Timestamp};
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KnownWait {
-    /// The signal in its `pending` may be a digest. That of a wait for children holds only if `spawned` is 0.
+    /// The answer. The signal in its `pending` may be a digest. For a wait for children, the answer is valid only if
+    /// `spawned` is 0.
     pub answer: WaitAnswer,
-    /// It holds only for a call at this place.
+    /// The answer is valid only for a call at this place.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub place: Option<WaitPlace>,
-    /// It holds only once the run has reached these steps: the signals that could otherwise end the wait.
+    /// The answer is valid only once the run has reached these steps: the signals that could otherwise end the wait.
     pub needs: Vec<String>,
 }
 

@@ -75,7 +75,7 @@ impl<'s> Resolver<'s> {
         value.map_err(|error| Error::invalid("step", &name, format!("does not have the value of a wait: {error}")))
     }
 
-    /// Returns the value that is saved under `name`. If there is none, it is `value` from now on.
+    /// Returns the value that is saved under `name`. If there is none, adds `value` as a step to save and returns it.
     fn keep<T: Serialize + DeserializeOwned>(&mut self, name: StepName<'_>, value: T) -> Result<T> {
         if let Some(saved) = self.get(name)? {
             return Ok(saved);

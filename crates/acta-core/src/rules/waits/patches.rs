@@ -13,7 +13,7 @@ impl Resolver<'_> {
         let mut patched = self.get(step)?;
         if patched.is_none() {
             let is_new = !self.has_been_further(ahead)?;
-            // What lies ahead may belong to another branch.
+            // The steps ahead may belong to another branch, so `false` is saved only when no branch can go further.
             if is_new || is_last_look {
                 patched = Some(self.keep(step, is_new)?);
             }
@@ -22,7 +22,7 @@ impl Resolver<'_> {
     }
 
     fn has_been_further(&self, ahead: &[String]) -> Result<bool> {
-        // The log is the only trace of the waits of a release that saves no deadlines.
+        // Earlier releases save no deadlines, so the log is the only trace of their waits.
         let has_deadlines = self.names().any(|name| matches!(name, StepName::Begun(_)));
         for step in ahead.iter().map(|name| StepName::parse(name)) {
             let counts = step.marks_a_place() && !(has_deadlines && matches!(step, StepName::Entry(_)));

@@ -1,4 +1,4 @@
-//! Joins the waits of a run that are not over into the one outcome that the ledger takes.
+//! Combines a run's pending waits into the single outcome that the ledger accepts.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,7 @@ use crate::value::{Name, Timestamp};
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PendingWait {
-    /// A sleep has none, and a wait for children has `acta.children`.
+    /// The awaited signal. A sleep has none, and a wait for children has `acta.children`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signal: Option<Name>,
     /// Its deadline.
@@ -31,7 +31,7 @@ pub fn suspension(waits: &[PendingWait], now: Timestamp, can_wait_for_any: bool)
     if let Some((name, until)) = signals.iter().find(|(_, until)| until.is_some_and(|at| at <= now)) {
         return Outcome::Wait { until: *until, signal: Some((*name).clone()) };
     }
-    // A wait for one signal must miss nothing, and must not log a timeout at a sleep's deadline.
+    // Waiting for only one signal is enough if that misses no other event, and logs no timeout at a sleep's deadline.
     let is_enough = |first: &Name| {
         children.is_empty()
             && signals.iter().all(|(name, _)| *name == first)

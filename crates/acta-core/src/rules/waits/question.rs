@@ -7,7 +7,7 @@ use crate::model::steps::short;
 use crate::model::{CHILDREN_SIGNAL, ChildCounts, bounded};
 use crate::value::{Error, Label, Name, Result, Timestamp};
 
-/// More than a job can have steps and notes.
+/// The most names in a list. It exceeds the number of steps and notes that a job can have.
 const MAX_NAMES: usize = 65_536;
 
 fn name<'de, D: Deserializer<'de>>(input: D) -> Result<String, D::Error> {
@@ -67,7 +67,8 @@ pub enum WaitQuestion {
         /// Whether all other branches have gone as far as they can. Until then, the answer is never a new `false`.
         last: bool,
     },
-    /// Steps that no run comes to again once one of the steps `within` is saved, or at all if that list is empty.
+    /// Declares steps that later runs skip once one of the steps in `within` is saved. If `within` is empty, later runs
+    /// always skip them.
     Inside {
         /// Their saved names.
         #[serde(deserialize_with = "names")]
@@ -105,8 +106,8 @@ pub struct WaitCall {
 }
 
 impl WaitCall {
-    /// What stands for its name in saved steps. Later runs skip the waits inside a saved step, so those have labels of
-    /// their own.
+    /// The label that stands for the wait's name in saved steps. Later runs skip the waits inside a saved step, so
+    /// those waits have labels of their own.
     pub(super) fn label(&self) -> Result<String> {
         self.name.as_deref().map(|name| check_name("wait", name)).transpose()?;
         Ok(match (&self.name, self.within.last()) {
@@ -167,7 +168,7 @@ pub struct WaitAnswer {
     pub changed: Option<String>,
     /// The saved steps that the run has now reached.
     pub reached: Vec<String>,
-    /// Before the work of the branch's next step or spawn, save the name of that under this name.
+    /// Before the branch runs its next step or spawn, save that step's or spawn's name as a step with this name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_note: Option<String>,
     /// How many children have to be counted, and passed to [`WaitAnswer::set_children`].

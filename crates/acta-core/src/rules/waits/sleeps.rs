@@ -7,7 +7,7 @@ use crate::model::steps::{StepName, short};
 use crate::model::waits::woken_note;
 use crate::value::{Result, Timestamp};
 
-/// An unnamed sleep. Its number passes to another if the handler changes, or if branches run in another order.
+/// A saved unnamed sleep. Another sleep can get its number if the handler changes, or if branches run in another order.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Slot {
     /// The duration that it first asked for.
@@ -29,7 +29,8 @@ impl Resolver<'_> {
         Ok(self.sleep_until(StepName::Sleep(&id), until))
     }
 
-    /// It is a saved sleep of its number if it has the same duration, or else follows the same step.
+    /// Matches the call to a saved sleep with the same number: one with the same duration, or else one that follows the
+    /// same step. Without a match, it is a new sleep.
     fn unnamed_sleep(&mut self, call: &WaitCall, asked: Timestamp) -> Result<WaitAnswer> {
         // Later runs skip a sleep inside a step, so it must not change the numbers of the others.
         let inside = call.within.last().map(|step| format!("{}:{}", call.count, short(step)));
@@ -59,7 +60,8 @@ impl Resolver<'_> {
         WaitAnswer { pending, ..WaitAnswer::reaching(first) }
     }
 
-    /// `step` has the deadline. An operator can only have meant a saved sleep, not a new one with the same deadline.
+    /// Answers a sleep whose deadline `until` is kept in `step`. An operator's wake-up ends only a sleep that was
+    /// already saved, not a new one with the same deadline.
     pub(super) fn sleep_until(&self, step: StepName<'_>, until: Timestamp) -> WaitAnswer {
         let is_over = until <= self.now || (self.has(step) && self.steps.contains_key(&woken_note(until)));
         let pending = (!is_over).then_some(PendingWait { signal: None, until: Some(until) });

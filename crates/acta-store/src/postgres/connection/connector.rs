@@ -145,7 +145,7 @@ impl Connector {
 
     async fn try_host(&self, index: usize, mut host: Config, tls: &MakeRustlsConnect) -> Result<(Client, Transport)> {
         let limit = host.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
-        // Leaves time for a second address of the same name.
+        // Leave time to try a second address of the same host name.
         host.connect_timeout(limit / 2);
         let connected = tokio::time::timeout(limit, Box::pin(connect_to(host, tls)))
             .await

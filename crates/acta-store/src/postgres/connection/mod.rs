@@ -185,7 +185,7 @@ impl Connections {
         (sql, params): Statement<'_>,
         follower: Option<Statement<'_>>,
     ) -> Result<Vec<Row>> {
-        // The condition is evaluated once, before the query. It costs no round trip and leaves no session state.
+        // The WHERE clause applies the settings once, before the query. It needs no round trip or session state.
         let (last, format) = (params.len() + 1, call.declared_format());
         let settings =
             format!("set_config('lock_timeout', ${last}, true) || set_config('acta.format', '{format}', true)");

@@ -59,7 +59,7 @@ pub(crate) struct Prefetched {
     /// For each lane, the position up to which `states` has all its blocked members.
     horizons: Option<HashMap<LaneNumber, u64>>,
     linkages: HashMap<u64, Linkage>,
-    /// Whether each job's workflow needs it. `None` until the first is asked for.
+    /// For each job, whether its workflow still needs it. `None` until first use.
     are_needed: Option<HashMap<u64, bool>>,
     are_links_locked_out: bool,
     obstacles: HashMap<u64, Vec<Obstacle>>,
@@ -103,7 +103,7 @@ impl Prefetched {
         if self.states.get(&row).is_none_or(|job| job.state.is_final()) {
             self.obstacles.clear();
         }
-        // It may have taken or released its key.
+        // The job may have taken or released its key, which changes its parent's `keyed_child`.
         if self.outlines.get(&row).is_none_or(|job| job.dedup_key.is_some()) {
             match self.linkages.get(&row).map(|linkage| linkage.parent) {
                 Some(Some(parent)) => drop(self.linkages.remove(&parent)),

@@ -80,7 +80,7 @@ pub(crate) struct Writes {
 impl Writes {
     /// Adds a write, given the values of one row.
     pub(crate) fn add(&mut self, session: &Session, kind: Write, row: &[Param<'_>]) -> Result<()> {
-        /// A copy of a ledger must not be collected in memory.
+        /// The size at which the writes are sent, so that a copy of a ledger is not collected in memory.
         const MAX_BYTES: usize = 8 << 20;
         let values = row.iter().map(|param| session.encode(param)).collect::<Result<Vec<_>>>()?;
         self.bytes += values.iter().map(Encoded::size).sum::<usize>();
