@@ -163,7 +163,8 @@ fn write_csv(file: &mut File, rows: impl Iterator<Item = Result<Vec<Cell>>>) -> 
 
 /// Truncates text to fit a workbook cell, which holds 32,767 UTF-16 units.
 fn fit_cell(text: String) -> String {
-    // A string cell is never a formula, but the import strips a guard, as a CSV report may be saved as a workbook.
+    // A string cell needs no formula guard. But the import strips one anyway, because a CSV report may be saved as a
+    // workbook, so text that looks guarded gets another.
     let text = if text.starts_with('\'') && needs_guard(&text) { format!("'{text}") } else { text };
     if text.encode_utf16().count() <= 32_767 {
         return text;

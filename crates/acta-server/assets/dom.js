@@ -98,7 +98,7 @@ function warningsOf(result) {
 }
 
 /**
- * Reports an action. A restart has a hint if the jobs that its failure cancelled stay so.
+ * Reports an action. The result of a restart has a hint if jobs that the failure had cancelled remain cancelled.
  * @param {string} message
  * @param {unknown} result
  */

@@ -33,7 +33,7 @@ pub(crate) enum Access {
     AnyToken,
     /// The right on the queue in question. A list shows the queues on which the caller has it.
     Queue(Right),
-    /// The right to read, or for a queue's counts and the caller's own jobs the right to consume.
+    /// The right to read. For a queue's counts and the caller's own jobs, the right to consume is enough.
     ReadOwn,
     /// Like `ReadOwn`, or the right to follow a job that the caller has added.
     Follow,

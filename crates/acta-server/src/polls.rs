@@ -96,7 +96,7 @@ struct Poll<'a> {
 /// Why a claim has taken nothing.
 #[derive(Clone, Copy)]
 enum Empty {
-    /// It was not worth making. A job may be due after this time.
+    /// The claim was not made, because the ledger found it idle. A job may be due after this time.
     Idle(Option<Span>),
     Claimed(Option<EmptyClaim>),
 }
@@ -138,7 +138,7 @@ impl<'a> Poll<'a> {
             && self.outlooks().await?.iter().any(|outlook| outlook.has_receipt))
     }
 
-    /// Makes the claims that are not idle, starting with one in which an earlier request with this key has taken jobs.
+    /// Makes the claims that are not idle. If an earlier request with this key took jobs, its claim is repeated first.
     async fn claim(&self, outlooks: &[Outlook], explains: bool) -> Result<Attempt, Problem> {
         self.caller.check_current(self.app).await?;
         let repeated = outlooks.iter().position(|outlook| outlook.has_receipt);
@@ -160,7 +160,8 @@ impl<'a> Poll<'a> {
         fault.map_or(Ok(Err(empties)), |error| Err(error.into()))
     }
 
-    /// An attempt of a waiting poll. If it `expects_jobs` in its only queue, it does not ask for an outlook first.
+    /// One attempt of a waiting poll. A poll that `expects_jobs` in its only queue claims without first asking the
+    /// ledger whether the claim is idle.
     async fn attempt(&self, expects_jobs: bool) -> Result<Attempt, Problem> {
         let (is_single, has_outlooks) = (self.claims.len() == 1, self.app.ledger.has_outlooks());
         if is_single && (expects_jobs || !has_outlooks) {

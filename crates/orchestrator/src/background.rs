@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Lines beyond this backlog are dropped. The job's log still has its output.
 const MAX_QUEUED_LINES: usize = 4_096;
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
-/// How many checks a process that was told to stop waits for its output. They take about a second in all.
+/// How often a process that was told to stop checks whether its output is printed. That takes about a second in all.
 const LAST_CHECKS: u32 = 500;
 /// How long a log event waits to be printed.
 const LOG_WAIT: Duration = Duration::from_millis(250);

@@ -119,7 +119,7 @@ impl Survey {
         }
     }
 
-    /// The library copies a shared string into each cell that uses it.
+    /// Limits the unpacked size of the shared strings, because the library copies one into each cell that uses it.
     fn check_size(&self) -> Result<()> {
         if self.strings.is_empty() {
             return Ok(());
@@ -131,8 +131,8 @@ impl Survey {
     }
 }
 
-/// The facts of each sheet, in order. It blanks the formulas, of which only the stored results are read, because the
-/// library would spell out each of them without a limit.
+/// Returns the facts of each sheet, in order, and blanks the formulas in `records`. The import needs only their stored
+/// results, and the library would expand each formula to text without a size limit.
 pub(super) fn survey(records: &mut [u8]) -> Result<Vec<SheetFacts>> {
     let mut survey = Survey { codes: HashMap::from([(TEXT.into(), "@".into())]), ..Survey::default() };
     let (mut offset, mut depth, mut start, mut previous) = (0, 0_usize, 0, 0);

@@ -97,7 +97,7 @@ impl Columns {
             found.ok_or_else(|| format!("{} names {wanted:?}, but the columns are {headings:?}", syntax.name(option)))
         };
         let mut kept = options.keep.iter().map(|column| find(KEEP, column)).collect::<Result<Vec<_>, _>>()?;
-        // The schema says that such a column is business data.
+        // A column that the schema declares is business data, even if it has the name of a field.
         let is_declared = |heading: &str| ColumnType::of(heading, options).is_some();
         kept.extend(
             (0..headings.len()).filter(|index| EXACT.contains(&&*headings[*index]) && is_declared(&headings[*index])),
@@ -169,7 +169,8 @@ impl Columns {
         self.index_of(field).map(|index| self.all[index].heading.as_str())
     }
 
-    /// Lets a row's cells show the notations of their columns. Returns whether a cell so far depends on later rows.
+    /// Records what a row's cells show about each column's notation. Returns whether later rows are needed to resolve
+    /// an ambiguous cell.
     pub(super) fn observe(&self, row: &Row, notation: &mut Notation<'_>) -> bool {
         for (index, column) in self.all.iter().enumerate().filter(|(index, _)| !row.is_typed(*index)) {
             notation.observe(index, column.kind(), row.cell(index));
@@ -250,7 +251,7 @@ impl Columns {
             let (kind, is_plain, is_literal) = (column.kind(), row.is_typed(index), row.is_literal(index));
             let value = match column.declared.filter(|_| text.trim().is_empty()) {
                 Some(ColumnType { is_nullable: true, .. }) => "null".into(),
-                // The rule `required` then finds the empty cell.
+                // Leave the member out, so that the schema's `required` rule can report the empty cell.
                 Some(_) => continue,
                 None => {
                     let cell = Given { column: index, member, text, kind, is_plain, is_literal };

@@ -69,7 +69,7 @@ impl Dates {
         self.orders.values().any(Evidence::is_awaited)
     }
 
-    /// Puts the year first, unless the text is left to the formats.
+    /// Rewrites a date with its year first. Text that should be parsed with `formats` is returned unchanged.
     fn with_year_first<'t>(&mut self, column: usize, text: &'t str) -> Result<Cow<'t, str>, String> {
         let is_compact = text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_digit());
         // No month is 19 or 20, so a compact date shows where its year is.

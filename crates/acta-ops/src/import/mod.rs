@@ -42,7 +42,7 @@ const MAX_ROW_BYTES: usize = 4 << 20;
 /// All items are in memory until they are added in one transaction.
 const MAX_TOTAL_BYTES: usize = 512 << 20;
 const MAX_COLUMNS: usize = 16_384;
-/// The fields that hold times, each with a number that no column has, under which its notation is followed.
+/// The fields that hold times. Each has a column number that no real column has, under which its notation is tracked.
 const TIMES: [(&str, usize); 3] =
     [("runAt", MAX_COLUMNS), ("expiresAt", MAX_COLUMNS + 1), ("scheduledAt", MAX_COLUMNS + 2)];
 const MAX_WARNINGS: usize = 20;
@@ -98,7 +98,7 @@ pub struct Options {
     pub skips_totals: bool,
     /// Whether the rows correct failed jobs.
     pub replaces_failed: bool,
-    /// The columns whose cells count even if they only respell a value or a key.
+    /// The columns whose cells are taken as written, even if they only respell a stored value or key.
     pub as_written: Vec<String>,
     /// The queue's schema.
     pub schema: Option<Schema>,
@@ -266,7 +266,7 @@ impl Collector<'_> {
         }
         let job = item.into_job(self.now).map_err(|error| error.to_string())?;
         job.check(self.family, None).map_err(|error| error.to_string())?;
-        // A correction is checked once the values that were only respelt are restored.
+        // A correction is checked later, after its respelt cells have been restored to the stored values.
         if let Some(schema) =
             self.options.schema.as_ref().filter(|_| !self.options.replaces_failed && !self.options.encrypts)
             && let Some(why) = schema.misfit(&job.payload)

@@ -110,7 +110,7 @@ impl<'o> Notation<'o> {
         self.numbers.values().any(|numbers| numbers.marks.is_awaited()) || self.dates.awaits_evidence()
     }
 
-    /// In a report, a number that was edited can have another notation than the others, so each stands alone.
+    /// Forgets the notation of earlier rows' numbers. In a report, an edited number may have a notation of its own.
     pub(super) fn begin_row_of_report(&mut self) {
         self.numbers.clear();
     }
@@ -168,10 +168,10 @@ impl<'o> Notation<'o> {
         }
     }
 
-    /// A cell as JSON. `locate` completes the message of its fault.
+    /// Converts a cell to JSON. `locate` adds the cell's location to an error message.
     ///
-    /// If a spreadsheet may have respelt the cell, only the job that the row corrects shows whether it was edited. The
-    /// cell is then noted, and its fault is put off.
+    /// If a spreadsheet may have respelt the cell, only a comparison with the job that the row corrects shows whether
+    /// it was edited. The cell is then recorded for that comparison, and any error is deferred.
     pub(super) fn value(&mut self, cell: Given<'_>, locate: impl Fn(String) -> String) -> Result<String, String> {
         let Given { column, member, text, kind, is_literal, .. } = cell;
         let value = self.convert(cell).map_err(|why| locate(format!("{:?} {why}", text.trim().excerpt())));
@@ -196,7 +196,7 @@ impl<'o> Notation<'o> {
         self.options.as_written.iter().any(|column| names_member(column, member))
     }
 
-    /// Refuses an empty cell, unless the job that the row corrects has the same.
+    /// Records an error for an empty cell. It applies only if the cell changes the job that the row corrects.
     pub(super) fn refuse_if_changed(&mut self, member: &str, why: String) {
         if self.options.replaces_failed && !self.is_as_written(member) {
             self.loose.push(Cell { member: member.into(), text: String::new(), read: None, fault: Some(why) });

@@ -152,7 +152,7 @@ impl Report {
         Ok(Some(types))
     }
 
-    /// Lets a row show the notation of the file. Returns whether a cell so far depends on what later rows show.
+    /// Records what a row shows about the file's notation. Returns whether an ambiguous cell needs later rows.
     pub(super) fn observe(&mut self, row: &Row, notation: &mut Notation<'_>) -> bool {
         // A bad cell is reported when its row is read.
         let _ = self.member_types(&row.cells);
@@ -173,7 +173,8 @@ impl Report {
     pub(super) fn item(&mut self, row: &Row, notation: &mut Notation<'_>) -> Result<Reported, String> {
         notation.begin_row_of_report();
         notation.dropped = dropped_separators(|column| self.cell(&row.cells, column));
-        // A workbook's numbers get the first spreadsheet's decimal mark, so the next may drop it whichever it was.
+        // The first spreadsheet to save a workbook as CSV writes its own decimal mark, so the separator that a second
+        // one dropped may have been either a point or a comma.
         if self.began_as_workbook(row) && notation.dropped.as_ref().is_some_and(|dropped| !dropped.is_empty()) {
             notation.dropped = Some(".,".into());
         }
@@ -275,7 +276,7 @@ impl Report {
             Some(_) => located(why),
             None => located(format!("{why}; correct it, or change its type to \"text\" in {TYPES:?}")),
         };
-        // Only a person makes 1200 of a workbook's 1.200, unless it was saved as CSV and opened again.
+        // A workbook's 1.200 becomes 1200 only by a person's edit, unless the file was saved as CSV and opened again.
         let is_typed_in = own == Kind::Number
             && cell.parse::<i32>().is_ok()
             && self.began_as_workbook(row)

@@ -28,7 +28,7 @@ pub(super) struct ColumnType {
     pub(super) kind: Kind,
     pub(super) is_nullable: bool,
     pub(super) is_required: bool,
-    /// A member that may also be of another type keeps the one that a report gives it.
+    /// Whether the schema allows only text. If it allows other types too, a report's cell keeps its exported type.
     pub(super) is_only_text: bool,
 }
 

@@ -65,7 +65,7 @@ pub(super) fn put(
     Ok(())
 }
 
-/// `hidden` is the line of the first such row that has a value, and their count.
+/// `hidden` is the line of the first hidden row that has a value, and the number of such rows.
 pub(super) fn warn_of_hidden_rows(hidden: Option<(u64, usize)>, collector: &mut Collector<'_>) {
     if let Some((first, count)) = hidden {
         let why =

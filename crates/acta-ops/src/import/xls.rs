@@ -63,7 +63,7 @@ fn survey(file: &mut Cursor<Vec<u8>>) -> Result<Vec<SheetFacts>> {
 
 fn borrowed(cell: &Data) -> DataRef<'_> {
     match cell {
-        // Only a float gets the zeros of its format.
+        // Convert to a float, because only floats get the leading zeros of their number format.
         Data::Int(number) => i32::try_from(*number).map_or(DataRef::Int(*number), |small| DataRef::Float(small.into())),
         Data::Float(number) => DataRef::Float(*number),
         Data::String(text) | Data::DateTimeIso(text) | Data::DurationIso(text) => DataRef::SharedString(text),

@@ -151,7 +151,7 @@ struct ClaimedItem;
 #[derive(Deserialize, ToSchema)]
 struct Names(#[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_NAMES, _, _>")] Vec<Name>);
 
-/// The headers of a claim. Unlike a new field, a new header does not make an older server refuse it.
+/// The headers of a claim. An older server ignores an unknown header, but would refuse an unknown field.
 #[derive(Clone)]
 struct ClaimHeaders {
     key: Option<Label>,
@@ -501,7 +501,8 @@ async fn heartbeat(
     let mut renewal = Renewal::new(beats, request.lease);
     (renewal.worker, renewal.names) =
         request.worker.map(|worker| worker.into_presence(robot, request.items.len())).unwrap_or_default();
-    // A header, since older servers refuse unknown fields, which would lose the leases. So ignore a bad value too.
+    // This is a header because older servers refuse unknown fields, and a refused heartbeat would lose the leases. For
+    // the same reason, ignore a bad value.
     renewal.stuck = headers.get("acta-stuck-handlers").and_then(|count| count.to_str().ok()?.parse().ok());
     let results = app.ledger.queue_at(&namespace).claims().heartbeat(renewal).await?;
     let renewed = |beat: Beat| ItemResult {

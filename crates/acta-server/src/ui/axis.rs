@@ -8,7 +8,7 @@ use super::format::MillisExt;
 const MAX_PHASES: usize = 40;
 /// The axis is this many units wide.
 pub(super) const UNITS: i64 = 1_000;
-/// Even an instant is visible.
+/// The minimum width of a bar, so that even an instant is visible.
 const MIN_WIDTH: i64 = 6;
 
 pub(super) struct Axis {

@@ -13,7 +13,7 @@ pub(super) trait JsonExt {
     fn verbatim(&self) -> Safe<String>;
     /// The id of the key, if the value is encrypted.
     fn key_id(&self) -> Option<String>;
-    /// The value without its ciphertext, unless nothing of it is readable.
+    /// The value without its ciphertext, or `None` if no part of it is readable.
     fn readable(&self) -> Option<Json>;
 }
 

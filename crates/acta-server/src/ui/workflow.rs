@@ -114,7 +114,7 @@ impl JobBox {
         self.node.state.map_or("neutral", State::word)
     }
 
-    /// What fits beside the state: how long the job ran, and its queue unless that is the page's.
+    /// The text beside the state: how long the job ran, and its queue if that differs from `own`. Clipped to fit.
     pub(super) fn facts(&self, run: Option<Range<Timestamp>>, own: &Namespace) -> String {
         let queue = self.node.queue.as_ref().filter(|queue| *queue != own).map(|queue| queue.name().to_string());
         let facts = run.map(|run| run.end.since_ms(run.start).duration()).into_iter().chain(queue);

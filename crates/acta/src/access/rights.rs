@@ -84,7 +84,7 @@ impl<'t> Rights<'t> {
         is_own && self.may(Right::Follow, Scope::Queue(&found.namespace))
     }
 
-    /// Records on new jobs that this token has added them, if it needs that to follow them.
+    /// Marks new jobs as added by this token, if the token could not otherwise follow them.
     pub(crate) fn sign(self, queue: &Namespace, jobs: &mut [JobSpec]) {
         if let Some(token) = self.0.filter(|_| self.may(Right::Follow, Scope::Queue(queue)) && !self.sees(queue)) {
             for job in jobs {

@@ -14,7 +14,7 @@ use crate::records::Records;
 
 const SESSIONS: Records<SignedIn> = Records::of(RecordKind::Session);
 pub const SECRET_PREFIX: &str = "session_";
-/// The start of the groups that Acta itself gives a person. A provider's group of such a name does not count.
+/// The prefix of the groups that Acta itself gives a person. A provider's group with this prefix is ignored.
 pub const OWN_GROUPS: &str = "(acta) ";
 /// The group of a person whose provider has left out their groups, because they are in too many.
 pub const TOO_MANY_GROUPS: &str = "(acta) too many groups";

@@ -11,7 +11,7 @@ use crate::records::Records;
 const TOKENS: Records<StoredToken> = Records::of(RecordKind::Token);
 /// The records that outlast tokens: one without a key, and one for each name that was revoked.
 const CLOSED: Records<bool> = Records::of(RecordKind::TokensRequired);
-/// Only a backup has this record. No token's name has a space.
+/// Only a backup has this record. Its key has a space, so it cannot clash with a token's name.
 const BACKUP: Records<Timestamp> = Records::of(RecordKind::TokensRequired);
 const BACKUP_KEY: &str = "backup taken";
 /// The digest prefix of a token with grants or an expiry. A release that supports neither would let such a token read
@@ -186,7 +186,7 @@ pub(crate) async fn lapses(ledger: &Ledger) -> Result<impl Fn(&str, &Namespace) 
     })
 }
 
-/// Records that servers of this ledger must not be open.
+/// Records that servers of this ledger must refuse anonymous requests.
 pub async fn close(ledger: &Ledger) -> Result<()> {
     CLOSED.put(ledger, "", None, &true, Timestamp::MAX).await.map(drop)
 }

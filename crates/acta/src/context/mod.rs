@@ -164,7 +164,7 @@ impl Context {
         self.inner.has_frozen.store(has_frozen, Relaxed);
     }
 
-    /// What replaces a failure that a shutdown, a freeze or an outage of the ledger has caused.
+    /// The interruption to report instead of a failure that a shutdown, a freeze or an outage of the ledger has caused.
     pub(crate) fn excuse(&self, outcome: &Outcome) -> Option<Outcome> {
         let outcome = outcome.without_reason();
         let Outcome::Failed(failure @ Failure { kind: FailureKind::System, .. }) = &*outcome else { return None };
@@ -204,7 +204,7 @@ impl Context {
     }
 
     /// Lets no job under this one's most specific limit or partition start for `duration`, on any worker. Return the
-    /// error, and this job waits as long without using an attempt. It also does so if it has no limit.
+    /// error from the handler: this job then waits just as long without using an attempt, even if it has no limit.
     #[must_use = "return the error, or the job will not run again"]
     pub async fn hold_limit(&self, duration: Duration) -> JobError {
         self.hold(None, duration).await

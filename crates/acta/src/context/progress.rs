@@ -9,7 +9,8 @@ use acta_core::store::Outcome;
 
 use super::Context;
 
-/// The limit for a wait in a separate task, which cannot tell whether a step spawned that task and is awaiting it.
+/// How long a wait in a separate task lets other branches run. It needs a limit, because a step may have spawned that
+/// task and be awaiting it.
 const MAX_WAIT_IN_TASK: Duration = Duration::from_mins(10);
 
 tokio::task_local! {

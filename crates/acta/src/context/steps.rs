@@ -157,7 +157,7 @@ impl Context {
     }
 }
 
-/// A retry would repeat the step's work, and its result would be refused again.
+/// A business failure, because a retry would repeat the step's work and its result would be refused again.
 fn unsavable(step: &str, error: &impl std::fmt::Display) -> JobError {
     JobError::business(crate::error::UNSTORABLE, format!("the result of the step {step:?} cannot be stored: {error}"))
 }

@@ -72,7 +72,8 @@ impl Context {
         let (mut answer, unsaved) = {
             let mut saved = self.saved().await?;
             let (answer, unsaved) = resolve(&saved, &question, self.now())?;
-            // At once, so that no other branch takes the same signal. A patch must be durable before any branch uses it.
+            // Update the cached steps now, so that no other branch takes the same signal. A patch is the exception: it
+            // must be durable before any branch uses it.
             if answer.patched.is_none() {
                 saved.extend(unsaved.iter().cloned());
             }

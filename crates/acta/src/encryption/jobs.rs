@@ -16,7 +16,7 @@ use serde_json::value::RawValue;
 use super::{Encryption, MISSING_KEY, SUBJECT};
 use crate::ops::JobAction;
 
-/// The delay for a missing key on a server of format 13. Later ones choose it themselves.
+/// How long a job waits after its key was missing, on a server of format 13. Later servers choose the delay themselves.
 const FALLBACK_DELAY_MS: i64 = 30_000;
 
 impl Encryption {
@@ -62,7 +62,7 @@ impl Encryption {
         Ok(action)
     }
 
-    /// Decrypts the payload and the output. One that fails stays as it is.
+    /// Decrypts the payload and the output. A value that cannot be decrypted stays as it is.
     pub(crate) fn decrypt_job(&self, job: &mut Job) -> Result<()> {
         let decrypt = |value: &mut Json| self.decrypt(value).map(|plain| *value = plain);
         decrypt(&mut job.identity.payload).and(job.detail.output.as_mut().map_or(Ok(()), decrypt))

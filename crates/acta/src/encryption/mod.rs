@@ -15,7 +15,7 @@ pub use jobs::undecrypted;
 use key::Key;
 use readable::Readable;
 
-/// Begins the error for a missing key.
+/// The code of the error for a missing key.
 const MISSING_KEY: &str = "missing-key";
 /// What the error for a damaged value is about.
 const SUBJECT: &str = "the encrypted value";
@@ -85,7 +85,7 @@ impl Encryption {
         key.open(data).filter(has_copies).ok_or_else(damaged)
     }
 
-    /// What a ledger has until it gets keys: it encrypts nothing, and keeps envelopes from its handlers.
+    /// The default of a ledger without keys. It encrypts nothing, and handlers are not given encrypted values.
     pub(crate) fn without_keys() -> Self {
         Self { keys: Arc::default(), readable: Arc::default(), is_relay: false, has_unused_keys: false }
     }
@@ -94,7 +94,7 @@ impl Encryption {
         Self { is_relay: true, has_unused_keys: self.has_keys() || self.has_unused_keys, ..Self::without_keys() }
     }
 
-    /// Says so if a server that has keys is given plain payloads.
+    /// A warning if this is a server that has keys and any of the payloads is plain text.
     pub(crate) fn plain_text_warning(&self, jobs: &[JobSpec]) -> Option<String> {
         (self.has_unused_keys && jobs.iter().any(|job| Envelope::of(&job.payload).is_none())).then(|| {
             "the payloads are stored as plain text, because a server does not encrypt what it is sent; to encrypt them, \
@@ -118,7 +118,7 @@ impl Encryption {
         self.seal("", &self.readable, payload)
     }
 
-    /// Encrypts any other value. Equal values look alike only within one `scope`.
+    /// Encrypts a value other than a payload. Equal values have equal ciphertext only within one `scope`.
     fn encrypt(&self, scope: &str, value: &mut Json) -> Result<()> {
         self.seal(scope, &Readable::default(), value)
     }
@@ -153,7 +153,7 @@ impl Middleware for Encryption {
     }
 }
 
-/// Why a value does not decode. Error messages stay readable, so that of a secret value does not quote it.
+/// Why a value does not decode. Error messages are stored unencrypted, so a secret value is not quoted.
 pub fn misfit(error: &serde_json::Error, is_secret: bool) -> String {
     let message = error.to_string();
     if !is_secret || !error.is_data() || ["missing field", "JSON \"…\""].iter().any(|safe| message.starts_with(safe))

@@ -90,7 +90,7 @@ fn one_each<T>(results: Vec<T>, jobs: usize) -> Result<Vec<T>, Outcome> {
     Err(JobError::system(message).into_outcome())
 }
 
-/// Whether a job is released if its call of `jobs` jobs fails as a whole. One that is not retryable must not run again.
+/// Whether a job is given back when its whole batch of `jobs` fails. One that is not retryable must not run again.
 pub(crate) fn is_spared(job: &acta_core::Job, jobs: usize) -> bool {
     jobs > 1 && job.standing.retryable
 }

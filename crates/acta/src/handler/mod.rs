@@ -140,8 +140,9 @@ async fn within<T>(timeout: Option<Duration>, mut running: Next<T>, jobs: &[Cont
     Err(acta_core::internal::timed_out())
 }
 
-/// The outcome of a handler that has written `success` in its own transaction. The worker may only repeat that success,
-/// so a job whose transaction did not commit fails. If the job cannot be read, the ledger refuses a wrong failure.
+/// The outcome of a handler that has written `success` in its own transaction. The worker reports that success only if
+/// the transaction committed; otherwise the attempt fails. If the job cannot be read, the worker reports a failure,
+/// which the ledger refuses if the job has in fact succeeded.
 async fn after_completion(context: &Context, success: Outcome, returned: Outcome) -> Outcome {
     let found = context.queue().store.job(context.id().clone()).await;
     match returned {

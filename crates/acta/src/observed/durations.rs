@@ -9,7 +9,7 @@ use acta_core::{Job, JobId, Namespace, Timestamp};
 
 use super::labels;
 
-/// Claims that are lost, or settled by another process, would otherwise pile up.
+/// The most claims to track. Those that are lost, or settled by another process, would otherwise pile up.
 const MAX_CLAIMS: usize = 100_000;
 
 /// The fence and the start of each claim that this process has made and not yet settled.

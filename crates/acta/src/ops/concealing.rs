@@ -13,7 +13,7 @@ const HIDDEN_PARTITION: &str = "(hidden)";
 const HIDDEN_JOB: &str = "a job of another queue";
 
 impl CallerOps<'_> {
-    /// Those of these jobs that are neither in `queue` nor in one that the caller may read.
+    /// The jobs among `ids` that are neither in `queue` nor in a queue that the caller may read.
     async fn hidden_jobs(&self, queue: &Namespace, ids: Vec<&JobId>) -> Result<HashSet<JobId>> {
         if self.reads_all() || ids.is_empty() {
             return Ok(HashSet::new());
@@ -68,7 +68,7 @@ impl CallerOps<'_> {
         Ok(summary)
     }
 
-    /// Removes the same from an explanation of a job in `queue`.
+    /// Removes the jobs and failures that the caller may not see from an explanation of a job in `queue`.
     pub(super) async fn conceal(&self, queue: &Namespace, diagnosis: &mut Diagnosis) -> Result<()> {
         let is_of_others = |code| matches!(code, CauseCode::Limited | CauseCode::Suspended);
         let mut causes: Vec<_> = diagnosis.causes.iter_mut().filter(|cause| is_of_others(cause.code)).collect();

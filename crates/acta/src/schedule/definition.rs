@@ -12,7 +12,8 @@ use super::{BusinessDay, Calendar};
 use crate::enqueue::job::{Job, definition_of, namespace_of};
 use crate::ledger::unwritable;
 
-/// Schedulers parse the expression every second. One that lists every value of every field is about half as long.
+/// A limit is needed because schedulers parse the expression every second. An expression that lists every value of
+/// every field is about half this long.
 const MAX_EXPRESSION_BYTES: usize = 1_024;
 
 /// What to do about ticks that no scheduler saw within a minute.

@@ -50,7 +50,7 @@ pub(super) fn first_errors<'p>(
     errors
 }
 
-/// The value in the errors that are built once the payload is hidden. No other error has an array with an element.
+/// The placeholder value in errors that are built after the payload is hidden. No other error has a non-empty array.
 fn hidden() -> Value {
     Value::Array(vec![Value::Null])
 }

@@ -65,8 +65,8 @@ impl Ledger {
         Ok((config, schema))
     }
 
-    /// The queue's current schema, unless the payloads `fit` the one that was read a moment ago. A server checks for its
-    /// clients.
+    /// Reads the queue's current schema. Returns `None` if the payloads `fit` the schema that was read a moment ago, or
+    /// if the ledger is behind a server, which checks for its clients.
     async fn schema_unless(&self, queue: &Namespace, fit: impl Fn(&Schema) -> bool) -> Result<Option<Schema>> {
         let recent = self.schemas().lock().get(queue).filter(|(read_at, _)| read_at.elapsed() < FRESH).cloned();
         if self.is_remote() || recent.is_some_and(|(_, schema)| schema.as_ref().is_none_or(&fit)) {
@@ -81,7 +81,8 @@ impl Ledger {
         schema.map_or(Ok(()), |schema| schema.check_all(jobs))
     }
 
-    /// The queue's schema, for checking jobs that were just claimed. An outage must not cost the claim.
+    /// The queue's schema, for checking jobs that were just claimed. Falls back to the cached schema, so that an outage
+    /// does not cost the claim.
     pub(crate) async fn schema_for_claimed(&self, queue: &Namespace, jobs: &[Job]) -> Result<Option<Schema>> {
         let all_fit = |schema: &Schema| jobs.iter().all(|job| schema.misfit(&job.identity.payload).is_none());
         match self.schema_unless(queue, all_fit).await {

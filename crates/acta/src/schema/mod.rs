@@ -17,7 +17,7 @@ use crate::internal::text::TextExt;
 use budget::{Budgeted, Validator, first_errors, is_real, is_valid};
 pub(crate) use enforcing::Schemas;
 
-/// Every write to a queue reads its settings.
+/// A schema's size is limited, because every write to a queue reads the queue's settings.
 const MAX_BYTES: usize = 32 << 10;
 const MAX_LISTED: usize = 5;
 
@@ -90,7 +90,7 @@ fn path(error: &ValidationError<'_>) -> Vec<String> {
     error.instance_path().as_str().split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")).collect()
 }
 
-/// For a value that fits no alternative: the deepest fault, and of those the one whose alternative has the fewest.
+/// For a value that fits no alternative: the deepest fault. In a tie, the alternative with the fewest faults wins.
 fn deepest_cause<'e>(error: &'e ValidationError<'_>) -> Option<&'e ValidationError<'static>> {
     let (ValidationErrorKind::AnyOf { context } | ValidationErrorKind::OneOfNotValid { context }) = error.kind() else {
         return None;

@@ -61,7 +61,7 @@ impl BlockingGuard {
         Self { permits: Some(permits), _nudging: Some(nudging) }
     }
 
-    /// Polls a handler and drops `first` after the first poll. A task woken before then would wait for this thread.
+    /// Polls a handler and drops `first` after the first poll. A task woken any sooner would wait for this thread.
     pub(crate) fn guard<T, O>(&self, mut running: Next<O>, first: T) -> impl Future<Output = O> + use<T, O> {
         let (permits, mut first) = (self.permits, Some(first));
         poll_fn(move |context| {

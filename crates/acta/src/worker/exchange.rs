@@ -77,7 +77,7 @@ pub(crate) fn unless_deleted<A: Clone>(answer: Result<Vec<Result<A>>>, count: us
 }
 
 impl Exchange {
-    /// Claims nothing if it fails, and its settlements are safe to repeat.
+    /// Settles and claims. After an error, nothing has been claimed, and the settlements are safe to repeat.
     pub(crate) async fn run(mut self, tried: &mut Tried) -> Result<Exchanged> {
         static SKIPPED: Recurring = Recurring::new("a queue refuses this worker's claims");
         let (mut waves, mut answers) = (std::mem::take(&mut self.settlements.parts), Vec::new());
@@ -178,13 +178,14 @@ impl Exchange {
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         let (queue, (claim, options)) = (&self.queues[ask.queue].queue, self.request(ask));
         queue.ledger.fill_failure_queue(&queue.namespace).await;
-        // An exchange gives up sooner at a lock or a backlog, so that the results of running jobs do not wait.
+        // Unless the worker is idle, send a wave even if it is empty. The call then gives up sooner at a lock or a
+        // backlog, so that the results of running jobs do not wait.
         let wave = (!settlements.is_empty() || !self.is_idle)
             .then(|| Wave { namespace: queue.namespace.clone(), settlements });
         queue.store.exchange_with(wave, Claim { why, ..claim }, options).await
     }
 
-    /// One for each claim. After an error there are none, so that the claims themselves report it.
+    /// An outlook for each claim. After an error there are none, so that the claims themselves report the error.
     async fn outlooks(&self) -> Vec<Outlook> {
         let claims = self.asks.iter().map(|ask| self.request(ask)).collect();
         self.queues[0].queue.store.outlooks(claims).await.unwrap_or_default()

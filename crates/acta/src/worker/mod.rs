@@ -103,7 +103,7 @@ impl Worker {
         }
     }
 
-    /// Serves a further queue with the same slots. Without weights, a queue gets only those that the earlier ones leave.
+    /// Serves another queue with the same slots. Without weights, it gets only the slots that earlier queues leave.
     pub fn queue(mut self, queue: &str) -> Self {
         self.queues.push(queue.to_owned());
         self
@@ -388,7 +388,7 @@ impl Worker {
     }
 }
 
-/// Registers the on-failure handlers, and waits out an outage. A job that failed before that would go unreported.
+/// Registers the on-failure handlers, retrying through an outage. A job that fails before this ends goes unreported.
 async fn subscribe(queues: &[Served]) -> Result<()> {
     let mut health = Health::new("registration of on-failure handlers");
     for served in queues {

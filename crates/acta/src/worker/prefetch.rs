@@ -59,12 +59,12 @@ impl Call {
     }
 }
 
-/// In each method, `free` is the number of free slots. They belong to that many calls at the front.
+/// In each method, `free` is the number of free slots, which belong to the first `free` waiting calls.
 #[derive(Default)]
 pub(crate) struct Prefetched {
     /// In claim order.
     waiting: VecDeque<Call>,
-    /// A timeout counts from the claim, so the worker then stops claiming ahead.
+    /// Whether a job with a timeout was claimed. A timeout counts from the claim, so the worker then stops prefetching.
     pub(crate) has_met_timeouts: bool,
 }
 
@@ -84,7 +84,7 @@ impl Prefetched {
             call.size = call.size.min(size);
             call.jobs.push(job);
         } else {
-            // Further claims for a batch that this job cannot join would take more jobs that have no slot.
+            // Close the batches that this job cannot join. Claims to fill them would take more jobs that have no slot.
             if batching.is_some() {
                 for call in self.waiting.iter_mut().filter(|call| call.is_for(queue, job.identity.name.as_ref())) {
                     call.size = call.jobs.len();

@@ -88,7 +88,7 @@ impl Served {
     }
 }
 
-/// A queue's claim to go first.
+/// What decides a queue's place in the claim order.
 #[derive(Clone, Copy)]
 enum Turn {
     Fixed,
@@ -106,8 +106,8 @@ pub(crate) struct QueueOrder {
     turns: Vec<Turn>,
     /// The queues of the jobs that are not from the first one.
     homes: HashMap<Ticket, usize>,
-    /// The suspect that is running, and the end of its probation if it has one. The ledger keeps a suspect apart only
-    /// from the jobs of its own queue.
+    /// The running job that is suspected of crashing its workers, and the end of its probation if it has one. The
+    /// ledger keeps such a job apart only from the jobs of its own queue.
     suspect: Option<(Ticket, Option<Instant>)>,
 }
 

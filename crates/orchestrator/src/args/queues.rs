@@ -41,7 +41,7 @@ pub(crate) enum QueuesCommand {
     },
 }
 
-// The subject of a `queues` command. The flags are released spellings.
+// The queue that a `queues` command acts on. The flags remain because a release has accepted them.
 #[derive(Debug, clap::Args)]
 #[command(mut_args = hiding(&["queue"]))]
 pub(crate) struct NamedQueue {

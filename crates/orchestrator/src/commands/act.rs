@@ -70,7 +70,7 @@ pub(super) async fn erase(settings: &Settings, printer: &mut Printer, args: &Era
     Ok(super::unreadable(printer, &unreadable))
 }
 
-/// Confirms and applies an action. Beside its targets come the errors of the queues that could not be read.
+/// Confirms and applies an action. `unreadable` has the errors of the queues that could not be read.
 async fn apply(
     ledger: &Ledger,
     printer: &mut Printer,

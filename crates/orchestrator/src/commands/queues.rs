@@ -25,7 +25,7 @@ pub(crate) async fn queues(settings: &Settings, printer: &mut Printer, command: 
     }
 }
 
-/// Scripts have no terminal, and are not asked.
+/// Asks for confirmation only on a terminal, so scripts are not asked.
 async fn delete(settings: &Settings, printer: &Printer, target: &QueueWhyArgs, force: bool, yes: bool) -> Result<Exit> {
     let namespace = target.queue.the_namespace()?;
     let queue = target.why.on(&settings.open(printer).await?)?.queue_at(&namespace);

@@ -103,7 +103,8 @@ pub(crate) fn signal_of(status: ExitStatus) -> Option<i32> {
     status.signal()
 }
 
-/// Reads a group's id and its variable, and kills its processes when the pipe closes, as it does even after SIGKILL.
+/// A script that reads a group's id and its marker variable from a pipe, and kills the job's processes when the pipe
+/// closes. That happens even if this process gets SIGKILL.
 const WATCHDOG: &str = r#"
     trap '' INT TERM HUP QUIT
     read -r group variable || exit

@@ -21,7 +21,7 @@ struct Payload {
 }
 
 impl JobInput {
-    /// The payload of a run. It is the bare input if the queue's schema, limits or turns look at that.
+    /// The payload of a run. It is the unwrapped input if the queue's schema, limits or `fair_by` refer to the input.
     pub(crate) fn payload(&self, queue: &QueueConfig) -> Result<Json> {
         let wrapped = Json::new(format!(r#"{{"jobId":"{}","input":{}}}"#, self.job_id, self.input))?;
         let describes_input = queue.schema.as_ref().is_some_and(|schema| {

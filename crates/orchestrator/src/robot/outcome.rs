@@ -101,7 +101,7 @@ fn parse_result(file: io::Result<Vec<u8>>) -> Result<Option<Json>, String> {
         return Err("the result file is not UTF-8 or UTF-16".into());
     }
     Json::new(text).map(Some).map_err(|error| match error {
-        // A quotation could end within a secret, which would then escape its mask.
+        // Do not quote the file: an excerpt could end within a secret, which would then escape masking.
         acta::Error::Invalid { why, .. } => format!("invalid result file: it {why}"),
         other => other.to_string(),
     })

@@ -23,7 +23,7 @@ const MASK: &str = "***";
 const MIN_CHARS: usize = 4;
 /// A longer value would not fit into an environment variable on every platform.
 const MAX_BYTES: usize = 32_000;
-/// Inside a longer word or number of an output, the short mask could pass for a part of the value.
+/// The mask inside a longer word or number of an output, where the short mask could pass for a part of the value.
 const MASK_IN_WORD: &str = "[masked secret]";
 /// A member of a JSON secret is a secret too if its name contains one of these words, or has one of these endings.
 const SECRET_WORDS: [&str; 5] = ["passw", "passphrase", "pwd", "secret", "token"];

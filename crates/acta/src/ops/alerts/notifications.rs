@@ -21,7 +21,7 @@ use crate::records::Records;
 
 const WATCHES: Records<Watch> = Records::of(RecordKind::Alerts);
 const SECRETS: Records<String> = Records::of(RecordKind::Alerts);
-/// No recipient's name has a space.
+/// The record key of the shared secret. It has a space, so it cannot clash with a recipient's name.
 const SECRET_KEY: &str = "shared secret";
 /// The record of a webhook that no server has any more is removed after this time.
 const KEPT_MS: i64 = 90 * 86_400_000;
@@ -156,7 +156,7 @@ impl Condition {
         Ok(Event { id: format!("evt_{}", random_hex::<16>()?), condition: key.into(), body })
     }
 
-    /// Whether this server would have seen the alert.
+    /// Whether this server can evaluate the condition, so that a missing alert means that the condition is absent.
     fn is_judged(&self, subscription: &Subscription, outboxes: &[&str]) -> bool {
         let is_wanted = AlertKind::deserialize(&self.alert["kind"]).is_ok_and(|kind| subscription.wants(kind));
         is_wanted && (!self.alert["queue"].is_null() || outboxes.iter().any(|name| self.alert["subject"] == *name))
@@ -234,7 +234,7 @@ impl Watch {
     }
 }
 
-/// Removes the figures and messages of the chosen alerts from what the recipients' records keep.
+/// Drops the pending events of the chosen alerts from the recipients' records, and replaces their stored details.
 pub(crate) async fn forget_quotes(ledger: &Ledger, is_chosen: impl Fn(&Value) -> bool) -> Result<()> {
     let records = if_supported(ledger.store().records(RecordKind::Alerts.name().into(), None).await)?;
     for name in records.iter().filter(|record| record.key != SECRET_KEY).map(|record| &record.key) {

@@ -93,7 +93,7 @@ fn of_long_jobs(queue: &QueueSummary, held: &[JobView], now: Timestamp) -> Optio
     let set = queue.settings.alert_run_time;
     let threshold = set.unwrap_or(Span::of(Alert::RUN_TIME));
     let age_ms = |job: &JobState| job.claimed_at.map_or(0, |at| now.since_ms(at));
-    // A timeout says how long the job is expected to take.
+    // The default threshold skips jobs with a timeout, which already says how long they are expected to take.
     let is_long = |job: &JobState| {
         age_ms(job) > threshold.as_millis() && !job.is_lapsed(now) && (set.is_some() || job.timeout_at().is_none())
     };

@@ -64,7 +64,8 @@ impl Claims {
         Ok((settled, answer.outcome))
     }
 
-    /// Extends a receipt before its leases. If they outlasted it, the next repeat would take further jobs.
+    /// Repeats a claim. The receipt is extended before the leases are, because if the leases outlasted it, the next
+    /// repeat would take further jobs.
     async fn repeat(&self, claim: &Claim, receipt: Stored<Receipt>) -> Result<Vec<Job>> {
         let (ledger, kept_until) = (&self.0.ledger, receipt.expires_at.plus_ms(GRACE_MS));
         if !RECEIPTS.keep_until(ledger, &receipt, kept_until).await? {

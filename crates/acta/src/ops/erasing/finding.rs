@@ -46,7 +46,7 @@ pub struct Erasure {
     pub encrypted: usize,
 }
 
-/// The search of one job. It keeps the first whole match, or else the first.
+/// The search of one job. It keeps the first match that is a whole word or number, or else the first partial match.
 struct Finder<'f> {
     search: &'f Search,
     jobs: &'f Jobs,

@@ -24,8 +24,8 @@ impl Jobs {
         self.apply(id, Amendment::Erase).await
     }
 
-    /// Erases jobs, and reports each as soon as it is gone. A job can go only after those that need it, so the refused
-    /// ones are tried again, in reverse, for as long as that helps. They are reported last.
+    /// Erases jobs, and reports each as soon as it is gone. A job can be erased only after the jobs that need it, so
+    /// refused ones are retried in reverse order for as long as that helps. Refusals are reported last.
     pub(super) async fn erase_all<E: From<Error>>(
         &self,
         targets: &[Target],
@@ -62,7 +62,7 @@ impl Jobs {
     }
 
     pub(super) async fn erase_with_copies(&self, queue: &Namespace, ids: &[JobId]) -> Result<Vec<Result<Operated>>> {
-        // The copies go first, because nothing would lead to them afterwards.
+        // Erase the on-failure jobs first, because they could not be found once their originals are gone.
         let refusals = self.erase_copies(queue, ids).await?;
         let free: Vec<_> = ids.iter().filter(|id| !refusals.contains_key(*id)).cloned().collect();
         Box::pin(self.forget_tenants(queue, &free)).await?;
@@ -71,8 +71,8 @@ impl Jobs {
         Ok(ids.iter().filter_map(|id| refusals.get(id).cloned().map(Err).or_else(|| erased.next())).collect())
     }
 
-    /// Erases the on-failure jobs of the erasable ones among `ids`, which have copies of their payloads. Returns why
-    /// any of those remain, by the id of the original.
+    /// Erases the on-failure jobs of the erasable jobs among `ids`, because they hold copies of the payloads. For each
+    /// that remains, returns the error under the id of its original.
     async fn erase_copies(&self, queue: &Namespace, ids: &[JobId]) -> Result<HashMap<JobId, Error>> {
         let Some(failures) = self.ledger.queue_at(queue).failure_queue().await? else { return Ok(HashMap::new()) };
         let failures = failures.namespace;

@@ -12,7 +12,8 @@ use crate::ops::jobs::actions::complete;
 use crate::ops::{AlertKind, BATCH, JobView, Jobs};
 use crate::records::Records;
 
-/// The tenant whose turn it is, after a prefix and three digits for the priority, and how many jobs it has started.
+/// The tenant whose turn it is, and how many jobs it has started. The tenant's name follows `TURN_PREFIX` and three
+/// digits for the priority.
 const TURNS: Records<(String, u32)> = Records::of(RecordKind::Turn);
 
 /// How many jobs are held in memory with their payloads.
@@ -29,7 +30,7 @@ impl Jobs {
         for some in ids.chunks(WHOLE_JOBS) {
             for (id, job) in self.by_ids(&Vec::from_iter(some), true).await? {
                 if job.state().is_final() {
-                    // A key that ends with the limit's name holds no value.
+                    // A key with nothing after `LIMIT:` names no tenant.
                     let key = config.limit_key(&job.job.identity).filter(|key| !key.ends_with(':'));
                     partitions.extend(key.map(|key| (key, id)));
                     tenants.extend(config.fair_by.iter().filter_map(|by| scalar_at(job.payload().as_str(), by)));
@@ -53,7 +54,7 @@ impl Jobs {
         Ok(())
     }
 
-    /// Those of the `partitions` that must keep their usage, because it limits other jobs than `ids`.
+    /// The `partitions` that must keep their usage, because it also limits jobs other than `ids`.
     async fn partitions_of_others(
         &self,
         queue: &Namespace,

@@ -10,7 +10,7 @@ use crate::records::Stored;
 
 /// An import of up to this many jobs is counted whenever it is read.
 const SMALL: u64 = 2_000;
-/// The count of a larger one lasts for a millisecond per this many jobs, which is about a minute for the largest.
+/// A larger import's count is reused for one millisecond per this many jobs, which is about a minute for the largest.
 const JOBS_PER_MS: u64 = 4;
 /// The pace is that of the jobs which have finished within this time.
 const RECENT_MS: i64 = 30 * 60_000;
@@ -66,7 +66,8 @@ impl Import {
         }
     }
 
-    /// Whether a list counts it again. A finished import changes only by a restart, which gets less likely with time.
+    /// Whether a listing should count the import again. A finished import changes only by a restart, which gets less
+    /// likely with time.
     pub(super) fn may_have_changed(&self, now: Timestamp, is_followed: bool) -> bool {
         let (ImportCounts { failed, handled, cancelled, .. }, age_ms) = (self.counts, now.since_ms(self.counted_at));
         let is_due = match self.finished_at {

@@ -30,7 +30,8 @@ const KEPT_MS: i64 = 90 * 86_400_000;
 /// The clocks of two machines may differ by this much.
 const SKEW_MS: i64 = 3_600_000;
 
-/// A list keeps this many unfinished imports current. It counts the others once a minute, as far as its time allows.
+/// A listing keeps the counts of this many unfinished imports current. It recounts the others once a minute, as far as
+/// its time allows.
 const FOLLOWED: usize = 10;
 const LIST_TIME: Duration = Duration::from_secs(2);
 
@@ -124,7 +125,7 @@ impl Import {
         self.rows.saturating_sub(self.added + self.replaced)
     }
 
-    /// Adds the indexed conditions that its jobs meet. The jobs of one add have the same creation time.
+    /// Narrows `query` to the import's queue and creation time, which are indexed. All jobs of one add share that time.
     pub(super) fn narrow(&self, query: &mut JobQuery) {
         let (since, until) = match self.added_at {
             Some(at) => (at, at.plus_ms(1)),

@@ -69,8 +69,8 @@ impl Queue {
         Ok(None)
     }
 
-    /// Whether an import has left rows without a name, which are meant for this jobdef: it is the
-    /// queue's default, or the only one.
+    /// Whether an import has left jobs without a name that are meant for the jobdef `name`, because it is the queue's
+    /// default or its only jobdef.
     #[doc(hidden)]
     pub async fn has_unnamed_rows(&self, name: &Name) -> Result<bool> {
         self.ledger

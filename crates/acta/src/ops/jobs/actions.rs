@@ -8,7 +8,7 @@ use crate::access::grants::{Right, Scope};
 use crate::internal::text::CountExt;
 use crate::ops::{Author, BATCH, CallerOps, JobPage, JobView, Jobs};
 
-/// Releases of earlier formats would restart a handled job.
+/// The first format that can mark a job as handled. Releases of earlier formats would restart such a job.
 const HANDLED_SINCE: u32 = 4;
 /// How many ids an entry of the audit log lists.
 const AUDITED_IDS: usize = 5;
@@ -135,7 +135,7 @@ pub(crate) fn is_fault(error: &Error) -> bool {
     !error.is_job_specific()
 }
 
-/// The error of an action that may already have changed some of its jobs, and so must not deny that.
+/// Turns an outage into an unknown outcome, because the action may already have changed some of its jobs.
 pub(crate) fn midway(error: Error) -> Error {
     match &error {
         Error::Busy { place, why, .. } | Error::Unavailable { place, why } if !error.is_outcome_unknown() => {
@@ -326,7 +326,7 @@ impl Jobs {
         Ok(())
     }
 
-    /// Amends jobs. After an error, the first of them may have changed.
+    /// Amends jobs. After an error, some jobs at the start of the list may have changed.
     pub(crate) async fn amend(
         &self,
         queue: &Namespace,
@@ -335,7 +335,7 @@ impl Jobs {
         complete(self.amend_in_parts(queue, jobs).await?)
     }
 
-    /// Like [`Jobs::amend`], with the results of the first jobs also if a later part [has failed](is_fault).
+    /// Like [`Jobs::amend`], but returns the results of the first jobs even if a later part [has failed](is_fault).
     pub(crate) async fn amend_in_parts(
         &self,
         queue: &Namespace,

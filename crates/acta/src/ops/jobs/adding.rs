@@ -149,7 +149,7 @@ impl Queue {
         self.ledger.encryption().encrypt_jobs(&mut request.jobs).map(|()| request)
     }
 
-    /// A correction compares its rows with the stored jobs, possibly on a server.
+    /// Refuses a correction if this handle encrypts: its rows are compared with the stored jobs, possibly on a server.
     fn check_comparable(&self, request: &AddRequest) -> Result<()> {
         if request.origins.is_some() && self.ledger.encrypts() {
             return Err(Error::conflict(CORRECT_ENCRYPTED));

@@ -105,7 +105,8 @@ fn marks_of_waits(history: &[Entry], steps: &[(String, Json)]) -> HashMap<usize,
     let of_kind = |kind| history.iter().enumerate().filter(move |(_, entry)| entry.event == kind);
     let mut marks: HashMap<_, _> =
         of_kind(EventKind::Snoozed).filter_map(|(index, entry)| Some((index, *sleeps.get(&entry.run_at?)?))).collect();
-    // An entry does not name its wait, so parallel waits, or those that were over at once, leave all unnamed.
+    // History entries do not name their waits, so they are matched to steps by order. If waits ran in parallel, or one
+    // was over at once, none is matched.
     let has_ended_before = |&[wait, next]: &[usize; 2]| match StepName::parse(&steps[wait].0) {
         StepName::Begun(id) => steps[wait..next].iter().any(|(name, _)| StepName::parse(name) == StepName::Ended(id)),
         _ => false,
@@ -209,7 +210,7 @@ impl Builder<'_> {
         self.phases.push(Phase { is_exact: start.is_some(), actor, ..phase });
     }
 
-    /// Gives the latest claim the handler's steps before the index `end` that no earlier claim has.
+    /// Assigns to the latest claim the handler's steps before the index `end`, except those of earlier claims.
     fn list_steps(&mut self, end: usize) {
         let Some((claim, steps)) = self.last_claim.zip(self.steps.get(self.listed_steps..end)) else { return };
         let own = steps.iter().filter_map(|(name, _)| match StepName::parse(name) {

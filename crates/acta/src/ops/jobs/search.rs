@@ -60,7 +60,7 @@ impl Jobs {
                 progress.is_cut_short = found.next.is_some();
                 break;
             }
-            // Growing steps keep a search that soon finds its jobs from reading many more.
+            // Grow the pages gradually, so that a search which finds its jobs early reads few others.
             let step = (4 * checked).max(BATCH as u64).min(MAX_JOBS - progress.jobs);
             query = query.after(found.next).limit(step.try_into().unwrap_or(BATCH));
         }

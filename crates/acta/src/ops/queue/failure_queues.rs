@@ -39,8 +39,8 @@ impl Queue {
         Ok(failures.exists().await?.then_some(failures))
     }
 
-    /// From now on, each final failure of a job with one of these names, or with `None` of any job, adds a job to the
-    /// queue `NAME.on-failure`. [`Worker::on_failure`](crate::Worker::on_failure) calls this.
+    /// From now on, each final failure of a job with one of these names adds a job to the queue `NAME.on-failure`.
+    /// `None` stands for all jobs. [`Worker::on_failure`](crate::Worker::on_failure) calls this.
     pub async fn report_failures(&self, names: Option<&[Name]>) -> Result<()> {
         let add = |config: &mut QueueConfig| {
             match names {
@@ -54,7 +54,7 @@ impl Queue {
 }
 
 impl Ledger {
-    /// If `queue` is a failure queue, gives it the first of its pending failures, so that a claim finds them.
+    /// If `queue` is a failure queue, delivers the first page of its pending failures, so that a claim finds them.
     pub(crate) async fn fill_failure_queue(&self, queue: &Namespace) {
         static UNDELIVERED: Recurring =
             Recurring::new("could not add a job to a failure queue; it will be tried again");
@@ -110,7 +110,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Those of these queues that have failures which their failure queues have yet to get.
+    /// The queues among these with failures that have not yet been delivered to their failure queue.
     pub(crate) async fn with_pending_failures<'q>(&self, queues: &[&'q Namespace]) -> Result<Vec<&'q Namespace>> {
         let (mut query, mut found) = (RecordQuery::new(RecordKind::Failure, PAGE), Vec::new());
         let mut prefixes: BTreeMap<_, _> = queues.iter().map(|queue| (format!("{queue} "), *queue)).collect();

@@ -198,7 +198,8 @@ impl Limits {
         self.0.ledger.perform().resume_limit(self.0.namespace.clone(), name, partition.map(Into::into)).await
     }
 
-    /// The queues that share a limit once `joining` do: this one, those, and all that share it with one of them.
+    /// The queues that will share a limit once `joining` have joined it: this queue, `joining`, and every queue that
+    /// already shares the limit with one of them.
     #[doc(hidden)]
     pub async fn sharers(&self, name: &str, joining: &[Namespace]) -> Result<BTreeSet<Namespace>> {
         let mut queues: BTreeSet<_> = joining.iter().chain([&self.0.namespace]).cloned().collect();

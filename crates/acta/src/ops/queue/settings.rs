@@ -159,7 +159,7 @@ impl Queue {
     }
 }
 
-/// Both forms of the limits that a change adds, alters or removes.
+/// The old and new versions of the limits that a change adds, alters or removes.
 fn changed_limits<'c>(before: &'c QueueConfig, after: &'c QueueConfig) -> impl Iterator<Item = &'c Limit> {
     let all = before.limits.iter().chain(&after.limits);
     all.filter(|limit| !(before.limits.contains(limit) && after.limits.contains(limit)))

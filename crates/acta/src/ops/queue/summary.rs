@@ -199,7 +199,7 @@ impl Ledger {
                 demand[*index] += of_handlers;
             }
         }
-        // The next claim delivers the pending failures.
+        // Pending failures count as demand, because the next claim turns them into jobs.
         let source_of = |(index, queue): (usize, &Namespace)| {
             let source = failure_queue::source(queue).or_else(|| sources.contains(&index).then(|| queue.clone()));
             Some((index, source.filter(|_| demand[index] == 0)?))
@@ -209,7 +209,7 @@ impl Ledger {
         for (index, source) in &idle {
             demand[*index] = pending.contains(&source).into();
         }
-        // The next claim releases the jobs whose dependencies or children have ended.
+        // Jobs whose dependencies or children have ended count as demand too, because the next claim releases them.
         let notified =
             if demand.contains(&0) { if_supported(self.store().notified_queues().await)? } else { Vec::new() };
         let at_least = |(demand, queue): (u64, _)| demand.max(notified.contains(queue).into());

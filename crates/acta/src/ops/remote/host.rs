@@ -85,7 +85,7 @@ fn keep_newer_settings(before: &mut QueueConfig, after: &mut QueueConfig, curren
     if before.on_failure.is_empty() && after.on_failure.is_empty() {
         (before.on_failure, after.on_failure) = (current.on_failure.clone(), current.on_failure);
     }
-    // They also leave out the windows of limits, and the queues that share them.
+    // Those clients also leave out the windows of limits, and the queues that share a limit.
     for limit in current.limits {
         let is_named = |sent: &&mut crate::Limit| sent.name == limit.name;
         let Some(old) = before.limits.iter_mut().find(is_named) else { continue };

@@ -27,7 +27,8 @@ impl Performer<'_> {
     pub(crate) async fn add(self, queue: Namespace, request: AddRequest) -> Result<AddOutcome> {
         let Some(remote) = self.remote else { return self.ops().add(&queue, request).await };
         let AddRequest { jobs, key_and_digest, origins, file, .. } = request;
-        // A server of 0.2.0 would store an unreadable cell as text. It refuses this call.
+        // A server of 0.2.0 would store an unreadable cell as text. Such a server refuses to return a schema, so asking
+        // for one stops the add.
         if file.iter().flat_map(|file| &file.rows).flat_map(|row| &row.cells).any(|cell| cell.fault.is_some()) {
             self.schema(queue.clone()).await?;
         }

@@ -9,7 +9,8 @@ use acta_core::{Error, Identity, Job, JobId, JobState, Json, Label, Namespace, R
 use crate::access::grants::{Right, Scope};
 use crate::ops::{BATCH, CallerOps};
 
-/// Reduces a job to its id, its state and when it became claimable. A refused settle or signal also shows the state.
+/// Reduces a job to its id, its state and when it became claimable. The state is no secret, because a refused settle or
+/// signal shows it too.
 fn concealed(Found { namespace, job }: Found) -> Result<Found> {
     let identity = Identity {
         // Rebuild the id, because the original also carries the job's attributes.

@@ -74,7 +74,7 @@ impl Queue {
         Ok(Candidates { by_key, owners, by_id, schema: None })
     }
 
-    /// The owners of those of these deduplication keys that are taken.
+    /// The owner of each of these deduplication keys that is taken.
     pub(super) async fn owners(&self, keys: Vec<Label>) -> Result<HashMap<Label, KeyRecord>> {
         let records = self.ledger.store().key_records(self.namespace.clone(), keys.clone()).await?;
         let now = self.ledger.clock().now();

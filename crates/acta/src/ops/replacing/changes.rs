@@ -27,20 +27,21 @@ pub struct SheetRow {
     pub cells: Vec<Cell>,
     /// The separators of thousands that the program which saved the file drops, if that is known.
     pub dropped: Option<String>,
-    /// Present if the sender has stated that its key is spelt as it should be.
+    /// Present if the sender has stated that the row's key is spelt as it should be.
     pub has_exact_key: Option<bool>,
 }
 
 impl SheetRow {
-    /// Whether a spreadsheet has made the member's cell of the text `was`. Fails if it could as well be an edit.
+    /// Whether the member's cell is only a spreadsheet's respelling of the stored text `was`. Fails if the difference
+    /// could just as well be an edit.
     ///
-    /// A value that `breaks_schema` may need nothing but another spelling, so it is never kept. Only the cells of a
-    /// report began as the stored values. Those of another table have the spelling of its author.
+    /// A stored value that `breaks_schema` is never kept, because another spelling may be the very correction. Only the
+    /// cells of a report began as the stored values; those of another table are spelt as its author chose.
     fn respells(&self, member: &str, was: &str, breaks_schema: bool, is_report: bool) -> Result<bool, String> {
         let Some(Cell { text, read, .. }) = self.cells.iter().find(|cell| cell.member == member) else {
             return Ok(false);
         };
-        // A workbook that is saved as CSV leaves such a text unguarded.
+        // Saving a workbook as CSV leaves text that starts with `=` unguarded, so a spreadsheet may calculate it.
         let was_parsed = self.dropped.as_ref().is_some_and(|dropped| !dropped.is_empty());
         if was_parsed && was.starts_with('=') && !text.starts_with('=') {
             return Err(format!(
@@ -180,7 +181,7 @@ impl Correction {
                 }
                 _ => false,
             };
-            // Only the schema or an edit of the report's types makes another type of a text.
+            // A text with a new type is a real change: only the schema or an edit of the report's types causes it.
             let kept = kept && (value.as_str().starts_with('"') || !old[member].as_str().starts_with('"'));
             changes.push(change(member, Some(value), kept));
             if kept {

@@ -72,8 +72,8 @@ impl Queue {
         Ok(holders)
     }
 
-    /// Lets those of these jobs be restarted that were cancelled with their import, and whose key no other job has
-    /// taken. Returns their ids.
+    /// Makes jobs restartable that were cancelled with their import, unless another job has taken their key. Returns
+    /// their ids.
     pub(in crate::ops) async fn reinstate(&self, ids: &[&JobId]) -> Result<Vec<JobId>> {
         let jobs = self.ledger.jobs().by_ids(ids, false).await?;
         let withdrawn = jobs.values().filter(|job| job.job.detail.is_withdrawn());

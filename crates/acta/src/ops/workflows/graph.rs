@@ -208,7 +208,7 @@ impl Jobs {
         let is_unread = |known: &Known, id: &JobId| known.visible(id, sees).is_some() && !known.links.contains_key(id);
         let mut ids: BTreeSet<_> = level.iter().filter(|id| is_unread(known, id)).cloned().collect();
         let has_room = walk.seen.len() < MAX_NODES;
-        // A job without links is the usual case, and the first level shows that.
+        // Read ahead only after the first level has shown links, because most jobs have none.
         if let Some(id) = ids.first().filter(|_| has_room && walk.seen.len() > 1) {
             for link in self.ledger.store().links_ahead(id.clone(), MAX_NODES).await? {
                 ids.insert(link.id.clone());

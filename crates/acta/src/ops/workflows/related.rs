@@ -183,7 +183,7 @@ impl Ledger {
     #[doc(hidden)]
     pub async fn check_dependencies(&self, jobs: &[JobSpec]) -> Result<()> {
         let ids: Vec<_> = jobs.iter().flat_map(|job| &job.attributes.after).collect();
-        // What this misses is checked alone, also if a token may not read one of the jobs.
+        // Jobs that this misses are checked one by one. It misses all if the token may not read one of them.
         let found = self.jobs().by_rows(&ids, false).await.unwrap_or_default();
         let mut known: HashSet<_> = found.keys().map(JobId::as_str).collect();
         for (index, job) in jobs.iter().enumerate() {

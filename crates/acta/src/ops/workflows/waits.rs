@@ -20,7 +20,7 @@ impl Jobs {
     pub async fn resolve_wait(&self, job: &JobView, claimant: Claimant, question: &WaitQuestion) -> Result<WaitAnswer> {
         check_claim(job, &claimant)?;
         let steps = match question {
-            // Its notes depend on no other step, and saving one again changes nothing.
+            // This question's notes depend on no saved step, and saving one again changes nothing.
             WaitQuestion::Inside { .. } => BTreeMap::new(),
             _ => self.ledger.store().steps(job.id().clone()).await?.into_iter().collect(),
         };
@@ -35,7 +35,8 @@ impl Jobs {
         Ok(answer)
     }
 
-    /// The answers that follow from a job's `steps`. If one of those is damaged there are none, and its question fails.
+    /// The answers that follow from a job's `steps`. If a step is damaged, this returns no answers, and the question
+    /// that reads that step fails.
     pub fn known_waits(&self, job: &JobView, steps: &[(String, Json)]) -> BTreeMap<String, KnownWait> {
         known_waits(&steps.iter().cloned().collect(), self.time_of(job)).unwrap_or_default()
     }

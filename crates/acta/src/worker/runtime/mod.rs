@@ -128,7 +128,7 @@ impl WorkerLoop {
         let mut with_prefetch =
             settings.with_slots(concurrency.saturating_add(prefetch).saturating_mul(batch_size.unwrap_or(1)));
         if queues.len() > 1 || batch_size.is_some() {
-            // Each claim depends on what the one before it has found.
+            // Send one claim at a time, because each depends on what the previous one found.
             with_prefetch.flights = 1;
         } else if ledger.store().is_parallel() && with_prefetch.slots >= PARALLEL_FROM_SLOTS {
             with_prefetch.flights = 2;
@@ -181,7 +181,8 @@ impl WorkerLoop {
             let (now, now_ms) = (Instant::now(), self.now_ms());
             self.update_room();
             let actions = self.worker.step(now_ms, events.drain(..), self.random.as_mut());
-            // No sooner, or a batch would start before the jobs that were claimed for it have joined it.
+            // Mark claims as answered only after the step, or a batch would start before the jobs that were claimed for
+            // it have joined it.
             let answered = std::mem::take(&mut self.answered);
             self.set_asked(&answered, true);
             for action in actions {

@@ -132,7 +132,7 @@ impl WorkerLoop {
         {
             let empty = empty.iter().filter(|ask| ask.fills.is_none()).map(|ask| ask.queue);
             self.queue_order.claimed(last.queue, &answer.claimed, empty);
-            // Even a short claim says nothing about the other queues, or about the room in a batch.
+            // Even if the claim got fewer jobs than it asked for, other queues may have jobs, or a batch may have room.
             events.extend((self.queues.len() > 1 || self.has_batches).then_some(Event::Changed));
         }
         if self.queue_order.suspect().is_some()

@@ -32,7 +32,7 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     }
     let (remembered, schema) = match reading_rules(settings, &namespace, args).await {
         Err(error) if args.import.remembered => return Err(error),
-        // A dry run works without the ledger. Otherwise the error recurs, or the add checks the schema.
+        // Ignore the error: a dry run works without the ledger, and a real add meets it again or checks the schema.
         rules => rules.unwrap_or_default(),
     };
     let (mut imported, mapping) = match &args.from {
@@ -89,7 +89,8 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     Ok(Exit::Done)
 }
 
-/// Like [`add`], with a warning if the job gets no name. Drains, which take any job, are the rule in a transaction queue.
+/// Like [`add`], with a warning if the job gets no name. A transaction queue gets no warning, because it is usually
+/// worked by drains, which take any job.
 pub(crate) async fn add_for_worker(settings: &Settings, printer: &mut Printer, args: &AddArgs) -> Result<Exit> {
     let (exit, queue) = (add(settings, printer, args).await?, args.queue.the_namespace()?);
     if args.name.is_none()
@@ -298,7 +299,7 @@ fn read(
         refused(&last)
     })?;
     imported.check_intent(&queue, args.replace_failed, remembered, Syntax::Flags).map_err(|error| refused(&error))?;
-    // JSON on a pipe comes from a program, and is not worth a record.
+    // JSON on a pipe comes from a program, so it is not recorded as an import.
     let own_name = path.file_name().filter(|_| !is_stdin).map(|name| name.to_string_lossy().into());
     imported.file_name = own_name.or_else(|| (format != Format::Jsonl).then(|| name.clone()));
     imported.notes.iter().for_each(|note| printer.complain(note));

@@ -313,7 +313,7 @@ struct DrainOrders<'a> {
     heartbeat: Heartbeat,
     health: &'a mut Health,
     abort: CancellationToken,
-    /// A cancel request for one item does not stop a larger wave. It takes effect when the wave is settled.
+    /// Whether the wave has one item. In a larger wave, a cancel request takes effect only when the wave is settled.
     is_single: bool,
 }
 

@@ -39,7 +39,7 @@ impl Listener {
                 CliError::new(Exit::Usage, "a server with [sign_in] is never open; remove --allow-anonymous").into()
             );
         } else if has_sign_in && !tokens::were_revoked(ledger).await? {
-            // Nor must a server that is started without the settings file by mistake.
+            // Keep the ledger closed even to a server that is started without the settings file by mistake.
             tokens::close(ledger).await?;
         }
         tokens::note_restore(ledger).await?;

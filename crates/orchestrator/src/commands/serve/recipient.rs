@@ -69,7 +69,7 @@ impl Recipient {
         Ok(all)
     }
 
-    /// Gives a recipient without a secret of its own that of the ledger.
+    /// Gives the ledger's shared secret to a recipient that has no secret of its own.
     pub(super) async fn with_secret(mut self, ledger: &Ledger) -> Result<Arc<Self>> {
         if self.keys.is_empty() {
             let secret = format!("{} {}", notifications::shared_secret(ledger).await?, self.subscription.name);
@@ -78,7 +78,8 @@ impl Recipient {
         Ok(Arc::new(self))
     }
 
-    /// Proves that a server with one of the secrets wrote an event. Signatures start with the id, so a seal is not one.
+    /// Proves that a server with one of the secrets wrote an event. A seal cannot pass for a webhook signature, whose
+    /// signed text starts with the id.
     pub(super) fn seal(&self, id: &str, body: &str) -> String {
         self.keys.iter().map(|key| sign(key, &sealed(id, body))).collect::<Vec<_>>().join(" ")
     }

@@ -26,7 +26,7 @@ pub(super) struct MailServer {
     port: u16,
     security: MailSecurity,
     tls: TlsParameters,
-    /// For a `ca_file`. The mail library refuses a server whose own certificate is the trusted one.
+    /// Set if there is a `ca_file`, because the mail library refuses a server whose own certificate is the trusted one.
     verifier: Option<Arc<dyn ServerCertVerifier>>,
     credentials: Option<Credentials>,
     /// When the password was last refused, and how.
@@ -79,7 +79,7 @@ impl MailServer {
         self.log_in(&mut connection)?;
         connection.set_timeout(Some(ACCEPT_TIMEOUT)).map_err(unreachable)?;
         connection.send(message.envelope(), &message.formatted()).map_err(failed)?;
-        // The message is accepted, however the farewell goes.
+        // The server has accepted the message, so ignore errors while closing the connection.
         if connection.set_timeout(Some(TIMEOUT)).is_ok() {
             connection.abort();
         }

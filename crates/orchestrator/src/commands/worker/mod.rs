@@ -124,7 +124,8 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     })
 }
 
-/// Prepares many queues at once, so that their calls share statements. Each call to a server needs a connection.
+/// Prepares many queues at once, so that their calls share statements. With a server it prepares fewer at once, because
+/// each call needs a connection.
 fn side_by_side<F: Future>(settings: &Settings, queues: impl Iterator<Item = F>) -> impl Stream<Item = F::Output> {
     futures_util::stream::iter(queues).buffered(if settings.server().is_some() { 8 } else { 1_000 })
 }
@@ -185,7 +186,8 @@ async fn register(
     Ok(())
 }
 
-/// Returns the queue if its only jobdef is to run rows that were imported before any worker could give them its name.
+/// Returns the queue if its only jobdef should also run imported rows that have no job name. Rows have none if they
+/// were imported before any worker had started.
 pub(super) async fn unnamed_rows<'q>(
     ledger: &Ledger,
     namespace: &'q Namespace,

@@ -15,7 +15,7 @@ use super::reporter::Notice;
 use crate::jobdef::Jobdef;
 use crate::robot::{Order, Orders, Scratch, Stop, Work, Worked};
 
-/// The delay of a job that could not start, on a server of format 13. Later ones choose it themselves.
+/// The delay of a job that could not start, on a server of format 13. Later servers choose the delay themselves.
 const SNOOZE_DELAY: Duration = Duration::from_secs(10);
 
 /// State shared by a worker's handlers.
@@ -87,7 +87,8 @@ impl Runner {
     }
 }
 
-/// A job without a name has its queue's attempts. Those beyond the jobdef's repeat the last failure, and run nothing.
+/// A job without a name gets its queue's number of attempts, which may exceed the jobdef's. Each extra attempt repeats
+/// the last failure, and runs nothing.
 fn without_retry(jobdef: &Jobdef, job: &Job) -> Option<Failure> {
     let is_spent = job.identity.name.is_none() && job.standing.attempts > jobdef.stated_attempts().unwrap_or(1);
     let Exception { kind, message, code, details } = job.detail.exception.as_ref().filter(|_| is_spent)?.clone();

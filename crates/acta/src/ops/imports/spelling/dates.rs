@@ -122,8 +122,8 @@ fn clock(text: &str) -> Option<Vec<u32>> {
     Some(time)
 }
 
-/// A date such as `04/03/2031 9:30` in ISO 8601: if its day comes first, and if its month does. A year that comes first
-/// leaves nothing to decide, and gives neither.
+/// Rewrites a date such as `04/03/2031 9:30` in ISO 8601 twice: read with the day first, and with the month first. A
+/// date that starts with its year is not ambiguous, and gives neither reading.
 ///
 /// Without a month's name, `27-03-25` may start with its year too. It is read only if the order `is_stated`.
 pub fn date_readings(text: &str, is_stated: bool) -> [Option<String>; 2] {
@@ -153,7 +153,7 @@ pub fn depends_on_order(stored: &str, cell: &str) -> bool {
     matches!(was.parts[..], [(100..), _, _]) && is.is_local() && !is.has_dots && is_swappable
 }
 
-/// The texts in digits of which a spreadsheet may have made this date, such as `2031-03` for `Mar-31`.
+/// The numeric texts that a spreadsheet may have turned into this date, such as `2031-03` for `Mar-31`.
 pub(super) fn origins(cell: &str) -> Vec<String> {
     let mut orders = Vec::new();
     for (year, month, day) in Moment::parse(cell).map(|moment| moment.readings()).unwrap_or_default() {

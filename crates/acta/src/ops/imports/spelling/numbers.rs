@@ -2,7 +2,7 @@
 
 /// A spreadsheet keeps this many significant digits.
 pub const KEPT_DIGITS: usize = 15;
-/// It shows a long fraction with at least this many characters.
+/// A spreadsheet shows a long fraction with at least this many characters.
 const SHOWN_CHARACTERS: usize = 11;
 const SPACES: [char; 3] = [' ', '\u{a0}', '\u{202f}'];
 const UNITS: [char; 5] = ['%', '$', '€', '£', '¥'];
@@ -83,7 +83,7 @@ pub fn lone_separator(text: &str) -> Option<char> {
     could_be_grouped.then(|| if text.contains('.') { '.' } else { ',' })
 }
 
-/// The [`lone_separator`] of `stored`, if `cell` is the same number only with that as a separator of thousands.
+/// The [`lone_separator`] of `stored`, if `cell` equals `stored` only when that is read as a separator of thousands.
 pub fn lost_separator(stored: &str, cell: &str) -> Option<char> {
     let separator = lone_separator(stored)?;
     let is_cell = |replacement: &str| {
@@ -161,7 +161,8 @@ pub(super) fn is_respelling(stored: &str, cell: &str) -> bool {
         return false;
     }
     let scale = if unit(stored) == Some('%') && unit(cell).is_none() { 0.01 } else { 1.0 };
-    // It reads 1234.567 as having thousands, but never adds a separator to a number that has none.
+    // A spreadsheet may take the point in 1234.567 for a separator of thousands, but never adds a separator to a number
+    // that has none.
     let leading = if is_digits(stored.trim_start_matches('-')) && unit(cell).is_none() { 0 } else { 3 };
     let is_shown =
         |is: &str, was: &str| shows(is, was, scale) == Some(true) || (unit(cell).is_some() && is_in_cents(is, was));
@@ -178,7 +179,7 @@ fn mixed_fraction(text: &str) -> Option<String> {
     Some((whole? + above? / below.filter(|below| *below > 0.0)?).to_string())
 }
 
-/// A percentage or a price is shown with two decimals.
+/// Whether `shown` is `exact` rounded to two decimals, as a percentage or a price is shown.
 fn is_in_cents(shown: &str, exact: &str) -> bool {
     let numbers = shown.parse::<f64>().ok().zip(exact.parse::<f64>().ok());
     shown.split_once('.').is_some_and(|(_, decimals)| decimals.len() == 2)
