@@ -49,7 +49,7 @@ export interface ActiveJob<Payload = unknown> {
   readonly id: string;
   /** With a schema, the validator's output. Middleware sees the stored payload first, and may replace it. */
   payload: Payload;
-  /** Jobs that a single handler adds inherit it, as do spawned children. */
+  /** Spawned children inherit it, as do the jobs that the handler enqueues, unless it is a batch handler. */
   readonly metadata: Readonly<Metadata>;
   /** How many units of a rate limit each start uses. */
   readonly cost: number;
@@ -98,7 +98,7 @@ export interface ActiveJob<Payload = unknown> {
   /** Rejects with the signal's reason if work should stop. If heartbeats have failed for a whole lease, it asks the server first. */
   check(): Promise<void>;
 
-  /** Shows the job as running instead of claimed. A worker saves that request otherwise. */
+  /** Shows the job as running instead of claimed. The worker does not do this itself, which saves a request. */
   start(): Promise<void>;
 
   /** Calls `check`, then sets the progress text, cut to 4 KiB. */

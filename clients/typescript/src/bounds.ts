@@ -33,7 +33,7 @@ export class CallSignal {
     if (this.aborted) throw this.reason;
   }
 
-  /** Another copy of the package takes this for an `AbortSignal`. */
+  /** Another copy of the package does not recognise this class, and treats its objects as `AbortSignal`s. */
   addEventListener(_type: "abort", listener: () => void): void {
     this.listeners.add(listener);
   }

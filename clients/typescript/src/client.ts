@@ -79,7 +79,7 @@ export interface ActionOptions extends CallOptions {
 
 type Of<Input, Result = unknown> = JobDefinition<Input, Result, unknown>;
 
-/** A connection to `orchestrator serve`. Make one and share it. It keeps no idle process alive. */
+/** A connection to `orchestrator serve`. Make one and share it. It does not keep an idle process alive. */
 export class Client {
   readonly #http: Http;
   readonly #producer: Producer;
@@ -265,7 +265,10 @@ export class Client {
     return { changed, refused, refusals: refusals.map(({ id, detail }) => ({ id, detail: detail ?? "" })) };
   }
 
-  /** Sends a signal for `waitForSignal`. A job gets one for each `idempotencyKey`, which is random by default. */
+  /**
+   * Sends a signal for `waitForSignal`. A job gets at most one signal for each `idempotencyKey`, which is random by
+   * default.
+   */
   async signal(
     job: string | JobRef,
     name: string,
@@ -319,7 +322,10 @@ export class Client {
     );
   }
 
-  /** These take no idempotency key, and a repeat could act on a job that has been restarted or has failed again. */
+  /**
+   * An action is not safe to repeat: it takes no idempotency key, and a repeat could act on a job that has been
+   * restarted or has failed again.
+   */
   #act<Body>(job: string | JobRef, action: string, options: ActionOptions, ...flags: string[]): Promise<Body> {
     refuseUnknown(options, ["reason", ...flags, ...CALL_OPTIONS]);
     const body = JSON.stringify(options, ["reason", ...flags]);

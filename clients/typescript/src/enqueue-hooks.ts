@@ -78,7 +78,7 @@ function toCall({ target, items }: Batch): Enqueue {
   return { queue: target.queue, items: copies };
 }
 
-/** Not against the schema, because a hook may have compressed the payload. */
+/** Checks the items after the hooks, but not against the schema, because a hook may have compressed the payload. */
 function recheck({ queue, items }: Enqueue, batch: Batch): CheckedItem[] {
   if (queue !== batch.target.queue || !Array.isArray(items) || items.length !== batch.items.length) {
     throw new ValidationError("an enqueue hook cannot change the queue or the number of items; throw to refuse them");

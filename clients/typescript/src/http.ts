@@ -31,7 +31,7 @@ export type Send = <Body>(request: Request, scope: Scope) => Promise<Reply<Body>
 export const batchTryMs = (count: number): number => TRY_MS + count * 10;
 
 const TRANSIENT = new Set([408, 429, 502, 503, 504]);
-// A server that is frozen or cut off causes no error at first.
+// A silence of this length counts as an outage, because a server that is frozen or cut off causes no error at first.
 const SILENCE_MS = 2000;
 const FIRST_PAUSE_MS = 50;
 const MAX_PAUSE_MS = 2000;
@@ -72,7 +72,7 @@ export class Http {
           scope.outage = undefined;
           return { body, headers: result.headers, repeated };
         }
-        // This ends, because each such try uses up one kept-alive socket.
+        // These retries cannot go on for ever, because each uses up one kept-alive socket.
         if (result.why === "stale") {
           request.onDoubt?.();
           continue;

@@ -155,7 +155,7 @@ export class Transport {
         finish();
         reject(reason);
         request.destroy();
-        // A caller with a short timeout never lets a try reach its own.
+        // Do as `giveUp` does, since a caller with a short timeout aborts each try before the try times out.
         if (signal.aborted) this.closeIdle();
       };
       // After a failover the other kept-alive sockets are as silent, and each would cost another try.

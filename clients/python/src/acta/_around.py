@@ -15,7 +15,7 @@ Hook = Callable[..., Any]
 
 
 class Subject(Protocol):
-    """Where the work leaves what the hooks get from `yield`, and may replace."""
+    """Holds the work's output, which each hook gets from its `yield` and may replace."""
 
     output: Any
 
@@ -96,10 +96,10 @@ class Around:
                 else:
                     self._resume(steps, has_failed)
             except BaseException as error:
-                if error is self._error:  # Hooks that only pass it on would bury the handler's frames.
+                if error is self._error:  # Hooks that only re-raise it would bury the handler's frames.
                     error.with_traceback(frames)
                 elif self._error is not None and not has_failed and isinstance(error, Exception):
-                    # It has probably expected an output, and would otherwise turn every wait into a failure.
+                    # The hook probably expected an output. Keeping its error would turn every wait into a failure.
                     logger.warning("%s failed after its job had begun to wait", name_of(steps), exc_info=error)
                 elif not _wraps_stop(error, self._error):
                     self._error = error
@@ -130,7 +130,7 @@ def _second_yield(steps: object) -> ActaError:
 
 
 def _wraps_stop(error: BaseException, thrown: BaseException | None) -> bool:
-    """A generator turns these into RuntimeError."""
+    """Whether `error` wraps a thrown StopIteration or StopAsyncIteration, as a generator's RuntimeError does."""
     return isinstance(thrown, StopIteration | StopAsyncIteration) and error.__cause__ is thrown
 
 
@@ -139,5 +139,5 @@ def _is_recoverable(error: BaseException) -> bool:
 
 
 def _complete(steps: Coroutine[Any, Any, None]) -> None:
-    """Without async hooks it never waits, so it needs no event loop."""
+    """Run a coroutine without an event loop. That works because it never waits unless a hook is async."""
     next(steps.__await__(), None)

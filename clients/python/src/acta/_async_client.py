@@ -114,7 +114,7 @@ class AsyncClient(BaseClient):
         return await self._http.run_async(Downloads(job_id).save(folder, files))
 
     async def download_to(self, job_id: str, file: str | Attachment, stream: Writable) -> None:
-        """Write a file to a binary stream. After an error, discard what it got."""
+        """Write a file to a binary stream. After an error, discard what was written to the stream."""
         await self._http.run_async(Downloads(job_id).write(file, stream))
 
     async def read_attachment(self, job_id: str, file: str | Attachment) -> bytes:
@@ -130,7 +130,10 @@ class AsyncClient(BaseClient):
         await self._http.run_async(_operations.restart(job_id, keep_steps, reason))
 
     async def signal(self, job_id: str, name: str, payload: Any = None, *, idempotency_key: str | None = None) -> None:
-        """Send a signal for `Item.wait_signal`. A job gets one for each `idempotency_key`, so those are retried."""
+        """Send a signal for `Item.wait_signal`. A job gets at most one signal for each `idempotency_key`.
+
+        The request is retried only if it has such a key.
+        """
         await self._http.run_async(_operations.signal(self._cipher, job_id, name, payload, idempotency_key))
 
     def children(self, job_id: str, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:

@@ -133,14 +133,17 @@ class Attempts:
         return min(pause, left)
 
     def _may_pass(self, error: Exception) -> bool:
-        """A wrong URL or CA is an error at the start. Later, the same symptoms come from a proxy or a deployment."""
+        """Whether a robot should take this error for a temporary one.
+
+        A wrong URL or CA is an error at the start. Later, the same symptoms come from a proxy or a deployment.
+        """
         if not (self._is_of_robot and self._endpoint.has_answered):
             return False
         if not isinstance(error, ApiError):
             return type(error) is ActaError  # An untrusted certificate.
         if error.code == "internal":
             self._internal_errors += 1
-            # A claim serves no job yet.
+            # A claim or an on-failure registration holds up no job, so it is retried without a limit.
             return self._internal_errors < _MAX_INTERNAL_ERRORS or self._request.path.endswith(
                 ("/claim", "/on-failure")
             )

@@ -109,11 +109,11 @@ class Client(BaseClient):
         unless the client has a `timeout`. It waits on the server, but polls at least once a second on a server of
         release 0.2, on a worker's background loop, and in `AsyncClient` beyond 100 waiting coroutines.
 
-        In an async handler, use `AsyncClient.result`. This call stops an application's loop. On the background loop,
-        the awaited job's handler keeps running, and new jobs and later ones of the caller's name get their own loops.
-        Other handlers pause for up to 30 seconds, or 2 while the awaited job is unclaimed; one that then blocks on a
-        `threading.Lock` of the caller stops the loop for good. Cancelling the handler raises CancelledError here.
-        On either loop, a call without `timeout` that would wait for ever raises ActaError.
+        In an async handler, use `AsyncClient.result`, because this call blocks an application's event loop. On the
+        background loop, the awaited job's handler keeps running, and new jobs and later ones of the caller's name get
+        their own loops. Other handlers pause for up to 30 seconds, or 2 while the awaited job is unclaimed. If one of
+        them then blocks on a `threading.Lock` that the caller holds, the loop stops for good. Cancelling the handler
+        raises CancelledError here. On either loop, a call without `timeout` that would wait for ever raises ActaError.
         """
         return self._http.run(Follower(self._cipher, job_id, timeout, self._http.timeout).result())
 
@@ -143,7 +143,7 @@ class Client(BaseClient):
         return self._http.run(Downloads(job_id).save(folder, files))
 
     def download_to(self, job_id: str, file: str | Attachment, stream: Writable) -> None:
-        """Write a file to a binary stream. After an error, discard what it got."""
+        """Write a file to a binary stream. After an error, discard what was written to the stream."""
         self._http.run(Downloads(job_id).write(file, stream))
 
     def read_attachment(self, job_id: str, file: str | Attachment) -> bytes:
@@ -159,7 +159,10 @@ class Client(BaseClient):
         self._http.run(_operations.restart(job_id, keep_steps, reason))
 
     def signal(self, job_id: str, name: str, payload: Any = None, *, idempotency_key: str | None = None) -> None:
-        """Send a signal for `Item.wait_signal`. A job gets one for each `idempotency_key`, so those are retried."""
+        """Send a signal for `Item.wait_signal`. A job gets at most one signal for each `idempotency_key`.
+
+        The request is retried only if it has such a key.
+        """
         self._http.run(_operations.signal(self._cipher, job_id, name, payload, idempotency_key))
 
     def children(self, job_id: str, status: LinkStatus | None = None) -> Iterator[JobResult]:

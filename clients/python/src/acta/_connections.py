@@ -97,14 +97,18 @@ class _LoopPool:
 
 
 def _without_frames(error: BaseException) -> BaseException:
-    """The HTTP library's variables hold the token, and error reporters print variables."""
+    """Strip the traceback: the HTTP library's variables hold the token, and error reporters print variables."""
     is_untrusted = _is_untrusted(error)
     error.__context__ = error.__cause__ = error.__traceback__ = None
     return UntrustedServer(str(error)) if is_untrusted else error
 
 
 def _is_untrusted(error: BaseException) -> bool:
-    """httpcore keeps the socket's error as its argument. `__context__` may lead to one that the caller is handling."""
+    """Whether the server's certificate failed verification.
+
+    httpcore keeps the socket's error as an argument. `__context__` may instead lead to an unrelated error that the
+    caller is handling.
+    """
     if not isinstance(error, httpx.TransportError) or error.__cause__ is None:
         return False
     return any(isinstance(argument, ssl.SSLCertVerificationError) for argument in error.__cause__.args)

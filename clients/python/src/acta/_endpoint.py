@@ -16,7 +16,7 @@ DEFAULT_URL = "http://127.0.0.1:7878"
 
 
 class Endpoint:
-    """Creating one never raises, so that a caller can delete its arguments before `check` does."""
+    """The constructor never raises, so that a caller can delete the URL and the token before `check` raises."""
 
     def __init__(self, url: str | None, token: str | None) -> None:
         self.is_from_environment = not url
@@ -60,13 +60,13 @@ class Endpoint:
         return self._url.netloc.decode() + (f" through the proxy {self._proxy.netloc.decode()}" if self._proxy else "")
 
     def proxy(self, trust: Callable[[], ssl.SSLContext]) -> httpx.Proxy | None:
-        """Its `repr` hides the password."""
+        """The proxy, as an object whose `repr` hides the password."""
         if not self._proxy:
             return None
         return httpx.Proxy(self._proxy, ssl_context=trust() if self._proxy.scheme == "https" else None)
 
     def headers(self) -> httpx.Headers:
-        """Their `repr` hides the token."""
+        """The headers of every request, as an object whose `repr` hides the token."""
         headers = httpx.Headers({"User-Agent": f"acta-python/{__version__}", "Content-Type": "application/json"})
         if self._url.userinfo:
             user, _, password = self._url.userinfo.partition(b":")

@@ -50,7 +50,7 @@ class Follower:
             job = yield from self._wait(job, for_any_change=False)
         if job.state != "succeeded":
             raise JobFailed(job)
-        return self._cipher.decrypt(job.output)  # If it is still encrypted, this says why.
+        return self._cipher.decrypt(job.output)  # If the output is still encrypted, this raises the reason.
 
     def next_change(self) -> Operation[Job]:
         """The first call returns the job as it is."""

@@ -24,7 +24,7 @@ T = TypeVar("T")
 # How many coroutines may each keep a connection to wait on the server. Further ones poll.
 _MAX_HOLDING = 100
 
-# For the test fixture, which redirects them.
+# Every live `Http`, so that the test fixture can redirect its requests.
 instances: "WeakSet[Http]" = WeakSet()
 
 

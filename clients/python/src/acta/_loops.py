@@ -25,7 +25,7 @@ _ADVICE = "use `await AsyncClient.result(...)` or a task's `result_async`"
 
 @dataclass(eq=False)
 class Run:
-    """One call of a handler. `main` learns whether it has a loop to itself."""
+    """One call of a handler. The argument of `main` says whether the call has an event loop to itself."""
 
     job_ids: list[str]
     # The queue and the job name.
@@ -58,7 +58,7 @@ class Loops:
         # The applications' loops on which workers are running.
         self.borrowed: list[asyncio.AbstractEventLoop] = []
         self._lock = threading.Lock()
-        # The loop of the other workers. Their handlers may share connections, from run to run.
+        # The loop of the workers that have not borrowed one. Their handlers may share connections from run to run.
         self._background: asyncio.AbstractEventLoop | None = None
         self._waits: set[Wait] = set()
         # What the paused tasks of the background loop await.
@@ -192,7 +192,7 @@ class Loops:
     def _start_background(self) -> asyncio.AbstractEventLoop:
         def main() -> None:
             while not loop.is_closed():
-                # A handler's own task may raise these, and they then reach the handler too.
+                # A task that a handler has created may raise these. They reach the handler too, so the loop goes on.
                 with suppress(SystemExit, KeyboardInterrupt):
                     loop.run_forever()
 

@@ -119,7 +119,7 @@ class Chain:
         return Chain, (self.members, self._warning)
 
     def around(self, inner: Sequence[Middleware]) -> Chain:
-        """An object that both the client and the worker were given runs once."""
+        """Add a worker's middleware inside this chain. An object that is in both lists runs once."""
         added = [member for member in Chain(inner).members if member not in self.members]
         chain = Chain([*self.members, *added], self._warning)
         self.cipher.require_key_of(chain.cipher, "the worker's middleware")

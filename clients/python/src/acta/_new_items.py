@@ -17,7 +17,7 @@ _MAX_COST = 1_000_000
 
 
 def copy_items(items: Iterable[NewItem], inherited: Mapping[str, str]) -> list[NewItem]:
-    """Copies that middleware may change. Each has a payload, and its metadata over the inherited."""
+    """Copies that middleware may change. Each has a payload, and its own metadata overrides `inherited`."""
     copies = []
     for index, item in enumerate(items):
         _check_shape(index, item)

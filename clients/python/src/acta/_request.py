@@ -9,7 +9,8 @@ from ._wire import fields
 T = TypeVar("T")
 
 PATIENCE = 10.0
-# For a robot's requests and for files. A failover can leave a connection open but silent, and this replaces it.
+# For a robot's requests and for files. A failover can leave a connection open but silent, so it is replaced after this
+# many seconds.
 LONG_PATIENCE = 30.0
 # Longer than the server's own limit, so that a large write is not sent again while it is running.
 MAX_PATIENCE = 130.0
@@ -56,7 +57,7 @@ class Request:
     started: float | None = None
     # Asked before each repeat.
     is_wanted: Callable[[], bool] = field(default=lambda: True)
-    # Set once an attempt has failed that the server may have applied, or may still apply.
+    # Set after a failed attempt that the server may have applied, or may still apply.
     is_in_doubt: bool = False
 
 

@@ -53,7 +53,7 @@ class _Slot:
     def __init__(self, work: Work, lifeline: Connection, until_idle: bool) -> None:
         self._arguments = (work, lifeline)
         self._until_idle = until_idle
-        # Once a process has run, what keeps its replacement from loading may pass, such as a database's restart.
+        # Once a process has run, a replacement's failure to load may be temporary, as during a database's restart.
         self._load_failure = MISCONFIGURED
         self._process: BaseProcess | None = None
         self._start_at = monotonic()

@@ -40,11 +40,11 @@ def suspend(seconds: float) -> None:
 
 
 class _Runner(greenlet):  # type: ignore[misc]
-    """Runs one step after another. Each switch to its parent says: the step has ended, it yields, it raises."""
+    """Runs one step after another. Each switch to the parent passes `(has_ended, awaited, error)`."""
 
     def run(self) -> None:
         while True:
-            # Without variables, which would keep the last task alive.
+            # No local variables, because they would keep the last task alive.
             self.outcome = _attempt(self.parent.switch(self.__dict__.pop("outcome", None)))
 
 

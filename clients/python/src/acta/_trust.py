@@ -14,7 +14,7 @@ Verify = ssl.SSLContext | bool | str | os.PathLike[str]
 
 
 def create_context(verify: Verify) -> ssl.SSLContext:
-    """Apply the environment and the working directory, which may change before the next connection."""
+    """Read the environment and resolve relative paths now, since both may change before the next connection."""
     if isinstance(verify, str | os.PathLike):
         return ReloadingContext([Path(verify).absolute()], has_defaults=False)
     if verify is False:

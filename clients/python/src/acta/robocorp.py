@@ -107,7 +107,7 @@ class ActaAdapter(BaseAdapter):
             elif self._input:
                 self._input.awaits_cause = True
         finally:
-            if not self._is_in_task:  # Nothing else would give the signals back.
+            if not self._is_in_task:  # Nothing else would restore the signal handlers.
                 _shutdown.get().__exit__()
 
     def create_output(self, parent_id: str, payload: Any = None) -> str:

@@ -29,7 +29,7 @@ from ._worker.worker import Worker
 
 __all__ = ["Driver", "Server"]
 
-# They could point the server at a real ledger.
+# Environment variables with these prefixes are withheld, because they could point the server at a real ledger.
 _SETTINGS = ("ORCHESTRATOR_", "TS_QUEUE_", "DATABASE_URL")
 
 
@@ -171,7 +171,7 @@ class Server:
 
 
 def _without_driver(url: str) -> str:
-    """SQLAlchemy's URLs name one, as in `postgresql+psycopg://`."""
+    """SQLAlchemy's URLs name a driver, as in `postgresql+psycopg://`."""
     return re.sub(r"^mariadb://", "mysql://", re.sub(r"^(\w+)\+\w+://", r"\1://", url))
 
 

@@ -22,7 +22,7 @@ export class Cipher {
   constructor(
     private readonly keys: readonly Key[] = [],
     private readonly readable: readonly Path[] = [],
-    /** Set while a warning of plain text is due. */
+    /** Cleared once the warning about plain text has been logged. */
     private logger?: Logger,
   ) {}
 

@@ -16,7 +16,7 @@ export type Post = (
   shared?: Pick<Request, "retry" | "onDoubt">,
 ) => Promise<Added[]>;
 
-/** A single enqueue that waits for a request. It must be made in the context of that call. */
+/** A single enqueue that waits for a request. Create it in the context of that enqueue. */
 export class Caller {
   readonly result: Promise<Added[]>;
   /** With the caller's trace context, which a shared request cannot have as a header. */

@@ -14,7 +14,8 @@ const MAX_PAYLOAD_CHARACTERS = 256 * 1024;
 // How long a slow request may hold up later calls. Those of a lane wait longer, to keep their order.
 const MAX_WAIT_MS = 25;
 const MAX_WAIT_IN_LANE_MS = 250;
-// After the server has refused to share, this many calls go alone. By then the cap may be gone, or the server upgraded.
+// After the server has refused to share, this many calls go alone. By then the queue's `maxBacklog` may be gone, or the
+// server upgraded.
 const CALLS_AFTER_REFUSAL = 200;
 
 export class Line {

@@ -15,7 +15,7 @@ export class Lines {
     const [item] = items;
     if (item && items.length === 1 && key === undefined && mayShare(item))
       return this.#lineOf(queue, item.fields.lane ?? "", post).add(item, scope);
-    // It must not overtake earlier calls.
+    // This request must not overtake the calls that are waiting.
     this.#busy.get(queue)?.forEach((line) => line.flush());
     return post(items, scope, key);
   }

@@ -29,7 +29,8 @@ export class SharedRequest {
   async send(): Promise<void> {
     const doubt = new Doubt();
     const items = this.callers.map(({ item }) => item);
-    // While nothing can have been added, each caller can wait for the server alone, and leave without a job.
+    // Retry together only if jobs may have been added. Otherwise each caller can wait for the server alone, and give up
+    // without leaving a job behind.
     const retry = (error: ActaError) => doubt.exists && error instanceof UnavailableError;
     try {
       const added = await untraced(() => this.post(items, this.#scope, this.#key, { retry, onDoubt: doubt.note }));

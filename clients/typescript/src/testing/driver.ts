@@ -97,7 +97,10 @@ export class Driver {
     });
   }
 
-  /** Moves the clock to `toMs`, if given, and runs jobs until none is due. Returns when something next is, or `Infinity`. */
+  /**
+   * Moves the clock to `toMs`, if given, and runs jobs until none is due. Returns the next time at which anything is
+   * due, or `Infinity`.
+   */
   async runDue(toMs?: number): Promise<number> {
     const { clock } = this.#bench;
     const limit = this.#runs.length + MAX_RUNS;

@@ -34,7 +34,7 @@ export class Attempt {
   outcome: Outcome | undefined;
   /** What ended the handler, if it threw. */
   error: unknown;
-  /** Whether it has failed because a termination signal ended a program of the handler. */
+  /** Whether it has failed because a termination signal ended a program that the handler ran. */
   isTerminated = false;
   /** The warning, if its handler has used a step's name twice. */
   reuse: string | undefined;
@@ -128,7 +128,7 @@ export class Attempt {
     return `{"id":${JSON.stringify(this.id)},"fence":${this.fence},${outcome.json.slice(1)}`;
   }
 
-  /** The time until this part of its timeout has passed, or `Infinity`. */
+  /** The time until this fraction of its timeout has passed, or `Infinity`. */
   untilPartOfTimeoutMs(part: number): number {
     if (this.timeoutAtMs === undefined) return Infinity;
     return this.timeoutAtMs - (1 - part) * this.#timeoutMs - this.nowMs();

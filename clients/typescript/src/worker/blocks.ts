@@ -41,7 +41,10 @@ const unfinished = new Set<BlockableCall>();
 let executing: BlockableCall | undefined;
 let movedAtMs = 0;
 
-/** The calls that are followed beyond their first `await`. That slows every promise, so a first run is spared it. */
+/**
+ * The calls that are followed beyond their first `await`. That slows every promise, so it is done only for a job whose
+ * earlier claim ended badly.
+ */
 const traced = new Set<BlockableCall>();
 const owners = new WeakMap<object, BlockableCall>();
 const outerCalls: (BlockableCall | undefined)[] = [];

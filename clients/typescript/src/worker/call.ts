@@ -13,7 +13,7 @@ import { excused, type Outcome, stopped, TIMED_OUT } from "./outcome.js";
 // The fractions of the earliest timeout at which a shared call is stopped and given up.
 const STOP_AT = 0.9;
 const GIVE_UP_AT = 0.95;
-// How long a handler has to react to its timeout before that is recorded, and its lane and limits pass on.
+// How long a handler has to react to its timeout before that is recorded, and another job gets the lane and the limits.
 const REACTION_MS = 500;
 /** How long a handler that does not react keeps its slot. */
 export const PATIENCE_MS = 5000;

@@ -14,7 +14,7 @@ import { createRun } from "./running-job.js";
 /** Resolves when each of the call's attempts has its outcome. It never rejects. */
 export function execute(call: Call): Promise<void> {
   const cancelTimer = call.watchTimeout();
-  // Any handler may be the one that has made the client's call.
+  // If a call of the client meets an outage, any running handler may have made that call, so each hears of it.
   const forget = cancelTimer && call.queueWorker.link.onClientOutage(call.noteOutage);
   const ended = call.route.batch
     ? withMetadata(undefined, () => executeBatch(call))

@@ -121,7 +121,7 @@ export class Handlers {
     return names.includes(undefined) ? undefined : (names as string[]).sort();
   }
 
-  /** Equal for the same worker in a parent and in its child. */
+  /** Lists the handlers as text, which is equal for the same worker in a parent and in its child. */
   describe(): string {
     const descriptions = [...this.byQueue].flatMap(([queue, routes]) =>
       Array.from(routes, ([name = "all other jobs", { batch }]) => {

@@ -12,7 +12,10 @@ import type { Standby } from "./standby.js";
 // How many more abandoned handlers than slots a process may have. One outage can hang every slot at once.
 const SPARE_ABANDONED = 20;
 
-/** Returns a function that calls `work` in a copy of today's context, so that it sees nothing that an earlier call has stored. */
+/**
+ * Returns a function that calls `work` in a copy of the context that is current now, so that it sees nothing that an
+ * earlier call has stored.
+ */
 export function freshScopes(): (work: () => void) => void {
   const root = new AsyncResource("acta.worker");
   return (work) => root.runInAsyncScope(() => new AsyncResource("acta.job").runInAsyncScope(work));

@@ -34,7 +34,7 @@ export class Intake {
   #overdue: NodeJS.Timeout | undefined;
   #warnedOfLimit = false;
 
-  /** An outage ends the run once it has lasted for `idleMs` and `outageMs`. */
+  /** An outage ends the run once it has lasted for `idleMs` plus `outageMs`. */
   constructor(
     queueWorkers: QueueWorkers,
     readonly idleMs: number,

@@ -71,7 +71,10 @@ export class Link {
     return () => void this.#http.outageListeners.delete(listener);
   }
 
-  /** A wrong URL or CA is an error at the start. Later, the same symptoms come from a proxy or a deployment, and pass. */
+  /**
+   * Whether the error may be temporary. A wrong URL or CA is an error at the start. Later, the same symptoms come from
+   * a proxy or a deployment.
+   */
   mayPass(error: ActaError): boolean {
     if (error instanceof UnavailableError) return true;
     if (!this.worker.hasReachedServer || error instanceof LeaseLostError || error instanceof AttachmentError)

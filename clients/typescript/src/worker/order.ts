@@ -72,7 +72,7 @@ export class Order<Member> {
     for (const empty of source ? tried.slice(0, tried.indexOf(source)) : tried) {
       const skipped = this.#strides.get(empty);
       if (!skipped) this.#dueAtMs.set(empty, performance.now() + this.failureIntervalMs);
-      // An empty queue earns no credit.
+      // An empty queue cannot save up its share for later.
       else if (stride) skipped.pass = Math.max(skipped.pass, stride.pass);
     }
     if (stride) stride.pass += count / stride.weight;

@@ -21,7 +21,10 @@ export interface Outcome {
 
 export type Reason = Wire<"EndReason">;
 
-/** Why a job is given back. The ledger counts these, and makes a failure of one that is no longer free. */
+/**
+ * Why a job is given back. The ledger counts each reason, and records a failure once the job has no free runs left for
+ * it.
+ */
 export interface Interruption {
   reason: Reason;
   message: string;
@@ -95,7 +98,7 @@ function unsavable(message: string): Outcome {
   return failed({ kind: "business", message, code: "invalid-outcome" });
 }
 
-/** For a job that this worker and this server cannot take further. */
+/** A short snooze, for a job that this worker cannot continue with this server. */
 export function postponed(nowMs: number): Outcome {
   return plain({ outcome: "snooze", until: formatMoment(POSTPONE_MS, nowMs) });
 }

@@ -166,7 +166,10 @@ export class Pool {
     return this.#collector.isBusy || [...this.#settlers.values()].some(({ isIdle }) => !isIdle);
   }
 
-  /** Their handlers end only with the process, so the jobs are not due before that. */
+  /**
+   * Gives back the jobs whose handlers have not stopped. Those end only with the process, so the jobs become due after
+   * it should have exited.
+   */
   #giveBackRunning(): void {
     for (const call of this.#running) {
       call.end(givenBack(SHUT_DOWN, formatMoment(EXIT_MS, call.first.nowMs())));

@@ -18,7 +18,8 @@ interface Wanted {
 
 // Bounds the size of a response. It is also the size of the largest batch.
 const MAX_BATCHED_PER_CLAIM = 1000;
-// A busy worker has no empty claim that shows the end of a suspension. One that was not seen for this long counts as new.
+// A busy worker has no empty claim that shows the end of a suspension. So a suspension that was not seen for this long
+// counts as new.
 const SUSPENSION_MEMORY_MS = 60_000;
 const KEY_WARNING_INTERVAL_MS = 60_000;
 

@@ -36,7 +36,10 @@ const FAILURE_INTERVAL_MS = 1000;
 // How often an idle worker of several queues asks why they give nothing, to warn of suspensions. It costs a claim in each.
 const REASONS_INTERVAL_MS = 30_000;
 
-/** A backlog of such jobs must not keep the worker from its other queues. */
+/**
+ * Whether the job is given back again for a missing key. A backlog of such jobs must not keep the worker from its other
+ * queues.
+ */
 function isStillUnreadable(attempt: Attempt): boolean {
   return attempt.outcome?.interruption?.reason === "missing-key" && attempt.count("missing-key") > 0;
 }
@@ -78,7 +81,7 @@ export class QueueWorkers {
     }
   }
 
-  /** False while another queue's job is held that may be what crashes its workers. */
+  /** False while the worker holds a job of another queue that is suspected of crashing workers. */
   mayClaim(queueWorker: QueueWorker): boolean {
     return this.all.every((other) => other === queueWorker || !other.leases.hasSuspect);
   }

@@ -27,7 +27,7 @@ export interface Wait extends Verdict {
   hold?: { until: string; limit: string | undefined; isGranted: boolean } | undefined;
 }
 
-// The second is the Python client's.
+// The codes of a result that could not be saved. `ActaError` comes from the Python client.
 const UNSAVABLE_CODES = ["invalid-outcome", "ActaError"];
 
 export class Run {
@@ -102,7 +102,7 @@ export class Run {
   /** Like `track`. A handler that has caught one wait and begins another may be looping, so it is left there for good. */
   trackWait<T>(operation: () => Promise<T>): Promise<T> {
     if (isInStepOf(this)) {
-      // The step would be in progress for as long as the wait, which lets every step finish first.
+      // A wait lets every step finish first, but this step cannot finish before the wait does.
       return this.track(() =>
         Promise.reject(new ValidationError("a wait cannot be inside a step; put it between two")),
       );
@@ -157,7 +157,7 @@ export class Run {
     }
   }
 
-  /** Gives the job its plain payload. Throws if neither middleware nor the handler must be called. */
+  /** Gives the job its plain payload. Throws if the job must not reach the middleware or the handler. */
   admit(): void {
     const { attempt } = this;
     attempt.throwIfStopped();

@@ -23,7 +23,8 @@ interface State {
   received?: { signal: NodeJS.Signals; atMs: number; isOursAlone: boolean } | undefined;
 }
 
-// With a listener each, two copies of the package would take the other's for the program's, and neither would end it.
+// Copies of the package share one listener. Otherwise each would take the other's listener for the program's own, and
+// neither would end the process.
 const state = shared<State>("signals", () => ({ stops: new Set(), onSignal }));
 const { stops } = state;
 
@@ -61,7 +62,7 @@ export function isTermination(error: unknown): boolean {
   }
 }
 
-/** Whether this worker gets the signal that has ended a job's program too, as under systemd. */
+/** Whether the signal that has ended a job's program reaches this worker too, as under systemd. */
 export async function sharesSignal(): Promise<boolean> {
   if (stops.size === 0) return false;
   for (const endMs = performance.now() + SPREAD_MS; !state.received && performance.now() < endMs;) await delay(10);

@@ -45,7 +45,7 @@ async function renew(queue: string, tryMs: number): Promise<void> {
   }
 }
 
-/** Returns when the worker's ticks go on. */
+/** Renews the leases while the event loop is blocked, and returns once it runs again. */
 async function coverBlock(isBlocked: () => boolean): Promise<void> {
   const endMs = performance.now() + MAX_BLOCK_MS;
   let hasWarned = false;

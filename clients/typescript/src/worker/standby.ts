@@ -98,7 +98,7 @@ export class Standby {
     this.#removed = [];
   }
 
-  /** Node's permission model can prevent it. The worker's own heartbeats do not depend on it. */
+  /** Node's permission model can forbid threads. The worker's own heartbeats do not depend on this one. */
   #startThread(): Thread | undefined {
     return startThread(STANDBY_THREAD, this.#setUp, (error) =>
       this.#logger.warn(`leases will not be renewed while the event loop is blocked: ${messageOf(error)}`),

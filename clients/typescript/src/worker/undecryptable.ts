@@ -1,7 +1,7 @@
 import type { Attempt } from "./attempt.js";
 import { RELEASE } from "./outcome.js";
 
-// By then the ledger's delays have let the worker reach any job behind this one.
+// Once a job was given back this often, the ledger's delays have let the worker reach any job behind it.
 const MAX_RETURNS = 20;
 
 /** Ends a run until idle that only gets back jobs whose key the worker lacks. */

@@ -168,8 +168,9 @@ export class Worker {
   }
 
   /**
-   * Runs a job of its own after each final failure of a definition's jobs, also one that the ledger has decided. That holds
-   * from the worker's first run on. A payload that the schema refuses is passed as it is stored.
+   * Runs the handler as a separate job after each final failure of a definition's jobs, even a failure that the ledger
+   * has decided. That holds from the worker's first run on. A payload that the schema refuses is passed as it is
+   * stored.
    */
   onFailure<Payload>(job: JobDefinition<unknown, unknown, Payload>, handler: FailureHandler<Fixed<Payload>>): this;
   /** The same for the jobs of a name. */

@@ -17,11 +17,11 @@ from .destinations import Sink
 
 @dataclass
 class Downloads:
-    """Of one job. A name stands for the newest file that has it, or with `inputs_only` for the input."""
+    """The files of one job. A name stands for the newest file that has it, or with `inputs_only` for the input."""
 
     job_id: str
     inputs_only: bool = False
-    # Known if it cannot change.
+    # The cached list of files. Only a list of inputs is cached, because it cannot change.
     listed: list[Attachment] | None = None
 
     def list_all(self) -> Operation[list[Attachment]]:
@@ -67,7 +67,7 @@ class Downloads:
         return [folder / attachment.name for attachment in selected]
 
     def _select(self, files: list[str | Attachment]) -> Operation[list[Attachment]]:
-        """No files means one of each name."""
+        """Resolve names to attachments. An empty list selects the newest file of each name."""
         newest: dict[str, Attachment] = {}
         if not files or not all(isinstance(file, Attachment) for file in files):
             newest = {file.name.lower(): file for file in (yield from self.list_all())}

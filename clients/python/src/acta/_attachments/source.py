@@ -53,7 +53,7 @@ class Source:
         return digest.hexdigest()
 
     def chunks(self) -> Generator[bytes, None, None]:
-        """Only the bytes that were measured, so that a log file may grow. A stream is left where it was."""
+        """Yield only the bytes that were measured, so that a log file may grow. A stream keeps its position."""
         with self._open() as file:
             done = 0
             while done < self.size:

@@ -78,7 +78,7 @@ class Cipher:
         return envelope
 
     def encrypt_items(self, items: list[NewItem]) -> list[NewItem]:
-        """Also those without a payload, or a worker without the key would run them and store plain results."""
+        """Encrypt even an absent payload, or a worker without the key would run the job and store plain results."""
         if not self.encrypts:
             if items and self._warning:
                 self._warning.log_once()
@@ -90,7 +90,7 @@ class Cipher:
         return self._open(value)[1] if is_envelope(value) else value
 
     def decrypt_job(self, raw: dict[str, Any]) -> dict[str, Any]:
-        """Decrypt what can be, in place. A job's status must stay readable without the key."""
+        """Decrypt the payload and the output in place, if possible. The status must be readable without the key."""
         for name in ("payload", "output"):
             if is_envelope(raw.get(name)):
                 with suppress(Undecryptable):
@@ -107,7 +107,7 @@ class Cipher:
                 raise ValueError(f"{pointer} holds a secret, which would be stored in plain text; narrow `readable`")
 
     def require_key_of(self, other: Cipher, what: str) -> None:
-        """A worker writes everything with its own client's key, so any other would be ignored."""
+        """Refuse a cipher with another key, which would be ignored: a worker writes with its own client's key."""
         if other.encrypts and not (self.encrypts and self._keys[0].header == other._keys[0].header):
             raise ValueError(f"{what} has an Encryption that the worker's client lacks; give it to that client")
 
@@ -177,7 +177,7 @@ def _copy(path: list[str], source: Any, target: dict[str, Any]) -> None:
 
 
 def _is_contained(copy: Any, value: Any) -> bool:
-    """Not `==` alone, for which true is 1."""
+    """Whether a readable copy matches the decrypted value. `==` alone would take true for 1."""
     if isinstance(copy, dict) and isinstance(value, dict):
         return all(name in value and _is_contained(inner, value[name]) for name, inner in copy.items())
     if isinstance(copy, list):

@@ -43,7 +43,7 @@ def from_early_end() -> Failure:
 
 
 def warn_if_left_open(item_id: str, failure: Failure) -> None:
-    """The task passes, so nothing else tells its author that the work may be repeated."""
+    """The Robocorp task still passes, so nothing else tells its author that the work may be repeated."""
     if failure.get("code") == LEFT_OPEN["code"]:
         message = f"{item_id} has failed its attempt: {failure['message']}"
         logger.warning("%s", message)

@@ -17,7 +17,7 @@ from .files import AddedFiles, Spool, list_folder
 
 
 class Input(ABC):
-    """Its stored files never change. One that the robot adds becomes a result, and one that it removes is hidden."""
+    """Stored files never change. A file that the robot adds becomes a result, and one that it removes is hidden."""
 
     def __init__(self, input_id: str, payload: Any, spool: Spool) -> None:
         self.id = input_id
@@ -51,7 +51,7 @@ class Input(ABC):
         self._hidden.add(name)
 
     def store_results(self) -> None:
-        """Not as each is added, because a result cannot be removed again."""
+        """Store the added files. This is put off until now because a stored result cannot be removed."""
         for name, saved in list(self._added.by_name.items()):
             self._results[name] = self._store(name, saved.path)
 
@@ -63,7 +63,7 @@ class Input(ABC):
 
     @abstractmethod
     def _store(self, name: str, path: Path) -> Any:
-        """Return what `_read` takes for it."""
+        """Store a result, and return the value with which `_read` finds it."""
 
 
 class ClaimedInput(Input):
@@ -74,7 +74,7 @@ class ClaimedInput(Input):
 
     def _stored_names(self) -> list[str]:
         names = [file.name for file in self.item.attachments()]
-        for name in names:  # The library joins them to a folder.
+        for name in names:  # The library appends each name to a folder's path.
             file_rules.check_name(name)
         return names
 

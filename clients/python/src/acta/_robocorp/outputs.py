@@ -142,7 +142,7 @@ def _warn_of_new_queue(queue: Queue) -> None:
 
 
 def _similar_queues(queue: Queue) -> tuple[str, ...]:
-    """Those with the closest name. Kinds are left out, since a shared prefix would make all names look alike."""
+    """The queues with the closest name. Kinds are ignored, since a shared prefix would make all names look alike."""
     try:
         listed = queue._http.request("GET", "/queues", timeout=PATIENCE)["items"]
     except ActaError:

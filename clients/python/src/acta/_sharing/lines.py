@@ -22,7 +22,8 @@ _MAX_BYTES = 512 * 1024
 _MAX_WAIT = 0.025
 # So few concurrent calls gain nothing by waiting for each other.
 _MAX_UNSHARED_CALLS = 2
-# After the server has refused to share, this many calls go alone. By then the cap may be gone, or the server upgraded.
+# After the server has refused to share, this many calls go alone. By then the queue's `maxBacklog` may be gone, or the
+# server upgraded.
 _CALLS_AFTER_REFUSAL = 200
 # A lane has an order and may be locked, uploads take their time, and references reach the other items of a request.
 _UNSHARED_FIELDS = {"lane", "attachments", "ref", "after"}
@@ -81,7 +82,7 @@ class Sharing:
                     self._lines.pop(path, None)
 
     def _is_stuck(self) -> bool:
-        """A signal handler may enqueue while the code that it has interrupted holds the lock."""
+        """Whether the lock stays held, as when a signal handler enqueues after interrupting the code that holds it."""
         if not self._lock.acquire(timeout=_MAX_WAIT):
             return True
         self._lock.release()

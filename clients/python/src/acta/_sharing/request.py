@@ -28,7 +28,7 @@ _KEY_GUARD = 50 * 60.0
 
 
 class Caller:
-    """A single enqueue that waits for a shared request. It must be made in the context of that call."""
+    """A single enqueue that waits for a shared request. Create it in the context of that enqueue."""
 
     def __init__(self, item: dict[str, Any], ended: threading.Event) -> None:
         self.started = monotonic()
@@ -73,7 +73,8 @@ class SharedRequest:
     def send(self) -> Exception | None:
         """Give every caller its result, and return the error of the shared request."""
         request = self._request(self._callers)
-        # While nothing can have been added, each caller can wait for the server alone, and leave without a job.
+        # Retry together only if jobs may have been added. Otherwise each caller can wait for the server alone, and give
+        # up without leaving a job behind.
         request.is_wanted = lambda: request.is_in_doubt and not all(each.ended.is_set() for each in self._callers)
         try:
             self._post(request, self._callers)
@@ -101,7 +102,7 @@ class SharedRequest:
             try:
                 self._post(request, [caller])
             except Exception as error:
-                if not (isinstance(error, ApiError) and error.status == 409):  # Otherwise the key may be taken.
+                if not (isinstance(error, ApiError) and error.status == 409):  # A 409 may mean that the key is taken.
                     caller.verdict.set_exception(error)
                 if request.is_in_doubt:  # The key may now belong to this job, and the next could pass for its repeat.
                     break

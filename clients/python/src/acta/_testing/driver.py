@@ -154,7 +154,7 @@ class Driver:
                 worker._check_run(0)
                 # Not through the worker's own client, which may belong to a real ledger.
                 queue_workers = stack.enter_context(closing(worker._open(self._client._http, 1, None)))
-                # Before another worker or the clock can fail a job.
+                # Register before another worker or the clock can fail a job.
                 queue_workers.register_failures(lambda: False)
                 robots.append((worker._handlers, queue_workers))
             yield from plan(robots)
@@ -182,7 +182,11 @@ class Driver:
         start = self.now
 
         def end() -> datetime:
-            """The server's clock also runs while handlers do. If that counted, an equal sleep would outlast a skip."""
+            """The end of the skip, moved on by the real time that has passed.
+
+            The server's clock also runs while handlers do. If that time counted toward the skip, a sleep of the same
+            length would outlast it.
+            """
             return start + timedelta(seconds=span + monotonic() - started)
 
         while (next_at := (yield from self._run_due(robots))) and next_at < end():
@@ -206,7 +210,7 @@ class Driver:
         return ActaError(f"{job_id} has not finished {when}; it is {explanation['state']}: {'; '.join(causes)}")
 
     def _move_clock(self, to: datetime | None = None) -> tuple[datetime, datetime | None]:
-        """Also has the server do what is due. Returns its time, and that of the next tick of a schedule."""
+        """Move the clock and have the server do what is due. Returns its time, and that of a schedule's next tick."""
         if not self._has_clock:
             raise ActaError(
                 "this server cannot skip time, which needs a new SQLite ledger and an orchestrator that has "

@@ -1,4 +1,4 @@
-"""Runs statements on an application's own connection. No driver is imported that the application has not."""
+"""Runs statements on an application's own connection. It imports no driver that the application has not imported."""
 
 import inspect
 import itertools

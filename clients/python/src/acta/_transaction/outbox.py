@@ -21,7 +21,7 @@ def insert(dialect: str, table: str, queue: str, jobs: list[dict[str, Any]]) -> 
     if dialect == "mysql":
         values = f"({', '.join('?' * len(_COLUMNS))})"
         return f"{into} VALUES {', '.join([values] * len(rows))}", [value for row in rows for value in row]
-    # The others limit the number of parameters, so the rows go as one.
+    # SQLite and PostgreSQL limit the number of parameters, so all rows go in one JSON parameter.
     if dialect == "sqlite":
         cell, source = "json_extract(value, '$[{}]')", "json_each(?) ORDER BY key"
     else:

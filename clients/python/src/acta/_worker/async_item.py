@@ -90,7 +90,7 @@ class AsyncItem:
     @_must_be_awaited
     async def hold_limit(self, until: datetime | Duration, *, limit: str | None = None) -> NoReturn:
         end = await self._attempt.in_thread(hold, self._attempt, until, limit)
-        await self._attempt.calls.let_others_go_on()  # Their steps could not be saved afterwards.
+        await self._attempt.calls.let_others_go_on()  # Other branches could not save their steps afterwards.
         raise Held(self._attempt, end, limit)
 
     @_must_be_awaited

@@ -59,7 +59,7 @@ from .waits.pending import PendingWaits
 T = TypeVar("T")
 
 _MIN_ESTIMATED_LEASE = 0.3
-# A timeout that is noticed this many seconds late has passed while the process stood still.
+# A timeout that is noticed this many seconds late is taken to have passed while the process was frozen.
 _FROZEN = 2.0
 # After losing this many leases in a row, a job runs apart from others.
 _SUSPECT_AFTER = 2
@@ -87,7 +87,7 @@ class Holder(Protocol):
 
 
 class Attempt(Job):
-    """It does not refer to its `Item`, so that both are freed without the garbage collector."""
+    """An attempt does not refer to its `Item`, so that both are freed without the garbage collector."""
 
     def __init__(self, holder: Holder, raw: dict[str, Any], age: float = 0.0) -> None:
         super().__init__(raw)
@@ -116,7 +116,7 @@ class Attempt(Job):
         self.was_held_up = False
         # Whether it has been handed to a handler or a loop's body.
         self.has_begun = False
-        # Whether something has undertaken to send the outcome.
+        # Whether the outcome has been sent, or handed over for sending.
         self.is_sent = False
         # Whether its handler or block is in progress.
         self.is_running = False
@@ -144,7 +144,7 @@ class Attempt(Job):
             raise reason
 
     def in_thread(self, method: Callable[..., T], /, *args: Any, **options: Any) -> asyncio.Future[T]:
-        """Not on the loop's own executor, which requests that wait out an outage would use up."""
+        """Call `method` on the holder's threads. Requests that wait out an outage would use up the loop's executor."""
         self.holder.owner.require(self.id)
         call = partial(copy_context().run, method, *args, **options)
         request = asyncio.get_running_loop().run_in_executor(self.holder.executor, call)
@@ -157,7 +157,10 @@ class Attempt(Job):
         return Suspend(self.pending.outcome)
 
     def stop_if_halted(self) -> None:
-        """`gather(return_exceptions=True)` and `asyncio.wait` go on as if a pending wait were over."""
+        """Raise again if a pending wait has ended the run.
+
+        `gather(return_exceptions=True)` and `asyncio.wait` go on as if that wait were over.
+        """
         if self.pending.has_halted:
             raise self.leave()
 

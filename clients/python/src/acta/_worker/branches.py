@@ -27,7 +27,7 @@ class AsyncCalls:
         self._expected: list[tuple[str, Coroutine[Any, Any, Any]]] = []
         # The running steps, and the tasks that await them.
         self._steps: dict[_End, asyncio.Task[Any] | None] = {}
-        # The steps whose functions are letting others go on, once for each branch that does.
+        # The steps whose functions are inside `let_others_go_on`, listed once for each branch that has called it.
         self._yielding: list[_End] = []
         self._requests: set[asyncio.Future[Any]] = set()
         self._changes = 0
@@ -120,7 +120,7 @@ class AsyncCalls:
     async def wait_until_run_must_end(self, is_settled: Callable[[], bool]) -> None:
         """Wait until a pending wait ends the run. It does not if nothing awaits its task, as for a race's loser."""
         while True:
-            # Longer than `patched` waits, which has to decide first.
+            # Wait for more turns than `patched` does, so that `patched` decides first.
             await self.let_others_go_on(_QUIET_TURNS * 2)
             if self._has_ended or is_settled():
                 raise asyncio.CancelledError
@@ -129,11 +129,14 @@ class AsyncCalls:
             await asyncio.sleep(_AWAIT_CHECK_INTERVAL)
 
     async def wait_for_steps(self) -> None:
-        """`gather` leaves the other steps running when one raises. Even a cancelled step may be saving its result."""
+        """Wait until no step is running.
+
+        `gather` leaves the other steps running when one raises. Even a cancelled step may be saving its result.
+        """
         if _enclosing_steps.get():
             return
         interruption: BaseException | None = None
-        if self._unstarted():  # A task may have been created for it just now.
+        if self._unstarted():  # A call may have just been wrapped in a task that has not run yet.
             try:
                 await asyncio.sleep(0)
             except asyncio.CancelledError as cancelled:

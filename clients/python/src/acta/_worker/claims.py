@@ -23,7 +23,7 @@ _MAX_PASSES = 20
 
 
 class Claim:
-    """Its idempotency key makes the server answer a repeat with the items that it claimed the first time."""
+    """A claim's idempotency key makes the server answer a repeat with the items that it claimed the first time."""
 
     def __init__(self, count: int, retry_while: Callable[[], bool], names: list[str] | None = None) -> None:
         # The job names to claim, in place of the queue worker's.
@@ -34,7 +34,7 @@ class Claim:
         self.explain: Explain | None = None
         # The queue's path and the id of each claimed job that this robot cannot run. Others may be ready behind them.
         self.passed_over: list[tuple[str, str]] = []
-        # The paths of the queues from which it wants a verdict, but no job.
+        # The paths of the queues from which this claim wants a verdict, but no job.
         self.given_up: set[str] = set()
         self._first_sent = monotonic()
         self._repeated = False
@@ -44,7 +44,7 @@ class Claim:
         return self.retry_while()
 
     def age(self, claimed_at: datetime, response: httpx.Response) -> float:
-        """At most how many seconds lie between an item's claim and the repeat that renewed its lease."""
+        """An upper bound on the seconds between an item's claim and the repeat that renewed its lease."""
         if not self._repeated:
             return 0.0
         age = monotonic() - self._first_sent

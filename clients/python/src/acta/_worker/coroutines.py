@@ -58,7 +58,7 @@ class Coroutines:
             error = None  # Its traceback holds this frame.
 
     def watch_loop(self) -> float:
-        """From another thread than the loop's: warn if that is blocked, and return for how long it has been."""
+        """Warn if the loop is blocked, and return for how many seconds it has been. Call it from another thread."""
         if (seen := self._watcher.last_seen) and (blocked_for := monotonic() - seen[0]) > _LONG_BLOCK:
             self._loops.warn(
                 "the event loop has been blocked for %.0f s, which holds up every async handler; "
@@ -88,7 +88,7 @@ class Watcher:
         self._reasons: dict[Call, ActaError] = {}
 
     async def supervise(self, call: Call, work: Awaitable[None]) -> BaseException | None:
-        """Return what `work` raised. A cancellation counts as the reason for it."""
+        """Return what `work` raised. If the watcher cancelled it, return the watcher's reason instead."""
         task = asyncio.current_task()
         assert task is not None
         self._watched[call] = task
@@ -149,5 +149,8 @@ def _must_cancel(call: Call) -> bool:
 
 
 def _may_finish_steps(attempt: Attempt) -> bool:
-    """A cancelled step's thread would go on, so a shutdown waits for steps until it can no longer release the job."""
+    """Whether a shutdown should let the running steps finish.
+
+    A cancelled step's thread would go on, so the shutdown waits for as long as it can still release the job.
+    """
     return attempt.calls.has_running_steps and not attempt.holder.is_closed and not attempt.reason_of_job()

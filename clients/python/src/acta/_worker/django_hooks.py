@@ -39,9 +39,9 @@ async def _own_orm_thread() -> AsyncIterator[None]:
     try:
         yield
     finally:
-        # Without an exit, the thread ends when the context is collected.
+        # If `__aexit__` is skipped, the thread ends when the context is collected.
         if not owner.forked:
             with suppress(asyncio.CancelledError):  # The handler has ended, so its outcome stands.
-                if context in sync.SyncToAsync.context_to_thread_executor:  # Otherwise it has no thread.
+                if context in sync.SyncToAsync.context_to_thread_executor:  # Otherwise no thread was started.
                     await asyncio.shield(sync.sync_to_async(sys.modules["django.db"].connections.close_all)())
                 await context.__aexit__(None, None, None)

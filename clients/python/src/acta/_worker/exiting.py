@@ -15,7 +15,8 @@ _LOG_TIME = 0.1
 def disown_pool_threads() -> None:
     """At its exit, Python waits even for the daemon threads of pools, such as those of `asyncio.to_thread`.
 
-    There is no public way to prevent that. The threads that handlers start are daemons, as their own are.
+    There is no public way to prevent that. Handlers run on daemon threads, so the threads that they start are
+    daemons too.
     """
     awaited = getattr(concurrent.futures.thread, "_threads_queues", {})
     for thread in threading.enumerate():

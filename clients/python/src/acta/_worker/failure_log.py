@@ -10,7 +10,7 @@ from .outcome import Outcome
 
 class FailureLog:
     def __init__(self, job: dict[str, Any]) -> None:
-        # That of the handler, in which an error tracker remembers the exceptions that it has reported.
+        # The handler's context, in which an error tracker remembers the exceptions that it has reported.
         self.context: Context | None = None
         self._job = job
         self._error: BaseException | None = None
@@ -24,7 +24,7 @@ class FailureLog:
         return bool(outcome["kind"] == "business" or not job["retryable"] or job["attempts"] >= job["maxAttempts"])
 
     def note(self, outcome: Outcome, error: BaseException) -> None:
-        """Before the settle, which an outage can delay for long."""
+        """Keep the error, and warn now if the job will be retried, because an outage can delay the settle for long."""
         self._error = error
         if not (self._is_settled or self.may_be_final(outcome)):
             self._warn(outcome)
@@ -46,7 +46,7 @@ class FailureLog:
             self._warn(outcome)
 
     def clear(self) -> None:
-        """Both hold the item, which would then stay in memory."""
+        """Drop the error and the context, which would keep the item in memory."""
         self._error = self.context = None
 
     def _warn(self, outcome: Outcome) -> None:

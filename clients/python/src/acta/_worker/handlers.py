@@ -67,7 +67,7 @@ class Handlers:
                     )
 
     def run(self, call: Call, wait: Wait, keeps_connections: bool = False) -> None:
-        """A test `keeps_connections`, because it may have its transaction on Django's."""
+        """The test driver sets `keeps_connections`, because a test may have a transaction on Django's connections."""
 
         def work() -> None:
             output = _invoke(call)

@@ -253,7 +253,7 @@ class Item(Job):
         return self._attempt.run(self._inputs.save(folder, files))
 
     def download_to(self, file: str | Attachment, stream: Writable) -> None:
-        """Write an input file to a binary stream. After an error, discard what it got."""
+        """Write an input file to a binary stream. After an error, discard what was written to the stream."""
         self._attempt.run(self._inputs.write(file, stream))
 
     def read_attachment(self, file: str | Attachment) -> bytes:
@@ -261,7 +261,7 @@ class Item(Job):
         return self._attempt.run(self._inputs.read(file))
 
     def attach(self, file: FilePath | Content, name: str | None = None) -> Attachment:
-        """Add a result: a path, or bytes or a binary file with a `name`. It replaces this attempt's one of that name.
+        """Add a result: a path, or bytes or a binary file with a `name`. It replaces this attempt's file of that name.
 
         It does not call `check`, so it also works while a failure, a cancel or a timeout is being handled.
 

@@ -36,7 +36,7 @@ class Order(Generic[Q]):
             self._failures_due_at = monotonic() + _FAILURE_INTERVAL
 
     def note_starts(self, queue: Q, count: int, empty: Sequence[Q] = ()) -> None:
-        """`empty` are the queues that were tried before it. They earn no credit."""
+        """`empty` has the queues that were tried before `queue`. They cannot save up their share for later."""
         self.note_empty(empty)
         if queue not in self._weights:
             self._failures_due_at = 0.0

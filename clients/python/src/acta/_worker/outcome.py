@@ -32,7 +32,7 @@ REFUSED_CODE = "invalid-outcome"
 UNSAVABLE_CODES = (REFUSED_CODE, UnsavableResult._code)
 
 _MAX_TEXT = 64 * 1024
-# Each job of a batch repeats it, in one request.
+# The message of a release is short, because one request repeats it for each job of a batch.
 _MAX_REASON_TEXT = 1024
 _POSTPONE_MS = 30_000
 
@@ -75,7 +75,7 @@ def give_back(reason: Reason, cause: Outcome) -> Outcome:
 
 
 def postponed(now: datetime) -> Outcome:
-    """For a job that this worker and this server cannot take further."""
+    """A short snooze, for a job that this worker cannot continue with this server."""
     return {"outcome": "snooze", "until": format_ms(to_ms(now) + _POSTPONE_MS)}
 
 

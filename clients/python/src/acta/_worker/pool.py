@@ -126,7 +126,7 @@ class Pool:
         """Settle the jobs of a running call, all of which have outcomes, and free its slot."""
         with self._changed:
             self._running -= 1
-        # Even without items, since the slot must outlast any that were sent before.
+        # Go through the settler even without items, so that the slot is not freed before earlier ones are settled.
         self._finished.put((call.take_unsent(), 1))
         if self._waiting:
             self._dispatch()
@@ -170,7 +170,7 @@ class Pool:
         self._finished.put((call.take_unsent(), 1))
 
     def _release_overdue_batches(self) -> None:
-        """Those that wait for a slot."""
+        """Release the batches that have waited for a slot for as long as their jobs' timeouts allow."""
         if self._batches.are_used:
             with self._changed:
                 waiting = list(self._waiting) if self._running >= self.concurrency else []

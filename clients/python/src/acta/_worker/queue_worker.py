@@ -42,7 +42,8 @@ _PROTOCOL = "2"
 _HEARTBEAT_TIMEOUT = 10.0
 RECOVERY_TIMEOUT = 5.0
 _MAX_REQUEST_THREADS = 64
-# A busy robot has no empty claim that shows the end of a suspension. One that was not seen for this long counts as new.
+# A busy robot has no empty claim that shows the end of a suspension. So a suspension that was not seen for this long
+# counts as new.
 _SUSPENSION_MEMORY = 60.0
 # How long after its deadline a handler may still report its timeout itself, with the place where it was.
 _TIMEOUT_NOTICE = 0.25
@@ -267,7 +268,7 @@ class QueueWorker:
             return
         atexit.unregister(self.close)
         with self._changed:
-            # First, because closing cancels the remaining steps, whose items must not be released at once.
+            # Choose the outcomes first: closing cancels the remaining steps, whose items must not be released at once.
             attempts = list(self._attempts)
             for attempt in attempts:
                 if attempt.outcome is None:

@@ -55,7 +55,7 @@ class QueueWorkers:
             queue_worker.aborting = True
 
     def close(self, deadline: float = FOREVER) -> None:
-        """All at once and on other threads, because each may wait out a silent server."""
+        """Close the queue workers in parallel, on other threads, because each may have to wait for a silent server."""
         if self.owner.forked:
             return
         if not (_run_until(deadline, [each.close for each in self.queues]) and _run_until(deadline, [self._recover])):
@@ -84,7 +84,7 @@ class QueueWorkers:
         return poll(self._claim, count, wait, first.http.retry_for, partial(first.has_ended, stopped), explain)
 
     def claim_more(self, queue_worker: QueueWorker, name: str, count: int, stopped: Stopped) -> list[Attempt]:
-        """For a batch. It waits out an outage, but not for jobs."""
+        """Claim more jobs for a batch. This waits out an outage, but does not wait for jobs to arrive."""
         if queue_worker in self._allowed():
             with suppress(Unavailable):
                 return self._count(queue_worker.claim_once(Claim(count, lambda: not stopped(), [name])))

@@ -40,7 +40,8 @@ class Rollbacks:
     def run_step(self, name: str, work: Callable[[], T]) -> T:
         """Call a step's function, and follow the open transactions in which it has made a query."""
         steps = [_StepInTransaction(name, connection) for connection in _in_transaction()]
-        # Without passing them the exception: `contextlib` assigns to its traceback, which a frozen dataclass refuses.
+        # `closing` keeps an exception from the wrappers: `contextlib` would assign to its traceback, which a frozen
+        # dataclass refuses.
         with closing(ExitStack()) as wrappers:
             for step in steps:
                 wrappers.enter_context(step.connection.execute_wrapper(step.note_query))

@@ -20,7 +20,7 @@ class Served:
         if not 1 <= len(queues) <= _MAX_QUEUES:
             raise ValueError(f"a worker takes 1 to {_MAX_QUEUES} queues, not {len(queues)}")
         self.first: BaseQueue = queues[0]
-        # Queues in strict order have none.
+        # The weight is None for queues in strict order.
         self.weights: dict[BaseQueue, int | None] = {}
         for queue in queues:
             self._check_new(queue)

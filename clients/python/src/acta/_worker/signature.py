@@ -107,7 +107,7 @@ class Signature:
         return self._codecs[name]
 
     def _resolve(self, name: str) -> Any:
-        """One annotation alone, because another may use a name that only a type checker imports."""
+        """Evaluate only this annotation, because another may use a name that only a type checker imports."""
         signature, function = self._signature, inspect.unwrap(self._function)
         annotation = signature.return_annotation if name == _RETURN else signature.parameters[name].annotation
         if annotation is signature.empty:
@@ -118,7 +118,7 @@ class Signature:
 
 
 def _read_signature(function: Callable[..., Any]) -> inspect.Signature:
-    if sys.version_info >= (3, 14):  # It would evaluate the annotations now.
+    if sys.version_info >= (3, 14):  # By default, `signature` would evaluate the annotations now.
         from annotationlib import Format
 
         return inspect.signature(function, annotation_format=Format.FORWARDREF)

@@ -152,5 +152,5 @@ def _import_caller(path: str, name: str, cipher: Cipher) -> _Caller:
 
 
 def _reusable(options: ItemOptions) -> ItemOptions:
-    """An iterator of files would serve only the first job."""
+    """Turn `attachments` into a list, because an iterator would serve only the first job."""
     return {**options, "attachments": list_files(options["attachments"])} if options.get("attachments") else options

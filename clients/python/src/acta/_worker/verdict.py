@@ -7,7 +7,8 @@ from typing import Any, Literal
 from .._remainder import Remainder
 from .._wire import parse_time
 
-# Each costs the database round trips. "remainder" adds `next` and `states` to the reasons.
+# What a claim can ask to have explained. Each costs round trips to the database. "remainder" adds `next` and `states`
+# to the reasons.
 Explain = Literal["reasons", "remainder"]
 
 

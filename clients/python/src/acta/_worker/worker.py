@@ -82,9 +82,9 @@ class Worker:
         self._robot = robot
         self._isolation = Isolation() if isolation is True else isolation or None
         self._health_address = None if health is None else parse_address(health)
-        # That of `acta-worker --health`, which answers for all its workers.
+        # The probe of `acta-worker --health`, which answers for all the command's workers.
         self._shared_probe: Probe | None = None
-        # That of `acta-worker`, for the children.
+        # The log level of `acta-worker`, which isolated child processes use too.
         self._log_level: str | None = None
         self._handlers = Handlers(self._served.first._middleware.around(middleware))
         self._shutdown = PerProcess(Shutdown)
@@ -142,7 +142,7 @@ class Worker:
     @overload
     def on_failure(self, name: H, /) -> H: ...
     def on_failure(self, name: Any = None, /) -> Any:
-        """Register a function for each final failure of a task or job name, or without one for all others.
+        """Register a function for each final failure of a task or a job name. Without either, it takes all others.
 
         It runs as a job of the queue `NAME.on-failure`, with retries, even if the ledger has decided the failure.
         Its item has the failed job's name, key, payload and metadata, and `item.failure` says what happened.
@@ -167,7 +167,7 @@ class Worker:
         self, /, *, queue: BaseQueue | None = None, **options: Unpack[ItemOptions]
     ) -> Callable[[Callable[P, R]], Task[P, R]]: ...
     def task(self, function: Any = None, /, *, queue: BaseQueue | None = None, **options: Unpack[ItemOptions]) -> Any:
-        """Register a function whose arguments are the payload. The job has its name, unless `name` is given.
+        """Register a function whose arguments are the payload. The job is named after it, unless `name` is given.
 
         If the worker has several queues, `queue` says to which of them the task adds its jobs.
 

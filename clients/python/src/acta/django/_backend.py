@@ -38,7 +38,7 @@ class Backend(BaseTaskBackend):
 
     @property
     def _settings(self) -> Settings:
-        """Not read at the first `@task`, because the middleware may import the module that has it."""
+        """Read on demand and not at the first `@task`, because the middleware may import that task's module."""
         return shared_settings(self.alias, self._entry)
 
     def check(self, **_: Any) -> list[Any]:
@@ -87,7 +87,7 @@ class Backend(BaseTaskBackend):
         in_use, context = connections.all(initialized_only=True), copy_context()
         if any(each.connection is not None and not (each.in_atomic_block or each.autocommit) for each in in_use):
             raise ImproperlyConfigured("without autocommit, tasks need the option DATABASE to be part of a transaction")
-        # Now, while an error can still roll the transaction back.
+        # Check the job now, while an error can still roll the transaction back.
         items[0]["payload"] = snapshot(items[0]["payload"])
         outbox.checked_payload(result.task.module_path, target.name, encode_items(items)[0])
         _after_commit(in_use, send)
@@ -107,7 +107,7 @@ class Backend(BaseTaskBackend):
         name = self._settings.name_of(job.queue) if job else None
         if not (job and name and self._has_queue(name)):
             return None
-        # If either is still encrypted, this says why.
+        # If either is still encrypted, this raises the reason.
         job.payload, job.output = map(self._settings.client._cipher.decrypt, (job.payload, job.output))
         return _results.of_job(job, name, self.alias)
 

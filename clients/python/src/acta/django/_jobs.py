@@ -16,7 +16,7 @@ from ._framework import base
 
 T = TypeVar("T")
 
-# The others are Django's to set, or would leave a result's id without its job.
+# The options that a task may have. Django sets the others, or they could leave a result's id without a job.
 _OPTIONS = ("backoff", "cost", "expires_at", "lane", "lease", "max_attempts", "metadata", "retryable", "timeout")
 _ATTRIBUTE = "_acta_options"
 # Django has 201 priorities and the ledger 101. Those up to this far from zero stay distinct.
@@ -81,7 +81,7 @@ class NotATask(ImportError):
 
 
 def import_task(path: str) -> Any:
-    """Whoever may add jobs must not be able to call any function."""
+    """Import only a task, so that whoever may add jobs cannot call an arbitrary function."""
     task = import_string(path)
     if not isinstance(task, base.Task):
         raise NotATask(f"{path} is not a task; make @task its outermost decorator")

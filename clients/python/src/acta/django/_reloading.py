@@ -58,7 +58,7 @@ class _Sources:
         return times
 
     def _files(self) -> Iterator[Path]:
-        """Whole applications, since only the worker imports some of their modules. It also caches templates."""
+        """Watch whole applications, since only the worker imports some modules, and templates, since it caches them."""
         yield from self._modules
         folders = [(Path(app.path), "*.py") for app in apps.get_app_configs()]
         folders += [(folder, "[!.]*.*") for folder in get_template_directories() if folder != Path.cwd()]

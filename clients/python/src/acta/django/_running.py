@@ -72,7 +72,7 @@ class _TaskRun:
             raise
 
     async def run_async(self) -> Any:
-        """The signals' receivers may use the ORM."""
+        """Send the signals on a thread, because their receivers may use the ORM."""
         await sync_to_async(self._send)(signals.task_started)
         try:
             return await sync_to_async(self._succeed)(await self._call())
@@ -96,7 +96,7 @@ class _TaskRun:
         return output
 
     def _fail(self, error: BaseException) -> None:
-        """A task that will run again has not finished."""
+        """Send `task_finished` only if the failure may be final. A task that will run again has not finished."""
         if isinstance(error, Cancelled | LeaseLost) and not isinstance(error, AttemptTimedOut):
             return
         if not self._attempt.failure_log.may_be_final(self._attempt.imposed or self._attempt.outcome_of_error(error)):

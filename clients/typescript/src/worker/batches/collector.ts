@@ -38,7 +38,7 @@ export class Collector {
     return this.#waiting.size;
   }
 
-  /** A claim can outlast its batch, if other claims have filled that. */
+  /** Includes the claims in flight, because a claim can outlast its batch if other claims fill the batch first. */
   get isBusy(): boolean {
     return this.#claims + this.#waiting.size > 0;
   }
@@ -52,7 +52,7 @@ export class Collector {
       this.#watchDeadline(group);
       if (group.room === 0 && this.#filling.has(group)) this.#close(group);
     }
-    // Further claims would bring more jobs that cannot join it, and that have no slot.
+    // Some jobs did not fit the batch that they were claimed for. Further claims would bring more, which have no slot.
     if (preferred && [...grown].some((group) => group !== preferred)) this.#close(preferred);
   }
 

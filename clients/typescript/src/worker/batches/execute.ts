@@ -114,9 +114,12 @@ async function failTogether(call: Call, runs: Run[], error: unknown): Promise<vo
   await Promise.all(runs.map((run) => run.end(outcome, error, true)));
 }
 
-/** One job's wait has ended the call. A hold applies to the others too. Any other wait is its own, so they are released. */
+/**
+ * One job's wait has ended the call. A hold applies to the others too. Any other wait concerns only that job, so the
+ * others are released.
+ */
 async function waitTogether(runs: Run[], { outcome, hold }: Wait): Promise<void> {
-  // They may be in other partitions of the limit.
+  // The other jobs may be in other partitions of the limit.
   for (const others = runs.filter(({ wait }) => !wait); hold?.isGranted && others.length > 0;) {
     const { until, limit } = hold;
     await Promise.allSettled(others.splice(0, HOLDS_AT_ONCE).map(({ job }) => job.holdLimit(until, { limit })));

@@ -5,7 +5,7 @@ import type { Attempt } from "../attempt.js";
 import type { Route } from "../handlers.js";
 import type { QueueWorker } from "../queue-worker.js";
 
-// A job waits for its batch for at most this part of its timeout.
+// A job waits for its batch for at most this fraction of its timeout.
 const WAITING_PART = 0.1;
 
 /** For a single handler, it is full with one job. */

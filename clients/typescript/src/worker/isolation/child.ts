@@ -17,7 +17,8 @@ import type { CheckedIsolation } from "./options.js";
 
 // How long a child has between the request to stop and its kill. A shutdown waits a little longer.
 const NOTICE_MS = 3000;
-// How long before the job's deadline a child is killed, so that it has gone when the job's lane and limits pass on.
+// How long before the job's deadline a child is killed, so that it has gone before another job gets the lane and the
+// limits.
 const DEADLINE_MARGIN_MS = 500;
 // How long the channel of a dead child may stay open. A descendant that has left its group can hold it.
 const DRAIN_MS = 200;
@@ -43,7 +44,7 @@ export class Child {
   constructor(isolation: CheckedIsolation) {
     this.#isolation = isolation;
     const options = [...process.execArgv.filter(isForChildren), "--eval", CHILD_PROCESS];
-    // The script's place has a file that exists, and that no module takes for itself.
+    // Node's own path stands in for the script's: it exists, and no module will conclude that it is the main script.
     this.#process = spawn(process.execPath, [...options, process.execPath, ...process.argv.slice(2)], {
       detached: IS_DETACHED,
       env: { ...process.env, [LOADING_VARIABLE]: this.#marker, [this.#marker]: "1" },

@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import { constants } from "node:os";
 import { groupsOfDescendants } from "./descendants.js";
 
-/** Whether a child leads a process group. On Windows, one that does not is killed with its parent by Node.js itself. */
+/** Whether a child leads a process group. On Windows it does not, so that Node.js kills it with its parent. */
 export const IS_DETACHED = process.platform !== "win32";
 
 /** The leader's group is last, because the caller may be in it. */

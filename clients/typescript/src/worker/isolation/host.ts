@@ -37,7 +37,8 @@ export class Host {
     private readonly load: Load,
   ) {
     this.#link = Link.open(parts.http, load.queue, load.robot, true);
-    // Not a standing listener: Sentry's ends the process only if it is alone, and the call would otherwise hang.
+    // The listener is added only at an error. Sentry's listener ends the process only if there is no other, so a
+    // permanent one would leave the call hanging.
     process.on("uncaughtExceptionMonitor", () => {
       if (process.listenerCount("uncaughtException") === 0)
         process.once("uncaughtException", (error) => this.#onUncaught(error));
@@ -60,7 +61,8 @@ export class Host {
     call.onOutage = () => {
       if (call === this.#current) report({ kind: "outage" });
     };
-    // The parent releases a job whose child dies without this, so it must have left before the handler runs.
+    // The parent gives a job back if its child dies without acknowledging it, so this must be sent before the handler
+    // runs.
     report({ kind: "acknowledged" }, (error) => {
       if (!error) this.#inFreshScope(() => void this.#origin.run(nameOf(call), () => this.#run(call)));
     });

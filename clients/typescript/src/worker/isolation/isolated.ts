@@ -52,7 +52,7 @@ export class Isolated implements Runner {
     else await child.run(call);
   }
 
-  /** No job is claimed for a child that is starting, which would use up the job's timeout. */
+  /** No job is claimed for a child that is still starting, because the wait would use up the job's timeout. */
   async #addChild(ready?: Promise<void>): Promise<void> {
     const { pool } = this;
     pool.withhold();
@@ -76,7 +76,7 @@ export class Isolated implements Runner {
     return child;
   }
 
-  /** Once a child has run, what keeps another from loading may pass, such as a database's restart. */
+  /** Once a child has run, another's failure to load may be temporary, as during a database's restart. */
   async #afterFailure(error: unknown, pauseS: number | undefined): Promise<void> {
     if (this.pool.isStopping) return;
     if (!this.#hasLoaded || !pauseS) return this.pool.fail(error);

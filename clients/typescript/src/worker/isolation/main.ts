@@ -67,7 +67,8 @@ async function load(order: Load): Promise<void> {
   report({ kind: "ready" });
 }
 
-// This source is the last option. A handler's own processes must not inherit it, and `ps` should not show it.
+// The last option is `--eval` with this source. A handler's own processes must not inherit it, and `ps` should not show
+// it.
 process.execArgv.splice(-2);
 if (process.platform !== "win32") process.title = "node (acta child)";
 dieWithParent(process.env[LOADING_VARIABLE] as string);

@@ -55,7 +55,9 @@ export type Order = Load | Start | Stop | { kind: "exit" };
 export type Report =
   { kind: "ready" } | { kind: "refused"; why: string } | { kind: "acknowledged" } | { kind: "outage" } | Ended;
 
-/** The wrapper tells it from the application's own messages, such as `ready` for a process manager. */
+/**
+ * The `acta` wrapper distinguishes a report from the application's own messages, such as `ready` for a process manager.
+ */
 export function report(acta: Report, onSent?: (error: Error | null) => void): void {
   process.send?.({ acta }, undefined, undefined, onSent);
 }

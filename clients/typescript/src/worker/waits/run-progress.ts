@@ -4,7 +4,7 @@
 export interface Place {
   /** The step that ended last. */
   readonly after: string | null;
-  /** The notes in which unnamed signal waits that have passed want the name of the next step that starts. */
+  /** A note for each unnamed signal wait that was just passed. The name of the next step is saved under each. */
   readonly nextNotes: string[];
 }
 

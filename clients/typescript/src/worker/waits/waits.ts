@@ -20,7 +20,7 @@ interface Asked {
   place: Place;
   /** The duration of a sleep. */
   ms?: unknown;
-  /** How many children the spawns before a wait for them have. */
+  /** For a wait for children: how many the earlier spawns have added. */
   spawned?: Promise<number>;
 }
 
@@ -64,11 +64,11 @@ export class Waits {
     const key = `patch:1::${labelOf("a patch's name", name)}`;
     const ask = async (last: boolean) =>
       (await journal.ask(() => ({ kind: "patch", name, ahead: journal.ahead(), last }))).patched;
-    // The step around this call would never end.
+    // Yielding waits for the other operations, so inside a step it would wait for that step for ever.
     const mayYield = !isInStepOf(journal.run);
     await journal.ready();
     let answer = this.#patches.get(key) ?? journal.known(key)?.answer.patched ?? (await ask(!mayYield));
-    // What this run has not come to may lie in another branch.
+    // The saved steps that this run has not come to may be those of another branch.
     answer ??= (await journal.run.branches.yield().then(() => ask(true))) === true;
     this.#patches.set(key, answer);
     return answer;

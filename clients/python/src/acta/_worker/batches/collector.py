@@ -101,7 +101,7 @@ def is_overdue(call: Call) -> bool:
 
 
 def prepare(call: Call) -> list[Attempt]:
-    """Set a closed batch's deadline, and remove the jobs that must not run. Returns those, with their outcomes."""
+    """Set a closed batch's deadline, and remove the jobs that must not run. Returns those, now with outcomes."""
     for attempt in call.attempts:
         try:
             attempt.check()

@@ -16,7 +16,7 @@ class Health:
         self._handlers_loop = handlers_loop
         # When the pool last called `watch`, until `end`.
         self._watched_at: float | None = monotonic()
-        # Since when the handlers' loop has had a callback to run.
+        # When the handlers' loop was given the ping that it has not answered yet.
         self._pinged_at: float | None = None
         self._fault: str | None = None
 

@@ -33,7 +33,7 @@ def parse_address(text: str) -> Address:
 class Probe(ThreadingTCPServer):
     """Answers inside `with`. Not an `HTTPServer`, whose start waits for a reverse name lookup."""
 
-    # On Windows, it would allow a port that is taken.
+    # On Windows, this option would allow binding to a port that is taken.
     allow_reuse_address = sys.platform != "win32"
     daemon_threads = True
     request_queue_size = 128

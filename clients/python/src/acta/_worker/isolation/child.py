@@ -141,7 +141,8 @@ def _run(call: Call, handlers: Handlers, coroutines: Coroutines) -> Report:
     status = error.returncode if isinstance(error, CalledProcessError) else 0
     call.conclude(error)
     del error  # Its traceback holds this frame.
-    # Only this process can log a final failure with its exception. After a stop, the parent must first kill it.
+    # Settle final failures here, because only this process can log them with their exceptions. After a stop, though,
+    # the parent must kill this process before the job is settled.
     last = [attempt for attempt in call.take_unsent() if attempt.failure_log.may_be_final(attempt.outcome)]
     if last and not call.reason_to_stop() and not is_from_stop_signal(status):
         with suppress(ActaError):  # The parent then tries.
@@ -159,7 +160,7 @@ class _ChildQueueWorker(QueueWorker):
     """Makes the requests of handlers. The parent claims, renews the leases and is listed as the worker."""
 
     def __init__(self, pipe: Connection, set_up: SetUp) -> None:
-        # It has, by the time that a job arrives.
+        # By the time that a job arrives, the server has answered the parent's claim.
         set_up.endpoint.has_answered = True
         http = Http(set_up.endpoint, 0, None, set_up.verify)
         # Each call brings the path of its queue.
@@ -176,7 +177,7 @@ class _ChildQueueWorker(QueueWorker):
     def settle(self, attempts: list[Attempt], claim: int = 0) -> list[Attempt]:
         chosen = set(attempts)
         outcomes = tuple((index, attempt.outcome) for index, attempt in enumerate(self.current) if attempt in chosen)
-        # Otherwise the parent would take the end of a lease for its loss.
+        # Tell the parent first, or it would think that the settled jobs have lost their leases.
         self.report(Report(outcomes, has_ended=False))
         current = self.current
         super().settle(attempts)
@@ -204,7 +205,8 @@ class _ChildQueueWorker(QueueWorker):
         if message is None:
             self.inbox.put([])
         elif isinstance(message, Start):
-            # Before the handler can run: the parent releases a job whose child dies without this.
+            # Acknowledge the call before the handler can run. If a child dies without that, the parent gives its job
+            # back.
             self.report(Report(has_ended=False))
             self.path, self.serves_failures = message.path, message.serves_failures
             self.current = [Attempt(self, job.raw, job.age) for job in message.jobs]

@@ -25,7 +25,8 @@ from .child import NAME, Claimed, Report, SetUp, Start, Stop, main
 
 # How long a child has between the request to stop and its kill. A shutdown waits a little longer.
 _NOTICE = 3.0
-# How long before the ledger's deadline a child is killed, so that it has gone when the job's lane and limits pass on.
+# How long before the ledger's deadline a child is killed, so that it has gone before another job gets the lane and the
+# limits.
 _DEADLINE_MARGIN = 0.5
 _START_TIMEOUT = 300.0
 _RELOAD_PAUSES = (1, 2, 4, 8, 15, 30)
@@ -69,7 +70,7 @@ class Isolated:
         self._children: set[_Child] = set()
         # None tells a thread to exit.
         self._ready: SimpleQueue[Call | None] = SimpleQueue()
-        # No job is claimed for a child that is starting, which would use up the job's timeout.
+        # No job is claimed for a child that is still starting, because the wait would use up the job's timeout.
         for _ in range(pool.concurrency):
             pool.withhold()
         self._threads = [pool.spawn(f"child-{number}", self._tend) for number in range(pool.concurrency)]
@@ -114,7 +115,7 @@ class Isolated:
                 try:
                     return self._load_child()
                 except (ActaError, OSError) as error:
-                    # Once a child has run, what keeps another from loading may pass, such as a database's restart.
+                    # Once a child has run, another's failure to load may be temporary, as during a database's restart.
                     if not (self._has_loaded and (pause := next(pauses, None))):
                         raise
                     logger.error("%s; trying again in %d s", error, pause)
@@ -191,7 +192,7 @@ class _Child:
         cause = process_group.describe_exit(self.kill())
         if not reason and not call.attempts[0].has_begun:
             logger.warning(_IDLE_DEATH, cause)
-            for attempt in call.attempts:  # Receiving one of them may have killed it.
+            for attempt in call.attempts:  # Receiving one of these jobs may have killed the child.
                 attempt.outcome = attempt.interrupted(from_exception(ProcessDied(cause)))
             return None
         if not reason:
@@ -209,7 +210,7 @@ class _Child:
                     return report
                 if wait <= 0:
                     return None
-        # It closes the pipe while it exits, and a kill at that moment would replace its status.
+        # The child closes the pipe while it exits, and a kill at that moment would replace its exit status.
         deadline = monotonic() + _NOTICE
         while self._status() is None and monotonic() < deadline and time_left() > 0:
             time.sleep(0.005)
@@ -238,7 +239,8 @@ class _Child:
 
     def _status(self) -> int | None:
         if self._process.exitcode is None and self._process.pid and process_group.is_reaped(self._process.pid):
-            # Another thread's `Process.start` is about to record it, or else the application has taken it.
+            # Another thread's `Process.start` is about to record the status, or else the application has reaped the
+            # child.
             time.sleep(_TICK)
             return _UNKNOWN_STATUS if self._process.exitcode is None else self._process.exitcode
         return self._process.exitcode
@@ -262,7 +264,7 @@ def _record(call: Call, report: Report) -> None:
     for index, outcome in report.outcomes:
         attempt = call.attempts[index]
         if report.has_ended and attempt.outcome is None and outcome:
-            # Only this process knows of its signals and its leases.
+            # Only the parent knows of the worker's signals and leases, so it corrects the child's outcome.
             if is_interrupted and "message" in outcome:
                 outcome = attempt.interrupted(outcome)
             elif outcome == TIMED_OUT:

@@ -46,7 +46,7 @@ def kill(leader: int, marker: str) -> None:
 
 
 def _groups_of_descendants(leader: int, marker: str) -> set[int]:
-    """A browser, for one, starts a group of its own. Only Linux has the means to find it."""
+    """Some descendants, such as browsers, start groups of their own. These can be found only on Linux."""
     children: dict[int, list[int]] = {}
     group_of, found = {}, [leader]
     for pid in _process_ids():

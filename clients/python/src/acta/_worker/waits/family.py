@@ -21,7 +21,7 @@ from ..undecryptable import decrypt
 from . import steps
 from .history import SPAWN_PREFIX
 
-# The slowest server that a spawn waits for.
+# A spawn gives the server the time that adding its children takes at this rate.
 _SPAWNED_PER_SECOND = 100
 _MAX_SPAWNED = 5000
 
@@ -79,7 +79,7 @@ def spawn(
 
 
 def _usual_queue(attempt: Attempt, items: list[NewItem]) -> str:
-    """That of the items' task. Without one it is the parent's, or in an on-failure handler the failed job's."""
+    """The queue of the items' task. Without a task, the parent's, or in an on-failure handler the failed job's."""
     own = attempt.queue.removesuffix(FAILURE_SUFFIX) if "failure" in attempt.raw else attempt.queue
     first, *others = sorted({str(item.get(TASK_QUEUE, own)) for item in items} or {own})
     if others:

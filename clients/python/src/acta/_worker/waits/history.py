@@ -34,7 +34,7 @@ class Branch(NamedTuple):
     steps: tuple[str, ...] = ()
     # The last step or spawn that has ended outside any step.
     anchor: str | None = None
-    # The notes in which the unnamed signal waits that were passed expect the name of the next step.
+    # A note for each unnamed signal wait that was just passed. The name of the next step is saved under each.
     next_notes: tuple[str, ...] = ()
 
     @property
@@ -47,18 +47,18 @@ current_branch: ContextVar[Branch | None] = ContextVar("acta.branch", default=No
 
 class History:
     def __init__(self) -> None:
-        # None until they are read.
+        # The saved steps by name, or None until they are read.
         self.saved: dict[str, Any] | None = None
-        # The names of those that earlier runs have saved.
+        # The names of the steps that earlier runs have saved.
         self.earlier: frozenset[str] = frozenset()
         # The answers that the server has given in advance, for the waits and patches of earlier runs.
         self.known: dict[str, Any] = {}
         # The saved steps that this run has come to.
         self.reached: set[str] = set()
-        # The handler's steps and spawns that have ended in this run, and how many children those have.
+        # The handler's steps and spawns that have ended in this run, and how many children the spawns have.
         self.passed: set[str] = set()
         self.children = 0
-        # The warning, if one of their names was used twice.
+        # The warning, if the name of a step or a spawn was used twice.
         self.reuse: str | None = None
         # The key of each named wait that has begun and is neither over nor cancelled, by its kind and name.
         self.open_waits: dict[tuple[str, ...], object] = {}

@@ -20,7 +20,7 @@ class Held(Suspend):
         self._limit = limit
 
     def extend_to(self, attempts: list[Attempt]) -> None:
-        """For the rest of a batch, whose jobs may be in other partitions."""
+        """Hold the limit for the other jobs of a batch too, which may be in other partitions."""
         for attempt in attempts:
             if attempt.outcome is None and not attempt.pending.has_halted:
                 try:

@@ -147,7 +147,7 @@ def _thaw_model(saved: dict[str, Any]) -> Any:
             values[name] = _field_codec(kind, name).load(saved["typed"][name])
         elif name not in values and field.is_required():
             raise _missing_field(saved["class"], name)
-    # Without validators: the fields are saved as those left them.
+    # Skip the validators, because the fields were saved after validation.
     return kind.model_construct(**values)
 
 

@@ -95,7 +95,10 @@ def save(attempt: Attempt, name: str, result: Any) -> None:
 
 
 def note_if_inner(attempt: Attempt, name: str) -> None:
-    """No run comes to a step inside another one again once that is saved, which `patched` has to know."""
+    """Tell the server if this step is inside another.
+
+    Once the outer step is saved, no run reaches the inner one again, and `patched` has to know that.
+    """
     if outer := attempt.history.branch.steps:
         ask(attempt, "inside", steps=[name], within=outer)
 

@@ -98,7 +98,7 @@ class Wait(ABC, Generic[T]):
 
     @property
     def _is_new(self) -> bool:
-        """Whether no earlier run has come to it. For an unnamed signal wait, only the server could tell."""
+        """Whether no earlier run has come to this wait. For an unnamed signal wait, only the server could tell."""
         return self._known_as not in self._history.known if self._name else not self._history.earlier
 
     def _is_at(self, place: dict[str, Any]) -> bool:
@@ -178,7 +178,7 @@ class ChildrenWait(Wait[ChildCounts]):
 
 
 def patched(attempt: Attempt, name: str, *, is_last_look: bool = True) -> bool | None:
-    """None if the answer would be a new "no", and this is not the last look."""
+    """Return None instead of a "no" that is not saved yet, unless `is_last_look`. The caller then asks again."""
     steps.check_text(name, "patch")
     attempt.stop_if_halted()
     attempt.check()

@@ -42,7 +42,7 @@ class Command(BaseCommand):
         _command.add_options(parser)
 
     def handle(self, *, queues: list[str], backend: str, reload: bool | None, **options: Any) -> None:
-        # Other processes get these, and `call_command` may pass streams.
+        # The arguments are pickled for other processes, so drop the streams that `call_command` may pass.
         arguments = argparse.Namespace(**{**options, "stdout": None, "stderr": None})
         arguments.owns_process = self._called_from_command_line
         try:
