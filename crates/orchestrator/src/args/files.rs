@@ -17,7 +17,7 @@ pub(crate) enum ImportsCommand {
         /// The import's id
         id: String,
     },
-    /// Cancel an import's remaining items; running ones are not stopped, and unique keys stay taken
+    /// Cancel an import's remaining items and free their keys; running ones are not stopped
     Cancel {
         /// The import's id
         id: String,
