@@ -116,7 +116,7 @@ def test_every_healthy_job_succeeds_and_each_bad_one_has_its_cause(stage, port, 
     assert causes == {bad.name: ("failed", getattr(bad, worker)) for bad in kinds}
     if len(kinds) == 1:
         # After two lost leases a job runs apart, where the bad one cannot reach it.
-        assert max(stage.endings(job).count("worker-lost") for job in healthy) <= 2
+        assert max(job.raw["fence"] for job in healthy) <= 3
     if worker == "command":
         assert [stage.count(job.id) for job in healthy] == [1] * 200
 

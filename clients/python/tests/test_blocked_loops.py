@@ -9,7 +9,6 @@ import pytest
 
 import acta
 from acta._loops import loops
-from endings import endings
 from support import TIMEOUT, background, eventually
 
 
@@ -292,37 +291,3 @@ def test_a_worker_claims_nothing_while_its_loop_is_blocked(client, queue, proxy,
         done.set()
         worker.stop()
     running.result(TIMEOUT)
-
-
-@pytest.mark.parametrize("is_batch", [False, True])
-def test_a_blocked_loop_gives_back_the_jobs_that_it_has_not_started(client, queue, monkeypatch, is_batch):
-    monkeypatch.setattr("acta._worker.in_process._START_PATIENCE", 0)
-    monkeypatch.setattr("acta._worker.coroutines._LONG_BLOCK", TIMEOUT)
-    worker, blocking, done, runs = acta.Worker(queue, concurrency=3), threading.Event(), threading.Event(), []
-
-    @worker.handler("hog")
-    async def hog(_):
-        blocking.set()
-        done.wait(TIMEOUT)
-
-    async def note(given):
-        runs.extend(item.id for item in (given if is_batch else [given]))
-
-    (worker.batch_handler("note", size=2) if is_batch else worker.handler("note"))(note)
-    queue.enqueue(name="hog")
-    running = background(worker.run)
-    try:
-        assert blocking.wait(TIMEOUT)
-        jobs = queue.enqueue_many([{"name": "note", "retryable": False}] * 2)
-        eventually(lambda: all(client.job(job.id).state == "claimed" for job in jobs))
-        monkeypatch.setattr("acta._worker.coroutines._LONG_BLOCK", 0)
-        eventually(lambda: all("released" in endings(client, job) for job in jobs))
-        assert runs == []
-        monkeypatch.setattr("acta._worker.coroutines._LONG_BLOCK", TIMEOUT)
-        done.set()
-        assert [client.result(job.id, TIMEOUT) for job in jobs] == [None, None]
-    finally:
-        done.set()
-        worker.stop()
-    running.result(TIMEOUT)
-    assert sorted(runs) == sorted(job.id for job in jobs)

@@ -50,7 +50,7 @@ class Call:
         self.output: Any = None
         # The same as the handler gave it, before any hook.
         self._results: tuple[Any, ...] = ()
-        self.is_concluded = False
+        self._is_concluded = False
         self._lock = threading.Lock()
 
     def __str__(self) -> str:
@@ -97,9 +97,9 @@ class Call:
     def conclude(self, error: BaseException | None) -> None:
         """Give an outcome to each job that the handler has not settled. Only the first conclusion counts."""
         with self._lock:
-            if self.is_concluded:
+            if self._is_concluded:
                 return
-            self.is_concluded = True
+            self._is_concluded = True
             if error is None:
                 self._conclude_each()
             elif not (unsettled := [attempt for attempt in self.attempts if attempt.outcome is None]):
@@ -117,8 +117,6 @@ class Call:
             self.conclude(reason)
 
     def release(self) -> None:
-        """Conclude a call whose handler has not started."""
-        self.is_concluded = True
         for attempt in self.attempts:
             attempt.outcome = attempt.outcome or RELEASE
 

@@ -21,8 +21,6 @@ from .pool import Pool
 _PATIENCE = 5.0
 # The same for the handlers of a blocked event loop. Only a new process can free their slots.
 _LOOP_PATIENCE = 30.0
-# How long a blocked loop keeps the jobs that it has not started. By then, no poll is open that could retake them.
-_START_PATIENCE = 5.0
 # How many more abandoned handlers than slots a process may have. One outage can hang every slot at once.
 _SPARE_ABANDONED = 20
 _WATCH_INTERVAL = 0.5
@@ -34,8 +32,6 @@ class _Progress:
     thread: int | None = None
     # When the job was first seen to have timed out.
     over_since: float | None = None
-    # Of an async handler, whose loop has yet to start its task.
-    is_queued: bool = False
 
 
 class InProcess:
@@ -56,7 +52,7 @@ class InProcess:
         coroutines = []
         with self._lock:
             for call in calls:
-                self._calls[call] = _Progress(is_queued=call.is_async)
+                self._calls[call] = _Progress()
                 if call.is_async:
                     coroutines.append(call)
                     continue
@@ -66,14 +62,12 @@ class InProcess:
                 self._ready.put(call)
         if coroutines:
             # The caller may be a job that has just ended, whose context variables the new ones must not inherit.
-            Context().run(self._coroutines.start, coroutines, self._run_async, self._finish)
+            Context().run(self._coroutines.start, coroutines, self._handlers.run_async, self._finish)
 
     def watch(self) -> None:
         blocked_for, now = self._coroutines.watch_loop(), monotonic()
         # A blocking `result` may be waiting for a job that this worker has yet to claim.
         self._pool.is_blocked = blocked_for > 0 and not loops.get().has_waits
-        if self._pool.is_blocked and blocked_for > _START_PATIENCE:
-            self._give_back_queued()
         self._give_back_late_batches()
         if now < self._next_watch:
             return
@@ -105,14 +99,6 @@ class InProcess:
                 running = [attempt for attempt in call.attempts if attempt.has_begun and not attempt.outcome]
                 call.queue_worker.forget([attempt for attempt in running if attempt.times_given_back("shut-down")])
 
-    def _give_back_queued(self) -> None:
-        """Let other workers run the jobs that a blocked loop has not started. Their slots wait for the loop."""
-        with self._lock:
-            for call, progress in self._calls.items():
-                if progress.is_queued:
-                    call.release()
-                    self._pool.send(call.take_unsent())
-
     def _give_back_late_batches(self) -> None:
         """Without waiting for their handlers, which may hang."""
         with self._lock:
@@ -120,13 +106,6 @@ class InProcess:
                 if call.is_shared and call.has_timed_out:
                     call.stop(AttemptTimedOut(f"{call} has timed out"))
                     self._pool.send(call.take_unsent())
-
-    async def _run_async(self, call: Call) -> None:
-        with self._lock:
-            if progress := self._calls.get(call):
-                progress.is_queued = False
-        if not call.is_concluded:
-            await self._handlers.run_async(call)
 
     def _work(self) -> None:
         while self._run(self._ready.get()):
