@@ -20,22 +20,24 @@ impl<R: Rows> Rules<'_, R> {
     pub(super) fn admit_suspects(&mut self, gate: &mut Gate, claimer: &Label, jobs: &[Candidate]) -> Result<usize> {
         let (now, (_, first, identity)) = (self.now.as_millis(), &jobs[0]);
         let earlier = gate.apart.remove(claimer);
-        let survived = earlier.as_ref().filter(|apart| apart.since.is_some() && apart.losses >= first.lost_leases);
+        let series = earlier.as_ref().filter(|apart| apart.since.is_some() && apart.losses >= first.lost_leases);
         let has_waited = earlier.as_ref().is_some_and(|apart| apart.job == identity.id && apart.fence == first.fence);
-        let losses = survived.map_or(first.lost_leases, |apart| apart.losses);
+        let losses = series.map_or(first.lost_leases, |apart| apart.losses);
         let probation = probation_ms(losses, self.policy()?.lost_lease_limit());
+        let since = probation.and(series).and_then(|apart| apart.since);
+        let survived = since.zip(probation).map_or(0, |(since, length)| ((now - since) / length).max(0));
         let must_wait = match probation {
-            Some(_) => survived.is_none() && !has_waited && self.rows.is_busy(claimer, self.now)?,
+            // After a whole probation, the process may be busy with suspects that must not delay the others.
+            Some(_) => survived == 0 && !has_waited && self.rows.is_busy(claimer, self.now)?,
             None => !self.rows.busy_queues(claimer, self.now)?.is_empty(),
         };
         let home = (must_wait && probation.is_none()).then(|| self.rows.queue().namespace.clone());
         let (count, since, until) = if must_wait {
-            (0, None, probation.map_or(Timestamp::MAX.as_millis(), |_| now + QUIET_MS))
+            (0, since, probation.map_or(Timestamp::MAX.as_millis(), |_| now + QUIET_MS))
         } else if let Some(probation_ms) = probation {
-            let since = survived.and_then(|apart| apart.since).unwrap_or(now);
-            let most = 1 << ((now - since) / probation_ms).clamp(0, MAX_DOUBLINGS);
+            let most = 1 << survived.min(MAX_DOUBLINGS);
             let is_alike = |(_, job, _): &&Candidate| (APART_AFTER..=losses).contains(&job.lost_leases);
-            (jobs.iter().take(most).take_while(is_alike).count(), Some(since), now + probation_ms)
+            (jobs.iter().take(most).take_while(is_alike).count(), since.or(Some(now)), now + probation_ms)
         } else {
             (1, None, Timestamp::MAX.as_millis())
         };

@@ -370,6 +370,26 @@ pub async fn a_busy_robot_waits_for_a_suspect_but_not_for_ever(fixture: Fixture)
     assert_eq!(fixture.claim("q", "third", 9).await.len(), 3, "the other robots go on");
 }
 
+/// The job in between may be what crashes the workers. If it is a long one, the process waits for it only once.
+pub async fn a_suspect_waits_for_a_job_that_was_claimed_after_another_suspect(fixture: Fixture) {
+    let suspects = fixture.add("q", vec![new_job(); 4]).await;
+    for _ in 0..2 {
+        claim_briefly(&fixture, "killed", 4).await;
+        fixture.pass(60);
+    }
+    let first = fixture.claim_one("q", "r").await;
+    fixture.done("q", &first).await;
+    let urgent = fixture.add("q", vec![spec! { priority: Some(90), ..new_job() }]).await;
+    assert_eq!(ids(&claim_briefly(&fixture, "r", 9).await), urgent);
+    assert!(claim_briefly(&fixture, "r", 9).await.is_empty());
+    fixture.pass(29);
+    assert!(claim_briefly(&fixture, "r", 9).await.is_empty());
+    fixture.pass(1);
+    let second = fixture.claim_one("q", "r").await;
+    fixture.done("q", &second).await;
+    assert_eq!(ids(&claim_briefly(&fixture, "r", 9).await), suspects[2..]);
+}
+
 /// Another job that runs beside it might crash the process.
 pub async fn a_job_that_a_loss_would_fail_waits_for_an_idle_process(fixture: Fixture) {
     fixture.configure("q", r#"{"maxLostLeases": 2}"#).await;

@@ -175,7 +175,8 @@ DECLARE
     losses constant integer := CASE WHEN since IS NULL THEN lost[1] ELSE (apart ->> 'losses')::integer END;
     suspect jsonb := jsonb_build_object('job', id, 'fence', fence);
     is_last constant boolean := losses >= least((space.policy ->> 'maxLostLeases')::bigint, {MAX_LOST_LEASES});
-    probation bigint;
+    probation constant bigint := CASE WHEN NOT is_last THEN {PROBATION_MS} * 6 ^ (losses - {APART_AFTER}) END;
+    survived constant bigint := greatest((now_ms - since) / probation, 0);
     until bigint := {MAX_TIME};
 BEGIN
     IF is_last THEN
@@ -185,15 +186,13 @@ BEGIN
             most := 0;
             suspect := suspect || jsonb_build_object('home', space.path);
         END IF;
-    ELSIF since IS NULL AND (apart @> suspect) IS NOT TRUE AND acta._is_busy(space.ns, claimer, now_ms) THEN
+    ELSIF survived = 0 AND (apart @> suspect) IS NOT TRUE AND acta._is_busy(space.ns, claimer, now_ms) THEN
         most := 0;
         until := now_ms + {QUIET_MS};
     ELSE
         since := coalesce(since, now_ms);
-        probation := {PROBATION_MS} * 6 ^ (losses - {APART_AFTER});
         until := now_ms + probation;
-        SELECT least(1 << least(greatest(now_ms - since, 0) / probation, {MAX_DOUBLINGS})::integer, cardinality(lost),
-                     min(l.nth) - 1)
+        SELECT least(1 << least(survived, {MAX_DOUBLINGS})::integer, cardinality(lost), min(l.nth) - 1)
         INTO most FROM unnest(lost) WITH ORDINALITY l (n, nth) WHERE l.n NOT BETWEEN {APART_AFTER} AND losses;
     END IF;
     apart := suspect || jsonb_build_object('losses', losses, 'since', since, 'until', until);

@@ -1,0 +1,1 @@
+-- Only a function changes: a process waits for its other jobs between two suspects.
