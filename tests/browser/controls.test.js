@@ -104,6 +104,8 @@ test("the workers page shows what each worker holds now, not what it last report
   assert.match(await page.innerText("tbody tr"), /2 held, 2 slots\s+first\s+for \d+m?s\s+second\s+for \d+m?s/);
   await assertAccessible(page);
   await assertFitsPhone(page);
+  await page.setViewportSize({ width: 1100, height: 800 });
+  assert.equal(await page.locator(".scroll").evaluate((box) => box.scrollWidth - box.clientWidth), 0, "the table fits a laptop");
   await queue.settle(claimed, { outcome: "succeeded" });
-  await page.locator("tbody tr", { hasText: /0 held, 2 slots\s+no jobs/ }).waitFor();
+  await page.locator("tbody tr", { hasText: /0 held, 2 slots\s+Pause robot/ }).waitFor();
 });
