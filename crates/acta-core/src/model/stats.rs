@@ -27,7 +27,7 @@ pub struct WorkerInfo {
     pub version: Label,
     /// Maximum number of concurrent jobs.
     pub concurrency: u32,
-    /// Number of jobs currently running.
+    /// How many jobs it was running at its latest report.
     pub running: u32,
 }
 

@@ -1,8 +1,8 @@
 //! The pages that are plain lists: queues, schedules, workers, drains, outboxes and the audit log.
 
-use acta::internal::HeldJobs;
 use acta::internal::drains::{Drain, DrainState};
 use acta::internal::grants::{Right, Scope};
+use acta::internal::{HeldJobs, shares_name};
 use acta::ops::{AuditPage, QueueSummary};
 use acta::outbox::QuarantineFilter;
 use acta_core::Timestamp;
@@ -65,11 +65,6 @@ struct WorkersPage {
 fn is_held(queue: &QueueSummary, worker: &acta::ops::WorkerStatus) -> bool {
     let mut held = queue.suspensions.iter().filter_map(|suspension| suspension.robot.as_ref());
     held.any(|robot| is_named(&worker.worker.card.robot, robot))
-}
-
-fn shares_name(queue: &QueueSummary, worker: &acta::ops::WorkerStatus) -> bool {
-    let card = &worker.worker.card;
-    queue.workers().any(|other| !other.lost && other.worker.card.robot == card.robot && other.worker.card.id != card.id)
 }
 
 pub(super) async fn workers(State(app): AppState, page: Page, caller: Caller) -> Rendered {

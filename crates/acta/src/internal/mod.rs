@@ -16,7 +16,7 @@ pub use crate::ops::caller_ops::CallerOps;
 pub use crate::ops::claims::drains;
 pub use crate::ops::claims::leftovers;
 pub use crate::ops::claims::verdicts::Verdict;
-pub use crate::ops::claims::workers::HeldJobs;
+pub use crate::ops::claims::workers::{HeldJobs, shares_name};
 pub use crate::ops::imports::spelling;
 pub use crate::ops::jobs::{phases, timeline};
 pub use crate::ops::remote::api as remote;

@@ -1,5 +1,7 @@
 //! `workers`, and a queue's throughput and worker tables.
 
+use acta::Ledger;
+use acta::internal::{HeldJobs, shares_name};
 use acta::ops::{QueueSummary, SummaryOptions, WorkerStatus};
 use acta_core::Name;
 use acta_core::State;
@@ -21,15 +23,24 @@ pub(super) async fn workers(settings: &Settings, printer: &Printer, only: &Queue
         Some(queue) => (vec![super::summary(&ledger.queue_at(&queue)).await?], Vec::new()),
         None => ledger.queues(SummaryOptions::activity(1)).await.map(|list| (list.queues, list.unreadable))?,
     };
-    let mut workers = Vec::new();
+    let (held, mut workers) = (held_jobs(&ledger, printer, &queues).await?, Vec::new());
     for summary in &queues {
         let statuses = summary.activity.iter().flat_map(|activity| &activity.workers);
         workers.extend(statuses.map(|status| QueueWorker { queue: &summary.path, status, summary }));
     }
     printer.list(&workers, "no workers", &[&["QUEUE"], &WORKER_COLUMNS[..]].concat(), |row| {
-        [vec![row.queue.to_owned()], worker(row.summary, row.status)].concat()
+        [vec![row.queue.to_owned()], worker(row.summary, row.status, &held)].concat()
     })?;
     Ok(super::unreadable(printer, &unreadable))
+}
+
+/// Reads the jobs for a table of workers, unless no table will be printed or the token may not read jobs.
+async fn held_jobs(ledger: &Ledger, printer: &Printer, queues: &[QueueSummary]) -> Result<HeldJobs> {
+    let served = queues.iter().filter(|queue| !printer.is_json() && queue.workers().next().is_some());
+    match HeldJobs::read(ledger, served.map(|queue| queue.namespace.clone()).collect()).await {
+        Err(error) if error.is_forbidden() => Ok(HeldJobs::default()),
+        held => Ok(held?),
+    }
 }
 
 #[derive(serde::Serialize)]
@@ -42,7 +53,7 @@ struct QueueWorker<'a> {
 }
 
 /// Prints the tables that have data.
-pub(super) fn print(printer: &Printer, queue: &QueueSummary) -> Result<()> {
+pub(super) async fn print(ledger: &Ledger, printer: &Printer, queue: &QueueSummary) -> Result<()> {
     let Some(activity) = &queue.activity else { return Ok(()) };
     let rates = &activity.rates;
     if !rates.last_hour.is_nothing() {
@@ -57,7 +68,8 @@ pub(super) fn print(printer: &Printer, queue: &QueueSummary) -> Result<()> {
     }
     if !activity.workers.is_empty() {
         printer.line("")?;
-        let rows: Vec<_> = activity.workers.iter().map(|view| worker(queue, view)).collect();
+        let held = held_jobs(ledger, printer, std::slice::from_ref(queue)).await?;
+        let rows: Vec<_> = activity.workers.iter().map(|view| worker(queue, view, &held)).collect();
         printer.table(&WORKER_COLUMNS, &rows)?;
     }
     Ok(())
@@ -69,7 +81,7 @@ fn row(name: &str, flow: Flow) -> Vec<String> {
     std::iter::once(name.to_owned()).chain(counts).collect()
 }
 
-fn worker(queue: &QueueSummary, view: &WorkerStatus) -> Vec<String> {
+fn worker(queue: &QueueSummary, view: &WorkerStatus, held: &HeldJobs) -> Vec<String> {
     let WorkerView { worker, lost } = &**view;
     let info = &worker.card;
     let status = match queue.suspension_of(view) {
@@ -78,11 +90,14 @@ fn worker(queue: &QueueSummary, view: &WorkerStatus) -> Vec<String> {
         Some(_) => "suspended",
         None => "active",
     };
+    // The worker's own report may be half a minute old, so it is used only if its jobs cannot be counted.
+    let is_counted = held.is_complete && !shares_name(queue, view);
+    let running = if is_counted { held.of(view, &queue.namespace).len() } else { info.running as usize };
     let stuck = view.stuck.map(|count| format!(", {count} stuck")).unwrap_or_default();
     vec![
         info.robot.to_string(),
         status.into(),
-        format!("{} of {}{stuck}", info.running, info.concurrency),
+        format!("{running} of {}{stuck}", info.concurrency),
         info.host.to_string(),
         info.pid.to_string(),
         info.version.to_string(),

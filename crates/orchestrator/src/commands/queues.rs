@@ -1,7 +1,7 @@
 //! `queues`.
 
-use acta::QueueConfig;
 use acta::ops::{QueueList, QueueSummary, SummaryOptions};
+use acta::{Ledger, QueueConfig};
 use acta_core::Label;
 use acta_core::internal::{is_named, robot_of};
 use acta_core::{Error, State};
@@ -62,16 +62,16 @@ fn row(queue: &QueueSummary) -> Vec<String> {
 }
 
 async fn show(settings: &Settings, printer: &Printer, args: &NamedQueue) -> Result<Exit> {
-    let namespace = args.the_namespace()?;
-    let queue = settings.open(printer).await?.queue_at(&namespace);
-    print(printer, &super::summary(&queue).await?)?;
+    let (namespace, ledger) = (args.the_namespace()?, settings.open(printer).await?);
+    let queue = ledger.queue_at(&namespace);
+    print(&ledger, printer, &super::summary(&queue).await?).await?;
     if !printer.is_json() {
         activity::print_measures(printer, &queue.trend(60).await?)?;
     }
     Ok(Exit::Done)
 }
 
-fn print(printer: &Printer, queue: &QueueSummary) -> Result<Exit> {
+async fn print(ledger: &Ledger, printer: &Printer, queue: &QueueSummary) -> Result<Exit> {
     if printer.is_json() {
         printer.json(queue)?;
         return Ok(Exit::Done);
@@ -97,13 +97,14 @@ fn print(printer: &Printer, queue: &QueueSummary) -> Result<Exit> {
     if queue.handled > 0 {
         line("handled", &format!("{} of the failed jobs", queue.handled))?;
     }
-    activity::print(printer, queue)?;
+    activity::print(ledger, printer, queue).await?;
     Ok(Exit::Done)
 }
 
 async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs, must_be_new: bool) -> Result<Exit> {
     let namespace = args.target.queue.the_namespace()?;
-    let queue = args.target.why.on(&settings.open_or_make().await?)?.queue_at(&namespace);
+    let ledger = args.target.why.on(&settings.open_or_make().await?)?;
+    let queue = ledger.queue_at(&namespace);
     if must_be_new && queue.exists().await? {
         return Err(Error::conflict(format!("{namespace:#} exists; `queues set` changes its settings")).into());
     }
@@ -163,7 +164,7 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs, must_be
     if !args.apply_retention && change.shortens_retention() && summary.count(State::is_final) > 0 {
         printer.complain("jobs that have already finished keep their retention; --apply-retention shortens it");
     }
-    print(printer, &summary)
+    print(&ledger, printer, &summary).await
 }
 
 async fn set_paused(settings: &Settings, printer: &Printer, args: &QueuePauseArgs, paused: bool) -> Result<Exit> {

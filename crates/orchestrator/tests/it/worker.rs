@@ -287,6 +287,14 @@ fn concurrency_reaches_but_never_exceeds_the_robot_count() {
     pipes[..2].iter().for_each(|(there, _)| assert_eq!(Shop::hear(there), "here"));
     let held = ids.iter().filter(|id| shop.state(id).is_held()).count();
     assert_eq!((held, shop.state(&ids[2])), (2, State::Ready), "two at once, and the third waits");
+    listed(&shop);
+    let shows = |load: &str| {
+        for command in ["workers", "queues show --queue work"] {
+            let shown = shop.fixture.ok(command);
+            assert!(shown.contains(load), "{shown}");
+        }
+    };
+    shows(" 2 of 2 ");
     std::fs::write(&pipes[1].1, "go\n").unwrap();
     worker.until_says(&["succeeded", ids[1].as_str()]);
     Shop::hear(&pipes[2].0);
@@ -294,6 +302,7 @@ fn concurrency_reaches_but_never_exceeds_the_robot_count() {
         std::fs::write(&pipes[number].1, "go\n").unwrap();
         worker.until_says(&["succeeded", ids[number].as_str()]);
     }
+    shows(" 0 of 2 ");
     worker.stop();
     assert!(ids.iter().all(|id| shop.state(id) == State::Succeeded));
 }

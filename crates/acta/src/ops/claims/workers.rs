@@ -14,7 +14,7 @@ use serde::Serialize;
 use crate::Ledger;
 use crate::access::grants::{Right, Scope};
 use crate::ops::queue::suspensions::GATES;
-use crate::ops::{BATCH, CallerOps, Queue};
+use crate::ops::{BATCH, CallerOps, Queue, QueueSummary};
 use crate::records::{Records, Stored};
 
 const NAMES: Records<Vec<Name>> = Records::of(RecordKind::Worker);
@@ -120,6 +120,12 @@ impl HeldJobs {
         let all = self.by_robot.get(&worker.worker.card.robot).into_iter().flatten();
         all.filter(|found| found.namespace == *queue).map(|found| &found.job).collect()
     }
+}
+
+/// Whether another live worker of the queue claims under this worker's name.
+pub fn shares_name(queue: &QueueSummary, worker: &WorkerStatus) -> bool {
+    let card = &worker.worker.card;
+    queue.workers().any(|other| !other.lost && other.worker.card.robot == card.robot && other.worker.card.id != card.id)
 }
 
 impl Queue {

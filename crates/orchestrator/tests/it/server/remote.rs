@@ -229,6 +229,7 @@ fn a_token_acts_only_for_itself_and_its_revocation_stops_its_worker() {
     let worker =
         one.command("worker --queue work --jobdefs job.json --robots 1").stderr(Stdio::piped()).spawn().unwrap();
     until("the worker is listed", || office.json("queues show --queue work")[0]["workers"][0]["names"][0] == "work");
+    one.expect(0, "queues show --queue work");
     office.ok("tokens revoke one");
     let Ended { code, err, .. } = wait(worker);
     assert!(code == Some(5) && err.contains("revoked"), "{err}");
