@@ -22,8 +22,9 @@ impl<R: Rows> Rules<'_, R> {
         let earlier = gate.apart.remove(claimer);
         let series = earlier.as_ref().filter(|apart| apart.since.is_some() && apart.losses >= first.lost_leases);
         let has_waited = earlier.as_ref().is_some_and(|apart| apart.job == identity.id && apart.fence == first.fence);
-        let losses = series.map_or(first.lost_leases, |apart| apart.losses);
-        let probation = probation_ms(losses, self.policy()?.lost_lease_limit());
+        let (level, limit) =
+            (series.map_or(first.lost_leases, |apart| apart.losses), self.policy()?.lost_lease_limit());
+        let probation = probation_ms(level, limit);
         let since = probation.and(series).and_then(|apart| apart.since);
         let survived = since.zip(probation).map_or(0, |(since, length)| ((now - since) / length).max(0));
         let must_wait = match probation {
@@ -32,12 +33,15 @@ impl<R: Rows> Rules<'_, R> {
             None => !self.rows.busy_queues(claimer, self.now)?.is_empty(),
         };
         let home = (must_wait && probation.is_none()).then(|| self.rows.queue().namespace.clone());
+        let most = if must_wait { 1 } else { 1 << survived.min(MAX_DOUBLINGS) };
+        let lost = jobs.iter().take(most).map(|(_, job, _)| job.lost_leases);
+        let alike = lost.take_while(|lost| (APART_AFTER..=level).contains(lost));
+        // These suspects decide the length of their probation, even if an earlier one had lost more leases.
+        let losses = alike.clone().max().unwrap_or(first.lost_leases);
         let (count, since, until) = if must_wait {
             (0, since, probation.map_or(Timestamp::MAX.as_millis(), |_| now + QUIET_MS))
-        } else if let Some(probation_ms) = probation {
-            let most = 1 << survived.min(MAX_DOUBLINGS);
-            let is_alike = |(_, job, _): &&Candidate| (APART_AFTER..=losses).contains(&job.lost_leases);
-            (jobs.iter().take(most).take_while(is_alike).count(), since.or(Some(now)), now + probation_ms)
+        } else if let Some(length) = probation.and(probation_ms(losses, limit)) {
+            (alike.count(), since.or(Some(now)), now + length)
         } else {
             (1, None, Timestamp::MAX.as_millis())
         };

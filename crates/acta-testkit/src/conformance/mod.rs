@@ -152,6 +152,7 @@ macro_rules! conformance {
                 timeouts_count_and_turning_the_breaker_off_ends_it,
                 only_the_job_that_crashes_its_worker_fails,
                 a_busy_robot_waits_for_a_suspect_but_not_for_ever,
+                a_probation_is_as_long_as_its_own_losses_say,
                 a_suspect_waits_for_a_job_that_was_claimed_after_another_suspect,
             ],
             ending: [

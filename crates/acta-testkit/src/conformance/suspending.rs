@@ -370,6 +370,24 @@ pub async fn a_busy_robot_waits_for_a_suspect_but_not_for_ever(fixture: Fixture)
     assert_eq!(fixture.claim("q", "third", 9).await.len(), 3, "the other robots go on");
 }
 
+/// The suspect before it has lost more leases.
+pub async fn a_probation_is_as_long_as_its_own_losses_say(fixture: Fixture) {
+    let added = fixture.add("q", vec![new_job(); 3]).await;
+    for count in [2, 2, 1] {
+        claim_briefly(&fixture, "killed", count).await;
+        fixture.pass(60);
+    }
+    let worse = fixture.claim_one("q", "r").await;
+    fixture.done("q", &worse).await;
+    assert_eq!(ids(&claim_briefly(&fixture, "r", 9).await), added[1..2]);
+    let advice = fixture.store.diagnose(added[2].clone()).await.unwrap().advice;
+    assert!(advice.contains("has lost 2 leases"), "{advice}");
+    fixture.pass(4);
+    assert!(claim_briefly(&fixture, "r", 9).await.is_empty());
+    fixture.pass(1);
+    assert_eq!(ids(&claim_briefly(&fixture, "r", 9).await), added[2..]);
+}
+
 /// The job in between may be what crashes the workers. If it is a long one, the process waits for it only once.
 pub async fn a_suspect_waits_for_a_job_that_was_claimed_after_another_suspect(fixture: Fixture) {
     let suspects = fixture.add("q", vec![new_job(); 4]).await;

@@ -172,10 +172,11 @@ CREATE OR REPLACE FUNCTION acta._admit_suspects(space acta.namespaces, INOUT apa
 LANGUAGE plpgsql AS $$
 DECLARE
     since bigint := CASE WHEN (apart ->> 'losses')::integer >= lost[1] THEN apart ->> 'since' END;
-    losses constant integer := CASE WHEN since IS NULL THEN lost[1] ELSE (apart ->> 'losses')::integer END;
+    level constant integer := CASE WHEN since IS NULL THEN lost[1] ELSE (apart ->> 'losses')::integer END;
+    losses integer := lost[1];
     suspect jsonb := jsonb_build_object('job', id, 'fence', fence);
-    is_last constant boolean := losses >= least((space.policy ->> 'maxLostLeases')::bigint, {MAX_LOST_LEASES});
-    probation constant bigint := CASE WHEN NOT is_last THEN {PROBATION_MS} * 6 ^ (losses - {APART_AFTER}) END;
+    is_last constant boolean := level >= least((space.policy ->> 'maxLostLeases')::bigint, {MAX_LOST_LEASES});
+    probation constant bigint := CASE WHEN NOT is_last THEN {PROBATION_MS} * 6 ^ (level - {APART_AFTER}) END;
     survived constant bigint := greatest((now_ms - since) / probation, 0);
     until bigint := {MAX_TIME};
 BEGIN
@@ -191,9 +192,10 @@ BEGIN
         until := now_ms + {QUIET_MS};
     ELSE
         since := coalesce(since, now_ms);
-        until := now_ms + probation;
         SELECT least(1 << least(survived, {MAX_DOUBLINGS})::integer, cardinality(lost), min(l.nth) - 1)
-        INTO most FROM unnest(lost) WITH ORDINALITY l (n, nth) WHERE l.n NOT BETWEEN {APART_AFTER} AND losses;
+        INTO most FROM unnest(lost) WITH ORDINALITY l (n, nth) WHERE l.n NOT BETWEEN {APART_AFTER} AND level;
+        SELECT max(n) INTO losses FROM unnest(lost[:most]) n;
+        until := now_ms + ({PROBATION_MS} * 6 ^ (losses - {APART_AFTER}))::bigint;
     END IF;
     apart := suspect || jsonb_build_object('losses', losses, 'since', since, 'until', until);
 END $$;
