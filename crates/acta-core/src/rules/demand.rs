@@ -27,7 +27,7 @@ impl<R: Rows> Rules<'_, R> {
             self.free_lapsed_slots(load)?;
             load.lift_needs(None);
         }
-        let advances_lane = self.advances_lane(&due)?;
+        let ends_any = self.ends_any(&due)?;
         due.retain(|(_, job)| !(job.is_expired(self.now) || job.paused || job.lane_paused));
         let (mut taken, mut starts) = (HashMap::new(), Vec::new());
         for (names, most) in self.open_names()? {
@@ -39,7 +39,7 @@ impl<R: Rows> Rules<'_, R> {
             Some(load) => self.count_affordable(&load, starts)?.min(load.overall_room()),
             None => starts.len(),
         };
-        Ok(running + starts.clamp(advances_lane.into(), MAX_DEMAND) as u64)
+        Ok(running + starts.clamp(ends_any.into(), MAX_DEMAND) as u64)
     }
 
     /// A claim takes back the slots of expired leases, also from the queues that share them.
@@ -56,16 +56,15 @@ impl<R: Rows> Rules<'_, R> {
         Ok(())
     }
 
-    /// Whether a claim would end one of these due jobs, and so reach the next job of its lane.
-    fn advances_lane(&mut self, due: &[(u64, JobState)]) -> Result<bool> {
+    /// Whether a claim would end one of these due jobs. That may let another start: the next job of its lane, one that
+    /// waits for it, or its on-failure job.
+    fn ends_any(&mut self, due: &[(u64, JobState)]) -> Result<bool> {
         let (now, max_lost) = (self.now, self.policy()?.lost_lease_limit());
-        let may_end = |job: &JobState| {
-            let event = judge(job, now, false, max_lost);
-            !matches!(event, Some(Event::Due | Event::Lapse)) || (job.is_lapsed(now) && job.ends_in_timeout())
-        };
-        for lane in due.iter().filter(|(_, job)| may_end(job) && !job.lane_paused).filter_map(|(_, job)| job.lane) {
-            if self.rows.lane_next(lane)?.is_some() {
-                return Ok(true);
+        for (_, job) in due {
+            match judge(job, now, self.keeps_lease(job)?, max_lost) {
+                None | Some(Event::Due) => {}
+                Some(Event::Lapse) if !job.ends_in_timeout() => {}
+                Some(_) => return Ok(true),
             }
         }
         Ok(false)

@@ -110,6 +110,7 @@ macro_rules! conformance {
             ],
             scaling: [
                 due_jobs_and_expired_leases_are_demand_unless_they_are_paused,
+                a_job_that_a_claim_would_end_is_demand,
                 demand_is_what_a_claim_would_take_under_limits,
                 a_suspended_name_is_no_demand,
                 demand_counts_the_cost_of_each_job,

@@ -3,9 +3,11 @@
 use acta_core::Name;
 use acta_core::job::FailureKind;
 use acta_core::store::{Action, Failure, Hold, JobSpec, Outcome};
+use acta_core::workflow::wait_for_children;
 
 use crate::fixture::{Fixture, in_lane, json, label, namespace, new_job};
 use crate::spec;
+use crate::workflows::plain;
 
 async fn demand(fixture: &Fixture) -> u64 {
     let demand = fixture.store.demand(vec![namespace("missing"), namespace("q")]).await.unwrap();
@@ -37,6 +39,19 @@ pub async fn due_jobs_and_expired_leases_are_demand_unless_they_are_paused(fixtu
     pause(&fixture, None).await;
     assert_eq!(demand(&fixture).await, 1);
     fixture.pass(100);
+    assert_eq!(demand(&fixture).await, 0);
+}
+
+/// The claim ends the child, and so releases its parent.
+pub async fn a_job_that_a_claim_would_end_is_demand(fixture: Fixture) {
+    fixture.link("q", [plain()]).await;
+    let parent = fixture.claim_one("q", "r").await;
+    let child = spec! { expires_at: Some(Fixture::at(5)), ..plain() };
+    fixture.spawn(&parent, "all", "q", vec![child]).await.unwrap();
+    fixture.settle("q", &parent, wait_for_children()).await.unwrap();
+    fixture.pass(5);
+    assert_eq!(demand(&fixture).await, 1);
+    fixture.run("q", &parent.identity.id, Outcome::Succeeded(None)).await;
     assert_eq!(demand(&fixture).await, 0);
 }
 

@@ -35,8 +35,8 @@ FROM (SELECT (SELECT ns FROM acta.namespaces WHERE path = $1 AND NOT paused)) q
 SELECT count(*) FROM acta.standing s WHERE s.ns = $1 AND {HAS_LEASE} AND s.lease_expires_at > $2
 
 -- name: free_demand
--- The demand of each queue (acta-core: Rules::demand), or null if limits, turns, its gate or a lane may change it.
--- And whether a claim would first attach pending jobs to their lanes.
+-- The demand of each queue (acta-core: Rules::demand), or null if limits, turns, its gate or the end of a due job may
+-- change it. And whether a claim would first attach pending jobs to their lanes.
 SELECT CASE WHEN n.ns IS NULL THEN 0
             WHEN EXISTS (SELECT FROM acta.standing s WHERE s.ns = n.ns AND {IS_PARKED} OFFSET 0)
               OR (n.policy ? 'limits'
@@ -45,7 +45,7 @@ SELECT CASE WHEN n.ns IS NULL THEN 0
                       OR EXISTS (SELECT FROM acta.standing s WHERE s.ns = n.ns AND s.due_at <= $2 OFFSET 0))
               OR EXISTS (SELECT FROM (SELECT o.*, $2 AS now_ms FROM acta.standing o WHERE o.ns = n.ns AND o.due_at <= $2
                                       ORDER BY o.due_at LIMIT $3) s
-                         WHERE s.lane IS NOT NULL AND ({IS_PAUSED} OR {IS_EXPIRED})) THEN NULL
+                         WHERE {IS_PAUSED} OR {IS_EXPIRED}) THEN NULL
             ELSE (SELECT count(*) FROM acta.standing s WHERE s.ns = n.ns AND {HAS_LEASE} AND s.lease_expires_at > $2)
                  + CASE WHEN n.paused THEN 0 ELSE least($3, (
                        SELECT count(*) FROM acta._candidates(n.ns, NULL, $3, $2)) + (
