@@ -76,7 +76,7 @@ impl Apart {
     }
 }
 
-/// How long a suspect that has lost this many leases runs alone, unless it does so to its end.
+/// The probation of a suspect that has lost this many leases. `None` if it must run alone until it ends.
 pub(crate) fn probation_ms(losses: u32, max_lost: u32) -> Option<i64> {
     (APART_AFTER..max_lost.min(MAX_LOST_LEASES))
         .contains(&losses)
