@@ -2,10 +2,12 @@
 # The parts of ./test long. Each must take at most 40 minutes on two cores, once `build` and `build-tests` have run.
 
 model_shares=10
-long_parts="build build-tests features soaks $(seq -s ' ' -f 'model-%g' $model_shares) simulation store library orchestrator other-crates"
-long_parts+=" ignored silence system failover bad-jobs client-packages templates upgrade previous-clients newest-postgres"
+long_parts="build build-tests features soaks $(seq -s ' ' -f 'model-%g' $model_shares) simulation-1 simulation-2 store library"
+long_parts+=" orchestrator other-crates ignored silence system failover bad-jobs client-packages templates upgrade"
+long_parts+=" previous-clients newest-postgres"
 
-# Filters for nextest. Every Rust test is in `soaks`, the model's shares, `simulation`, `silence`, `ignored` or its package's part.
+# Filters for nextest. Every Rust test is in `soaks`, a share of the model or the simulation,
+# `silence`, `ignored` or its package's part.
 soak_tests='test(memory_stays_flat)'
 model_tests='(test(random_operations) or test(waves_under_limits) or test(random_promises))'
 silence_tests='test(silent_)'
@@ -20,7 +22,7 @@ long_part() {
     features) check_each_feature ;;
     soaks) run_long_tests all "$soak_tests" ;;
     model-*) ACTA_SHARES=$model_shares run_long_tests all "$model_tests" ;;
-    simulation) run_long_tests all "$simulation_tests" ;;
+    simulation-*) ACTA_SEEDS=${ACTA_SEEDS:-5000} run_long_tests all "$simulation_tests" ;;
     store) run_long_tests default "$other_tests and package(=acta-store)" ;;
     library) run_long_tests default "$other_tests and package(=acta)" ;;
     orchestrator) run_long_tests default "$other_tests and package(=orchestrator)" ;;

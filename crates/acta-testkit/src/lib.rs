@@ -18,6 +18,8 @@ pub mod proxy;
 pub mod work;
 pub mod workflows;
 
+use std::hash::{BuildHasher as _, RandomState};
+
 pub use fixture::{Fixture, block_on};
 
 /// `long` under `./test long`, otherwise `short`.
@@ -38,7 +40,7 @@ fn require_server(name: &str) {
 /// The seed of a random test: `ACTA_SEED`, or a new one. It is printed.
 pub fn seed() -> u64 {
     let seed = std::env::var("ACTA_SEED").ok().and_then(|seed| seed.parse().ok());
-    let seed = seed.unwrap_or_else(|| u64::from(std::process::id()) ^ 0x5eed);
+    let seed = seed.unwrap_or_else(|| RandomState::new().hash_one(()) % 1_000_000_000);
     println!("seed {seed}: ACTA_SEED={seed} runs the same sequences again");
     seed
 }
