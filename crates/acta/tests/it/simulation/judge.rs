@@ -111,12 +111,11 @@ impl World {
             |job: &&Job| self.endings(job).values().rev().take_while(|end| **end == EndReason::MissingKey).count();
         let longest = unfinished.iter().map(lacks_key).max().unwrap_or(0);
         guarantee!(self, journal, !is_raised || (self.has(Feature::LateKey) && longest > 0), "no key is missing");
-        let is_everywhere = self.processes.iter().all(|process| !process.link.has_key);
         let has_lost_some = unfinished.iter().any(|job| job.standing.lost_leases > 0);
         guarantee!(
             self,
             journal,
-            is_raised || longest < 7 || !is_everywhere || has_lost_some,
+            is_raised || longest < 7 || self.has_key_arrived || has_lost_some,
             "a missing key raises its alert"
         );
     }

@@ -118,6 +118,8 @@ pub(super) struct World {
     /// The numbers of the jobs that were acknowledged, and of the processes that were started.
     pub(super) added: u64,
     started: u64,
+    /// Whether any of them has had the key.
+    pub(super) has_key_arrived: bool,
     /// The period in which the first robot is paused.
     pub(super) pause: Option<(Timestamp, Timestamp)>,
     pub(super) restarts: BTreeMap<JobId, Timestamp>,
@@ -140,6 +142,7 @@ impl World {
             journal: Arc::default(),
             added: 0,
             started: 0,
+            has_key_arrived: false,
             pause: None,
             restarts: BTreeMap::new(),
             ledger,
@@ -251,6 +254,7 @@ impl World {
 
     fn start(&mut self, robot: &str, has_key: bool) {
         self.started += 1;
+        self.has_key_arrived |= has_key;
         let link = Arc::new(Connection {
             name: if self.has(FixedNames) { robot.into() } else { format!("{robot}~{}", self.started) },
             has_key,
