@@ -42,12 +42,12 @@ pub async fn due_jobs_and_expired_leases_are_demand_unless_they_are_paused(fixtu
     assert_eq!(demand(&fixture).await, 0);
 }
 
-/// The claim ends the child, and so releases its parent.
+/// One claim ends both children, and so releases their parent.
 pub async fn a_job_that_a_claim_would_end_is_demand(fixture: Fixture) {
     fixture.link("q", [plain()]).await;
     let parent = fixture.claim_one("q", "r").await;
     let child = spec! { expires_at: Some(Fixture::at(5)), ..plain() };
-    fixture.spawn(&parent, "all", "q", vec![child]).await.unwrap();
+    fixture.spawn(&parent, "all", "q", vec![child; 2]).await.unwrap();
     fixture.settle("q", &parent, wait_for_children()).await.unwrap();
     fixture.pass(5);
     assert_eq!(demand(&fixture).await, 1);

@@ -35,26 +35,25 @@ FROM (SELECT (SELECT ns FROM acta.namespaces WHERE path = $1 AND NOT paused)) q
 SELECT count(*) FROM acta.standing s WHERE s.ns = $1 AND {HAS_LEASE} AND s.lease_expires_at > $2
 
 -- name: free_demand
--- The demand of each queue (acta-core: Rules::demand), or null if limits, turns, its gate or the end of a due job may
--- change it. And whether a claim would first attach pending jobs to their lanes.
+-- The demand of each queue (acta-core: Rules::demand), or null if limits, turns, its gate or a paused job that is due
+-- may change it. Also whether a claim would first attach pending jobs to their lanes.
 SELECT CASE WHEN n.ns IS NULL THEN 0
             WHEN EXISTS (SELECT FROM acta.standing s WHERE s.ns = n.ns AND {IS_PARKED} OFFSET 0)
               OR (n.policy ? 'limits'
                   OR EXISTS (SELECT FROM acta.records r WHERE r.kind = 'gate' AND r.key = n.path OFFSET 0))
-                 AND (EXISTS (SELECT FROM acta._candidates(n.ns, NULL, 1, $2))
-                      OR EXISTS (SELECT FROM acta.standing s WHERE s.ns = n.ns AND s.due_at <= $2 OFFSET 0))
-              OR EXISTS (SELECT FROM (SELECT o.*, $2 AS now_ms FROM acta.standing o WHERE o.ns = n.ns AND o.due_at <= $2
-                                      ORDER BY o.due_at LIMIT $3) s
-                         WHERE {IS_PAUSED} OR {IS_EXPIRED}) THEN NULL
+                 AND (due.jobs > 0 OR EXISTS (SELECT FROM acta._candidates(n.ns, NULL, 1, $2)))
+              OR due.has_paused THEN NULL
             ELSE (SELECT count(*) FROM acta.standing s WHERE s.ns = n.ns AND {HAS_LEASE} AND s.lease_expires_at > $2)
-                 + CASE WHEN n.paused THEN 0 ELSE least($3, (
-                       SELECT count(*) FROM acta._candidates(n.ns, NULL, $3, $2)) + (
-                       SELECT count(*) FILTER (WHERE NOT {IS_PAUSED} AND NOT {IS_EXPIRED})
-                       FROM (SELECT o.*, $2 AS now_ms FROM acta.standing o WHERE o.ns = n.ns AND o.due_at <= $2
-                             ORDER BY o.due_at LIMIT $3) s)) END END,
+                 + CASE WHEN n.paused THEN 0 ELSE least($3, greatest(
+                       (SELECT count(*) FROM acta._candidates(n.ns, NULL, $3, $2)) + due.jobs - due.expired,
+                       least(due.expired, 1))) END END,
        CASE WHEN NOT n.paused THEN acta._arrivals(n.ns) IS NOT NULL ELSE false END
 FROM unnest($1) WITH ORDINALITY q (path, nth)
 LEFT JOIN LATERAL (SELECT * FROM acta.namespaces o WHERE o.path = q.path COLLATE "C" LIMIT 1) n ON true
+CROSS JOIN LATERAL (
+    SELECT count(*) AS jobs, count(*) FILTER (WHERE {IS_EXPIRED}) AS expired, bool_or({IS_PAUSED}) AS has_paused
+    FROM (SELECT o.*, $2 AS now_ms FROM acta.standing o WHERE o.ns = n.ns AND o.due_at <= $2
+          ORDER BY o.due_at LIMIT $3) s) due
 ORDER BY q.nth
 
 -- name: job_names
