@@ -366,7 +366,8 @@ forwardable!(
         }
 
         /// For each of these queues, in order: its running jobs, and up to 10,000 more that could start now, given
-        /// pauses, lanes, limits and the breaker. Due jobs and expired leases count. A missing queue has none.
+        /// pauses, lanes, limits and the breaker. Due jobs and expired leases count. If none could start, jobs that a
+        /// claim would end count as one, unless the queue is paused. A missing queue has none.
         async fn demand(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
             Err(Error::unsupported("demand"))
         }
