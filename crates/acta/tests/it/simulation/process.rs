@@ -82,7 +82,7 @@ impl Connection {
         }
     }
 
-    /// Checks the guarantee that a queue has demand whenever a claim would succeed.
+    /// Checks that a claim succeeds only in a queue that had demand.
     async fn exchange_on_demand(
         &self,
         wave: Option<Wave>,
