@@ -20,7 +20,7 @@ def acta_server(monkeypatch: pytest.MonkeyPatch, acta_database_url: str | None) 
     with Server(database_url=acta_database_url) as server:
         monkeypatch.setenv("ACTA_URL", server.url)
         monkeypatch.delenv("ACTA_TOKEN", raising=False)
-        server._attach_unconfigured_clients()
+        server._take_over_clients()
         yield server
 
 

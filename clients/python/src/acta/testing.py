@@ -21,8 +21,10 @@ from ._encryption.cipher import AnyKeyReader
 from ._endpoint import Endpoint
 from ._errors import ActaError
 from ._job import Job
-from ._testing import enqueued
+from ._testing import enqueued, interception
+from ._testing.commits import remove_held_rows
 from ._testing.driver import Driver
+from ._testing.ledger import TestLedger, publish
 from ._transaction.outbox import USUAL_TABLE
 from ._worker.task import Task
 from ._worker.worker import Worker
@@ -43,12 +45,15 @@ class Server:
     Without pytest, use it in a `with` block. With pytest, there are three fixtures:
 
     - `acta_server` is a server with an empty ledger. During the test, every client without a `url` of its own uses it,
-      even one that was created on import. `attach` redirects any other.
+      even one that was created on import or in a child process. A client of a real server raises `ActaError` instead
+      of writing to it, until you `attach` it.
     - `acta_client` is a client of that server. Both read with the encryption keys of all clients in the process.
-    - Override `acta_database_url` if the ledger is in the application's own PostgreSQL database, with a new database
-      for each test. Such a server runs due jobs, but cannot skip time.
+    - Override `acta_database_url` to keep the ledger in the application's own PostgreSQL database, with a new database
+      for each test. SQL that calls `acta.enqueue` needs that. Such a server runs due jobs, but cannot skip time.
 
-    A test that enqueues in a transaction must really commit, as under pytest-django's `django_db(transaction=True)`.
+    A job from `enqueue_in` arrives here once its transaction has committed, which the kit asks the database on a
+    connection of its own. A ledger in that database gets nothing. An outbox gets rows that no relay delivers, and
+    `close` deletes them. Inside Django's `TestCase`, the end of your outermost `atomic()` counts as the commit.
     """
 
     def __init__(self, *arguments: str, database_url: str | None = None) -> None:
@@ -60,13 +65,17 @@ class Server:
             self._environment = {name: value for name, value in os.environ.items() if not name.startswith(_SETTINGS)}
             if database_url:
                 self._environment["DATABASE_URL"] = _without_driver(database_url)
-                self.run("migrate")
+                self._run(self._command, "migrate")
             # Only a new SQLite ledger can have the clock, and an older binary refuses the option.
             url = None if database_url else self._start(stack, "--test-clock", *arguments)
             self._has_clock = url is not None
             if not (url := url or self._start(stack, *arguments)):
                 raise ActaError(f"{binary} did not start: {self.log()}")
             self.url: str = url
+            interception.install()
+            self._ledger = TestLedger(url, self._folder)
+            has_relay = any(argument.startswith("--outbox") for argument in arguments)
+            stack.enter_context(self._ledger.serving(self._environment.get("DATABASE_URL"), has_relay))
             self._client = stack.enter_context(self._connect())
             self._cleanup = stack.pop_all()
 
@@ -104,11 +113,16 @@ class Server:
         __tracebackhide__ = True
         if isinstance(job, Task):
             queue, job = queue or job._queue.name, job.name
-        return enqueued.check(self._client, job, payload, queue, count)
+        return enqueued.check(self._client, self._ledger, job, payload, queue, count)
 
     def run(self, *arguments: str) -> str:
         """Run an `orchestrator` command on this ledger, and return its JSON output."""
-        return self._run(self._command, *arguments)
+        with self._ledger.locked() as journal:
+            self._ledger.deliver()
+            arguments = tuple(os.fsdecode(journal.with_ledger_ids(os.fsencode(argument))) for argument in arguments)
+        output = self._run(self._command, *arguments)
+        with self._ledger.locked() as journal:
+            return journal.with_stand_ins(output.encode()).decode()
 
     def outbox_ddl(self, database: Literal["postgres", "mysql", "sqlite"], table: str = USUAL_TABLE) -> str:
         """The SQL that creates an outbox table."""
@@ -117,12 +131,15 @@ class Server:
     def relay(self, database: str | os.PathLike[str], table: str = USUAL_TABLE) -> None:
         """Deliver the committed rows of an outbox to this ledger. `database` is a URL, or a SQLite file's path.
 
-        Nothing else relays during a test. Create the table with the SQL of `outbox_ddl`, and call this after the
-        commit.
+        Only rows that your own SQL has inserted need this, and those of a bare mysqlclient connection, which does not
+        reveal its address. It takes every pending row, so use a database that belongs to the test.
         """
         source = _without_driver(os.fspath(database))
         if not source.startswith(("postgres://", "postgresql://", "mysql://")):
             source = f"sqlite:{os.path.abspath(re.sub('^sqlite:(///)?', '', source))}"
+        with self._ledger.locked() as journal:
+            self._ledger.deliver(source)
+            remove_held_rows([entry for entry in journal.entries if entry.name not in journal.pending], source)
         self.run("outbox", "relay", "--source", source, "--table", table, "--until-idle")
 
     def log(self) -> str:
@@ -157,8 +174,10 @@ class Server:
             raise ActaError(f"orchestrator {' '.join(arguments[:2])} exited with {done.returncode}: {done.stderr}")
         return done.stdout
 
-    def _attach_unconfigured_clients(self) -> None:
-        """An application creates its client when it is imported, before a fixture can set ACTA_URL."""
+    def _take_over_clients(self) -> None:
+        self._ledger.is_exclusive = True
+        publish()
+        # An application creates its client when it is imported, before a fixture can set ACTA_URL.
         for http in list(_http.instances):
             if http.endpoint.is_from_environment:
                 self._redirect(http)

@@ -8,11 +8,14 @@ from .._encryption.secrets import reveal
 from .._job import Job
 from .._json import UNENCODABLE, snapshot
 from .._request import Listing
+from .ledger import TestLedger
 
 _MAX_LISTED = 50
 
 
-def check(client: Client, name: str | None, payload: Any, queue: str | None, count: int) -> list[Job]:
+def check(
+    client: Client, ledger: TestLedger, name: str | None, payload: Any, queue: str | None, count: int
+) -> list[Job]:
     """A `payload` of `...` matches any."""
     __tracebackhide__ = True
     if not isinstance(name, str | None):
@@ -32,12 +35,13 @@ def check(client: Client, name: str | None, payload: Any, queue: str | None, cou
     wanted += f" named {name!r}" if name else ""
     wanted += f" in {queue}" if queue else ""
     wanted += "" if payload is ... else f" with the payload {payload!r}"
-    raise AssertionError(f"expected {wanted}, but found {len(matches)}. {_describe(jobs)}")
+    summary = f"expected {wanted}, but found {len(matches)}. {_describe(jobs)}"
+    raise AssertionError("\n".join([summary, *ledger.describe_pending()]))
 
 
 def _describe(jobs: list[Job]) -> str:
     if not jobs:
-        return "Nothing was enqueued. A job in an outbox needs relay(), and a client with its own URL attach()."
+        return "Nothing was enqueued. A row that your own SQL has inserted into an outbox needs relay()."
     lines = [f"{job.queue} {job.name or '(no name)'} {job.payload!r}: {job.state}" for job in jobs[:_MAX_LISTED]]
     if len(jobs) > _MAX_LISTED:
         lines.append(f"and {len(jobs) - _MAX_LISTED} more")

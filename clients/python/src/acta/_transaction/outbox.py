@@ -1,7 +1,7 @@
 """Rows of the outbox table. What a relay would quarantine later is refused now, while the caller can react."""
 
 import re
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._json import MAX_VALUE_BYTES, encode
 from .._options import check_options
@@ -9,17 +9,30 @@ from .._wire import NAME_RULE, is_name
 
 USUAL_TABLE = "acta_outbox"
 
-_COLUMNS = ("namespace", "name", "payload", "lane", "dedup_key", "options")
+
+class Row(NamedTuple):
+    namespace: str
+    name: str | None
+    payload: str
+    lane: str | None
+    dedup_key: str | None
+    options: str | None
 
 
-def insert(dialect: str, table: str, queue: str, jobs: list[dict[str, Any]]) -> tuple[str, list[str | None]]:
-    """One statement, which is atomic even outside a transaction, and its parameters."""
+def to_rows(queue: str, jobs: list[dict[str, Any]]) -> list[Row]:
     if not is_name(queue.partition("/")[2]):
         raise ValueError(f"invalid queue {queue!r}: its name must be {NAME_RULE}")
-    rows = [_row(f"items[{index}]", queue, job) for index, job in enumerate(jobs)]
-    into = f"INSERT INTO {table} ({', '.join(_COLUMNS)})"
+    return [_row(f"items[{index}]", queue, job) for index, job in enumerate(jobs)]
+
+
+def insert(dialect: str, table: str, rows: list[Row], constants: dict[str, str]) -> tuple[str, list[str | None]]:
+    """One statement, which is atomic even outside a transaction, and its parameters.
+
+    `constants` has further columns, with the SQL of their value in every row.
+    """
+    into = f"INSERT INTO {table} ({', '.join([*Row._fields, *constants])})"
     if dialect == "mysql":
-        values = f"({', '.join('?' * len(_COLUMNS))})"
+        values = f"({', '.join([*'?' * len(Row._fields), *constants.values()])})"
         return f"{into} VALUES {', '.join([values] * len(rows))}", [value for row in rows for value in row]
     # SQLite and PostgreSQL limit the number of parameters, so all rows go in one JSON parameter.
     if dialect == "sqlite":
@@ -27,7 +40,8 @@ def insert(dialect: str, table: str, queue: str, jobs: list[dict[str, Any]]) -> 
     else:
         cell = "value ->> {}"
         source = "json_array_elements(CAST(CAST(? AS text) AS json)) WITH ORDINALITY r (value, nth) ORDER BY nth"
-    return f"{into} SELECT {', '.join(map(cell.format, range(len(_COLUMNS))))} FROM {source}", [encode(rows).decode()]
+    cells = ", ".join([*map(cell.format, range(len(Row._fields))), *constants.values()])
+    return f"{into} SELECT {cells} FROM {source}", [encode(rows).decode()]
 
 
 def checked_payload(place: str, queue: str, job: dict[str, Any]) -> bytes:
@@ -39,9 +53,9 @@ def checked_payload(place: str, queue: str, job: dict[str, Any]) -> bytes:
     return payload
 
 
-def _row(place: str, queue: str, job: dict[str, Any]) -> list[str | None]:
+def _row(place: str, queue: str, job: dict[str, Any]) -> Row:
     payload = checked_payload(place, queue, job)
     name, lane, dedup_key = (job.pop(name, None) for name in ("name", "lane", "dedupKey"))
     # The spelling that every release of the relay reads.
     namespace = re.sub("^jobs/", "queues/", queue.removeprefix("plain/"))
-    return [namespace, name, payload.decode(), lane, dedup_key, encode(job).decode() if job else None]
+    return Row(namespace, name, payload.decode(), lane, dedup_key, encode(job).decode() if job else None)

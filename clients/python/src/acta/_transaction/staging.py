@@ -14,7 +14,7 @@ from .._new_items import encode_items
 from .._options import NewItem
 from .._tracing import trace_headers
 from .._wire import timestamp
-from .outbox import USUAL_TABLE, insert
+from .outbox import USUAL_TABLE, insert, to_rows
 
 Dialect = Literal["postgresql", "mysql", "sqlite"]
 
@@ -55,23 +55,32 @@ class Staging:
         jobs = encode_items(items)
         if not jobs:
             return []
-        quote = "`" if dialect == "mysql" else '"'
-        table = ".".join(f"{quote}{part}{quote}" for part in self.table.split("."))
         has_ledger, has_outbox, now = False, True, datetime.now(timezone.utc)
         if dialect == "postgresql":
-            has_ledger, has_outbox, epoch = json.loads((yield Statement(_PROBE, [table], returns=True)))
+            probe = Statement(_PROBE, [self.quoted_table(dialect)], returns=True)
+            has_ledger, has_outbox, epoch = json.loads((yield probe))
             now = datetime.fromtimestamp(epoch, timezone.utc)
         context = trace_headers()
-        jobs = [_as_in_sql(index, {"payload": None, **context, **job}, now) for index, job in enumerate(jobs)]
+        jobs = [{"payload": None, **context, **job} for job in jobs]
         if has_ledger and not self._forces_outbox:
-            rows = json.loads((yield Statement(_ENQUEUE, [queue, encode(jobs).decode()], returns=True)))
-            if self._wake:
-                yield Statement(_WAKE, [queue], returns=True)
-            return [Staged(row["id"], row["created"], bool(row.get("payload_differs"))) for row in rows]
+            return (yield from self._add_to_ledger(queue, jobs, now))
         if not has_outbox:
             raise self.missing_table(dialect)
-        yield Statement(*insert(dialect, table, queue, jobs))
+        return (yield from self._add_to_outbox(dialect, queue, jobs, now))
+
+    def _add_to_ledger(self, queue: str, jobs: list[dict[str, Any]], now: datetime) -> Statements:
+        rows = json.loads((yield Statement(_ENQUEUE, [queue, encode(as_in_sql(jobs, now)).decode()], returns=True)))
+        if self._wake:
+            yield Statement(_WAKE, [queue], returns=True)
+        return [Staged(row["id"], row["created"], bool(row.get("payload_differs"))) for row in rows]
+
+    def _add_to_outbox(self, dialect: Dialect, queue: str, jobs: list[dict[str, Any]], now: datetime) -> Statements:
+        yield Statement(*insert(dialect, self.quoted_table(dialect), to_rows(queue, as_in_sql(jobs, now)), {}))
         return [Staged(None, None)] * len(jobs)
+
+    def quoted_table(self, dialect: Dialect) -> str:
+        quote = "`" if dialect == "mysql" else '"'
+        return ".".join(f"{quote}{part}{quote}" for part in self.table.split("."))
 
     def missing_table(self, dialect: Dialect) -> ActaError:
         option = "" if self.table == USUAL_TABLE else f" --table {self.table}"
@@ -91,8 +100,12 @@ class Staging:
         return bool(re.search(rf"no such table: \S*{self.table}", str(error)))
 
 
-def _as_in_sql(index: int, job: dict[str, Any], now: datetime) -> dict[str, Any]:
+def as_in_sql(jobs: list[dict[str, Any]], now: datetime) -> list[dict[str, Any]]:
     """SQL and the outbox lack two conveniences of the HTTP API: `unique`, and times relative to now."""
+    return [_job_in_sql(index, job.copy(), now) for index, job in enumerate(jobs)]
+
+
+def _job_in_sql(index: int, job: dict[str, Any], now: datetime) -> dict[str, Any]:
     if "attachments" in job:
         raise ValueError(
             f"items[{index}] has attachments, which a transaction cannot add; use enqueue after the commit"

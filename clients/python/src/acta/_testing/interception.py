@@ -1,0 +1,116 @@
+"""Puts the kit between all clients of this process and their ledgers.
+
+It replaces a few methods when the first test server starts, so that clients pay nothing for it in production.
+"""
+
+from collections.abc import Generator, Iterable
+from functools import cache, partial
+from typing import Any, cast
+from weakref import WeakSet
+
+import httpx
+
+from .. import _http
+from .._connections import Connections
+from .._errors import ActaError
+from .._job import Staged
+from .._options import NewItem
+from .._producer import BaseQueue
+from .._transaction.connection import stage, stage_async
+from .._transaction.staging import Staging
+from .ledger import TestLedger, exclusive_ledger, inherit, ledger_at, running
+from .staging import TestStaging
+
+# Yields the options of each request to make, and is answered with its response.
+_Exchange = Generator[dict[str, Any], httpx.Response, httpx.Response]
+
+_request, _request_async = Connections.request, Connections.request_async
+
+# Those whose URL is not a test server's, but leads to one, as through a proxy.
+_indirect: WeakSet[Connections] = WeakSet()
+
+
+@cache
+def install() -> None:
+    inherit()
+    for kind, name, method in (
+        (Connections, "request", _intercept),
+        (Connections, "request_async", _intercept_async),
+        (BaseQueue, "_stage", _stage),
+        (BaseQueue, "_stage_async", _stage_async),
+    ):
+        setattr(kind, name, method)
+
+
+def _stage(queue: BaseQueue, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
+    send = partial(stage, connection, _staging_of(queue, connection), queue.name)
+    return queue._middleware.enqueue(queue.name, items, send)
+
+
+async def _stage_async(queue: BaseQueue, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
+    send = partial(stage_async, connection, _staging_of(queue, connection), queue.name)
+    return await queue._middleware.enqueue_async(queue.name, items, send)
+
+
+def _staging_of(queue: BaseQueue, connection: Any) -> Staging:
+    ledger = ledger_at(queue._http.endpoint.url) or exclusive_ledger()
+    return TestStaging(queue._staging, ledger, connection) if ledger else queue._staging
+
+
+def _intercept(connections: Connections, **options: Any) -> httpx.Response:
+    exchange = _exchange(connections, options)
+    options = next(exchange)
+    while True:
+        try:
+            options = exchange.send(_request(connections, **options))
+        except StopIteration as end:
+            return cast(httpx.Response, end.value)
+
+
+async def _intercept_async(connections: Connections, **options: Any) -> httpx.Response:
+    exchange = _exchange(connections, options)
+    options = next(exchange)
+    while True:
+        try:
+            options = exchange.send(await _request_async(connections, **options))
+        except StopIteration as end:
+            return cast(httpx.Response, end.value)
+
+
+def _exchange(connections: Connections, options: dict[str, Any]) -> _Exchange:
+    if any(connections is ledger.http.connections for ledger in running):
+        return (yield options)
+    if ledger := ledger_at(options["url"]):
+        return (yield from _with_test_ledger(ledger, options))
+    if not (ledger := exclusive_ledger()):
+        return (yield options)
+    if connections not in _indirect:
+        if options["method"] == "GET":
+            return (yield options)
+        # Only a throw-away ledger has a test clock. Reading it changes nothing.
+        endpoint = next(http.endpoint for http in list(_http.instances) if http.connections is connections)
+        reading = {"method": "POST", "url": f"{endpoint.url}/test/clock", "content": b"{}", "params": None}
+        answer = yield {**options, **reading, "source": None, "sink": None, "headers": {}}
+        if answer.is_server_error:
+            return answer
+        if not answer.is_success:
+            raise ActaError(
+                f"this client would write to the real ledger at {endpoint.host} during a test; "
+                "call acta_server.attach(client), or create the client without a URL so that it uses ACTA_URL"
+            )
+        _indirect.add(connections)
+    return (yield from _with_test_ledger(ledger, options))
+
+
+def _with_test_ledger(ledger: TestLedger, options: dict[str, Any]) -> _Exchange:
+    """The request finds every job that has committed before it."""
+    with ledger.locked() as journal:
+        ledger.deliver()
+        options = {**options, "url": journal.with_ledger_ids(options["url"].encode()).decode()}
+        if isinstance(options["content"], bytes):
+            options["content"] = journal.with_ledger_ids(options["content"])
+    response = yield options
+    if "json" in response.headers.get("content-type", ""):
+        with ledger.locked() as journal:
+            response._content = journal.with_stand_ins(response.content)
+    return response

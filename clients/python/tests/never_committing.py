@@ -1,0 +1,43 @@
+"""A Django project whose test never commits, on the database in SHOP. test_kit_transactions.py runs it."""
+
+import os
+from contextlib import suppress
+from urllib.parse import urlsplit
+
+import django
+from django.conf import settings
+from django.db import transaction
+from django.test import TestCase, override_settings
+
+import acta.django
+from acta.testing import Server
+
+shop = urlsplit(os.environ["SHOP"])
+database = {"ENGINE": "django.db.backends.sqlite3", "NAME": shop.path}
+if shop.scheme == "postgres":
+    database = {"NAME": shop.path[1:], "HOST": shop.hostname, "PORT": shop.port, "USER": shop.username}
+    database["ENGINE"] = "django.db.backends.postgresql"
+settings.configure(DATABASES={"default": database})
+django.setup()
+
+
+def configured(server, **options):
+    options["CLIENT"] = {"url": server.url}
+    backend = {"BACKEND": "acta.django.Backend", "QUEUES": ["default", "mail"], "OPTIONS": options}
+    return override_settings(TASKS={"default": backend})
+
+
+class Orders(TestCase):
+    def test_a_task_in_the_database_arrives_when_the_applications_block_ends(self):
+        with Server() as server, configured(server, DATABASE="default"):
+            from chores import tasks
+
+            with suppress(KeyError), transaction.atomic():
+                tasks.echo.enqueue("lost")
+                raise KeyError
+            with transaction.atomic():
+                result = tasks.echo.enqueue("kept")
+                server.assert_enqueued(count=0)
+            server.driver(acta.django.worker()).run_due()
+            result.refresh()
+            assert (tasks.calls, result.status) == (["kept"], "SUCCESSFUL")
