@@ -87,7 +87,8 @@ export class Client {
 
   constructor(options: ClientOptions = {}) {
     refuseUnknown(options, ["url", "token", "ca", "timeout", "outbox", "wake", "logger", "middleware"]);
-    const { url = process.env.ACTA_URL || "http://127.0.0.1:7878", token = process.env.ACTA_TOKEN ?? "" } = options;
+    if (process.env.ACTA_TEST_LEDGERS) joinTest();
+    const { url = defaultUrl(), token = process.env.ACTA_TOKEN ?? "" } = options;
     const { ca, timeout = "30s", outbox, wake = false, logger } = options;
     const pems = ca === undefined ? ca : [ca].flat().map((pem) => Buffer.from(pem));
     const guarded = guard(logger);
@@ -334,6 +335,17 @@ export class Client {
       options,
     );
   }
+}
+
+/** @internal */
+export function defaultUrl(): string {
+  return process.env.ACTA_URL || "http://127.0.0.1:7878";
+}
+
+/** A process that a test has started must stay away from real ledgers, like the test itself. No other loads the kit. */
+function joinTest(): void {
+  // eslint-disable-next-line @typescript-eslint/no-require-imports, import-x/no-restricted-paths -- only in a test
+  (require("./testing/interception.js") as { install(): void }).install();
 }
 
 function targetOf(definition: JobDefinition): Target {

@@ -17,8 +17,7 @@ import { Lines } from "./sharing/lines.js";
 import { limitMs } from "./time.js";
 import { activeTraceparent, traceHeaders } from "./tracing.js";
 import { adapt, type Database } from "./transaction/connection.js";
-import { stage } from "./transaction/outbox.js";
-import { enqueueOnPostgres } from "./transaction/postgres.js";
+import { writerOf } from "./transaction/writer.js";
 import type { Wire } from "./wire.js";
 
 type Options = Omit<EnqueueOptions, "connection"> & Partial<Omit<TransactionOptions, "idempotencyKey" | "attachments">>;
@@ -77,8 +76,9 @@ export class Producer {
         scope.signal.throwIfAborted();
         if (!database)
           return this.#lines.add(queue, items, options.idempotencyKey, scope, (...all) => this.#post(queue, ...all));
-        if (database.dialect !== "postgres") return stage(database, this.outbox, queue, items, Date.now());
-        return enqueueOnPostgres(database, { queue, items, outbox: this.outbox, wake }, scope.signal);
+        const enqueue = { queue, items, outbox: this.outbox, wake };
+        if (database.dialect !== "postgres") return writerOf(this.http).toOutbox(database, enqueue);
+        return writerOf(this.http).toPostgres(database, enqueue, scope.signal);
       });
     });
   }
@@ -90,7 +90,8 @@ export class Producer {
     options.signal?.throwIfAborted();
     return writeThroughAtOnce(this.hooks, batch, (items) => {
       adaptToTransaction(items, options);
-      const staged = items.length === 0 ? [] : stage(database, this.outbox, queue, items, Date.now());
+      const enqueue = { queue, items, outbox: this.outbox, wake: false };
+      const staged = items.length === 0 ? [] : writerOf(this.http).toOutbox(database, enqueue);
       return Array.isArray(staged) ? Promise.resolve(staged) : bounded(options, this.http.timeoutMs, () => staged);
     });
   }

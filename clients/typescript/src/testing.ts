@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
-import { Client } from "./client.js";
+import { Client, defaultUrl } from "./client.js";
 import type { JobDefinition } from "./definition.js";
 import { ActaError, refuseUnknown } from "./errors.js";
 import type { Job, JobRef } from "./job.js";
@@ -15,6 +15,8 @@ import type { Fixed } from "./schema.js";
 import { Clock } from "./testing/clock.js";
 import { Driver, type TestRun, type TestRunOptions, type Workers } from "./testing/driver.js";
 import { assertEnqueued, type Expected } from "./testing/enqueued.js";
+import { install } from "./testing/interception.js";
+import { ledgerAt, TestLedger } from "./testing/ledger.js";
 import { defaultBinary, serve, type ServerProcess } from "./testing/process.js";
 import { type Duration, milliseconds } from "./time.js";
 
@@ -24,8 +26,13 @@ export type { TestRun, TestRunOptions };
 export interface TestServerOptions extends CallOptions {
   /** By default `ACTA_ORCHESTRATOR`, that of the package `acta-orchestrator`, or `orchestrator` on the PATH. */
   binary?: string | undefined;
-  /** More arguments for `orchestrator serve`, such as `["--outbox", url]`. */
+  /** More arguments for `orchestrator serve`, such as `["--no-scheduler"]`. */
   args?: readonly string[] | undefined;
+  /**
+   * The URL of the application's database, or `sqlite:FILE`. The kit needs it if your `connection` is a query function,
+   * or belongs to another driver than pg, mysql2 and better-sqlite3. It connects with one of those three.
+   */
+  database?: string | undefined;
   /** A folder for the ledger, which is kept. By default it is a temporary one, which `stop` removes. */
   root?: string | undefined;
   /** By default a free one. */
@@ -74,26 +81,35 @@ const START_MS = 60_000;
  *
  * Only a new SQLite ledger has a clock that can move. With a `root` that holds a ledger, or with PostgreSQL in `args`,
  * the skips and `now` are refused.
+ *
+ * A job that is enqueued with a `connection` arrives here once its transaction has committed, which the kit asks the
+ * database on a connection of its own. Another ledger in that database gets nothing. An outbox gets rows that no relay
+ * delivers, and `stop` deletes them.
+ *
+ * Until `stop`, a new SQLite ledger takes the transactions of every client in this process and its children. Those
+ * clients also refuse to write to the server that `ACTA_URL` named at the start, or else to the default one.
  */
 export async function startServer(options: TestServerOptions = {}): Promise<TestServer> {
-  refuseUnknown(options, ["binary", "args", "root", "port", "middleware", ...CALL_OPTIONS]);
+  refuseUnknown(options, ["binary", "args", "database", "root", "port", "middleware", ...CALL_OPTIONS]);
   const { binary = defaultBinary(), args = [], port = 0 } = options;
   const root = options.root === undefined ? mkdtempSync(join(tmpdir(), "acta-")) : resolve(options.root);
   mkdirSync(root, { recursive: true });
 
   let child: ServerProcess | undefined;
+  let ledger: TestLedger | undefined;
   const stopping = new AbortController();
   const remove = () => {
     if (options.root === undefined) rmSync(root, { recursive: true, force: true, maxRetries: 5 });
   };
   const onExit = () => {
     child?.kill();
+    ledger?.removeFolder();
     remove();
   };
   const stop = async () => {
     process.off("exit", onExit);
     stopping.abort(new ActaError("the test server has been stopped"));
-    await child?.stop();
+    await Promise.all([ledger?.close(), child?.stop()]);
     remove();
   };
   process.on("exit", onExit);
@@ -111,8 +127,10 @@ export async function startServer(options: TestServerOptions = {}): Promise<Test
       if ("why" in started) throw new ActaError(`${binary} did not start: ${started.why}`);
       const refusal = "why" in first ? first.why : undefined;
       const { url } = started;
+      stopping.signal.throwIfAborted();
+      ledger = openLedger(url, refusal === undefined, options);
       const client = new Client({ url, token: "", middleware: options.middleware });
-      return { root, stop, url, ...connect(client, refusal, stopping.signal) };
+      return { root, stop, url, ...connect(client, ledger, refusal, stopping.signal) };
     });
   } catch (error) {
     await stop();
@@ -120,8 +138,23 @@ export async function startServer(options: TestServerOptions = {}): Promise<Test
   }
 }
 
+function openLedger(url: string, isThrowAway: boolean, { args = [], database }: TestServerOptions): TestLedger {
+  install();
+  const words = args.flatMap((argument) => (argument.startsWith("--") ? argument.split(/=(.*)/, 2) : [argument]));
+  const realUrl = isThrowAway && !ledgerAt(defaultUrl()) ? defaultUrl() : undefined;
+  return TestLedger.open(
+    { url, isExclusive: isThrowAway, realUrl },
+    {
+      ledgerDatabase: isThrowAway ? undefined : words.find((_, index) => words[index - 1] === "--database-url"),
+      applicationDatabase: database,
+      hasRelay: words.includes("--outbox"),
+    },
+  );
+}
+
 function connect(
   client: Client,
+  ledger: TestLedger,
   refusal: string | undefined,
   stopped: AbortSignal,
 ): Omit<TestServer, "root" | "stop" | "url"> {
@@ -129,7 +162,7 @@ function connect(
   const bench = { http, clock: new Clock(http, refusal), stopped };
   return {
     client,
-    assertEnqueued: (job, expected = {}) => assertEnqueued(http, job, expected),
+    assertEnqueued: (job, expected = {}) => assertEnqueued(http, ledger, job, expected),
     runDue: (workers, options = {}) => Driver.use(bench, workers, options, (driver) => driver.runDue()),
     skip: (duration, workers, options = {}) =>
       Driver.use(bench, workers, options, (driver) => driver.skip(milliseconds("the duration", duration))),

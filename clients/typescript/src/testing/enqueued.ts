@@ -10,6 +10,7 @@ import { clip, decode, encode, isRecord } from "../json.js";
 import { checkInteger, checkName } from "../names.js";
 import { Queue } from "../queue.js";
 import type { Wire } from "../wire.js";
+import type { TestLedger } from "./ledger.js";
 
 type Part<Value> = Value extends readonly unknown[] | Date
   ? Value
@@ -35,6 +36,7 @@ const MAX_PAYLOAD_BYTES = 200;
 /** @internal */
 export async function assertEnqueued(
   http: Http,
+  ledger: TestLedger,
   subject: JobDefinition | Queue | string,
   expected: Expected,
 ): Promise<Job[]> {
@@ -52,9 +54,8 @@ export async function assertEnqueued(
   const matches = jobs.filter((job) => contains(job, wanted));
   if (count === undefined ? matches.length > 0 : matches.length === count) return matches;
   const amount = `${count ?? "at least 1"} ${(count ?? 1) === 1 ? "job" : "jobs"}`;
-  throw new AssertionError({
-    message: `expected ${amount} like ${pattern}, but found ${matches.length}. ${list(jobs)}`,
-  });
+  const summary = `expected ${amount} like ${pattern}, but found ${matches.length}. ${list(jobs)}`;
+  throw new AssertionError({ message: [summary, ...ledger.describePending()].join("\n") });
 }
 
 function identify(subject: JobDefinition | Queue | string): { queue?: string; name?: string } {

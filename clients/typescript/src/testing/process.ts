@@ -1,10 +1,10 @@
 // Starts and kills `orchestrator serve`.
 
 import { spawn } from "node:child_process";
-import { createRequire } from "node:module";
-import { basename, join, resolve } from "node:path";
+import { basename, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { ActaError } from "../errors.js";
+import { load, MissingPackage } from "./packages.js";
 
 const KEPT_LOG_CHARACTERS = 4000;
 
@@ -14,19 +14,10 @@ export function defaultBinary(): string {
 
 /** The binary itself, not its launcher, which could not pass on the signal that `stop` sends. */
 function packagedBinary(): string | undefined {
-  // Resolved at run time, so that a bundler does not look for a package that is optional.
-  const load = createRequire(join(process.cwd(), "package.json"));
-  let launcher: string;
   try {
-    // A bundle that is an ES module has no `__dirname`.
-    const paths = typeof __dirname === "string" ? [process.cwd(), __dirname] : [process.cwd()];
-    launcher = load.resolve("acta-orchestrator", { paths });
-  } catch {
-    return undefined;
-  }
-  try {
-    return (load(launcher) as { binaryPath(): string }).binaryPath();
+    return (load("acta-orchestrator") as { binaryPath(): string }).binaryPath();
   } catch (error) {
+    if (error instanceof MissingPackage) return undefined;
     throw new ActaError((error as Error).message);
   }
 }

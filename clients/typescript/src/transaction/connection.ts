@@ -41,6 +41,8 @@ export interface Database extends QueryFunction {
   maybeSynchronous: boolean;
   /** Set if the object stands for one database for as long as it lives. */
   identity?: object;
+  /** The driver's own connection, if there is one. The test kit reads the database's address from it. */
+  driver?: unknown;
 }
 
 const DRIZZLE_KIND = Symbol.for("drizzle:entityKind");
@@ -67,7 +69,7 @@ export function adapt(connection: Connection): Database {
     const query = (sql: string, parameters: (string | null)[]) => (connection as QueryFunction).query(sql, parameters);
     if ("totalCount" in given && "idleCount" in given) return POOL;
     if (typeof given.escapeIdentifier === "function")
-      return { dialect: "postgres", query, maybeSynchronous: false, identity: given };
+      return { dialect: "postgres", query, maybeSynchronous: false, identity: given, driver: given };
     if ("dialect" in given) {
       refuseUnknown(given, ["dialect", "query"], "connection");
       const named = checkChoice("connection.dialect", given.dialect, ["postgres", "mysql", "sqlite"]);
@@ -94,6 +96,7 @@ function adaptDrizzle(given: Record<string, unknown>, dialect: Dialect): Databas
   return {
     dialect,
     maybeSynchronous: dialect === "sqlite" && given.resultKind !== "async",
+    driver: (given.session as { client?: unknown } | undefined)?.client,
     query(sql, params) {
       // All that Drizzle asks of a statement. Its own `sql` tag would have to be loaded from the application's copy.
       const statement = { getSQL: () => statement, toQuery: () => ({ sql, params }) };

@@ -37,13 +37,14 @@ export function missingOutbox(dialect: Dialect, table: string | undefined, cause
   return new ActaError(message, cause === undefined ? {} : { cause });
 }
 
-/** Returns a promise only if the driver does. */
+/** Returns a promise only if the driver does. `constants` has further columns, with the SQL of their value in every row. */
 export function stage(
   database: Database,
   table: string | undefined,
   queue: string,
   items: CheckedItem[],
   nowMs: number,
+  constants: Record<string, string> = {},
 ): Staged[] | Promise<Staged[]> {
   const { dialect } = database;
   const rows = items.map((item) => toRow(dialect, queue, item, nowMs));
@@ -55,10 +56,10 @@ export function stage(
     );
     throw missing ? missingOutbox(dialect, table, error) : error;
   };
-  const [source, parameters] = select(dialect, rows);
+  const [source, parameters] = select(dialect, rows, Object.values(constants));
   try {
     const result = database.query(
-      `INSERT INTO ${quoteTable(dialect, table)} (${COLUMNS.join(", ")}) ${source}`,
+      `INSERT INTO ${quoteTable(dialect, table)} (${[...COLUMNS, ...Object.keys(constants)].join(", ")}) ${source}`,
       parameters,
     );
     return isThenable(result) ? Promise.resolve(result).then(staged, explain) : staged();
@@ -83,18 +84,22 @@ function toRow(dialect: Dialect, queue: string, { payload, fields }: CheckedItem
 }
 
 /** PostgreSQL and SQLite limit the number of parameters, so they get all rows as one. */
-function select(dialect: Dialect, rows: Row[]): [string, Row] {
+function select(dialect: Dialect, rows: Row[], constants: string[]): [string, Row] {
+  const cells = (cell: (index: number) => string) =>
+    [...COLUMNS.map((_, index) => cell(index)), ...constants].join(", ");
   switch (dialect) {
     case "postgres": {
-      const values = COLUMNS.map((_, index) => `item ->> ${index}`).join(", ");
+      const values = cells((index) => `item ->> ${index}`);
       const source = "json_array_elements($1::text::json) WITH ORDINALITY AS items (item, nth)";
       return [`SELECT ${values} FROM ${source} ORDER BY nth`, [JSON.stringify(rows)]];
     }
     case "sqlite": {
-      const values = COLUMNS.map((_, index) => `json_extract(value, '$[${index}]')`).join(", ");
+      const values = cells((index) => `json_extract(value, '$[${index}]')`);
       return [`SELECT ${values} FROM json_each(?) ORDER BY key`, [JSON.stringify(rows)]];
     }
-    case "mysql":
-      return [`VALUES ${rows.map(() => "(?, ?, ?, ?, ?, ?)").join(", ")}`, rows.flat()];
+    case "mysql": {
+      const values = `(${cells(() => "?")})`;
+      return [`VALUES ${rows.map(() => values).join(", ")}`, rows.flat()];
+    }
   }
 }

@@ -8,7 +8,9 @@ import { messageOf } from "../thrown.js";
 import { type Database, findCause } from "./connection.js";
 import { missingOutbox, quoteTable, stage } from "./outbox.js";
 
-interface Enqueue {
+export type Query = (sql: string, parameters: string[]) => Promise<Partial<Record<string, string>>[]>;
+
+export interface Enqueue {
   queue: string;
   items: CheckedItem[];
   /** A table that takes the jobs even if there is a ledger. */
@@ -42,22 +44,13 @@ export async function enqueueOnPostgres(
 ): Promise<(Added | Staged)[]> {
   const { queue, items, outbox, wake } = enqueue;
   const { identity } = database;
-  const query = async (sql: string, parameters: string[]) => {
-    const rows = rowsOf(await database.query(sql, parameters));
-    // After a timeout the caller may have ended the transaction, and the next statement would run outside it.
-    signal.throwIfAborted();
-    return rows;
-  };
+  const query = queryOn(database, signal);
 
   let nowMs;
   if (outbox || !identity || !withLedger.has(identity) || items.some(hasRelativeTime)) {
-    const [found] = await query(PROBE, [quoteTable("postgres", outbox)]);
-    if (!found?.now) throw unreadable();
-    nowMs = Number(found.now);
-    if (outbox || found.ledger !== "true") {
-      if (found.outbox !== "true") throw missingOutbox("postgres", outbox);
-      return stage(database, outbox, queue, items, nowMs);
-    }
+    const found = await probe(query, outbox);
+    nowMs = found.nowMs;
+    if (found.usesOutbox) return stage(database, outbox, queue, items, nowMs);
     if (identity) withLedger.add(identity);
   }
 
@@ -75,6 +68,24 @@ export async function enqueueOnPostgres(
     const replaced = !created && items[index]?.fields.onDuplicate === "replace";
     return { id: String(row.id), created, payloadDiffers: row.differs === "true", replaced };
   });
+}
+
+export function queryOn(database: Database, signal: Signal): Query {
+  return async (sql, parameters) => {
+    const rows = rowsOf(await database.query(sql, parameters));
+    // After a timeout the caller may have ended the transaction, and the next statement would run outside it.
+    signal.throwIfAborted();
+    return rows;
+  };
+}
+
+/** Finds out where the jobs go, and the database's time. */
+export async function probe(query: Query, outbox: string | undefined): Promise<{ usesOutbox: boolean; nowMs: number }> {
+  const [found] = await query(PROBE, [quoteTable("postgres", outbox)]);
+  if (!found?.now) throw unreadable();
+  const usesOutbox = outbox !== undefined || found.ledger !== "true";
+  if (usesOutbox && found.outbox !== "true") throw missingOutbox("postgres", outbox);
+  return { usesOutbox, nowMs: Number(found.now) };
 }
 
 function rowsOf(result: unknown): Partial<Record<string, string>>[] {

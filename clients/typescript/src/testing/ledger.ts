@@ -1,0 +1,165 @@
+// A test's ledger, as each process of the test sees it. It takes the jobs whose transactions have committed.
+
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { shared } from "../copies.js";
+import { ActaError, ApiError } from "../errors.js";
+import { Http } from "../http.js";
+import { clearInterval, performance, setInterval } from "../timers.js";
+import { Transport } from "../transport.js";
+import type { Wire } from "../wire.js";
+import { Commits, removeHeldRows } from "./commits.js";
+import { type Entry, Journal } from "./journal.js";
+
+/** What `ACTA_TEST_LEDGERS` tells child processes, in either language, about each running test server. */
+interface Listed {
+  url: string;
+  folder: string;
+  /** Whether it also takes the transactions of clients that are not its own. */
+  isExclusive: boolean;
+  /** The developer's own server, to which no client may write meanwhile. */
+  realUrl?: string | undefined;
+}
+
+/** They are kept in a file, because a URL may have a password. */
+export interface Settings {
+  /** The PostgreSQL database that holds this ledger. */
+  ledgerDatabase?: string | undefined;
+  /** The option `database` of `startServer`. */
+  applicationDatabase?: string | undefined;
+  /** Whether the test has given the server an outbox to relay. */
+  hasRelay?: boolean | undefined;
+}
+
+const POLL_MS = 50;
+const TIMEOUT_MS = 130_000;
+const SILENT = { warn: () => undefined };
+
+export class TestLedger {
+  readonly transport: Transport;
+  readonly http: Http;
+  readonly journal: Journal;
+  readonly commits = new Commits();
+  /** `Date` may be faked. */
+  readonly startedAtMs = Math.floor(performance.timeOrigin + performance.now());
+  /** Whether rows have gone to an outbox that the kit cannot read. */
+  hasUnreadRows = false;
+  #turn: Promise<unknown> = Promise.resolve();
+  #poller: NodeJS.Timeout | undefined;
+
+  constructor(readonly listed: Listed) {
+    this.transport = new Transport(listed.url, "", undefined, SILENT);
+    this.http = new Http(this.transport, TIMEOUT_MS, SILENT);
+    this.journal = new Journal(join(listed.folder, "transactions"));
+  }
+
+  /** In the process that owns the server. A timer delivers for those who are waiting on the server. */
+  static open(listed: Omit<Listed, "folder">, settings: Settings): TestLedger {
+    const ledger = new TestLedger({ ...listed, folder: mkdtempSync(join(tmpdir(), "acta-test-")) });
+    writeFileSync(join(ledger.listed.folder, "settings"), JSON.stringify(settings));
+    let isPolling = false;
+    const poll = async () => {
+      isPolling = true;
+      // The test's next request meets the same error.
+      const delivered = await ledger.deliver({ keepsRefused: true }).catch(() => []);
+      if (settings.hasRelay) await removeHeldRows(delivered);
+      isPolling = false;
+    };
+    ledger.#poller = setInterval(() => void (isPolling || poll()), POLL_MS).unref();
+    running.push(ledger);
+    publish();
+    return ledger;
+  }
+
+  get settings(): Settings {
+    return JSON.parse(readFileSync(join(this.listed.folder, "settings"), "utf8")) as Settings;
+  }
+
+  get hasPending(): boolean {
+    this.journal.refresh();
+    return this.journal.pending.size > 0;
+  }
+
+  async close(): Promise<void> {
+    clearInterval(this.#poller);
+    if (running.includes(this)) running.splice(running.indexOf(this), 1);
+    publish();
+    await this.#turn;
+    this.journal.refresh();
+    await removeHeldRows(this.journal.entries.splice(0));
+    this.http.closeIdle();
+    this.removeFolder();
+  }
+
+  removeFolder(): void {
+    rmSync(this.listed.folder, { recursive: true, force: true, maxRetries: 5 });
+  }
+
+  /** Adds the jobs that have committed, in the order of their enqueues. */
+  deliver({ keepsRefused = false } = {}): Promise<Entry[]> {
+    const delivery = this.#turn.then(async () => {
+      if (!this.hasPending) return [];
+      const entries = [...this.journal.pending.values()];
+      const fates = await this.commits.fates(entries);
+      for (const entry of entries) {
+        if (fates.get(entry.name) === "aborted") this.journal.end(entry, []);
+        if (fates.get(entry.name) === "committed") await this.#add(entry, keepsRefused);
+      }
+      return entries.filter(({ name }) => fates.get(name) === "committed");
+    });
+    this.#turn = delivery.catch(() => undefined);
+    return delivery;
+  }
+
+  /** Resolves when no delivery is under way, so that the journal has the ids of all that has arrived. */
+  async settled(): Promise<void> {
+    await this.#turn;
+    this.journal.refresh();
+  }
+
+  describePending(): string[] {
+    const lines = [...this.journal.pending.values()].map(({ name, queue }) => {
+      const reason = this.commits.obstacles.get(name) ?? "its transaction has not committed";
+      return `An enqueue in ${queue} has not arrived: ${reason}.`;
+    });
+    if (this.hasUnreadRows) lines.push("Jobs from a query function arrive only with startServer({ database: url }).");
+    return [...new Set(lines)];
+  }
+
+  async #add(entry: Entry, keepsRefused: boolean): Promise<void> {
+    const body = this.journal.withLedgerIds(`{"items":${entry.items}}`);
+    // With the key, two processes may deliver the same entry.
+    const headers = { "idempotency-key": entry.name };
+    try {
+      const request = { method: "POST", path: `/queues/${entry.queue}/items`, body, headers } as const;
+      const { items } = await this.http.call<Wire<"AddedItems">>({ ...request, retry: () => false }, {});
+      const ids = items.map(({ id }) => id);
+      this.journal.end(entry, ids);
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      if (!keepsRefused) this.journal.end(entry, []);
+      const message = `the test's ledger refused what a transaction added to ${entry.queue}: ${error.message}`;
+      throw new ActaError(message, { cause: error });
+    }
+  }
+}
+
+/** It begins with the test servers of the parent process. */
+export const running = shared("testLedgers", () =>
+  (JSON.parse(process.env.ACTA_TEST_LEDGERS || "[]") as Listed[]).map((listed) => new TestLedger(listed)),
+);
+
+export function isSameServer(one: string, other: string): boolean {
+  const spell = (url: string) => url.replace(/\/\/(localhost|\[::1\])(?=[:/]|$)/, "//127.0.0.1").replace(/\/+$/, "");
+  return spell(one) === spell(other);
+}
+
+export function ledgerAt(url: string): TestLedger | undefined {
+  return running.find(({ listed }) => isSameServer(listed.url, url));
+}
+
+function publish(): void {
+  if (running.length > 0) process.env.ACTA_TEST_LEDGERS = JSON.stringify(running.map(({ listed }) => listed));
+  else delete process.env.ACTA_TEST_LEDGERS;
+}

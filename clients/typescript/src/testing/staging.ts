@@ -1,0 +1,149 @@
+// What an enqueue with a connection does during a test: it records the jobs, and how to learn whether they commit.
+// A real ledger gets nothing, and an outbox gets rows that no relay delivers.
+
+import { randomBytes } from "node:crypto";
+import type { Added, Staged } from "../enqueued.js";
+import { ActaError } from "../errors.js";
+import { formatItems } from "../items.js";
+import { messageOf } from "../thrown.js";
+import { type Database, findCause } from "../transaction/connection.js";
+import { quoteTable, stage } from "../transaction/outbox.js";
+import { type Enqueue, enqueueOnPostgres, probe, type Query, queryOn } from "../transaction/postgres.js";
+import type { Writer } from "../transaction/writer.js";
+import { asSqlite, dialectOf, query, urlOf } from "./databases.js";
+import type { Entry } from "./journal.js";
+import type { TestLedger } from "./ledger.js";
+import { MissingPackage } from "./packages.js";
+import { predict } from "./results.js";
+
+// The message gives the innermost savepoint an id without writing to any table. PostgreSQL has no function that returns
+// this id, but it is the youngest that the session has locked. The locks have only its lower 32 bits.
+const TRANSACTION = `
+  WITH assigned AS MATERIALIZED (
+    SELECT pg_logical_emit_message(true, 'acta-test', ''), pg_current_xact_id()::text::bigint AS top)
+  SELECT (SELECT max(top + ((transactionid::text::bigint - top) & 4294967295))
+          FROM pg_catalog.pg_locks WHERE pid = pg_backend_pid() AND locktype = 'transactionid')::text AS id
+  FROM assigned`;
+const IDENTITY = "SELECT concat(current_database(), ' ', extract(epoch FROM pg_postmaster_start_time())) AS identity";
+const QUALIFIED = "SELECT (pg_identify_object('pg_class'::regclass, to_regclass($1::text), 0)).identity AS name";
+// A relay leaves a deferred row alone until its time, which here is in the year 9999.
+const HELD = { status: "1", until_ms: "253402300799000" };
+// PostgreSQL's, MySQL's and MariaDB's.
+const CHECK_VIOLATIONS: unknown[] = ["23514", 3819, 4025];
+const FIX = "pass its URL as startServer({ database: url })";
+
+export function writerFor(ledger: TestLedger): Writer {
+  return {
+    async toPostgres(database, enqueue, signal) {
+      const run = queryOn(database, signal);
+      if (await isTheTestsDatabase(ledger, run)) return enqueueOnPostgres(database, enqueue, signal);
+      const { usesOutbox, nowMs } = await probe(run, enqueue.outbox);
+      if (!usesOutbox) return divert(ledger, database, enqueue, run);
+      return hold(ledger, database, enqueue, nowMs, async (table) => ({
+        table: (await run(QUALIFIED, [table]))[0]?.name ?? table,
+        transaction: await transactionOf(run),
+      }));
+    },
+    toOutbox: (database, enqueue) =>
+      hold(ledger, database, enqueue, Date.now(), async (table) => ({ table: await qualify(database, table) })),
+  };
+}
+
+async function isTheTestsDatabase(ledger: TestLedger, run: Query): Promise<boolean> {
+  const url = ledger.settings.ledgerDatabase;
+  if (!url) return false;
+  const identity = (await run(IDENTITY, []))[0]?.identity;
+  try {
+    return (await query(url, IDENTITY))[0] === identity;
+  } catch (error) {
+    if (!(error instanceof MissingPackage)) throw error;
+    // The kit cannot use the application's driver, so it has only the name to compare.
+    return identity?.startsWith(`${decodeURIComponent(new URL(url).pathname.slice(1))} `) ?? false;
+  }
+}
+
+/** For a database that holds a real ledger. */
+async function divert(ledger: TestLedger, database: Database, enqueue: Enqueue, run: Query): Promise<Added[]> {
+  const url = locate(ledger, database);
+  const refuse = (why: string) =>
+    new ActaError(`the test kit cannot connect to this database to see whether the transaction commits; ${why}`);
+  if (!url) throw refuse(FIX);
+  await query(url, "SELECT 1").catch((error: unknown) => {
+    throw refuse(error instanceof MissingPackage ? error.message : `${FIX} (${messageOf(error)})`);
+  });
+  const results = await predict(ledger, enqueue.queue, enqueue.items);
+  const ids = results.map(({ id }) => id);
+  ledger.journal.add({ ...newEntry(enqueue, url), transaction: await transactionOf(run), ids });
+  return results;
+}
+
+/** The session may have chosen another MySQL database than the one that it connected to. */
+async function qualify(database: Database, table: string): Promise<string> {
+  if (database.dialect !== "mysql" || !urlOf(database) || table.includes(".")) return table;
+  const [[row]] = (await database.query("SELECT DATABASE() AS name", [])) as [[{ name: string }]];
+  return `\`${row.name}\`.${table}`;
+}
+
+/** For an outbox. It returns a promise only if the driver does, and then `describe` completes the entry. */
+function hold(
+  ledger: TestLedger,
+  database: Database,
+  enqueue: Enqueue,
+  nowMs: number,
+  describe: (table: string) => Promise<Partial<Entry>>,
+): Staged[] | Promise<Staged[]> {
+  const [url, sqlite] = [locate(ledger, database), asSqlite(database)];
+  if (!url && !sqlite) return stageUnread(ledger, database, enqueue, nowMs);
+  const entry = { ...newEntry(enqueue, url), table: quoteTable(database.dialect, enqueue.outbox) };
+  const record = (results: Staged[], details: Partial<Entry> = {}) => {
+    if (!url && sqlite) ledger.commits.watch(entry.name, sqlite);
+    ledger.journal.add({ ...entry, ...details });
+    return results;
+  };
+  // With a lane or a key, a held row would keep the developer's own rows waiting.
+  const items = enqueue.items.map((item) => ({ ...item, fields: { ...item.fields, lane: null, dedupKey: null } }));
+  const staged = stage(database, enqueue.outbox, enqueue.queue, items, nowMs, { message: `'${entry.name}'`, ...HELD });
+  return Array.isArray(staged)
+    ? record(staged)
+    : staged.then(async (done) => record(done, await describe(entry.table)));
+}
+
+/**
+ * Tests of releases 0.3 and 0.4 relay the rows of a query function themselves, so those are ordinary rows. The statement
+ * fails if the outbox is the developer's: a relay holds it, or has delivered from it before the test.
+ */
+function stageUnread(ledger: TestLedger, database: Database, enqueue: Enqueue, nowMs: number) {
+  const { outbox, queue, items } = enqueue;
+  if (ledger.settings.hasRelay) return stage(database, outbox, queue, items, nowMs);
+  const source = quoteTable(database.dialect, outbox).replace(/.$/, "_source$&");
+  const isServed = `relay IS NOT NULL OR since_ms < ${ledger.startedAtMs}`;
+  const status = `(SELECT CASE WHEN ${isServed} THEN -1 ELSE 0 END FROM ${source})`;
+  const explain = (error: unknown): never => {
+    // SQLite's drivers have no code in common.
+    const isRefused = ({ code, errno, message }: Record<string, unknown>) =>
+      CHECK_VIOLATIONS.includes(errno ?? code) || /CHECK constraint failed/.test(String(message));
+    if (!findCause(error, isRefused)) throw error;
+    throw new ActaError(`a real relay would deliver this test's jobs from this database; ${FIX}`, { cause: error });
+  };
+  ledger.hasUnreadRows = true;
+  try {
+    const staged = stage(database, outbox, queue, items, nowMs, { status });
+    return Array.isArray(staged) ? staged : staged.catch(explain);
+  } catch (error) {
+    return explain(error);
+  }
+}
+
+function locate(ledger: TestLedger, database: Database): string | undefined {
+  const given = ledger.settings.applicationDatabase;
+  return given && dialectOf(given) === database.dialect ? given : urlOf(database);
+}
+
+function newEntry({ queue, items }: Enqueue, url: string | undefined): Entry {
+  const name = `test-${randomBytes(16).toString("hex")}`;
+  return { name, queue, items: formatItems(items), database: url ?? null, transaction: null, table: null, ids: [] };
+}
+
+async function transactionOf(run: Query): Promise<string | null> {
+  return (await run(TRANSACTION, []))[0]?.id ?? null;
+}
