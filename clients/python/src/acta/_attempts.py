@@ -9,6 +9,7 @@ import httpx
 
 from ._clock import monotonic
 from ._connections import UntrustedServer
+from ._delays import LocalTimeout, is_unsent
 from ._endpoint import Endpoint
 from ._errors import ActaError, ApiError, BadAttachment, CallTimedOut, LeaseLost, QueueFull, Unavailable, unknown_part
 from ._json import encode
@@ -105,8 +106,8 @@ class Attempts:
             self._endpoint.has_answered = True
             return outcome
         error = _error_of(outcome, self._endpoint.host)
-        is_unsent = isinstance(outcome, httpx.ConnectError | httpx.ConnectTimeout)
-        if not (is_unsent or (isinstance(error, ApiError) and 400 <= error.status < 500)):
+        is_refused = isinstance(error, ApiError) and 400 <= error.status < 500
+        if not (is_refused or (isinstance(outcome, httpx.TransportError) and is_unsent(outcome))):
             self._request.is_in_doubt = True
         if self._request.source and isinstance(error, ApiError) and error.field == "attachments":
             # The server noticed late that an earlier attempt was cut, and removed the upload that both share.
@@ -160,6 +161,8 @@ def _error_of(outcome: httpx.Response | httpx.TransportError, host: str) -> Exce
         return ValueError(f"invalid request: {outcome}")
     if isinstance(outcome, UntrustedServer):
         return ActaError(f"{host} is not trusted ({outcome}); set SSL_CERT_FILE to its CA")
+    if isinstance(outcome, LocalTimeout):
+        return Unavailable(str(outcome))
     if isinstance(outcome, httpx.TransportError):
         return Unavailable(f"no response from `orchestrator serve` at {host}: {outcome!r}")
     if (status := outcome.status_code) == 407:

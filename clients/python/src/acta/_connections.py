@@ -8,14 +8,16 @@ import os
 import socket
 import ssl
 import threading
-from collections.abc import Callable
-from contextlib import nullcontext, suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, nullcontext, suppress
 from typing import Any
 from weakref import WeakSet
 
 import httpx
 
+from ._async_transport import AsyncTransport
 from ._clock import monotonic
+from ._delays import Delays, LoopWatch, local_work
 from ._endpoint import Endpoint
 from ._process import PerProcess, at_fork
 from ._transfers import exchange, exchange_async
@@ -28,6 +30,9 @@ _LIMITS = httpx.Limits(max_connections=None, keepalive_expiry=5.0)
 # A burst of coroutines waits its turn rather than using up the process's file descriptors.
 # Requests that the server holds back would keep the others waiting, so they have a limit of their own.
 _ASYNC_REQUESTS = 20
+# A request that takes this many seconds, as when it waits for a lock, passes its turn on. Only so many may do that.
+_SLOW_REQUEST = 0.5
+_MAX_SLOW_REQUESTS = 100
 
 _sockets: WeakSet[socket.socket] = WeakSet()
 _request = threading.local()
@@ -57,16 +62,19 @@ class Connections:
 
     async def request_async(self, deadline: float, is_held: bool, **options: Any) -> httpx.Response:
         async def send() -> httpx.Response:
-            async with nullcontext() if is_held else pool.turns:
+            async with nullcontext() if is_held else pool.turn():
                 return await exchange_async(pool.client, **options)
 
         pool = self._pool_of_loop()
-        try:
-            return await asyncio.wait_for(send(), None if deadline == FOREVER else deadline - monotonic())
-        except asyncio.TimeoutError:
-            raise httpx.ReadTimeout("timed out") from None
-        except BaseException as error:
-            raise _without_frames(error) from None
+        with Delays(pool.watch) as delays:
+            try:
+                return await asyncio.wait_for(send(), None if deadline == FOREVER else deadline - monotonic())
+            except asyncio.TimeoutError:
+                raise delays.explain(httpx.ReadTimeout("timed out")) from None
+            except httpx.TimeoutException as error:
+                raise _without_frames(delays.explain(error)) from None
+            except BaseException as error:
+                raise _without_frames(error) from None
 
     def close(self) -> None:
         self._clients.get().close()
@@ -82,7 +90,7 @@ class Connections:
             for other in list(pools):
                 if other.is_closed():
                     pools.pop(other, None)
-            pools[loop] = _LoopPool(self._create(httpx.AsyncClient, httpx.AsyncHTTPTransport))
+            pools[loop] = _LoopPool(self._create(httpx.AsyncClient, AsyncTransport))
         return pools[loop]
 
 
@@ -93,7 +101,29 @@ class UntrustedServer(httpx.ConnectError):
 class _LoopPool:
     def __init__(self, client: httpx.AsyncClient) -> None:
         self.client = client
-        self.turns = asyncio.Semaphore(_ASYNC_REQUESTS)
+        self.watch = LoopWatch()
+        self._turns = asyncio.Semaphore(_ASYNC_REQUESTS)
+        self._slow_requests: set[object] = set()
+
+    @asynccontextmanager
+    async def turn(self) -> AsyncIterator[None]:
+        with local_work("waiting for its other requests to end", is_unsent=True):
+            await self._turns.acquire()
+        request = object()
+        timer = asyncio.get_running_loop().call_later(_SLOW_REQUEST, self._pass_turn, request)
+        try:
+            yield
+        finally:
+            timer.cancel()
+            if request in self._slow_requests:
+                self._slow_requests.remove(request)
+            else:
+                self._turns.release()
+
+    def _pass_turn(self, request: object) -> None:
+        if len(self._slow_requests) < _MAX_SLOW_REQUESTS:
+            self._slow_requests.add(request)
+            self._turns.release()
 
 
 def _without_frames(error: BaseException) -> BaseException:

@@ -16,6 +16,7 @@ from ._loops import loops
 from ._process import PerProcess
 from ._request import LONG_PATIENCE, Listing, Local, Operation, Pause, Request
 from ._sharing.lines import Sharing
+from ._threads import file_threads
 from ._transfers import is_file
 from ._trust import Verify
 
@@ -82,7 +83,7 @@ class Http:
                         self._holding.add(operation)
                     reply = operation in self._holding
                 elif isinstance(step, Local):
-                    reply = await asyncio.to_thread(step.work)
+                    reply = await file_threads.run(step.work)
                 else:
                     reply = _reply(step, await self._perform_async(self._attempts(step)))
         finally:

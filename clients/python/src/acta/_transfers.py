@@ -1,13 +1,15 @@
 """One HTTP exchange, whose request or response may be a file. A coroutine touches files only on a thread."""
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import closing
+from functools import partial
 from typing import Any
 
 import httpx
 
+from ._delays import local_work
 from ._request import Download, Upload
+from ._threads import file_threads
 
 
 def exchange(client: httpx.Client, source: Upload | None, sink: Download | None, **options: Any) -> httpx.Response:
@@ -39,7 +41,8 @@ async def exchange_async(
         if is_file(response):
             sink.begin()
             async for chunk in response.aiter_bytes():
-                await asyncio.to_thread(sink.write, chunk)
+                with local_work("writing the file", is_unsent=False):
+                    await file_threads.run(partial(sink.write, chunk))
             sink.end()
         else:
             await response.aread()
@@ -54,5 +57,9 @@ def is_file(response: httpx.Response) -> bool:
 
 async def _chunks_async(source: Upload) -> AsyncIterator[bytes]:
     chunks = source.chunks()
-    while chunk := await asyncio.to_thread(next, chunks, b""):
+    while True:
+        with local_work(f"reading {source.name}", is_unsent=False):
+            chunk = await file_threads.run(partial(next, chunks, b""))
+        if not chunk:
+            return
         yield chunk

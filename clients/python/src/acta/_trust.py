@@ -2,6 +2,7 @@
 
 import os
 import ssl
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -49,12 +50,13 @@ class ReloadingContext(ssl.SSLContext):
         self._loaded = self._read(), between_forks(self._load)
 
     def wrap_socket(self, *args: Any, **options: Any) -> ssl.SSLSocket:
-        return between_forks(self._current().wrap_socket, *args, **options)
+        return between_forks(self.current().wrap_socket, *args, **options)
 
     def wrap_bio(self, *args: Any, **options: Any) -> ssl.SSLObject:
-        return between_forks(self._current().wrap_bio, *args, **options)
+        return self.current().wrap_bio(*args, **options)
 
-    def _current(self) -> ssl.SSLContext:
+    def current(self) -> ssl.SSLContext:
+        """The context for a new connection. This reads files."""
         try:
             if (contents := self._read()) != self._loaded[0]:
                 self._loaded = contents, between_forks(self._load)
@@ -82,6 +84,8 @@ class ReloadingContext(ssl.SSLContext):
         # As in curl, any certificate may end a chain, and a CA from `openssl req -x509` needs no key usage.
         context.verify_flags = context.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
         context.sslsocket_class, context.sslobject_class = Socket, Buffered
+        # Not by a subclass, whose `wrap_bio` AnyIO would call in the application's thread pool.
+        vars(context)["wrap_bio"] = partial(between_forks, context.wrap_bio)
         return context
 
 
