@@ -142,3 +142,51 @@ def test_a_slow_request_does_not_hold_up_later_calls(proxy, proxied):
             pool.submit(proxied.enqueue).result(TIMEOUT)
         finally:
             release.set()
+
+
+def test_the_first_failed_try_of_a_shared_request_is_logged(own_server, proxy, burst, caplog):
+    async def cancel_once_logged(calls):
+        await asyncio.to_thread(eventually, lambda: "retrying" in caplog.text)
+        for call in calls:
+            call.cancel()
+
+    own_server.close()
+    proxy.url = own_server.url
+    burst(range(3), meanwhile=lambda tasks: tasks.append(asyncio.create_task(cancel_once_logged(list(tasks)))))
+    assert caplog.records[0].threadName == "acta-enqueue"
+
+
+def test_a_job_that_breaks_the_server_fails_only_its_caller(plain, proxy, burst):
+    def fail_inside(exchange):
+        if exchange.response.status_code == 400:
+            exchange.response.status_code = 500
+
+    proxy.drops = fail_inside
+    assert kinds(burst([-1, 1, 2], lambda queue, n: queue.enqueue(n, max_attempts=n))) == ["ApiError", "Added", "Added"]
+    assert stored(plain) == [1, 2]
+
+
+def test_an_oversized_job_fails_only_its_caller(plain, burst, shared):
+    assert kinds(burst([0, "x" * 20_000_000, 2])) == ["Added", "ApiError", "Added"]
+    assert (stored(plain), shared) == ([0, 2], [2])
+
+
+def test_a_repeat_that_meets_the_locks_of_its_first_try_gets_the_ids(client, plain, proxy, burst):
+    def lose_then_refuse(exchange):
+        if exchange.operation == SHARED and len(proxy.seen(SHARED)) == 2:
+            exchange.response.status_code = 409
+
+    proxy.drop, proxy.drops = {SHARED}, lose_then_refuse
+    assert [client.job(added.id).payload for added in burst(range(3))] == stored(plain) == [0, 1, 2]
+
+
+def test_a_try_that_arrives_after_its_request_was_split_adds_nothing(server, plain, proxy, burst, configure):
+    bodies = []
+    proxy.on_sent = lambda piece, _: bodies.append(piece) or piece
+    configure({"maxBacklog": 3})
+    proxy.drop = {SHARED}
+    assert kinds(burst(range(3))) == ["Added"] * 3
+    configure({})
+    headers = {"Idempotency-Key": proxy.seen(SHARED)[0].key, "Content-Type": "application/json"}
+    late = httpx.post(f"{server.url}/queues/{plain.name}/{SHARED}", content=bodies[0], headers=headers)
+    assert (late.status_code, stored(plain)) == (409, [0, 1, 2])

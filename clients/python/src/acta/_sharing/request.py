@@ -17,6 +17,7 @@ from .._contact import expecting_answer
 from .._errors import ActaError, ApiError, Unavailable
 from .._job import Added, parse_added
 from .._json import encode
+from .._logger import logger
 from .._request import Request
 from .._tracing import Untraced, trace_headers
 
@@ -25,6 +26,7 @@ Send = Callable[[Request], Any]
 
 # The server refuses another body under the same key for an hour.
 _KEY_GUARD = 50 * 60.0
+_CONFLICT = 409
 
 
 class Caller:
@@ -75,62 +77,79 @@ class SharedRequest:
         request = self._request(self._callers)
         # Retry together only if jobs may have been added. Otherwise each caller can wait for the server alone, and give
         # up without leaving a job behind.
-        request.is_wanted = lambda: request.is_in_doubt and not all(each.ended.is_set() for each in self._callers)
+        request.is_wanted = lambda: request.is_in_doubt and self._has_callers()
         try:
-            self._post(request, self._callers)
+            self._add(request)
         except Exception as error:
             if not request.is_in_doubt and isinstance(error, ActaError):
+                if type(error) is Unavailable:  # After its subclass `CallTimedOut` there is no time to retry.
+                    logger.warning("%s; retrying", error)
                 self._split()
             elif isinstance(error, ApiError):
-                self._take_over_key(error)
+                self._resolve_doubt(request, error)
             else:
-                for caller in self._callers:
-                    caller.verdict.set_exception(copy.copy(error))
+                self._fail(error)
             return error
         return None
 
-    def _take_over_key(self, failure: ApiError) -> None:
-        """An earlier try may have added all jobs, or may still do so, and new keys would add them again.
-
-        So one job goes alone under the same key. The server accepts it only if no try has arrived, and from then on
-        refuses any that is late.
-        """
-        for caller in self._callers:
-            if caller.ended.is_set() or time.time() > self._guarded_until:
-                continue
-            request = self._request([caller])
-            try:
-                self._post(request, [caller])
-            except Exception as error:
-                if not (isinstance(error, ApiError) and error.status == 409):  # A 409 may mean that the key is taken.
-                    caller.verdict.set_exception(error)
-                if request.is_in_doubt:  # The key may now belong to this job, and the next could pass for its repeat.
-                    break
-            else:
+    def _resolve_doubt(self, request: Request, failure: ApiError) -> None:
+        """An earlier try may have added all jobs, or may still do so, and new keys would add them again."""
+        try:
+            if self._take_over_key():
                 self._split()
                 return
-        message = f"the job may have been added: its request had no answer, and a repeat failed ({failure})"
-        for caller in self._callers:
-            if not caller.verdict.done():
-                caller.verdict.set_exception(Unavailable(message))
+            # The repeat may have met the locks of the very try that was accepted, and now gets its ids.
+            if failure.status == _CONFLICT:
+                self._add(request)
+                return
+            cause: Exception = failure
+        except Exception as error:
+            cause = error
+        self._fail(
+            Unavailable(f"the job may have been added: its request had no answer, and a repeat failed ({cause})")
+        )
+
+    def _take_over_key(self) -> bool:
+        """Send a request without jobs under the same key, and return whether the server has accepted it.
+
+        It does so only if it has accepted no earlier try, and from then on refuses any that is late.
+        """
+        request = self._request([])
+        request.is_wanted = self._has_callers
+        try:
+            self._post(request)
+        except ApiError as error:
+            if error.status == _CONFLICT:
+                return False
+            raise
+        return time.time() < self._guarded_until
+
+    def _has_callers(self) -> bool:
+        return not all(caller.ended.is_set() for caller in self._callers)
 
     def _split(self) -> None:
         for caller in self._callers:
-            if not caller.verdict.done():
-                caller.verdict.set_result(None)
+            caller.verdict.set_result(None)
+
+    def _fail(self, error: Exception) -> None:
+        for caller in self._callers:
+            caller.verdict.set_exception(copy.copy(error))
 
     def _request(self, callers: list[Caller]) -> Request:
         body = b'{"items":[%b]}' % b",".join(caller.json for caller in callers)
         headers = {"Idempotency-Key": self._key}
-        params = {"shared": "true"} if len(callers) > 1 else None
-        return Request("POST", f"{self._path}/items", body, params, headers=headers, started=callers[0].started)
+        params = {"shared": "true"} if callers else None
+        return Request("POST", f"{self._path}/items", body, params, headers=headers, started=self._callers[0].started)
 
-    def _post(self, request: Request, callers: list[Caller]) -> None:
-        try:
-            with Untraced():
-                results = list(zip(callers, parse_added(self._call(request)), strict=True))
-        finally:
-            for caller in callers:
-                caller.has_met_outage |= request.is_in_doubt
+    def _add(self, request: Request) -> None:
+        results = list(zip(self._callers, parse_added(self._post(request)), strict=True))
         for caller, added in results:
             caller.verdict.set_result(added)
+
+    def _post(self, request: Request) -> Any:
+        try:
+            with Untraced():
+                return self._call(request)
+        finally:
+            for caller in self._callers:
+                caller.has_met_outage |= request.is_in_doubt
