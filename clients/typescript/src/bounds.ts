@@ -14,6 +14,9 @@ export interface CallOptions {
   signal?: AbortSignal | undefined;
 }
 
+// A timer that is this late shows that the event loop was blocked.
+const BLOCKED_MS = 500;
+
 export const CALL_OPTIONS = ["timeout", "signal"] as const;
 
 /** The signal of one call. An `AbortController` would take a quarter of a shared enqueue's CPU time. */
@@ -46,6 +49,8 @@ export interface Scope {
   readonly signal: Signal;
   /** Why the call has not finished yet, for the message of its timeout. */
   obstacle?: string | undefined;
+  /** Set while a try waits for a name's lookup. It explains a timeout that has no other obstacle. */
+  lookup?: string | undefined;
   /** Set while the call waits for the server. It becomes the cause of its timeout. */
   outage?: Error | undefined;
   /** The call's timer, unless the caller has set a `timeout`. A transfer restarts it as it moves. */
@@ -92,6 +97,16 @@ export function pause(delayMs: number, signal: Signal): Promise<void> {
   });
 }
 
+/** `lateMs` is how long after its time the call's timer has run. */
+function timeoutError(timeoutMs: number, lateMs: number, { obstacle, lookup, outage }: Scope): TimeoutError {
+  const heading = `timed out after ${timeoutMs} ms`;
+  if (obstacle === undefined && lateMs >= BLOCKED_MS) {
+    return new TimeoutError(`${heading}: this process's event loop was blocked for at least ${Math.floor(lateMs)} ms`);
+  }
+  const reason = obstacle ?? lookup ?? "there was no complete answer";
+  return new TimeoutError(`${heading}: ${reason}`, outage && { cause: outage });
+}
+
 /**
  * Starts `work` at once. At the timeout, the caller's abort or that of one of the `others`, it aborts the scope and rejects,
  * even if `work` goes on.
@@ -110,10 +125,7 @@ export function bounded<T>(
     for (const each of signals) each.throwIfAborted();
 
     const own = new CallSignal();
-    const timer = new Countdown(timeoutMs, () => {
-      const message = `timed out after ${timeoutMs} ms: ${scope.obstacle ?? "there was no complete answer"}`;
-      abort(new TimeoutError(message, scope.outage && { cause: scope.outage }));
-    });
+    const timer: Countdown = new Countdown(timeoutMs, () => abort(timeoutError(timeoutMs, timer.lateMs, scope)));
     const scope: Scope = { signal: own, defaultTimer: timeout === undefined ? timer : undefined };
     const running = work(scope);
     const finish = () => {

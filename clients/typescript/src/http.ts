@@ -12,6 +12,8 @@ import type { Wire } from "./wire.js";
 export interface Request extends Exchange {
   /** Decides whether to try again. By default, that is done while the server is unavailable. */
   retry?: ((error: ActaError, tries: number) => boolean) | undefined;
+  /** After an outage its callers try again with requests of their own. */
+  hasFallback?: boolean;
   /** Hears of each failed try that the server may have applied, or may still apply. */
   onDoubt?: (() => void) | undefined;
   /** Hears that the request has to wait for the server. */
@@ -40,7 +42,8 @@ export class Http {
   /** Called at each outage that a request without an `onOutage` meets. */
   readonly outageListeners = new Set<() => void>();
   readonly #transport: Transport;
-  #inOutage = false;
+  /** The request whose failure was logged. Others are not, until it ends or any request succeeds. */
+  #reported: Request | undefined;
 
   constructor(
     transport: Transport,
@@ -58,6 +61,22 @@ export class Http {
 
   /** Tries until there is a successful response, a lasting error, or the scope is aborted. */
   async send<Body>(request: Request, scope: Scope): Promise<Reply<Body>> {
+    try {
+      return await this.#sendWithRetries(request, scope);
+    } finally {
+      if (this.#reported === request) this.#reported = undefined;
+    }
+  }
+
+  address(): Address {
+    return this.#transport.address();
+  }
+
+  closeIdle(): void {
+    this.#transport.closeIdle();
+  }
+
+  async #sendWithRetries<Body>(request: Request, scope: Scope): Promise<Reply<Body>> {
     let repeated = false;
     for (let tries = 1; ; repeated = true) {
       let error: ActaError;
@@ -68,7 +87,7 @@ export class Http {
         if ("status" in result) {
           retryAfterMs = Number(result.headers["retry-after"]?.[0]) * 1000 || 0;
           const body = this.#read(result) as Body;
-          this.#inOutage = false;
+          this.#reported = undefined;
           scope.outage = undefined;
           return { body, headers: result.headers, repeated };
         }
@@ -85,33 +104,32 @@ export class Http {
       }
       if (!unsent && !isRefusal(error)) request.onDoubt?.();
       const isSafe = unsent || !request.unrepeatable;
-      if (!(request.retry ? request.retry(error, tries) : isSafe && error instanceof UnavailableError)) throw error;
-      if (!this.#inOutage) this.logger.warn(`${error.message}; retrying`);
-      this.#inOutage = true;
-      scope.obstacle = error.message;
-      this.#noteOutage(request, scope, error);
+      const isOutage = error instanceof UnavailableError;
+      const retries = request.retry ? request.retry(error, tries) : isSafe && isOutage;
+      if (retries || (isOutage && request.hasFallback)) this.#report(request, scope, error);
+      if (!retries) throw error;
       const backoffMs = Math.min(FIRST_PAUSE_MS * 2 ** (tries++ - 1), MAX_PAUSE_MS);
       await pause(Math.min(retryAfterMs, MAX_PAUSE_MS) + backoffMs * (0.5 + Math.random() / 2), scope.signal);
     }
   }
 
-  address(): Address {
-    return this.#transport.address();
-  }
-
-  closeIdle(): void {
-    this.#transport.closeIdle();
-  }
-
   #exchange(request: Request, scope: Scope): ReturnType<Transport["exchange"]> {
-    const answer = this.#transport.exchange(request, scope.signal);
+    let lookup: string | undefined;
+    const answer = this.#transport.exchange(request, scope.signal, (pending) => (scope.lookup = lookup = pending));
     // A file or a large batch takes its time.
     if (request.upload || request.receive) return answer;
     const expectedMs = (request.heldMs ?? 0) + Math.max((request.tryMs ?? 0) - TRY_MS, 0);
     const cancel = startTimer(expectedMs + SILENCE_MS, () =>
-      this.#noteOutage(request, scope, new UnavailableError(`${this.#transport.host} does not answer`)),
+      this.#noteOutage(request, scope, new UnavailableError(lookup ?? `${this.#transport.host} does not answer`)),
     );
     return answer.finally(cancel);
+  }
+
+  #report(request: Request, scope: Scope, error: ActaError): void {
+    if (!this.#reported) this.logger.warn(`${error.message}; retrying`);
+    this.#reported ??= request;
+    scope.obstacle = error.message;
+    this.#noteOutage(request, scope, error);
   }
 
   #noteOutage({ onOutage }: Request, scope: Scope, error: ActaError): void {

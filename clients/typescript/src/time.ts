@@ -1,5 +1,5 @@
 import { ValidationError } from "./errors.js";
-import { clearTimeout, setTimeout } from "./timers.js";
+import { clearTimeout, performance, setTimeout } from "./timers.js";
 
 /** Milliseconds, or whole numbers with units, such as `"250ms"`, `"90s"`, `"1h30m"` or `"7d"`. */
 export type Duration = number | string;
@@ -81,14 +81,21 @@ export function startTimer(delayMs: number, fire: () => void): () => void {
 export class Countdown {
   #cancel: (() => void) | undefined;
   #ended = false;
+  #dueMs = Infinity;
 
   constructor(
     private readonly delayMs: number,
     private readonly fire: () => void,
   ) {}
 
+  /** How long ago it should have fired. */
+  get lateMs(): number {
+    return performance.now() - this.#dueMs;
+  }
+
   restart(): void {
     this.stop();
+    this.#dueMs = performance.now() + this.delayMs;
     if (!this.#ended) this.#cancel = startTimer(this.delayMs, this.fire);
   }
 

@@ -2,6 +2,7 @@
 
 import http from "node:http";
 import https from "node:https";
+import { isIP } from "node:net";
 import { urlToHttpOptions } from "node:url";
 import { onAbort, type Signal } from "./bounds.js";
 import { ActaError, UnavailableError, ValidationError } from "./errors.js";
@@ -115,7 +116,12 @@ export class Transport {
     for (const socket of Object.values(this.#pooled.freeSockets).flat()) socket?.destroy();
   }
 
-  exchange(exchange: Exchange, signal: Signal): Promise<RawResponse | NoResponse> {
+  /** `onLookup` gets a description when a name's lookup begins, and `undefined` when it has ended. */
+  exchange(
+    exchange: Exchange,
+    signal: Signal,
+    onLookup: (pending: string | undefined) => void,
+  ): Promise<RawResponse | NoResponse> {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
       const { upload, receive, heldMs = 0 } = exchange;
@@ -129,12 +135,14 @@ export class Transport {
       });
       let connected = false;
       let receiving = false;
+      let lookup: string | undefined;
       let connectTimer: NodeJS.Timeout | undefined;
       const finish = () => {
         timer.end();
         answerTimer.end();
         clearTimeout(connectTimer);
         forget();
+        if (lookup) onLookup(undefined);
       };
       // Node's own error is not passed on as a cause: that of a parser holds raw bytes, which may echo the request.
       const fail = (code: string, stale = false) => {
@@ -148,7 +156,9 @@ export class Transport {
             ),
           );
         }
-        const error = new UnavailableError(`no response from \`orchestrator serve\` at ${this.host} (${code})`);
+        const error = new UnavailableError(
+          lookup ?? `no response from \`orchestrator serve\` at ${this.host} (${code})`,
+        );
         resolve({ error, why: stale ? "stale" : connected ? "unknown" : "unsent" });
       };
       const abort = (reason: Error) => {
@@ -175,6 +185,13 @@ export class Transport {
         connected = !socket.connecting;
         if (connected || request.destroyed) return;
         connectTimer = setTimeout(fail, CONNECT_MS, "timed out while connecting");
+        const hostname = this.#target.hostname ?? "";
+        if (!isIP(hostname)) {
+          // Node.js looks names up in the pool that also serves the application's files and cryptography.
+          lookup = `the name ${hostname} is still being looked up; DNS is slow, or this process's thread pool is full`;
+          onLookup(lookup);
+          socket.once("lookup", () => onLookup((lookup = undefined)));
+        }
         socket.once("connect", () => {
           connected = true;
           clearTimeout(connectTimer);

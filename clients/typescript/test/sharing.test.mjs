@@ -1,10 +1,11 @@
 // Concurrent enqueues that share a request.
 
 import assert from "node:assert/strict";
+import net from "node:net";
 import { setImmediate as turn } from "node:timers/promises";
 import { trace } from "@opentelemetry/api";
 import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
-import { startProxy } from "./proxy.mjs";
+import { listen, startProxy } from "./proxy.mjs";
 import { all, api, eventually, fixture, gate, restartableServer, sharedServer, test } from "./support.mjs";
 
 const server = await sharedServer();
@@ -208,4 +209,48 @@ test("a try that arrives after its request was split adds nothing", async (conte
     body: JSON.stringify(body),
   });
   assert.deepEqual([late.status, await stored()], [409, [0, 1, 2, 3]]);
+});
+
+test("the first failed try of a shared request is logged", async (context) => {
+  // The call ahead keeps the only connection, and the shared request cannot open another.
+  const listener = net.createServer(() => listener.close());
+  const { queue, warnings } = fixture({ url: await listen(context, listener) });
+  const stop = new AbortController();
+  const calls = outcomes(burst(queue, [0, 1, 2], () => ({ signal: stop.signal })));
+  // One warning is the shared request's, and one is for the requests that replace it.
+  await eventually(() => warnings.length >= 2);
+  stop.abort();
+  await calls;
+  assert.match(warnings[0], /ECONN.*retrying/);
+});
+
+test("a job that breaks the server fails only its caller", async (context) => {
+  const isBroken = ({ body }) => body?.items?.some(({ payload }) => payload === 1);
+  const proxy = await startProxy(context, server, (request) => (isBroken(request) ? 500 : undefined));
+  assert.deepEqual(await outcomes(burst(fixture(proxy).queue, [0, 1, 2, 3])), ["added", "ApiError", "added", "added"]);
+});
+
+test("a job with an oversized option fails only its caller", async (context) => {
+  const { queue, stored } = await prepared(context);
+  const calls = burst(queue, [0, 1, 2, 3], (n) => (n === 2 ? { key: "x".repeat(100_000) } : {}));
+  assert.deepEqual(
+    (await outcomes(calls)).map((outcome) => outcome === "added"),
+    [true, true, false, true],
+  );
+  assert.deepEqual(await stored(), [0, 1, 3]);
+});
+
+test("a caller's short timeout does not end the request that it shares", async (context) => {
+  const release = gate();
+  const { queue } = await prepared(context, { faults: [() => release.opened] });
+  const calls = burst(queue, [0, 1, 2, 3], (n) => (n === 1 ? { timeout: 100 } : {}));
+  await assert.rejects(calls[1], { name: "TimeoutError" });
+  release.open();
+  assert.deepEqual(await outcomes(calls), ["added", "TimeoutError", "added", "added"]);
+});
+
+test("a repeat that meets the locks of its first try gets the ids", async (context) => {
+  const { queue, read, stored } = await prepared(context, { faults: [() => "lose", () => 409] });
+  const jobs = await read(await Promise.all(burst(queue, [0, 1, 2])));
+  assert.deepEqual([jobs.map(({ payload }) => payload), await stored()], Array(2).fill([0, 1, 2]));
 });

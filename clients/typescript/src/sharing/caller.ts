@@ -13,7 +13,7 @@ export type Post = (
   items: CheckedItem[],
   scope: Scope,
   key?: string,
-  shared?: Pick<Request, "retry" | "onDoubt">,
+  shared?: Pick<Request, "retry" | "onDoubt" | "hasFallback">,
 ) => Promise<Added[]>;
 
 /** A single enqueue that waits for a request. Create it in the context of that enqueue. */

@@ -6,14 +6,13 @@ import type { Added } from "../enqueued.js";
 import type { CheckedItem } from "../items.js";
 import { clearTimeout, setImmediate, setTimeout } from "../timers.js";
 import { Caller, type Post } from "./caller.js";
-import { SharedRequest } from "./request.js";
+import { MAX_WAIT_IN_LANE_MS, SharedRequest } from "./request.js";
 
 // Far below the server's limits: more would gain little, and a refused request is repeated for each caller.
 const MAX_ITEMS = 100;
 const MAX_PAYLOAD_CHARACTERS = 256 * 1024;
-// How long a slow request may hold up later calls. Those of a lane wait longer, to keep their order.
+// How long a slow request may hold up later calls that have no lane.
 const MAX_WAIT_MS = 25;
-const MAX_WAIT_IN_LANE_MS = 250;
 // After the server has refused to share, this many calls go alone. By then the queue's `maxBacklog` may be gone, or the
 // server upgraded.
 const CALLS_AFTER_REFUSAL = 200;

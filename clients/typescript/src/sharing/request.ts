@@ -6,16 +6,23 @@ import { type ActaError, ApiError, UnavailableError } from "../errors.js";
 import { isRefusal } from "../http.js";
 import { untraced } from "../opentelemetry.js";
 import { messageOf } from "../thrown.js";
+import { startTimer } from "../time.js";
 import type { Caller, Post } from "./caller.js";
 
 // The server refuses another body under the same key for an hour.
 const KEY_GUARD_MS = 50 * 60_000;
+/** How long a slow request may hold up the later calls of its lane, to keep their order. */
+export const MAX_WAIT_IN_LANE_MS = 250;
+// After so many slow calls, the rest of a split lane go at once. Otherwise the waits would add up.
+const MAX_SLOW_CALLS = 2;
 
 export class SharedRequest {
   readonly #key = randomUUID();
   // On the wall clock, which also counts the time that this machine sleeps.
   readonly #startMs = Date.now();
   readonly #scope: Scope;
+  /** Whether a try may have been applied. */
+  #isInDoubt = false;
 
   constructor(
     private readonly callers: readonly Caller[],
@@ -27,55 +34,79 @@ export class SharedRequest {
 
   /** Ends every call, and never rejects. */
   async send(): Promise<void> {
-    const doubt = new Doubt();
-    const items = this.callers.map(({ item }) => item);
-    // Retry together only if jobs may have been added. Otherwise each caller can wait for the server alone, and give up
-    // without leaving a job behind.
-    const retry = (error: ActaError) => doubt.exists && error instanceof UnavailableError;
     try {
-      const added = await untraced(() => this.post(items, this.#scope, this.#key, { retry, onDoubt: doubt.note }));
-      this.callers.forEach((caller, index) => caller.resolve(added.slice(index, index + 1)));
+      await this.#add();
     } catch (error) {
       // The queue has a `maxBacklog`, or the server is too old to know the parameter.
       if (error instanceof ApiError && error.field === "shared") this.onNotShared();
-      if (doubt.exists) await this.#takeOverKey(error);
-      else await this.#split(this.callers, isRefusal(error));
+      if (this.#isInDoubt) await this.#resolveDoubt(error);
+      else await this.#split(isRefusal(error));
     }
   }
 
-  async #split(callers: readonly Caller[], isServerUp: boolean): Promise<void> {
-    const keepsOrder = isServerUp && callers[0]?.item.fields.lane !== undefined;
-    if (keepsOrder) for (const caller of callers) await caller.sendAlone(this.post);
-    else await Promise.all(callers.map((caller) => caller.sendAlone(this.post)));
+  async #add(): Promise<void> {
+    const items = this.callers.map(({ item }) => item);
+    // Retry together only if jobs may have been added. Otherwise each caller can wait for the server alone, and give up
+    // without leaving a job behind.
+    const retry = (error: ActaError) => this.#isInDoubt && error instanceof UnavailableError;
+    const onDoubt = () => (this.#isInDoubt = true);
+    const added = await untraced(() => this.post(items, this.#scope, this.#key, { retry, onDoubt, hasFallback: true }));
+    this.callers.forEach((caller, index) => caller.resolve(added.slice(index, index + 1)));
+  }
+
+  /** An earlier try may have added all jobs, or may still do so, and new keys would add them again. */
+  async #resolveDoubt(failure: unknown): Promise<void> {
+    let cause = failure;
+    try {
+      if (await this.#takeOverKey()) return await this.#split(true);
+      // The repeat may have met the locks of the very try that was accepted, and now gets its ids.
+      if (isConflict(failure)) return await this.#add();
+    } catch (error) {
+      cause = error;
+    }
+    for (const caller of this.callers) caller.reject(unconfirmed(cause));
   }
 
   /**
-   * An earlier try may have added all jobs, or may still do so, and new keys would add them again. So one job goes alone
-   * under the same key. The server accepts it only if no try has arrived, and from then on refuses any that is late.
+   * Sends a request without jobs under the same key, and returns whether the server has accepted it. It does so only if
+   * it has accepted no earlier try, and from then on refuses any that is late.
    */
-  async #takeOverKey(failure: unknown): Promise<void> {
-    for (const [index, caller] of this.callers.entries()) {
-      if (caller.hasLeft) continue;
-      if (Date.now() - this.#startMs > KEY_GUARD_MS) break;
-      const doubt = new Doubt();
-      try {
-        caller.resolve(await untraced(() => this.post([caller.item], this.#scope, this.#key, { onDoubt: doubt.note })));
-        return await this.#split(this.callers.slice(index + 1), true);
-      } catch (error) {
-        const mayBeTaken = error instanceof ApiError && error.status === 409;
-        caller.reject(mayBeTaken ? unconfirmed(failure) : error);
-        // The key may now belong to this job, and the next one could pass for its repeat.
-        if (doubt.exists) break;
-      }
+  async #takeOverKey(): Promise<boolean> {
+    try {
+      await untraced(() => this.post([], this.#scope, this.#key, {}));
+    } catch (error) {
+      if (isConflict(error)) return false;
+      throw error;
     }
-    for (const caller of this.callers) caller.reject(unconfirmed(failure));
+    return Date.now() - this.#startMs < KEY_GUARD_MS;
+  }
+
+  /** Sends each job alone. Those of a lane go in order, but a slow one is passed. */
+  async #split(isServerUp: boolean): Promise<void> {
+    const keepsOrder = isServerUp && this.callers[0]?.item.fields.lane !== undefined;
+    const requests: Promise<void>[] = [];
+    let slowCalls = 0;
+    for (const caller of this.callers) {
+      const request = caller.sendAlone(this.post);
+      requests.push(request);
+      if (keepsOrder && slowCalls < MAX_SLOW_CALLS && !(await endsWithin(MAX_WAIT_IN_LANE_MS, request))) slowCalls++;
+    }
+    await Promise.all(requests);
   }
 }
 
-/** Whether a try of a request may have been applied. */
-class Doubt {
-  exists = false;
-  readonly note = (): void => void (this.exists = true);
+function endsWithin(delayMs: number, request: Promise<void>): Promise<boolean> {
+  return new Promise((resolve) => {
+    const cancel = startTimer(delayMs, () => resolve(false));
+    void request.then(() => {
+      cancel();
+      resolve(true);
+    });
+  });
+}
+
+function isConflict(error: unknown): boolean {
+  return error instanceof ApiError && error.status === 409;
 }
 
 function unconfirmed(cause: unknown): UnavailableError {
@@ -96,6 +127,9 @@ function jointScope(scopes: readonly Scope[]): Scope {
     signal: joint,
     set obstacle(obstacle: string | undefined) {
       for (const scope of scopes) scope.obstacle = obstacle;
+    },
+    set lookup(lookup: string | undefined) {
+      for (const scope of scopes) scope.lookup = lookup;
     },
     set outage(outage: Error | undefined) {
       for (const scope of scopes) scope.outage = outage;
