@@ -10,6 +10,12 @@ TASKS = {
     "default": {
         "BACKEND": "acta.django.Backend",
         "QUEUES": ["default", "payments", "views"],
-        "OPTIONS": {"DATABASE": "default", "MIDDLEWARE": ["shop.middleware.Language"], "WORKER": {"concurrency": 4}},
+        "OPTIONS": {
+            # If the server is down, a view that needs it fails after 5 seconds. The worker keeps trying.
+            "CLIENT": {"timeout": 5},
+            "DATABASE": "default",
+            "MIDDLEWARE": ["shop.middleware.Language"],
+            "WORKER": {"concurrency": 4},
+        },
     }
 }

@@ -15,4 +15,5 @@ const requestIds: Middleware = {
   handleBatch: (_jobs, next) => next(),
 };
 
-export const acta = new Client({ wake: true, middleware: [requestIds] });
+// The short timeout keeps a web request from hanging. It does not end the worker, which waits for the server.
+export const acta = new Client({ timeout: "5s", wake: true, middleware: [requestIds] });

@@ -5,7 +5,8 @@ import acta
 TAX_PERCENT = {"DE": 19, "NL": 21}
 
 # The client uses the server in ACTA_URL, or else the one that `orchestrator serve` starts on this machine.
-queue = acta.Client().queue("plain/invoices")
+# If the server is down, an enqueue fails after 5 seconds, so that a web request does not hang. The worker keeps trying.
+queue = acta.Client(timeout=5).queue("plain/invoices")
 
 # Isolation runs each job in a child process, so that one that hangs or crashes cannot harm the others.
 # With this grace and lease, the worker stops within 30 seconds, and the jobs of a killed one run again as soon.

@@ -3,7 +3,9 @@ import { Client } from "acta-client";
 import { addTax } from "./jobs.js";
 
 // The client uses the server in ACTA_URL, or else the one that `orchestrator serve` starts on this machine.
-const client = new Client();
+// If the server is down, a call fails after 5 seconds, so that a web request does not hang.
+// To wait longer for a job, give `client.result` a `timeout` of its own.
+const client = new Client({ timeout: "5s" });
 
 const invoices = [
   { key: "INV-1", country: "DE" },
