@@ -1,0 +1,152 @@
+"""Which steps a rollback undoes, on each kind of database. test_django.py runs these in a copy of this project."""
+
+from contextlib import closing, suppress
+from urllib.parse import urlsplit
+
+import django
+import pymysql
+import pytest
+from django.db import connections, transaction
+from django.db.utils import ConnectionHandler
+
+import acta
+from databases import database
+
+pymysql.install_as_MySQLdb()
+django.setup()
+
+ENGINES = {"sqlite": "sqlite3", "postgres": "postgresql", "mysql": "mysql"}
+ROUTINES = {
+    "sqlite": [
+        "CREATE VIEW new_orders AS SELECT id FROM orders",
+        "CREATE TRIGGER add_order INSTEAD OF INSERT ON new_orders BEGIN INSERT INTO orders VALUES (3, 0); END",
+    ],
+    "postgres": [
+        "CREATE FUNCTION add_order() RETURNS int LANGUAGE sql AS 'INSERT INTO orders VALUES (3, 0) RETURNING 1'"
+    ],
+    "mysql": [
+        "CREATE FUNCTION add_order() RETURNS int DETERMINISTIC BEGIN INSERT INTO orders VALUES (3, 0); RETURN 1; END"
+    ],
+}
+COMMON_READS = [
+    "SELECT * FROM orders",
+    "SELECT paid, count(*) FROM orders GROUP BY paid",
+    "DELETE FROM orders WHERE id = 9",
+]
+READS = {
+    "sqlite": COMMON_READS,
+    "postgres": [*COMMON_READS, "SELECT * FROM orders FOR UPDATE", "LOCK TABLE orders"],
+    "mysql": [*COMMON_READS, "SELECT * FROM orders FOR UPDATE"],
+}
+COMMON_WRITES = ["INSERT INTO orders VALUES (3, 0)", "UPDATE orders SET paid = 2", "DELETE FROM orders"]
+WRITES = {
+    "sqlite": [*COMMON_WRITES, "INSERT INTO new_orders VALUES (3)"],
+    "postgres": [
+        *COMMON_WRITES,
+        "SELECT add_order()",
+        "WITH changed AS (UPDATE orders SET paid = 2 RETURNING id) SELECT * FROM changed",
+        "TRUNCATE orders",
+        "CREATE TABLE invoices (id integer)",
+    ],
+    "mysql": [*COMMON_WRITES, "SELECT add_order()"],
+}
+
+
+@pytest.fixture(scope="module", params=ENGINES)
+def kind(request, tmp_path_factory):
+    """Gives the alias `shop` a database of this kind, with one order."""
+    with database(request.param, tmp_path_factory.mktemp("shop")) as url:
+        parts = urlsplit(url)
+        settings = {
+            "HOST": parts.hostname,
+            "PORT": parts.port,
+            "USER": parts.username,
+            "PASSWORD": parts.password or "",
+        }
+        settings["NAME"] = parts.path if request.param == "sqlite" else parts.path[1:]
+        settings["ENGINE"] = f"django.db.backends.{ENGINES[request.param]}"
+        connections.settings["shop"] = ConnectionHandler({"default": settings}).settings["default"]
+        with closing(connections["shop"]):
+            execute("CREATE TABLE orders (id integer PRIMARY KEY, paid integer)", "INSERT INTO orders VALUES (1, 0)")
+            execute(*ROUTINES[request.param])
+            yield request.param
+        del connections["shop"]
+
+
+def execute(*statements, alias="shop"):
+    with connections[alias].cursor() as cursor:
+        for statement in statements:
+            cursor.execute(statement)
+
+
+@pytest.fixture
+def is_fatal(acta_server, acta_client):
+    """Runs a handler in a transaction that an error rolls back once. Tells whether that has failed the job for good."""
+
+    def run(body):
+        queue = acta_client.queue("plain/orders")
+        worker = acta.Worker(queue)
+
+        @worker.handler
+        def handler(item):
+            if item.attempts == 1:
+                with transaction.atomic("shop"):
+                    body(item)
+                    raise ConnectionError
+
+        job = acta_server.driver(worker, raise_errors=False).finish(queue.enqueue(max_attempts=5).id)
+        assert (job.state, job.attempts) in [("succeeded", 2), ("failed", 1)]
+        assert job.state == "succeeded" or "rolled back" in job.failure.message
+        return job.state == "failed"
+
+    return run
+
+
+def step_after(earlier, statement):
+    def body(item):
+        execute(*earlier)
+        item.step("charge", lambda: execute(statement))
+
+    return body
+
+
+@pytest.mark.parametrize("earlier", [[], ["UPDATE orders SET paid = 1"]], ids=["first", "after_a_write"])
+def test_only_a_step_that_wrote_fails_its_job(kind, is_fatal, earlier):
+    statements = READS[kind] + WRITES[kind]
+    assert [statement for statement in statements if is_fatal(step_after(earlier, statement))] == WRITES[kind]
+
+
+def test_a_write_in_the_steps_own_savepoint_counts(kind, is_fatal):
+    assert is_fatal(lambda item: item.step("pay", transaction.atomic("shop")(lambda: execute(COMMON_WRITES[0]))))
+
+
+def test_a_write_after_the_step_does_not_count(kind, is_fatal):
+    def body(item):
+        with suppress(KeyError), transaction.atomic("shop"):
+            item.step("charge", lambda: execute(COMMON_READS[0]))
+            execute(COMMON_WRITES[0])
+            raise KeyError
+
+    assert not is_fatal(body)
+
+
+def test_a_write_that_another_database_has_committed_does_not_count(kind, is_fatal):
+    def charge():
+        execute(COMMON_READS[0])
+        execute("CREATE TABLE IF NOT EXISTS charges (id integer)", "INSERT INTO charges VALUES (1)", alias="other")
+
+    assert not is_fatal(transaction.atomic("other")(lambda item: item.step("charge", charge)))
+
+
+def test_work_that_a_step_has_left_for_the_commit_counts(kind, is_fatal):
+    assert is_fatal(lambda item: item.step("enqueue", lambda: transaction.on_commit(int, "shop")))
+
+
+@pytest.mark.parametrize("kind", ["postgres"], indirect=True)
+def test_a_step_can_still_choose_the_isolation_level(kind, is_fatal):
+    assert not is_fatal(step_after([], "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE"))
+
+
+@pytest.mark.parametrize("kind", ["postgres"], indirect=True)
+def test_a_write_counts_if_postgres_keeps_no_statistics(kind, is_fatal):
+    assert is_fatal(step_after(["SET LOCAL track_counts = off", "UPDATE orders SET paid = 1"], COMMON_WRITES[1]))
