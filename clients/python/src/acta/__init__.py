@@ -1,5 +1,7 @@
 """Producers, robots and workers for the Acta job queue."""
 
+import os as _os
+
 from ._async_client import AsyncClient, AsyncQueue
 from ._attachments.attachment import Attachment
 from ._client import Client
@@ -21,6 +23,7 @@ from ._errors import (
 )
 from ._job import Added, Failure, Job, Staged
 from ._middleware import Encryption, Middleware
+from ._moved import add_former_modules as _add_former_modules
 from ._options import ItemOptions, NewItem
 from ._queue import Queue
 from ._remainder import Remainder
@@ -85,3 +88,11 @@ __all__ = [
     "__version__",
     "current_item",
 ]
+
+# A process that a test has started must stay away from real ledgers, like the test itself.
+if "ACTA_TEST_LEDGERS" in _os.environ:
+    from ._testing import interception as _interception
+
+    _interception.install()
+
+_add_former_modules()
