@@ -13,7 +13,7 @@ from functools import partial
 
 from ._errors import ActaError, ApiError, Unavailable
 from ._logger import logger
-from ._logging import configure_logging
+from ._logging import configure_logging, explain_exit
 from ._supervisor import FAILED, MISCONFIGURED, supervise
 from ._version import __version__
 from ._wire import FOREVER
@@ -46,7 +46,13 @@ def run_workers(load: Load, arguments: argparse.Namespace) -> int:
         configure_logging(arguments.log_level)
         return supervise(partial(work, load, arguments), arguments.processes, arguments.until_idle)
     except KeyboardInterrupt:
-        return INTERRUPTED
+        return interrupted()
+
+
+def interrupted() -> int:
+    """The exit status after a second stop signal, or after Ctrl+C while the workers are loading."""
+    explain_exit("interrupted; exiting without waiting for any running jobs")
+    return INTERRUPTED
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -166,7 +172,7 @@ def work(load: Load, arguments: argparse.Namespace, is_dismissed: Callable[[], b
             worker.run(wait=0 if arguments.until_idle else FOREVER)
         except BaseException as error:
             trace = None if isinstance(error, ApiError | Unavailable) else error
-            logger.error("the worker of %s has stopped: %s", worker._served, error, exc_info=trace)
+            explain_exit("the worker of %s has stopped: %s", worker._served, error, error=trace)
             statuses.append(MISCONFIGURED if isinstance(error, ApiError) and error.status < 500 else FAILED)
 
     threads = [threading.Thread(target=run, args=[worker], name="acta-worker", daemon=True) for worker in workers]

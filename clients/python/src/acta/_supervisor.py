@@ -9,6 +9,7 @@ from multiprocessing.process import BaseProcess
 
 from ._clock import monotonic
 from ._logger import logger
+from ._logging import explain_exit
 from ._worker.shutdown import Shutdown
 
 FAILED = 1
@@ -72,13 +73,13 @@ class _Slot:
             return None
         if (status := self._process.exitcode) is None:
             return None
-        if status == MISCONFIGURED or (status == 0 and (is_stopping or self._until_idle)):
+        if status == 0 and (is_stopping or self._until_idle):
             return status
         pid, self._process = self._process.pid, None
         how = f"was killed by signal {-status}" if status < 0 else f"exited with status {status}"
-        if is_stopping or self._until_idle:
-            logger.error("process %s %s", pid, how)
-            return FAILED
+        if status == MISCONFIGURED or is_stopping or self._until_idle:
+            explain_exit("process %s %s", pid, how)
+            return MISCONFIGURED if status == MISCONFIGURED else FAILED
         if now - self._start_at > _MAX_PAUSE:
             self._pause = _FIRST_PAUSE
         logger.error("process %s %s; starting another in %g s", pid, how, self._pause)

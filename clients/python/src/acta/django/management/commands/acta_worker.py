@@ -65,7 +65,7 @@ def _run_with_reloads(load: _command.Load, arguments: argparse.Namespace) -> int
     try:
         return supervise_with_reloads(partial(_command.work, load, arguments), arguments.processes)
     except KeyboardInterrupt:
-        return _command.INTERRUPTED
+        return _command.interrupted()
 
 
 def _load(alias: str, queues: list[str]) -> list[Worker]:
