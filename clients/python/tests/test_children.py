@@ -307,12 +307,11 @@ def test_the_children_of_an_on_failure_handler_run(plain, mailing):
     assert [job.output for job in (*mail.find(), *plain.find(name="child"))] == [mail.name, plain.name]
 
 
-def test_a_spawn_refuses_children_for_several_queues(plain, mailing):
-    _, send, _ = mailing
+def test_a_spawn_takes_children_for_several_queues(client, plain, mailing):
+    _, send, mail = mailing
     plain.enqueue()
-    for item in plain.items():
-        with item, pytest.raises(ValueError, match="spawn those of each queue in a step of their own"):
-            item.spawn("both", [send.item(), {}])
+    spawned = spawn_once(plain, [send.item(), {}])
+    assert [client.job(child).queue for child in spawned.ids] == [mail.name, plain.name]
 
 
 def test_an_enqueue_puts_the_item_of_a_task_into_its_own_queue(client, plain, mailing):

@@ -16,7 +16,8 @@ from .._producer import BaseQueue
 from .._wire import FOREVER, Duration
 from .._workflow import ChildCounts, JobResult, LinkStatus, Spawned
 from .attempt import Attempt
-from .waits import family, steps, waits
+from .waits import family, spawning, steps, waits
+from .waits.due_waits import DueWaits
 from .waits.history import AWAITED_PREFIX, Within
 from .waits.hold import Held, hold
 
@@ -47,6 +48,11 @@ class AsyncItem:
     run once no branch has a call of `item.aio` in progress, so put a branch's other slow work into steps. From then on
     no step starts and the job cannot succeed, even under `return_exceptions=True`. A named wait raises `ValueError`
     while the same wait is open in another branch, so cancel the loser of a race before you use its name again.
+
+    While a step is running, or nothing awaits the wait's task, the run goes on. A sleep or a wait for children then
+    ends in the process when it is due. A signal or its timeout needs a new run, so the handler is cancelled once it has
+    spent another second outside its steps, and starts again at once. If a wait has raised in another task, the handler
+    has until 5 seconds after that wait is due to end.
 
     If a handler raises while steps are running, as under `gather`, they finish and are saved before the job is settled.
     A `TaskGroup` or `wait_for` cancels its steps, which later run again.
@@ -105,8 +111,8 @@ class AsyncItem:
     async def spawn(
         self, step: str, items: Iterable[NewItem], *, queue: str | BaseQueue | None = None, detached: bool = False
     ) -> Spawned:
-        await self._attempt.in_thread(family.spawn, self._attempt, step, items, self._item.metadata, queue, detached)
-        return family.pass_spawn(self._attempt, step)
+        await self._attempt.in_thread(spawning.spawn, self._attempt, step, items, self._item.metadata, queue, detached)
+        return spawning.pass_spawn(self._attempt, step)
 
     @_must_be_awaited
     def wait_for_children(self, *, step: str | None = None) -> Coroutine[Any, Any, AsyncChildren]:
@@ -211,14 +217,22 @@ class AsyncItem:
     async def _resolve(self, wait: waits.Wait[T]) -> T:
         attempt = self._attempt
         try:
-            if await self._in_turn(wait.is_over):
-                return wait.result()
-            await attempt.calls.wait_until_run_must_end(lambda: attempt.outcome is not None)
+            while not await self._in_turn(wait.is_over):
+                alarm = self._due_waits().alarm_for(wait)
+                await attempt.calls.wait_until_run_must_end(lambda: attempt.outcome is not None, alarm)
+                if not alarm.done():
+                    attempt.pending.has_halted = True
+                    raise attempt.leave()
         except asyncio.CancelledError:
             attempt.pending.abandon(wait.key)
             raise
-        attempt.pending.has_halted = True
-        raise attempt.leave()
+        return wait.result()
+
+    def _due_waits(self) -> DueWaits:
+        by_loop, loop = self._item._due_waits, asyncio.get_running_loop()
+        if loop not in by_loop:
+            by_loop[loop] = DueWaits(self._attempt, loop)
+        return by_loop[loop]
 
     async def _in_turn(self, method: Callable[[], T]) -> T:
         return await self._attempt.calls.run_in_turn(partial(self._attempt.in_thread, method))
@@ -237,5 +251,4 @@ class AsyncChildren:
         self._item = item
 
     def results(self, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
-        pages = family.related_pages(self._item._attempt, "children", first=self.counts.total, status=status)
-        return self._item._read(pages if self.counts.total else iter(()))
+        return self._item._read(family.children_pages(self._item._attempt, self.counts, status))

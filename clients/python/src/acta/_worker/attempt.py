@@ -154,6 +154,8 @@ class Attempt(Job):
     def leave(self) -> Suspend:
         """The exception that ends the run for its pending waits. Other branches may still add theirs."""
         self.pending.is_leaving = True
+        if self.calls.handler:
+            self.calls.handler.note_suspension()
         return Suspend(self.pending.outcome)
 
     def stop_if_halted(self) -> None:

@@ -9,11 +9,14 @@ from contextvars import ContextVar
 from typing import Any, TypeVar
 
 from .._errors import ActaError, UnsavableResult
+from .handler_task import HandlerTask
 
 T = TypeVar("T")
 
 # The end of a step, with the error that fails the job for good, if it has raised one.
 _End = Future[UnsavableResult | None]
+# Done when a pending wait is due.
+_Alarm = asyncio.Future[None]
 
 # A result needs a few turns of the loop to pass each `gather` or task between one call of a branch and its next.
 _QUIET_TURNS = 32
@@ -35,7 +38,9 @@ class AsyncCalls:
         # Branches may run on several loops.
         self._idle_lock = threading.Lock()
         self._last_turn: Future[None] | None = None
-        self._has_ended = False
+        self.has_ended = False
+        # While a worker runs an async handler for the job.
+        self.handler: HandlerTask | None = None
 
     @property
     def has_running_steps(self) -> bool:
@@ -54,7 +59,7 @@ class AsyncCalls:
         return ActaError(f"{forgotten[0][0]} is async and was never awaited; await it, in an `async def` handler")
 
     async def run_step(self, step: Callable[[], Awaitable[T]]) -> T:
-        if self._has_ended:
+        if self.has_ended:
             raise ActaError("the handler has ended, so a task that it left behind cannot start a step or a wait")
         end: _End = _new_future()
         self._steps[end], enclosing, error = asyncio.current_task(), _enclosing_steps.get(), None
@@ -89,20 +94,20 @@ class AsyncCalls:
         self._requests.add(request)
         request.add_done_callback(self._end_request)
 
-    async def let_others_go_on(self, quiet_turns: int = _QUIET_TURNS) -> None:
-        """Return once no other branch has a step or a request in progress."""
+    async def let_others_go_on(self, quiet_turns: int = _QUIET_TURNS, alarm: _Alarm | None = None) -> None:
+        """Return once no other branch has a step or a request in progress, or at the alarm."""
         enclosing = _enclosing_steps.get()
         self._yielding.extend(enclosing)
         self._note_change()
         try:
             turns = 0
-            while turns < quiet_turns:
+            while turns < quiet_turns and not (alarm and alarm.done()):
                 changes = self._changes
                 with self._idle_lock:
                     if not self._idle and self._is_busy():
                         self._idle = _new_future()
                     idle = self._idle
-                await (asyncio.wrap_future(idle) if idle else asyncio.sleep(0))
+                await (_wait_for_either(idle, alarm) if idle else asyncio.sleep(0))
                 turns = turns + 1 if changes == self._changes else 0
         finally:
             for end in enclosing:
@@ -117,14 +122,17 @@ class AsyncCalls:
 
         await self.run_step(take_turns)
 
-    async def wait_until_run_must_end(self, is_settled: Callable[[], bool]) -> None:
-        """Wait until a pending wait ends the run. It does not if nothing awaits its task, as for a race's loser."""
+    async def wait_until_run_must_end(self, is_settled: Callable[[], bool], alarm: _Alarm) -> None:
+        """Wait until a pending wait ends the run, or until its alarm.
+
+        It does not end the run if nothing awaits its task, as for a race's loser.
+        """
         while True:
             # Wait for more turns than `patched` does, so that `patched` decides first.
-            await self.let_others_go_on(_QUIET_TURNS * 2)
-            if self._has_ended or is_settled():
+            await self.let_others_go_on(_QUIET_TURNS * 2, alarm)
+            if self.has_ended or is_settled():
                 raise asyncio.CancelledError
-            if _is_awaited():
+            if alarm.done() or _is_awaited():
                 return
             await asyncio.sleep(_AWAIT_CHECK_INTERVAL)
 
@@ -156,7 +164,7 @@ class AsyncCalls:
         try:
             await self.wait_for_steps()
         finally:
-            self._has_ended = True
+            self.has_ended = True
 
     def _is_busy(self) -> bool:
         return bool(self._requests or set(self._steps).difference(self._yielding))
@@ -183,6 +191,14 @@ def cancel_steps(calls: list[AsyncCalls], handler: asyncio.Task[Any], reason: st
             task.cancel(reason)
         else:
             task.get_loop().call_soon_threadsafe(task.cancel, reason)
+
+
+async def _wait_for_either(idle: Future[None], alarm: _Alarm | None) -> None:
+    wrapped = asyncio.wrap_future(idle)
+    try:
+        await (asyncio.wait([wrapped, alarm], return_when=asyncio.FIRST_COMPLETED) if alarm else wrapped)
+    finally:
+        wrapped.cancel()
 
 
 def _new_future() -> Future[Any]:

@@ -1,5 +1,6 @@
 """A worker's handlers, and the middleware around each call."""
 
+import asyncio
 import inspect
 import pickle
 from collections.abc import Awaitable, Callable
@@ -14,6 +15,7 @@ from .._wire import NAME_RULE, is_name
 from .attempt import Attempt
 from .call import Call, Registration
 from .django_hooks import own_orm_thread, renew_connections
+from .handler_task import HandlerTask
 from .item import Item, make_current
 from .waits.hold import Held
 
@@ -143,10 +145,18 @@ class _FixedList(list[Item]):
 
 
 async def _await(call: Call, handler: Callable[[], Any]) -> None:
+    task = HandlerTask(lambda: any(attempt.calls.has_running_steps for attempt in call.attempts))
+    for attempt in call.attempts:
+        attempt.calls.handler = task
     try:
         result = handler()
         call.accept(await result if inspect.isawaitable(result) else result)
+    except asyncio.CancelledError:
+        task.raise_if_interrupted()
+        raise
     finally:
+        for attempt in call.attempts:
+            attempt.calls.handler = None
         if not call.queue_worker.owner.forked:
             for attempt in call.attempts:
                 await attempt.calls.end()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 from collections.abc import Callable, Iterable, Iterator
 from contextvars import ContextVar
@@ -27,7 +28,8 @@ from .._workflow import JobResult, LinkStatus, Spawned
 from .async_item import AsyncItem
 from .attempt import Attempt
 from .outcome import RELEASE, failure, success
-from .waits import family, steps, waits
+from .waits import family, spawning, steps, waits
+from .waits.due_waits import DueWaits
 from .waits.history import AWAITED_PREFIX, Within, current_branch
 from .waits.hold import Held, hold
 
@@ -106,6 +108,8 @@ class Item(Job):
         self._blocks: list[Around] = []
         self._inputs = Downloads(self.id, inputs_only=True, listed=None if self.raw.get("attachments") else [])
         self._attached: set[str] = set()
+        # Branches may run on several loops.
+        self._due_waits: dict[asyncio.AbstractEventLoop, DueWaits] = {}
 
     def __enter__(self) -> Self:
         self._attempt.holder.owner.require(self.id)
@@ -223,15 +227,17 @@ class Item(Job):
     def spawn(
         self, step: str, items: Iterable[NewItem], *, queue: str | BaseQueue | None = None, detached: bool = False
     ) -> Spawned:
-        """Add up to 5,000 children, all or none. A later run gets the ids saved under `step`, without reading `items`.
+        """Add up to 5,000 children. A later run gets the ids saved under `step`, without reading `items`.
 
-        By default, `queue` is that of the items' task, or else this job's. In an on-failure handler, the failed job's
-        takes the place of this job's. `detached` children are not awaited, and not cancelled with this job.
+        Without `queue`, each item goes to its task's queue, or else to this job's. In an on-failure handler, the failed
+        job's takes the place of this job's. `detached` children are not awaited, and not cancelled with this job.
+
+        The children of one queue are added all or none. If a run ends between two queues, the next adds the rest.
 
         The items are those of `Queue.enqueue_many`. A bare queue name is a transaction queue.
         """
-        family.spawn(self._attempt, step, items, self.metadata, queue, detached)
-        return family.pass_spawn(self._attempt, step)
+        spawning.spawn(self._attempt, step, items, self.metadata, queue, detached)
+        return spawning.pass_spawn(self._attempt, step)
 
     def wait_for_children(self, *, step: str | None = None) -> family.Children:
         """Like `sleep`, until all children spawned so far have finished in any way. Returns at once if they have."""

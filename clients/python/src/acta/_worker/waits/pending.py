@@ -22,6 +22,12 @@ class PendingWaits:
     def add(self, key: object, wait: Pending) -> None:
         self._waits[key] = wait
 
+    def remove(self, key: object) -> None:
+        self._waits.pop(key, None)
+
+    def is_open(self, key: object) -> bool:
+        return key in self._waits and key not in self._abandoned
+
     def abandon(self, key: object) -> None:
         """Forget a cancelled wait, unless the cause is another wait's exception, as in a task group."""
         if not self.is_leaving:

@@ -118,8 +118,6 @@ def replay(attempt: Attempt, name: str, saved_as: str) -> Any:
         history.reuse = f"{attempt.id} used the step name {name!r} twice, so the first result stands for both"
         logger.warning("%s", history.reuse)
     history.note_pass(name, saved_as)
-    if name.startswith(SPAWN_PREFIX):
-        history.children = max(history.children, value["children"])
     if not history.branch.within:
         history.move(anchor=name)
     try:

@@ -13,7 +13,18 @@ from datetime import datetime
 from typing import Any, Generic, TypeVar
 
 from ..._errors import Suspend, WaitChanged
-from ..._wire import DURATION_RULE, FOREVER, NAME_RULE, Duration, is_name, seconds, timestamp, to_seconds
+from ..._wire import (
+    DURATION_RULE,
+    FOREVER,
+    NAME_RULE,
+    Duration,
+    is_name,
+    job_path,
+    parse_time,
+    seconds,
+    timestamp,
+    to_seconds,
+)
 from ..._workflow import ChildCounts
 from ..attempt import Attempt
 from . import steps
@@ -33,6 +44,7 @@ class Wait(ABC, Generic[T]):
         self._name = step
         self._kind = kind
         self._answer: dict[str, Any] = {}
+        self._deadline: datetime | None = None
         branch = history.branch
         self._identity = (kind, signal, step or "", branch.within or "")
         count = history.count(*self._identity)
@@ -81,14 +93,27 @@ class Wait(ABC, Generic[T]):
         attempt.check()
         steps.read(attempt)
         with self._history.lock:
-            answer = self._known_answer() or steps.ask(attempt, self._kind, call=self._call, **self._question())
+            # An answer that was given in advance is out of date once the wait has been pending.
+            known = None if self._answer else self._known_answer()
+            answer = known or steps.ask(attempt, self._kind, call=self._call, **self._question())
             self._history.reached.update(answer["reached"])
         if "changed" in answer:
             raise WaitChanged(answer["changed"])
         if "pending" in answer:
             attempt.pending.add(self.key, answer["pending"] | ({"signal": self._signal} if self._signal else {}))
+            self._deadline = parse_time(until) if (until := answer["pending"].get("until")) else None
+        else:
+            attempt.pending.remove(self.key)
         self._answer = answer
         return "pending" not in answer
+
+    @property
+    def has_expired(self) -> bool:
+        return self._deadline is not None and self._deadline <= self._attempt.now()
+
+    def is_due(self) -> bool:
+        """Whether this pending wait could end now. It may make a request, but saves nothing."""
+        return self.has_expired
 
     def _known_answer(self) -> dict[str, Any] | None:
         known = self._history.known.get(self._known_as)
@@ -169,6 +194,10 @@ class ChildrenWait(Wait[ChildCounts]):
 
     def result(self) -> ChildCounts:
         return ChildCounts._parse(self._answer["children"])
+
+    def is_due(self) -> bool:
+        path = f"{job_path(self._attempt.id)}/children/counts"
+        return not self._attempt.holder.get(path, {"first": self.result().total})["unfinished"]
 
     def _known_answer(self) -> dict[str, Any] | None:
         return None if self._spawned else super()._known_answer()

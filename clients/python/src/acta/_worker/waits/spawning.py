@@ -1,0 +1,162 @@
+"""Adds a claimed job's children. A spawn for one queue saves the Rust library's step, so either can resume the job."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from itertools import islice
+from typing import Any
+
+from ..._attachments.upload import upload_inputs
+from ..._errors import ActaError, LeaseLost
+from ..._new_items import TASK_QUEUE, copy_items, encode_items
+from ..._options import NewItem
+from ..._producer import BaseQueue
+from ..._request import LONG_PATIENCE
+from ..._tracing import trace_headers
+from ..._wire import job_path, queue_path, split_queue
+from ..._workflow import Spawned
+from ..attempt import Attempt
+from ..served import FAILURE_SUFFIX
+from . import spawn_parts, steps
+from .history import SPAWN_PREFIX
+from .spawn_parts import Part
+
+# A spawn gives the server the time that adding its children takes at this rate.
+_SPAWNED_PER_SECOND = 100
+_MAX_SPAWNED = 5000
+
+
+def spawn(
+    attempt: Attempt,
+    step: str,
+    items: Iterable[NewItem],
+    metadata: Mapping[str, str],
+    queue: str | BaseQueue | None,
+    detached: bool,
+) -> None:
+    """Add the children, unless an earlier run has."""
+    steps.check_name(step)
+    attempt.stop_if_halted()
+    attempt.check()
+    saved = steps.read(attempt)
+    if SPAWN_PREFIX + step in saved or spawn_parts.note_name(step) in saved:
+        return
+    given = list(islice(items, _MAX_SPAWNED + 1))
+    children = copy_items(given, metadata)
+    if len(children) > _MAX_SPAWNED:
+        raise ValueError(f"a spawn takes at most {_MAX_SPAWNED} items; spawn them in several steps")
+    usual = _usual_queue(attempt, queue)
+    queues = [str(item.get(TASK_QUEUE, usual)) if queue is None else usual for item in given]
+    _Spawn(attempt, step, children, queues, detached).add(list(dict.fromkeys(queues)) or [usual])
+
+
+def pass_spawn(attempt: Attempt, step: str) -> Spawned:
+    saved, name, note = steps.read(attempt), SPAWN_PREFIX + step, spawn_parts.note_name(step)
+    if name in saved:
+        spawned = Spawned._parse(steps.replay(attempt, name, name))
+    else:
+        layout = steps.replay(attempt, name, note)
+        for part in layout:
+            attempt.history.note_pass(name, part)
+        spawned = spawn_parts.join(saved, layout)
+    attempt.history.children = max(attempt.history.children, spawned.children)
+    return spawned
+
+
+def _usual_queue(attempt: Attempt, queue: str | BaseQueue | None) -> str:
+    """The queue that the caller has given. Otherwise the parent's, or in an on-failure handler the failed job's."""
+    if queue is None:
+        return attempt.queue.removesuffix(FAILURE_SUFFIX) if "failure" in attempt.raw else attempt.queue
+    if isinstance(queue, str):
+        return "/".join(split_queue(queue))
+    attempt.cipher.require_key_of(queue._cipher, "the children's queue")
+    return queue.name
+
+
+class _Spawn:
+    def __init__(self, attempt: Attempt, step: str, children: list[NewItem], queues: list[str], detached: bool) -> None:
+        self._attempt = attempt
+        self._saved = steps.read(attempt)
+        self._step = step
+        self._children = children
+        # The queue of each child.
+        self._queues = queues
+        self._detached = detached
+        self._parts: list[Part] = []
+
+    def add(self, queues: list[str]) -> None:
+        """Send inside the enqueue hooks of all these queues, so that a hook that refuses leaves no child behind."""
+        queue, *others = queues
+        indexes = [index for index, own in enumerate(self._queues) if own == queue]
+
+        def send(children: list[NewItem]) -> Spawned:
+            for index, child in zip(indexes, children, strict=True):
+                self._children[index] = child
+            if others:
+                self.add(others)
+            else:
+                self._send(queue)
+            return spawn_parts.join(self._saved, _layout(part for part in self._parts if part.queue == queue))
+
+        self._attempt.holder.middleware.enqueue(queue, [self._children[index] for index in indexes], send)
+
+    def _send(self, last_queue: str) -> None:
+        batch = encode_items(self._children)
+        is_divided = len(set(self._queues)) > 1
+        if is_divided:
+            self._parts = spawn_parts.divide(self._step, self._queues, batch)
+        else:
+            self._parts = [Part(last_queue, list(range(len(batch))), self._step)]
+        self._refuse_changed_items()
+        steps.note_start(self._attempt, SPAWN_PREFIX + self._step)
+        unsent = [part for part in self._parts if part.saved_as not in self._saved]
+        for part in unsent:
+            steps.note_if_inner(self._attempt, part.saved_as)
+            self._attempt.run(upload_inputs(queue_path(part.queue), [batch[index] for index in part.indexes], None))
+        self._send_parts(batch)
+        if is_divided:
+            note, layout = spawn_parts.note_name(self._step), _layout(self._parts)
+            self._attempt.report("steps", name=note, value=layout)
+            self._saved[note] = layout
+
+    def _refuse_changed_items(self) -> None:
+        """Going on with other items could add a child twice, or leave one out."""
+        if spawn_parts.saved_parts(self._saved, self._step) - {part.saved_as for part in self._parts}:
+            raise ActaError(
+                f"the spawn {self._step!r} was interrupted after it had added to some of its queues, and now has other "
+                "items for them; choose the items in a step, so that each run has the same"
+            )
+
+    def _send_parts(self, batch: list[dict[str, Any]]) -> None:
+        # The server knows a ref only within one request, so later parts get its job's id.
+        id_of_ref: dict[str, str] = {}
+        for part in self._parts:
+            items = [batch[index] for index in part.indexes]
+            if part.saved_as not in self._saved:
+                self._saved[part.saved_as] = self._post(part, [_with_ids(item, id_of_ref) for item in items])
+            # A repeat of a whole spawn gets the first one's ids, whatever its own items are.
+            ids = zip(items, self._saved[part.saved_as]["ids"], strict=False)
+            id_of_ref.update((item["ref"], job_id) for item, job_id in ids if "ref" in item)
+
+    def _post(self, part: Part, items: list[dict[str, Any]]) -> Any:
+        attempt = self._attempt
+        body = {"fence": attempt.fence, "step": part.step, "detached": self._detached, "items": items}
+        if part.queue != attempt.queue:
+            body["queue"] = part.queue
+        path, patience = f"{job_path(attempt.id)}/children", LONG_PATIENCE + len(items) / _SPAWNED_PER_SECOND
+        # The step's name makes a repeat harmless.
+        with attempt.explaining_refusals():
+            try:
+                return attempt.holder.post(path, body, headers=trace_headers(), timeout=patience).json()
+            except LeaseLost as error:
+                if attempt.outcome is None:
+                    attempt.holder.lose(attempt, str(error))
+                raise
+
+
+def _layout(parts: Iterable[Part]) -> spawn_parts.Layout:
+    return {part.saved_as: part.indexes for part in parts}
+
+
+def _with_ids(item: dict[str, Any], id_of_ref: dict[str, str]) -> dict[str, Any]:
+    return {**item, "after": [id_of_ref.get(name, name) for name in item["after"]]} if "after" in item else item
