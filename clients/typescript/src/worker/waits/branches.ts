@@ -1,3 +1,4 @@
+import { startTimer } from "../../time.js";
 import { setImmediate } from "../../timers.js";
 
 /** The operations that a handler has in progress. Concurrent branches can have several at once. */
@@ -21,19 +22,28 @@ export class Branches {
 
   /** Holds the calling operation until the other branches have gone as far as they can. */
   yield(): Promise<void> {
-    return this.#hold(this.#yielding);
+    return new Promise((resume) => this.#hold(this.#yielding, resume));
   }
 
-  /** The same, but it also lets those that have yielded go on. */
-  exhaust(): Promise<void> {
-    return this.#hold(this.#waiting);
-  }
-
-  #hold(line: (() => void)[]): Promise<void> {
-    return new Promise((resume) => {
-      line.push(resume);
-      this.#resumeIfQuiet();
+  /** The same, but it also lets those that have yielded go on. It gives up after `limitMs`, and then returns false. */
+  exhaust(limitMs: number): Promise<boolean> {
+    return new Promise((resolve) => {
+      const resume = () => {
+        cancelTimer?.();
+        resolve(true);
+      };
+      const giveUp = () => {
+        this.#waiting.splice(this.#waiting.indexOf(resume), 1);
+        resolve(false);
+      };
+      const cancelTimer = limitMs === Infinity ? undefined : startTimer(limitMs, giveUp);
+      this.#hold(this.#waiting, resume);
     });
+  }
+
+  #hold(line: (() => void)[], resume: () => void): void {
+    line.push(resume);
+    this.#resumeIfQuiet();
   }
 
   get #isQuiet(): boolean {

@@ -12,6 +12,10 @@ import type { Place } from "./run-progress.js";
 import { isInStepOf } from "./step-context.js";
 import { labelOf, short } from "./step-names.js";
 
+const CHILDREN_SIGNAL = "acta.children";
+const MIN_LOOK_MS = 100;
+const MAX_POLL_MS = 2000;
+
 /** A call of a wait by the handler. */
 interface Asked {
   kind: "sleep" | "signal" | "children";
@@ -94,16 +98,35 @@ export class Waits {
         const isSame = !saved || saved.after === place.after || (ms !== undefined && saved.ms === ms);
         return isSame && !(saved?.before && passed.has(saved.before)) && children === 0 ? answer : undefined;
       };
-      const answer = await journal.ask(
-        () => question({ name, count, after: place.after }, passed.all(), children),
-        known,
-      );
-      if (answer.changed) journal.run.halt("wait-changed", answer.changed);
-      if (answer.nextNote) place.nextNotes.push(answer.nextNote);
-      if (!answer.pending) return answer;
-      this.#pending[index] = signal ? { ...answer.pending, signal } : answer.pending;
-      return journal.run.suspend(() => plain({ outcome: "wait", waits: this.#pending.flatMap((wait) => wait ?? []) }));
+      const asked = () => question({ name, count, after: place.after }, passed.all(), children);
+      for (let looks = 0; ; looks++) {
+        // An answer that was given in advance is out of date once the wait has been pending.
+        const answer = await journal.ask(asked, looks === 0 ? known : undefined);
+        if (answer.changed) journal.run.halt("wait-changed", answer.changed);
+        if (answer.nextNote) place.nextNotes.push(answer.nextNote);
+        this.#pending[index] = answer.pending ? { ...answer.pending, ...(signal && { signal }) } : undefined;
+        if (!answer.pending) return answer;
+        await this.#suspendUnlessBusy(this.#nextLookMs(answer.pending, looks));
+        await journal.ready();
+      }
     });
+  }
+
+  /** Other branches go on first. One may bring about what this waits for, or fail the job instead. */
+  async #suspendUnlessBusy(limitMs: number): Promise<void> {
+    const { run } = this.#journal;
+    if (!(await run.branches.exhaust(limitMs))) {
+      // The ledger hands over a signal only when the run ends. Until then, no other wait may win a race against it.
+      if (!this.#pending.some((wait) => wait?.signal && wait.signal !== CHILDREN_SIGNAL)) return;
+      await run.branches.exhaust(Infinity);
+    }
+    run.suspend(plain({ outcome: "wait", waits: this.#pending.flatMap((wait) => wait ?? []) }));
+  }
+
+  /** When to ask again whether a wait is over, if other branches are still busy. */
+  #nextLookMs({ until }: Wire<"PendingWait">, looks: number): number {
+    if (until) return Math.max(Date.parse(until) - this.#journal.nowMs(), MIN_LOOK_MS);
+    return Math.min(MIN_LOOK_MS * 2 ** looks, MAX_POLL_MS);
   }
 
   /** Waits of one name are told apart by their order, which between parallel branches differs from run to run. */
