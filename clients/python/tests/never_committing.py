@@ -41,3 +41,19 @@ class Orders(TestCase):
             server.driver(acta.django.worker()).run_due()
             result.refresh()
             assert (tasks.calls, result.status) == (["kept"], "SUCCESSFUL")
+
+    def test_a_task_for_after_the_commit_arrives_once(self):
+        with Server() as server, configured(server):
+            from chores import tasks
+
+            with suppress(KeyError), transaction.atomic():
+                tasks.echo.enqueue("lost")
+                raise KeyError
+            with self.captureOnCommitCallbacks(execute=True):
+                tasks.echo.enqueue("captured")
+            with transaction.atomic():
+                tasks.echo.enqueue("first")
+                tasks.echo.enqueue("second")
+                server.assert_enqueued(count=1)
+            jobs = server.assert_enqueued(count=3)
+            assert [job.payload["args"] for job in jobs] == [["captured"], ["first"], ["second"]]

@@ -37,8 +37,7 @@ class ApplicationConnection:
     def is_idle(self) -> bool:
         """Whether the application has no transaction open. Only Django and sqlite3 can tell."""
         if self.is_in_test_case:
-            has_own_block = not all(block._from_testcase for block in self._django.atomic_blocks)
-            return not (has_own_block or self._django.needs_rollback)
+            return has_only_test_case_open(self._django)
         return not getattr(self._driver, "in_transaction", False)
 
     def has_row(self, sql: str) -> bool:
@@ -76,6 +75,11 @@ class ApplicationConnection:
         user, password, name = (quote(settings.get(name) or "", safe="") for name in ("user", "password", "database"))
         address = f"{settings.get('host') or 'localhost'}:{settings.get('port') or 3306}"
         return f"mysql://{user}:{password}@{address}/{name}?{urlencode({'socket': settings.get('unix_socket') or ''})}"
+
+
+def has_only_test_case_open(django_connection: Any) -> bool:
+    blocks = django_connection.atomic_blocks
+    return bool(blocks) and all(block._from_testcase for block in blocks) and not django_connection.needs_rollback
 
 
 def _sqlalchemy_connection(given: Any) -> Any:

@@ -18,6 +18,7 @@ from .._options import NewItem
 from .._producer import BaseQueue
 from .._transaction.connection import stage, stage_async
 from .._transaction.staging import Staging
+from .django_callbacks import send_due_tasks
 from .ledger import TestLedger, exclusive_ledger, inherit, ledger_at, running
 from .staging import TestStaging
 
@@ -104,6 +105,7 @@ def _exchange(connections: Connections, options: dict[str, Any]) -> _Exchange:
 
 def _with_test_ledger(ledger: TestLedger, options: dict[str, Any]) -> _Exchange:
     """The request finds every job that has committed before it."""
+    send_due_tasks()
     with ledger.locked() as journal:
         ledger.deliver()
         options = {**options, "url": journal.with_ledger_ids(options["url"].encode()).decode()}

@@ -141,9 +141,11 @@ def _after_commit(candidates: list[Any], action: Callable[[], None]) -> None:
     waiting = {connection for connection in candidates if connection.in_atomic_block}
 
     def committed(connection: Any) -> None:
-        waiting.discard(connection)
-        if not waiting:
-            action()
+        # In a `TestCase`, both the test kit and `captureOnCommitCallbacks` may call this.
+        if connection in waiting:
+            waiting.remove(connection)
+            if not waiting:
+                action()
 
     if not waiting:
         action()
