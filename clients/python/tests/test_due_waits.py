@@ -1,6 +1,7 @@
 """A wait that is due ends even if its handler is busy, or follows the wait's task without awaiting it."""
 
 import asyncio
+import base64
 import time
 
 import pytest
@@ -13,20 +14,14 @@ SOON = 0.2
 ONCE = {"name": "main", "max_attempts": 1, "timeout": TIMEOUT}
 
 
-@pytest.fixture(autouse=True)
-def impatient(monkeypatch):
-    for name in ("_SIGNAL_PATIENCE", "_CLEANUP_PATIENCE"):
-        monkeypatch.setattr(f"acta._worker.waits.due_waits.{name}", 0)
-
-
 @pytest.fixture
 def run(client, plain):
-    def run(handler, job=None, **options):
+    def run(handler, job=None, queue=plain, **options):
         async def counted(item):
             run.count += 1
             return await handler(item)
 
-        worker, job = acta.Worker(plain, concurrency=2, **options), job or plain.enqueue(**ONCE)
+        worker, job = acta.Worker(queue, concurrency=2, **options), job or plain.enqueue(**ONCE)
         worker.handler("main")(counted)
         worker.handler("child")(lambda _: time.sleep(SOON))
         eventually(lambda: worker.run(wait=0) or client.job(job.id).state in ("succeeded", "failed"))
@@ -108,23 +103,87 @@ def test_a_sleep_ends_while_a_step_waits_for_it(run):
     assert run.count == 1
 
 
+@pytest.mark.parametrize("follow", [through_a_queue, through_an_event, through_done])
 @pytest.mark.parametrize("is_sent", [False, True])
-def test_a_signal_or_its_timeout_starts_a_new_run(client, run, is_sent):
-    class Watching(acta.Middleware):
-        def handle(self, item):
-            yield
-            ends.append(item.fence)
-
+def test_a_signal_or_its_timeout_ends_in_the_process(client, run, follow, is_sent):
     async def handler(item):
-        async def send():
-            await item.aio.log("the wait has begun")
-            await asyncio.to_thread(client.signal, item.id, "go", "payload")
+        if is_sent:
+            client.signal(item.id, "go", "payload")
+        return await follow(or_late(item.aio.wait_signal("go", acta.FOREVER if is_sent else SOON, step="go")))
 
-        wait = through_an_event(or_late(item.aio.wait_signal("go", acta.FOREVER if is_sent else SOON, step="go")))
-        return (await asyncio.gather(wait, *([item.aio.step("send", send)] if is_sent else [])))[0]
+    assert (run(handler), run.count) == ("payload" if is_sent else "late", 1)
 
-    ends = []
-    assert (run(handler, middleware=[Watching()]), ends) == ("payload" if is_sent else "late", [1, 2])
+
+def test_a_step_gets_an_encrypted_signal_although_a_reply_is_lost(plain, proxy):
+    async def handler(item):
+        keyed.signal(item.id, "go", "secret")
+        signal = asyncio.create_task(item.aio.wait_signal("go"))
+        return [await item.aio.step("follow", lambda: signal), item.fence]
+
+    proxy.drops = lambda exchange: exchange.operation == "waits" and len(proxy.seen("waits")) == 2
+    with acta.Client(proxy.url, middleware=[acta.Encryption(base64.b64encode(b"k" * 32).decode())]) as keyed:
+        worker = acta.Worker(keyed.queue(plain.name))
+        worker.handler("main")(handler)
+        job = plain.enqueue(**ONCE)
+        worker.run(wait=0)
+        assert keyed.result(job.id) == ["secret", 1]
+
+
+def test_a_wait_that_suspends_its_job_asks_once(client, plain, proxy):
+    async def handler(item):
+        try:
+            await asyncio.gather(item.aio.wait_signal("go", step="go"))
+        finally:
+            await asyncio.sleep(2 * SOON)
+
+    job = plain.enqueue(**ONCE)
+    with acta.Client(proxy.url) as counted:
+        worker = acta.Worker(counted.queue(plain.name))
+        worker.handler("main")(handler)
+        worker.run(wait=0)
+    assert (client.job(job.id).state, proxy.operations.count("waits")) == ("waiting", 1)
+
+
+def test_a_server_that_cannot_collect_hands_over_the_signal_after_the_run(client, plain, proxy, run, caplog):
+    async def handler(item):
+        async def work():
+            client.signal(item.id, "go", "payload")
+            await asyncio.to_thread(eventually, lambda: "upgrade" in caplog.text)
+            await asyncio.sleep(2 * SOON)
+
+        return (await asyncio.gather(item.aio.wait_signal("go", step="go"), item.aio.step("work", work)))[0]
+
+    # The server refuses an unknown field in the words in which release 0.4.0 refuses `collect`.
+    proxy.on_sent = lambda piece, _: piece.replace(b'"collect"', b'"collekt"')
+    proxy.on_received = lambda piece, _: piece.replace(b"`collekt`", b"`collect`")
+    with acta.Client(proxy.url) as older:
+        assert (run(handler, queue=older.queue(plain.name)), run.count) == ("payload", 2)
+    assert (caplog.text.count("upgrade"), len(proxy.seen("waits"))) == (1, 3)
+
+
+@pytest.mark.parametrize("winner", ["signal", "sleep"])
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_replay_has_the_winner_of_the_run(client, run, winner, order):
+    async def handler(item):
+        async def note(name, wait):
+            await wait
+            ends.append(name)
+            if run.count == 1 and ends == ["sleep"]:
+                client.signal(item.id, "go")
+
+        if run.count == 1 and winner == "signal":
+            client.signal(item.id, "go")
+        ends = []
+        waits = [("signal", item.aio.wait_signal("go", step="go")), ("sleep", item.aio.sleep(0.05, step="deadline"))]
+        tasks = [asyncio.create_task(note(*wait)) for wait in waits[::order]]
+        while not all(task.done() for task in tasks):
+            await asyncio.sleep(0.01)
+        winners.append(ends[0])
+        await or_late(item.aio.wait_signal("never", 0, step="new run"))
+
+    winners = []
+    run(handler)
+    assert winners == [winner] * 2
 
 
 def test_a_signal_that_came_first_wins_its_race(client, plain, run):
@@ -141,10 +200,10 @@ def test_a_signal_that_came_first_wins_its_race(client, plain, run):
 
 
 @pytest.mark.parametrize("other", ["kept", "discarded"])
-def test_another_signal_costs_one_run_and_holds_nothing_up(client, plain, run, other):
+def test_another_signal_holds_nothing_up(client, plain, run, other):
     async def handler(item):
         loser = asyncio.create_task(item.aio.wait_signal("never", step="loser"))
-        await (asyncio.Event().wait() if run.count == 1 else through_done(item.aio.sleep(3 * SOON, step="nap")))
+        await through_done(item.aio.sleep(SOON, step="nap"))
         loser.cancel()
 
     job = plain.enqueue(**ONCE)
@@ -153,15 +212,41 @@ def test_another_signal_costs_one_run_and_holds_nothing_up(client, plain, run, o
         client.cancel(job.id)
         client.restart(job.id)
     run(handler, job)
-    assert run.count == 2
+    assert run.count == 1
 
 
-def test_a_wait_that_has_raised_in_another_task_does_not_hold_the_job(run):
+@pytest.mark.parametrize("kind", ["sleep", "signal", "children"])
+def test_a_wait_that_has_raised_in_another_task_does_not_hold_the_job(client, run, caplog, kind):
     async def handler(item):
-        await through_an_event(item.aio.sleep(SOON, step="nap"), callback=lambda task: task.exception())
+        if kind == "signal" and run.count == 1:
+            client.signal(item.id, "go")
+        await item.aio.spawn("one", [{"name": "child"}])
+        wait = {
+            "sleep": lambda: item.aio.sleep(SOON, step="nap"),
+            "signal": lambda: item.aio.wait_signal("go", step="go"),
+            "children": lambda: item.aio.wait_for_children(step="child"),
+        }[kind]()
+        await through_an_event(wait, callback=lambda task: task.exception())
 
-    run(handler)
+    run(handler, grace=SOON)
     assert run.count == 2
+    assert caplog.text.count("is waiting, although its handler has not ended") == 1
+
+
+@pytest.mark.parametrize(("length", "grace"), [(0.05, TIMEOUT), (TIMEOUT, 0)])
+def test_a_handler_is_left_alone_until_its_wait_has_been_due_for_the_grace_period(plain, length, grace):
+    async def handler(item):
+        try:
+            await asyncio.gather(item.aio.sleep(length, step="nap"))
+        finally:
+            await asyncio.sleep(3 * SOON)
+            cleanups.append(item.fence)
+
+    cleanups, worker = [], acta.Worker(plain, grace=grace)
+    worker.handler("main")(handler)
+    plain.enqueue(**ONCE)
+    worker.run(wait=0)
+    assert cleanups[:1] == [1]
 
 
 def test_the_cleanup_after_a_wait_is_not_interrupted(run):
@@ -173,5 +258,5 @@ def test_the_cleanup_after_a_wait_is_not_interrupted(run):
             cleanups.append(item.fence)
 
     cleanups = []
-    run(handler)
+    run(handler, grace=0)
     assert len(cleanups) == run.count

@@ -449,3 +449,20 @@ def test_a_negative_unnamed_sleep_is_refused_in_a_later_run_only_if_it_is_new(ap
     with pytest.raises(ValueError, match="non-negative"):
         app.finish()
     assert "woken" in app.steps
+
+
+@pytest.mark.parametrize("by_date", [False, True])
+@pytest.mark.parametrize("is_changed", [False, True])
+def test_the_log_warns_if_an_unnamed_sleep_gets_the_deadline_of_a_removed_one(app, by_date, is_changed):
+    def version(*lengths):
+        return lambda item: [item.sleep(app.began + length if by_date else length) for length in lengths]
+
+    app.start(version(HOUR, 30 * DAY))
+    with closing(Proxy(app.server.url)) as proxy, acta.Client(proxy.url) as counted:
+        worker = acta.Worker(counted.queue(app.queue.name))
+        worker.handler("main")(version(30 * DAY) if is_changed else version(HOUR, 30 * DAY))
+        app.server.driver().skip(2 * HOUR)
+        worker.run(wait=0)
+    # The one question is that of the changed sleep, or else the first of the long one.
+    assert proxy.operations.count("waits") == 1
+    assert app.client.logs(app.id).count("warning: an unnamed sleep") == is_changed

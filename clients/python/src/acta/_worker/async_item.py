@@ -49,10 +49,9 @@ class AsyncItem:
     no step starts and the job cannot succeed, even under `return_exceptions=True`. A named wait raises `ValueError`
     while the same wait is open in another branch, so cancel the loser of a race before you use its name again.
 
-    While a step is running, or nothing awaits the wait's task, the run goes on. A sleep or a wait for children then
-    ends in the process when it is due. A signal or its timeout needs a new run, so the handler is cancelled once it has
-    spent another second outside its steps, and starts again at once. If a wait has raised in another task, the handler
-    has until 5 seconds after that wait is due to end.
+    While a step is running, or nothing awaits the wait's task, the run goes on. The wait then ends in the process;
+    a signal can take 10 seconds to be noticed. If a wait has raised in another task, the handler of a single job is
+    cancelled once a wait has been due for the worker's `grace`.
 
     If a handler raises while steps are running, as under `gather`, they finish and are saved before the job is settled.
     A `TaskGroup` or `wait_for` cancels its steps, which later run again.
@@ -223,6 +222,8 @@ class AsyncItem:
                 if not alarm.done():
                     attempt.pending.has_halted = True
                     raise attempt.leave()
+            if wait.has_lost_race:
+                await attempt.calls.go_last()
         except asyncio.CancelledError:
             attempt.pending.abandon(wait.key)
             raise

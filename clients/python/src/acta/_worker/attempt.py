@@ -70,6 +70,7 @@ class Holder(Protocol):
 
     owner: Owner
     robot: str
+    grace: float
     middleware: Chain
     shutdown: Shutdown | None
     executor: ThreadPoolExecutor
@@ -154,8 +155,8 @@ class Attempt(Job):
     def leave(self) -> Suspend:
         """The exception that ends the run for its pending waits. Other branches may still add theirs."""
         self.pending.is_leaving = True
-        if self.calls.handler:
-            self.calls.handler.note_suspension()
+        if self.calls.handler and self.calls.handler.is_current:
+            self.calls.handler = None
         return Suspend(self.pending.outcome)
 
     def stop_if_halted(self) -> None:

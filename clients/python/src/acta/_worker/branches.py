@@ -39,12 +39,16 @@ class AsyncCalls:
         self._idle_lock = threading.Lock()
         self._last_turn: Future[None] | None = None
         self.has_ended = False
-        # While a worker runs an async handler for the job.
+        # A worker's async handler, until it has ended or a wait has raised in its own task.
         self.handler: HandlerTask | None = None
 
     @property
     def has_running_steps(self) -> bool:
         return bool(self._steps)
+
+    @property
+    def is_asking(self) -> bool:
+        return self._last_turn is not None and not self._last_turn.done()
 
     def expect(self, what: str, call: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
         """Note a call without which the job must not succeed."""
@@ -115,12 +119,11 @@ class AsyncCalls:
 
     async def let_cancellations_arrive(self) -> None:
         """A task learns of its `cancel()` in a later turn of the loop. The run does not end meanwhile."""
+        await self.run_step(_pass_turns)
 
-        async def take_turns() -> None:
-            for _ in range(_QUIET_TURNS):
-                await asyncio.sleep(0)
-
-        await self.run_step(take_turns)
+    async def go_last(self) -> None:
+        """Let the branches whose questions are in line go on first."""
+        await self.run_in_turn(_pass_turns)
 
     async def wait_until_run_must_end(self, is_settled: Callable[[], bool], alarm: _Alarm) -> None:
         """Wait until a pending wait ends the run, or until its alarm.
@@ -134,7 +137,7 @@ class AsyncCalls:
                 raise asyncio.CancelledError
             if alarm.done() or _is_awaited():
                 return
-            await asyncio.sleep(_AWAIT_CHECK_INTERVAL)
+            await asyncio.wait([alarm], timeout=_AWAIT_CHECK_INTERVAL)
 
     async def wait_for_steps(self) -> None:
         """Wait until no step is running.
@@ -191,6 +194,11 @@ def cancel_steps(calls: list[AsyncCalls], handler: asyncio.Task[Any], reason: st
             task.cancel(reason)
         else:
             task.get_loop().call_soon_threadsafe(task.cancel, reason)
+
+
+async def _pass_turns() -> None:
+    for _ in range(_QUIET_TURNS):
+        await asyncio.sleep(0)
 
 
 async def _wait_for_either(idle: Future[None], alarm: _Alarm | None) -> None:

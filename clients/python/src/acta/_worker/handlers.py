@@ -145,9 +145,9 @@ class _FixedList(list[Item]):
 
 
 async def _await(call: Call, handler: Callable[[], Any]) -> None:
-    task = HandlerTask(lambda: any(attempt.calls.has_running_steps for attempt in call.attempts))
-    for attempt in call.attempts:
-        attempt.calls.handler = task
+    task = HandlerTask()
+    if len(call.attempts) == 1:  # The handler of a batch may go on with its other jobs.
+        call.attempts[0].calls.handler = task
     try:
         result = handler()
         call.accept(await result if inspect.isawaitable(result) else result)

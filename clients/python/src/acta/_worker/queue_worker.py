@@ -67,10 +67,12 @@ class QueueWorker:
         serves_failures: bool = False,
         is_loop: bool = False,
         obstacle: Callable[[Attempt], str | None] | None = None,
+        grace: float = FOREVER,
     ) -> None:
         host, pid = socket.gethostname(), os.getpid()
         self.owner = Owner()
         self.shutdown = shutdown
+        self.grace = grace
         self.middleware = middleware or Chain()
         self.serves_failures = serves_failures
         self.is_loop = is_loop

@@ -304,6 +304,7 @@ class Worker:
             lease=self._lease,
             concurrency=concurrency,
             shutdown=shutdown,
+            grace=self._grace,
             middleware=self._handlers.middleware,
             **options,
         )
@@ -327,6 +328,7 @@ class Worker:
             verify=self._served.first._http.verify,
             robot=pool.queue_workers.robot,
             lease=self._lease,
+            grace=self._grace,
             uses_django=django_hooks.is_in_use(),
             log_level=self._log_level,
             reports_memory=self._isolation.max_memory is not None,

@@ -49,6 +49,7 @@ class SetUp:
     verify: Verify
     robot: str
     lease: Duration | None
+    grace: float
     uses_django: bool
     log_level: str | None
     reports_memory: bool
@@ -164,7 +165,7 @@ class _ChildQueueWorker(QueueWorker):
         set_up.endpoint.has_answered = True
         http = Http(set_up.endpoint, 0, None, set_up.verify)
         # Each call brings the path of its queue.
-        super().__init__(http, "", set_up.robot, set_up.lease)
+        super().__init__(http, "", set_up.robot, set_up.lease, grace=set_up.grace)
         self.inbox: SimpleQueue[list[Attempt]] = SimpleQueue()
         self.current: list[Attempt] = []
         self._pipe = pipe

@@ -16,6 +16,8 @@ SLEEP_PREFIX = "sleep:"
 AWAITED_PREFIX = "acta.await:"
 # The ledger's log of the signals that it has delivered, and of the timeouts that it has confirmed.
 ENTRY_PREFIX = "wait:"
+# Marks a wait that was still pending when one of another kind ended in the process.
+LOST_PREFIX = "acta.wait:lost:"
 
 _MAX_SHORT_BYTES = 64
 

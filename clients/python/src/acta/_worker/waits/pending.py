@@ -15,6 +15,8 @@ class PendingWaits:
         self.is_leaving = False
         # Whether one of the waits is for a limit that the job holds.
         self.is_held = False
+        # False once the server has refused to hand over a signal during the run.
+        self.can_collect = True
         self._fixed_outcome: Outcome | None = None
         self._waits: dict[object, Pending] = {}
         self._abandoned: set[object] = set()

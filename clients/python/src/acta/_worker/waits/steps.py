@@ -46,24 +46,28 @@ def _fetch(attempt: Attempt) -> dict[str, Any]:
     with attempt.explaining_refusals():
         reply = attempt.holder.get(f"{job_path(attempt.id)}/steps")
     attempt.history.known = reply.get("known", {})
-    steps = {step["name"]: decrypt(attempt, step["value"]) for step in reply["items"]}
-    for name, entry in steps.items():
-        if name.startswith(ENTRY_PREFIX) and "payload" in entry:
-            entry["payload"] = decrypt(attempt, entry["payload"])
-    return steps
+    return {step["name"]: decrypt_step(attempt, step["name"], step["value"]) for step in reply["items"]}
 
 
-def ask(attempt: Attempt, kind: str, **question: Any) -> dict[str, Any]:
+def decrypt_step(attempt: Attempt, name: str, stored: Any) -> Any:
+    value = decrypt(attempt, stored)
+    if name.startswith(ENTRY_PREFIX) and "payload" in value:
+        value["payload"] = decrypt(attempt, value["payload"])
+    return value
+
+
+def ask(attempt: Attempt, kind: str, *, collect: bool = False, **question: Any) -> dict[str, Any]:
     """Have the server decide about a wait or a patch."""
+    options = {"collect": True} if collect else {}
     try:
         with attempt.history.lock, attempt.explaining_refusals():
-            return dict(attempt.report("waits", question={"kind": kind, **question}).json())
+            return dict(attempt.report("waits", question={"kind": kind, **question}, **options).json())
     except ApiError as error:
         if is_from_older_server(error):
             logger.warning("%s is postponed: its waits need a newer server", attempt.id)
             attempt.pending.halt(postponed(attempt.now()))
             raise attempt.leave() from None
-        if error.code == "invalid":
+        if error.code == "invalid" and not collect:
             raise ValueError(str(error)) from None
         raise
 

@@ -8,11 +8,12 @@ from __future__ import annotations
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import datetime
 from typing import Any, Generic, TypeVar
 
-from ..._errors import Suspend, WaitChanged
+from ..._clock import monotonic
+from ..._errors import ApiError, Suspend, WaitChanged
 from ..._wire import (
     DURATION_RULE,
     FOREVER,
@@ -28,9 +29,12 @@ from ..._wire import (
 from ..._workflow import ChildCounts
 from ..attempt import Attempt
 from . import steps
-from .history import SLEEP_PREFIX, short
+from .history import LOST_PREFIX, SLEEP_PREFIX, short
 
 T = TypeVar("T")
+
+_MIN_POLL_INTERVAL = 0.1
+_MAX_POLL_INTERVAL = 10.0
 
 
 class Wait(ABC, Generic[T]):
@@ -45,6 +49,7 @@ class Wait(ABC, Generic[T]):
         self._kind = kind
         self._answer: dict[str, Any] = {}
         self._deadline: datetime | None = None
+        self._began_at = self._asked_at = monotonic()
         branch = history.branch
         self._identity = (kind, signal, step or "", branch.within or "")
         count = history.count(*self._identity)
@@ -93,9 +98,7 @@ class Wait(ABC, Generic[T]):
         attempt.check()
         steps.read(attempt)
         with self._history.lock:
-            # An answer that was given in advance is out of date once the wait has been pending.
-            known = None if self._answer else self._known_answer()
-            answer = known or steps.ask(attempt, self._kind, call=self._call, **self._question())
+            answer = self._known_answer() or steps.ask(attempt, self._kind, call=self._call, **self._question())
             self._history.reached.update(answer["reached"])
         if "changed" in answer:
             raise WaitChanged(answer["changed"])
@@ -104,20 +107,37 @@ class Wait(ABC, Generic[T]):
             self._deadline = parse_time(until) if (until := answer["pending"].get("until")) else None
         else:
             attempt.pending.remove(self.key)
-        self._answer = answer
+        self._answer, self._asked_at = answer, monotonic()
         return "pending" not in answer
 
     @property
     def has_expired(self) -> bool:
         return self._deadline is not None and self._deadline <= self._attempt.now()
 
+    def is_stale(self, pause: float) -> bool:
+        """Whether it is time for a poll. Each is a write, so they are a tenth of the time waited apart, or `pause`."""
+        interval = min((self._asked_at - self._began_at) / 10, _MAX_POLL_INTERVAL)
+        return monotonic() - self._asked_at >= max(interval, _MIN_POLL_INTERVAL, pause)
+
     def is_due(self) -> bool:
-        """Whether this pending wait could end now. It may make a request, but saves nothing."""
+        """Whether this pending wait can end now. It may make a request."""
         return self.has_expired
+
+    @property
+    def has_lost_race(self) -> bool:
+        return LOST_PREFIX + self._known_as in steps.read(self._attempt)
+
+    def note_loss(self) -> None:
+        """A later run may find that both waits of a race have ended. It then lets the winner go on first again."""
+        if not self.has_lost_race:
+            with suppress(ApiError):  # A job that has no room for a note must not hang.
+                self._attempt.report("steps", name=LOST_PREFIX + self._known_as, value=True)
+                steps.read(self._attempt)[LOST_PREFIX + self._known_as] = True
 
     def _known_answer(self) -> dict[str, Any] | None:
         known = self._history.known.get(self._known_as)
-        if not known or not self._history.reached.issuperset(known["needs"]):
+        # An answer that was given in advance is out of date once the wait has been pending.
+        if self._answer or not known or not self._history.reached.issuperset(known["needs"]):
             return None
         return known["answer"] if "place" not in known or self._is_at(known["place"]) else None
 
@@ -156,7 +176,13 @@ class Sleep(Wait[None]):
         return super()._is_new if self._name else f"{SLEEP_PREFIX}{self._number}" not in self._history.earlier
 
     def _is_at(self, place: dict[str, Any]) -> bool:
-        return super()._is_at(place) or place["ms"] == self._until
+        if place["ms"] == self._until:
+            return True
+        # A sleep that has changed must ask, so that the server can warn of it.
+        has_same_end = "until" not in place or (
+            isinstance(self._until, str) and parse_time(self._until) == parse_time(place["until"])
+        )
+        return has_same_end and super()._is_at(place)
 
     def _question(self) -> dict[str, Any]:
         # In a later run, a duration that is computed from a date may be negative.
@@ -171,11 +197,40 @@ class SignalWait(Wait[Any]):
             raise ValueError(f"invalid signal name {signal!r}: use {NAME_RULE}")
         super().__init__(attempt, step, "signal", signal)
         self._timeout = timeout
+        self._collected: dict[str, Any] | None = None
+
+    def is_due(self) -> bool:
+        attempt = self._attempt
+        # The ledger does not wake a job for a signal that it has handed over. So until the handler has the answer, a
+        # run that ends must be followed by another at once.
+        attempt.pending.add(self, {"until": timestamp("now", attempt.now())})
+        if attempt.calls.has_ended or attempt.outcome:
+            return False
+        try:
+            answer = steps.ask(attempt, "signal", collect=True, call=self._call, **self._question())
+        except ApiError as error:
+            if error.status == 400:
+                attempt.pending.remove(self)
+            raise
+        finally:
+            self._asked_at = monotonic()
+        if "pending" in answer:
+            attempt.pending.remove(self)
+        else:
+            self._collected = answer
+        return self._collected is not None
+
+    def _known_answer(self) -> dict[str, Any] | None:
+        return self._collected or super()._known_answer()
 
     def result(self) -> Any:
+        saved, name = steps.read(self._attempt), self._answer["entry"]
+        if self._collected:
+            saved[name] = steps.decrypt_step(self._attempt, name, self._collected["entryValue"])
+            self._attempt.pending.remove(self)
         if "nextNote" in self._answer:
             self._history.move(next_notes=(*self._history.branch.next_notes, self._answer["nextNote"]))
-        entry = steps.read(self._attempt)[self._answer["entry"]]
+        entry = saved[name]
         if entry.get("timedOut"):
             raise TimeoutError(f"the signal {self._signal!r} did not arrive")
         return entry["payload"]
@@ -196,6 +251,7 @@ class ChildrenWait(Wait[ChildCounts]):
         return ChildCounts._parse(self._answer["children"])
 
     def is_due(self) -> bool:
+        self._asked_at = monotonic()
         path = f"{job_path(self._attempt.id)}/children/counts"
         return not self._attempt.holder.get(path, {"first": self.result().total})["unfinished"]
 
