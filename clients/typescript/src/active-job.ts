@@ -138,8 +138,9 @@ export interface ActiveJob<Payload = unknown> {
    * in progress, so put a branch's other asynchronous work in steps. A named wait throws `ValidationError` while the
    * same wait is open in another branch.
    *
-   * While a step keeps the job running, a sleep or a wait for children ends in the process, unless a wait for a signal
-   * is pending. A handler that has not ended 5 seconds after its `Suspension` is left behind, and the job waits.
+   * While a step keeps the job running, a wait ends in the process; a signal can take 10 seconds to be noticed. If the
+   * handler of a single job goes on after its `Suspension`, it is left behind once a wait has been due for the worker's
+   * `grace`.
    *
    * A wait cannot lose a `Promise.race`; give `waitForSignal` a `timeout` instead. A wait inside a step is refused.
    */

@@ -2,7 +2,8 @@
 
 import assert from "node:assert/strict";
 import { runInThisContext } from "node:vm";
-import { sharedServer, test } from "./support.mjs";
+import { startProxy } from "./proxy.mjs";
+import { fixture, sharedServer, test } from "./support.mjs";
 import { HOUR_MS, inHours, oneJob } from "./waiting.mjs";
 
 const server = await sharedServer();
@@ -213,3 +214,24 @@ test("a wait takes its own timeout, and leaves an older one to no later wait", a
   assert.deepEqual(await job.finish(handler), [[null, null], 2]);
   assert.equal((await job.steps())["acta.wait:end:1:ok:named"].step, "wait:2");
 });
+
+for (const form of ["duration", "date"]) {
+  for (const isChanged of [false, true]) {
+    const what = isChanged ? "warns if the sleep before it is removed" : "is quiet if the handler is unchanged";
+    test(`the log of an unnamed sleep by ${form} ${what}`, async (context) => {
+      const { client, queue, added, run } = await oneJob(server);
+      const startMs = (await server.now()).getTime();
+      const version = (hours) => async (job) => {
+        for (const ms of hours.map((count) => count * HOUR_MS))
+          await job.sleep(form === "date" ? new Date(startMs + ms) : ms);
+      };
+      await run(version([1, 720]));
+      await server.skip("2h", []);
+      const proxy = await startProxy(context, server);
+      await fixture(proxy, { queue: queue.name }).drain(version(isChanged ? [720] : [1, 720]));
+      // The one question is that of the changed sleep, or else the first of the long one.
+      assert.equal(proxy.sent("waits").length, 1);
+      assert.equal((await client.logs(added)).includes("warning: an unnamed sleep"), isChanged);
+    });
+  }
+}

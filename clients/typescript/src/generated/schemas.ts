@@ -572,6 +572,7 @@ export interface components {
             changed?: string;
             children?: components["schemas"]["ChildCounts"];
             entry?: string;
+            entryValue?: components["schemas"]["Json"];
             nextNote?: string;
             patched?: boolean;
             pending?: components["schemas"]["PendingWait"];
@@ -588,6 +589,7 @@ export interface components {
             after?: string;
             before?: string;
             ms?: number;
+            until?: components["schemas"]["Timestamp"];
         };
         WaitQuestion: {
             call: components["schemas"]["WaitCall"];

@@ -90,10 +90,10 @@ export class Driver {
     this.#recordsFailures = checkFlag("recordFailures", options.recordFailures ?? false);
     // All are checked before any begins its heartbeats.
     const checked = [workers].flat().map((worker) => partsOf(worker, bench.http));
-    this.#workers = checked.map(({ http, queue, weights, handlers }) => {
+    this.#workers = checked.map(({ http, queue, weights, handlers, graceMs }) => {
       // Without an interval, the order of the runs does not depend on how long they take.
       const options = { weights, handlers, lease: LEASE, concurrency: 1, failureIntervalMs: 0 };
-      return new QueueWorkers(Link.open(http, queue, ROBOT), options);
+      return new QueueWorkers(Link.open(http, queue, ROBOT, { graceMs }), options);
     });
   }
 
@@ -189,7 +189,7 @@ async function collect(queueWorkers: QueueWorkers, { queueWorker, attempts }: De
 function partsOf(worker: Worker, server: Http) {
   if (!(worker instanceof Worker))
     throw new ValidationError("expected a worker from client.worker(), or a list of them");
-  const { http, weights, handlers } = worker.parts();
+  const { http, weights, handlers, graceMs } = worker.parts();
   const [its, ours] = [http.address().url, server.address().url];
   // Its handlers probably use the same client, and would add jobs to a real ledger.
   if (its !== ours) {
@@ -199,7 +199,7 @@ function partsOf(worker: Worker, server: Http) {
     );
   }
   handlers.check();
-  return { http, weights, handlers, queue: worker.queue };
+  return { http, weights, handlers, graceMs, queue: worker.queue };
 }
 
 function nextAtMs({ verdict }: QueueWorker): number {

@@ -11,6 +11,7 @@ const MAX_TRIES_AFTER_INTERNAL_ERROR = 8;
 /** What the links of one worker share. */
 interface WorkerState {
   readonly lifetime: AbortController;
+  readonly graceMs: number;
   hasReachedServer: boolean;
   /** The handlers that the worker has abandoned, and that have not returned. */
   stuckHandlers: number;
@@ -25,8 +26,9 @@ export class Link {
   readonly #http: Http;
   readonly #scope: Scope;
 
-  static open(http: Http, queue: string, robot: string, hasReachedServer = false): Link {
-    return new Link(http, queue, robot, { lifetime: new AbortController(), hasReachedServer, stuckHandlers: 0 });
+  static open(http: Http, queue: string, robot: string, { graceMs = Infinity, hasReachedServer = false } = {}): Link {
+    const lifetime = new AbortController();
+    return new Link(http, queue, robot, { lifetime, graceMs, hasReachedServer, stuckHandlers: 0 });
   }
 
   private constructor(

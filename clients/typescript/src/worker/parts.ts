@@ -11,4 +11,5 @@ export interface Parts {
   weights: Weights;
   handlers: Handlers;
   lease: string | undefined;
+  graceMs: number;
 }

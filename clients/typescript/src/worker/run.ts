@@ -8,10 +8,9 @@ import { ActaError, DecryptionError, Suspension, ValidationError } from "../erro
 import { BusinessError, SystemError } from "../failures.js";
 import { type Schema, validate } from "../schema.js";
 import { messageOf } from "../thrown.js";
-import { startTimer } from "../time.js";
 import { setImmediate } from "../timers.js";
 import type { Attempt } from "./attempt.js";
-import { type Call, PATIENCE_MS } from "./call.js";
+import type { Call } from "./call.js";
 import { excused, fromError, givenBack, type Outcome, stopped, succeeded } from "./outcome.js";
 import { isTermination, sharesSignal } from "./signals.js";
 import { Branches } from "./waits/branches.js";
@@ -43,7 +42,6 @@ export class Run {
   #suspension: Wait | undefined;
   #failure: Verdict | undefined;
   #ended = false;
-  #cancelPatience: (() => void) | undefined;
 
   constructor(
     readonly attempt: Attempt,
@@ -120,25 +118,14 @@ export class Run {
     else (this.#streams ??= new Set()).add(stream.once("close", () => this.#streams?.delete(stream)));
   }
 
-  /**
-   * Leaves the handler for a durable wait. A handler that follows the wait through an event or by polling never gets
-   * the error, so the worker waits for it only for a while. That of a batch may go on with its other jobs.
-   */
-  suspend(outcome: Outcome): never {
-    const { leave, isShared } = this.call;
-    if (!this.#suspension && !this.#ended && !isShared) {
-      this.#cancelPatience = startTimer(PATIENCE_MS, () => {
-        this.queueWorker.link.logger.warn(`${this.attempt.id} is waiting, although its handler has not ended`);
-        if (this.#suspension) leave?.(this.#suspension.error);
-      });
-    }
-    return this.suspendNow(outcome);
+  /** Decides that the job is given back until later. The first decision stands. */
+  setWait(outcome: Outcome, hold?: Wait["hold"]): Wait {
+    const message = `${this.attempt.id} is waiting; rethrow this if you catch it`;
+    return (this.#suspension ??= { outcome, hold, error: new Suspension(message) });
   }
 
   suspendNow(outcome: Outcome, hold?: Wait["hold"]): never {
-    const message = `${this.attempt.id} is waiting; rethrow this if you catch it`;
-    this.#suspension ??= { outcome, hold, error: new Suspension(message) };
-    throw this.#suspension.error;
+    throw this.setWait(outcome, hold).error;
   }
 
   /** Fails the job, because a step has run and its value cannot be saved. */
@@ -210,7 +197,6 @@ export class Run {
   /** With `isOfCall`, the outcome is that of a whole batch, and the job gets its share. */
   async end(reached: Outcome, thrown?: unknown, isOfCall = false): Promise<void> {
     this.#ended = true;
-    this.#cancelPatience?.();
     // `Promise.all` rejects while its other steps are running. Their values must be saved, or a retry would repeat them.
     if (this.#branches?.operations.size) await Promise.allSettled(this.#branches.operations);
     this.#streams?.forEach((stream) => stream.destroy());

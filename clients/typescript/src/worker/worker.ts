@@ -202,7 +202,7 @@ export class Worker {
     if (signal?.aborted) return undefined;
 
     const concurrency = this.#concurrency;
-    const link = Link.open(this.#http, this.queue, this.#robot);
+    const link = Link.open(this.#http, this.queue, this.#robot, { graceMs: this.#graceMs });
     const standby = new Standby(link, this.#http.address(), this.#lease);
     const queueWorkers = new QueueWorkers(link, { ...this.parts(), concurrency, standby });
     const intake = new Intake(queueWorkers, idleMs, this.#http.timeoutMs, waitForLimits);
@@ -243,7 +243,13 @@ export class Worker {
 
   /** @internal */
   parts(): Parts {
-    return { http: this.#http, weights: this.#weights, handlers: this.#handlers, lease: this.#lease };
+    return {
+      http: this.#http,
+      weights: this.#weights,
+      handlers: this.#handlers,
+      lease: this.#lease,
+      graceMs: this.#graceMs,
+    };
   }
 
   /**

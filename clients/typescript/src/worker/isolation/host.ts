@@ -36,7 +36,7 @@ export class Host {
     private readonly parts: Parts,
     private readonly load: Load,
   ) {
-    this.#link = Link.open(parts.http, load.queue, load.robot, true);
+    this.#link = Link.open(parts.http, load.queue, load.robot, { graceMs: parts.graceMs, hasReachedServer: true });
     // The listener is added only at an error. Sentry's listener ends the process only if there is no other, so a
     // permanent one would leave the call hanging.
     process.on("uncaughtExceptionMonitor", () => {

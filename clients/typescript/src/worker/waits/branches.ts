@@ -1,11 +1,10 @@
-import { startTimer } from "../../time.js";
 import { setImmediate } from "../../timers.js";
 
 /** The operations that a handler has in progress. Concurrent branches can have several at once. */
 export class Branches {
   readonly #operations = new Set<Promise<unknown>>();
   readonly #yielding: (() => void)[] = [];
-  readonly #waiting: (() => void)[] = [];
+  #waiting: (() => void)[] = [];
 
   get operations(): ReadonlySet<Promise<unknown>> {
     return this.#operations;
@@ -25,20 +24,24 @@ export class Branches {
     return new Promise((resume) => this.#hold(this.#yielding, resume));
   }
 
-  /** The same, but it also lets those that have yielded go on. It gives up after `limitMs`, and then returns false. */
-  exhaust(limitMs: number): Promise<boolean> {
-    return new Promise((resolve) => {
-      const resume = () => {
-        cancelTimer?.();
-        resolve(true);
-      };
-      const giveUp = () => {
-        this.#waiting.splice(this.#waiting.indexOf(resume), 1);
-        resolve(false);
-      };
-      const cancelTimer = limitMs === Infinity ? undefined : startTimer(limitMs, giveUp);
-      this.#hold(this.#waiting, resume);
-    });
+  /** The same, but it also lets those that have yielded go on. If `ended` settles first, it returns that result. */
+  async exhaust<T>(ended: Promise<T>): Promise<T | undefined> {
+    let release: (() => void) | undefined;
+    try {
+      return await new Promise<T | undefined>((resolve, reject) => {
+        release = () => resolve(undefined);
+        this.#hold(this.#waiting, release);
+        ended.then(resolve, reject);
+      });
+    } finally {
+      this.#waiting = this.#waiting.filter((other) => other !== release);
+    }
+  }
+
+  /** Counts the worker's own work as an operation, so that no wait suspends the handler meanwhile. */
+  during(work: Promise<void>): Promise<void> {
+    this.add(work);
+    return work.finally(() => this.delete(work));
   }
 
   #hold(line: (() => void)[], resume: () => void): void {

@@ -6,12 +6,20 @@ import { ApiError, DecryptionError, isFromOlderServer, LeaseLostError, Validatio
 import { get, type Query, type Reply, type Request } from "../../http.js";
 import { decode, encode, isRecord, withMember } from "../../json.js";
 import { hasCause, messageOf } from "../../thrown.js";
+import { setImmediate } from "../../timers.js";
 import type { Wire } from "../../wire.js";
 import { postponed } from "../outcome.js";
 import type { Run } from "../run.js";
 import { RunProgress } from "./run-progress.js";
 import { asStepOf, stepsOf } from "./step-context.js";
 import { AWAITED_PREFIX, ENTRY_PREFIX } from "./step-names.js";
+
+interface AskOptions {
+  /** May answer instead of the server. */
+  known?: () => Wire<"WaitAnswer"> | undefined;
+  /** Has the ledger hand over a signal, or log its timeout. */
+  collect?: boolean;
+}
 
 export class Journal {
   readonly runProgress = new RunProgress();
@@ -24,6 +32,7 @@ export class Journal {
   /** The steps that failed while no other branch ran, each with the steps and spawns that have begun since. */
   #errorPaths: { failed: string; error: unknown; steps: string[] }[] = [];
   #lastQuestion: Promise<unknown> = Promise.resolve();
+  #openQuestions = 0;
   #lastReport: Promise<unknown> = Promise.resolve();
 
   constructor(readonly run: Run) {
@@ -90,25 +99,42 @@ export class Journal {
     return (this.#earlier?.items ?? []).map(({ name }) => name).filter((name) => !this.#reached.has(name));
   }
 
-  /**
-   * Takes one question at a time, so that two branches cannot get the same signal. `known` may answer it instead of the
-   * server. The steps of the answer count as reached.
-   */
-  ask(question: () => Wire<"WaitQuestion">, known?: () => Wire<"WaitAnswer"> | undefined): Promise<Wire<"WaitAnswer">> {
+  get isAsking(): boolean {
+    return this.#openQuestions > 0;
+  }
+
+  /** Lets the branches whose questions are in line go on first. */
+  async goLast(): Promise<void> {
+    await this.#lastQuestion;
+    await new Promise((resume) => setImmediate(resume));
+  }
+
+  async note(name: string): Promise<void> {
+    if (!this.#saved.has(name)) this.#saved.set(name, await this.#save(name, true));
+  }
+
+  /** Takes one question at a time, so that two branches cannot get the same signal. The answer's steps are reached. */
+  ask(question: () => Wire<"WaitQuestion">, { known, collect }: AskOptions = {}): Promise<Wire<"WaitAnswer">> {
+    this.#openQuestions++;
     const answer = this.#lastQuestion
       .then(async () => {
-        const found = known?.() ?? (await this.post<Wire<"WaitAnswer">>("waits", { question: question() }));
+        const found =
+          known?.() ??
+          (await this.post<Wire<"WaitAnswer">>("waits", { question: question(), ...(collect && { collect }) }));
+        if (collect && found.entry) this.#saved.set(found.entry, this.#decrypt(found.entry, found.entryValue));
         for (const step of found.reached) this.reach(step);
         return found;
       })
       .catch((error: unknown) => {
         if (isFromOlderServer(error)) {
+          if (collect) throw error;
           this.run.queueWorker.link.logger.warn(`${this.run.attempt.id} is postponed: its waits need a newer server`);
           this.run.suspendNow(postponed(this.nowMs()));
         }
         throw error instanceof ApiError && error.code === "invalid" ? new ValidationError(error.message) : error;
       });
-    this.#lastQuestion = answer.catch(() => undefined);
+    const end = () => this.#openQuestions--;
+    this.#lastQuestion = answer.then(end, end);
     return answer;
   }
 

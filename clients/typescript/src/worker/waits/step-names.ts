@@ -10,6 +10,8 @@ export const SPAWN_PREFIX = "acta.spawn:";
 /** Python saves a step under this prefix if its function is not async but returns an awaitable. */
 export const AWAITED_PREFIX = "acta.await:";
 
+/** Marks a wait that was still pending when one of another kind ended in the process. */
+export const LOST_PREFIX = "acta.wait:lost:";
 const RESERVED = ["sleep:", ENTRY_PREFIX, "acta.wait:", "acta.patch:", SPAWN_PREFIX, "acta.children:", AWAITED_PREFIX];
 const MAX_NAME_BYTES = 200;
 const MAX_SHORT_BYTES = 64;

@@ -5,16 +5,12 @@ import { type ChildCounts, toChildCounts } from "../../job.js";
 import { checkName } from "../../names.js";
 import type { Moment } from "../../time.js";
 import type { Wire } from "../../wire.js";
-import { plain } from "../outcome.js";
+import { DueWaits } from "./due-waits.js";
 import type { Family } from "./family.js";
 import type { Journal } from "./journal.js";
 import type { Place } from "./run-progress.js";
 import { isInStepOf } from "./step-context.js";
-import { labelOf, short } from "./step-names.js";
-
-const CHILDREN_SIGNAL = "acta.children";
-const MIN_LOOK_MS = 100;
-const MAX_POLL_MS = 2000;
+import { labelOf, LOST_PREFIX, short } from "./step-names.js";
 
 /** A call of a wait by the handler. */
 interface Asked {
@@ -22,8 +18,8 @@ interface Asked {
   signal?: string;
   name: string | undefined;
   place: Place;
-  /** The duration of a sleep. */
-  ms?: unknown;
+  /** The duration of a sleep, or its end. */
+  until?: number | string;
   /** For a wait for children: how many the earlier spawns have added. */
   spawned?: Promise<number>;
 }
@@ -34,17 +30,18 @@ export class Waits {
   readonly #calls = new Map<string, number>();
   /** The named waits that have been called, and are not over. */
   readonly #open = new Set<string>();
-  /** For each call in turn, its wait if that is not over. */
-  readonly #pending: (Wire<"PendingWait"> | undefined)[] = [];
+  readonly #due: DueWaits;
+  #allCalls = 0;
   readonly #patches = new Map<string, boolean>();
 
   constructor(journal: Journal) {
     this.#journal = journal;
+    this.#due = new DueWaits(journal);
   }
 
   async sleep(end: Moment, name: string | undefined, place: Place): Promise<void> {
     const until = typeof end === "number" ? Math.floor(end) : end.toISOString();
-    await this.#pass({ kind: "sleep", name, place, ms: until }, (call) => ({ kind: "sleep", call, until }));
+    await this.#pass({ kind: "sleep", name, place, until }, (call) => ({ kind: "sleep", call, until }));
   }
 
   async signal(signal: string, timeoutMs: number, name: string | undefined, place: Place): Promise<unknown> {
@@ -80,7 +77,7 @@ export class Waits {
 
   /** Returns the answer once the wait is over. The wait gets its identity at the call, before any await. */
   async #pass(
-    { kind, signal = "", name, place, ms, spawned }: Asked,
+    { kind, signal = "", name, place, until, spawned }: Asked,
     question: (call: Wire<"WaitCall">, passed: string[], spawned: number) => Wire<"WaitQuestion">,
   ): Promise<Wire<"WaitAnswer">> {
     const journal = this.#journal;
@@ -89,44 +86,29 @@ export class Waits {
     const count = (this.#calls.get(identity) ?? 0) + 1;
     this.#calls.set(identity, count);
     const passed = journal.runProgress.passedSoFar();
-    const index = this.#pending.push(undefined) - 1;
+    const index = this.#allCalls++;
+    const key = `${kind}:${count}:${id}`;
     return this.#alone(identity, name, async () => {
       await journal.ready();
       const children = (await spawned) ?? 0;
       const known = () => {
-        const { answer, place: saved } = journal.known(`${kind}:${count}:${id}`) ?? {};
-        const isSame = !saved || saved.after === place.after || (ms !== undefined && saved.ms === ms);
+        const { answer, place: saved } = journal.known(key) ?? {};
+        const isSame = !saved || isSameWait(saved, place, until);
         return isSame && !(saved?.before && passed.has(saved.before)) && children === 0 ? answer : undefined;
       };
       const asked = () => question({ name, count, after: place.after }, passed.all(), children);
-      for (let looks = 0; ; looks++) {
-        // An answer that was given in advance is out of date once the wait has been pending.
-        const answer = await journal.ask(asked, looks === 0 ? known : undefined);
-        if (answer.changed) journal.run.halt("wait-changed", answer.changed);
-        if (answer.nextNote) place.nextNotes.push(answer.nextNote);
-        this.#pending[index] = answer.pending ? { ...answer.pending, ...(signal && { signal }) } : undefined;
-        if (!answer.pending) return answer;
-        await this.#suspendUnlessBusy(this.#nextLookMs(answer.pending, looks));
-        await journal.ready();
+      const lossNote = LOST_PREFIX + key;
+      let answer = await journal.ask(asked, { known });
+      if (answer.pending) {
+        const pending = { ...answer.pending, ...(signal && { signal }) };
+        const poll = () => journal.ask(asked, { collect: kind === "signal" });
+        answer = await this.#due.pass(index, { kind, pending, lossNote, poll });
       }
+      if (answer.changed) journal.run.halt("wait-changed", answer.changed);
+      if (answer.nextNote) place.nextNotes.push(answer.nextNote);
+      if (journal.get(lossNote)) await journal.goLast();
+      return answer;
     });
-  }
-
-  /** Other branches go on first. One may bring about what this waits for, or fail the job instead. */
-  async #suspendUnlessBusy(limitMs: number): Promise<void> {
-    const { run } = this.#journal;
-    if (!(await run.branches.exhaust(limitMs))) {
-      // The ledger hands over a signal only when the run ends. Until then, no other wait may win a race against it.
-      if (!this.#pending.some((wait) => wait?.signal && wait.signal !== CHILDREN_SIGNAL)) return;
-      await run.branches.exhaust(Infinity);
-    }
-    run.suspend(plain({ outcome: "wait", waits: this.#pending.flatMap((wait) => wait ?? []) }));
-  }
-
-  /** When to ask again whether a wait is over, if other branches are still busy. */
-  #nextLookMs({ until }: Wire<"PendingWait">, looks: number): number {
-    if (until) return Math.max(Date.parse(until) - this.#journal.nowMs(), MIN_LOOK_MS);
-    return Math.min(MIN_LOOK_MS * 2 ** looks, MAX_POLL_MS);
   }
 
   /** Waits of one name are told apart by their order, which between parallel branches differs from run to run. */
@@ -144,4 +126,11 @@ export class Waits {
       this.#open.delete(identity);
     }
   }
+}
+
+/** A sleep that has changed must ask, so that the server can warn of it. */
+function isSameWait(saved: Wire<"WaitPlace">, { after }: Place, until: Asked["until"]): boolean {
+  if (until !== undefined && saved.ms === until) return true;
+  const hasSameEnd = !saved.until || (typeof until === "string" && Date.parse(until) === Date.parse(saved.until));
+  return hasSameEnd && saved.after === after;
 }

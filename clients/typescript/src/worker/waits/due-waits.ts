@@ -1,0 +1,178 @@
+// Watches the pending waits of a handler that is still running, and ends each in the process when it is due.
+
+import { isFromOlderServer } from "../../errors.js";
+import { untraced } from "../../opentelemetry.js";
+import { setTimeout } from "../../timers.js";
+import type { Wire } from "../../wire.js";
+import { type Outcome, plain } from "../outcome.js";
+import type { Wait } from "../run.js";
+import type { Journal } from "./journal.js";
+
+const TICK_MS = 100;
+const MAX_POLL_MS = 10_000;
+
+export interface PendingCall {
+  kind: "sleep" | "signal" | "children";
+  pending: Wire<"PendingWait">;
+  /** The name of the note that it has lost a race. */
+  lossNote: string;
+  poll: () => Promise<Wire<"WaitAnswer">>;
+}
+
+interface Watched extends PendingCall {
+  index: number;
+  beganAtMs: number;
+  askedAtMs: number;
+  resolve: (answer: Wire<"WaitAnswer">) => void;
+  reject: (error: unknown) => void;
+}
+
+export class DueWaits {
+  readonly #journal: Journal;
+  readonly #waits = new Set<Watched>();
+  #isWatching = false;
+  #hasNewWait = false;
+  #canCollect = true;
+  /** Set once these waits have thrown. */
+  #suspension: Wait | undefined;
+  /** Set once a wait is due that can no longer end in this run. */
+  #leaveAtMs: number | undefined;
+
+  constructor(journal: Journal) {
+    this.#journal = journal;
+  }
+
+  /** Returns the answer if the wait ends while other branches are busy, and otherwise suspends the handler. */
+  async pass(index: number, call: PendingCall): Promise<Wire<"WaitAnswer">> {
+    const { run } = this.#journal;
+    const nowMs = this.#journal.nowMs();
+    const ended = new Promise<Wire<"WaitAnswer">>((resolve, reject) => {
+      this.#waits.add({ ...call, index, beganAtMs: nowMs, askedAtMs: nowMs, resolve, reject });
+    });
+    this.#hasNewWait = true;
+    if (!this.#isWatching) void this.#watch();
+    // Other branches go on first. One may bring about what this waits for, or fail the job instead.
+    const answer = await run.branches.exhaust(ended);
+    if (answer) return answer;
+    if (run.wait) throw run.wait.error;
+    this.#suspension = run.setWait(this.#outcome());
+    throw this.#suspension.error;
+  }
+
+  #outcome(...others: Wire<"PendingWait">[]): Outcome {
+    const inOrder = [...this.#waits].sort((one, other) => one.index - other.index);
+    return plain({ outcome: "wait", waits: [...inOrder.map(({ pending }) => pending), ...others] });
+  }
+
+  get #isNeeded(): boolean {
+    const { attempt, call, queueWorker, wait } = this.#journal.run;
+    if (this.#waits.size === 0 || !this.#canCollect || attempt.outcome || queueWorker.link.closed) return false;
+    // The handler of a batch may go on with its other jobs.
+    return !wait || (wait === this.#suspension && !call.isShared && !attempt.stopReason);
+  }
+
+  async #watch(): Promise<void> {
+    this.#isWatching = true;
+    for (;;) {
+      await new Promise((resume) => setTimeout(resume, TICK_MS));
+      if (!this.#isNeeded) break;
+      const suspension = this.#suspension;
+      // Most runs end just after their last question, and need no poll.
+      if (this.#hasNewWait || this.#journal.isAsking) this.#hasNewWait = false;
+      else if (suspension) await untraced(() => this.#watchSuspended(suspension));
+      else await untraced(() => this.#journal.run.branches.during(this.#endDueWaits()));
+    }
+    this.#isWatching = false;
+  }
+
+  async #endDueWaits(): Promise<void> {
+    const chosen = this.#choose(0);
+    if (chosen.length === 0) return;
+    const signals = [...this.#waits].filter(({ kind }) => kind === "signal");
+    const others = chosen.filter(({ kind }) => kind !== "signal");
+    // A signal that has arrived must win a race, so the others then wait for a tick.
+    if (!(await this.#endEach(others.length > 0 ? signals : chosen)) && this.#canCollect) await this.#endEach(others);
+  }
+
+  /** Returns whether any of these waits has ended. */
+  async #endEach(waits: Watched[]): Promise<boolean> {
+    let hasEnded = false;
+    for (const wait of waits) {
+      try {
+        await this.#journal.ready();
+        const answer = await this.#poll(wait);
+        if (!answer) continue;
+        // A later run may find that both waits of a race have ended. It then lets the winner go on first again.
+        for (const { kind, lossNote } of this.#waits) if (kind !== wait.kind) await this.#journal.note(lossNote);
+        wait.resolve(answer);
+      } catch (error) {
+        wait.reject(error);
+      }
+      this.#waits.delete(wait);
+      hasEnded = true;
+    }
+    return hasEnded;
+  }
+
+  /** A handler that follows its wait through an event or by polling never gets the error, and so never ends. */
+  async #watchSuspended(suspension: Wait): Promise<void> {
+    const { attempt, call, queueWorker } = this.#journal.run;
+    const { graceMs } = queueWorker.link.worker;
+    if (this.#leaveAtMs === undefined) {
+      if (await this.#isAnyDue(suspension, graceMs)) this.#leaveAtMs = attempt.nowMs() + graceMs;
+    } else if (attempt.nowMs() >= this.#leaveAtMs) {
+      queueWorker.link.logger.warn(
+        `${attempt.id} is waiting, although its handler has not ended: a wait has thrown, ` +
+          `and has been due for the worker's grace period`,
+      );
+      this.#waits.clear();
+      call.leave?.(suspension.error);
+    }
+  }
+
+  async #isAnyDue(suspension: Wait, graceMs: number): Promise<boolean> {
+    // A handler that is only cleaning up after its wait should cause no poll.
+    const chosen = this.#choose(graceMs);
+    if (chosen.some((wait) => this.#hasExpired(wait))) return true;
+    for (const wait of chosen) {
+      // The ledger does not wake a job for a signal that it has handed over, so the next run must follow at once.
+      suspension.outcome = this.#outcome({ until: new Date(this.#journal.nowMs()).toISOString() });
+      // A poll that has failed may have taken the signal too.
+      if (await this.#poll(wait).catch(() => true)) return true;
+      suspension.outcome = this.#outcome();
+      if (!this.#isNeeded) break;
+    }
+    return false;
+  }
+
+  /** The waits to poll now. Each poll is a write, so they are a tenth of the time waited apart, or `pauseMs`. */
+  #choose(pauseMs: number): Watched[] {
+    return [...this.#waits].filter((wait) => {
+      const intervalMs = Math.max(Math.min((wait.askedAtMs - wait.beganAtMs) / 10, MAX_POLL_MS), TICK_MS, pauseMs);
+      return this.#hasExpired(wait) || (wait.kind !== "sleep" && this.#journal.nowMs() - wait.askedAtMs >= intervalMs);
+    });
+  }
+
+  #hasExpired({ pending: { until } }: Watched): boolean {
+    return until ? Date.parse(until) <= this.#journal.nowMs() : false;
+  }
+
+  /** Returns the answer if the wait is over. */
+  async #poll(wait: Watched): Promise<Wire<"WaitAnswer"> | undefined> {
+    if (!this.#canCollect) return undefined;
+    try {
+      const answer = await wait.poll();
+      wait.askedAtMs = this.#journal.nowMs();
+      return answer.pending ? undefined : answer;
+    } catch (error) {
+      if (!isFromOlderServer(error)) throw error;
+      // Release 0.4.0 does not know `collect`.
+      this.#canCollect = false;
+      const { attempt, queueWorker } = this.#journal.run;
+      queueWorker.link.logger.warn(
+        `the waits of ${attempt.id} cannot end while its handler runs; upgrade \`orchestrator serve\``,
+      );
+      return undefined;
+    }
+  }
+}
