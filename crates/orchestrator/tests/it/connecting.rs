@@ -27,8 +27,13 @@ fn a_request_for_tls_is_never_ignored() {
         assert!(ended.code == Some(7) && ended.err.contains("TLS"), "{url} {variable:?}: {ended:?}");
         assert!(!ended.err.contains("try again"), "{ended:?}");
     }
+}
+
+#[test]
+#[ignore = "needs MariaDB; runs in ./test full"]
+fn a_request_for_tls_is_never_ignored_on_mysql() {
     let source = format!("{}?verify_ca=true", mariadb::Server::shared_url());
-    let ended = fixture.run(&["outbox", "status", "--source", &source]);
+    let ended = Fixture::new().run(&["outbox", "status", "--source", &source]);
     assert!(ended.err.contains("SSL") || ended.err.contains("certificate"), "{ended:?}");
 }
 
@@ -38,7 +43,6 @@ fn no_output_contains_part_of_a_password() {
     let fixture = Fixture::on("postgres");
     let url = fixture.database_url().unwrap();
     let server = url.split_once('@').unwrap().1;
-    let mysql = mariadb::Server::shared_url().split_once('@').unwrap().1;
     for url in [
         format!("postgres://u:zq#zq/zq@zq@{server}"),
         format!("postgres://u:zq#zq/zq?zq=zq@{server}"),
@@ -46,22 +50,34 @@ fn no_output_contains_part_of_a_password() {
         format!("postgres://{server}?password=zq@zq&zq=zq"),
         format!("jdbc:postgresql://{server}?password=zq"),
         format!("u:zq@{server}?password=zq"),
-        format!("mysql://u:1/zq@{mysql}"),
-        format!("mysql://u:zq@zq/zq@{mysql}"),
         "postgres://u:zq".into(),
         "password=zq zq=zq".into(),
     ] {
-        for command in [
-            "config show --database-url",
-            "queues list --database-url",
-            "copy --to sqlite:x --from",
-            "outbox status --source",
-            "migrate",
-        ] {
-            let ended = fixture.run(&command.split(' ').chain([url.as_str()]).collect::<Vec<_>>());
-            let printed = format!("{}{}", ended.out, ended.err).replace(fixture.path().to_str().unwrap(), "");
-            assert!(!printed.is_empty() && !printed.contains("zq"), "{command} {url}: {printed}");
-        }
+        assert_password_is_hidden(&fixture, &url);
+    }
+}
+
+#[test]
+#[ignore = "needs PostgreSQL and MariaDB; runs in ./test full"]
+fn no_output_contains_part_of_a_mysql_password() {
+    let (fixture, server) = (Fixture::on("postgres"), mariadb::Server::shared_url().split_once('@').unwrap().1);
+    for url in [format!("mysql://u:1/zq@{server}"), format!("mysql://u:zq@zq/zq@{server}")] {
+        assert_password_is_hidden(&fixture, &url);
+    }
+}
+
+/// The password in `url` consists of `zq` and punctuation.
+fn assert_password_is_hidden(fixture: &Fixture, url: &str) {
+    for command in [
+        "config show --database-url",
+        "queues list --database-url",
+        "copy --to sqlite:x --from",
+        "outbox status --source",
+        "migrate",
+    ] {
+        let ended = fixture.run(&command.split(' ').chain([url]).collect::<Vec<_>>());
+        let printed = format!("{}{}", ended.out, ended.err).replace(fixture.path().to_str().unwrap(), "");
+        assert!(!printed.is_empty() && !printed.contains("zq"), "{command} {url}: {printed}");
     }
 }
 

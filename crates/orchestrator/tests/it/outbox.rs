@@ -19,7 +19,15 @@ use acta_testkit::block_on;
 use acta_testkit::postgres::{Database, Server, begin};
 use checker::{arrived, faults};
 use relay::Relay;
-use shop::{KINDS, Shop};
+use shop::{KINDS, Shop, on_every_database};
+
+on_every_database! {
+    a_quarantined_row_is_requeued_with_a_new_payload,
+    malformed_row_is_quarantined_then_requeued_or_discarded,
+    rejected_row_blocks_only_its_lane,
+    a_rejected_row_does_not_replace_a_newer_payload,
+    a_replacing_row_discards_the_quarantined_row_that_it_replaces,
+}
 
 /// Relays repeatedly crash between the ledger's commit and the outbox delete. No job is duplicated, even one that was
 /// pruned in the meantime.
@@ -165,145 +173,123 @@ fn locked_ledger_key_blocks_only_its_queue() {
     assert_eq!(arrived, std::iter::once(0).chain(2..=1_400).collect::<Vec<_>>(), "order 1 should be deduplicated");
 }
 
-#[test]
-#[ignore = "needs PostgreSQL"]
-fn a_quarantined_row_is_requeued_with_a_new_payload() {
-    for kind in KINDS {
-        let fixture = Fixture::on("sqlite");
-        let shop = Shop::new(&fixture, kind);
-        shop.stage(", lane", "'{order: 7}', 'a'");
-        let _relay = Relay::start(&fixture, &shop);
-        until("the row is quarantined", || shop.count("status = 3") == 1);
-        let url = shop.url();
-        let requeue = ["outbox", "quarantine", "requeue", "--source", &url, "--id", "1", "--yes", "--payload"];
-        for (payload, code) in [("{order: 8}", 2), (r#"{"order": 7}"#, 0)] {
-            assert_eq!(fixture.run(&[&requeue[..], &[payload]].concat()).code, Some(code));
-        }
-        until("the corrected row is delivered", || shop.left() == 0);
-        assert_eq!(arrived(&fixture), [(7, "a".into())]);
+fn a_quarantined_row_is_requeued_with_a_new_payload(kind: &str) {
+    let fixture = Fixture::on("sqlite");
+    let shop = Shop::new(&fixture, kind);
+    shop.stage(", lane", "'{order: 7}', 'a'");
+    let _relay = Relay::start(&fixture, &shop);
+    until("the row is quarantined", || shop.count("status = 3") == 1);
+    let url = shop.url();
+    let requeue = ["outbox", "quarantine", "requeue", "--source", &url, "--id", "1", "--yes", "--payload"];
+    for (payload, code) in [("{order: 8}", 2), (r#"{"order": 7}"#, 0)] {
+        assert_eq!(fixture.run(&[&requeue[..], &[payload]].concat()).code, Some(code));
     }
+    until("the corrected row is delivered", || shop.left() == 0);
+    assert_eq!(arrived(&fixture), [(7, "a".into())]);
 }
 
 /// A malformed row is quarantined with a reason and does not block its lane. An operator can requeue or discard it.
-#[test]
-#[ignore = "needs PostgreSQL"]
-fn malformed_row_is_quarantined_then_requeued_or_discarded() {
-    for kind in KINDS {
-        let fixture = Fixture::on("sqlite");
-        let shop = Shop::new(&fixture, kind);
-        shop.stage(", lane, options", "'{\"order\": 1}', 'a', '{\"colour\": 1}'");
-        shop.stage(", lane", "'no JSON', 'a'");
-        shop.stage(", lane", "'{\"order\": 3}', 'a'");
-        shop.stage(", lane", "'{\"order\": 4}', 'b'");
-        let _relay = Relay::start(&fixture, &shop);
-        until("the valid rows are delivered", || arrived(&fixture).len() == 2 && shop.left() == 2);
-        let url = shop.url();
-        let source = ["--source", url.as_str()];
-        let command = |words: &[&str]| fixture.run(&[&["outbox"], words, &source[..]].concat());
-        let status = command(&["status", "--json"]);
-        assert!(status.out.contains("\"quarantined\":2"), "{status:?}");
-        let listed = command(&["quarantine", "list"]);
-        assert!(listed.out.contains("colour") && listed.out.contains("does not parse"), "{listed:?}");
-        let refused = command(&["quarantine", "requeue", "--id", "1"]);
-        assert_eq!(refused.code, Some(2), "{refused:?}");
-        let dry = command(&["quarantine", "requeue", "--id", "1", "--dry-run"]);
-        assert!(dry.code == Some(0) && shop.count("status = 3") == 2, "{dry:?}");
-        shop.run("UPDATE acta_outbox SET options = NULL WHERE id = 1");
-        let requeued = command(&["quarantine", "requeue", "--id", "1", "--yes"]);
-        assert_eq!(requeued.code, Some(0), "{requeued:?}");
-        until("the corrected row is delivered", || arrived(&fixture).len() == 3 && shop.left() == 1);
-        let discarded = command(&["quarantine", "discard", "--lane", "a", "--yes", "--reason", "a test order"]);
-        assert_eq!((discarded.code, shop.left()), (Some(0), 0), "{discarded:?}");
-        let kept = command(&["quarantine", "list", "--discarded", "--json"]);
-        for part in ["\"id\":2", "no JSON", "does not parse", "\"discardedBy\":\"operator\"", "a test order"] {
-            assert!(kept.out.contains(part), "{part}: {kept:?}");
-        }
-        assert_eq!(kept.out.lines().count(), 1, "only the discarded row should be archived: {kept:?}");
-        assert_eq!(command(&["quarantine", "discard", "--yes"]).code, Some(6));
-        // Order is only guaranteed within a lane.
-        let in_lane: Vec<_> =
-            arrived(&fixture).iter().filter(|(_, lane)| lane == "a").map(|(number, _)| *number).collect();
-        assert_eq!(in_lane, [3, 1]);
+fn malformed_row_is_quarantined_then_requeued_or_discarded(kind: &str) {
+    let fixture = Fixture::on("sqlite");
+    let shop = Shop::new(&fixture, kind);
+    shop.stage(", lane, options", "'{\"order\": 1}', 'a', '{\"colour\": 1}'");
+    shop.stage(", lane", "'no JSON', 'a'");
+    shop.stage(", lane", "'{\"order\": 3}', 'a'");
+    shop.stage(", lane", "'{\"order\": 4}', 'b'");
+    let _relay = Relay::start(&fixture, &shop);
+    until("the valid rows are delivered", || arrived(&fixture).len() == 2 && shop.left() == 2);
+    let url = shop.url();
+    let source = ["--source", url.as_str()];
+    let command = |words: &[&str]| fixture.run(&[&["outbox"], words, &source[..]].concat());
+    let status = command(&["status", "--json"]);
+    assert!(status.out.contains("\"quarantined\":2"), "{status:?}");
+    let listed = command(&["quarantine", "list"]);
+    assert!(listed.out.contains("colour") && listed.out.contains("does not parse"), "{listed:?}");
+    let refused = command(&["quarantine", "requeue", "--id", "1"]);
+    assert_eq!(refused.code, Some(2), "{refused:?}");
+    let dry = command(&["quarantine", "requeue", "--id", "1", "--dry-run"]);
+    assert!(dry.code == Some(0) && shop.count("status = 3") == 2, "{dry:?}");
+    shop.run("UPDATE acta_outbox SET options = NULL WHERE id = 1");
+    let requeued = command(&["quarantine", "requeue", "--id", "1", "--yes"]);
+    assert_eq!(requeued.code, Some(0), "{requeued:?}");
+    until("the corrected row is delivered", || arrived(&fixture).len() == 3 && shop.left() == 1);
+    let discarded = command(&["quarantine", "discard", "--lane", "a", "--yes", "--reason", "a test order"]);
+    assert_eq!((discarded.code, shop.left()), (Some(0), 0), "{discarded:?}");
+    let kept = command(&["quarantine", "list", "--discarded", "--json"]);
+    for part in ["\"id\":2", "no JSON", "does not parse", "\"discardedBy\":\"operator\"", "a test order"] {
+        assert!(kept.out.contains(part), "{part}: {kept:?}");
     }
+    assert_eq!(kept.out.lines().count(), 1, "only the discarded row should be archived: {kept:?}");
+    assert_eq!(command(&["quarantine", "discard", "--yes"]).code, Some(6));
+    // Order is only guaranteed within a lane.
+    let in_lane: Vec<_> = arrived(&fixture).iter().filter(|(_, lane)| lane == "a").map(|(number, _)| *number).collect();
+    assert_eq!(in_lane, [3, 1]);
 }
 
 /// The lane resumes once the row is corrected.
-#[test]
-#[ignore = "needs PostgreSQL"]
-fn rejected_row_blocks_only_its_lane() {
-    for kind in KINDS {
-        let fixture = Fixture::on("sqlite");
-        let shop = Shop::new(&fixture, kind);
-        shop.stage(", name, lane", "'{\"order\": 0}', 'Ship', 'z'");
-        let _relay = Relay::start(&fixture, &shop);
-        until("the name is known", || arrived(&fixture).len() == 1);
-        shop.stage(", name, lane", "'{\"order\": 1}', 'ship', 'a'");
-        for number in 2..6 {
-            shop.stage(
-                ", name, lane",
-                &format!("'{{\"order\": {number}}}', 'Ship', '{}'", if number == 4 { "b" } else { "a" }),
-            );
-        }
-        until("the other lane flows", || arrived(&fixture).len() == 2);
-        until("the row is deferred and its lane is parked", || {
-            shop.count("status = 1") == 1 && shop.count("status = 2") == 3
-        });
-        assert_eq!(shop.run("SELECT fault FROM acta_outbox WHERE status = 1").len(), 1);
-        shop.run("UPDATE acta_outbox SET name = 'Ship' WHERE status = 1");
-        until("all rows are delivered", || shop.left() == 0);
-        assert_eq!(arrived(&fixture).iter().map(|(number, _)| *number).collect::<Vec<_>>(), [0, 4, 1, 2, 3, 5]);
+fn rejected_row_blocks_only_its_lane(kind: &str) {
+    let fixture = Fixture::on("sqlite");
+    let shop = Shop::new(&fixture, kind);
+    shop.stage(", name, lane", "'{\"order\": 0}', 'Ship', 'z'");
+    let _relay = Relay::start(&fixture, &shop);
+    until("the name is known", || arrived(&fixture).len() == 1);
+    shop.stage(", name, lane", "'{\"order\": 1}', 'ship', 'a'");
+    for number in 2..6 {
+        shop.stage(
+            ", name, lane",
+            &format!("'{{\"order\": {number}}}', 'Ship', '{}'", if number == 4 { "b" } else { "a" }),
+        );
     }
+    until("the other lane flows", || arrived(&fixture).len() == 2);
+    until("the row is deferred and its lane is parked", || {
+        shop.count("status = 1") == 1 && shop.count("status = 2") == 3
+    });
+    assert_eq!(shop.run("SELECT fault FROM acta_outbox WHERE status = 1").len(), 1);
+    shop.run("UPDATE acta_outbox SET name = 'Ship' WHERE status = 1");
+    until("all rows are delivered", || shop.left() == 0);
+    assert_eq!(arrived(&fixture).iter().map(|(number, _)| *number).collect::<Vec<_>>(), [0, 4, 1, 2, 3, 5]);
 }
 
 /// The later rows wait, in the same poll and in later ones, without counting as rejected.
-#[test]
-#[ignore = "needs PostgreSQL"]
-fn a_rejected_row_does_not_replace_a_newer_payload() {
-    for kind in KINDS {
-        let fixture = Fixture::on("sqlite");
-        let shop = Shop::new(&fixture, kind);
-        let stage = |order: usize, name: &str, key: &str| {
-            let values =
-                format!(r#"'{{"order": {order}}}', '{name}', '{order}', '{key}', '{{"onDuplicate": "replace"}}'"#);
-            shop.stage(", name, lane, dedup_key, options", &values);
-        };
-        for (order, name, key) in [(0, "Ship", "z"), (1, "ship", "a"), (2, "Ship", "a")] {
-            stage(order, name, key);
-        }
-        let _relay = Relay::start(&fixture, &shop);
-        until("the first row is delivered", || arrived(&fixture).len() == 1);
-        stage(3, "Ship", "a");
-        stage(4, "Ship", "b");
-        until("the later rows wait", || shop.left() == 3 && shop.count("status = 1 AND refusals = 0") == 2);
-        shop.run("UPDATE acta_outbox SET name = 'Ship'");
-        until("all rows are delivered", || shop.left() == 0);
-        assert_eq!(arrived(&fixture).iter().map(|(number, _)| *number).collect::<Vec<_>>(), [0, 4, 3], "{kind}");
+fn a_rejected_row_does_not_replace_a_newer_payload(kind: &str) {
+    let fixture = Fixture::on("sqlite");
+    let shop = Shop::new(&fixture, kind);
+    let stage = |order: usize, name: &str, key: &str| {
+        let values = format!(r#"'{{"order": {order}}}', '{name}', '{order}', '{key}', '{{"onDuplicate": "replace"}}'"#);
+        shop.stage(", name, lane, dedup_key, options", &values);
+    };
+    for (order, name, key) in [(0, "Ship", "z"), (1, "ship", "a"), (2, "Ship", "a")] {
+        stage(order, name, key);
     }
+    let _relay = Relay::start(&fixture, &shop);
+    until("the first row is delivered", || arrived(&fixture).len() == 1);
+    stage(3, "Ship", "a");
+    stage(4, "Ship", "b");
+    until("the later rows wait", || shop.left() == 3 && shop.count("status = 1 AND refusals = 0") == 2);
+    shop.run("UPDATE acta_outbox SET name = 'Ship'");
+    until("all rows are delivered", || shop.left() == 0);
+    assert_eq!(arrived(&fixture).iter().map(|(number, _)| *number).collect::<Vec<_>>(), [0, 4, 3], "{kind}");
 }
 
 /// Only the earlier row with its queue and key goes.
-#[test]
-#[ignore = "needs PostgreSQL"]
-fn a_replacing_row_discards_the_quarantined_row_that_it_replaces() {
-    for kind in KINDS {
-        let fixture = Fixture::on("sqlite");
-        let shop = Shop::new(&fixture, kind);
-        let stage = |payload: &str, key: &str, on_duplicate: &str| {
-            let values = format!(r#"'{payload}', '{key}', '{key}', '{{"onDuplicate": "{on_duplicate}"}}'"#);
-            shop.stage(", lane, dedup_key, options", &values);
-        };
-        for key in ["a", "b", "A", "a"] {
-            stage("{malformed}", key, "replace");
-        }
-        shop.run("UPDATE acta_outbox SET namespace = 'transactions/other' WHERE id = 4");
-        let _relay = Relay::start(&fixture, &shop);
-        until("the rows are quarantined", || shop.count("status = 3") == 4);
-        stage(r#"{"order": 1}"#, "a", "replace");
-        stage(r#"{"order": 2}"#, "b", "skip");
-        until("the valid rows are delivered", || arrived(&fixture).len() == 2 && shop.left() == 3);
-        assert_eq!(shop.count("id IN (2, 3, 4) AND message NOT IN (SELECT message FROM acta_outbox_discarded)"), 3);
-        assert_eq!(shop.count("1 IN (SELECT d.id FROM acta_outbox_discarded d)"), 3, "{kind}");
+fn a_replacing_row_discards_the_quarantined_row_that_it_replaces(kind: &str) {
+    let fixture = Fixture::on("sqlite");
+    let shop = Shop::new(&fixture, kind);
+    let stage = |payload: &str, key: &str, on_duplicate: &str| {
+        let values = format!(r#"'{payload}', '{key}', '{key}', '{{"onDuplicate": "{on_duplicate}"}}'"#);
+        shop.stage(", lane, dedup_key, options", &values);
+    };
+    for key in ["a", "b", "A", "a"] {
+        stage("{malformed}", key, "replace");
     }
+    shop.run("UPDATE acta_outbox SET namespace = 'transactions/other' WHERE id = 4");
+    let _relay = Relay::start(&fixture, &shop);
+    until("the rows are quarantined", || shop.count("status = 3") == 4);
+    stage(r#"{"order": 1}"#, "a", "replace");
+    stage(r#"{"order": 2}"#, "b", "skip");
+    until("the valid rows are delivered", || arrived(&fixture).len() == 2 && shop.left() == 3);
+    assert_eq!(shop.count("id IN (2, 3, 4) AND message NOT IN (SELECT message FROM acta_outbox_discarded)"), 3);
+    assert_eq!(shop.count("1 IN (SELECT d.id FROM acta_outbox_discarded d)"), 3, "{kind}");
 }
 
 /// The relay polls for the next batch while it delivers the current one.

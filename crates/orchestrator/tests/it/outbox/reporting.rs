@@ -2,7 +2,7 @@
 
 use acta_testkit::postgres::{Server, Stop};
 
-use super::shop::{KINDS, Shop};
+use super::shop::{Shop, on_every_database};
 use crate::common::{Fixture, Running, repository, until};
 
 fn start(fixture: &Fixture, source: &str, flag: &str) -> Running {
@@ -21,23 +21,21 @@ fn fails_with(fixture: &Fixture, source: &str, message: &str) {
     assert!(log(fixture).contains(message) && !log(fixture).contains("try again"), "{}", log(fixture));
 }
 
-#[test]
-#[ignore = "needs PostgreSQL"]
-fn the_ddl_runs_for_every_accepted_table_name() {
-    for kind in KINDS {
-        let fixture = Fixture::new();
-        let shop = Shop::new(&fixture, kind);
-        let schema = if kind == "sqlite" { "main".into() } else { format!("schema_{}", std::process::id()) };
-        for table in ["order", &format!("{schema}.select"), &"a".repeat(48)] {
-            shop.run(&fixture.ok(&format!("outbox ddl --for {kind} --table {table}")));
-            let upgrade = fixture.ok(&format!("outbox ddl --for {kind} --table {table} --upgrade"));
-            let quote = if kind == "mysql" { '`' } else { '"' };
-            let quoted = table.replace('.', &format!("{quote}.{quote}"));
-            shop.run(&format!("{upgrade} INSERT INTO {quote}{quoted}{quote} (namespace, payload) VALUES ('q', '1')"));
-            fixture.ok(&format!("outbox relay --until-idle --table {table} --source {}", shop.url()));
-        }
-        assert_eq!(fixture.jobs().len(), 3, "{kind}");
+on_every_database!(the_ddl_runs_for_every_accepted_table_name);
+
+fn the_ddl_runs_for_every_accepted_table_name(kind: &str) {
+    let fixture = Fixture::new();
+    let shop = Shop::new(&fixture, kind);
+    let schema = if kind == "sqlite" { "main".into() } else { format!("schema_{}", std::process::id()) };
+    for table in ["order", &format!("{schema}.select"), &"a".repeat(48)] {
+        shop.run(&fixture.ok(&format!("outbox ddl --for {kind} --table {table}")));
+        let upgrade = fixture.ok(&format!("outbox ddl --for {kind} --table {table} --upgrade"));
+        let quote = if kind == "mysql" { '`' } else { '"' };
+        let quoted = table.replace('.', &format!("{quote}.{quote}"));
+        shop.run(&format!("{upgrade} INSERT INTO {quote}{quoted}{quote} (namespace, payload) VALUES ('q', '1')"));
+        fixture.ok(&format!("outbox relay --until-idle --table {table} --source {}", shop.url()));
     }
+    assert_eq!(fixture.jobs().len(), 3, "{kind}");
     assert_eq!(Fixture::new().run(&["outbox", "ddl", "--for", "sqlite", "--table", "shop.x"]).code, Some(2));
 }
 

@@ -10,6 +10,31 @@ use crate::common::Fixture;
 /// The supported outbox databases.
 pub(crate) const KINDS: [&str; 3] = ["sqlite", "postgres", "mysql"];
 
+/// Generates one test for each scenario and database, in the tier that has that database.
+macro_rules! on_every_database {
+    ($($scenario:ident),* $(,)?) => {$(
+        mod $scenario {
+            #[test]
+            fn sqlite() {
+                super::$scenario("sqlite");
+            }
+
+            #[test]
+            #[ignore = "needs PostgreSQL"]
+            fn postgres() {
+                super::$scenario("postgres");
+            }
+
+            #[test]
+            #[ignore = "needs MariaDB; runs in ./test full"]
+            fn mysql() {
+                super::$scenario("mysql");
+            }
+        }
+    )*};
+}
+pub(crate) use on_every_database;
+
 pub(crate) enum Shop {
     Sqlite(PathBuf),
     Postgres(postgres::Database),
