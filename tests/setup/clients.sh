@@ -2,14 +2,23 @@
 # The checks of the TypeScript client, and the scenarios that it shares with the Python client.
 
 ensure_typescript_client() {
-    require "Node.js, version 20 or later, with npm" "nodejs npm" has_node_20
+    ensure_node
     # Its tests use a SQLite driver, which is compiled if no build can be downloaded.
-    require "C++ compiler and make" "g++ make" sh -c 'command -v c++ && command -v make'
+    ensure_python
+    require_programs "g++ make" c++ g++ make
     if [ clients/typescript/package-lock.json -nt clients/typescript/node_modules/.package-lock.json ]; then
         say "installing the TypeScript client's packages"
         # Optimising the driver would take longer than the tests that use it.
         CFLAGS=-O0 CXXFLAGS=-O0 npm ci --prefix clients/typescript --loglevel=error --no-audit --no-fund
     fi
+    hide_outer_node_packages clients
+}
+
+# Programs that read the OpenAPI document. Their dependencies stay out of the client's environment.
+ensure_openapi_tools() {
+    local folder=${target:?}/tools/openapi
+    ensure_python_packages "$folder" openapi-python-client==0.29.1 openapi-spec-validator==0.9.0
+    expose "$folder"/bin/{openapi-python-client,openapi-spec-validator}
 }
 
 run_typescript_script() { npm run --prefix clients/typescript --silent "$1"; }
@@ -22,7 +31,7 @@ test_both_clients() {
 
 # Installs each client's package into clean environments, and runs its guide and its example.
 test_client_packages() {
-    require git git command -v git
+    require_programs git git
     "$python_client/bin/python" -m pytest --quiet -m long clients/python &&
         npm run --prefix clients/typescript --silent test:install
 }

@@ -4,7 +4,7 @@
 # Usage: test_fuzz [TARGET...]. Each runs for ACTA_FUZZ_SECONDS. The corpus and failing inputs stay in the target directory.
 test_fuzz() {
     local work name seed count targets=("$@") failed=()
-    require "C++ compiler" g++ command -v c++
+    require_programs g++ c++ g++
     ensure_cargo_tool fuzz
     work=$(realpath -m "${CARGO_TARGET_DIR:-target}/fuzz")
     if [ $# -eq 0 ]; then

@@ -33,11 +33,11 @@ install_quietly() {
 require() {
     local what=$1 packages=$2
     shift 2
-    "$@" >/dev/null 2>&1 && return
-    if may_install; then
+    on_machine "$@" >/dev/null 2>&1 && return
+    if on_machine may_install; then
         say "installing $what"
         # shellcheck disable=SC2086
-        install_quietly $packages && "$@" >/dev/null 2>&1 && return
+        on_machine install_quietly $packages && on_machine "$@" >/dev/null 2>&1 && return
     fi
     echo "error: no $what; on Debian or Ubuntu: apt-get install $packages" >&2
     exit 2

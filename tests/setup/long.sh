@@ -16,6 +16,8 @@ other_tests="not $soak_tests and not $model_tests and not $simulation_tests"
 
 long_part() {
     local binary=${target:?}/release/orchestrator newest
+    # A part does not see what earlier ones have asked for.
+    limit_path
     case $1 in
     build) build_workspace --release ;;
     build-tests) build_workspace --release --tests ;;
@@ -28,9 +30,8 @@ long_part() {
     orchestrator) run_long_tests default "$other_tests and package(=orchestrator)" ;;
     other-crates) run_long_tests default "$other_tests and not (package(=acta-store) or package(=acta) or package(=orchestrator))" ;;
     ignored)
-        ensure_python_client
-        "${python_client:?}/bin/pip" install --quiet schemathesis==4.32.5
-        ACTA_TEST_SCHEMATHESIS=$python_client/bin/schemathesis run_long_tests only "$other_tests and not $silence_tests"
+        ensure_python_packages "$target/tools/schemathesis" schemathesis==4.32.5
+        ACTA_TEST_SCHEMATHESIS=$target/tools/schemathesis/bin/schemathesis run_long_tests only "$other_tests and not $silence_tests"
         ;;
     silence)
         prepare
@@ -53,7 +54,7 @@ long_part() {
         prepare
         build_workspace --release
         npm run --prefix clients/typescript --silent build -- --noCheck
-        ACTA_LONG=1 ACTA_TEST_ORCHESTRATOR=$binary "$python_client/bin/python" -m pytest --quiet \
+        ACTA_LONG=1 ACTA_TEST_ORCHESTRATOR=$binary "${python_client:?}/bin/python" -m pytest --quiet \
             tests/clients/test_neighbours.py tests/clients/test_bad_robots.py tests/clients/test_interruptions.py
         ;;
     client-packages)
@@ -81,7 +82,7 @@ long_part() {
         ;;
     newest-postgres)
         newest=$(conda_environment postgres 'postgresql>=18')
-        ACTA_TEST_POSTGRES_BIN=$newest/bin prepare
+        postgres_folder=$newest/bin prepare
         run_tests postgres:: sql:: sql_settle:: interleaved:: workflows:: blocking:: contention:: migrations:: deployed:: rivals::
         ;;
     *) return 2 ;;

@@ -10,7 +10,7 @@ ensure_site_program() {
     local folder=${target:?}/tools/$1-$2
     [ ! -x "$folder/bin/$1" ] || return 0
     say "installing $1"
-    if command -v micromamba >/dev/null; then
+    if has_micromamba; then
         conda_environment "$1-$2" "$1=$2" >/dev/null
     else
         cargo install --locked --root "$folder" --version "$2" "$1"
@@ -23,14 +23,7 @@ ensure_site_tools() {
     ensure_site_program mdbook $mdbook_version
     ensure_npm_packages
     ensure_typescript_client
-    if ! cmp -s site/requirements.txt "$folder/installed" || ! "$site_python" -c '' 2>/dev/null; then
-        require "Python, version 3.10 or later" python3-venv \
-            python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 10))'
-        say "preparing the site's generators"
-        python3 -m venv --clear "$folder"
-        "$site_python" -m pip install --quiet --disable-pip-version-check --requirement site/requirements.txt
-        cp site/requirements.txt "$folder/installed"
-    fi
+    python_stamp=$(cksum site/requirements.txt) ensure_python_packages "$folder" --requirement site/requirements.txt
 }
 
 ensure_manual_tools() {

@@ -1,12 +1,10 @@
 # shellcheck shell=bash
 # A disposable MariaDB server shared by all test binaries.
 
-# The path of one of the server's programs.
-mariadb_program() { PATH=$PATH:/usr/sbin:/usr/libexec:/usr/local/sbin command -v "$1"; }
+ensure_mariadb() { require_programs mariadb-server mariadbd mariadb-install-db; }
 
-has_mariadb() { mariadb_program mariadbd && mariadb_program mariadb-install-db; }
-
-ensure_mariadb() { require "MariaDB server, version 10.6 or later" mariadb-server has_mariadb; }
+# The real path of one of the server's programs, from which it finds its other files.
+mariadb_program() { realpath "$(type -P "$1")"; }
 
 # MariaDB refuses to run as root.
 as_mysql() {

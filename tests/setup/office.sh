@@ -4,7 +4,10 @@
 # `soffice` also exists where only another part of LibreOffice is installed.
 has_calc() { [ -e "$(dirname "$(realpath "$(command -v soffice)")")/libsclo.so" ]; }
 
-ensure_libreoffice() { require "LibreOffice Calc" libreoffice-calc-nogui has_calc; }
+ensure_libreoffice() {
+    require "LibreOffice Calc" libreoffice-calc-nogui has_calc
+    expose soffice
+}
 
 # Usage: test_office BINARY. Needs ensure_libreoffice, and ensure_python_client, which installs aiosmtpd.
 test_office() {

@@ -1,9 +1,7 @@
 # shellcheck shell=bash
 # The release packages, the lints of scripts and workflows, and the dependency policy.
 
-ensure_binutils() {
-    require "readelf, objdump and strip" binutils sh -c 'command -v readelf && command -v objdump && command -v strip'
-}
+ensure_binutils() { require_programs binutils readelf objdump strip; }
 
 # Usage: test_packages [BINARY]. With a binary, packages it under the target directory; without, builds dist/.
 # Needs ensure_python_client, ensure_browser and ensure_binutils.
@@ -22,7 +20,9 @@ test_packages() {
 # The hosted workflows, and the scripts that run the tests.
 check_scripts() {
     local path=$PATH folder
-    if ! command -v actionlint >/dev/null || ! command -v shellcheck >/dev/null; then
+    require_programs git git
+    expose actionlint shellcheck
+    if ! type -P actionlint shellcheck >/dev/null; then
         folder=$(conda_environment workflow-lints actionlint shellcheck) || return
         path=$folder/bin:$PATH
     fi
@@ -34,8 +34,9 @@ check_scripts() {
 # Licences, bans and sources. Advisories are left out, because their result changes without any commit.
 check_dependencies() {
     local path=$PATH folder
+    expose cargo-deny
     if ! cargo deny --version >/dev/null 2>&1; then
-        if command -v micromamba >/dev/null; then
+        if has_micromamba; then
             folder=$(conda_environment deny cargo-deny) || return
             path=$PATH:$folder/bin
         else

@@ -14,15 +14,16 @@ postgres_binaries() {
     return 1
 }
 
-ensure_postgres() { require "PostgreSQL server, version $oldest or later" postgresql postgres_binaries; }
-
-pgbouncer_program() { PATH=$PATH:/usr/sbin command -v pgbouncer; }
-
-ensure_pgbouncer() {
-    require PgBouncer pgbouncer pgbouncer_program
-    ACTA_TEST_PGBOUNCER=$(pgbouncer_program)
-    export ACTA_TEST_PGBOUNCER
+# Exposes the programs in `postgres_folder`, which is by default the machine's installation.
+ensure_postgres() {
+    if [ -z "${postgres_folder:-}" ]; then
+        require "PostgreSQL server, version $oldest or later" postgresql postgres_binaries
+        postgres_folder=$(on_machine postgres_binaries)
+    fi
+    expose "$postgres_folder"/{initdb,postgres,psql,pg_*}
 }
+
+ensure_pgbouncer() { require_programs pgbouncer pgbouncer; }
 
 # PostgreSQL refuses to run as root.
 as_postgres() {
@@ -35,8 +36,7 @@ as_postgres() {
 
 # Starts the server, in memory if there is room, and exports ACTA_TEST_POSTGRES; `stop_postgres` stops it.
 start_postgres() {
-    local binaries place=${TMPDIR:-/tmp} port attempt
-    binaries=${ACTA_TEST_POSTGRES_BIN:-$(postgres_binaries)}
+    local binaries=$postgres_folder place=${TMPDIR:-/tmp} port attempt
     if [ "$(df --output=avail -k /dev/shm 2>/dev/null | tail -n 1)" -gt 2000000 ] 2>/dev/null; then
         place=/dev/shm
     fi

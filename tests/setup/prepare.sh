@@ -2,22 +2,23 @@
 # The tools and servers that several kinds of test share.
 
 # What the stages of ./test need. They must not install packages themselves, because they run side by side.
-ensure_quick_tools() {
+ensure_quick_tools() { ensure_shared_tools test; }
+
+# Usage: ensure_shared_tools test|dev. The argument is the Python client's extra.
+ensure_shared_tools() {
     ensure_postgres
-    require "curl, jq and openssl" "curl jq openssl" sh -c 'command -v curl && command -v jq && command -v openssl'
-    require "prlimit" util-linux command -v prlimit
-    ensure_python_extras test
+    require_programs "curl jq openssl" curl jq openssl
+    ensure_python_extra "$1"
     ensure_typescript_client
     # The documentation's examples use the database drivers of the clients' tests.
     export ACTA_TEST_PYTHON=${python_client:?}/bin/python ACTA_TEST_NODE=$PWD/clients/typescript/node_modules
 }
 
 ensure_rust_test_tools() {
-    ensure_quick_tools
-    ensure_python_client
+    ensure_shared_tools dev
     ensure_pgbouncer
     ensure_mariadb
-    require "promtool" prometheus command -v promtool
+    require_programs prometheus promtool
 }
 
 # What the stages of ./test full need.
@@ -27,6 +28,7 @@ ensure_tools() {
     ensure_binutils
     ensure_libreoffice
     ensure_manual_tools
+    ensure_openapi_tools
 }
 
 # Usage: start_databases postgres [mariadb]. They stop when the calling shell exits.

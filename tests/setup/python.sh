@@ -1,29 +1,32 @@
 # shellcheck shell=bash
-# The checks of the Python client, and their virtual environment under the target folder.
+# The checks of the Python client, and the virtual environments under the target folder.
 
-# Usage: ensure_python_extras test|dev. The second has the linters and everything else.
-ensure_python_extras() {
-    local wanted
-    python_client=${target:?}/tools/python-client
-    export ACTA_TEST_ORCHESTRATOR=$target/debug/orchestrator
-    require OpenSSL openssl command -v openssl
-    # The install is editable, so it depends on the checkout's path as well as on the dependencies.
-    wanted=$(cksum "$PWD/clients/python/pyproject.toml")
-    if [ "$(cat "$python_client/installed" 2>/dev/null)" != "$wanted" ] || ! "$python_client/bin/python" -c '' 2>/dev/null; then
-        require "Python, version 3.10 or later" python3-venv \
-            python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 10))'
-        python3 -m venv --clear "$python_client"
-        echo "$wanted" >"$python_client/installed"
-    fi
-    if [ ! -e "$python_client/installed-$1" ]; then
-        say "preparing the Python client"
-        "$python_client/bin/python" -m pip install --quiet --disable-pip-version-check \
-            --editable "./clients/python[robocorp,$1]"
-        touch "$python_client/installed-$1"
+# Usage: ensure_python_packages FOLDER REQUIREMENT... Makes a virtual environment with these packages and no others.
+# It is rebuilt when the requirements or `python_stamp` change.
+ensure_python_packages() {
+    local folder=$1 wanted="${*:2} ${python_stamp:-}"
+    ensure_python
+    if [ "$(cat "$folder/installed" 2>/dev/null)" != "$wanted" ] || ! "$folder/bin/python" -c '' 2>/dev/null; then
+        say "installing Python packages into ${folder#"$PWD"/}"
+        "${base_python:-python3}" -m venv --clear "$folder"
+        "$folder/bin/python" -m pip install --quiet --disable-pip-version-check "${@:2}"
+        echo "$wanted" >"$folder/installed"
     fi
 }
 
-ensure_python_client() { ensure_python_extras dev; }
+# Usage: ensure_python_extra test|dev. The second has the linters and everything else.
+ensure_python_extra() {
+    local python_stamp
+    python_client=${target:?}/tools/python-client
+    [ "$1" = dev ] || python_client+=-$1
+    export ACTA_TEST_ORCHESTRATOR=$target/debug/orchestrator
+    require_programs openssl openssl
+    # The install is editable, so it depends on the checkout's path as well as on the dependencies.
+    python_stamp=$(cksum "$PWD/clients/python/pyproject.toml")
+    ensure_python_packages "$python_client" --editable "./clients/python[robocorp,$1]"
+}
+
+ensure_python_client() { ensure_python_extra dev; }
 
 lint_python() {
     local python=$python_client/bin/python config=clients/python/pyproject.toml

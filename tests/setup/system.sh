@@ -10,21 +10,17 @@ test_system() {
 }
 
 ensure_patroni() {
-    local python=python3 wanted='patroni[etcd3,psycopg3]==4.1.6'
+    local base_python=python3
     patroni=${target:?}/tools/patroni
-    require etcd etcd-server command -v etcd
-    if [ "$(cat "$patroni/installed" 2>/dev/null)" != "$wanted" ] || ! "$patroni/bin/python" -c '' 2>/dev/null; then
-        # Root runs Patroni as another user, who may have no access to root's own Python.
-        [ "$(id -u)" != 0 ] || python=/usr/bin/python3
-        require "Python with venv" python3-venv "$python" -c 'import ensurepip'
-        say "installing Patroni"
-        "$python" -m venv --clear "$patroni" &&
-            "$patroni/bin/python" -m pip install --quiet --disable-pip-version-check "$wanted" &&
-            echo "$wanted" >"$patroni/installed"
-    fi
+    require_programs etcd-server etcd
+    # Root runs Patroni as another user, who may have no access to root's own Python.
+    [ "$(id -u)" != 0 ] || base_python=/usr/bin/python3
+    require "Python with venv" python3-venv "$base_python" -c 'import ensurepip'
+    ensure_python_packages "$patroni" 'patroni[etcd3,psycopg3]==4.1.6'
 }
 
 # Like test_system, on a Patroni cluster that loses its primary.
 test_failover() {
-    ensure_patroni && ACTA_TEST_PATRONI=$patroni test_system "$@"
+    ensure_patroni
+    ACTA_TEST_PATRONI=$patroni test_system "$@"
 }

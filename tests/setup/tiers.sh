@@ -65,16 +65,11 @@ run_each() {
     fi
 }
 
-# The tests of plain `cargo test`. The servers and programs that such a machine may lack are out of their reach.
+# The tests of plain `cargo test`, without the programs and servers of any tier.
 test_plain_rust() {
-    local missing=$logs/missing program
-    mkdir -p "$missing"
-    for program in curl git jq kill node openssl pgrep promtool ps psql python3; do
-        printf '#!/bin/sh\necho "this test needs %s; say so in #[ignore]" >&2\nexit 127\n' $program >"$missing/$program"
-        chmod +x "$missing/$program"
-    done
     unset ACTA_SHARES "${!ACTA_TEST_@}"
-    PATH=$missing:$PATH ACTA_TEST_WITHOUT_SERVERS=1 run_harness
+    limit_path
+    run_harness
 }
 
 test_rust_with_tools() {

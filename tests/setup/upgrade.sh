@@ -4,7 +4,7 @@
 # Usage: test_upgrade BINARY [PYTEST ARGUMENTS]. Needs an installed PostgreSQL, and prepare for test_clients.py.
 test_upgrade() {
     local previous next
-    require "git and Perl" "git perl" sh -c 'command -v git && command -v perl'
+    require_programs "git perl" git perl
     previous=$(tests/upgrade/build previous)
     next=$(tests/upgrade/build next)
     ACTA_TEST_PREVIOUS=$previous ACTA_TEST_CURRENT=$(realpath "$1") ACTA_TEST_NEXT=$next \
@@ -13,6 +13,6 @@ test_upgrade() {
 
 # Usage: test_previous_clients BINARY. Needs prepare.
 test_previous_clients() {
-    require git git command -v git
+    require_programs git git
     ACTA_TEST_CURRENT=$(realpath "$1") "$python_client/bin/python" -m pytest --quiet tests/upgrade/test_clients.py
 }

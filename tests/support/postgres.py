@@ -20,8 +20,8 @@ class SqlError(Exception):
 
 def program(name):
     installed = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda path: -float(path.parts[-3]))
-    folders = [os.environ.get("ACTA_TEST_POSTGRES_BIN"), *(str(path.parent) for path in installed), os.environ["PATH"]]
-    return tool(name, "install PostgreSQL 14 or later", os.pathsep.join(filter(None, folders)))
+    folders = [] if "ACTA_TEST_ONLY_PATH" in os.environ else [str(path.parent) for path in installed]
+    return tool(name, "install PostgreSQL 14 or later", os.pathsep.join([*folders, os.environ["PATH"]]))
 
 
 def sql(url, script):

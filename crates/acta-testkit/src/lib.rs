@@ -19,6 +19,7 @@ pub mod work;
 pub mod workflows;
 
 use std::hash::{BuildHasher as _, RandomState};
+use std::path::PathBuf;
 
 pub use fixture::{Fixture, block_on};
 
@@ -32,9 +33,19 @@ pub fn share_of(cases: u32) -> u32 {
     cases.div_ceil(std::env::var("ACTA_SHARES").map_or(20, |shares| shares.parse().expect("ACTA_SHARES is a number")))
 }
 
-/// Fails a test that needs a server if `ACTA_TEST_WITHOUT_SERVERS` is set, which mimics plain `cargo test`.
-fn require_server(name: &str) {
-    assert!(std::env::var_os("ACTA_TEST_WITHOUT_SERVERS").is_none(), "this test needs {name}; say so in #[ignore]");
+/// The real path of a program on the `PATH`, or else in one of the `further` folders.
+///
+/// `./test` puts all programs of a tier on the `PATH` and sets `ACTA_TEST_ONLY_PATH`, which hides any others.
+fn find_program(name: &str, further: &[PathBuf]) -> Option<PathBuf> {
+    let further = if std::env::var_os("ACTA_TEST_ONLY_PATH").is_some() { &[] } else { further };
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).chain(further.iter().cloned()).find_map(|folder| folder.join(name).canonicalize().ok())
+}
+
+/// One of the server programs of a Debian package, which are not on every user's `PATH`.
+pub fn server_program(name: &str, package: &str) -> PathBuf {
+    let found = find_program(name, &["/usr/sbin", "/usr/libexec", "/usr/local/sbin"].map(PathBuf::from));
+    found.unwrap_or_else(|| panic!("{name} is missing; install {package}, and name the test's tier in #[ignore]"))
 }
 
 /// The seed of a random test: `ACTA_SEED`, or a new one. It is printed.

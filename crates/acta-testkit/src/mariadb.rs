@@ -208,12 +208,7 @@ fn first(row: Row) -> String {
 
 /// Locates a MariaDB program. The `mysql*` aliases are not tried, because they may belong to MySQL.
 fn program(name: &str) -> PathBuf {
-    crate::require_server("MariaDB");
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut folders =
-        std::env::split_paths(&path).chain(["/usr/sbin", "/usr/libexec", "/usr/local/sbin"].map(PathBuf::from));
-    let found = folders.find_map(|folder| Some(folder.join(name)).filter(|program| program.exists()));
-    found.unwrap_or_else(|| panic!("{name} is missing: on Debian: apt-get install mariadb-server"))
+    crate::server_program(name, "mariadb-server")
 }
 
 /// MariaDB refuses to run as root, so root runs it as Debian's `mysql` user or as `nobody`.

@@ -418,21 +418,14 @@ fn user() -> &'static str {
     if exists { "postgres" } else { "nobody" }
 }
 
-/// The directory of the server binaries: the newest Debian package, or else from `PATH`.
+/// The directory of the server binaries: that of `initdb` on the `PATH`, or else the newest Debian package.
 fn binaries() -> Result<PathBuf, String> {
-    crate::require_server("PostgreSQL");
-    let mut versions: Vec<(u32, PathBuf)> = Vec::new();
-    for entry in fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten() {
-        let version = entry.file_name().to_string_lossy().parse().unwrap_or(0);
-        let folder = entry.path().join("bin");
-        if version >= OLDEST && folder.join("initdb").exists() && folder.join("postgres").exists() {
-            versions.push((version, folder));
-        }
-    }
-    if let Some((_, folder)) = versions.into_iter().max() {
-        return Ok(folder);
-    }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&path).find(|folder| folder.join("initdb").exists());
-    found.ok_or_else(|| format!("install version {OLDEST} or later; on Debian: apt-get install postgresql"))
+    let installed = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let versions = installed.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+    let mut versions: Vec<_> = versions.filter(|version| *version >= OLDEST).collect();
+    versions.sort_unstable();
+    let folders: Vec<_> =
+        versions.iter().rev().map(|version| format!("/usr/lib/postgresql/{version}/bin").into()).collect();
+    let found = crate::find_program("initdb", &folders).and_then(|initdb| initdb.parent().map(PathBuf::from));
+    found.ok_or_else(|| format!("install version {OLDEST} or later, and name the test's tier in #[ignore]"))
 }

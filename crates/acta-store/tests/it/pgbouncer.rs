@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::net::TcpStream;
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,9 +26,7 @@ struct Bouncer {
 impl Bouncer {
     /// Starts `PgBouncer` in front of the test server.
     fn start() -> Self {
-        let program =
-            std::env::var_os("ACTA_TEST_PGBOUNCER").map_or_else(|| "/usr/sbin/pgbouncer".into(), PathBuf::from);
-        assert!(program.exists(), "PgBouncer is not installed; ./test full installs it, or set ACTA_TEST_PGBOUNCER");
+        let program = acta_testkit::server_program("pgbouncer", "pgbouncer");
         let folder = tempfile::tempdir().unwrap();
         let port = free_port();
         let server = Server::shared_url().rsplit_once('/').unwrap().0.rsplit_once(':').unwrap().1;
