@@ -1,16 +1,16 @@
-"""The new clients against the previous release's server: they enqueue, and their workers stop before any claim."""
+"""The new clients against earlier servers. On that of 0.3 they enqueue, and their workers stop before any claim."""
 
 import re
 from contextlib import ExitStack, closing
 
 import pytest
-from stage import PROGRAMS, Stage
+from stage import PROGRAMS, Stage, play_relay
 
 import acta
 from support import REPOSITORY, Server, eventually, run
 from support.proxy import Proxy
 
-from .releases import binaries
+from .releases import RELEASE_0_3, binaries, binary_of
 
 
 def work_in_python(url):
@@ -30,7 +30,7 @@ def work_in_typescript(url):
 
 @pytest.mark.parametrize("work", [work_in_python, work_in_typescript])
 def test_a_worker_asks_for_a_newer_server_before_it_claims_a_job(tmp_path, work):
-    with closing(Server(tmp_path, binary=binaries("PREVIOUS")[0])) as server:
+    with closing(Server(tmp_path, binary=binary_of(RELEASE_0_3))) as server:
         client = acta.Client(server.url)
         added = client.queue("plain/q").enqueue()
         work(server.url)
@@ -41,7 +41,7 @@ def test_a_worker_asks_for_a_newer_server_before_it_claims_a_job(tmp_path, work)
 def test_a_job_that_waits_is_postponed_if_the_server_is_rolled_back_before_its_worker(tmp_path, language):
     run("npm", "run", "build", "--", "--noCheck", cwd=REPOSITORY / "clients/typescript")
     with ExitStack() as stack:
-        stage = Stage(stack, tmp_path, Server(tmp_path / "ledger", binary=binaries("PREVIOUS")[0]))
+        stage = Stage(stack, tmp_path, Server(tmp_path / "ledger", binary=binary_of(RELEASE_0_3)))
         proxy = stack.enter_context(closing(Proxy(stage.server.url)))
         # As if a newer server had answered the claim.
         proxy.on_sent = lambda piece, _: re.sub(rb',"(protocol|explain)":"\w+"', lambda new: b" " * len(new[0]), piece)
@@ -49,3 +49,11 @@ def test_a_job_that_waits_is_postponed_if_the_server_is_rolled_back_before_its_w
         stage.start(language, "work", url=proxy.url)
         eventually(lambda: stage.client.job(job.id).state in ("scheduled", "failed"))
         assert stage.client.job(job.id).state == "scheduled"
+
+
+@pytest.mark.parametrize("language", PROGRAMS)
+def test_a_worker_runs_a_job_with_waits_on_the_previous_server(tmp_path, language):
+    run("npm", "run", "build", "--", "--noCheck", cwd=REPOSITORY / "clients/typescript")
+    with ExitStack() as stack:
+        stage = Stage(stack, tmp_path, Server(tmp_path / "ledger", binary=binaries("PREVIOUS")[0]))
+        play_relay(stage, [lambda: stage.call(language, "drain")] * 6)

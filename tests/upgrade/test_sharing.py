@@ -1,18 +1,22 @@
-"""A limit that the previous release has shared holds while its workers are replaced, and after the upgrade's end."""
+"""A limit that an earlier release has shared holds while its workers are replaced, and after the upgrade's end."""
 
 import json
 
+import pytest
+
 from support import wait_for
 
-from .releases import binaries
+from .releases import RELEASE_0_3, binaries, binary_of
 
 QUEUES = ["jobs/a", "jobs/b"]
 JOB = "mkdir slot || echo exceeded >>log; echo started >>log; sleep 0.03; rmdir slot"
 WINDOW = 100_000
 
 
-def test_a_shared_limit_holds_through_a_rolling_upgrade(fleet):
-    old, new = binaries("PREVIOUS CURRENT")
+# Release 0.3 keeps a copy of the limit in each queue.
+@pytest.mark.parametrize("release", ["previous", RELEASE_0_3])
+def test_a_shared_limit_holds_through_a_rolling_upgrade(fleet, release):
+    old, (new,) = binary_of(release), binaries("CURRENT")
     fleet.create_empty(old)
     numbers = "--concurrency=1", f"--window={WINDOW}/1d"
     fleet.cli(old, "limits", "set", "api", f"--queue={QUEUES[0]}", f"--share-with={QUEUES[1]}", *numbers)

@@ -1,4 +1,4 @@
-// tests/upgrade runs this with the URL of the previous release's server.
+// tests/upgrade runs this with the URL of a server of release 0.3.
 
 import assert from "node:assert/strict";
 import { Client } from "acta-client";

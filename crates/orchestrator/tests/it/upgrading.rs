@@ -10,8 +10,13 @@ use serde_json::Value;
 use crate::common::{Fixture, PROVIDERS, repository, until, wait};
 use crate::server::Served;
 
-const RELEASES: [&str; 4] = ["tests/releases/2d09d3a", "tests/releases/9c48f7e", "tests/releases/1e9f768", PREVIOUS];
-const PREVIOUS: &str = "tests/releases/b9f4055";
+const RELEASES: [&str; 5] = [
+    "tests/releases/2d09d3a",
+    "tests/releases/9c48f7e",
+    "tests/releases/1e9f768",
+    "tests/releases/b9f4055",
+    "tests/releases/3b227ad",
+];
 
 /// A copy of the first release's ledger.
 pub(crate) fn released(provider: &'static str) -> Fixture {
@@ -119,8 +124,8 @@ fn released_attachments_dependencies_debounces_and_waits_go_on() {
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn released_shared_limits_schemas_imports_and_on_failure_jobs_go_on() {
-    for provider in PROVIDERS {
-        let fixture = ledger_of(PREVIOUS, provider);
+    for (release, provider) in RELEASES[3..].iter().flat_map(|release| PROVIDERS.map(|provider| (release, provider))) {
+        let fixture = ledger_of(release, provider);
         fixture.ok("migrate");
         let claim = |queue: &str| fixture.run(&["buildout", "claim", "--queue", queue, "--robot=r", "--json"]).out;
 
@@ -144,7 +149,8 @@ fn released_shared_limits_schemas_imports_and_on_failure_jobs_go_on() {
 #[ignore = "slow, and needs PostgreSQL and Python; runs in ./test full"]
 fn released_python_handlers_finish_their_waiting_jobs() {
     let python = std::env::var("ACTA_TEST_PYTHON").expect("./test full sets ACTA_TEST_PYTHON");
-    for (release, program) in [(RELEASES[2], "trial.py"), (PREVIOUS, "trial.py"), (PREVIOUS, "named.py")] {
+    let trials = RELEASES[2..].iter().map(|release| (release, "trial.py"));
+    for (release, program) in trials.chain(RELEASES[3..].iter().map(|release| (release, "named.py"))) {
         for provider in PROVIDERS {
             let fixture = ledger_of(release, provider);
             fixture.ok("migrate");
@@ -263,7 +269,7 @@ fn address(fixture: &Fixture) -> String {
 fn assert_is_whole(fixture: &Fixture, release: &str) {
     let expected = repository(&format!("{release}/{}.expected.jsonl", fixture.provider()));
     assert_eq!(fixture.ok("jobs list --json"), std::fs::read_to_string(expected).unwrap());
-    if release == PREVIOUS {
+    if release == RELEASES[3] {
         assert_eq!(block_on(fixture.store().format()), Ok(Format::of(Format::CURRENT, 13)), "{release} may go on");
         fixture.ok("migrate --finalize --force");
     }

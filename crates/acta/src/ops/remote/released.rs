@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::calls::Request;
 
 fn exchanges() -> impl Iterator<Item = (String, String)> {
-    ["1e9f768", "b9f4055"].into_iter().flat_map(exchanges_of)
+    ["1e9f768", "b9f4055", "3b227ad"].into_iter().flat_map(exchanges_of)
 }
 
 fn exchanges_of(release: &str) -> Vec<(String, String)> {
