@@ -22,7 +22,7 @@ pub(crate) struct Problem {
     pub(crate) detail: String,
     /// For programs, such as `invalid`, `not-found`, `refused`, `lease-lost`, `queue-full` or `unavailable`.
     pub(crate) code: &'static str,
-    /// Tells some causes of one `code` apart: `damaged-file`, `missing-key`, `outcome-unknown` or `unsupported`.
+    /// Tells some causes of one `code` apart: `damaged-file`, `locked`, `missing-key`, `outcome-unknown` or `unsupported`.
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<&'static str>,
     /// The field or parameter at fault, such as `items[2].lane`.

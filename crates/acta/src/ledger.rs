@@ -36,7 +36,7 @@ pub struct Ledger {
 struct Inner {
     store: Arc<dyn Store>,
     clock: Arc<dyn Clock>,
-    enqueues: Arc<Batcher<Namespace, JobSpec, Enqueued>>,
+    enqueues: Arc<Batcher<Namespace, JobSpec, Shared>>,
     inheritance: Arc<Inheritance>,
     /// The same store as its concrete type, if the ledger is behind a server.
     remote: Option<Arc<Remote>>,
@@ -294,16 +294,18 @@ impl Ledger {
         self.store().add(batch).await
     }
 
-    pub(crate) async fn send(&self, namespace: Namespace, job: JobSpec) -> Result<Enqueued> {
+    pub(crate) async fn send(&self, namespace: Namespace, mut job: JobSpec) -> Result<Enqueued> {
         // Send a job with a `ref` alone: in a shared call, other callers' jobs could refer to it.
-        if job.attributes.reference.is_some() {
-            return enqueue_each(self.clone(), namespace, vec![job]).await.remove(0);
+        if job.attributes.reference.is_none() {
+            let (ledger, queue, bytes) = (self.clone(), namespace.clone(), job.payload.as_str().len());
+            let send = move |jobs| enqueue_each(ledger.clone(), queue.clone(), jobs);
+            match self.inner.enqueues.submit(namespace.clone(), job, bytes, send).await? {
+                Shared::Added(added) => return Ok(added),
+                Shared::Locked(returned) => job = *returned,
+            }
         }
-        let (ledger, bytes) = (self.clone(), job.payload.as_str().len());
-        self.inner
-            .enqueues
-            .submit(namespace.clone(), job, bytes, move |jobs| enqueue_each(ledger.clone(), namespace.clone(), jobs))
-            .await
+        let added = Box::pin(self.add(JobBatch::new(namespace, vec![job]))).await;
+        added.map(|mut added| added.remove(0)).map_err(Error::alone)
     }
 
     pub(crate) fn queue_handle(&self, namespace: Namespace) -> QueueHandle {
@@ -370,17 +372,31 @@ pub(crate) fn unwritable(what: &'static str, error: &serde_json::Error) -> Error
     Error::invalid(what, "", format!("cannot be serialised as JSON: {error}"))
 }
 
-/// Enqueues the jobs of different callers in one call. If one of them is refused or locked, each is sent alone.
-async fn enqueue_each(ledger: Ledger, namespace: Namespace, jobs: Vec<JobSpec>) -> Vec<Result<Enqueued>> {
-    let enqueue = |jobs| ledger.add(JobBatch::new(namespace.clone(), jobs));
-    let alone = async |job| enqueue(vec![job]).await.map(|mut added| added.remove(0)).map_err(Error::alone);
-    match enqueue(jobs.clone()).await {
+/// What a shared call has done with one caller's job.
+enum Shared {
+    Added(Enqueued),
+    /// The call has met a lock. The caller adds its job alone, so that it waits only for the locks that it needs.
+    Locked(Box<JobSpec>),
+}
+
+/// Enqueues the jobs of different callers in one call. If one of them is refused, each is sent alone.
+async fn enqueue_each(ledger: Ledger, namespace: Namespace, jobs: Vec<JobSpec>) -> Vec<Result<Shared>> {
+    let enqueue = async |jobs: &[JobSpec]| -> Result<Vec<Shared>> {
+        match ledger.add(JobBatch::new(namespace.clone(), jobs.to_vec()).shared(true)).await {
+            Err(error) if error.is_locked() => Ok(jobs.iter().cloned().map(Box::new).map(Shared::Locked).collect()),
+            added => Ok(added?.into_iter().map(Shared::Added).collect()),
+        }
+    };
+    let alone = async |job| enqueue(&[job]).await.map(|mut added| added.remove(0)).map_err(Error::alone);
+    match enqueue(&jobs).await {
         Ok(added) => added.into_iter().map(Ok).collect(),
-        // Send them concurrently, so that the lock waits do not add up.
+        // Send them concurrently, so that the waits do not add up.
         Err(error) if jobs.len() > 1 && error.is_busy() => {
             futures_util::future::join_all(jobs.into_iter().map(alone)).await
         }
-        Err(error) if jobs.len() == 1 || !error.is_job_specific() => vec![Err(error.alone()); jobs.len()],
+        Err(error) if jobs.len() == 1 || !error.is_job_specific() => {
+            jobs.iter().map(|_| Err(error.clone().alone())).collect()
+        }
         Err(_) => {
             let mut results = Vec::new();
             for job in jobs {

@@ -11,12 +11,22 @@ pub struct JobBatch {
     pub namespace: Namespace,
     /// The jobs, at most 250,000.
     pub jobs: Vec<JobSpec>,
+    /// Other callers wait for this batch. If a transaction has locked the key, lane or name of one job, the store soon
+    /// gives up with the code `locked`, so that each job can be added alone.
+    #[doc(hidden)]
+    pub is_shared: bool,
 }
 
 impl JobBatch {
     /// A batch of these jobs.
     pub fn new(namespace: Namespace, jobs: Vec<JobSpec>) -> Self {
-        Self { namespace, jobs }
+        Self { namespace, jobs, is_shared: false }
+    }
+
+    /// Sets `is_shared`.
+    #[doc(hidden)]
+    pub fn shared(self, is_shared: bool) -> Self {
+        Self { is_shared, ..self }
     }
 }
 

@@ -231,6 +231,21 @@ impl Error {
         Self::Conflict { why: why.into(), code: Some(code) }
     }
 
+    /// The error for a shared batch that has met a lock, and has added nothing.
+    #[doc(hidden)]
+    pub fn locked() -> Self {
+        Self::coded_conflict(
+            "locked",
+            "an open transaction holds a lock that one of these items needs; send each alone",
+        )
+    }
+
+    /// Whether this is [`Error::locked`].
+    #[doc(hidden)]
+    pub fn is_locked(&self) -> bool {
+        self.code() == Some("locked")
+    }
+
     /// Creates an [`Error::Forbidden`]: the caller's token does not allow the call.
     pub fn forbidden(why: impl Into<String>) -> Self {
         Self::Forbidden { why: why.into() }

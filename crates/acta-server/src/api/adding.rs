@@ -31,7 +31,8 @@ const PREVIEWED: usize = 20;
 
 pub(super) fn routes() -> Vec<Route> {
     let upload = |route: Route| {
-        route.query::<ImportParams>().query::<Intent>().body::<NewItems>().accepts(&["text/csv", JSONL, XLSX])
+        let files = ["text/csv", JSONL, XLSX, "application/octet-stream"];
+        route.query::<ImportParams>().query::<Intent>().body::<NewItems>().accepts(&files)
     };
     vec![
         upload(route(
@@ -119,7 +120,8 @@ struct Intent {
 #[derive(Clone, Copy, Default, Deserialize, ToSchema)]
 #[serde(default)]
 struct Sharing {
-    /// The items come from separate callers. A queue with a `maxBacklog` refuses this, and each must be sent alone.
+    /// The items come from separate callers. If the queue has a `maxBacklog`, or one item has to wait for a lock, the
+    /// request is refused, and each must be sent alone.
     shared: bool,
 }
 

@@ -4,12 +4,13 @@ use std::borrow::Borrow;
 
 use acta_core::internal::shrinking;
 use acta_core::store::{Delivered, Enqueued, JobBatch, JobSpec, Record, RequestKey};
-use acta_core::{JobId, Label, Name, Result, Span, Traceparent};
+use acta_core::{Error, JobId, Label, Name, Result, Span, Traceparent};
 use tokio_postgres::Row;
 
 use super::PostgresStore;
 use super::composite::{Composites, Fields, Jsonb};
 use super::connection::Param;
+use super::connection::capacity::Call;
 use super::rows::cells::millis;
 use super::session::{Session, count_of, params, statement, written};
 use super::{codec, records};
@@ -85,7 +86,8 @@ fn delivered(rows: &[Row]) -> Result<Vec<Delivered>> {
 
 impl PostgresStore {
     pub(super) async fn enqueue_jobs(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
-        self.add_with(batch, (statement!("enqueue"), params![false => BOOL]), enqueued, |added| added.created).await
+        let rest: &[Param<'_>] = params![false => BOOL];
+        self.add_with(batch, None, (statement!("enqueue"), rest), enqueued, |added| added.created).await
     }
 
     pub(super) async fn enqueue_if(&self, batch: JobBatch, record: Record) -> Result<Vec<Enqueued>> {
@@ -111,13 +113,20 @@ impl PostgresStore {
         let (content, until) = (record.value.as_str(), record.expires_at.as_millis());
         let rest: &[Param<'_>] = params![keys => TEXT_ARRAY, record.key => TEXT, content => TEXT, until => INT8];
         let is_created = |answer: &Delivered| matches!(answer, Delivered::Now { created: true, .. });
-        self.add_with(batch, (statement!("enqueue_request"), rest), delivered, is_created).await
+        self.add_with(batch, Some(record), (statement!("enqueue_request"), rest), delivered, is_created).await
     }
 
-    /// Runs a statement that adds a batch, given its further parameters.
+    /// Waits until no other try of this request is in progress, and returns whether one was accepted.
+    async fn has_accepted(&self, request: Option<&Record>) -> Result<bool> {
+        let (Some(record), now) = (request.cloned(), self.given_now()) else { return Ok(false) };
+        self.write(move |session| Ok(!records::hold(session, &record.kind, &[&record.key], now)?.is_empty())).await
+    }
+
+    /// Runs a statement that adds a batch, given its further parameters and the record of its request.
     async fn add_with<T>(
         &self,
-        JobBatch { namespace, jobs, .. }: JobBatch,
+        JobBatch { namespace, jobs, is_shared, .. }: JobBatch,
+        request: Option<&Record>,
         (sql, rest): (&str, &[Param<'_>]),
         decode: fn(&[Row]) -> Result<Vec<T>>,
         is_created: fn(&T) -> bool,
@@ -128,7 +137,18 @@ impl PostgresStore {
         let stems = self.stems(&mut randoms, &namespace, count);
         let jobs = NewJobs { queue: namespace.to_string(), jobs, stems, now: self.given_now() };
         self.notifier.called();
-        let rows = self.notifier.after(&namespace, (sql, &jobs.params(rest))).await?;
+        let mut call = if is_shared { Call::SharedAdd } else { Call::Other };
+        let rows = loop {
+            match self.notifier.after(call, &namespace, (sql, &jobs.params(rest))).await {
+                Err(error) if call == Call::SharedAdd && error.is_busy() && !error.is_queue_full() => {}
+                rows => break rows?,
+            }
+            // The lock may be that of an earlier try of this request, whose answer the callers still need.
+            if !Box::pin(self.has_accepted(request)).await? {
+                return Err(Error::locked());
+            }
+            call = Call::Other;
+        };
         drop(jobs);
         let answers = decode(&rows)?;
         randoms.take(answers.iter().filter(|answer| is_created(answer)).count());

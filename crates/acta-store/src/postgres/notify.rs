@@ -96,11 +96,16 @@ impl Notifier {
     }
 
     /// Runs a statement that changes a queue, and then does what `notify_now` does.
-    pub(super) async fn after(self: &Arc<Self>, namespace: &Namespace, change: Statement<'_>) -> Result<Vec<Row>> {
+    pub(super) async fn after(
+        self: &Arc<Self>,
+        call: Call,
+        namespace: &Namespace,
+        change: Statement<'_>,
+    ) -> Result<Vec<Row>> {
         let paths = vec![namespace.to_string()];
         let notification: Statement<'_> = (statement!("notify"), params![paths => TEXT_ARRAY]);
         let follower = self.take_turn().then_some(notification);
-        let rows = self.db.all_then(Call::Other, Some(namespace.family()), change, follower).await?;
+        let rows = self.db.all_then(call, Some(namespace.family()), change, follower).await?;
         match follower {
             Some(_) => self.wake_local(namespace),
             None => self.notify_now(namespace).await,

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueued, Heartbeats, JobBatch, JobSpec};
-use acta_core::{QueueConfig, Result, Span, Store};
+use acta_core::store::{Claim, ClaimOutcome, Claimant, Delivered, Enqueued, Heartbeats, JobBatch, JobSpec, RequestKey};
+use acta_core::{Clock as _, QueueConfig, Result, Span, Store, SystemClock};
 use acta_store::{FileStore, PostgresStore, SqliteStore, file, postgres, sqlite};
 use acta_testkit::fixture::{label, namespace, new_job, with_key};
 use acta_testkit::postgres::Database;
@@ -62,6 +62,31 @@ impl Fixture {
         );
         eventually(async { while self.observer.one(&query).await != "t" {} }).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
+async fn a_shared_add_gives_way_to_a_lock_unless_that_is_its_own_earlier_try() {
+    let fixture = Fixture::new().await;
+    let add = |request: &str, key: &str, is_shared| {
+        let (store, queue) = (Arc::clone(&fixture.store), namespace("a"));
+        let request = RequestKey::new(&queue, request, "digest", SystemClock.now()).unwrap();
+        let batch = JobBatch::new(queue, vec![new_job(), with_key(key)]).shared(is_shared);
+        tokio::spawn(async move { store.add_request(batch, request).await })
+    };
+    fixture.application.run("BEGIN; SELECT id FROM acta.enqueue('a', '1', dedup_key => 'k')").await;
+    assert!(add("refused", "k", true).await.unwrap().unwrap_err().is_locked());
+    assert_eq!(add("refused", "free", true).await.unwrap().unwrap().len(), 2, "the request's key is still unused");
+
+    let first = add("repeated", "k", false);
+    fixture.until_waiting("= 1").await;
+    let repeat = add("repeated", "k", true);
+    let waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'
+                   AND query NOT LIKE '%_add_request%'";
+    eventually(async { while fixture.observer.one(waiting).await != "1" {} }).await;
+    fixture.application.run("ROLLBACK").await;
+    assert!(matches!(first.await.unwrap().unwrap()[0], Delivered::Now { created: true, .. }));
+    assert!(matches!(repeat.await.unwrap().unwrap()[0], Delivered::Before(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::common::{Bench, Order, with_timeout};
 use acta::{Context, Job, JobId, State, Worker};
 use acta_core::store::QueueFilter;
+use acta_testkit::postgres::{Database, Server, begin};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -112,6 +113,30 @@ async fn invalid_job_does_not_fail_other_callers(bench: Bench) {
     }
     let jobs = bench.ledger.store().queues(QueueFilter::default()).await.unwrap().queues[0].1.values().sum::<u64>();
     assert_eq!(jobs, 45);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_locked_key_holds_up_only_its_own_caller() {
+    let database = Database::new(Server::shared_url(), None);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let ledger = runtime.block_on(acta::Ledger::open(&database.url())).unwrap();
+    runtime.block_on(ledger.enqueue(&Order::new(0))).unwrap();
+    let open = begin(&database.url(), &format!("SELECT acta.enqueue('{}', '1', dedup_key => 'k')", Order::QUEUE));
+    let enqueue = |key: String| {
+        let ledger = ledger.clone();
+        runtime.spawn(async move { ledger.prepare(&Order::new(1)).dedup_key(&key).enqueue().await })
+    };
+    let locked = enqueue("k".into());
+    // The second round arrives while the locked call waits.
+    for round in 0..2 {
+        let others: Vec<_> = (0..20).map(|number| enqueue(format!("{round}-{number}"))).collect();
+        for other in others {
+            assert!(runtime.block_on(other).unwrap().unwrap().created);
+        }
+    }
+    open.commit();
+    assert!(!runtime.block_on(locked).unwrap().expect("the others have ended before it gave up").created);
 }
 
 async fn enqueue_recovers_after_an_outage(bench: Bench) {

@@ -33,6 +33,8 @@ pub(crate) enum Call {
     Exchange,
     /// An outbox delivery. It gives up early, because the relay has other queues to serve.
     Delivery,
+    /// An add for several callers. It waits only for ordinary contention, because most of them do not need the lock.
+    SharedAdd,
     Other,
 }
 
@@ -90,6 +92,7 @@ impl Capacity {
         let limit = match call {
             Call::Exchange => Duration::from_secs(1),
             Call::Delivery => Duration::from_secs(2),
+            Call::SharedAdd => BRIEF_WAIT,
             Call::Urgent | Call::Heartbeat | Call::Result | Call::Other => LOCK_WAIT,
         };
         let deadline = Instant::now() + limit;

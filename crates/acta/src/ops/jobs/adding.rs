@@ -40,7 +40,7 @@ impl AddRequest {
     }
 
     /// Says whether the jobs come from separate callers. A queue with a cap on its backlog then refuses the request,
-    /// because it would accept it whole although there may be room for only some.
+    /// because it would accept it whole although there may be room for only some. So does one that has to wait for a lock.
     #[doc(hidden)]
     pub fn shared(self, is_shared: bool) -> Self {
         Self { is_shared, ..self }
@@ -204,9 +204,10 @@ impl Queue {
         let keys: Vec<_> = jobs.iter().map(|job| Some(config.complete(job).dedup.as_ref()?.key.clone())).collect();
         let unreadable = jobs.first().and_then(|job| unreadable_warning(&config, job));
         let replacing: Vec<_> = jobs.iter().map(|job| job.attributes.replaces()).collect();
+        let batch = JobBatch::new(self.namespace.clone(), jobs).shared(is_shared);
         let mut items: Vec<Added> = match request_key {
-            Some(key) => self.add_once(jobs, &keys, key).await?,
-            None => store.add(JobBatch::new(self.namespace.clone(), jobs)).await?.into_iter().map(Into::into).collect(),
+            Some(key) => self.add_once(batch, &keys, key).await?,
+            None => store.add(batch).await?.into_iter().map(Into::into).collect(),
         };
         for (item, _) in items.iter_mut().zip(replacing).filter(|(_, replaces)| *replaces) {
             (item.replaced, item.payload_differs) = (!item.created && item.state.is_some(), false);
@@ -230,11 +231,15 @@ impl Queue {
     }
 
     /// `unique` has the key under which each job is deduplicated, if any.
-    async fn add_once(&self, jobs: Vec<JobSpec>, unique: &[Option<Label>], key: RequestKey) -> Result<Vec<Added>> {
+    async fn add_once(&self, batch: JobBatch, unique: &[Option<Label>], key: RequestKey) -> Result<Vec<Added>> {
         let store = self.ledger.store();
-        let unique: Vec<_> =
-            jobs.iter().zip(unique).map(|(job, key)| Some((key.as_ref()?, rules::digest(&job.payload)))).collect();
-        let delivered = store.add_request(JobBatch::new(self.namespace.clone(), jobs), key).await?;
+        let unique: Vec<_> = batch
+            .jobs
+            .iter()
+            .zip(unique)
+            .map(|(job, key)| Some((key.as_ref()?, rules::digest(&job.payload))))
+            .collect();
+        let delivered = store.add_request(batch, key).await?;
         let mut items: Vec<Added> = delivered.into_iter().map(added).collect::<Result<_>>()?;
         let existing = items.iter_mut().zip(unique).filter(|(item, _)| !item.created);
         let (keys, existing): (Vec<_>, Vec<_>) =
