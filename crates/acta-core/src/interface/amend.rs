@@ -1,5 +1,6 @@
 //! Correcting a job, resuming it, and marking it as handled. Also repeatable signals.
 
+use super::Claimant;
 use crate::value::{JobId, Json, Label, Name, Namespace, State, Timestamp};
 
 /// How to restart a job. The default changes nothing, and starts from the beginning.
@@ -77,6 +78,16 @@ pub enum Amendment {
     /// Deletes what the limits have counted for the partition of a job that can be erased.
     #[doc(hidden)]
     ForgetPartition,
+    /// Ends a wait of a running job, as settling with that wait would: with a kept signal, or else with a timeout.
+    #[doc(hidden)]
+    CollectSignal {
+        /// The job's holder.
+        claimant: Claimant,
+        /// The awaited signal.
+        name: Name,
+        /// The wait's deadline.
+        until: Option<Timestamp>,
+    },
 }
 
 impl Amendment {
@@ -85,6 +96,7 @@ impl Amendment {
         match self {
             Self::Restart(_) => super::Action::Restart.applies_to(state),
             Self::SignalOnce { .. } | Self::CancelUnclaimed => !state.is_final(),
+            Self::CollectSignal { .. } => state.is_held(),
             Self::Reinstate => state == State::Cancelled,
             Self::Withdraw => !state.is_final() || state == State::Cancelled,
             Self::Erase | Self::CheckErase | Self::ForgetPartition => state.is_final(),

@@ -35,6 +35,8 @@ pub enum StepName<'n> {
     Slot(&'n str),
     /// An operator has ended the sleep with this deadline, in milliseconds.
     Woken(&'n str),
+    /// The job's log has warned that an unnamed sleep has changed. The rest of the name is empty.
+    Warned(&'n str),
     /// The deadline of the wait for a signal with this id.
     Begun(&'n str),
     /// The entry that has ended that wait.
@@ -52,7 +54,7 @@ pub enum StepName<'n> {
 impl<'n> StepName<'n> {
     /// Tells the kind of a saved step.
     pub fn parse(name: &'n str) -> Self {
-        let kinds: [fn(&'n str) -> Self; 16] = [
+        let kinds: [fn(&'n str) -> Self; 17] = [
             Self::Awaited,
             Self::Spawn,
             Self::Patch,
@@ -63,6 +65,7 @@ impl<'n> StepName<'n> {
             Self::Children,
             Self::Slot,
             Self::Woken,
+            Self::Warned,
             Self::Begun,
             Self::Ended,
             Self::Next,
@@ -88,6 +91,7 @@ impl<'n> StepName<'n> {
             Self::Children(rest) => ("acta.wait:children:", rest),
             Self::Slot(rest) => ("acta.wait:slot:", rest),
             Self::Woken(rest) => ("acta.wait:woken:", rest),
+            Self::Warned(rest) => ("acta.wait:warned", rest),
             Self::Begun(rest) => ("acta.wait:until:", rest),
             Self::Ended(rest) => ("acta.wait:end:", rest),
             Self::Next(rest) => ("acta.wait:next:", rest),

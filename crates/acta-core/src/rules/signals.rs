@@ -2,11 +2,11 @@
 
 use super::operate::refused;
 use super::{Rows, Rules};
-use crate::interface::{Action, Amendments, Delivered, Operated, Operation};
+use crate::interface::{Action, Amendments, Claimant, Delivered, Operated, Operation};
 use crate::model::steps::StepName;
 use crate::model::{JobState, KeyRecord, request_key, waits};
 use crate::rules::deliver::delivery_record;
-use crate::value::{JobId, Json, Label, Name, Result, digest_text, sha256};
+use crate::value::{JobId, Json, Label, Name, Result, Timestamp, digest_text, sha256};
 
 impl<R: Rows> Rules<'_, R> {
     /// Moves the oldest stored signal that matches `awaited` to the wait log, and returns whether there was one.
@@ -16,6 +16,23 @@ impl<R: Rows> Rules<'_, R> {
         let Some(name) = name else { return Ok(false) };
         let Some(payload) = self.rows.pop_signal(row, &name)? else { return Ok(false) };
         self.log_wait(row, &name, Some(&payload)).map(|()| true)
+    }
+
+    /// See [`Amendment::CollectSignal`](crate::store::Amendment::CollectSignal).
+    pub(super) fn collect_signal(
+        &mut self,
+        id: &JobId,
+        claimant: &Claimant,
+        name: &Name,
+        until: Option<Timestamp>,
+    ) -> Result<Operated> {
+        let (row, job) = self.held(id, claimant)?;
+        let has_arrived = self.take_signal(row, name)?;
+        let has_timed_out = !has_arrived && until.is_some_and(|until| until <= self.now);
+        if has_timed_out {
+            self.log_wait(row, name, None)?;
+        }
+        Ok(Operated { state: job.state, changed: has_arrived || has_timed_out, cancel_requested: job.cancel_requested })
     }
 
     /// Ends a job's wait with a signal, or else at its deadline.

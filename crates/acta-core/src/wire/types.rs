@@ -39,7 +39,7 @@ wire_structs! {
     Exception { kind, message, code, details }
     Found { namespace, job }
 
-    JobBatch { namespace, jobs }
+    JobBatch { namespace, jobs; is_shared }
     JobSpec {
         name, payload, lane, priority, run_at, expires_at, lease, key, dedup, max_attempts, retryable, backoff,
         traceparent, attributes,
@@ -99,7 +99,7 @@ wire_enums! {
     }
     Amendment {
         Restart(options), SignalOnce { name, payload, key }, Handle, Reopen, Edit { payload, fence }, CancelUnclaimed,
-        Erase, CheckErase, Withdraw, Reinstate, ForgetPartition,
+        Erase, CheckErase, Withdraw, Reinstate, ForgetPartition, CollectSignal { claimant, name, until },
     }
     CauseCode {
         Next, BehindOthers, BehindHead, QueuePaused, LanePaused, Paused, Deferred, WaitingForSignal, Expired, Held,

@@ -127,6 +127,9 @@ struct WaitRequest {
     robot: Label,
     fence: u64,
     question: WaitQuestion,
+    /// The handler goes on running, so end a wait for a signal now if that has arrived or timed out.
+    #[serde(default)]
+    collect: bool,
 }
 
 async fn wait(
@@ -136,7 +139,11 @@ async fn wait(
     Body(body): Body<WaitRequest>,
 ) -> Reply<WaitAnswer> {
     let claimant = claimant(&caller.robot(body.robot)?, body.fence);
-    Ok(Json(app.ledger.jobs().resolve_wait(&found, claimant, &body.question).await?))
+    let jobs = app.ledger.jobs();
+    if body.collect {
+        return Ok(Json(jobs.collect_wait(&found, claimant, &body.question).await?));
+    }
+    Ok(Json(jobs.resolve_wait(&found, claimant, &body.question).await?))
 }
 
 /// Appends to a job's log. The latest claim may do so even after it has settled.

@@ -1,11 +1,13 @@
 //! Timeouts, debouncing, kept steps, held lanes and turns.
 
+use std::collections::BTreeMap;
+
 use acta_core::explain::CauseCode;
 use acta_core::history::EventKind;
 use acta_core::internal::timed_out;
 use acta_core::job::FailureKind;
 use acta_core::store::{
-    Action, Amendment, Dedup, Define, Enqueued, Failure, Hold, JobBatch, JobSpec, JobUpdate, Outcome, Restart,
+    Action, Amendment, Claimant, Dedup, Define, Enqueued, Failure, Hold, JobBatch, JobSpec, JobUpdate, Outcome, Restart,
 };
 use acta_core::{Definition, Error, Job, JobId, Name, OnDuplicate, Result, Span, State};
 
@@ -197,6 +199,32 @@ pub async fn a_signal_arrives_once_for_each_key(fixture: Fixture) {
     }
     fixture.act("q", &added[0], Action::Cancel { force: false }).await.unwrap();
     assert!(!amend(&fixture, &added[0], signal("1")).await.unwrap().changed);
+}
+
+/// The job stays claimed, and a signal goes before a deadline that has passed.
+pub async fn a_holder_collects_a_signal_or_its_timeout(fixture: Fixture) {
+    let id = fixture.add("q", vec![new_job()]).await.remove(0);
+    let job = fixture.claim_one("q", "r").await;
+    let now = job.standing.claimed_at;
+    let collect = async |fence, until| {
+        let collect = Amendment::CollectSignal { claimant: Claimant::fence(fence), name: name("paid"), until };
+        amend(&fixture, &id, collect).await.map(|done| done.changed)
+    };
+    let send = async |signal| fixture.act("q", &id, Action::Signal { name: name(signal), payload: json("1") }).await;
+    send("other").await.unwrap();
+    assert_eq!(collect(1, None).await, Ok(false));
+    assert_eq!(collect(1, now.map(|now| now.plus_ms(3_600_000))).await, Ok(false));
+    send("paid").await.unwrap();
+    assert!(collect(2, None).await.unwrap_err().is_lease_lost());
+    assert_eq!([collect(1, now).await, collect(1, now).await], [Ok(true), Ok(true)]);
+    let steps: BTreeMap<_, _> = fixture.store.steps(id.clone()).await.unwrap().into_iter().collect();
+    let log: Vec<_> = steps.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+    assert_eq!(
+        log,
+        [("wait:1", r#"{"signal":"paid","payload":1}"#), ("wait:2", r#"{"signal":"paid","timedOut":true}"#)]
+    );
+    let wait = Outcome::Wait { until: None, signal: Some(name("other")) };
+    assert_eq!(fixture.settle("q", &job, wait).await.unwrap().state, State::Ready);
 }
 
 /// A failed job that holds the lane `a`, and the job behind it.

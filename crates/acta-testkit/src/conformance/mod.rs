@@ -124,6 +124,7 @@ macro_rules! conformance {
                 a_replaced_job_restarts_only_while_it_holds_its_lane,
                 a_restart_can_keep_the_saved_steps,
                 a_signal_arrives_once_for_each_key,
+                a_holder_collects_a_signal_or_its_timeout,
                 a_failed_job_holds_its_lane_and_runs_first_when_restarted,
                 skipping_or_handling_a_failed_job_releases_its_lane,
                 tenants_take_turns_by_their_weights,

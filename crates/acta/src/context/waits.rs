@@ -80,6 +80,12 @@ impl Context {
             self.run().reached.extend(answer.reached.iter().cloned());
             (answer, unsaved)
         };
+        if let Some(warning) = answer.warning.take()
+            && let Err(error) = self.queue().ledger.jobs().append_log(self.id(), warning.clone()).await
+        {
+            // A custom store may keep no logs.
+            tracing::warn!(job = %self.id(), %error, "could not add to the job's log: {}", warning.trim_end());
+        }
         for (name, value) in unsaved {
             self.save(&name, value).await?;
         }

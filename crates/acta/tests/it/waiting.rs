@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::common::{Bench, Order, Running, with_timeout};
+use crate::common::{Bench, Order, Running, drain, with_timeout};
 use acta::{Context, State};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 on_every_store! {
     sleep_frees_the_slot_and_reruns_the_handler,
+    a_removed_sleep_leaves_a_warning_in_the_log,
     a_wait_ends_with_its_signal,
     early_signal_is_received,
     a_wait_ends_with_its_deadline,
@@ -73,6 +74,21 @@ fn cashier(bench: &Bench) -> acta::Worker {
         let deadline = Some(context.after(Duration::from_hours(1)));
         context.wait_signal::<Payment>("paid", deadline).await.map(|paid| paid.map(|paid| paid.amount))
     })
+}
+
+async fn a_removed_sleep_leaves_a_warning_in_the_log(bench: Bench) {
+    let id = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
+    let worker = || acta::Worker::new(&bench.direct, "orders");
+    drain(worker().handle(async |_: Order, context: Context| {
+        context.sleep(Duration::from_mins(1)).await?;
+        context.sleep(Duration::from_hours(30 * 24)).await
+    }))
+    .await;
+    bench.pass(61);
+    drain(worker().handle(async |_: Order, context: Context| context.sleep(Duration::from_hours(30 * 24)).await)).await;
+    assert_eq!(bench.state(&id).await, State::Succeeded);
+    let log = bench.direct.jobs().log(&id, 0).await.unwrap();
+    assert!(log.starts_with("warning: an unnamed sleep of 30d keeps the deadline"), "{log}");
 }
 
 async fn a_wait_ends_with_its_signal(bench: Bench) {

@@ -32,6 +32,10 @@ pub struct WaitPlace {
     pub after: Option<String>,
     /// The duration of a sleep.
     pub ms: Option<i64>,
+    /// If present, a sleep for another duration than `ms` must be one until this time. Any other has changed, and must
+    /// ask, so that the job's log gets a warning.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<Timestamp>,
     /// The run must not have passed this step.
     pub before: Option<String>,
 }
@@ -61,13 +65,15 @@ pub fn known_waits(steps: &SavedSteps, now: Timestamp) -> Result<BTreeMap<String
                         .inside
                         .as_ref()
                         .map_or_else(|| format!("{number}::"), |id| id.replacen(':', ":inside:", 1));
-                    let place = WaitPlace { after: slot.after.clone(), ms: Some(slot.ms), before: None };
+                    let until = (!resolver.has_warned()).then_some(slot.until);
+                    let place = WaitPlace { after: slot.after.clone(), ms: Some(slot.ms), until, before: None };
                     add(format!("sleep:{id}"), resolver.sleep_in_slot(number, index, slot), Some(place), Vec::new());
                 }
             }
             StepName::Ended(id) => {
                 let Some(end) = resolver.get::<End>(name)? else { continue };
-                let place = WaitPlace { after: end.after.clone(), ms: None, before: resolver.get(StepName::Next(id))? };
+                let before = resolver.get(StepName::Next(id))?;
+                let place = WaitPlace { after: end.after.clone(), ms: None, until: None, before };
                 add(format!("signal:{id}"), resolver.ended(id, end), is_unlabelled(id).then_some(place), Vec::new());
             }
             StepName::Begun(id) if !resolver.has(StepName::Ended(id)) => {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::PendingWait;
 use crate::model::steps::short;
 use crate::model::{CHILDREN_SIGNAL, ChildCounts, bounded};
-use crate::value::{Error, Label, Name, Result, Timestamp};
+use crate::value::{Error, Json, Label, Name, Result, Timestamp};
 
 /// The most names in a list. It exceeds the number of steps and notes that a job can have.
 const MAX_NAMES: usize = 65_536;
@@ -157,6 +157,9 @@ pub struct WaitAnswer {
     /// The saved step that has the signal's `payload`, or `timedOut`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub entry: Option<String>,
+    /// The value of `entry`, if the request had `collect`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub entry_value: Option<Json>,
     /// The children that the wait covers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub children: Option<ChildCounts>,
@@ -174,6 +177,9 @@ pub struct WaitAnswer {
     /// How many children have to be counted, and passed to [`WaitAnswer::set_children`].
     #[serde(skip)]
     pub uncounted: u64,
+    /// A line to add to the job's log, before the steps are saved.
+    #[serde(skip)]
+    pub warning: Option<String>,
 }
 
 impl WaitAnswer {

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{PendingWait, Resolver, WaitAnswer, WaitCall};
+use crate::model::Span;
 use crate::model::steps::{StepName, short};
 use crate::model::waits::woken_note;
 use crate::value::{Result, Timestamp};
@@ -16,7 +17,7 @@ pub(super) struct Slot {
     pub(super) after: Option<String>,
     /// `<count>:<step>`, if it is inside a step.
     pub(super) inside: Option<String>,
-    until: Timestamp,
+    pub(super) until: Timestamp,
 }
 
 impl Resolver<'_> {
@@ -44,7 +45,17 @@ impl Resolver<'_> {
         let until = if slots.is_empty() { first_deadline } else { asked };
         let slot = Slot { ms, after: call.after.clone(), inside, until };
         let slot = self.keep(StepName::Slot(&format!("{number}:{index}")), slot)?;
-        Ok(self.sleep_in_slot(&number, index, &slot))
+        let mut answer = self.sleep_in_slot(&number, index, &slot);
+        if slot.ms != ms && slot.until != asked && !self.has_warned() {
+            self.keep(StepName::Warned(""), true)?;
+            answer.warning = Some(change_warning(&slot, ms));
+        }
+        Ok(answer)
+    }
+
+    /// A job warns only once, because a sleep in a loop may have a new length in every run.
+    pub(super) fn has_warned(&self) -> bool {
+        self.has(StepName::Warned(""))
     }
 
     pub(super) fn slots(&self, number: &str) -> Result<Vec<Slot>> {
@@ -67,4 +78,14 @@ impl Resolver<'_> {
         let pending = (!is_over).then_some(PendingWait { signal: None, until: Some(until) });
         WaitAnswer { pending, ..WaitAnswer::reaching(step) }
     }
+}
+
+/// A changed length cannot be told from the removal of an earlier sleep, whose deadline the next one then gets.
+fn change_warning(slot: &Slot, asked_ms: i64) -> String {
+    let [saved, asked] = [slot.ms, asked_ms].map(|ms| Span::from_millis(ms.max(0)));
+    format!(
+        "warning: an unnamed sleep of {asked} keeps the deadline {}, which an earlier run saved for a sleep of {saved}. \
+         If a sleep before it was removed, it ends at the wrong time. Give each sleep a name.\n",
+        slot.until
+    )
 }

@@ -43,6 +43,20 @@ fn an_unnamed_sleep_keeps_its_deadline_unless_both_its_length_and_its_place_diff
 }
 
 #[test]
+fn an_unnamed_sleep_warns_once_if_it_asks_for_another_length_and_deadline() {
+    let until =
+        |ms| WaitQuestion::Sleep { call: call(None, None, None), until: Deadline::At(Timestamp::from_millis(ms)) };
+    for changed in [sleep(9_000, None), until(9_000)] {
+        let mut steps = SavedSteps::new();
+        for (unchanged, now) in [(sleep(60, None), 0), (sleep(60, None), 10), (until(60), 20)] {
+            assert_eq!(ask(&mut steps, &unchanged, now).warning, None);
+        }
+        assert!(ask(&mut steps, &changed, 100).warning.unwrap().contains("saved for a sleep of 60ms"));
+        assert_eq!(ask(&mut steps, &changed, 100).warning, None);
+    }
+}
+
+#[test]
 fn a_sleep_that_an_earlier_release_has_lengthened_stays_so() {
     let slot = |ms, until| {
         format!(r#"{{"ms":{ms},"after":null,"inside":null,"site":"1:2","until":"{}"}}"#, Timestamp::from_millis(until))
@@ -120,14 +134,16 @@ proptest! {
             let (WaitQuestion::Sleep { call, .. } | WaitQuestion::Signal { call, .. }) = &question else { unreachable!() };
             let known = known_waits(&steps, Timestamp::from_millis(now)).unwrap().remove(&key);
             let ms = if let WaitQuestion::Sleep { until: Deadline::After(ms), .. } = question { Some(ms) } else { None };
-            let fits = |place: &known::WaitPlace| place.after == call.after || (ms.is_some() && place.ms == ms);
+            let fits = |place: &known::WaitPlace| {
+                (place.after == call.after && place.until.is_none()) || (ms.is_some() && place.ms == ms)
+            };
             let known = known.filter(|known| known.needs.is_empty() && known.place.as_ref().is_none_or(fits));
             let (before, answer) = (steps.len(), ask(&mut steps, &question, now));
             if let Some(known) = known {
                 prop_assert_eq!((&known.answer, steps.len()), (&answer, before));
             }
             // A request whose reply was lost is repeated.
-            prop_assert_eq!(ask(&mut steps, &question, now), answer);
+            prop_assert_eq!(ask(&mut steps, &question, now), WaitAnswer { warning: None, ..answer });
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use acta_core::internal::{KnownWait, WaitAnswer, WaitQuestion, if_supported, known_waits, resolve, waits};
 use acta_core::rules::files::check_claim;
-use acta_core::store::{Claimant, JobUpdate};
+use acta_core::store::{Amendment, Amendments, Claimant, JobUpdate};
 use acta_core::{Json, Result, Timestamp};
 
 use crate::ops::{JobView, Jobs};
@@ -26,11 +26,33 @@ impl Jobs {
         };
         let (mut answer, unsaved) = resolve(&steps, question, self.time_of(job))?;
         let claims = self.ledger.queue_at(&job.namespace).claims();
+        if let Some(warning) = answer.warning.take() {
+            if_supported(self.append_log(job.id(), warning).await)?;
+        }
         for (name, value) in unsaved {
             claims.report(job.id(), claimant.clone(), JobUpdate::Step { name, value }).await?;
         }
         if answer.uncounted > 0 {
             answer.set_children(self.child_counts(job.id(), Some(answer.uncounted)).await?);
+        }
+        Ok(answer)
+    }
+
+    /// Like [`Jobs::resolve_wait`], for a handler that goes on running. If a wait for a signal is due, it ends here.
+    pub async fn collect_wait(&self, job: &JobView, claimant: Claimant, question: &WaitQuestion) -> Result<WaitAnswer> {
+        let mut answer = self.resolve_wait(job, claimant.clone(), question).await?;
+        if let (WaitQuestion::Signal { signal, .. }, Some(pending)) = (question, &answer.pending) {
+            // The resolver would ignore a timeout that is early by this clock.
+            let until = pending.until.filter(|until| *until <= self.time_of(job));
+            let collect = Amendment::CollectSignal { claimant: claimant.clone(), name: signal.clone(), until };
+            let amendments = Amendments::new(job.namespace.clone(), vec![(job.id().clone(), collect)]);
+            if self.ledger.store().amend(amendments).await?.remove(0)?.changed {
+                answer = self.resolve_wait(job, claimant, question).await?;
+            }
+        }
+        if let Some(entry) = &answer.entry {
+            let mut steps = self.ledger.store().steps(job.id().clone()).await?.into_iter();
+            answer.entry_value = steps.find(|(name, _)| name == entry).map(|(_, value)| value);
         }
         Ok(answer)
     }
