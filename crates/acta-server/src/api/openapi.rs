@@ -25,6 +25,7 @@ pub(crate) static OPENAPI: LazyLock<Value> = LazyLock::new(|| {
     complete_item(&mut document["components"]["schemas"]);
     complete_limits(&mut document["components"]["schemas"]);
     remove_impossible_nulls(&mut document);
+    remove_false_defaults(&mut document["components"]["schemas"]);
     document
 });
 
@@ -88,6 +89,19 @@ fn remove_impossible_nulls(document: &mut Value) {
     for operation in paths.filter_map(Value::as_object_mut).flat_map(|methods| methods.values_mut()) {
         for parameter in operation["parameters"].as_array_mut().into_iter().flatten() {
             remove_null(&mut parameter["schema"]);
+        }
+    }
+}
+
+/// Generated clients send a field's default, so a field has none if leaving it out means something else.
+fn remove_false_defaults(schemas: &mut Value) {
+    for (name, schema) in schemas.as_object_mut().into_iter().flatten() {
+        let properties = schema.get_mut("properties").and_then(Value::as_object_mut).into_iter().flatten();
+        for property in properties.filter_map(|(_, property)| property.as_object_mut()) {
+            // A PATCH keeps the settings that it does not name.
+            if name == "QueueConfig" || property.get("default") == Some(&Value::Null) {
+                property.remove("default");
+            }
         }
     }
 }
