@@ -1,9 +1,7 @@
 // Signing in through an OpenID Connect provider. The tests share the provider and three servers.
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { writeFileSync } from "node:fs";
-import { createServer, request } from "node:http";
 import { join } from "node:path";
 import { after, test } from "node:test";
 
@@ -11,6 +9,7 @@ import { reservePort } from "../support/ports.mjs";
 import { button, Queue, signIn } from "./fixtures.js";
 import { assertAccessible, assertFitsPhone, Server, useBrowser } from "./harness.js";
 import { IdentityProvider, newKey } from "./identity-provider.js";
+import { Nginx } from "./nginx.js";
 
 const PREFIX = "/tools/acta";
 // These characters must be escaped in Basic authentication.
@@ -42,22 +41,14 @@ const proxied = configured(
   { client_id: "public", server_url: `${proxyUrl}/`, groups_claim: "/realm_access/roles", session_length: "1h" },
   { args: ["serve", "--test-clock"] },
 );
-// Like a bare `proxy_pass` in nginx, it removes the prefix and replaces Host.
-const proxy = createServer({ keepAliveTimeout: 0 }, (incoming, outgoing) => {
-  if (!incoming.url.startsWith(`${PREFIX}/`)) return outgoing.writeHead(404).end();
-  const target = new URL(proxied.url + incoming.url.slice(PREFIX.length));
-  const forwarded = request(target, { method: incoming.method, headers: { ...incoming.headers, host: target.host }, agent: false });
-  forwarded.on("response", (answer) => answer.pipe(outgoing.writeHead(answer.statusCode, answer.headers))).on("error", () => outgoing.destroy());
-  outgoing.on("close", () => forwarded.destroy());
-  incoming.pipe(forwarded);
-});
+// A bare `proxy_pass` replaces Host.
+const proxy = new Nginx(`location ${PREFIX}/ { proxy_pass ${(await proxied.start()).url}/; }`, proxyPort);
 after(async () => {
-  proxy.close().closeAllConnections();
-  await Promise.all([provider.stop(), second.dispose(), proxied.dispose()]);
+  await Promise.all([proxy.stop(), provider.stop(), second.dispose(), proxied.dispose()]);
   await server.dispose();
 });
 server.token = server.cli("tokens", "create", "setup", "--role", "operator");
-await Promise.all([server.start(), second.start(), proxied.start(), once(proxy.listen(proxyPort, "127.0.0.1"), "listening")]);
+await Promise.all([server.start(), second.start(), proxy.start()]);
 proxied.token = proxied.cli("tokens", "create", "setup", "--role", "operator");
 const [invoices, mail] = [new Queue(server, "plain/invoices"), new Queue(server, "plain/mail")];
 await Promise.all([invoices.add({}), mail.add({})]);

@@ -26,7 +26,7 @@ use acta::outbox::Source;
 use acta::{Ledger, Name, Namespace};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::middleware::{Next, from_fn, map_request};
 use axum::response::{IntoResponse, Response};
 use tokio_util::sync::CancellationToken;
@@ -136,7 +136,7 @@ impl Server {
         api::router(&app)
             .merge(ui::router(&app))
             .merge(remote::router(&app))
-            .fallback(async || Problem::new(StatusCode::NOT_FOUND, "there is no such route; /openapi.json lists them"))
+            .fallback(unknown_route)
             .method_not_allowed_fallback(async || {
                 Problem::new(StatusCode::METHOD_NOT_ALLOWED, "use a method from the Allow header")
             })
@@ -151,6 +151,16 @@ impl Server {
             ))
             .with_state(app)
     }
+}
+
+async fn unknown_route(uri: Uri) -> Problem {
+    let detail = match uri.path().split('/').collect::<Vec<_>>()[..] {
+        ["", "queues", _, _, "lanes" | "robots", _, _, .., "pause" | "resume" | "skip"] => {
+            "there is no such route; write a / in a name as %2F, and make sure that no proxy decodes the path"
+        }
+        _ => "there is no such route; /openapi.json lists them",
+    };
+    Problem::new(StatusCode::NOT_FOUND, detail)
 }
 
 async fn enforce_limits(request: Request, next: Next) -> Result<Response, Problem> {

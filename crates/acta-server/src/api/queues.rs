@@ -61,11 +61,25 @@ pub(super) fn routes() -> Vec<Route> {
             pause::<false>,
             "End a robot's pause or suspension",
         )),
+        pausing(route(
+            "POST Q/robots/{action:pause|resume} actOnRobot",
+            OPERATOR,
+            act_on_robot,
+            "Pause or resume a robot whose name a proxy would change in a path",
+        ))
+        .query::<Robot>(),
         route("GET Q/lanes listLanes", Access::READ, lanes, "List lanes that have unfinished jobs or are paused")
             .query::<Paging>()
             .returns::<LanePage>(),
         pausing(route("POST Q/lanes/{lane}/pause pauseLane", OPERATOR, pause::<true>, "Pause a lane")),
         pausing(route("POST Q/lanes/{lane}/resume resumeLane", OPERATOR, pause::<false>, "Resume a lane")),
+        pausing(route(
+            "POST Q/lanes/{action:pause|resume} actOnLane",
+            OPERATOR,
+            act_on_lane,
+            "Pause or resume a lane whose name a proxy would change in a path",
+        ))
+        .query::<Lane>(),
         route(
             "POST Q/lanes/{lane}/skip skipLaneHead",
             OPERATOR,
@@ -156,9 +170,26 @@ async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
 struct Lane {
     lane: Label,
+}
+
+#[derive(Deserialize, ToSchema)]
+struct Robot {
+    robot: Label,
+}
+
+#[derive(Deserialize)]
+struct Action {
+    action: Switch,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Switch {
+    Pause,
+    Resume,
 }
 
 /// The lane or robot to pause or resume. Both are `None` for the whole queue.
@@ -178,19 +209,50 @@ async fn pause<const PAUSED: bool>(
     State(app): AppState,
     caller: Caller,
     Queue(namespace): Queue,
-    Path(Part { lane, robot }): Path<Part>,
+    Path(part): Path<Part>,
     Body(body): Body<WithReason>,
 ) -> Reply<Paused> {
     let queue = caller.acting(&app, body.reason.as_deref())?.queue_at(&namespace);
+    switch(&queue, part, if PAUSED { Switch::Pause } else { Switch::Resume }).await
+}
+
+async fn act_on_lane(
+    State(app): AppState,
+    caller: Caller,
+    Queue(namespace): Queue,
+    Path(Action { action }): Path<Action>,
+    params: Params,
+    Body(body): Body<WithReason>,
+) -> Reply<Paused> {
+    let Lane { lane } = params.parse()?;
+    let queue = caller.acting(&app, body.reason.as_deref())?.queue_at(&namespace);
+    switch(&queue, Part { lane: Some(lane), robot: None }, action).await
+}
+
+async fn act_on_robot(
+    State(app): AppState,
+    caller: Caller,
+    Queue(namespace): Queue,
+    Path(Action { action }): Path<Action>,
+    params: Params,
+    Body(body): Body<WithReason>,
+) -> Reply<Paused> {
+    let Robot { robot } = params.parse()?;
+    let queue = caller.acting(&app, body.reason.as_deref())?.queue_at(&namespace);
+    switch(&queue, Part { lane: None, robot: Some(robot) }, action).await
+}
+
+async fn switch(queue: &acta::ops::Queue, Part { lane, robot }: Part, action: Switch) -> Reply<Paused> {
+    let paused = matches!(action, Switch::Pause);
     match (lane, robot) {
-        (Some(lane), _) if PAUSED => queue.lanes().pause(lane.as_str()).await?,
+        (Some(lane), _) if paused => queue.lanes().pause(lane.as_str()).await?,
         (Some(lane), _) => queue.lanes().resume(lane.as_str()).await?,
-        (_, Some(robot)) if PAUSED => queue.pause_robot(robot.as_str()).await?,
+        (_, Some(robot)) if paused => queue.pause_robot(robot.as_str()).await?,
         (_, Some(robot)) => queue.resume_robot(robot.as_str()).await?,
-        (None, None) if PAUSED => queue.pause().await?,
+        (None, None) if paused => queue.pause().await?,
         (None, None) => queue.resume().await?,
     }
-    Ok(Json(Paused { paused: PAUSED }))
+    Ok(Json(Paused { paused }))
 }
 
 async fn lanes(State(app): AppState, Queue(namespace): Queue, params: Params) -> Reply<LanePage> {

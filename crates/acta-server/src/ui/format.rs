@@ -35,8 +35,10 @@ impl JsonExt for Json {
 
 pub(super) trait QueueExt {
     fn kind(&self) -> &'static str;
-    /// A lane's API path. The lanes `.` and `..` have none: a browser would resolve it to another route.
-    fn lane_path(&self, lane: &Label) -> Option<String>;
+    /// The route that pauses or resumes a lane. The name is in the query, because browsers and proxies rewrite paths.
+    fn lane_route(&self, action: &str, lane: &Label) -> String;
+    /// The same for a robot.
+    fn robot_route(&self, action: &str, robot: &str) -> String;
 }
 
 impl QueueExt for Namespace {
@@ -48,9 +50,12 @@ impl QueueExt for Namespace {
         }
     }
 
-    fn lane_path(&self, lane: &Label) -> Option<String> {
-        (!matches!(lane.as_str(), "." | ".."))
-            .then(|| format!("/queues/{}/lanes/{}", self.path(), encode(lane.as_str())))
+    fn lane_route(&self, action: &str, lane: &Label) -> String {
+        format!("/queues/{}/lanes/{action}?lane={}", self.path(), encode(lane.as_str()))
+    }
+
+    fn robot_route(&self, action: &str, robot: &str) -> String {
+        format!("/queues/{}/robots/{action}?robot={}", self.path(), encode(robot))
     }
 }
 

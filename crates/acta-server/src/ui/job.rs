@@ -125,10 +125,6 @@ impl JobPage {
         acta_core::rules::digest(value)
     }
 
-    fn lane_path(&self) -> Option<String> {
-        self.namespace.lane_path(self.job.identity.lane.as_ref()?)
-    }
-
     /// `orchestrator run` wraps its input, and robots unwrap it only under the run's deduplication key. A copy has no
     /// such key, so it starts from the input.
     fn payload_to_copy(&self) -> Json {
