@@ -26,3 +26,15 @@ fn only_the_lab_calls_the_store() {
     assert!(!lab.is_empty(), "the search finds the calls that are allowed");
     assert_eq!(others, [repository("crates/orchestrator/src/settings.rs")], "only to open it");
 }
+
+#[test]
+fn a_library_whose_unit_tests_are_not_built_has_none() {
+    let read = |path: &Path| String::from_utf8_lossy(&std::fs::read(path).unwrap()).into_owned();
+    let folders = std::fs::read_dir(repository("crates")).unwrap().map(|entry| entry.unwrap().path());
+    for folder in folders.filter(|folder| read(&folder.join("Cargo.toml")).contains("\ntest = false")) {
+        for path in sources(&folder.join("src")) {
+            let has_tests = ["#[test]", "#[tokio::test"].iter().any(|attribute| read(&path).contains(attribute));
+            assert!(!has_tests, "{} has tests; remove `test = false` from its Cargo.toml", path.display());
+        }
+    }
+}
