@@ -167,6 +167,13 @@ def test_a_job_that_the_ledger_refuses_fails_the_test(ledger, acta_server):
         acta_server.assert_enqueued(count=0)
 
 
+def test_an_isolation_level_that_the_real_ledger_refuses_fails_the_test(ledger, acta_server):
+    with psycopg.connect(ledger) as connection:
+        connection.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+        with pytest.raises(acta.ActaError, match="this one is REPEATABLE READ"):
+            charge.enqueue_in(connection, "order")
+
+
 def test_a_database_in_memory_delivers_at_its_commit(acta_server):
     with closing(sqlite3.connect(":memory:")) as connection:
         connection.executescript(acta_server.outbox_ddl("sqlite"))

@@ -89,6 +89,16 @@ def test_refs_reach_across_queues(client, shop):
     assert [(job.after, job.state) for job in map(client.job, ids)] == [(ids[:n], "succeeded") for n in range(3)]
 
 
+def test_a_refusal_by_the_server_has_the_callers_index(shop):
+    def parent(item):
+        first, second = shop.alternating(range(2))
+        with pytest.raises(acta.ApiError, match=r"^items\[1\]") as refusal:
+            item.spawn("chain", [first, {**second, "after": "unknown"}])
+        return refusal.value.field
+
+    assert shop.run(parent).output == "items[1].after"
+
+
 @pytest.mark.parametrize("fault", ["hook", "option"])
 def test_a_refusal_in_the_client_adds_no_child(client, plain, fault):
     class Refusing(acta.Middleware):

@@ -149,6 +149,13 @@ test("a waiting worker gets the job", async (context) => {
   await Promise.all([worker.stop(), running]);
 });
 
+test("an isolation level that the real ledger refuses fails the test", async (context) => {
+  const [{ client }, connection] = [await ownServer(context), await connect(context, LEDGER)];
+  await connection.query("BEGIN ISOLATION LEVEL REPEATABLE READ");
+  await assert.rejects(client.enqueue(charge, 7, { connection }), /this one is REPEATABLE READ/);
+  await connection.query("ROLLBACK");
+});
+
 test("a database in memory delivers at its commit", async (context) => {
   const server = await ownServer(context);
   const database = new Sqlite(":memory:").exec(await ddl("sqlite"));

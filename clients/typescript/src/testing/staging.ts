@@ -25,6 +25,7 @@ const TRANSACTION = `
           FROM pg_catalog.pg_locks WHERE pid = pg_backend_pid() AND locktype = 'transactionid')::text AS id
   FROM assigned`;
 const IDENTITY = "SELECT concat(current_database(), ' ', extract(epoch FROM pg_postmaster_start_time())) AS identity";
+const ISOLATION = "SELECT upper(current_setting('transaction_isolation')) AS level";
 const QUALIFIED = "SELECT (pg_identify_object('pg_class'::regclass, to_regclass($1::text), 0)).identity AS name";
 // A relay leaves a deferred row alone until its time, which here is in the year 9999.
 const HELD = { status: "1", until_ms: "253402300799000" };
@@ -64,6 +65,9 @@ async function isTheTestsDatabase(ledger: TestLedger, run: Query): Promise<boole
 
 /** For a database that holds a real ledger. */
 async function divert(ledger: TestLedger, database: Database, enqueue: Enqueue, run: Query): Promise<Added[]> {
+  const level = (await run(ISOLATION, []))[0]?.level ?? "unknown";
+  if (level !== "READ COMMITTED")
+    throw new ActaError(`the ledger requires a READ COMMITTED transaction, but this one is ${level}`);
   const url = locate(ledger, database);
   const refuse = (why: string) =>
     new ActaError(`the test kit cannot connect to this database to see whether the transaction commits; ${why}`);

@@ -24,6 +24,7 @@ _TRANSACTION = """WITH assigned AS MATERIALIZED (
 SELECT CAST((SELECT max(top + ((CAST(CAST(transactionid AS text) AS bigint) - top) & 4294967295))
              FROM pg_catalog.pg_locks WHERE pid = pg_backend_pid() AND locktype = 'transactionid') AS text)
 FROM assigned"""
+_ISOLATION = "SELECT upper(current_setting('transaction_isolation'))"
 _IDENTITY = "SELECT concat(current_database(), ' ', extract(epoch FROM pg_postmaster_start_time()))"
 _POSTGRES_TABLE = "SELECT (pg_identify_object(CAST('pg_class' AS regclass), to_regclass(CAST(? AS text)), 0)).identity"
 _SQLITE_FILE = "SELECT file FROM pragma_database_list WHERE name = ?"
@@ -43,6 +44,8 @@ class TestStaging(Staging):
     def _add_to_ledger(self, queue: str, jobs: list[dict[str, Any]], now: datetime) -> Statements:
         if (yield from self._is_the_tests_database()):
             return (yield from super()._add_to_ledger(queue, jobs, now))
+        if (level := (yield Statement(_ISOLATION, [], returns=True))) != "READ COMMITTED":
+            raise ActaError(f"the ledger requires a READ COMMITTED transaction, but this one is {level}")
         for index, job in enumerate(as_in_sql(jobs, now)):
             job.pop("ref", None)
             outbox.checked_payload(f"items[{index}]", queue, job)

@@ -124,7 +124,12 @@ fn every_member_of_a_request_is_refused_past_its_documented_limit() {
             _ if segment.starts_with('{') => "t",
             _ => segment,
         };
-        let route = template.split('/').map(segment).collect::<Vec<_>>().join("/");
+        let query = match template.rsplit('/').take(2).collect::<Vec<_>>()[..] {
+            ["{action}", "lanes"] => "?lane=t",
+            ["{action}", "robots"] => "?robot=t",
+            _ => "",
+        };
+        let route = template.split('/').map(segment).collect::<Vec<_>>().join("/") + query;
         for (method, operation) in members(methods) {
             let body = &operation["requestBody"]["content"]["application/json"]["schema"];
             for Excess { path, value } in document.excesses(body, template) {

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import Any
 
 from ..._attachments.upload import upload_inputs
-from ..._errors import ActaError, LeaseLost
+from ..._errors import ActaError, ApiError, LeaseLost
 from ..._new_items import TASK_QUEUE, copy_items, encode_items
 from ..._options import NewItem
 from ..._producer import BaseQueue
@@ -152,6 +153,17 @@ class _Spawn:
                 if attempt.outcome is None:
                     attempt.holder.lose(attempt, str(error))
                 raise
+            except ApiError as error:
+                _name_callers_item(error, part)
+                raise
+
+
+def _name_callers_item(error: ApiError, part: Part) -> None:
+    """The server has counted only the items of one part."""
+    if place := re.match(r"items\[(\d+)\]", error.field or ""):
+        own = f"items[{part.indexes[int(place[1])]}]"
+        error.field = own + place.string[place.end() :]
+        error.args = (str(error).replace(place[0], own, 1),)
 
 
 def _layout(parts: Iterable[Part]) -> spawn_parts.Layout:
