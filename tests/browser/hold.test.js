@@ -78,7 +78,7 @@ test("a click holds its row only until the pointer leaves, and a double click ac
   await page.mouse.up({ clickCount: 2 });
   await queue.add({ lane: "a" });
   await button(page, "Held for pointer").waitFor();
-  assert.deepEqual(posts, ["pause"]);
+  assert.deepEqual(posts, ["pause?lane=m"]);
 
   // The dialog gives the focus back to the button.
   await button(lane(page, "n"), "Skip head").click();
