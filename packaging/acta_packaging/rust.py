@@ -51,4 +51,5 @@ def _adapt_manifest(manifest: str) -> str:
     for crate in _CRATES:
         header = f"dependencies.{crate}]\n"
         manifest = manifest.replace(header, f'{header}path = "../{crate}"\n')
+    manifest = manifest.replace("\ntest = false\n", "\n")
     return manifest.replace("[lib]\n", f"[lib]\n{_WITHOUT_TESTS}")
