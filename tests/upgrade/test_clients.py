@@ -39,7 +39,9 @@ def run_suite(*command, cwd, **variables):
 
 
 def run_python_tests(release, python, *options, **variables):
-    run_suite(python, "-m", "pytest", "--quiet", "--tb=short", *options, cwd=release / "clients/python", **variables)
+    # The tracing tests of release 0.4 fail in a process that comes back to their file.
+    options = "--quiet", "--tb=short", "--dist=loadfile", *options
+    run_suite(python, "-m", "pytest", *options, cwd=release / "clients/python", **variables)
 
 
 def build_typescript(package):
