@@ -5,6 +5,7 @@
 test_upgrade() {
     local previous next
     require_programs "git perl" git perl
+    ensure_typescript_client
     previous=$(tests/upgrade/build previous)
     next=$(tests/upgrade/build next)
     ACTA_TEST_PREVIOUS=$previous ACTA_TEST_CURRENT=$(realpath "$1") ACTA_TEST_NEXT=$next \
