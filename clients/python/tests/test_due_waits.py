@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import gc
 import time
 
 import pytest
@@ -40,18 +41,33 @@ async def through_a_queue(wait):
     return (await results.get(), task)[0]
 
 
-async def through_an_event(wait, callback=None):
+async def through_an_event(wait, start=asyncio.create_task, follow=asyncio.Event.wait):
     async def forward():
         result = await wait
         event.set()
         return result
 
     event = asyncio.Event()
-    task = asyncio.create_task(forward())
-    if callback:
-        task.add_done_callback(callback)
-    await event.wait()
+    task = start(forward())
+    await follow(event)
     return await task
+
+
+async def polling(event):
+    while not event.is_set():
+        await asyncio.sleep(0.01)
+
+
+def under_wait_for(work):
+    return asyncio.create_task(asyncio.wait_for(work, TIMEOUT))
+
+
+def under_nested_gathers(work):
+    return asyncio.gather(asyncio.gather(work))
+
+
+def keeping_exceptions(work):
+    return asyncio.gather(work, return_exceptions=True)
 
 
 async def through_done(wait):
@@ -215,8 +231,7 @@ def test_another_signal_holds_nothing_up(client, plain, run, other):
     assert run.count == 1
 
 
-@pytest.mark.parametrize("kind", ["sleep", "signal", "children"])
-def test_a_wait_that_has_raised_in_another_task_does_not_hold_the_job(client, run, caplog, kind):
+def following_a_raised_wait(client, run, kind, *how):
     async def handler(item):
         if kind == "signal" and run.count == 1:
             client.signal(item.id, "go")
@@ -226,11 +241,79 @@ def test_a_wait_that_has_raised_in_another_task_does_not_hold_the_job(client, ru
             "signal": lambda: item.aio.wait_signal("go", step="go"),
             "children": lambda: item.aio.wait_for_children(step="child"),
         }[kind]()
-        await through_an_event(wait, callback=lambda task: task.exception())
+        await through_an_event(wait, *how)
 
-    run(handler, grace=SOON)
+    return handler
+
+
+@pytest.mark.parametrize("kind", ["sleep", "signal", "children"])
+def test_a_wait_that_has_raised_in_another_task_does_not_hold_the_job(client, run, caplog, kind):
+    run(following_a_raised_wait(client, run, kind, under_wait_for, polling), grace=SOON)
     assert run.count == 2
     assert caplog.text.count("is waiting, although its handler has not ended") == 1
+
+
+@pytest.mark.parametrize(
+    ("kind", "start"), [("sleep", under_wait_for), ("signal", under_nested_gathers), ("children", keeping_exceptions)]
+)
+def test_a_suspension_that_wakes_no_task_ends_the_run_promptly_and_quietly(client, run, caplog, kind, start):
+    run(following_a_raised_wait(client, run, kind, start), grace=2 * TIMEOUT)
+    gc.collect()
+    assert (run.count, caplog.text) == (2, "")
+
+
+@pytest.mark.parametrize("inner", [asyncio.create_task, keeping_exceptions])
+def test_a_cleanup_in_another_task_has_the_grace_period(run, inner):
+    async def handler(item):
+        async def branch():
+            try:
+                await inner(item.aio.sleep(0.05, step="nap"))
+            finally:
+                await asyncio.sleep(3 * SOON if run.count == 1 else 0)
+                cleanups.append(item.fence)
+
+        await asyncio.gather(branch())
+
+    cleanups = []
+    run(handler)
+    assert len(cleanups) == run.count
+
+
+def run_batch(client, queue, handler, **options):
+    worker, jobs = acta.Worker(queue, **options), [queue.enqueue(number, **ONCE) for number in range(2)]
+    worker.batch_handler("main", size=2)(handler)
+    eventually(lambda: worker.run(wait=0) or all(client.job(job.id).state == "succeeded" for job in jobs))
+
+
+@pytest.mark.parametrize(("waiting", "grace"), [([0], SOON), ([0, 1], 2 * TIMEOUT)], ids=["one", "all"])
+def test_a_wait_that_has_raised_in_another_task_does_not_hold_a_batch(client, plain, waiting, grace):
+    async def handler(items):
+        sleeps = [item.aio.sleep(SOON, step="nap") for item in items if item.payload in waiting]
+        await asyncio.gather(*(through_an_event(sleep, under_wait_for) for sleep in sleeps))
+
+    began = time.monotonic()
+    run_batch(client, plain, handler, grace=grace)
+    assert time.monotonic() - began < TIMEOUT / 2
+
+
+@pytest.mark.parametrize(("is_step", "grace"), [(True, 0), (False, TIMEOUT)])
+def test_a_due_wait_spares_the_other_jobs_of_its_batch(client, plain, is_step, grace):
+    async def work():
+        works.append("began")
+        await asyncio.sleep(3 * SOON)
+
+    async def one(item):
+        if item.payload:
+            await (item.aio.step("work", work) if is_step else work())
+        else:
+            await item.aio.sleep(0.05, step="nap")
+
+    async def handler(items):
+        return await asyncio.gather(*map(one, items), return_exceptions=True)
+
+    works = []
+    run_batch(client, plain, handler, grace=grace)
+    assert works == ["began"]
 
 
 @pytest.mark.parametrize(("length", "grace"), [(0.05, TIMEOUT), (TIMEOUT, 0)])

@@ -158,9 +158,11 @@ class JobFailed(ActaError):
 class Suspend(BaseException):
     """Leaves a handler for a durable wait. `except Exception` does not catch it."""
 
-    def __init__(self, choose_outcome: Callable[[], dict[str, Any]]) -> None:
+    def __init__(self, choose_outcome: Callable[[], dict[str, Any]], is_recorded: bool = False) -> None:
         super().__init__("the job is waiting; raise this again if you catch it")
         self.choose_outcome = choose_outcome
+        # Whether the job will wait even if this exception never reaches the worker.
+        self.is_recorded = is_recorded
 
 
 def ungroup(error: BaseException) -> BaseException:

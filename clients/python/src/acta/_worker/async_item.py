@@ -50,8 +50,9 @@ class AsyncItem:
     while the same wait is open in another branch, so cancel the loser of a race before you use its name again.
 
     While a step is running, or nothing awaits the wait's task, the run goes on. The wait then ends in the process;
-    a signal can take 10 seconds to be noticed. If a wait has raised in another task, the handler of a single job is
-    cancelled once a wait has been due for the worker's `grace`.
+    a signal can take 10 seconds to be noticed. If a wait has raised in another task, the handler is cancelled once a
+    wait is due and no step is running. It first gets the worker's `grace` if any of its tasks has been resumed since,
+    or if its batch has jobs that are not waiting. Those jobs then run again.
 
     If a handler raises while steps are running, as under `gather`, they finish and are saved before the job is settled.
     A `TaskGroup` or `wait_for` cancels its steps, which later run again.
@@ -221,6 +222,8 @@ class AsyncItem:
                 await attempt.calls.wait_until_run_must_end(lambda: attempt.outcome is not None, alarm)
                 if not alarm.done():
                     attempt.pending.has_halted = True
+                    if attempt.calls.handler:
+                        attempt.calls.handler.note_suspension()
                     raise attempt.leave()
             if wait.has_lost_race:
                 await attempt.calls.go_last()

@@ -157,7 +157,7 @@ class Attempt(Job):
         self.pending.is_leaving = True
         if self.calls.handler and self.calls.handler.is_current:
             self.calls.handler = None
-        return Suspend(self.pending.outcome)
+        return Suspend(self.pending.outcome, is_recorded=self.pending.has_halted)
 
     def stop_if_halted(self) -> None:
         """Raise again if a pending wait has ended the run.

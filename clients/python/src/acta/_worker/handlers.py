@@ -145,9 +145,7 @@ class _FixedList(list[Item]):
 
 
 async def _await(call: Call, handler: Callable[[], Any]) -> None:
-    task = HandlerTask()
-    if len(call.attempts) == 1:  # The handler of a batch may go on with its other jobs.
-        call.attempts[0].calls.handler = task
+    task = HandlerTask(call.attempts)
     try:
         result = handler()
         call.accept(await result if inspect.isawaitable(result) else result)
@@ -155,8 +153,7 @@ async def _await(call: Call, handler: Callable[[], Any]) -> None:
         task.raise_if_interrupted()
         raise
     finally:
-        for attempt in call.attempts:
-            attempt.calls.handler = None
+        task.detach()
         if not call.queue_worker.owner.forked:
             for attempt in call.attempts:
                 await attempt.calls.end()

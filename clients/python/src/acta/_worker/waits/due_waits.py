@@ -57,8 +57,7 @@ class DueWaits:
         if self._has_new_wait or attempt.calls.is_asking:
             self._has_new_wait = False  # Most runs are about to end here, and need no poll.
         elif self._interrupt_at is not None:
-            if monotonic() >= self._interrupt_at and not attempt.calls.has_running_steps:
-                self._interrupt()
+            self._interrupt(is_grace_over=monotonic() >= self._interrupt_at)
         elif attempt.pending.has_halted and any(wait.has_expired for wait in waits):
             self._interrupt_at = monotonic() + attempt.holder.grace
         elif chosen := self._choose(waits):
@@ -68,7 +67,9 @@ class DueWaits:
 
     def _choose(self, waits: _Waits) -> _Waits:
         # A handler that is only cleaning up after its wait should cause no poll.
-        pause = self._attempt.holder.grace if self._attempt.pending.has_halted else 0
+        handler = self._attempt.calls.handler
+        may_be_cleaning_up = self._attempt.pending.has_halted and not (handler and handler.has_missed_suspension)
+        pause = self._attempt.holder.grace if may_be_cleaning_up else 0
         chosen = [wait for wait in waits if wait.has_expired or (not isinstance(wait, Sleep) and wait.is_stale(pause))]
         if all(isinstance(wait, SignalWait) for wait in chosen):
             return chosen
@@ -82,15 +83,18 @@ class DueWaits:
             elif alarm := self._alarms.pop(wait, None):
                 alarm.set_result(None)
 
-    def _interrupt(self) -> None:
-        attempt = self._attempt
-        if handler := attempt.calls.handler:
+    def _interrupt(self, is_grace_over: bool) -> None:
+        attempt, handler = self._attempt, self._attempt.calls.handler
+        if not handler or handler.has_running_steps:
+            return
+        if handler.has_missed_suspension:
+            handler.interrupt(attempt.leave())
+        elif is_grace_over:
             logger.warning(
                 "%s is waiting, although its handler has not ended: a wait has raised in another task, "
                 "and has been due for the worker's grace period",
                 attempt.id,
             )
-            attempt.calls.handler = None
             handler.interrupt(attempt.leave())
 
 
