@@ -10,6 +10,11 @@ all_stages="build quick-tools $quick_stages format lints tools dependencies scri
 
 stage() {
     case $1 in
+    *tools | *packages) ;;
+    # Only installations need these certificates, and reading them quadruples the time that Node.js takes to start.
+    *) unset NODE_EXTRA_CA_CERTS ;;
+    esac
+    case $1 in
     format)
         require_component fmt rustfmt
         cargo fmt --all --check
@@ -74,15 +79,20 @@ run_quick_stages() {
 }
 
 run_rest_stages() {
-    run_side_by_side stage "format lints build" "tools dependencies scripts"
+    run_side_by_side stage "format lints build" tools
     if has_failed; then return; fi
     ensure_tools
     start_databases postgres mariadb
+    run_in_turn stage robots
+    # This has a low priority, and takes the time that the tests leave. It would keep `robots` waiting for cargo's lock.
+    run_buffered stage "dependencies scripts docs" &
+    local checks=$!
     # Alone, because both fill the cores, and the system's actors have leases of two seconds.
     run_in_turn stage rust-rest system
     # `typescript-rest`, `scenarios` and `manual` all rebuild the client's dist/.
-    # With a third busy list, tests pass their time limits on a slow machine. `docs` has a low priority.
-    run_side_by_side stage "typescript-rest scenarios manual packages" "python-rest office browser robots" docs
+    # With a third list, tests pass their time limits on a slow machine.
+    run_side_by_side stage "typescript-rest scenarios office manual" "python-rest browser packages"
+    wait $checks
 }
 
 # Usage: has_any "KNOWN..." NAME...
