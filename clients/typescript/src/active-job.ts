@@ -138,9 +138,9 @@ export interface ActiveJob<Payload = unknown> {
    * in progress, so put a branch's other asynchronous work in steps. A named wait throws `ValidationError` while the
    * same wait is open in another branch.
    *
-   * While a step keeps the job running, a wait ends in the process; a signal can take 10 seconds to be noticed. If the
-   * handler of a single job goes on after its `Suspension`, it is left behind once a wait has been due for the worker's
-   * `grace`.
+   * While a step keeps the job running, a wait ends in the process; a signal can take 10 seconds to be noticed. A
+   * handler that goes on after its `Suspension` is left behind when a wait is due, but has at least the worker's `grace`.
+   * A batch has one more `grace` for each job that does not wait, and then times out.
    *
    * A wait cannot lose a `Promise.race`; give `waitForSignal` a `timeout` instead. A wait inside a step is refused.
    */

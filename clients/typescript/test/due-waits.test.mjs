@@ -4,13 +4,16 @@ import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import { encryption } from "acta-client";
-import { startProxy } from "./proxy.mjs";
-import { fixture, gate, sharedServer, test } from "./support.mjs";
+import { startProxy, startServerWithoutCollect } from "./proxy.mjs";
+import { api, eventually, fixture, gate, numbered, sharedServer, test } from "./support.mjs";
 import { oneJob } from "./waiting.mjs";
 
 const server = await sharedServer();
 // An attempt's timeout turns a hang into a failure.
-const ONCE = { maxAttempts: 1, timeout: "30s" };
+const ONCE = { maxAttempts: 1, attemptTimeout: "30s" };
+
+/** Swallows the wait's suspension, and then never settles. */
+const follow = (wait) => new Promise((resolve) => wait.then(resolve, () => undefined));
 
 const WAITS = {
   "signal's timeout": (job) => job.waitForSignal("never", { step: "never", timeout: 200 }),
@@ -130,4 +133,110 @@ test("a wait that suspends its job asks once", async (context) => {
   await queue.enqueue(null, ONCE);
   await drain((job) => job.waitForSignal("go", { step: "go" }).finally(() => delay(400)));
   assert.equal(proxy.sent("waits").length, 1);
+});
+
+test("a followed wait that is longer than the grace period ends on time", async () => {
+  const { client, queue, worker } = fixture(server);
+  const added = await queue.enqueue(null, ONCE);
+  const handler = async (job) => {
+    const until = await job.step("until", () => Date.parse(job.raw.claimedAt) + 1600);
+    await follow(job.sleep(new Date(until), { step: "nap" }));
+    return Date.parse(job.raw.claimedAt) - until;
+  };
+  await worker(handler, { grace: 1500 }).run({ untilIdle: true });
+  assert.ok((await client.result(added)) < 1500);
+});
+
+test("a job goes on although its handler follows a wait that a hold has ended", async () => {
+  const { client, queue, drain } = fixture(server);
+  const added = await queue.enqueue(null, ONCE);
+  await api(server, "PUT", `/queues/${queue.name}/limits/vendor`, { concurrency: 5 });
+  const handler = async (job) => {
+    if (job.fence > 1) return job.fence;
+    const hold = () => delay(200).then(() => job.holdLimit(1));
+    await follow(Promise.all([job.sleep("1h", { step: "nap" }), job.step("hold", hold)]));
+  };
+  await drain(handler, { grace: 100 });
+  assert.equal(await client.result(added), 2);
+});
+
+test("a server that cannot collect hands over the signal after the run", async (context) => {
+  const { client, queue, drain, warnings } = fixture(await startServerWithoutCollect(context, server));
+  const added = await queue.enqueue(null, ONCE);
+  await client.signal(added, "go", "payload");
+  await drain(async (job) => {
+    const work = () => eventually(() => warnings.length > 0).then(() => delay(300));
+    const [payload] = await Promise.all([job.waitForSignal("go", { step: "go" }), job.step("work", work)]);
+    return [payload, job.fence];
+  });
+  assert.deepEqual(await client.result(added), ["payload", 2]);
+  assert.equal(warnings.length, 1);
+  assert.match(warnings[0], /upgrade `orchestrator serve`/);
+});
+
+test("a server that cannot collect does not leave a followed signal hanging", async (context) => {
+  const { client, queue, drain } = fixture(await startServerWithoutCollect(context, server));
+  const added = await queue.enqueue(null, ONCE);
+  await client.signal(added, "go", "payload");
+  await drain((job) => follow(job.waitForSignal("go", { step: "go" })), { grace: 100 });
+  assert.equal(await client.result(added), "payload");
+});
+
+/** Two jobs with the payloads 0 and 1, and a worker that begins with both in one batch. */
+async function batchOfTwo(handler, settings) {
+  const { client, queue, warnings } = fixture(server);
+  const added = await queue.enqueueMany(numbered(2, { name: "row", maxAttempts: 2, attemptTimeout: "30s" }));
+  const worker = client.worker(queue, { handleSignals: false, ...settings }).handleBatch("row", { size: 2 }, handler);
+  return { added, worker, warnings, results: () => Promise.all(added.map((job) => client.result(job))) };
+}
+
+for (const [who, waiting] of Object.entries({ "all jobs": [0, 1], "one job": [0] })) {
+  test(`a batch goes on although its handler follows the waits of ${who}`, async () => {
+    const signals = [];
+    const work = async (job) => {
+      if (waiting.includes(job.payload)) await follow(job.sleep(200, { step: "nap" }));
+      return job.attempts;
+    };
+    const handler = (jobs, { signal }) => (signals.push(signal), Promise.all(jobs.map(work)));
+    const { worker, results, warnings } = await batchOfTwo(handler, { grace: 100 });
+    await worker.run({ untilIdle: true });
+    assert.deepEqual(await results(), [1, 1]);
+    assert.match(warnings.join(), /is waiting, although its handler has not ended/);
+    assert.equal(signals[0].aborted, waiting.length === 1);
+  });
+}
+
+test("a wait ends in the process while a step of another job of the batch waits for it", async () => {
+  const { worker, results } = await batchOfTwo(async (jobs) => {
+    const { open, opened } = gate();
+    await Promise.all([jobs[0].sleep(200, { step: "nap" }).then(open), jobs[1].step("follow", () => opened)]);
+    return jobs.map(({ fence }) => fence);
+  });
+  await worker.run({ untilIdle: true });
+  assert.deepEqual(await results(), [1, 1]);
+});
+
+test("a batch has a grace period more for each job that does not wait", async () => {
+  const handler = async (jobs) => {
+    if (jobs.length === 2) await jobs[0].sleep(100, { step: "nap" }).catch(() => delay(1200));
+    return jobs.map(({ fence }) => fence);
+  };
+  const { worker, results, warnings } = await batchOfTwo(handler, { grace: 1000 });
+  await worker.run({ untilIdle: true });
+  assert.deepEqual([await results(), warnings], [[2, 1], []]);
+});
+
+test("the test kit skips a followed sleep", { full: true }, async () => {
+  const { finish } = await oneJob(server, ONCE);
+  assert.deepEqual(await finish((job) => follow(job.sleep("30d", { step: "trial" }))), [undefined, 720]);
+});
+
+test("the test kit says that it cannot skip a sleep for which a step waits", { full: true }, async () => {
+  const { queue, worker } = fixture(server);
+  const added = await queue.enqueue(null, ONCE);
+  const handler = (job) => {
+    const sleep = job.sleep("30d", { step: "trial" });
+    return job.step("follow", () => sleep);
+  };
+  await assert.rejects(server.skipUntilFinished(added, worker(handler, { grace: 200 })), /cannot skip.*step/);
 });

@@ -83,6 +83,17 @@ export async function startOlderServer(context, target) {
   return { url, requests };
 }
 
+/** Renames `collect`, so that the server refuses it as release 0.4.0 does. */
+export async function startServerWithoutCollect(context, target) {
+  const url = await relayTo(context, target, async ({ incoming, outgoing, forward }) => {
+    const body = String(await buffer(incoming)).replace('"collect"', '"collekt"');
+    const [response] = await once(forward().end(body), "response");
+    const text = String(await buffer(response)).replace("`collekt`", "`collect`");
+    outgoing.writeHead(response.statusCode, response.headers).end(text);
+  });
+  return { url };
+}
+
 /** Leaves each upload and download to `relay`, and lets the rest through. */
 export async function startFileProxy(context, target, relay) {
   const isTransfer = ({ path }) => /\/uploads\?|\/attachments[/?]/.test(path);

@@ -51,6 +51,8 @@ const MAX_RUNS = 10_000;
 const MAX_MOVES = 10_000;
 // A handler that rests at a breakpoint sends no heartbeats.
 const LEASE = "1d";
+// How long a handler may go on after its wait has thrown. Test runners commonly give a whole test 5 seconds.
+const GRACE_MS = 2000;
 const ROBOT = "test";
 const ONE_TRY = { retry: NO_RETRY };
 
@@ -158,6 +160,7 @@ export class Driver {
     }
     await new Promise<void>((resolve) => {
       const cancel = call.enforceTimeout(resolve);
+      limitWaits(call, resolve);
       void execute(call).then(cancel).then(resolve);
     });
     await queueWorker.settle(attempts, 0, ONE_TRY);
@@ -172,6 +175,29 @@ export class Driver {
     const { causes = [], advice } = await this.#bench.http.call<Wire<"Diagnosis">>(get(`${path}/explanation`), {});
     return [...causes.map(({ message }) => message), advice].filter(Boolean).join("; ");
   }
+}
+
+/**
+ * The clock cannot move during a run, so a handler that follows a wait would take real time. A step that does so looks
+ * like a slow one. It gets an early warning, and fails the call only after the worker's own grace period.
+ */
+function limitWaits(call: Call, onEnd: () => void): void {
+  const { logger, worker } = call.queueWorker.link;
+  let hasWarned = false;
+  call.testGraceMs = GRACE_MS;
+  call.onHeldWait = ({ id }, heldMs) => {
+    if (heldMs < GRACE_MS) return;
+    const message =
+      `the test kit cannot skip a wait of ${id} while a step is running; ` +
+      "if the step depends on the wait, await the wait before it, and otherwise raise the worker's grace";
+    if (heldMs >= worker.graceMs) {
+      call.giveUp(new ActaError(message));
+      onEnd();
+    } else if (!hasWarned) {
+      hasWarned = true;
+      logger.warn(message);
+    }
+  };
 }
 
 /** A batch gets the jobs that are due, and does not wait for more. */

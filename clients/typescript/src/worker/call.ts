@@ -3,12 +3,12 @@
 import { type ActaError, AttemptTimeoutError, CancelledError } from "../errors.js";
 import { traceOf } from "../thrown.js";
 import { formatMoment, startTimer } from "../time.js";
-import { clearTimeout, setTimeout } from "../timers.js";
+import { clearTimeout, performance, setTimeout } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Route } from "./handlers.js";
 import type { Leases } from "./leases.js";
 import type { Link } from "./link.js";
-import { excused, type Outcome, stopped, TIMED_OUT } from "./outcome.js";
+import { excused, fromError, type Outcome, stopped, TIMED_OUT } from "./outcome.js";
 
 // The fractions of the earliest timeout at which a shared call is stopped and given up.
 const STOP_AT = 0.9;
@@ -31,9 +31,18 @@ export class Call {
   /** Hears that one job of a shared call should stop. */
   onJobStop: ((attempt: Attempt, reason: ActaError) => void) | undefined;
   onOutage: (() => void) | undefined;
+  /** Hears repeatedly for how long other work has kept a pending wait from suspending its job. */
+  onHeldWait: ((attempt: Attempt, heldMs: number) => void) | undefined;
+  /** Set by the test kit, which skips time. After this grace period, every wait counts as due. */
+  testGraceMs: number | undefined;
   /** Ends the innermost `leavable` work with this error. */
   leave: ((error: Error) => void) | undefined;
+  /** The steps that the jobs of a shared call have in progress. */
+  readonly sharedSteps: Set<Promise<unknown>> | undefined;
   readonly #controller: AbortController | undefined;
+  #cancelTimeout: (() => void) | undefined;
+  #waitingJobs = 0;
+  #lastWaitAtMs = Infinity;
 
   constructor(
     readonly queueWorker: { readonly link: Link; readonly leases: Leases },
@@ -41,6 +50,7 @@ export class Call {
     readonly attempts: readonly Attempt[],
   ) {
     this.isShared = attempts.length > 1;
+    this.sharedSteps = this.isShared ? new Set() : undefined;
     this.#controller = this.isShared ? new AbortController() : undefined;
     for (const attempt of attempts) attempt.onStop = (reason) => this.#hear(attempt, reason);
   }
@@ -72,6 +82,21 @@ export class Call {
     return this.#untilPartOfTimeoutMs(1);
   }
 
+  get jobsNotWaiting(): number {
+    return this.attempts.length - this.#waitingJobs;
+  }
+
+  /** After its last wait has thrown, a handler has one grace period to clean up, and one for each job that it still has. */
+  get isPastGrace(): boolean {
+    const graceMs = this.testGraceMs ?? this.queueWorker.link.worker.graceMs;
+    return performance.now() - this.#lastWaitAtMs >= graceMs * (1 + this.jobsNotWaiting);
+  }
+
+  noteWaitingJob(): void {
+    this.#waitingJobs++;
+    this.#lastWaitAtMs = performance.now();
+  }
+
   /** Notes that the handler has to wait for the server. */
   readonly noteOutage = (): void => {
     for (const attempt of this.attempts) attempt.noteOutage();
@@ -81,7 +106,7 @@ export class Call {
   /** Stops the call when it has run out of time. Returns a function that cancels this. */
   watchTimeout(): (() => void) | undefined {
     const leftMs = this.#untilPartOfTimeoutMs(this.isShared ? STOP_AT : 1);
-    return leftMs === Infinity ? undefined : startTimer(leftMs, () => this.#timeOut());
+    return (this.#cancelTimeout = leftMs === Infinity ? undefined : startTimer(leftMs, () => this.#timeOut()));
   }
 
   /** Ends the call if its handler does not react to a timeout, and then calls `onEnd`. Returns a function that cancels this. */
@@ -112,6 +137,13 @@ export class Call {
     if (this.isShared) this.onStop?.(reason);
     this.#controller?.abort(reason);
     for (const attempt of this.attempts) attempt.stop(reason);
+  }
+
+  /** Fails the call without waiting for its handler. */
+  giveUp(error: ActaError): void {
+    this.stop(error);
+    this.end(fromError(error), error);
+    this.#cancelTimeout?.();
   }
 
   leavable<T>(work: () => Promise<T>): Promise<T> {

@@ -120,6 +120,7 @@ export class Run {
 
   /** Decides that the job is given back until later. The first decision stands. */
   setWait(outcome: Outcome, hold?: Wait["hold"]): Wait {
+    if (!this.#suspension) this.call.noteWaitingJob();
     const message = `${this.attempt.id} is waiting; rethrow this if you catch it`;
     return (this.#suspension ??= { outcome, hold, error: new Suspension(message) });
   }

@@ -176,7 +176,13 @@ class RunningJob implements ActiveJob {
   }
 
   #step<T>(name: string, operation: () => Promise<T>): Promise<T> {
+    const { sharedSteps } = this.#run.call;
     const ended = this.#run.track(operation);
+    if (sharedSteps) {
+      const forget = () => sharedSteps.delete(ended);
+      sharedSteps.add(ended);
+      ended.then(forget, forget);
+    }
     return isInStepOf(this.#run) ? ended : this.#journal.runProgress.overStep(name, ended);
   }
 

@@ -1,6 +1,6 @@
 // Watches the pending waits of a handler that is still running, and ends each in the process when it is due.
 
-import { isFromOlderServer } from "../../errors.js";
+import { AttemptTimeoutError, isFromOlderServer } from "../../errors.js";
 import { untraced } from "../../opentelemetry.js";
 import { setTimeout } from "../../timers.js";
 import type { Wire } from "../../wire.js";
@@ -35,8 +35,6 @@ export class DueWaits {
   #canCollect = true;
   /** Set once these waits have thrown. */
   #suspension: Wait | undefined;
-  /** Set once a wait is due that can no longer end in this run. */
-  #leaveAtMs: number | undefined;
 
   constructor(journal: Journal) {
     this.#journal = journal;
@@ -52,11 +50,23 @@ export class DueWaits {
     this.#hasNewWait = true;
     if (!this.#isWatching) void this.#watch();
     // Other branches go on first. One may bring about what this waits for, or fail the job instead.
-    const answer = await run.branches.exhaust(ended);
+    const answer = await this.#letOthersGo(ended);
     if (answer) return answer;
     if (run.wait) throw run.wait.error;
     this.#suspension = run.setWait(this.#outcome());
     throw this.#suspension.error;
+  }
+
+  /** Returns once this job's branches and the steps of its batch have gone as far as they can, or the wait has ended. */
+  async #letOthersGo(ended: Promise<Wire<"WaitAnswer">>): Promise<Wire<"WaitAnswer"> | undefined> {
+    const { run } = this.#journal;
+    for (;;) {
+      const answer = await run.branches.exhaust(ended);
+      const steps = run.call.sharedSteps;
+      if (answer || run.wait || !steps?.size) return answer;
+      const first = await Promise.race([ended, Promise.allSettled(steps)]);
+      if (!Array.isArray(first)) return first;
+    }
   }
 
   #outcome(...others: Wire<"PendingWait">[]): Outcome {
@@ -66,9 +76,8 @@ export class DueWaits {
 
   get #isNeeded(): boolean {
     const { attempt, call, queueWorker, wait } = this.#journal.run;
-    if (this.#waits.size === 0 || !this.#canCollect || attempt.outcome || queueWorker.link.closed) return false;
-    // The handler of a batch may go on with its other jobs.
-    return !wait || (wait === this.#suspension && !call.isShared && !attempt.stopReason);
+    if (this.#waits.size === 0 || attempt.outcome || queueWorker.link.closed) return false;
+    return !wait || !call.stopReason;
   }
 
   async #watch(): Promise<void> {
@@ -76,7 +85,7 @@ export class DueWaits {
     for (;;) {
       await new Promise((resume) => setTimeout(resume, TICK_MS));
       if (!this.#isNeeded) break;
-      const suspension = this.#suspension;
+      const suspension = this.#journal.run.wait;
       // Most runs end just after their last question, and need no poll.
       if (this.#hasNewWait || this.#journal.isAsking) this.#hasNewWait = false;
       else if (suspension) await untraced(() => this.#watchSuspended(suspension));
@@ -86,7 +95,9 @@ export class DueWaits {
   }
 
   async #endDueWaits(): Promise<void> {
-    const chosen = this.#choose(0);
+    const { attempt, call } = this.#journal.run;
+    const chosen = this.#canCollect ? this.#choose() : [];
+    for (const { beganAtMs } of this.#waits) call.onHeldWait?.(attempt, this.#journal.nowMs() - beganAtMs);
     if (chosen.length === 0) return;
     const signals = [...this.#waits].filter(({ kind }) => kind === "signal");
     const others = chosen.filter(({ kind }) => kind !== "signal");
@@ -114,25 +125,27 @@ export class DueWaits {
     return hasEnded;
   }
 
-  /** A handler that follows its wait through an event or by polling never gets the error, and so never ends. */
+  /**
+   * A handler that follows its wait through an event or by polling never gets the error, and so never ends. Nothing
+   * tells it from one that is cleaning up, so both get the grace period.
+   */
   async #watchSuspended(suspension: Wait): Promise<void> {
     const { attempt, call, queueWorker } = this.#journal.run;
-    const { graceMs } = queueWorker.link.worker;
-    if (this.#leaveAtMs === undefined) {
-      if (await this.#isAnyDue(suspension, graceMs)) this.#leaveAtMs = attempt.nowMs() + graceMs;
-    } else if (attempt.nowMs() >= this.#leaveAtMs) {
-      queueWorker.link.logger.warn(
-        `${attempt.id} is waiting, although its handler has not ended: a wait has thrown, ` +
-          `and has been due for the worker's grace period`,
-      );
-      this.#waits.clear();
-      call.leave?.(suspension.error);
-    }
+    if (!call.isPastGrace || !(await this.#mayBeDue(suspension)) || !this.#isNeeded) return;
+    const message = `${attempt.id} is waiting, although its handler has not ended in the grace period after the wait threw`;
+    queueWorker.link.logger.warn(message);
+    this.#waits.clear();
+    // The batch's other jobs may be in progress, so they cannot just be released.
+    const timeout = call.jobsNotWaiting > 0 ? new AttemptTimeoutError(message) : undefined;
+    if (timeout) call.stop(timeout);
+    call.leave?.(timeout ?? suspension.error);
   }
 
-  async #isAnyDue(suspension: Wait, graceMs: number): Promise<boolean> {
-    // A handler that is only cleaning up after its wait should cause no poll.
-    const chosen = this.#choose(graceMs);
+  async #mayBeDue(suspension: Wait): Promise<boolean> {
+    if (this.#journal.run.call.testGraceMs !== undefined) return true;
+    // Something else has suspended the job, such as a hold, so these waits do not decide when it runs again.
+    if (suspension !== this.#suspension) return true;
+    const chosen = this.#choose();
     if (chosen.some((wait) => this.#hasExpired(wait))) return true;
     for (const wait of chosen) {
       // The ledger does not wake a job for a signal that it has handed over, so the next run must follow at once.
@@ -140,15 +153,17 @@ export class DueWaits {
       // A poll that has failed may have taken the signal too.
       if (await this.#poll(wait).catch(() => true)) return true;
       suspension.outcome = this.#outcome();
+      // An older server does not say whether the signal has come.
+      if (!this.#canCollect) return true;
       if (!this.#isNeeded) break;
     }
     return false;
   }
 
-  /** The waits to poll now. Each poll is a write, so they are a tenth of the time waited apart, or `pauseMs`. */
-  #choose(pauseMs: number): Watched[] {
+  /** The waits to poll now. Each poll is a write, so they are a tenth of the time waited apart. */
+  #choose(): Watched[] {
     return [...this.#waits].filter((wait) => {
-      const intervalMs = Math.max(Math.min((wait.askedAtMs - wait.beganAtMs) / 10, MAX_POLL_MS), TICK_MS, pauseMs);
+      const intervalMs = Math.max(Math.min((wait.askedAtMs - wait.beganAtMs) / 10, MAX_POLL_MS), TICK_MS);
       return this.#hasExpired(wait) || (wait.kind !== "sleep" && this.#journal.nowMs() - wait.askedAtMs >= intervalMs);
     });
   }
