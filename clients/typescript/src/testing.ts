@@ -6,7 +6,7 @@ import { join, resolve } from "node:path";
 import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
 import { Client, defaultUrl } from "./client.js";
 import type { JobDefinition } from "./definition.js";
-import { ActaError, refuseUnknown } from "./errors.js";
+import { ActaError, refuseUnknown, ValidationError } from "./errors.js";
 import type { Job, JobRef } from "./job.js";
 import type { Middleware } from "./middleware.js";
 import { jobPath } from "./names.js";
@@ -16,7 +16,7 @@ import { Clock } from "./testing/clock.js";
 import { Driver, type TestRun, type TestRunOptions, type Workers } from "./testing/driver.js";
 import { assertEnqueued, type Expected } from "./testing/enqueued.js";
 import { install } from "./testing/interception.js";
-import { ledgerAt, TestLedger } from "./testing/ledger.js";
+import { ledgerAt, OTHER_SERVERS, TestLedger } from "./testing/ledger.js";
 import { defaultBinary, serve, type ServerProcess } from "./testing/process.js";
 import { type Duration, milliseconds } from "./time.js";
 
@@ -33,6 +33,11 @@ export interface TestServerOptions extends CallOptions {
    * or belongs to another driver than pg, mysql2 and better-sqlite3. It connects with one of those three.
    */
   database?: string | undefined;
+  /**
+   * What happens when a client writes to a server that `startServer` has not started. That may be your real one, or one
+   * that the test has set up itself, so the default for a new SQLite ledger is `"warn"`. Prefer `"refuse"`.
+   */
+  otherServers?: "warn" | "refuse" | "allow" | undefined;
   /** A folder for the ledger, which is kept. By default it is a temporary one, which `stop` removes. */
   root?: string | undefined;
   /** By default a free one. */
@@ -88,10 +93,13 @@ const START_MS = 60_000;
  *
  * Until `stop`, a new SQLite ledger takes the transactions of every client in this process and its children. Those
  * clients also refuse to write to the server that `ACTA_URL` named at the start, or else to the default one.
+ * `otherServers` covers the rest.
  */
 export async function startServer(options: TestServerOptions = {}): Promise<TestServer> {
-  refuseUnknown(options, ["binary", "args", "database", "root", "port", "middleware", ...CALL_OPTIONS]);
-  const { binary = defaultBinary(), args = [], port = 0 } = options;
+  refuseUnknown(options, ["binary", "args", "database", "otherServers", "root", "port", "middleware", ...CALL_OPTIONS]);
+  const { binary = defaultBinary(), args = [], port = 0, otherServers } = options;
+  if (otherServers !== undefined && !OTHER_SERVERS.includes(otherServers))
+    throw new ValidationError('otherServers must be "warn", "refuse" or "allow"');
   const root = options.root === undefined ? mkdtempSync(join(tmpdir(), "acta-")) : resolve(options.root);
   mkdirSync(root, { recursive: true });
 
@@ -138,12 +146,13 @@ export async function startServer(options: TestServerOptions = {}): Promise<Test
   }
 }
 
-function openLedger(url: string, isThrowAway: boolean, { args = [], database }: TestServerOptions): TestLedger {
+function openLedger(url: string, isThrowAway: boolean, options: TestServerOptions): TestLedger {
+  const { args = [], database, otherServers } = options;
   install();
   const words = args.flatMap((argument) => (argument.startsWith("--") ? argument.split(/=(.*)/, 2) : [argument]));
   const realUrl = isThrowAway && !ledgerAt(defaultUrl()) ? defaultUrl() : undefined;
   return TestLedger.open(
-    { url, isExclusive: isThrowAway, realUrl },
+    { url, isExclusive: isThrowAway, realUrl, otherServers },
     {
       ledgerDatabase: isThrowAway ? undefined : words.find((_, index) => words[index - 1] === "--database-url"),
       applicationDatabase: database,

@@ -183,6 +183,31 @@ test("a client of the developer's own server reads, but writes only after the te
   await real.assertEnqueued(charge, { count: 1 });
 });
 
+test("a client with a URL of its own warns once, or is refused if the test says so", async (context) => {
+  const real = await ownServer(context);
+  const { url } = await startProxy(context, real);
+  const client = new Client({ url });
+  const warn = context.mock.method(console, "warn", () => undefined);
+
+  const lenient = await ownServer(context, { otherServers: undefined });
+  for (const payload of [1, 2]) await client.enqueue(charge, payload);
+  assert.equal(warn.mock.callCount(), 1);
+  assert.match(warn.mock.calls[0].arguments[0], /not a test server.*otherServers/);
+  await lenient.stop();
+
+  const strict = await ownServer(context, { otherServers: "refuse" });
+  await assert.rejects(client.enqueue(charge, 3), /would write to the real ledger/);
+  const source = `import { Client } from "acta-client"; await new Client({ url: "${url}" }).queue("q").enqueue(4);`;
+  const child = program(context, source);
+  await child.ended;
+  assert.match(child.stderr, /would write to the real ledger/);
+  assert.deepEqual(await client.schedules(), []);
+  await new Client({ url: real.url }).enqueue(charge, 5);
+  await strict.stop();
+  await real.assertEnqueued(charge, { count: 3 });
+  await assert.rejects(start({ otherServers: true }), /otherServers must be/);
+});
+
 test("a child process is part of the test", async (context) => {
   const server = await ownServer(context);
   const source = `

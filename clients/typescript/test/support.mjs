@@ -40,7 +40,7 @@ export function test(name, options, body) {
 
 /** Without maintenance only a claim takes over an expired lease, so a stalled test keeps its jobs. */
 export function start({ args = ["--no-maintenance"], ...options } = {}) {
-  return startServer({ binary: tool(BINARY), args, ...options });
+  return startServer({ binary: tool(BINARY), args, otherServers: "allow", ...options });
 }
 
 /** A server for one test, which `start` brings back after `stop` with the same ledger and address. */

@@ -4,12 +4,15 @@
 import { ActaError } from "../errors.js";
 import { writers } from "../transaction/writer.js";
 import { Transport } from "../transport.js";
-import { isSameServer, ledgerAt, running, type TestLedger } from "./ledger.js";
+import { isSameServer, ledgerAt, type OtherServers, running, type TestLedger } from "./ledger.js";
 import { writerFor } from "./staging.js";
 
 type Arguments = Parameters<Transport["exchange"]>;
 type Send = (...all: Arguments) => ReturnType<Transport["exchange"]>;
 
+const FIX = "use the test server's client, or give your application its url before that makes its own, as in ACTA_URL";
+
+const warnedOf = new Set<string>();
 let isInstalled = false;
 
 export function install(): void {
@@ -28,11 +31,27 @@ export function install(): void {
     const [send, ledger] = [exchange.bind(this), ledgerAt(url)];
     if (running.some(({ transport }) => transport === this)) return send(...all);
     if (ledger) return withTestLedger(ledger, send, ...all);
-    const isReal = running.some(({ listed }) => listed.realUrl && isSameServer(listed.realUrl, url));
-    if (!isReal || all[0].method === "GET") return send(...all);
-    const fix = "use the test server's client, or set ACTA_URL to its url before your application makes its own";
-    return Promise.reject(new ActaError(`this client would write to the real ledger at ${url} during a test; ${fix}`));
+    if (all[0].method === "GET") return send(...all);
+    const rules = running.map((each) => ruleOf(each, url));
+    if (rules.includes("refuse"))
+      return Promise.reject(
+        new ActaError(`this client would write to the real ledger at ${url} during a test; ${FIX}`),
+      );
+    if (rules.includes("warn") && !warnedOf.has(url)) {
+      warnedOf.add(url);
+      console.warn(
+        `acta: a client writes to ${url} during a test, which is not a test server; ${FIX}. ` +
+          'Pass otherServers: "refuse" to startServer to prevent such writes, or "allow" if they are intended',
+      );
+    }
+    return send(...all);
   };
+}
+
+/** What a test says about a write to a server that the kit has not started. */
+function ruleOf({ listed }: TestLedger, url: string): OtherServers {
+  if (listed.realUrl && isSameServer(listed.realUrl, url)) return "refuse";
+  return listed.otherServers ?? (listed.isExclusive ? "warn" : "allow");
 }
 
 /** The request finds every job that has committed before it. */

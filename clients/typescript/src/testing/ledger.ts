@@ -12,6 +12,9 @@ import type { Wire } from "../wire.js";
 import { Commits, removeHeldRows } from "./commits.js";
 import { type Entry, Journal } from "./journal.js";
 
+export const OTHER_SERVERS = ["warn", "refuse", "allow"] as const;
+export type OtherServers = (typeof OTHER_SERVERS)[number];
+
 /** What `ACTA_TEST_LEDGERS` tells child processes, in either language, about each running test server. */
 interface Listed {
   url: string;
@@ -20,6 +23,8 @@ interface Listed {
   isExclusive: boolean;
   /** The developer's own server, to which no client may write meanwhile. */
   realUrl?: string | undefined;
+  /** The option of `startServer`. */
+  otherServers?: OtherServers | undefined;
 }
 
 /** They are kept in a file, because a URL may have a password. */
