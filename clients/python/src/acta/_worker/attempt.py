@@ -159,6 +159,10 @@ class Attempt(Job):
             self.calls.handler = None
         return Suspend(self.pending.outcome, is_recorded=self.pending.has_halted)
 
+    @property
+    def is_halted_or_settled(self) -> bool:
+        return self.pending.has_halted or self.outcome is not None
+
     def stop_if_halted(self) -> None:
         """Raise again if a pending wait has ended the run.
 

@@ -1,25 +1,29 @@
 """Lets a wait in another task end an async handler's run."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
+from collections.abc import Sequence
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from .._errors import Suspend, ungroup
-
-if TYPE_CHECKING:
-    from .attempt import Attempt
 
 # The tasks that a handler starts inherit it.
 _run: ContextVar[object] = ContextVar("acta.run")
 
 
+class _Attempt(Protocol):
+    # Its `AsyncCalls`, whose module imports this one.
+    calls: Any
+
+    @property
+    def is_halted_or_settled(self) -> bool: ...
+
+
 class HandlerTask:
     """Create it in the task that calls the handler."""
 
-    def __init__(self, attempts: list[Attempt]) -> None:
+    def __init__(self, attempts: Sequence[_Attempt]) -> None:
         self._task = asyncio.current_task()
         self._attempts = attempts
         self._interruption: BaseException | None = None
@@ -44,7 +48,7 @@ class HandlerTask:
 
         No task can then be cleaning up after the suspension.
         """
-        if not self.at_suspension or not all(each.outcome or each.pending.has_halted for each in self._attempts):
+        if not self.at_suspension or not all(attempt.is_halted_or_settled for attempt in self._attempts):
             return False
         return all(task.done() or (future and not future.done()) for task, future in self.at_suspension.items())
 

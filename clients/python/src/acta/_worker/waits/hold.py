@@ -22,7 +22,7 @@ class Held(Suspend):
     def extend_to(self, attempts: list[Attempt]) -> None:
         """Hold the limit for the other jobs of a batch too, which may be in other partitions."""
         for attempt in attempts:
-            if attempt.outcome is None and not attempt.pending.has_halted:
+            if not attempt.is_halted_or_settled:
                 try:
                     hold(attempt, self._until, self._limit, warns=False)
                 except LeaseLost:
