@@ -23,6 +23,7 @@ from .._worker.handlers import Handlers
 from .._worker.queue_workers import QueueWorkers
 from .._worker.shutdown import Shutdown
 from .._worker.worker import Worker
+from .followed_waits import watching
 
 _MAX_RUNS = 10_000
 _MAX_SKIPS = 10_000
@@ -37,6 +38,10 @@ class Driver:
     """From `Server.driver`. It runs one call at a time. In an async test, use the methods that end in `_async`.
 
     Handlers run without isolation, and in an async test on the test's loop.
+
+    Time is skipped between runs. So a run ends if it can only wait for an `Event` or a `Queue` that is a variable of
+    a waiting task. A handler that goes on beside a pending wait for 5 seconds outside steps, as by polling `done()`,
+    fails with `ActaError`.
 
     The ledger has its own clock. freezegun and time-machine change only what your code sees, so pass them `now` to
     align the two. Under freezegun, an async test needs `real_asyncio=True`.
@@ -127,7 +132,7 @@ class Driver:
     async def _drive_async(self, plan: _Plan) -> None:
         with closing(self._claims(plan)) as claims:
             for handlers, call in claims:
-                work = Watcher(Shutdown()).supervise(call, handlers.run_async(call))
+                work = Watcher(Shutdown()).supervise(call, watching(call, handlers.run_async(call)))
                 self._settle(call, await Context().run(asyncio.create_task, work))
 
     def _settle(self, call: Call, error: BaseException | None) -> None:
@@ -257,5 +262,5 @@ _loop = PerProcess(_open_loop)
 
 
 def _run_on_own_loop(call: Call, work: Awaitable[None]) -> None:
-    if error := _loop.get().run_until_complete(Watcher(Shutdown()).supervise(call, work)):
+    if error := _loop.get().run_until_complete(Watcher(Shutdown()).supervise(call, watching(call, work))):
         raise error
