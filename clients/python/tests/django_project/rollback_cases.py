@@ -1,12 +1,13 @@
 """Which steps a rollback undoes, on each kind of database. test_django.py runs these in a copy of this project."""
 
+import sqlite3
 from contextlib import closing, suppress
 from urllib.parse import urlsplit
 
 import django
 import pymysql
 import pytest
-from django.db import connections, transaction
+from django.db import IntegrityError, connections, transaction
 from django.db.utils import ConnectionHandler
 
 import acta
@@ -34,19 +35,28 @@ COMMON_READS = [
     "DELETE FROM orders WHERE id = 9",
 ]
 READS = {
-    "sqlite": COMMON_READS,
+    "sqlite": [*COMMON_READS, "CREATE TABLE IF NOT EXISTS orders (id integer)", "PRAGMA schema_version"],
     "postgres": [*COMMON_READS, "SELECT * FROM orders FOR UPDATE", "LOCK TABLE orders"],
     "mysql": [*COMMON_READS, "SELECT * FROM orders FOR UPDATE"],
 }
 COMMON_WRITES = ["INSERT INTO orders VALUES (3, 0)", "UPDATE orders SET paid = 2", "DELETE FROM orders"]
 WRITES = {
-    "sqlite": [*COMMON_WRITES, "INSERT INTO new_orders VALUES (3)"],
+    "sqlite": [
+        *COMMON_WRITES,
+        "INSERT INTO new_orders VALUES (3)",
+        "CREATE TABLE invoices (id integer)",
+        "CREATE TEMPORARY TABLE drafts AS SELECT * FROM orders",
+        "CREATE INDEX by_paid ON orders (paid)",
+        "ALTER TABLE orders ADD COLUMN note text",
+        "DROP VIEW new_orders",
+    ],
     "postgres": [
         *COMMON_WRITES,
         "SELECT add_order()",
         "WITH changed AS (UPDATE orders SET paid = 2 RETURNING id) SELECT * FROM changed",
         "TRUNCATE orders",
         "CREATE TABLE invoices (id integer)",
+        "NOTIFY orders",
     ],
     "mysql": [*COMMON_WRITES, "SELECT add_order()"],
 }
@@ -118,6 +128,52 @@ def test_only_a_step_that_wrote_fails_its_job(kind, is_fatal, earlier):
 
 def test_a_write_in_the_steps_own_savepoint_counts(kind, is_fatal):
     assert is_fatal(lambda item: item.step("pay", transaction.atomic("shop")(lambda: execute(COMMON_WRITES[0]))))
+
+
+def undone(statement):
+    with suppress(KeyError, IntegrityError), transaction.atomic("shop"):
+        execute(statement)
+        raise KeyError
+
+
+@pytest.mark.parametrize("earlier", [[], ["UPDATE orders SET paid = 1"]], ids=["first", "after_a_write"])
+def test_a_write_that_the_steps_own_savepoint_has_undone_does_not_count(kind, is_fatal, earlier):
+    def charge():
+        undone(COMMON_WRITES[0])
+        with transaction.atomic("shop"):
+            undone("INSERT INTO orders VALUES (1, 0)")
+            execute(COMMON_READS[0])
+        with suppress(KeyError), transaction.atomic("shop"):
+            transaction.atomic("shop")(execute)(COMMON_WRITES[1])
+            raise KeyError
+
+    assert not is_fatal(lambda item: (execute(*earlier), item.step("charge", charge)))
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_a_write_beside_an_undone_one_counts(kind, is_fatal, order, is_nested):
+    def pay():
+        for work in [lambda: execute(COMMON_WRITES[1]), lambda: undone(COMMON_WRITES[0])][::order]:
+            work()
+
+    assert is_fatal(lambda item: item.step("pay", transaction.atomic("shop")(pay) if is_nested else pay))
+
+
+@pytest.mark.parametrize("kind", ["sqlite"], indirect=True)
+def test_an_earlier_change_of_the_schema_does_not_count(kind, is_fatal):
+    assert not is_fatal(step_after(["CREATE TABLE invoices (id integer)"], COMMON_READS[0]))
+
+
+@pytest.mark.parametrize("kind", ["sqlite"], indirect=True)
+def test_watching_a_step_does_not_lock_sqlite(kind, is_fatal):
+    def body(item):
+        item.step("charge", transaction.atomic("shop")(lambda: execute("SELECT 1")))
+        with closing(sqlite3.connect(connections["shop"].settings_dict["NAME"], timeout=0)) as other, other:
+            other.execute("UPDATE orders SET paid = paid + 10")
+        execute(COMMON_WRITES[0])
+
+    assert not is_fatal(body)
 
 
 def test_a_write_after_the_step_does_not_count(kind, is_fatal):

@@ -7,40 +7,73 @@ from typing import Any, TypeVar
 
 from .._errors import UnsavableResult
 from .django_hooks import is_in_use
-from .write_marks import has_written, take_mark
+from .write_marks import Writes
 
 T = TypeVar("T")
 
 
 class _StepInTransaction:
+    """Django drops the commit callbacks of a transaction or a savepoint that it rolls back.
+
+    So a callback stands for the step's writes. They are judged whenever the step enters or leaves a savepoint.
+    """
+
     def __init__(self, name: str, connection: Any) -> None:
         self.name = name
         self.connection = connection
-        self.has_queried = False
-        self.is_committed = False
-        self._mark = take_mark(connection)
-        self._commit_callbacks = len(connection.run_on_commit)
-
-    def has_written(self) -> bool:
-        """Call it at the end of the step. Work that it has left for the commit, such as an enqueue, is a write too."""
-        if len(self.connection.run_on_commit) > self._commit_callbacks:
-            return True
-        if self._mark is None or (mark := take_mark(self.connection)) is None:
-            return self.has_queried
-        return has_written(self._mark, mark)
+        self._is_committed = False
+        self._earlier_callbacks = len(connection.run_on_commit)
+        self._watch()
 
     def note_query(self, execute: Callable[..., Any], *arguments: Any) -> Any:
-        self.has_queried = True
-        return execute(*arguments)
+        savepoints = self._open_savepoints()
+        if savepoints != self._savepoints:
+            self._judge()
+            if savepoints < self._savepoints:  # This is Django's statement that releases or undoes a savepoint.
+                try:
+                    return execute(*arguments)
+                finally:
+                    self._watch()
+        if savepoints != self._savepoints or not self._writes:
+            self._watch()
+        return self._writes.execute(execute, *arguments) if self._writes else execute(*arguments)
 
-    def note_commit(self) -> None:
-        self.is_committed = True
+    def end(self) -> bool:
+        """Return whether it has written. Work that it has left for the commit, such as an enqueue, is a write too."""
+        self._judge()
+        if self._has_callbacks and not self._is_open:
+            self.connection.on_commit(self._note_commit)
+        return self._has_callbacks
 
     @property
     def is_rolled_back(self) -> bool:
-        """Django drops the commit callbacks of a transaction or a savepoint that it rolls back."""
-        is_open = any(entry[1] == self.note_commit for entry in self.connection.run_on_commit)
-        return not (is_open or self.is_committed)
+        return not (self._is_open or self._is_committed)
+
+    @property
+    def _is_open(self) -> bool:
+        return any(entry[1] == self._note_commit for entry in self.connection.run_on_commit)
+
+    @property
+    def _has_callbacks(self) -> bool:
+        return len(self.connection.run_on_commit) > self._earlier_callbacks
+
+    def _open_savepoints(self) -> set[str]:
+        return set(filter(None, self.connection.savepoint_ids))
+
+    def _watch(self) -> None:
+        self._savepoints = self._open_savepoints()
+        # A rollback that drops an existing callback also undoes all later writes, so those need no watching.
+        self._writes = None if self._has_callbacks else Writes(self.connection)
+
+    def _judge(self) -> None:
+        if self._writes and self._writes.exist():
+            self.connection.on_commit(self._note_commit)
+            # The callback belongs to the savepoints of the writes, and not to those that are open now.
+            _, *callback = self.connection.run_on_commit.pop()
+            self.connection.run_on_commit.append((self._savepoints, *callback))
+
+    def _note_commit(self) -> None:
+        self._is_committed = True
 
 
 class Rollbacks:
@@ -56,10 +89,7 @@ class Rollbacks:
             for step in steps:
                 wrappers.enter_context(step.connection.execute_wrapper(step.note_query))
             result = work()
-        for step in steps:
-            if step.has_written():
-                step.connection.on_commit(step.note_commit)
-                self._steps.append(step)
+        self._steps += [step for step in steps if step.end()]
         return result
 
     def find(self) -> UnsavableResult | None:

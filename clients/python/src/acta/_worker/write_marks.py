@@ -5,6 +5,7 @@ The questions go to the driver's own connection, so that Django neither logs nor
 
 from collections.abc import Callable
 from contextlib import closing
+from itertools import count
 from typing import Any
 
 # Readings of the database's counters. A write changes every one of them.
@@ -43,7 +44,38 @@ _MYSQL_STATEMENTS = (
 )
 
 
-def take_mark(connection: Any) -> Mark | None:
+_explanation_numbers = count()
+
+
+class Writes:
+    """What a connection writes from now on. Its statements must pass through `execute`."""
+
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+        self._mark = _take_mark(connection)
+        self._has_queried = False
+        # For the writes that change no counter.
+        self._is_certain = False
+
+    def execute(self, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
+        self._has_queried = True
+        must_explain = self._connection.vendor == "sqlite" and not many and not self.exist()
+        changes_schema = must_explain and _changes_sqlite_schema(self._connection, sql, params)
+        result = execute(sql, params, many, context)
+        # PostgreSQL's command tag. A call of `pg_notify` leaves no trace before the commit.
+        if changes_schema or getattr(context["cursor"], "statusmessage", None) == "NOTIFY":
+            self._is_certain = True
+        return result
+
+    def exist(self) -> bool:
+        if self._is_certain:
+            return True
+        if self._mark is None or (mark := _take_mark(self._connection)) is None:
+            return self._has_queried
+        return all(old != new for old, new in zip(self._mark, mark, strict=True))
+
+
+def _take_mark(connection: Any) -> Mark | None:
     """None if the database cannot tell: it is of another kind, or its connection or transaction is broken."""
     read = _READERS.get(connection.vendor)
     if read is None or connection.connection is None:
@@ -52,10 +84,6 @@ def take_mark(connection: Any) -> Mark | None:
         return read(connection.connection)
     except connection.Database.Error:
         return None
-
-
-def has_written(before: Mark, after: Mark) -> bool:
-    return all(old != new for old, new in zip(before, after, strict=True))
 
 
 def _read_postgres(driver: Any) -> Mark | None:
@@ -69,6 +97,20 @@ def _read_postgres(driver: Any) -> Mark | None:
 
 def _read_sqlite(driver: Any) -> Mark:
     return (driver.total_changes,)
+
+
+def _changes_sqlite_schema(connection: Any, sql: str, params: Any) -> bool:
+    """Whether the statement compiles to a program that sets the schema's version.
+
+    Reading that version would take a snapshot, and a later write could then fail with "database is locked".
+    """
+    # The number avoids the driver's cache of statements. SQLite does not renew an EXPLAIN when the schema changes.
+    explain = f"/* {next(_explanation_numbers)} */ EXPLAIN {sql}"
+    try:
+        with closing(connection.create_cursor()) as cursor:
+            return any(opcode == "SetCookie" for _, opcode, *_ in cursor.execute(explain, params))
+    except Exception:  # The statement itself will report what is wrong with it.
+        return False
 
 
 def _read_mysql(driver: Any) -> Mark:
