@@ -9,7 +9,7 @@ import pytest
 from stage import IS_LONG, QUEUE, log_of
 from test_bad_jobs import either_way, is_alive, processes_of
 
-from acta._wire import parse_time
+from acta._model.wire import parse_time
 from support import BINARY, TIMEOUT, eventually
 
 

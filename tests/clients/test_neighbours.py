@@ -11,7 +11,7 @@ import pytest
 from stage import IS_LONG, QUEUE, log_of
 from supervisor import Deployment, Supervisor
 
-from acta._wire import parse_time
+from acta._model.wire import parse_time
 from support import BINARY, TIMEOUT
 from support.clocks import move_clock_past
 

@@ -66,7 +66,7 @@ def frequent_heartbeats(monkeypatch):
 def skip_time(monkeypatch):
     """A function that moves the clock of calls' deadlines forward by some seconds."""
     skipped = []
-    for module in ("_attempts", "_connections", "_following"):
+    for module in ("_transport.attempts", "_transport.connections", "_producing.following"):
         monkeypatch.setattr(f"acta.{module}.monotonic", lambda: time.monotonic() + sum(skipped))
     return skipped.append
 
@@ -146,4 +146,4 @@ def drain(request, monkeypatch):
 def punctual(monkeypatch, frequent_heartbeats):
     """A stall of the machine excuses no timeout."""
     monkeypatch.setattr("acta._worker.attempt._FROZEN", TIMEOUT)
-    monkeypatch.setattr("acta._contact._SILENCE", TIMEOUT)
+    monkeypatch.setattr("acta._runtime.contact._SILENCE", TIMEOUT)

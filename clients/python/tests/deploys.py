@@ -3,7 +3,7 @@
 from datetime import timedelta
 
 import acta
-from acta._wire import parse_time
+from acta._model.wire import parse_time
 
 HOUR = timedelta(hours=1)
 DAY = timedelta(days=1)

@@ -111,7 +111,7 @@ def a_fork_waits_for_openssl_but_not_for_a_peer(client, queue, verify=True):
         handshake(*arguments)
 
     ssl.SSLSocket.do_handshake = slow_handshake
-    acta._openssl._MAX_FORK_DELAY = acta._attempts._CONNECT_TIMEOUT = TIMEOUT
+    acta._runtime.openssl._MAX_FORK_DELAY = acta._transport.attempts._CONNECT_TIMEOUT = TIMEOUT
     with socket.create_server(("127.0.0.1", 0)) as silent:
         waiting = background(
             acta.Client(f"https://127.0.0.1:{silent.getsockname()[1]}", verify=verify).queue("q").enqueue
@@ -132,11 +132,11 @@ def another_fork_hook_may_wait_for_a_request(client, queue):
     def enqueue_during_the_fork():
         with logging._lock:  # The hook of `logging` takes it, after that of the client has run.
             holding.set()
-            eventually(lambda: acta._openssl._forking)
+            eventually(lambda: acta._runtime.openssl._forking)
             return queue.enqueue()
 
     signal.alarm(TIMEOUT)
-    acta._openssl._MAX_FORK_DELAY = 0.1
+    acta._runtime.openssl._MAX_FORK_DELAY = 0.1
     request = background(enqueue_during_the_fork)
     assert holding.wait(TIMEOUT)
     assert status(spawn(lambda: os._exit(0))) == 0

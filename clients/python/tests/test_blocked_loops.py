@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 
 import acta
-from acta._loops import loops
+from acta._runtime.loops import loops
 from support import TIMEOUT, background, eventually
 
 
@@ -50,8 +50,8 @@ async def until_blocked(job):
 @pytest.fixture
 def long_hold(monkeypatch):
     """A test that needs the other handlers to resume then fails."""
-    monkeypatch.setattr("acta._loops._HOLD", TIMEOUT * 2)
-    monkeypatch.setattr("acta._loops._HOLD_IF_UNCLAIMED", TIMEOUT * 2)
+    monkeypatch.setattr("acta._runtime.loops._HOLD", TIMEOUT * 2)
+    monkeypatch.setattr("acta._runtime.loops._HOLD_IF_UNCLAIMED", TIMEOUT * 2)
 
 
 @pytest.mark.usefixtures("long_hold")
@@ -131,8 +131,8 @@ def test_handlers_may_wait_under_a_thread_lock(client, queue):
 
 @pytest.mark.parametrize("needed", ["slot", "semaphore"])
 def test_other_handlers_resume_to_free_what_the_awaited_job_needs(client, queue, monkeypatch, needed):
-    monkeypatch.setattr("acta._loops._HOLD", TIMEOUT * 2 if needed == "slot" else 0.2)
-    monkeypatch.setattr("acta._loops._HOLD_IF_UNCLAIMED", 0.2 if needed == "slot" else TIMEOUT * 2)
+    monkeypatch.setattr("acta._runtime.loops._HOLD", TIMEOUT * 2 if needed == "slot" else 0.2)
+    monkeypatch.setattr("acta._runtime.loops._HOLD_IF_UNCLAIMED", 0.2 if needed == "slot" else TIMEOUT * 2)
     names = ("other", "parent", "child") if needed == "slot" else ("other", "child", "parent")
     jobs = {name: queue.enqueue(name=name, max_attempts=1) for name in names}
     worker, semaphore = acta.Worker(queue, concurrency=2 if needed == "slot" else 3), asyncio.Semaphore()

@@ -12,7 +12,7 @@ import anyio.to_thread
 import pytest
 
 import acta
-from acta._connections import _ASYNC_REQUESTS
+from acta._transport.connections import _ASYNC_REQUESTS
 from support import TIMEOUT, eventually
 
 
@@ -84,7 +84,7 @@ def test_each_address_of_a_name_is_tried(server, queue, monkeypatch):
 
 def test_slow_requests_do_not_hold_up_later_ones(proxy, queue, release, monkeypatch):
     # So no slow request makes room by timing out.
-    monkeypatch.setattr("acta._operations.PATIENCE", 2 * TIMEOUT)
+    monkeypatch.setattr("acta._producing.operations.PATIENCE", 2 * TIMEOUT)
     proxy.on_request = lambda operation, _: operation == "items" and release.wait(2 * TIMEOUT)
 
     async def main():
@@ -132,8 +132,8 @@ def test_a_slow_file_is_not_blamed_on_the_server(client, queue, release):
 
 
 def test_waiting_for_a_turn_is_not_blamed_on_the_server(proxy, queue, release, monkeypatch):
-    monkeypatch.setattr("acta._connections._ASYNC_REQUESTS", 1)
-    monkeypatch.setattr("acta._connections._MAX_SLOW_REQUESTS", 0)
+    monkeypatch.setattr("acta._transport.connections._ASYNC_REQUESTS", 1)
+    monkeypatch.setattr("acta._transport.connections._MAX_SLOW_REQUESTS", 0)
     proxy.on_request = lambda *_: release.wait(TIMEOUT)
     job = queue.enqueue()
 

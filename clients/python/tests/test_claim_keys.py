@@ -5,7 +5,7 @@ from datetime import datetime, timezone
 import pytest
 
 import acta
-from acta._wire import parse_time
+from acta._model.wire import parse_time
 from support import REPOSITORY, TIMEOUT, eventually, run, tool
 
 

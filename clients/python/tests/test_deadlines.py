@@ -66,7 +66,7 @@ def test_a_timeout_bounds_the_whole_call(stalled, kind, name):
 
 
 def test_without_a_timeout_a_call_ends_after_retry_for_or_one_patient_attempt(stalled, monkeypatch):
-    monkeypatch.setattr("acta._operations.PATIENCE", 0.2)
+    monkeypatch.setattr("acta._producing.operations.PATIENCE", 0.2)
     assert isinstance(
         background(acta.Client(stalled, retry_for=0).queue("q").enqueue).exception(GIVE_UP), acta.CallTimedOut
     )
@@ -84,7 +84,7 @@ def test_a_clients_timeout_bounds_each_poll_but_not_the_wait(own_server, skip_ti
             skip_time(int(params["wait"].removesuffix("ms")) / 1000)
         return send(params=None, **options)
 
-    monkeypatch.setattr("acta._following._MIN_READ", TIMEOUT)  # A late answer would give another message.
+    monkeypatch.setattr("acta._producing.following._MIN_READ", TIMEOUT)  # A late answer would give another message.
     # Shorter than the time for which a client without a timeout has its polls held.
     client = acta.Client(own_server.url, timeout=14)
     send = client._http.connections.request

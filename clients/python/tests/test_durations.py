@@ -4,7 +4,7 @@ import pytest
 
 import acta
 import robots
-from acta._wire import parse_time
+from acta._model.wire import parse_time
 from deploys import DAY, HOUR
 
 

@@ -5,7 +5,7 @@ import socket
 import httpx
 import pytest
 
-from acta._attempts import Attempts
+from acta._transport.attempts import Attempts
 
 ABOUT_30_S = 31
 

@@ -76,7 +76,7 @@ def test_follow_yields_each_change_until_the_job_has_finished(queue, proxy, kind
 
 
 def test_follow_times_out(client, queue, monkeypatch):
-    monkeypatch.setattr("acta._following._MIN_READ", TIMEOUT)  # A late answer would give another message.
+    monkeypatch.setattr("acta._producing.following._MIN_READ", TIMEOUT)  # A late answer would give another message.
     jobs = client.follow(queue.enqueue().id, timeout=0.2)
     assert next(jobs).state == "ready"
     with pytest.raises(TimeoutError, match="is still"):
@@ -96,8 +96,8 @@ def test_a_result_outlasts_a_server_that_has_too_many_waiting(queue, proxy):
 
 
 def test_waiting_coroutines_hold_up_neither_requests_nor_other_results(queue, monkeypatch):
-    monkeypatch.setattr("acta._following._HOLD", 60)
-    monkeypatch.setattr("acta._http._MAX_HOLDING", 25)
+    monkeypatch.setattr("acta._producing.following._HOLD", 60)
+    monkeypatch.setattr("acta._transport.http._MAX_HOLDING", 25)
 
     async def main():
         async with acta.AsyncClient() as client:

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta, timezone
 import pytest
 
 import acta
-from acta._wire import parse_time
+from acta._model.wire import parse_time
 from support import TIMEOUT, Server
 
 

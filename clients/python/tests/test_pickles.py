@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 import acta
+from acta._worker.waits import step_values
 from pickles import samples
 from support import run
 
@@ -62,3 +63,9 @@ def test_a_released_encryption_keeps_its_key(released, client, queue):
 def test_a_pickle_loads_before_the_package_is_imported():
     program = "import pickle, sys; print(pickle.loads(pickle.load(open(sys.argv[1], 'rb'))['values']['Attachment']))"
     assert "name='a.pdf'" in run(sys.executable, "-c", program, FOLDER / "0.3.0.pickle")
+
+
+def test_a_step_saves_a_value_of_this_package_under_its_released_name():
+    failure = samples.values()["Failure"]
+    saved = step_values.freeze(failure)
+    assert (saved["class"], step_values.thaw(saved)) == ("acta._job:Failure", failure)

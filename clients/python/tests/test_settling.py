@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 import acta
-from acta._wire import parse_time
+from acta._model.wire import parse_time
 from support import TIMEOUT, background, eventually
 
 LEASE = 2

@@ -5,7 +5,7 @@ import httpx
 import pytest
 
 import acta
-from acta._wire import parse_time
+from acta._model.wire import parse_time
 from support import TIMEOUT, background, eventually, run
 
 

@@ -36,7 +36,7 @@ def test_a_retry_follows_retry_after(gateway, gated, monkeypatch):
         response.status_code, response.headers["retry-after"] = 503, "1"
 
     pauses = []
-    monkeypatch.setattr("acta._http.time.sleep", pauses.append)
+    monkeypatch.setattr("acta._transport.http.time.sleep", pauses.append)
     gateway.on_first("items", refuse)
     gated.enqueue()
     assert max(pauses) >= 1

@@ -14,7 +14,7 @@ from opentelemetry import trace
 
 import acta
 import databases
-from acta._wire import parse_time
+from acta._model.wire import parse_time
 from databases import PostgresServer, create_outbox, database, execute
 from support import run
 

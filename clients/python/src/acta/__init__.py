@@ -2,10 +2,13 @@
 
 import os as _os
 
-from ._async_client import AsyncClient, AsyncQueue
 from ._attachments.attachment import Attachment
-from ._client import Client
-from ._errors import (
+from ._clients.async_client import AsyncClient, AsyncQueue
+from ._clients.client import Client
+from ._clients.queue import Queue
+from ._hooks.middleware import Encryption, Middleware
+from ._items.options import ItemOptions, NewItem
+from ._model.errors import (
     ActaError,
     ApiError,
     AttemptTimedOut,
@@ -21,22 +24,19 @@ from ._errors import (
     Undecryptable,
     UnsavableResult,
 )
-from ._job import Added, Failure, Job, Staged
-from ._middleware import Encryption, Middleware
+from ._model.job import Added, Failure, Job, Staged
+from ._model.remainder import Remainder
+from ._model.wire import FOREVER
+from ._model.workflow import ChildCounts, Graph, GraphEdge, GraphNode, JobResult, LinkStatus, Retried, Spawned
 from ._moved import add_former_modules as _add_former_modules
-from ._options import ItemOptions, NewItem
-from ._queue import Queue
-from ._remainder import Remainder
-from ._schedule import Schedule, ScheduleOptions
+from ._producing.schedule import Schedule, ScheduleOptions
 from ._version import __version__
-from ._wire import FOREVER
 from ._worker.async_item import AsyncChildren, AsyncItem
 from ._worker.isolation.isolated import Isolation
 from ._worker.item import Item, current_item
 from ._worker.task import Task
 from ._worker.waits.family import Children
 from ._worker.worker import Worker
-from ._workflow import ChildCounts, Graph, GraphEdge, GraphNode, JobResult, LinkStatus, Retried, Spawned
 
 __all__ = [
     "FOREVER",

@@ -1,6 +1,6 @@
 """`python -m acta` is `acta-worker`."""
 
-from ._command import main
+from ._command.command import main
 
 if __name__ == "__main__":
     raise SystemExit(main())

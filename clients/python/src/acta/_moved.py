@@ -1,4 +1,4 @@
-"""Lets the pickles of release 0.3.0 load. A pickle names the module of each class, and these classes have moved."""
+"""Keeps the module names of earlier releases. A pickle or a saved step names the module of each class."""
 
 import importlib
 import sys
@@ -21,9 +21,24 @@ _MOVED = {
     "_worker": (("Worker",), "_worker.worker"),
 }
 
+# The modules of 0.4.0 that have moved whole, by their folders. `acta._job` is now `acta._model.job`.
+_GROUPED = {
+    "_clients": ("async_client", "client", "queue"),
+    "_hooks": ("middleware",),
+    "_items": ("options",),
+    "_model": ("errors", "job", "remainder", "wire", "workflow"),
+    "_producing": ("following", "operations", "schedule"),
+    "_runtime": ("contact", "loops", "openssl"),
+    "_transport": ("attempts", "connections", "http"),
+}
+FORMER_NAMES = {f"acta.{folder}.{name}": f"acta._{name}" for folder, names in _GROUPED.items() for name in names}
+
 
 def add_former_modules() -> None:
     """Call it after the package's own imports, because `_worker` still exists."""
+    for current, former in FORMER_NAMES.items():
+        sys.modules[former] = sys.modules[current]
+        setattr(sys.modules["acta"], former.removeprefix("acta."), sys.modules[current])
     for former in _MOVED:
         module = sys.modules.setdefault(f"acta.{former}", ModuleType(f"acta.{former}"))
         vars(module)["__getattr__"] = partial(_find, former)

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from ._client import Client
+from ._clients.client import Client
 from .testing import Server
 
 

@@ -11,18 +11,18 @@ from robocorp import log
 from robocorp.tasks import ITask, Status, get_current_task, task_cache
 from robocorp.workitems import BaseAdapter, EmptyQueue, State
 
-from ._client import Client
-from ._errors import ActaError
-from ._json import snapshot
-from ._middleware import Encryption
-from ._process import Owner, PerProcess
-from ._queue import Queue
-from ._remainder import Remainder, suggest
+from ._clients.client import Client
+from ._clients.queue import Queue
+from ._hooks.middleware import Encryption
+from ._model.errors import ActaError
+from ._model.json import snapshot
+from ._model.remainder import Remainder, suggest
+from ._model.wire import seconds, to_seconds
 from ._robocorp.failures import Failure, as_reported, from_early_end, from_exception, is_deliberate, warn_if_left_open
 from ._robocorp.files import Spool
 from ._robocorp.inputs import ClaimedInput, Input, StartInput, json_setting
 from ._robocorp.outputs import Output, Outputs
-from ._wire import seconds, to_seconds
+from ._runtime.process import Owner, PerProcess
 from ._worker import outcome
 from ._worker.attempt import Attempt
 from ._worker.intake import Intake

@@ -14,18 +14,18 @@ from typing import Any, Literal
 
 from typing_extensions import Self
 
-from . import _http
-from ._client import BaseClient, Client
-from ._connections import Connections
+from ._clients.client import BaseClient, Client
 from ._encryption.cipher import AnyKeyReader
-from ._endpoint import Endpoint
-from ._errors import ActaError
-from ._job import Job
+from ._model.errors import ActaError
+from ._model.job import Job
 from ._testing import enqueued, interception
 from ._testing.commits import remove_held_rows
 from ._testing.driver import Driver
 from ._testing.ledger import TestLedger, publish
 from ._transaction.outbox import USUAL_TABLE
+from ._transport import http as _http
+from ._transport.connections import Connections
+from ._transport.endpoint import Endpoint
 from ._worker.task import Task
 from ._worker.worker import Worker
 

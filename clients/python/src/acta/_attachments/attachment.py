@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Protocol
 
-from .._wire import parse_time
+from .._model.wire import parse_time
 
 
 class Readable(Protocol):

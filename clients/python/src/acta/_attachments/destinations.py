@@ -5,7 +5,7 @@ import io
 
 import httpx
 
-from .._errors import BadAttachment
+from .._model.errors import BadAttachment
 from .attachment import Attachment, Writable
 
 # The server ends a damaged file early, which looks like a broken connection except that it recurs.

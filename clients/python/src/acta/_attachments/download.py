@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from .._errors import BadAttachment
-from .._request import LONG_PATIENCE, Operation, Request
-from .._wire import job_path, segment
+from .._model.errors import BadAttachment
+from .._model.request import LONG_PATIENCE, Operation, Request
+from .._model.wire import job_path, segment
 from . import file_rules
 from .attachment import Attachment, FilePath, Writable
 from .destinations import Sink

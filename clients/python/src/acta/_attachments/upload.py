@@ -6,9 +6,9 @@ from contextlib import ExitStack
 from functools import partial
 from typing import Any
 
-from .._json import encode
-from .._request import LONG_PATIENCE, Local, Operation, Request
-from .._wire import job_path
+from .._model.json import encode
+from .._model.request import LONG_PATIENCE, Local, Operation, Request
+from .._model.wire import job_path
 from . import file_rules
 from .attachment import Attachment
 from .source import Source, name_file, open_sources

@@ -10,10 +10,10 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakSet
 
-from .._errors import MissingKey, TooLarge, Undecryptable
-from .._json import MAX_VALUE_BYTES, encode, snapshot
-from .._logger import logger
-from .._options import NewItem
+from .._items.options import NewItem
+from .._model.errors import MissingKey, TooLarge, Undecryptable
+from .._model.json import MAX_VALUE_BYTES, encode, snapshot
+from .._runtime.logger import logger
 from .secrets import holds_secret, reveal
 
 if TYPE_CHECKING:

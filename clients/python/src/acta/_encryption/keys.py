@@ -4,7 +4,7 @@ import base64
 import re
 from typing import Any
 
-from .._openssl import between_forks
+from .._runtime.openssl import between_forks
 
 try:
     from cryptography.exceptions import InvalidTag

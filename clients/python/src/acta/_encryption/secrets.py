@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
-from .._codec import declared_fields, input_path, parts_of
-from .._json import MASK, encode, is_model, is_plain, is_secret, simplify, snapshot
+from .._model.codec import declared_fields, input_path, parts_of
+from .._model.json import MASK, encode, is_model, is_plain, is_secret, simplify, snapshot
 
 
 def reveal(value: Any, bytes_mode: Any = "base64") -> Any:

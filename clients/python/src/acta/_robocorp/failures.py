@@ -7,7 +7,7 @@ from typing import Any
 from robocorp import log
 from robocorp.workitems import ApplicationException, BusinessException
 
-from .._logger import logger
+from .._runtime.logger import logger
 from .._worker.outcome import stack_details
 
 Failure = dict[str, Any]

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from .._attachments import file_rules
-from .._errors import ActaError
-from .._process import Owner
+from .._model.errors import ActaError
+from .._runtime.process import Owner
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from .._attachments import file_rules
-from .._errors import ActaError
+from .._model.errors import ActaError
 from .._worker.attempt import Attempt
 from .._worker.item import Item
 from .files import AddedFiles, Spool, list_folder

@@ -9,12 +9,12 @@ from typing import Any
 
 from robocorp import log
 
-from .._errors import ActaError, ApiError
-from .._logger import logger
-from .._options import NewItem
-from .._queue import Queue
-from .._remainder import suggest
-from .._request import PATIENCE
+from .._clients.queue import Queue
+from .._items.options import NewItem
+from .._model.errors import ActaError, ApiError
+from .._model.remainder import suggest
+from .._model.request import PATIENCE
+from .._runtime.logger import logger
 from .files import AddedFiles, Spool
 
 

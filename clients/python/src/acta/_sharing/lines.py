@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from .._errors import ApiError
+from .._model.errors import ApiError
 from .request import Caller, Send, SharedRequest
 
 # Far below the server's limits: more would gain little, and a refused request is repeated for each caller.

@@ -12,14 +12,14 @@ from concurrent.futures import Future, wait
 from contextlib import contextmanager
 from typing import Any
 
-from .._clock import monotonic
-from .._contact import expecting_answer
-from .._errors import ActaError, ApiError, Unavailable
-from .._job import Added, parse_added
-from .._json import encode
-from .._logger import logger
-from .._request import Request
-from .._tracing import Untraced, trace_headers
+from .._hooks.tracing import Untraced, trace_headers
+from .._model.errors import ActaError, ApiError, Unavailable
+from .._model.job import Added, parse_added
+from .._model.json import encode
+from .._model.request import Request
+from .._runtime.clock import monotonic
+from .._runtime.contact import expecting_answer
+from .._runtime.logger import logger
 
 # Makes an application's request, and returns the response's JSON.
 Send = Callable[[Request], Any]

@@ -10,7 +10,7 @@ from types import ModuleType
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from .._errors import ActaError
+from .._model.errors import ActaError
 
 # The lock may belong to the very thread that is waiting.
 _SQLITE_BUSY_SECONDS = 1

@@ -9,13 +9,13 @@ from contextvars import Context
 from datetime import datetime, timedelta
 from functools import partial
 
-from .._client import Client
-from .._clock import monotonic, new_event_loop
-from .._errors import ActaError, Suspend, ungroup
-from .._following import has_finished
-from .._job import Job
-from .._process import PerProcess
-from .._wire import FOREVER, Duration, job_path, parse_time, seconds, timestamp
+from .._clients.client import Client
+from .._model.errors import ActaError, Suspend, ungroup
+from .._model.job import Job
+from .._model.wire import FOREVER, Duration, job_path, parse_time, seconds, timestamp
+from .._producing.following import has_finished
+from .._runtime.clock import monotonic, new_event_loop
+from .._runtime.process import PerProcess
 from .._worker.batches.collector import Batches, prepare
 from .._worker.call import Call
 from .._worker.coroutines import Watcher

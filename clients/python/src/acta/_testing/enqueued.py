@@ -3,11 +3,11 @@
 from contextlib import suppress
 from typing import Any
 
-from .._client import Client
+from .._clients.client import Client
 from .._encryption.secrets import reveal
-from .._job import Job
-from .._json import UNENCODABLE, snapshot
-from .._request import Listing
+from .._model.job import Job
+from .._model.json import UNENCODABLE, snapshot
+from .._model.request import Listing
 from .ledger import TestLedger
 
 _MAX_LISTED = 50

@@ -8,8 +8,8 @@ from collections.abc import Awaitable
 from types import FrameType
 from typing import Any
 
-from .._clock import monotonic
-from .._errors import ActaError
+from .._model.errors import ActaError
+from .._runtime.clock import monotonic
 from .._worker.branches import AsyncCalls
 from .._worker.call import Call
 from .._worker.handler_task import HandlerTask, awaited_by

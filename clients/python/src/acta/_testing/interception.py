@@ -10,14 +10,14 @@ from weakref import WeakSet
 
 import httpx
 
-from .. import _http
-from .._connections import Connections
-from .._errors import ActaError
-from .._job import Staged
-from .._options import NewItem
-from .._producer import BaseQueue
+from .._items.options import NewItem
+from .._model.errors import ActaError
+from .._model.job import Staged
+from .._producing.producer import BaseQueue
 from .._transaction.connection import stage, stage_async
 from .._transaction.staging import Staging
+from .._transport import http as _http
+from .._transport.connections import Connections
 from .django_callbacks import send_due_tasks
 from .ledger import TestLedger, exclusive_ledger, inherit, ledger_at, running
 from .staging import TestStaging

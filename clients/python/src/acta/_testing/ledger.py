@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from .._endpoint import Endpoint
-from .._errors import ActaError, ApiError
-from .._http import Http
-from .._process import PerProcess
-from .._wire import queue_path
+from .._model.errors import ActaError, ApiError
+from .._model.wire import queue_path
+from .._runtime.process import PerProcess
+from .._transport.endpoint import Endpoint
+from .._transport.http import Http
 from .commits import Commits, remove_held_rows
 from .journal import Entry, Journal
 

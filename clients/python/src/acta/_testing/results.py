@@ -3,12 +3,12 @@
 import json
 from typing import Any, NamedTuple
 
-from .._errors import ApiError
-from .._following import has_finished
-from .._job import Job, Staged
-from .._json import encode
-from .._request import Listing
-from .._wire import queue_path
+from .._model.errors import ApiError
+from .._model.job import Job, Staged
+from .._model.json import encode
+from .._model.request import Listing
+from .._model.wire import queue_path
+from .._producing.following import has_finished
 from .journal import new_stand_in
 from .ledger import TestLedger
 

@@ -6,9 +6,9 @@ from datetime import datetime
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
-from .._errors import ActaError
-from .._job import Staged
-from .._json import encode
+from .._model.errors import ActaError
+from .._model.job import Staged
+from .._model.json import encode
 from .._transaction import outbox
 from .._transaction.staging import Dialect, Staging, Statement, Statements, as_in_sql
 from .application import ApplicationConnection

@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from typing import Any, cast
 
-from .._errors import make_queue_full
-from .._job import Staged
-from .._options import NewItem
+from .._items.options import NewItem
+from .._model.errors import make_queue_full
+from .._model.job import Staged
 from .staging import Dialect, Staging, Statement
 
 _DIALECTS: dict[str, Dialect] = {

@@ -3,9 +3,9 @@
 import re
 from typing import Any, NamedTuple
 
-from .._json import MAX_VALUE_BYTES, encode
-from .._options import check_options
-from .._wire import NAME_RULE, is_name
+from .._items.options import check_options
+from .._model.json import MAX_VALUE_BYTES, encode
+from .._model.wire import NAME_RULE, is_name
 
 USUAL_TABLE = "acta_outbox"
 

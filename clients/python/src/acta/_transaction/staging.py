@@ -7,13 +7,13 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Any, Literal, cast
 
-from .._errors import ActaError
-from .._job import Staged
-from .._json import encode
-from .._new_items import encode_items
-from .._options import NewItem
-from .._tracing import trace_headers
-from .._wire import timestamp
+from .._hooks.tracing import trace_headers
+from .._items.new_items import encode_items
+from .._items.options import NewItem
+from .._model.errors import ActaError
+from .._model.job import Staged
+from .._model.json import encode
+from .._model.wire import timestamp
 from .outbox import USUAL_TABLE, insert, to_rows
 
 Dialect = Literal["postgresql", "mysql", "sqlite"]

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Concatenate, NoReturn, ParamSpec, TypeVar, overload
 
 from .._attachments.attachment import Attachment, Content, FilePath, Writable
-from .._options import NewItem
-from .._producer import BaseQueue
-from .._wire import FOREVER, Duration
-from .._workflow import ChildCounts, JobResult, LinkStatus, Spawned
+from .._items.options import NewItem
+from .._model.wire import FOREVER, Duration
+from .._model.workflow import ChildCounts, JobResult, LinkStatus, Spawned
+from .._producing.producer import BaseQueue
 from .attempt import Attempt
 from .waits import family, spawning, steps, waits
 from .waits.due_waits import DueWaits

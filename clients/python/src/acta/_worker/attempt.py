@@ -14,9 +14,8 @@ from typing import Any, Protocol, TypeVar
 
 import httpx
 
-from .._clock import monotonic
-from .._contact import Contact
-from .._errors import (
+from .._hooks.middleware import Chain
+from .._model.errors import (
     ActaError,
     ApiError,
     AttemptTimedOut,
@@ -29,13 +28,14 @@ from .._errors import (
     UnsavableResult,
     ungroup,
 )
-from .._job import Job, parse_failure
-from .._json import UNENCODABLE
-from .._logger import logger
-from .._middleware import Chain
-from .._process import Owner
-from .._request import Operation
-from .._wire import FOREVER, job_path, parse_time
+from .._model.job import Job, parse_failure
+from .._model.json import UNENCODABLE
+from .._model.request import Operation
+from .._model.wire import FOREVER, job_path, parse_time
+from .._runtime.clock import monotonic
+from .._runtime.contact import Contact
+from .._runtime.logger import logger
+from .._runtime.process import Owner
 from .branches import AsyncCalls
 from .failure_log import FailureLog
 from .outcome import (

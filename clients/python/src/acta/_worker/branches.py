@@ -8,7 +8,7 @@ from concurrent.futures import Future
 from contextvars import ContextVar
 from typing import Any, TypeVar
 
-from .._errors import ActaError, UnsavableResult
+from .._model.errors import ActaError, UnsavableResult
 from .handler_task import HandlerTask
 
 T = TypeVar("T")

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
-from .._errors import ActaError, AttemptTimedOut, Cancelled, Suspend, ungroup
-from .._job import Job
-from .._logger import logger
+from .._model.errors import ActaError, AttemptTimedOut, Cancelled, Suspend, ungroup
+from .._model.job import Job
+from .._runtime.logger import logger
 from .attempt import Attempt
 from .item import Item
 from .outcome import RELEASE, TIMED_OUT, Outcome, from_exception, give_back, is_outage

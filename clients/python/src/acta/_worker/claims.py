@@ -10,8 +10,8 @@ from typing import TypeVar
 
 import httpx
 
-from .._clock import monotonic
-from .._errors import Unavailable
+from .._model.errors import Unavailable
+from .._runtime.clock import monotonic
 from .verdict import Explain
 
 T = TypeVar("T")

@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable
 from contextvars import Context
 from queue import SimpleQueue
 
-from .._clock import monotonic
-from .._errors import ActaError, AttemptTimedOut, LoopEnded
-from .._loops import Run, loops
+from .._model.errors import ActaError, AttemptTimedOut, LoopEnded
+from .._runtime.clock import monotonic
+from .._runtime.loops import Run, loops
 from .attempt import Attempt
 from .branches import cancel_steps
 from .call import Call

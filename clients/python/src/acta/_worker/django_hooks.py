@@ -6,7 +6,7 @@ import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 
-from .._process import Owner
+from .._runtime.process import Owner
 
 
 def is_in_use() -> bool:

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable
 from functools import partial
 
-from .._logger import logger
+from .._runtime.logger import logger
 
 _LOG_TIME = 0.1
 

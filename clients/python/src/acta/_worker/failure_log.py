@@ -3,8 +3,8 @@
 from contextvars import Context
 from typing import Any
 
-from .._errors import AttemptTimedOut, BusinessException
-from .._logger import logger
+from .._model.errors import AttemptTimedOut, BusinessException
+from .._runtime.logger import logger
 from .outcome import Outcome
 
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from contextvars import ContextVar
 from typing import Any, Protocol
 
-from .._errors import Suspend, ungroup
+from .._model.errors import Suspend, ungroup
 
 # The tasks that a handler starts inherit it.
 _run: ContextVar[object] = ContextVar("acta.run")

@@ -7,11 +7,11 @@ from collections.abc import Awaitable, Callable
 from contextvars import copy_context
 from typing import Any
 
-from .. import _tracing
-from .._around import Around, Hook, name_of
-from .._errors import ungroup
-from .._middleware import Chain
-from .._wire import NAME_RULE, is_name
+from .._hooks import tracing
+from .._hooks.around import Around, Hook, name_of
+from .._hooks.middleware import Chain
+from .._model.errors import ungroup
+from .._model.wire import NAME_RULE, is_name
 from .attempt import Attempt
 from .call import Call, Registration
 from .django_hooks import own_orm_thread, renew_connections
@@ -124,9 +124,9 @@ class Handlers:
         call.begin()
         if call.handler.size:
             call.output = [None] * len(call.attempts)  # What the hooks get after a wait.
-            return Around([*outer, _tracing.handle_batch, *self.middleware.handle_batch], call, list(call.items))
+            return Around([*outer, tracing.handle_batch, *self.middleware.handle_batch], call, list(call.items))
         (item,) = call.items
-        return Around([*outer, make_current, _tracing.handle, *self.middleware.handle], item, item)
+        return Around([*outer, make_current, tracing.handle, *self.middleware.handle], item, item)
 
 
 def _invoke(call: Call) -> Any:

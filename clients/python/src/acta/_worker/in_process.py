@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from itertools import count
 from queue import SimpleQueue
 
-from .._clock import monotonic
-from .._errors import ActaError, AttemptTimedOut
-from .._logger import logger
-from .._loops import loops
-from .._process import exit_child
+from .._model.errors import ActaError, AttemptTimedOut
+from .._runtime.clock import monotonic
+from .._runtime.logger import logger
+from .._runtime.loops import loops
+from .._runtime.process import exit_child
 from .call import Call
 from .coroutines import Coroutines, place_of
 from .handlers import Handlers

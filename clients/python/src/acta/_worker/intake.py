@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 
-from .._logger import logger
-from .._producer import BaseQueue
+from .._producing.producer import BaseQueue
+from .._runtime.logger import logger
 from .attempt import Attempt
 from .claims import LONG_POLL
 from .queue_worker import QueueWorker

@@ -12,19 +12,20 @@ from typing import Any, NoReturn, TypeVar, cast
 
 from typing_extensions import Self
 
-from .. import _tracing, _wire
-from .._around import Around
 from .._attachments import upload
 from .._attachments.attachment import Attachment, Content, FilePath, Writable
 from .._attachments.download import Downloads
-from .._contact import current_contact
-from .._errors import ActaError, LeaseLost, Suspend
-from .._job import Job
-from .._middleware import inherited_metadata
-from .._options import NewItem
-from .._producer import BaseQueue
-from .._wire import Duration
-from .._workflow import JobResult, LinkStatus, Spawned
+from .._hooks import tracing
+from .._hooks.around import Around
+from .._hooks.middleware import inherited_metadata
+from .._items.options import NewItem
+from .._model import wire
+from .._model.errors import ActaError, LeaseLost, Suspend
+from .._model.job import Job
+from .._model.wire import Duration
+from .._model.workflow import JobResult, LinkStatus, Spawned
+from .._producing.producer import BaseQueue
+from .._runtime.contact import current_contact
 from .async_item import AsyncItem
 from .attempt import Attempt
 from .outcome import RELEASE, failure, success
@@ -117,7 +118,7 @@ class Item(Job):
             raise ActaError(f"{self.id} is already settled or released; process it inside the loop that claimed it")
         # In a handler, the middleware is running already.
         hooks = self._attempt.holder.middleware.handle if self._attempt.holder.is_loop and not self._blocks else []
-        block = Around([make_current, _tracing.handle, *hooks], self, self)
+        block = Around([make_current, tracing.handle, *hooks], self, self)
         if not block.enter() and (refusal := block.leave(None)) is not None:
             self.__exit__(None, refusal, None)
             raise refusal  # Nothing else can skip the block.
@@ -160,11 +161,11 @@ class Item(Job):
     def progress(self, text: str) -> None:
         """Call `check`, then set the progress text, cut to 4 KiB."""
         self.check()
-        self._attempt.report("progress", text=_wire.text(text).encode()[:_MAX_PROGRESS_BYTES].decode(errors="ignore"))
+        self._attempt.report("progress", text=wire.text(text).encode()[:_MAX_PROGRESS_BYTES].decode(errors="ignore"))
 
     def log(self, text: str) -> None:
         """Append a line to the job's log."""
-        self._attempt.report("logs", text=_wire.text(text).removesuffix("\n") + "\n")
+        self._attempt.report("logs", text=wire.text(text).removesuffix("\n") + "\n")
 
     def step(self, name: str, work: Callable[[], T]) -> T:
         """Call `work` and save its result, or return the result that was saved under `name` before.
@@ -208,7 +209,7 @@ class Item(Job):
         """
         waits.Sleep(self._attempt, duration, step).run()
 
-    def wait_signal(self, name: str, timeout: Duration = _wire.FOREVER, *, step: str | None = None) -> Any:
+    def wait_signal(self, name: str, timeout: Duration = wire.FOREVER, *, step: str | None = None) -> Any:
         """Like `sleep`, until the signal `name` arrives. Returns its payload or raises TimeoutError."""
         return waits.SignalWait(self._attempt, name, timeout, step).run()
 

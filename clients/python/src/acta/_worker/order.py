@@ -4,7 +4,7 @@ import threading
 from collections.abc import Mapping, Sequence
 from typing import Generic, TypeVar
 
-from .._clock import monotonic
+from .._runtime.clock import monotonic
 
 Q = TypeVar("Q")
 

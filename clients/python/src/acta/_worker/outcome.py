@@ -5,7 +5,7 @@ from datetime import datetime
 from typing import Any, Literal
 
 from .._encryption.cipher import Cipher
-from .._errors import (
+from .._model.errors import (
     EXCEPTION_GROUP,
     BusinessException,
     ProcessDied,
@@ -15,8 +15,8 @@ from .._errors import (
     UnsavableResult,
     WaitChanged,
 )
-from .._json import UNENCODABLE, snapshot
-from .._wire import Duration, fields, format_ms, text, to_ms
+from .._model.json import UNENCODABLE, snapshot
+from .._model.wire import Duration, fields, format_ms, text, to_ms
 
 Outcome = dict[str, Any]
 # Why a worker gives a job back. The ledger counts each, and fails a job that has had too many of the first four.

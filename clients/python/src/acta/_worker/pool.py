@@ -14,8 +14,8 @@ from functools import partial
 from queue import Empty, SimpleQueue
 from typing import Protocol
 
-from .._clock import monotonic
-from .._wire import FOREVER
+from .._model.wire import FOREVER
+from .._runtime.clock import monotonic
 from .attempt import Attempt
 from .batches.collector import Batches, is_overdue, prepare
 from .call import Call

@@ -12,18 +12,18 @@ from typing import Any, TypeVar, cast
 
 import httpx
 
-from .._attempts import REFUSED_BODY
-from .._clock import monotonic
-from .._errors import ActaError, ApiError, AttemptTimedOut, explain_missing_route
-from .._http import Http
-from .._logger import logger
-from .._middleware import Chain
-from .._process import Owner
-from .._remainder import suggest
-from .._request import Operation
-from .._tracing import Untraced
+from .._hooks.middleware import Chain
+from .._hooks.tracing import Untraced
+from .._model.errors import ActaError, ApiError, AttemptTimedOut, explain_missing_route
+from .._model.remainder import suggest
+from .._model.request import Operation
+from .._model.wire import FOREVER, Duration, fields, format_ms, parse_time, to_ms
+from .._runtime.clock import monotonic
+from .._runtime.logger import logger
+from .._runtime.process import Owner
+from .._transport.attempts import REFUSED_BODY
+from .._transport.http import Http
 from .._version import __version__
-from .._wire import FOREVER, Duration, fields, format_ms, parse_time, to_ms
 from .attempt import Attempt
 from .claims import Claim, poll
 from .outcome import REFUSED_CODE, RELEASE, STOPPED, Outcome, failure, for_older_server, give_back

@@ -6,11 +6,11 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from .._clock import monotonic
-from .._errors import ActaError, ApiError, Unavailable, explain_missing_route
-from .._logger import logger
-from .._producer import BaseQueue
-from .._wire import FOREVER, fields
+from .._model.errors import ActaError, ApiError, Unavailable, explain_missing_route
+from .._model.wire import FOREVER, fields
+from .._producing.producer import BaseQueue
+from .._runtime.clock import monotonic
+from .._runtime.logger import logger
 from .attempt import Attempt
 from .claims import Claim, poll
 from .handlers import Handlers

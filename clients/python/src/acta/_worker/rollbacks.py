@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import ExitStack, closing
 from typing import Any, TypeVar
 
-from .._errors import UnsavableResult
+from .._model.errors import UnsavableResult
 from .django_hooks import is_in_use
 from .write_marks import Writes
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from .._producer import BaseQueue
+from .._producing.producer import BaseQueue
 
 FAILURE_SUFFIX = ".on-failure"
 

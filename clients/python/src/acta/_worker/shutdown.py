@@ -8,9 +8,9 @@ from typing import Any
 
 from typing_extensions import Self
 
-from .._clock import monotonic
-from .._process import at_fork
-from .._wire import FOREVER
+from .._model.wire import FOREVER
+from .._runtime.clock import monotonic
+from .._runtime.process import at_fork
 
 _SIGNALS = [getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGBREAK") if hasattr(signal, name)]
 # How much later than its child this process may get a signal that was sent to both.

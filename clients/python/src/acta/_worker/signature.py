@@ -6,12 +6,12 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any, get_type_hints
 
-from .._codec import Codec, describe, describe_encrypted
 from .._encryption.cipher import Cipher
 from .._encryption.secrets import holds_secret
-from .._errors import BusinessException
-from .._json import snapshot
-from .._logger import logger
+from .._model.codec import Codec, describe, describe_encrypted
+from .._model.errors import BusinessException
+from .._model.json import snapshot
+from .._runtime.logger import logger
 
 _RETURN = "return"
 

@@ -14,13 +14,13 @@ from typing_extensions import Self, Unpack
 
 from .._attachments.source import list_files
 from .._encryption.cipher import Cipher
-from .._following import Follower
-from .._job import Added, Staged
-from .._new_items import TASK_QUEUE, encode_items
-from .._options import ItemOptions, NewItem
-from .._producer import BaseQueue
-from .._request import Operation
-from .._wire import FOREVER, NAME_RULE, Duration, is_name
+from .._items.new_items import TASK_QUEUE, encode_items
+from .._items.options import ItemOptions, NewItem
+from .._model.job import Added, Staged
+from .._model.request import Operation
+from .._model.wire import FOREVER, NAME_RULE, Duration, is_name
+from .._producing.following import Follower
+from .._producing.producer import BaseQueue
 from .handlers import Handler
 from .item import Item
 from .signature import Signature

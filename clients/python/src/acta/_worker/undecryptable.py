@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from .._clock import monotonic
-from .._errors import BusinessException, MissingKey, Suspend, Undecryptable
-from .._logger import logger
+from .._model.errors import BusinessException, MissingKey, Suspend, Undecryptable
+from .._runtime.clock import monotonic
+from .._runtime.logger import logger
 from .attempt import Attempt
 from .outcome import failure, give_back
 

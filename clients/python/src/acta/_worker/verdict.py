@@ -4,8 +4,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Literal
 
-from .._remainder import Remainder
-from .._wire import parse_time
+from .._model.remainder import Remainder
+from .._model.wire import parse_time
 
 # What a claim can ask to have explained. Each costs round trips to the database. "remainder" adds `next` and `states`
 # to the reasons.

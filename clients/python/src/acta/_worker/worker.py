@@ -11,14 +11,14 @@ from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from typing_extensions import Self, Unpack
 
-from .._http import Http
-from .._logger import logger
-from .._loops import loops
-from .._middleware import Middleware
-from .._options import ItemOptions
-from .._process import PerProcess
-from .._producer import BaseQueue
-from .._wire import FOREVER, NAME_RULE, Duration, is_name, seconds
+from .._hooks.middleware import Middleware
+from .._items.options import ItemOptions
+from .._model.wire import FOREVER, NAME_RULE, Duration, is_name, seconds
+from .._producing.producer import BaseQueue
+from .._runtime.logger import logger
+from .._runtime.loops import loops
+from .._runtime.process import PerProcess
+from .._transport.http import Http
 from . import django_hooks
 from .batches.collector import Batches
 from .call import Registration

@@ -7,7 +7,7 @@ from typing import Any
 
 from django.apps import apps
 
-from .._producer import BaseQueue
+from .._producing.producer import BaseQueue
 from .._worker.served import Served
 from ._framework import base
 

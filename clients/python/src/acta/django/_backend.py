@@ -11,15 +11,15 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 from django.utils import timezone
 
-from .. import _operations
-from .._errors import ApiError, BusinessException
-from .._job import Job, Staged
-from .._json import snapshot
-from .._new_items import encode_items
-from .._options import NewItem
-from .._queue import Queue
+from .._clients.queue import Queue
+from .._items.new_items import encode_items
+from .._items.options import NewItem
+from .._model.errors import ApiError, BusinessException
+from .._model.job import Job, Staged
+from .._model.json import snapshot
+from .._model.wire import is_name
+from .._producing import operations
 from .._transaction import outbox
-from .._wire import is_name
 from .._worker.worker import Worker
 from . import _jobs, _results
 from ._framework import BaseTaskBackend, InvalidTask, TaskResultDoesNotExist, signals, task_backends
@@ -81,7 +81,7 @@ class Backend(BaseTaskBackend):
 
     def _send_after_commit(self, target: Queue, result: Result, items: list[NewItem]) -> list[Staged]:
         def send() -> None:
-            context.run(target._http.run, _operations.enqueue_many(target._path, items, None))
+            context.run(target._http.run, operations.enqueue_many(target._path, items, None))
             self._announce(result)
 
         in_use, context = connections.all(initialized_only=True), copy_context()

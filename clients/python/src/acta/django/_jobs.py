@@ -9,9 +9,9 @@ from django.utils import timezone
 from django.utils.module_loading import import_string
 from typing_extensions import Unpack
 
-from .._errors import BusinessException
-from .._new_items import encode_items
-from .._options import ItemOptions, NewItem, check_options
+from .._items.new_items import encode_items
+from .._items.options import ItemOptions, NewItem, check_options
+from .._model.errors import BusinessException
 from ._framework import base
 
 T = TypeVar("T")

@@ -12,9 +12,9 @@ from django.apps import apps
 from django.template.autoreload import get_template_directories
 from django.utils.autoreload import iter_all_python_module_files
 
-from .._clock import monotonic
-from .._logger import logger
-from .._supervisor import Work, supervise
+from .._command.supervisor import Work, supervise
+from .._runtime.clock import monotonic
+from .._runtime.logger import logger
 from .._worker.shutdown import Shutdown
 
 _SCAN_INTERVAL = 1.0

@@ -9,8 +9,8 @@ from typing import Any
 from django.conf import settings
 from django.utils import timezone
 
-from .._job import Failure, Job
-from .._wire import parse_time
+from .._model.job import Failure, Job
+from .._model.wire import parse_time
 from ._framework import TaskResult, TaskResultDoesNotExist, base
 from ._jobs import import_task, read_payload
 

@@ -8,9 +8,9 @@ from typing import Any
 from asgiref.sync import sync_to_async
 from django.utils import timezone
 
-from .._codec import describe_encrypted
-from .._errors import AttemptTimedOut, Cancelled, LeaseLost, UnsavableResult
-from .._job import Job
+from .._model.codec import describe_encrypted
+from .._model.errors import AttemptTimedOut, Cancelled, LeaseLost, UnsavableResult
+from .._model.job import Job
 from .._worker.call import Registration
 from .._worker.item import Item, attempt_of
 from . import _results

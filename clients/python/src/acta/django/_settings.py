@@ -9,12 +9,12 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 from django.utils.module_loading import import_string
 
-from .._client import Client
-from .._logger import logger
-from .._options import ItemOptions
-from .._producer import BaseQueue
-from .._queue import Queue
-from .._wire import NAME_RULE, is_name
+from .._clients.client import Client
+from .._clients.queue import Queue
+from .._items.options import ItemOptions
+from .._model.wire import NAME_RULE, is_name
+from .._producing.producer import BaseQueue
+from .._runtime.logger import logger
 from .._worker.worker import Worker
 from ._any_queue import DeclaredQueues, queues_known_to_every_worker, queues_of_imported_tasks
 from ._jobs import check_task_options

@@ -5,9 +5,9 @@ import time
 from collections.abc import Callable
 from datetime import timedelta
 
-from ..._clock import monotonic
-from ..._errors import BusinessException, Cancelled, LeaseLost
-from ..._wire import FOREVER
+from ..._model.errors import BusinessException, Cancelled, LeaseLost
+from ..._model.wire import FOREVER
+from ..._runtime.clock import monotonic
 from ..attempt import Attempt
 from ..call import Call
 from ..handlers import Handlers

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 
-from ..._clock import monotonic
+from ..._runtime.clock import monotonic
 
 # How long a loop may make no progress.
 _STALL = 30.0

@@ -12,8 +12,8 @@ from weakref import WeakSet
 
 from typing_extensions import Self
 
-from ..._errors import ActaError
-from ..._process import Owner, at_fork
+from ..._model.errors import ActaError
+from ..._runtime.process import Owner, at_fork
 
 Address = tuple[str, int]
 Check = Callable[[], str | None]

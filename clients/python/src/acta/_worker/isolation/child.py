@@ -15,13 +15,13 @@ from queue import SimpleQueue
 from subprocess import CalledProcessError
 from typing import Any, NamedTuple
 
-from ..._endpoint import Endpoint
-from ..._errors import ActaError
-from ..._http import Http
-from ..._logging import configure_logging
-from ..._process import exit_child
-from ..._trust import Verify
-from ..._wire import Duration
+from ..._model.errors import ActaError
+from ..._model.wire import Duration
+from ..._runtime.logging import configure_logging
+from ..._runtime.process import exit_child
+from ..._transport.endpoint import Endpoint
+from ..._transport.http import Http
+from ..._transport.trust import Verify
 from ..attempt import Attempt
 from ..call import Call
 from ..coroutines import Coroutines

@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from datetime import timedelta
 from queue import SimpleQueue
 
-from ..._clock import monotonic
-from ..._errors import ActaError, AttemptTimedOut, ProcessDied
-from ..._logger import logger
-from ..._trust import Verify
-from ..._wire import FOREVER, parse_time
+from ..._model.errors import ActaError, AttemptTimedOut, ProcessDied
+from ..._model.wire import FOREVER, parse_time
+from ..._runtime.clock import monotonic
+from ..._runtime.logger import logger
+from ..._transport.trust import Verify
 from ..attempt import Attempt
 from ..call import Call
 from ..outcome import TIMED_OUT, from_exception

@@ -6,10 +6,10 @@ import asyncio
 from contextvars import Context
 from typing import Any
 
-from ..._clock import monotonic
-from ..._errors import ActaError, Suspend, unknown_part
-from ..._logger import logger
-from ..._tracing import Untraced
+from ..._hooks.tracing import Untraced
+from ..._model.errors import ActaError, Suspend, unknown_part
+from ..._runtime.clock import monotonic
+from ..._runtime.logger import logger
 from ..attempt import Attempt
 from .waits import SignalWait, Sleep, Wait
 

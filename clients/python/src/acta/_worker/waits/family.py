@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import Any
 
-from ..._request import Listing
-from ..._wire import job_path
-from ..._workflow import ChildCounts, JobResult, LinkStatus
+from ..._model.request import Listing
+from ..._model.wire import job_path
+from ..._model.workflow import ChildCounts, JobResult, LinkStatus
 from ..attempt import Attempt
 from ..undecryptable import decrypt
 from . import steps

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from ..._errors import ApiError, LeaseLost, Suspend
-from ..._logger import logger
-from ..._wire import Duration, fields, format_ms, parse_time, seconds, timestamp, to_ms
+from ..._model.errors import ApiError, LeaseLost, Suspend
+from ..._model.wire import Duration, fields, format_ms, parse_time, seconds, timestamp, to_ms
+from ..._runtime.logger import logger
 from ..attempt import Attempt
 
 

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from ..._json import encode
-from ..._workflow import JobResult, Spawned
+from ..._model.json import encode
+from ..._model.workflow import JobResult, Spawned
 from .history import SPAWN_PREFIX, short
 
 _PART_PREFIX = "acta.part:"

@@ -8,14 +8,14 @@ from itertools import islice
 from typing import Any
 
 from ..._attachments.upload import upload_inputs
-from ..._errors import ActaError, ApiError, LeaseLost
-from ..._new_items import TASK_QUEUE, copy_items, encode_items
-from ..._options import NewItem
-from ..._producer import BaseQueue
-from ..._request import LONG_PATIENCE
-from ..._tracing import trace_headers
-from ..._wire import job_path, queue_path, split_queue
-from ..._workflow import Spawned
+from ..._hooks.tracing import trace_headers
+from ..._items.new_items import TASK_QUEUE, copy_items, encode_items
+from ..._items.options import NewItem
+from ..._model.errors import ActaError, ApiError, LeaseLost
+from ..._model.request import LONG_PATIENCE
+from ..._model.wire import job_path, queue_path, split_queue
+from ..._model.workflow import Spawned
+from ..._producing.producer import BaseQueue
 from ..attempt import Attempt
 from ..served import FAILURE_SUFFIX
 from . import spawn_parts, steps

@@ -15,10 +15,11 @@ from pathlib import Path
 from typing import Any
 from uuid import UUID
 
-from ..._codec import Codec, require_same
 from ..._encryption.secrets import reveal
-from ..._errors import ActaError
-from ..._json import encode, is_model, is_plain, is_secret, model_fields, snapshot
+from ..._model.codec import Codec, require_same
+from ..._model.errors import ActaError
+from ..._model.json import encode, is_model, is_plain, is_secret, model_fields, snapshot
+from ..._moved import FORMER_NAMES
 
 _TAG = "acta.type"
 _MICROSECOND = timedelta(microseconds=1)
@@ -46,9 +47,9 @@ _KINDS: dict[str, tuple[type, Callable[[Any], Any], Callable[[Any], Any]]] = {
     ),
 }
 
-# The module names to save. A spawned process imports the main module under another name, and the attachments in the
-# steps of unfinished jobs have their module's earlier name.
-_SAVED_MODULES = {"__mp_main__": "__main__", "acta._attachments.attachment": "acta._attachment"}
+# The module names to save. A spawned process imports the main module under another name, and this package's values
+# in the steps of unfinished jobs have their modules' earlier names.
+_SAVED_MODULES = {"__mp_main__": "__main__", "acta._attachments.attachment": "acta._attachment", **FORMER_NAMES}
 
 # The class that was saved last under each name. A reloaded module or a function can define several with one name.
 _classes: dict[str, type] = {}

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from ..._codec import describe_encrypted
-from ..._errors import ApiError, TooLarge, Undecryptable, UnsavableResult, is_from_older_server
-from ..._logger import logger
-from ..._wire import job_path
+from ..._model.codec import describe_encrypted
+from ..._model.errors import ApiError, TooLarge, Undecryptable, UnsavableResult, is_from_older_server
+from ..._model.wire import job_path
+from ..._runtime.logger import logger
 from ..attempt import Attempt
 from ..outcome import REFUSED_CODE, postponed
 from ..undecryptable import decrypt

@@ -12,9 +12,8 @@ from contextlib import contextmanager, suppress
 from datetime import datetime
 from typing import Any, Generic, TypeVar
 
-from ..._clock import monotonic
-from ..._errors import ApiError, Suspend, WaitChanged
-from ..._wire import (
+from ..._model.errors import ApiError, Suspend, WaitChanged
+from ..._model.wire import (
     DURATION_RULE,
     FOREVER,
     NAME_RULE,
@@ -26,7 +25,8 @@ from ..._wire import (
     timestamp,
     to_seconds,
 )
-from ..._workflow import ChildCounts
+from ..._model.workflow import ChildCounts
+from ..._runtime.clock import monotonic
 from ..attempt import Attempt
 from . import steps
 from .history import LOST_PREFIX, SLEEP_PREFIX, short

@@ -12,10 +12,10 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import BaseCommand, CommandError
 from django.utils.module_loading import autodiscover_modules
 
-from .... import _command
-from ...._logger import logger
-from ...._logging import configure_logging
-from ...._supervisor import MISCONFIGURED
+from ...._command import command
+from ...._command.supervisor import MISCONFIGURED
+from ...._runtime.logger import logger
+from ...._runtime.logging import configure_logging
 from ...._worker.served import Served
 from ...._worker.worker import Worker
 from ..._backend import Backend, queue, worker
@@ -39,7 +39,7 @@ class Command(BaseCommand):
             action=argparse.BooleanOptionalAction,
             help="restart when the code changes; by default, with DEBUG and without --until-idle",
         )
-        _command.add_options(parser)
+        command.add_options(parser)
 
     def handle(self, *, queues: list[str], backend: str, reload: bool | None, **options: Any) -> None:
         # The arguments are pickled for other processes, so drop the streams that `call_command` may pass.
@@ -53,19 +53,19 @@ class Command(BaseCommand):
             raise CommandError(error, returncode=MISCONFIGURED) from error
         if reload is None:
             reload = settings.DEBUG and not arguments.until_idle and "DJANGO_SETTINGS_MODULE" in os.environ
-        run = _run_with_reloads if reload else _command.run_workers
+        run = _run_with_reloads if reload else command.run_workers
         if status := run(partial(_load, backend, queues), arguments):
             sys.exit(status)
 
 
-def _run_with_reloads(load: _command.Load, arguments: argparse.Namespace) -> int:
+def _run_with_reloads(load: command.Load, arguments: argparse.Namespace) -> int:
     with suppress(Exception):  # This only finds the modules to watch. The worker reports their errors.
         load()
     configure_logging(arguments.log_level)
     try:
-        return supervise_with_reloads(partial(_command.work, load, arguments), arguments.processes)
+        return supervise_with_reloads(partial(command.work, load, arguments), arguments.processes)
     except KeyboardInterrupt:
-        return _command.interrupted()
+        return command.interrupted()
 
 
 def _load(alias: str, queues: list[str]) -> list[Worker]:

@@ -1,0 +1,1 @@
+"""The client and queue objects that applications create."""

@@ -1,0 +1,162 @@
+"""The client for asyncio programs."""
+
+from collections.abc import AsyncIterator, Iterable
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+from typing_extensions import Self, Unpack
+
+from .._attachments.attachment import Attachment, FilePath, Writable
+from .._attachments.download import Downloads
+from .._items.options import ItemOptions, NewItem
+from .._model.job import Added, Job, Staged
+from .._model.wire import FOREVER, Duration
+from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
+from .._producing import operations
+from .._producing import schedule as _schedule
+from .._producing.following import Follower
+from .._producing.producer import BaseQueue
+from .._producing.schedule import Schedule, ScheduleOptions
+from .client import BaseClient
+
+
+class AsyncQueue(BaseQueue):
+    """`Queue` with coroutines, from `AsyncClient.queue`. A `Worker` processes its items."""
+
+    async def enqueue(self, payload: Any = None, **options: Unpack[ItemOptions]) -> Added:
+        """Add one item."""
+        return (await self.enqueue_many([{"payload": payload, **options}]))[0]
+
+    async def enqueue_many(self, items: Iterable[NewItem], *, idempotency_key: str | None = None) -> list[Added]:
+        """Add all items or none. Pass an `idempotency_key` to make repeating the whole call safe too."""
+        return await self._add_async(items, idempotency_key)
+
+    async def enqueue_in(self, connection: Any, payload: Any = None, **options: Unpack[ItemOptions]) -> Staged:
+        """Add one item in the transaction of an async connection or session: psycopg, asyncpg or SQLAlchemy."""
+        return (await self.enqueue_many_in(connection, [{"payload": payload, **options}]))[0]
+
+    async def enqueue_many_in(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
+        """Add several items in that transaction, with one statement."""
+        return await self._stage_async(connection, items)
+
+    def find(
+        self,
+        *,
+        status: str | None = None,
+        key: str | None = None,
+        lane: str | None = None,
+        name: str | None = None,
+        since: datetime | Duration | None = None,
+        until: datetime | Duration | None = None,
+    ) -> AsyncIterator[Job]:
+        """List matching jobs, newest first, without claiming them. Durations count back from now."""
+        return self._http.iterate_async(
+            operations.find(
+                self._cipher, self._path, status=status, key=key, lane=lane, name=name, since=since, until=until
+            )
+        )
+
+    async def schedule(
+        self, name: str, expression: str, item: NewItem | None = None, **options: Unpack[ScheduleOptions]
+    ) -> Schedule:
+        """Have the server enqueue `item` on a timetable, until `unschedule`. The job is named `name` by default."""
+        return await self._http.run_async(_schedule.store(self._cipher, self._path, name, expression, item, options))
+
+    async def unschedule(self, name: str) -> None:
+        """Remove that schedule, if it exists."""
+        await self._http.run_async(_schedule.remove(self._path, name))
+
+
+class AsyncClient(BaseClient):
+    """`Client` with coroutines. It may be created before an event loop runs, and be used from several.
+
+    It takes the arguments of `Client`. Close it with `aclose`, or use it in `async with`.
+    """
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    async def aclose(self) -> None:
+        """Close the running loop's connections. Another call opens new ones."""
+        await self._http.connections.close_async()
+
+    def queue(self, name: str) -> AsyncQueue:
+        """Refer to `jobs/NAME`, `transactions/NAME` or `plain/NAME`. A bare name is a transaction queue."""
+        return AsyncQueue(self._http, name, self._staging, self._middleware)
+
+    async def job(self, job_id: str) -> Job:
+        """Read a job."""
+        return await self._http.run_async(operations.job(self._cipher, job_id))
+
+    async def result(self, job_id: str, timeout: Duration = FOREVER) -> Any:
+        """Wait for a job and return its output. Raises JobFailed, or TimeoutError even if the server is silent."""
+        return await self._http.run_async(Follower(self._cipher, job_id, timeout, self._http.timeout).result())
+
+    async def follow(self, job_id: str, timeout: Duration = FOREVER) -> AsyncIterator[Job]:
+        """Yield a job now and whenever its state, attempts or progress change, until it has finished in any way."""
+        follower = Follower(self._cipher, job_id, timeout, self._http.timeout)
+        while not follower.has_ended:
+            yield await self._http.run_async(follower.next_change())
+
+    async def logs(self, job_id: str) -> str:
+        """Read a job's whole log."""
+        return await self._http.run_async(operations.logs(job_id))
+
+    async def attachments(self, job_id: str) -> list[Attachment]:
+        """List a job's files: its inputs, then the results of each attempt."""
+        return await self._http.run_async(Downloads(job_id).list_all())
+
+    async def download(self, job_id: str, folder: FilePath, *files: str | Attachment) -> list[Path]:
+        """Save these files in `folder`, or else the newest of each name. Returns their paths."""
+        return await self._http.run_async(Downloads(job_id).save(folder, files))
+
+    async def download_to(self, job_id: str, file: str | Attachment, stream: Writable) -> None:
+        """Write a file to a binary stream. After an error, discard what was written to the stream."""
+        await self._http.run_async(Downloads(job_id).write(file, stream))
+
+    async def read_attachment(self, job_id: str, file: str | Attachment) -> bytes:
+        """Read a whole file into memory. A name stands for the newest file that has it."""
+        return await self._http.run_async(Downloads(job_id).read(file))
+
+    async def cancel(self, job_id: str, *, force: bool = False, reason: str | None = None) -> None:
+        """Cancel a job. A running one is asked to stop, or with `force` is taken from its robot."""
+        await self._http.run_async(operations.cancel(job_id, force, reason))
+
+    async def restart(self, job_id: str, *, keep_steps: bool = False, reason: str | None = None) -> None:
+        """Run a failed or cancelled job again. With `keep_steps`, it resumes at the step that failed."""
+        await self._http.run_async(operations.restart(job_id, keep_steps, reason))
+
+    async def signal(self, job_id: str, name: str, payload: Any = None, *, idempotency_key: str | None = None) -> None:
+        """Send a signal for `Item.wait_signal`. A job gets at most one signal for each `idempotency_key`.
+
+        The request is retried only if it has such a key.
+        """
+        await self._http.run_async(operations.signal(self._cipher, job_id, name, payload, idempotency_key))
+
+    def children(self, job_id: str, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
+        """List the children that a job awaits, in the order in which it spawned them."""
+        return self._http.iterate_async(operations.related(self._cipher, job_id, "children", status))
+
+    async def child_counts(self, job_id: str) -> ChildCounts:
+        """Count those children by status."""
+        return await self._http.run_async(operations.child_counts(job_id))
+
+    def dependencies(self, job_id: str, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
+        """List the jobs that a job runs after, in the order of its `after`."""
+        return self._http.iterate_async(operations.related(self._cipher, job_id, "dependencies", status))
+
+    async def graph(self, job_id: str) -> Graph:
+        """Read the workflow around a job."""
+        return await self._http.run_async(operations.graph(job_id))
+
+    async def retry(self, job_id: str, *, reason: str | None = None) -> Retried:
+        """Restart the failed jobs of a job's workflow, and those that they cancelled. They keep their steps."""
+        return await self._http.run_async(operations.retry(job_id, reason))
+
+    async def schedules(self) -> list[Schedule]:
+        """List the schedules of the queues that the token may read."""
+        return await self._http.run_async(_schedule.read_all())

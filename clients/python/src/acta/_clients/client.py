@@ -1,0 +1,194 @@
+"""The connection to a server, and operations on single jobs."""
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from typing_extensions import Self
+
+from .._attachments.attachment import Attachment, FilePath, Writable
+from .._attachments.download import Downloads
+from .._encryption.cipher import PlainTextWarning
+from .._hooks.middleware import Chain, Middleware
+from .._model.job import Job
+from .._model.wire import FOREVER, Duration, seconds
+from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
+from .._producing import operations
+from .._producing import schedule as _schedule
+from .._producing.following import Follower
+from .._producing.schedule import Schedule
+from .._transaction.staging import Staging
+from .._transport.endpoint import Endpoint
+from .._transport.http import Http
+from .._transport.trust import Verify
+from .queue import Queue
+
+
+class BaseClient:
+    def __init__(
+        self,
+        url: str | None = None,
+        token: str | None = None,
+        *,
+        retry_for: Duration = 60,
+        timeout: Duration | None = None,
+        verify: Verify = True,
+        outbox: str | None = None,
+        wake: bool = False,
+        middleware: Sequence[Middleware] | None = None,
+    ) -> None:
+        """Create a client. It connects at its first request.
+
+        - `url` is the server: by default `ACTA_URL`, or else `http://127.0.0.1:7878`. It may have a path. A
+          percent-encoded user and password in it are sent in place of the token, for a reverse proxy.
+        - `token` is `ACTA_TOKEN` by default.
+        - `retry_for` is how long network errors and 503 responses are retried before `Unavailable` is raised.
+        - `timeout` is the longest that a request takes with its retries, after which it raises `CallTimedOut`. The
+          default is `retry_for`, but at least 10 seconds, and up to 130 for a large batch. It bounds neither a name
+          lookup nor a worker's requests.
+        - `verify` is the path of a CA file or folder, which each new connection reads again, or an `ssl.SSLContext`,
+          which is used as it is. By default the client trusts `SSL_CERT_FILE` and `SSL_CERT_DIR`, or else the system's
+          and the public CAs. It also trusts `CURL_CA_BUNDLE`.
+        - `outbox` names the table for `enqueue_in`, which is then used even if the database has a ledger.
+        - `wake` has PostgreSQL notify idle workers when an `enqueue_in` commits, so that they find the job at once
+          instead of within a second. Such transactions commit one at a time.
+        - `middleware`, the outermost first, surrounds this client's enqueues and its workers' handlers. If it has no
+          `Encryption` although `ACTA_ENCRYPTION_KEYS` is set, the first enqueue or schedule logs a warning. An empty
+          list means that plain text is intended.
+
+        The token needs these rights:
+
+        - `add` allows enqueues with their files, `schedule`, `unschedule`, Robocorp outputs, and a `spawn` into that
+          queue.
+        - `consume` allows loops, workers and Robocorp inputs, with steps, waits and files. It also allows reading the
+          jobs that this token claimed last, with their logs, files, children and dependencies.
+        - `follow` allows `job`, `result` and `follow` for the jobs that this token added.
+        - `read` allows all reading, including `find`, `graph` and `schedules`.
+        - `signal` allows `signal`.
+        - `operate` allows `cancel`, `restart` and `retry`.
+        """
+        endpoint = Endpoint(url, token)
+        del url, token  # Error reporters print a frame's variables.
+        limit = None if timeout is None else seconds("timeout", timeout)
+        if limit == 0:
+            raise ValueError("timeout must be greater than zero; leave it out to bound calls by retry_for")
+        warning = None if middleware in ([], ()) else PlainTextWarning()
+        self._middleware = Chain(() if middleware is None else middleware, warning)
+        self._cipher = self._middleware.cipher
+        self._staging = Staging(outbox, wake)
+        self._http = Http(endpoint, seconds("retry_for", retry_for), limit, verify)
+
+
+class Client(BaseClient):
+    """A connection to `orchestrator serve`, which threads and forked children may share.
+
+    `AsyncClient` has the same arguments and methods, as coroutines and async iterators.
+    """
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the connections, as the end of a `with` block does."""
+        self._http.connections.close()
+
+    def queue(self, name: str) -> Queue:
+        """Refer to `jobs/NAME`, `transactions/NAME` or `plain/NAME`. A bare name is a transaction queue."""
+        return Queue(self._http, name, self._staging, self._middleware)
+
+    def job(self, job_id: str) -> Job:
+        """Read a job."""
+        return self._http.run(operations.job(self._cipher, job_id))
+
+    def result(self, job_id: str, timeout: Duration = FOREVER) -> Any:
+        """Wait for a job and return its output. Raises JobFailed, or TimeoutError even if the server is silent.
+
+        With `timeout=0` it looks once; otherwise a silent server gets at least a second. It waits out an outage,
+        unless the client has a `timeout`. It waits on the server, but polls at least once a second on a server of
+        release 0.2, on a worker's background loop, and in `AsyncClient` beyond 100 waiting coroutines.
+
+        In an async handler, use `AsyncClient.result`, because this call blocks an application's event loop. On the
+        background loop, the awaited job's handler keeps running, and new jobs and later ones of the caller's name get
+        their own loops. Other handlers pause for up to 30 seconds, or 2 while the awaited job is unclaimed. If one of
+        them then blocks on a `threading.Lock` that the caller holds, the loop stops for good. Cancelling the handler
+        raises CancelledError here. On either loop, a call without `timeout` that would wait for ever raises ActaError.
+        """
+        return self._http.run(Follower(self._cipher, job_id, timeout, self._http.timeout).result())
+
+    def follow(self, job_id: str, timeout: Duration = FOREVER) -> Iterator[Job]:
+        """Yield a job now and whenever its state, attempts or progress change, until it has finished in any way.
+
+        Quick changes may arrive as one.
+        """
+        follower = Follower(self._cipher, job_id, timeout, self._http.timeout)
+        while not follower.has_ended:
+            yield self._http.run(follower.next_change())
+
+    def logs(self, job_id: str) -> str:
+        """Read a job's whole log."""
+        return self._http.run(operations.logs(job_id))
+
+    def attachments(self, job_id: str) -> list[Attachment]:
+        """List a job's files: its inputs, then the results of each attempt."""
+        return self._http.run(Downloads(job_id).list_all())
+
+    def download(self, job_id: str, folder: FilePath, *files: str | Attachment) -> list[Path]:
+        """Save these files in `folder`, or else the newest of each name. Returns their paths.
+
+        Each is written under a temporary name, and then replaces any file of its own name. An unknown name raises
+        `FileNotFoundError`. `Attachment` describes how transfers are checked and retried.
+        """
+        return self._http.run(Downloads(job_id).save(folder, files))
+
+    def download_to(self, job_id: str, file: str | Attachment, stream: Writable) -> None:
+        """Write a file to a binary stream. After an error, discard what was written to the stream."""
+        self._http.run(Downloads(job_id).write(file, stream))
+
+    def read_attachment(self, job_id: str, file: str | Attachment) -> bytes:
+        """Read a whole file into memory. A name stands for the newest file that has it."""
+        return self._http.run(Downloads(job_id).read(file))
+
+    def cancel(self, job_id: str, *, force: bool = False, reason: str | None = None) -> None:
+        """Cancel a job. A running one is asked to stop, or with `force` is taken from its robot."""
+        self._http.run(operations.cancel(job_id, force, reason))
+
+    def restart(self, job_id: str, *, keep_steps: bool = False, reason: str | None = None) -> None:
+        """Run a failed or cancelled job again. With `keep_steps`, it resumes at the step that failed."""
+        self._http.run(operations.restart(job_id, keep_steps, reason))
+
+    def signal(self, job_id: str, name: str, payload: Any = None, *, idempotency_key: str | None = None) -> None:
+        """Send a signal for `Item.wait_signal`. A job gets at most one signal for each `idempotency_key`.
+
+        The request is retried only if it has such a key.
+        """
+        self._http.run(operations.signal(self._cipher, job_id, name, payload, idempotency_key))
+
+    def children(self, job_id: str, status: LinkStatus | None = None) -> Iterator[JobResult]:
+        """List the children that a job awaits, in the order in which it spawned them."""
+        return self._http.iterate(operations.related(self._cipher, job_id, "children", status))
+
+    def child_counts(self, job_id: str) -> ChildCounts:
+        """Count those children by status."""
+        return self._http.run(operations.child_counts(job_id))
+
+    def dependencies(self, job_id: str, status: LinkStatus | None = None) -> Iterator[JobResult]:
+        """List the jobs that a job runs after, in the order of its `after`."""
+        return self._http.iterate(operations.related(self._cipher, job_id, "dependencies", status))
+
+    def graph(self, job_id: str) -> Graph:
+        """Read the workflow around a job."""
+        return self._http.run(operations.graph(job_id))
+
+    def retry(self, job_id: str, *, reason: str | None = None) -> Retried:
+        """Restart the failed jobs of a job's workflow, and those that they cancelled. They keep their steps.
+
+        After `Unavailable`, call it again.
+        """
+        return self._http.run(operations.retry(job_id, reason))
+
+    def schedules(self) -> list[Schedule]:
+        """List the schedules of the queues that the token may read."""
+        return self._http.run(_schedule.read_all())

@@ -1,0 +1,5 @@
+"""The `acta-worker` command."""
+
+from .command import main
+
+__all__ = ["main"]

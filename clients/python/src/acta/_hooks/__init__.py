@@ -1,0 +1,1 @@
+"""Middleware and tracing around enqueues and handlers."""

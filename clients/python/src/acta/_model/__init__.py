@@ -1,0 +1,1 @@
+"""Values and errors, and their JSON forms."""

@@ -1,0 +1,102 @@
+"""An operation is a generator of the requests that it needs, so that blocking and async callers can share it."""
+
+from collections.abc import Callable, Generator
+from dataclasses import dataclass, field
+from typing import Any, Generic, Protocol, TypeVar
+
+from .wire import fields
+
+T = TypeVar("T")
+
+PATIENCE = 10.0
+# For a robot's requests and for files. A failover can leave a connection open but silent, so it is replaced after this
+# many seconds.
+LONG_PATIENCE = 30.0
+# Longer than the server's own limit, so that a large write is not sent again while it is running.
+MAX_PATIENCE = 130.0
+
+_PAGE_SIZE = 200
+
+
+class Upload(Protocol):
+    """A file that each attempt reads from its start."""
+
+    name: str
+
+    def chunks(self) -> Generator[bytes, None, None]: ...
+
+
+class Download(Protocol):
+    """Takes a file, which each attempt begins again."""
+
+    def begin(self) -> None: ...
+    def write(self, chunk: bytes) -> None: ...
+    def end(self) -> None: ...
+
+
+@dataclass
+class Request:
+    method: str
+    path: str
+    # A value, or bytes of JSON.
+    body: Any = None
+    params: dict[str, Any] | None = None
+    headers: dict[str, str] = field(default_factory=dict)
+    # How long the server may be silent before the request counts as lost.
+    patience: float = PATIENCE
+    is_repeatable: bool = True
+    # Replaces the client's `retry_for`. An explicit `timeout` still applies.
+    deadline: float | None = None
+    # How long the server may hold the request back, in addition to `patience`.
+    hold: float = 0
+    needs_headers: bool = False
+    # The file that is the request's body, or that takes the response's.
+    source: Upload | None = None
+    sink: Download | None = None
+    # When the call began, if it has waited before making this request.
+    started: float | None = None
+    # Asked before each repeat.
+    is_wanted: Callable[[], bool] = field(default=lambda: True)
+    # Set after a failed attempt that the server may have applied, or may still apply.
+    is_in_doubt: bool = False
+
+
+@dataclass
+class Pause:
+    seconds: float
+    # The job that the caller is waiting for, whether it would wait for ever, and whether a robot has the job.
+    job_id: str | None = None
+    is_endless: bool = False
+    is_claimed: bool = False
+
+
+@dataclass
+class Local:
+    """Work on this machine's files, which a coroutine must do on a thread."""
+
+    work: Callable[[], Any]
+
+
+Operation = Generator[Request | Pause | Local, Any, T]
+"""A request is answered with the response's JSON, or with the response if it needs headers. Local work is answered
+with its result, and a pause with whether the caller can afford a request that the server holds back.
+"""
+
+
+@dataclass
+class Listing(Generic[T]):
+    """A list that is read a page at a time. Without a path it is empty."""
+
+    path: str | None
+    parse: Callable[[dict[str, Any]], T]
+    selection: dict[str, Any] = field(default_factory=dict)
+
+    def first(self) -> Request | None:
+        if self.path is None:
+            return None
+        return Request("GET", self.path, params=fields({**self.selection, "limit": _PAGE_SIZE}))
+
+    def after(self, request: Request, page: dict[str, Any]) -> Request | None:
+        if not page["next"]:
+            return None
+        return Request("GET", request.path, params={**(request.params or {}), "cursor": page["next"]})

@@ -1,0 +1,1 @@
+"""What applications ask of the server, whether they block or await."""

@@ -1,0 +1,92 @@
+"""Waiting for a job's result or its next change: on the server where that is possible, and otherwise by polling."""
+
+import sys
+from typing import Any
+
+from .._encryption.cipher import Cipher
+from .._model.errors import JobFailed
+from .._model.job import Job
+from .._model.request import Operation, Pause, Request
+from .._model.wire import FOREVER, Duration, duration, job_path, seconds
+from .._runtime.clock import monotonic
+
+# How long the server may hold a request. Windows cannot interrupt a blocked read, so there this also delays Ctrl+C.
+_HOLD = 2.0 if sys.platform == "win32" else 15.0
+# How long after the caller's timeout the answer to a held request may arrive.
+_HOLD_GRACE = 0.5
+# However short its timeout, a caller gets this long to find a job finished.
+_MIN_READ = 1.0
+# The last poll starts this long before the end.
+_LAST_READ = 0.05
+_FIRST_PAUSE = 0.01
+_MAX_PAUSE = 1.0
+
+
+def has_finished(job: Job) -> bool:
+    return job.state in ("succeeded", "failed", "cancelled")
+
+
+class Follower:
+    """`request_timeout` is the client's bound on each request."""
+
+    def __init__(self, cipher: Cipher, job_id: str, timeout: Duration, request_timeout: float | None) -> None:
+        self._cipher = cipher
+        self._id = job_id
+        self._path = job_path(job_id)
+        self._limit = seconds("timeout", timeout)
+        self._start = monotonic()
+        self._max_hold = min(_HOLD, (request_timeout or FOREVER) / 2)
+        self._job: Job | None = None
+        # None from a server that holds no requests.
+        self._version: str | None = None
+
+    @property
+    def has_ended(self) -> bool:
+        return self._job is not None and has_finished(self._job)
+
+    def result(self) -> Operation[Any]:
+        job = yield from self._read()
+        if not has_finished(job):
+            job = yield from self._wait(job, for_any_change=False)
+        if job.state != "succeeded":
+            raise JobFailed(job)
+        return self._cipher.decrypt(job.output)  # If the output is still encrypted, this raises the reason.
+
+    def next_change(self) -> Operation[Job]:
+        """The first call returns the job as it is."""
+        return self._wait(self._job, for_any_change=True) if self._job else self._read()
+
+    def _wait(self, job: Job, for_any_change: bool) -> Operation[Job]:
+        seen = self._version, _progress_of(job)
+        pace, pause = _FIRST_PAUSE, 0 if self._version else _FIRST_PAUSE
+        while (left := self._left()) > _LAST_READ:
+            is_claimed = job.state in ("claimed", "running")
+            may_hold = yield Pause(min(pause, left - _LAST_READ), self._id, self._limit == FOREVER, is_claimed)
+            hold = min(self._max_hold, self._left()) if may_hold and self._version else 0
+            asked_at = monotonic()
+            job = yield from self._read(hold, self._version if for_any_change else None)
+            if has_finished(job) or (for_any_change and (self._version, _progress_of(job)) != seen):
+                return job
+            # The time that the server has held the request counts as the pause.
+            pace = min(pace * 1.5, _MAX_PAUSE)
+            pause = max(pace - (monotonic() - asked_at), 0)
+        yield Pause(left)
+        raise TimeoutError(f"{self._id} is still {job.status}")
+
+    def _read(self, hold: float = 0, seen: str | None = None) -> Operation[Job]:
+        deadline = self._start + max(self._limit + (_HOLD_GRACE if hold else 0), _MIN_READ)
+        request = Request("GET", self._path, deadline=deadline, hold=hold, needs_headers=True)
+        if hold:
+            request.params = {"wait": duration("wait", hold), **({"seen": seen} if seen else {})}
+        if self._limit == 0:
+            request.deadline, request.is_repeatable = None, False
+        response = yield request
+        self._job, self._version = Job(self._cipher.decrypt_job(response.json())), response.headers.get("acta-version")
+        return self._job
+
+    def _left(self) -> float:
+        return max(self._start + self._limit - monotonic(), 0)
+
+
+def _progress_of(job: Job) -> tuple[object, ...]:
+    return job.state, job.attempts, job.progress_text

@@ -1,0 +1,90 @@
+"""What applications ask of the server. `Client` and `AsyncClient` only run these."""
+
+import uuid
+from collections.abc import Iterable
+from typing import Any
+
+from .._attachments.upload import upload_inputs
+from .._encryption.cipher import Cipher
+from .._hooks.tracing import trace_headers
+from .._items.new_items import encode_items
+from .._items.options import NewItem
+from .._model.job import Added, Job, parse_added
+from .._model.request import MAX_PATIENCE, PATIENCE, Listing, Operation, Request
+from .._model.wire import job_path, segment
+from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
+
+_ITEMS_PER_SECOND = 1_000
+
+
+def enqueue_many(path: str, items: Iterable[NewItem], idempotency_key: str | None) -> Operation[list[Added]]:
+    return (yield from add(path, encode_items(items), idempotency_key))
+
+
+def add(
+    path: str, batch: list[dict[str, Any]], idempotency_key: str | None, started: float | None = None
+) -> Operation[list[Added]]:
+    if not batch:
+        return []
+    headers = {"Idempotency-Key": segment("key", idempotency_key or uuid.uuid4().hex), **trace_headers()}
+    yield from upload_inputs(path, batch, idempotency_key)
+    patience = PATIENCE + len(batch) / _ITEMS_PER_SECOND
+    request = Request("POST", f"{path}/items", {"items": batch}, headers=headers, patience=patience, started=started)
+    return parse_added((yield request))
+
+
+def find(cipher: Cipher, path: str, **selection: Any) -> Listing[Job]:
+    # No job has an empty key, lane, name or status, but the server takes an empty parameter for an absent one.
+    is_empty = any(isinstance(value, str) and not value for value in selection.values())
+    return Listing(None if is_empty else f"{path}/items", lambda raw: Job(cipher.decrypt_job(raw)), selection)
+
+
+def job(cipher: Cipher, job_id: str) -> Operation[Job]:
+    return Job(cipher.decrypt_job((yield Request("GET", job_path(job_id)))))
+
+
+def logs(job_id: str) -> Operation[str]:
+    parts, offset = [], 0
+    while (page := (yield Request("GET", f"{job_path(job_id)}/logs", params={"offset": offset})))["text"]:
+        parts.append(page["text"])
+        offset = page["next"]
+    return "".join(parts)
+
+
+def cancel(job_id: str, force: bool, reason: str | None) -> Operation[None]:
+    yield _action(job_id, "cancel", force=force, reason=reason)
+
+
+def restart(job_id: str, keep_steps: bool, reason: str | None) -> Operation[None]:
+    yield _action(job_id, "restart", reason=reason, **({"keepSteps": True} if keep_steps else {}))
+
+
+def signal(cipher: Cipher, job_id: str, name: str, payload: Any, idempotency_key: str | None) -> Operation[None]:
+    request = _action(job_id, "signal", name=name, payload=cipher.encrypt(payload, job_id))
+    if idempotency_key is not None:
+        request.headers, request.is_repeatable = {"Idempotency-Key": segment("key", idempotency_key)}, True
+    yield request
+
+
+def related(cipher: Cipher, job_id: str, route: str, status: LinkStatus | None) -> Listing[JobResult]:
+    path = f"{job_path(job_id)}/{route}"
+    return Listing(path, lambda raw: JobResult._parse(cipher.decrypt_job(raw)), {"status": status})
+
+
+def child_counts(job_id: str) -> Operation[ChildCounts]:
+    return ChildCounts._parse((yield Request("GET", f"{job_path(job_id)}/children/counts")))
+
+
+def graph(job_id: str) -> Operation[Graph]:
+    return Graph._parse((yield Request("GET", f"{job_path(job_id)}/graph")))
+
+
+def retry(job_id: str, reason: str | None) -> Operation[Retried]:
+    request = _action(job_id, "retry", reason=reason)
+    request.patience = MAX_PATIENCE
+    return Retried._parse((yield request))
+
+
+def _action(job_id: str, action: str, **body: Any) -> Request:
+    # Without an idempotency key, a retry could apply the action twice.
+    return Request("POST", f"{job_path(job_id)}/{action}", body, is_repeatable=False)

@@ -1,0 +1,71 @@
+"""What all queue objects share: the name, and the ways of adding items."""
+
+from collections.abc import Iterable
+from functools import partial
+from typing import Any
+
+from .._encryption.cipher import Cipher
+from .._hooks.middleware import Chain
+from .._items.new_items import encode_items
+from .._items.options import NewItem
+from .._model.job import Added, Staged
+from .._model.remainder import Remainder
+from .._model.wire import queue_path, split_queue
+from .._runtime.process import PerProcess
+from .._transaction.connection import stage, stage_async
+from .._transaction.staging import Staging
+from .._transport.http import Http
+from . import operations
+
+
+class BaseQueue:
+    def __init__(self, http: Http, name: str, staging: Staging, middleware: Chain) -> None:
+        kind, rest = split_queue(name)
+        self.name = f"{kind}/{rest}"
+        self._http = http
+        self._staging = staging
+        self._middleware = middleware
+        self._path = queue_path(name)
+        self._remainder: PerProcess[Remainder | None] = PerProcess(lambda: None)
+
+    @property
+    def remainder(self) -> Remainder | None:
+        """What the latest loop or worker on this object left, and why. None until it has run out of items.
+
+        It stays `None` if the run was cut short, such as by `break` or a signal.
+        """
+        return self._remainder.get()
+
+    @property
+    def _cipher(self) -> Cipher:
+        return self._middleware.cipher
+
+    def _add(self, items: Iterable[NewItem], idempotency_key: str | None = None) -> list[Added]:
+        def send(items: list[NewItem]) -> list[Added]:
+            batch = encode_items(items)
+            with self._http.sharing.get().enter(self._http.call, self._path, batch, idempotency_key) as caller:
+                if caller and (added := caller.wait()):
+                    return [added]
+                started = caller.started if caller else None
+                return self._http.run(operations.add(self._path, batch, idempotency_key, started))
+
+        return self._middleware.enqueue(self.name, items, send)
+
+    async def _add_async(self, items: Iterable[NewItem], idempotency_key: str | None = None) -> list[Added]:
+        async def send(items: list[NewItem]) -> list[Added]:
+            batch = encode_items(items)
+            with self._http.sharing.get().enter(self._http.call, self._path, batch, idempotency_key) as caller:
+                if caller and (added := await caller.wait_async()):
+                    return [added]
+                started = caller.started if caller else None
+                return await self._http.run_async(operations.add(self._path, batch, idempotency_key, started))
+
+        return await self._middleware.enqueue_async(self.name, items, send)
+
+    def _stage(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
+        send = partial(stage, connection, self._staging, self.name)
+        return self._middleware.enqueue(self.name, items, send)
+
+    async def _stage_async(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
+        send = partial(stage_async, connection, self._staging, self.name)
+        return await self._middleware.enqueue_async(self.name, items, send)

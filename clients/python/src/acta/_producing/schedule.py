@@ -1,0 +1,103 @@
+"""Schedules that the ledger stores, and that the server fires."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from datetime import date, datetime
+from typing import Any, Literal, TypedDict
+
+from .._encryption.cipher import Cipher
+from .._items.new_items import copy_items, encode_items
+from .._items.options import NewItem
+from .._model.request import Operation, Request
+from .._model.wire import parse_time, segment
+
+_ITEM_OPTIONS = (
+    "name",
+    "payload",
+    "lane",
+    "priority",
+    "max_attempts",
+    "retryable",
+    "backoff",
+    "lease",
+    "timeout",
+    "metadata",
+    "cost",
+)
+
+
+class ScheduleOptions(TypedDict, total=False):
+    """`timezone` is an IANA name. `missed` applies after an outage, `overlap` while the last job is unfinished.
+
+    A holiday is a `date`, `"2027-03-26"`, or `"12-25"` for every year. `business_day` picks one day of each month.
+    """
+
+    timezone: str
+    missed: Literal["skip", "once"]
+    overlap: Literal["allow", "skip", "queue"]
+    holidays: Iterable[date | str] | None
+    business_day: Literal["first", "last"] | None
+
+
+@dataclass(frozen=True)
+class Schedule:
+    """A schedule at the time it was read. `next` has its next three ticks, and none while it is paused."""
+
+    name: str
+    expression: str
+    timezone: str
+    job: str | None
+    paused: bool
+    next: list[datetime]
+    last_job: str | None
+    holidays: list[str] = field(default_factory=list)
+    business_day: str | None = None
+
+    @classmethod
+    def _parse(cls, raw: dict[str, Any]) -> "Schedule":
+        ticks = [parse_time(tick) for tick in raw["next"]]
+        return cls(
+            raw["name"],
+            raw["schedule"],
+            raw["timezone"],
+            raw.get("job"),
+            raw["paused"],
+            ticks,
+            raw.get("lastJob"),
+            raw.get("holidays", []),
+            raw.get("businessDay"),
+        )
+
+
+def store(
+    cipher: Cipher, path: str, name: str, expression: str, item: NewItem | None, options: ScheduleOptions
+) -> Operation[Schedule]:
+    (item,) = copy_items([item or {}], {})
+    (job,) = encode_items(cipher.encrypt_items([item]))
+    if others := {option for option, value in item.items() if value is not None}.difference(_ITEM_OPTIONS):
+        raise TypeError(f"a scheduled item cannot have {min(others)!r}; its options are {', '.join(_ITEM_OPTIONS)}")
+    body = {"schedule": expression, "job": job.pop("name", None), **job, **options}
+    # A server without calendars refuses these fields even if they are empty.
+    if holidays := _encode_holidays(body.pop("holidays", None)):
+        body["holidays"] = holidays
+    if (business_day := body.pop("business_day", None)) is not None:
+        body["businessDay"] = business_day
+    return Schedule._parse((yield Request("PUT", _path(path, name), body)))
+
+
+def remove(path: str, name: str) -> Operation[None]:
+    yield Request("DELETE", _path(path, name))
+
+
+def read_all() -> Operation[list[Schedule]]:
+    return [Schedule._parse(raw) for raw in (yield Request("GET", "/schedules"))["items"]]
+
+
+def _encode_holidays(days: Iterable[date | str] | None) -> list[str]:
+    if isinstance(days, str | date):
+        raise TypeError(f"holidays must be a list, such as [{days!r}]")
+    return [] if days is None else [str(day) for day in days]
+
+
+def _path(queue_path: str, name: str) -> str:
+    return f"{queue_path}/schedules/{segment('schedule name', name)}"

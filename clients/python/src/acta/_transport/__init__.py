@@ -1,0 +1,1 @@
+"""Connections to the server, and the retries of requests."""

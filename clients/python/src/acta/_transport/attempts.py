@@ -1,0 +1,197 @@
+"""Retries, deadlines and errors of one HTTP request."""
+
+import random
+from collections.abc import Callable
+from functools import cache
+from typing import Any
+
+import httpx
+
+from .._model.errors import (
+    ActaError,
+    ApiError,
+    BadAttachment,
+    CallTimedOut,
+    LeaseLost,
+    QueueFull,
+    Unavailable,
+    unknown_part,
+)
+from .._model.json import encode
+from .._model.request import MAX_PATIENCE, Request
+from .._model.wire import FOREVER
+from .._runtime.clock import monotonic
+from .._runtime.logger import logger
+from .connections import UntrustedServer
+from .delays import LocalTimeout, is_unsent
+from .endpoint import Endpoint
+from .transfers import is_file
+
+REFUSED_BODY = {400, 413}
+_TRANSIENT = {408, 429, 502, 503, 504}
+_CONNECT_TIMEOUT = 5.0
+_MAX_PAUSE = 2.0
+# A large body gets the time that it takes at this rate.
+_BYTES_PER_SECOND = 100_000
+# An internal error that a request itself causes would otherwise hold up its job for ever.
+_MAX_INTERNAL_ERRORS = 8
+
+
+class Attempts:
+    """Decides how long each attempt at a request may take, and whether another follows."""
+
+    def __init__(self, endpoint: Endpoint, request: Request, retry_while: Callable[[], bool]) -> None:
+        self._endpoint = endpoint
+        self._request = request
+        self._content = request.body if isinstance(request.body, bytes | None) else encode(request.body)
+        self._retry_while = retry_while
+        self._patience = min(request.patience + len(self._content or b"") / _BYTES_PER_SECOND, MAX_PATIENCE)
+        # A slow server gets more time with each attempt, but a long outage must not delay the recovery.
+        self._max_patience = min(self._patience * 3, MAX_PATIENCE)
+        self._deadline = FOREVER
+        self._pause = 0.05
+        self._has_failed = False
+        self._is_of_robot = False
+        self._internal_errors = 0
+
+    @classmethod
+    def of_robot(cls, endpoint: Endpoint, request: Request, retry_while: Callable[[], bool]) -> "Attempts":
+        """For a robot's request, which has no deadline."""
+        self = cls(endpoint, request, retry_while)
+        self._is_of_robot = True
+        return self
+
+    @classmethod
+    def of_call(cls, endpoint: Endpoint, request: Request, retry_for: float, timeout: float | None) -> "Attempts":
+        """For an application's call, which ends by a deadline."""
+        start = monotonic() if request.started is None else request.started
+        if request.source or request.sink:
+            # A file takes as long as it takes, so its retries are counted from the first failure.
+            retry_end = cache(lambda: monotonic() + retry_for)
+            self = cls(endpoint, request, lambda: monotonic() < retry_end())
+            self._deadline = FOREVER if timeout is None else start + timeout
+            self._max_patience = self._patience
+            return self
+        retry_until = start + retry_for if request.deadline is None else request.deadline
+        self = cls(
+            endpoint, request, lambda: request.is_repeatable and monotonic() < retry_until and request.is_wanted()
+        )
+        if request.deadline is not None:
+            self._deadline = min(request.deadline, FOREVER if timeout is None else start + timeout)
+        else:
+            self._deadline = start + (max(retry_for, self._patience) if timeout is None else timeout)
+        if not request.is_repeatable:
+            self._patience = MAX_PATIENCE
+        return self
+
+    @property
+    def is_held(self) -> bool:
+        return self._request.hold > 0
+
+    @property
+    def usual_delay(self) -> float:
+        """How long a healthy server may take to answer: the time of a long poll, or any time for a file."""
+        return FOREVER if self._request.source or self._request.sink else self._request.hold
+
+    def next(self) -> dict[str, Any]:
+        """The arguments of the next attempt."""
+        request = self._request
+        connect = max(min(_CONNECT_TIMEOUT, self._deadline - monotonic()), 0.001)
+        return {
+            "method": request.method,
+            "url": self._endpoint.url + request.path,
+            "deadline": self._deadline,
+            "content": self._content,
+            "source": request.source,
+            "sink": request.sink,
+            "params": request.params,
+            "headers": request.headers,
+            "timeout": httpx.Timeout(self._patience + request.hold, connect=connect),
+        }
+
+    def judge(self, outcome: httpx.Response | httpx.TransportError) -> httpx.Response | float:
+        """Return a successful response, or the seconds to wait before the next attempt."""
+        if isinstance(outcome, httpx.Response) and (is_file(outcome) if self._request.sink else _is_success(outcome)):
+            self._endpoint.has_answered = True
+            return outcome
+        error = _error_of(outcome, self._endpoint.host)
+        is_refused = isinstance(error, ApiError) and 400 <= error.status < 500
+        if not (is_refused or (isinstance(outcome, httpx.TransportError) and is_unsent(outcome))):
+            self._request.is_in_doubt = True
+        if self._request.source and isinstance(error, ApiError) and error.field == "attachments":
+            # The server noticed late that an earlier attempt was cut, and removed the upload that both share.
+            error = Unavailable(f"the upload of {self._request.source.name} was interrupted")
+        if self._may_pass(error):
+            error = Unavailable(str(error))
+        if not isinstance(error, Unavailable):
+            raise error
+        left = self._deadline - monotonic()
+        # A timer may end slightly early.
+        if left < 0.005:
+            raise CallTimedOut(f"the call timed out: {error}")
+        if not self._retry_while():
+            raise error
+        if not self._has_failed:
+            self._has_failed = True
+            logger.warning("%s; retrying", error)
+        if isinstance(outcome, httpx.ReadTimeout) and self._deadline != FOREVER:
+            self._patience = min(self._patience * 2, self._max_patience)
+        pause = error._retry_after + random.uniform(self._pause / 2, self._pause)
+        self._pause = min(self._pause * 2, _MAX_PAUSE)
+        if pause >= left and self._deadline != self._request.deadline:
+            raise CallTimedOut(f"the call timed out: {error}")
+        return min(pause, left)
+
+    def _may_pass(self, error: Exception) -> bool:
+        """Whether a robot should take this error for a temporary one.
+
+        A wrong URL or CA is an error at the start. Later, the same symptoms come from a proxy or a deployment.
+        """
+        if not (self._is_of_robot and self._endpoint.has_answered):
+            return False
+        if not isinstance(error, ApiError):
+            return type(error) is ActaError  # An untrusted certificate.
+        if error.code == "internal":
+            self._internal_errors += 1
+            # A claim or an on-failure registration holds up no job, so it is retried without a limit.
+            return self._internal_errors < _MAX_INTERNAL_ERRORS or self._request.path.endswith(
+                ("/claim", "/on-failure")
+            )
+        return error.status >= 500 or (error.code == "unexpected" and error.status not in REFUSED_BODY)
+
+
+def _is_success(response: httpx.Response) -> bool:
+    is_json = response.headers.get("content-type", "").startswith("application/json")
+    return response.status_code == 204 or (response.is_success and is_json)
+
+
+def _error_of(outcome: httpx.Response | httpx.TransportError, host: str) -> Exception:
+    if isinstance(outcome, httpx.LocalProtocolError):
+        return ValueError(f"invalid request: {outcome}")
+    if isinstance(outcome, UntrustedServer):
+        return ActaError(f"{host} is not trusted ({outcome}); set SSL_CERT_FILE to its CA")
+    if isinstance(outcome, LocalTimeout):
+        return Unavailable(str(outcome))
+    if isinstance(outcome, httpx.TransportError):
+        return Unavailable(f"no response from `orchestrator serve` at {host}: {outcome!r}")
+    if (status := outcome.status_code) == 407:
+        return ApiError(
+            f"HTTP 407 from {host}; check the user and password in the proxy's URL", status, "unexpected", None
+        )
+    problem = outcome.json() if outcome.headers.get("content-type", "").startswith("application/problem+json") else {}
+    detail = problem.get("detail", f"HTTP {status} from {host} is not an Acta response; check the URL")
+    if problem.get("cause") == "damaged-file":
+        return BadAttachment(detail)
+    if problem.get("code") == "queue-full":
+        return QueueFull(detail)
+    if status in _TRANSIENT:
+        unavailable = Unavailable(detail)
+        if (retry_after := outcome.headers.get("retry-after", "")).isdecimal():
+            # Capped, because a robot notices a shutdown only between attempts.
+            unavailable._retry_after = min(float(retry_after), _MAX_PAUSE)
+        return unavailable
+    if problem.get("code") == "lease-lost":
+        return LeaseLost(detail)
+    if unknown_part(detail) in ("metadata", "cost"):
+        detail = "this option needs a newer server; upgrade `orchestrator`"
+    return ApiError(detail, status, problem.get("code", "unexpected"), problem.get("field"))

@@ -1,0 +1,76 @@
+"""The server's address, token and proxy, held so that no traceback shows a secret among its variables."""
+
+import os
+import ssl
+from base64 import b64encode
+from collections.abc import Callable
+from urllib.parse import unquote_to_bytes
+
+import httpx
+
+from .._runtime.logger import logger
+from .._version import __version__
+from .proxies import find_proxy
+
+DEFAULT_URL = "http://127.0.0.1:7878"
+
+
+class Endpoint:
+    """The constructor never raises, so that a caller can delete the URL and the token before `check` raises."""
+
+    def __init__(self, url: str | None, token: str | None) -> None:
+        self.is_from_environment = not url
+        self.has_answered = False
+        self._token = token or os.environ.get("ACTA_TOKEN") or ""
+        self._proxy: httpx.URL | None = None
+        self._fault = self._read(url or os.environ.get("ACTA_URL") or DEFAULT_URL)
+
+    def __repr__(self) -> str:
+        return "<Endpoint>"
+
+    def check(self) -> None:
+        if self._fault:
+            raise ValueError(self._fault)
+        if self._url.userinfo and self._token.strip():
+            logger.warning("the token is not sent, because the credentials in the server's URL take its place")
+
+    def _read(self, url: str) -> str | None:
+        # Neither the URL nor the token is quoted: the two are easily swapped.
+        source = "ACTA_URL" if self.is_from_environment else "the server's URL"
+        try:
+            self._url = httpx.URL(url)
+        except (httpx.InvalidURL, TypeError):
+            self._url = httpx.URL()
+        if self._url.scheme not in ("http", "https") or not self._url.raw_host:
+            return f"{source} must start with http:// or https:// and name a host, as in {DEFAULT_URL}"
+        if "?" in str(url) or "#" in str(url):
+            return f"{source} must have no query or fragment; percent-encode a ? or # in a password"
+        if not (isinstance(self._token, str) and self._token.isascii() and self._token.strip().isprintable()):
+            return "the token has invalid characters; use one from `orchestrator tokens create`"
+        # Without the credentials, because httpx logs each request's URL.
+        self.url = str(self._url.copy_with(userinfo=b"")).rstrip("/")
+        if isinstance(proxy := find_proxy(self._url), str):
+            return proxy
+        self._proxy = proxy
+        return None
+
+    @property
+    def host(self) -> str:
+        """For messages."""
+        return self._url.netloc.decode() + (f" through the proxy {self._proxy.netloc.decode()}" if self._proxy else "")
+
+    def proxy(self, trust: Callable[[], ssl.SSLContext]) -> httpx.Proxy | None:
+        """The proxy, as an object whose `repr` hides the password."""
+        if not self._proxy:
+            return None
+        return httpx.Proxy(self._proxy, ssl_context=trust() if self._proxy.scheme == "https" else None)
+
+    def headers(self) -> httpx.Headers:
+        """The headers of every request, as an object whose `repr` hides the token."""
+        headers = httpx.Headers({"User-Agent": f"acta-python/{__version__}", "Content-Type": "application/json"})
+        if self._url.userinfo:
+            user, _, password = self._url.userinfo.partition(b":")
+            headers["Authorization"] = "Basic " + b64encode(unquote_to_bytes(user + b":" + password)).decode()
+        elif self._token.strip():
+            headers["Authorization"] = f"Bearer {self._token.strip()}"
+        return headers
