@@ -145,5 +145,5 @@ def drain(request, monkeypatch):
 @pytest.fixture
 def punctual(monkeypatch, frequent_heartbeats):
     """A stall of the machine excuses no timeout."""
-    monkeypatch.setattr("acta._worker.attempt._FROZEN", TIMEOUT)
+    monkeypatch.setattr("acta._worker.attempt.Attempt.frozen", 0)
     monkeypatch.setattr("acta._runtime.contact._SILENCE", TIMEOUT)

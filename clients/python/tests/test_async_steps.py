@@ -85,7 +85,6 @@ def test_a_step_that_the_handler_left_is_cancelled_with_its_job(client, queue):
 @pytest.mark.parametrize("ends_in_time", [True, False])
 def test_a_shutdown_keeps_a_job_whose_step_is_on_a_thread_from_others(queue, monkeypatch, ends_in_time):
     monkeypatch.setattr("acta._worker.pool._ABORT_TIMEOUT", TIMEOUT if ends_in_time else 0.5)
-    monkeypatch.setattr("acta._worker.queue_worker._EXIT_DELAY_MS", 600_000)
     queue.enqueue(lease=600)
     worker, done, seen = acta.Worker(queue, grace=0), threading.Event(), []
 

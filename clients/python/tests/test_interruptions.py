@@ -4,16 +4,18 @@ import asyncio
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 
 import pytest
 from robocorp.workitems._context import Context
 
 import acta
 import acta.robocorp
+from acta._model.wire import parse_time
+from acta._worker.stalls import stalls
 from endings import endings
 from support import TIMEOUT, background, eventually
-from support.clocks import expire_lease, pass_deadline, reach_timeout
+from support.clocks import expire_lease, move_clock_past, pass_deadline, reach_timeout
 
 
 def worker_of(queue, handler, **options):
@@ -148,8 +150,8 @@ def test_a_timeout_after_waiting_for_the_server_uses_no_attempt(client, queue, p
 def test_a_timeout_that_passes_while_the_process_stands_still_uses_no_attempt(client, queue):
     def freeze(item):
         if item.fence == 1:
+            stalls.get()._frozen += 5
             reach_timeout(item)
-            item._attempt.deadline = time.monotonic() - 5
             item.check()
 
     job = queue.enqueue(timeout=600, max_attempts=1)
@@ -157,6 +159,7 @@ def test_a_timeout_that_passes_while_the_process_stands_still_uses_no_attempt(cl
     assert (client.job(job.id).state, endings(client, job)[0]) == ("succeeded", "interrupted")
 
 
+@pytest.mark.full
 @pytest.mark.usefixtures("punctual")
 def test_only_the_handler_that_blocks_the_loop_times_out(client, queue, monkeypatch):
     async def handle(item):
@@ -165,7 +168,7 @@ def test_only_the_handler_that_blocks_the_loop_times_out(client, queue, monkeypa
             await asyncio.Event().wait()
         elif len(items) == 2:
             monkeypatch.setattr("acta._worker.coroutines._LONG_BLOCK", 0.2)
-            eventually(lambda: items[0]._attempt.was_held_up)
+            eventually(lambda: items[0]._attempt.blocked > 2)
             for each in items:
                 pass_deadline(each)
             eventually(lambda: all(each.lost for each in items))
@@ -176,7 +179,7 @@ def test_only_the_handler_that_blocks_the_loop_times_out(client, queue, monkeypa
     assert endings(client, blocker) == ["timed-out"]
 
 
-def test_a_job_that_blocks_the_loop_at_a_second_shutdown_is_left_to_lose_its_lease(client, queue, monkeypatch):
+def test_a_job_that_blocks_the_loop_at_a_second_shutdown_is_left_to_lose_its_lease(clocked, client, queue, monkeypatch):
     async def block(item):
         done = ends[item.fence - 1]
         eventually(lambda: pools[-1].is_blocked)
@@ -185,12 +188,14 @@ def test_a_job_that_blocks_the_loop_at_a_second_shutdown_is_left_to_lose_its_lea
 
     pools, run = [], acta._worker.pool.Pool.run
     monkeypatch.setattr("acta._worker.pool.Pool.run", lambda pool, *rest: pools.append(pool) or run(pool, *rest))
-    for name in ("pool._ABORT_TIMEOUT", "queue_worker._EXIT_DELAY_MS", "coroutines._LONG_BLOCK"):
+    for name in ("pool._ABORT_TIMEOUT", "coroutines._LONG_BLOCK"):
         monkeypatch.setattr(f"acta._worker.{name}", 0)
     job, worker, ends = queue.enqueue(), worker_of(queue, block, grace=0), [threading.Event(), threading.Event()]
     for end in ends:
         worker.run()
         end.set()
+        if (given_back := client.job(job.id)).state == "scheduled":
+            move_clock_past(clocked, parse_time(given_back.raw["runAt"]))
     assert (endings(client, job), client.job(job.id).state) == (["shut-down"], "claimed")
 
 
@@ -210,12 +215,67 @@ def test_a_silent_server_does_not_hold_up_a_stop(queue, proxy, proxied, monkeypa
     assert "the server does not answer" in caplog.text
 
 
-def test_a_job_is_still_given_back_if_the_server_refuses_the_reason(client, queue, proxy, proxied):
-    def interrupt_once(item):
+@pytest.mark.parametrize(
+    ("error", "first_ending"),
+    [(KeyboardInterrupt, "released"), (acta.AttemptTimedOut, "released"), (acta.BusinessException, "failed")],
+)
+def test_a_server_that_refuses_facts_fails_only_a_business_failure(client, queue, proxy, proxied, error, first_ending):
+    def end_once(item):
         if item.fence == 1:
-            raise KeyboardInterrupt
+            item._attempt.blocked = 1
+            raise error("no stock")
 
-    proxy.on_sent = lambda piece, _: piece.replace(b'"reason"', b'"reazon"')
+    proxy.on_sent = lambda piece, _: piece.replace(b'"facts"', b'"fakts"')
     job = queue.enqueue(max_attempts=1)
-    work("worker", proxied, interrupt_once)
-    assert (client.job(job.id).state, endings(client, job)[0]) == ("succeeded", "released")
+    work("worker", proxied, end_once)
+    ended = client.job(job.id)
+    assert endings(client, job)[0] == first_ending
+    assert ended.failure.message == "no stock" if first_ending == "failed" else ended.state == "succeeded"
+
+
+def test_an_invalid_failure_with_facts_is_not_released_for_ever(client, queue):
+    def fail(item):
+        item._attempt.blocked = 1
+        item.fail("no stock", details="x" * 2**22)
+
+    job = queue.enqueue(max_attempts=1)
+    work("worker", queue, fail)
+    assert client.job(job.id).failure.code == "invalid-outcome"
+
+
+def test_an_ordinary_failure_has_no_facts_and_that_of_a_batch_is_short(queue, proxy, proxied):
+    def fail(_):
+        raise ValueError("é" * 5000)
+
+    queue.enqueue_many([{"name": "many", "max_attempts": 1, "timeout": 600}] * 2)
+    worker, sent = acta.Worker(proxied), []
+    worker.batch_handler("many", size=2)(fail)
+    proxy.on_sent = lambda piece, _: sent.append(piece) or piece
+    worker.run(wait=0)
+    assert (b"".join(sent).count(b'"batch":2'), b"".join(sent).count(b'"traceback"')) == (2, 2)
+    assert b"".join(sent).count(b'"facts"') == 2
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.usefixtures("frequent_heartbeats")
+def test_a_handler_is_abandoned_for_a_lost_job_but_not_a_settled_one(clocked, client, queue, is_async, monkeypatch):
+    def hang(item):
+        if item.fence == 1:
+            expire_lease(clocked, client, job)
+            done.wait(TIMEOUT)
+        else:
+            item.succeed()
+            time.sleep(1.2)
+            stuck.append(item._attempt.holder.stuck_handlers)
+
+    async def hang_async(item):
+        work = asyncio.ensure_future(asyncio.to_thread(hang, item))
+        while not work.done():
+            with suppress(asyncio.CancelledError):
+                await asyncio.wait([work])
+
+    monkeypatch.setattr("acta._worker.in_process._PATIENCE", 0)
+    job, done, stuck = queue.enqueue(), threading.Event(), []
+    worker_of(queue, hang_async if is_async else hang).run(wait=0)
+    done.set()
+    assert (client.job(job.id).state, stuck) == ("succeeded", [1])

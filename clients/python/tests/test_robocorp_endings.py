@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from endings import endings
 from support import TIMEOUT, run
 
 HEAD = """import itertools, signal, sys
@@ -43,7 +44,6 @@ def robot(queue, tmp_path, monkeypatch):
     [
         (TASK, LOOP + "1 / 0", 1, DIVISION),
         (TASK, LOOP + "with item: 1 / 0", 1, DIVISION),
-        (TASK, LOOP + "signal.raise_signal(signal.SIGTERM); 1 / 0", 1, DIVISION),
         (TASK, "for item in (each for each in inputs): 1 / 0", 1, DIVISION),
         (TASK, "kept = iter(inputs)\nfor item in kept: 1 / 0", 1, DIVISION),
         (TASK, "inputs.current; 1 / 0", 1, DIVISION),
@@ -73,6 +73,16 @@ def test_an_unfinished_input_records_why(robot, queue, runner, body, status, exp
     assert "GeneratorExit" not in str(job.failure)
     if kind == "system" and code:
         assert "tasks.py" in job.failure.details["traceback"]
+
+
+@pytest.mark.full
+def test_a_failure_after_a_stop_signal_uses_no_attempt(robot, client, queue):
+    job, _ = queue.enqueue_many([{"max_attempts": 1}] * 2)
+    robot(LOOP + "signal.raise_signal(signal.SIGTERM); 1 / 0", 1)
+    assert ([(each.state, each.attempts) for each in queue.find()], endings(client, job)) == (
+        [("ready", 0)] * 2,
+        ["interrupted"],
+    )
 
 
 @pytest.mark.parametrize(

@@ -90,7 +90,6 @@ def test_the_end_of_the_grace_period_releases_a_job_that_checks(client, queue):
 @pytest.mark.parametrize(("retryable", "expected"), [(True, ("scheduled", 0)), (False, ("failed", 1))])
 def test_a_stuck_handler_has_its_job_given_back_and_does_not_block_shutdown(queue, monkeypatch, retryable, expected):
     monkeypatch.setattr("acta._worker.pool._ABORT_TIMEOUT", 0)
-    monkeypatch.setattr("acta._worker.queue_worker._EXIT_DELAY_MS", 600_000)
     queue.enqueue(retryable=retryable)
     worker, done = acta.Worker(queue, grace=0), threading.Event()
     worker.handler(lambda _: worker.stop() or done.wait(TIMEOUT))

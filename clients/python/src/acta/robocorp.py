@@ -25,6 +25,7 @@ from ._robocorp.outputs import Output, Outputs
 from ._runtime.process import Owner, PerProcess
 from ._worker import outcome
 from ._worker.attempt import Attempt
+from ._worker.facts import origin_of
 from ._worker.intake import Intake
 from ._worker.queue_worker import QueueWorker
 from ._worker.shutdown import Shutdown
@@ -182,7 +183,7 @@ class ActaAdapter(BaseAdapter):
 
     def _release_claimed(self, current: ClaimedInput, failure: Failure | None, cause: BaseException | None) -> None:
         item, attempt = current.item, current.attempt
-        attempt.is_timed_by_holder = False  # The work is done, however long the server takes to record it.
+        attempt.holder.leave_timeout(attempt)  # The work is done, however long the server takes to record it.
         attempt.holder.renew([attempt])
         if item.lost:
             self._outputs.discard(item.id)
@@ -195,19 +196,20 @@ class ActaAdapter(BaseAdapter):
         except (ActaError, ValueError, OSError) as error:
             self._outputs.discard(item.id)
             failed = outcome.failure(f"could not {what}: {error}", details=outcome.traceback_details(error))
-            attempt.settle(attempt.excused("outage", failed) if outcome.is_outage(error) else failed)
+            attempt.settle(failed, origin_of(error))
             raise
         if failure is None:
             item.succeed()
         elif isinstance(cause, KeyboardInterrupt):
-            attempt.settle(attempt.interrupted(outcome.from_exception(cause)))
-        elif cause and outcome.is_outage(cause) and failure.get("type") != "BUSINESS":
-            attempt.settle(attempt.outcome_of_error(cause))
+            attempt.settle(outcome.from_exception(cause), "worker")
+        elif cause and origin_of(cause) == "ledger" and failure.get("type") != "BUSINESS":
+            attempt.settle(outcome.from_exception(cause), "ledger")
         else:
             business = failure.get("type") == "BUSINESS"
             details = outcome.traceback_details(cause) if cause and not business else failure.get("details")
             warn_if_left_open(item.id, failure)
-            item.fail(_message(failure), business=business, code=failure.get("code"), details=details)
+            failed = outcome.failure(_message(failure), business, failure.get("code"), details)
+            attempt.settle(failed, origin_of(cause) if cause and not business else None)
 
     def _release_start(self, start: StartInput, failure: Failure | None) -> None:
         if failure is not None:

@@ -20,6 +20,7 @@ from .._worker.exiting import exit_within
 from .._worker.health.server import Address, Probe, parse_address
 from .._worker.pool import STOP_TIMEOUT
 from .._worker.shutdown import Shutdown
+from .._worker.signals import SignalWatch
 from .._worker.worker import Worker
 from .supervisor import FAILED, MISCONFIGURED, supervise
 
@@ -176,7 +177,7 @@ def work(load: Load, arguments: argparse.Namespace, is_dismissed: Callable[[], b
             statuses.append(MISCONFIGURED if isinstance(error, ApiError) and error.status < 500 else FAILED)
 
     threads = [threading.Thread(target=run, args=[worker], name="acta-worker", daemon=True) for worker in workers]
-    with Shutdown() as shutdown, probe or nullcontext():
+    with Shutdown() as shutdown, SignalWatch(), probe or nullcontext():
         for thread in threads:
             thread.start()
         is_stopping = False

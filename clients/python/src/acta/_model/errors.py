@@ -121,8 +121,9 @@ class WaitChanged(ActaError):
 class ProcessDied(ActaError):
     """The isolated process of a handler has ended without an outcome."""
 
-    def __init__(self, cause: str) -> None:
+    def __init__(self, cause: str, returncode: int) -> None:
         super().__init__(f"the handler's process has died ({cause})")
+        self.returncode = returncode
         self.code = cause.replace(" ", "-")
 
 

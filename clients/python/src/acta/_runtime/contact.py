@@ -1,4 +1,4 @@
-"""Notes whether the server has kept a handler waiting, in which case a timeout is not the job's own doing."""
+"""Measures how long the server has kept a handler waiting."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,16 +11,21 @@ _SILENCE = 2.0
 
 
 class Contact:
-    """The requests of one run of a job."""
+    """The requests of one call of a handler."""
 
     def __init__(self) -> None:
-        self.was_broken = False
-        # When the answer to each request in progress is due.
-        self._due: dict[object, float] = {}
+        self._waited = 0.0
+        # When each request in progress was sent, and when its answer is due.
+        self._requests: dict[object, tuple[float, float]] = {}
 
     @property
-    def has_waited(self) -> bool:
-        return self.was_broken or any(due < monotonic() for due in self._due.copy().values())
+    def waited(self) -> float:
+        """The seconds spent on retries, and on requests whose answers were overdue."""
+        now = monotonic()
+        return self._waited + sum(now - sent for sent, due in self._requests.copy().values() if due < now)
+
+    def note_wait(self, seconds: float) -> None:
+        self._waited += max(seconds, 0.001)
 
     @contextmanager
     def as_current(self) -> Iterator[None]:
@@ -38,11 +43,12 @@ current_contact: ContextVar[Contact | None] = ContextVar("acta.contact", default
 @contextmanager
 def expecting_answer(after: float) -> Iterator[Contact]:
     """Around a request that a healthy server may take `after` seconds to answer."""
-    contact, request = current_contact.get() or Contact(), object()
-    contact._due[request] = monotonic() + after + _SILENCE
+    contact, request, sent = current_contact.get() or Contact(), object(), monotonic()
+    due = sent + after + _SILENCE
+    contact._requests[request] = sent, due
     try:
         yield contact
     finally:
-        if contact.has_waited:
-            contact.was_broken = True
-        del contact._due[request]
+        if due < (now := monotonic()):
+            contact.note_wait(now - sent)
+        del contact._requests[request]

@@ -46,11 +46,18 @@ class Wait:
     blocks_background: bool
     is_suspended: bool
     holds_others: bool = True
+    thread: int = field(default_factory=threading.get_ident)
     since: float = field(default_factory=monotonic)
     last_seen_claimed: float = field(default_factory=monotonic)
 
 
 _current_run: ContextVar[Run] = ContextVar("acta.run")
+
+
+def jobs_of(context: Context) -> list[str]:
+    """The jobs of the async handler from which a context descends."""
+    run = context.get(_current_run)
+    return run.job_ids if run else []
 
 
 class Loops:
@@ -81,8 +88,8 @@ class Loops:
         """Whether a blocking `result` is waiting."""
         return bool(self._waits)
 
-    def is_of_handler(self, task: object) -> bool:
-        return task in self._tasks
+    def is_waiting_on(self, thread: int) -> bool:
+        return any(wait.thread == thread and not wait.is_suspended for wait in self._waits.copy())
 
     def start(self, runs: list[Run], loop: asyncio.AbstractEventLoop | None) -> None:
         """From any thread. Without `loop`, use the background loop unless `result` has blocked it or would."""

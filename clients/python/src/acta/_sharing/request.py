@@ -56,11 +56,13 @@ class Caller:
 
     @contextmanager
     def _waiting(self) -> Iterator[None]:
+        start = monotonic()
         with expecting_answer(0) as contact:
             try:
                 yield
             finally:
-                contact.was_broken |= self.has_met_outage
+                if self.has_met_outage:
+                    contact.note_wait(monotonic() - start)
 
 
 class SharedRequest:

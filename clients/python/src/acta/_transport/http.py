@@ -141,7 +141,7 @@ class Http:
                 outcome = error
             if isinstance(verdict := attempts.judge(outcome), httpx.Response):
                 return verdict
-            contact.was_broken = True
+            contact.note_wait(verdict)
             time.sleep(verdict)
 
     async def _perform_async(self, attempts: Attempts) -> httpx.Response:
@@ -154,7 +154,7 @@ class Http:
                 outcome = error
             if isinstance(verdict := attempts.judge(outcome), httpx.Response):
                 return verdict
-            contact.was_broken = True
+            contact.note_wait(verdict)
             await asyncio.sleep(verdict)
 
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import copy_context
 from datetime import datetime, timedelta
 from functools import partial
-from subprocess import CalledProcessError
-from typing import Any, Protocol, TypeVar
+from typing import Any, Literal, Protocol, TypeVar
 
 import httpx
 
@@ -28,41 +28,30 @@ from .._model.errors import (
     UnsavableResult,
     ungroup,
 )
-from .._model.job import Job, parse_failure
+from .._model.job import Job
 from .._model.json import UNENCODABLE
 from .._model.request import Operation
-from .._model.wire import FOREVER, job_path, parse_time
+from .._model.wire import FOREVER, format_ms, job_path, parse_time, to_ms
 from .._runtime.clock import monotonic
 from .._runtime.contact import Contact
 from .._runtime.logger import logger
 from .._runtime.process import Owner
 from .branches import AsyncCalls
+from .facts import Facts, Observed, Origin, StopCause, origin_of, span
 from .failure_log import FailureLog
-from .outcome import (
-    ERROR_PATH,
-    RELEASE,
-    STOPPED,
-    TIMED_OUT,
-    UNSAVABLE_CODES,
-    Outcome,
-    Reason,
-    from_exception,
-    give_back,
-    is_outage,
-    success,
-)
+from .outcome import CANCELLED, ERROR_PATH, RELEASE, STOPPED, Outcome, from_exception, success
 from .rollbacks import Rollbacks
-from .shutdown import Shutdown
+from .stalls import stalls
 from .waits.history import History
 from .waits.pending import PendingWaits
 
 T = TypeVar("T")
 
 _MIN_ESTIMATED_LEASE = 0.3
-# A timeout that is noticed this many seconds late is taken to have passed while the process was frozen.
-_FROZEN = 2.0
-# After losing this many leases in a row, a job runs apart from others.
-_SUSPECT_AFTER = 2
+
+# "claimed" until a handler or a loop's body gets the job, "concluded" once it has its outcome, and "sent" once someone
+# has undertaken to send that.
+Stage = Literal["claimed", "running", "concluded", "sent"]
 
 
 class Holder(Protocol):
@@ -72,10 +61,10 @@ class Holder(Protocol):
     robot: str
     grace: float
     middleware: Chain
-    shutdown: Shutdown | None
     executor: ThreadPoolExecutor
     serves_failures: bool
     is_loop: bool
+    is_of_worker: bool
     aborting: bool
     is_closed: bool
 
@@ -85,17 +74,31 @@ class Holder(Protocol):
     def renew(self, attempts: list[Attempt]) -> None: ...
     def settle(self, attempts: list[Attempt]) -> list[Attempt]: ...
     def lose(self, attempt: Attempt, detail: str) -> None: ...
+    def leave_timeout(self, attempt: Attempt) -> None: ...
+    def observe(self, attempt: Attempt, origin: Origin | None) -> Observed: ...
 
 
 class Attempt(Job):
-    """An attempt does not refer to its `Item`, so that both are freed without the garbage collector."""
+    """Several threads act on an attempt. Its `stage` only moves on, and its first `stop` and `outcome` stay.
+
+    It does not refer to its `Item`, so that both are freed without the garbage collector.
+    """
 
     def __init__(self, holder: Holder, raw: dict[str, Any], age: float = 0.0) -> None:
         super().__init__(raw)
         self.fence: int = raw["fence"]
         self.timeout_at = parse_time(raw["timeoutAt"]) if "timeoutAt" in raw else None
+        # What the ledger has told this worker to do with the job.
+        self.plan: dict[str, Any] = raw.get("plan", {})
+        self.stage: Stage = "claimed"
+        self.outcome: Outcome | None = None
+        # What the ledger has said since the claim.
         self.lost = False
         self.cancel_requested = False
+        self._stop: StopCause | None = None
+        # Whether the outcome was chosen without waiting for the handler.
+        self.is_taken = False
+        self._lock = threading.RLock()
         self.holder = holder
         self.cipher = holder.middleware.cipher
         # The failure for a damaged value, which stands whatever the handler makes of it.
@@ -106,29 +109,126 @@ class Attempt(Job):
         self.lease = max(held_for - age, min(held_for, _MIN_ESTIMATED_LEASE))
         self.leased_at = claimed_at + timedelta(seconds=age)
         self.received = self.renewed = monotonic()
-        self.outcome: Outcome | None = None
-        # The outcome that the holder has chosen without waiting for the handler. It replaces `outcome`.
-        self.imposed: Outcome | None = None
-        # The ledger's `timeoutAt` on the monotonic clock, and whether the holder must report that timeout.
+        # The longest time for which the lease has gone without a renewal.
+        self._longest_silence = 0.0
+        # The ledger's `timeoutAt` on the monotonic clock.
         self.deadline = monotonic() + self.time_until(1)
-        self.is_timed_by_holder = self.timeout_at is not None
+        # The number of jobs in its call. Those of a batch share `timeout_at` and `contact`.
+        self.batch_size = 1
         self.contact = Contact()
-        # Whether a frozen process or another handler has taken some of its time.
-        self.was_held_up = False
-        # Whether it has been handed to a handler or a loop's body.
-        self.has_begun = False
-        # Whether the outcome has been sent, or handed over for sending.
-        self.is_sent = False
-        # Whether its handler or block is in progress.
-        self.is_running = False
-        # Whether `timeout_at` is that of a batch, which any of its jobs may have delayed.
-        self.shares_deadline = False
-        self.is_suspect: bool = raw.get("lostLeases", 0) >= _SUSPECT_AFTER
+        # The seconds for which others have kept the event loop or the GIL from its handler.
+        self.blocked = 0.0
+        # The seconds for which the process of its isolated handler has said that it stood still.
+        self.frozen_in_child = 0.0
+        self._frozen_before = stalls.get().frozen()
         self.failure_log = FailureLog(raw)
         self.history = History()
         self.pending = PendingWaits()
         self.calls = AsyncCalls()
         self.rollbacks = Rollbacks()
+
+    @property
+    def stop(self) -> StopCause | None:
+        """The first thing that asked the handler to stop."""
+        if self._stop is None and self.time_left() == 0:
+            return "timeout"
+        return self._stop or ("shutdown" if self.holder.aborting else None)
+
+    @property
+    def is_gone(self) -> bool:
+        """Whether the job is no longer the handler's to settle."""
+        return self.lost or self.is_taken
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the handler or its end has given the job its outcome, or the job's loop has ended."""
+        if self.is_taken:
+            return self.holder.is_closed and not self.holder.is_of_worker
+        return self.outcome is not None
+
+    @property
+    def frozen(self) -> float:
+        return max(stalls.get().frozen() - self._frozen_before, self.frozen_in_child)
+
+    @property
+    def has_lease_lapsed(self) -> bool:
+        return max(self._longest_silence, monotonic() - self.renewed) >= self.lease
+
+    def ask_to_stop(self, cause: StopCause) -> None:
+        with self._lock:
+            self._stop = self.stop or cause
+
+    def note_renewal(self, sent_at: float) -> None:
+        self._longest_silence = max(self._longest_silence, monotonic() - self.renewed)
+        self.renewed = sent_at
+
+    def note_cancel(self) -> None:
+        self.ask_to_stop("cancel")
+        self.cancel_requested = True
+
+    def note_loss(self) -> None:
+        self.ask_to_stop("lost")
+        self.lost = True
+
+    def start(self) -> None:
+        with self._lock:
+            if self.stage == "claimed":
+                self.stage = "running"
+
+    def end_with(self, outcome: Outcome) -> bool:
+        """Return whether this is the first outcome, and so the one that counts."""
+        with self._lock:
+            if is_first := self.outcome is None:
+                self.stage, self.outcome = "concluded", outcome
+            return is_first
+
+    def take(self, failed: Outcome | None = None) -> bool:
+        """Conclude without waiting for the handler: because of `stop`, or else with a failure that the worker causes.
+
+        Returns false if the attempt already has its outcome.
+        """
+        with self._lock:
+            if self.outcome is not None:
+                return False
+            if self.stage == "claimed" and self.stop != "timeout":
+                outcome = RELEASE
+            elif failed:
+                outcome = self.with_facts(failed, "worker", is_shared=True, is_still_running=True)
+            else:
+                outcome = self.with_facts(STOPPED, is_shared=True, is_still_running=True)
+            self.is_taken = True
+            self.failure_log.note(outcome, None if failed else self.reason_of_job())
+            return self.end_with(outcome)
+
+    def hand_over(self) -> bool:
+        """Return whether the caller is the one to send the outcome."""
+        with self._lock:
+            if is_unsent := self.stage == "concluded":
+                self.stage = "sent"
+            return is_unsent
+
+    def facts(self, origin: Origin | None = None, is_shared: bool = False, is_still_running: bool = False) -> Facts:
+        """Empty if nothing special has happened. `is_shared` says that the ending is that of its whole call."""
+        ended_at, stop, observed = self.now(), self.stop, self.holder.observe(self, origin)
+        facts: Facts = {
+            "unstarted": self.stage == "claimed",
+            "stop": stop,
+            "stillRunning": "thread" if is_still_running and self.stage == "running" else None,
+            "origin": origin,
+            "afterSignal": observed.after_signal,
+            "frozen": span(observed.frozen),
+            "blocked": span(self.blocked),
+            "waited": span(self.contact.waited),
+            "leaseLapsed": observed.lease_lapsed,
+            "batch": self.batch_size if is_shared and self.batch_size > 1 else None,
+        }
+        if any(facts.values()):
+            facts |= {"plan": self.plan, "endedAt": format_ms(to_ms(ended_at))}
+        return {name: value for name, value in facts.items() if value}
+
+    def with_facts(self, outcome: Outcome, origin: Origin | None = None, **circumstances: bool) -> Outcome:
+        facts = self.facts(origin, **circumstances)
+        return {**outcome, "facts": facts} if facts else outcome
 
     def check(self) -> None:
         self.holder.owner.require(self.id)
@@ -182,26 +282,24 @@ class Attempt(Job):
                 self.conclude(error)
                 self.send_outcome()
             return False
-        self.has_begun = True
+        self.start()
         return True
 
-    def times_given_back(self, reason: Reason) -> int:
+    def times_given_back(self, reason: str) -> int:
         return int(self.raw.get("interruptions", {}).get(reason, 0))
 
     def must_run_alone(self) -> bool:
         until = self.raw.get("aloneUntil")
-        return self.is_suspect and (until is None or self.now() < parse_time(until))
+        return "alone" in self.plan and (until is None or self.now() < parse_time(until))
 
     def refuse_repeat(self) -> None:
-        """A job queue retries even business failures. Work whose result could not be saved must not run again."""
-        failed = parse_failure(self.raw) if self.attempts > 1 else None
-        if failed and failed.kind == "business" and failed.code in UNSAVABLE_CODES:
-            raise BusinessException(failed.message, failed.code, failed.details)
+        if refusal := self.plan.get("refusal"):
+            raise BusinessException(refusal["message"], refusal.get("code"), refusal.get("details"))
 
     def is_in_doubt(self) -> bool:
         """Whether only the server can tell if work may go on."""
         is_stale = monotonic() - self.renewed >= self.lease
-        return is_stale and not (self.lost or self.holder.aborting or self.time_left() == 0)
+        return is_stale and not (self.is_gone or self.holder.aborting or self.time_left() == 0)
 
     def reason_to_stop(self) -> ActaError | None:
         return self.reason_of_job() or (Cancelled("the worker is shutting down") if self.holder.aborting else None)
@@ -209,100 +307,79 @@ class Attempt(Job):
     def reason_of_job(self) -> ActaError | None:
         if self.time_left() == 0:
             return AttemptTimedOut(f"{self.id} has timed out")
-        if self.lost:
+        if self.is_gone:
             return LeaseLost(f"{self.id} no longer belongs to this robot")
         return Cancelled(f"{self.id} was cancelled") if self.cancel_requested else None
 
-    def conclude(self, error: BaseException | None, output: Any = None) -> None:
-        """Choose the outcome of a block or handler that has ended."""
+    def conclude(self, error: BaseException | None, output: Any = None, is_shared: bool = False) -> None:
+        """Record how a block or handler has ended. `is_shared` says that its whole batch has raised the error."""
+        if self.outcome is not None:
+            return
         error = self.damage or error
         if error is None and self.pending.has_halted:
             error = self.leave()
         error = self.calls.find_forgotten() if error is None else ungroup(error)
         error_path = self.history.take_error_path(error)
-        if error is not None and (rollback := self.rollbacks.find()) and not self._is_final(error):
-            rollback.__cause__, error = error, rollback
+        if error is not None and (rollback := self.rollbacks.find()) and not self._is_final(error, is_shared):
+            rollback.__cause__, error, is_shared = error, rollback, False
         if error is None:
             try:
-                self.outcome = success(self.cipher, self.id, output)
+                self.end_with(success(self.cipher, self.id, output))
             except UNENCODABLE as invalid:
                 self.conclude(UnsavableResult(f"the output is not JSON: {invalid}"))
-        elif isinstance(error, Suspend):
-            self.outcome = error.choose_outcome()
-        elif self.is_shutdown(error):
-            self.outcome = give_back("shut-down", STOPPED) if self.has_begun else RELEASE
-        elif isinstance(error, Cancelled) and not isinstance(error, AttemptTimedOut):
-            self.outcome = {"outcome": "cancelled"}
-        elif self.lost and isinstance(error, LeaseLost):
-            self.outcome = RELEASE
-        elif self.is_interruption(error):
-            self.outcome = self.interrupted(from_exception(error))
-        else:
-            self.outcome = self.outcome_of_error(error)
-            if error_path and self.outcome["outcome"] == "failed":
-                self.outcome = {**self.outcome, ERROR_PATH: error_path}
-            self.failure_log.note(self.outcome, error)
+            return
+        outcome = self.outcome_of_error(error, is_shared)
+        if error_path and outcome["outcome"] == "failed":
+            outcome = {**outcome, ERROR_PATH: error_path}
+        with self._lock:
+            if self.end_with(outcome):
+                self.failure_log.note(outcome, error)
 
-    def _is_final(self, error: BaseException) -> bool:
+    def _is_final(self, error: BaseException, is_shared: bool) -> bool:
         """Whether this error ends the job, and not only its run."""
-        if isinstance(error, Suspend) or self.is_shutdown(error) or self.is_interruption(error):
-            return False
-        return type(error) is Cancelled or self.failure_log.may_be_final(self.outcome_of_error(error))
+        outcome = self.outcome_of_error(error, is_shared)
+        return outcome == CANCELLED or self.failure_log.may_be_final(outcome)
 
-    def outcome_of_error(self, error: BaseException) -> Outcome:
+    def outcome_of_error(self, error: BaseException, is_shared: bool = False) -> Outcome:
+        if isinstance(error, Suspend):
+            return error.choose_outcome()
+        if cause := self.stop_behind(error):
+            self.ask_to_stop(cause)
+            return self.with_facts(STOPPED, is_shared=True)
+        if isinstance(error, Cancelled):
+            return CANCELLED
+        return self.with_facts(from_exception(error), origin_of(error), is_shared=is_shared)
+
+    def stop_behind(self, error: BaseException) -> StopCause | None:
+        """The request to stop that an error only passes on, other than a cancel."""
         if isinstance(error, AttemptTimedOut):
-            return self.outcome_of_timeout()
-        return self.excused("outage", from_exception(error)) if is_outage(error) else from_exception(error)
+            return "timeout"
+        if isinstance(error, LoopEnded) or (isinstance(error, Cancelled) and self.holder.aborting):
+            return "shutdown"
+        return "lost" if isinstance(error, LeaseLost) and self.is_gone else None
 
-    def outcome_of_timeout(self) -> Outcome:
-        if self.contact.has_waited:
-            return self.excused("outage", TIMED_OUT)
-        if self.shares_deadline:
-            return self.excused("batch-failed", TIMED_OUT)
-        if self.was_held_up or not self.has_begun or monotonic() > self.deadline + _FROZEN:
-            return self.excused("interrupted", TIMED_OUT)
-        return TIMED_OUT
-
-    def excused(self, reason: Reason, cause: Outcome) -> Outcome:
-        """Give the job back for a failure that is not its own, unless it has begun and is not retryable."""
-        return give_back(reason, cause) if self.raw["retryable"] or not self.has_begun else cause
-
-    def interrupted(self, cause: Outcome) -> Outcome:
-        """A batch that is interrupted again must shrink, or the job that causes it would fail all the others."""
-        must_shrink = self.shares_deadline and self.times_given_back("interrupted")
-        return give_back("batch-failed" if must_shrink else "interrupted", cause)
-
-    def is_shutdown(self, error: BaseException) -> bool:
-        is_cancel = isinstance(error, Cancelled) and not isinstance(error, AttemptTimedOut)
-        return (is_cancel and self.holder.aborting) or isinstance(error, LoopEnded)
-
-    def is_interruption(self, error: BaseException) -> bool:
-        if isinstance(error, CalledProcessError):
-            return self.is_ended_by_shutdown(error.returncode)
-        return isinstance(error, KeyboardInterrupt)
-
-    def is_ended_by_shutdown(self, status: int) -> bool:
-        """Whether this worker's stop signal gave the job's program its exit status."""
-        shutdown = self.holder.shutdown
-        return bool(shutdown and shutdown.has_ended(status))
-
-    def settle(self, outcome: Outcome) -> None:
+    def settle(self, outcome: Outcome, origin: Origin | None = None) -> None:
         self.holder.owner.require(self.id)
-        if self.outcome is not None:
+        if self.is_settled:
             raise ActaError(f"{self.id} is already settled")
-        self.is_sent, self.outcome = True, outcome
-        self.send_outcome()
+        outcome = self.with_facts(outcome, origin) if outcome["outcome"] == "failed" else outcome
+        with self._lock:
+            self.end_with(outcome)
+            is_unsent = self.hand_over()
+        if is_unsent:
+            self.send_outcome()
         self._require_lease()
 
     def send_error_path(self) -> None:
         """Before a failure, record the steps that handled it, since a run without that failure will not reach them."""
-        if question := (self.imposed or self.outcome or {}).pop(ERROR_PATH, None):
+        if question := (self.outcome or {}).pop(ERROR_PATH, None):
             try:
                 self.report("waits", question={"kind": "inside", **question})
             except (LeaseLost, ApiError) as error:
                 logger.warning("could not record how %s handled a failure: %s", self.id, error)
 
     def send_outcome(self) -> None:
+        self.hand_over()
         try:
             self.holder.settle([self])
         except Exception:
@@ -311,7 +388,7 @@ class Attempt(Job):
             raise
 
     def _require_lease(self) -> None:
-        if self.lost:
+        if self.is_gone:
             raise LeaseLost(f"{self.id} no longer belongs to this robot")
 
     def confirm_lease(self) -> None:
@@ -369,3 +446,8 @@ class Attempt(Job):
             return FOREVER
         start, end = parse_time(self.raw["claimedAt"]), parse_time(self.raw["timeoutAt"])
         return (start + (end - start) * part - self.now()).total_seconds()
+
+
+def join_batch(attempts: list[Attempt]) -> None:
+    for attempt in attempts:
+        attempt.batch_size, attempt.contact = len(attempts), attempts[0].contact

@@ -9,12 +9,13 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
-from .._model.errors import ActaError, AttemptTimedOut, Cancelled, Suspend, ungroup
+from .._model.errors import ActaError, AttemptTimedOut, Cancelled, LeaseLost, Suspend, ungroup
 from .._model.job import Job
 from .._runtime.logger import logger
 from .attempt import Attempt
+from .facts import origin_of
 from .item import Item
-from .outcome import RELEASE, TIMED_OUT, Outcome, from_exception, give_back, is_outage
+from .outcome import RELEASE, STOPPED, abridged, from_exception
 from .queue_worker import queue_worker_of
 
 
@@ -67,16 +68,37 @@ class Call:
         """The jobs of a batch have one deadline."""
         return self.attempts[0].time_left() == 0
 
+    @property
+    def is_lost(self) -> bool:
+        """Whether the ledger has taken away every job that the handler has not settled itself."""
+        return any(attempt.lost for attempt in self.attempts) and all(
+            attempt.lost or attempt.is_settled for attempt in self.attempts
+        )
+
+    @property
+    def is_taken(self) -> bool:
+        """Whether the worker has concluded all its jobs without waiting for the handler."""
+        return all(attempt.is_taken for attempt in self.attempts)
+
     def reason_to_stop(self) -> ActaError | None:
         """A batch goes on while any of its jobs is wanted."""
         if self.has_timed_out:
             return AttemptTimedOut(f"{self} has timed out")
+        if self.is_lost:
+            return LeaseLost(f"{self} no longer belongs to this robot")
         return self.attempts[0].reason_to_stop() if all(attempt.reason_to_stop() for attempt in self.attempts) else None
 
     def begin(self) -> None:
         for attempt in self.attempts:
-            attempt.has_begun = True
+            attempt.start()
+        if self.is_taken and (reason := self.reason_to_stop()):
+            raise reason
         self.items = [Item(attempt) for attempt in self.attempts]
+
+    def note_block(self, seconds: float) -> None:
+        """Something else has kept the event loop or the GIL from the handler."""
+        for attempt in self.attempts:
+            attempt.blocked += seconds
 
     def accept(self, output: Any) -> None:
         """Take what the handler has returned."""
@@ -103,7 +125,7 @@ class Call:
             if error is None:
                 self._conclude_each()
             elif not (unsettled := [attempt for attempt in self.attempts if attempt.outcome is None]):
-                if not all(attempt.lost for attempt in self.attempts):
+                if not all(attempt.is_gone for attempt in self.attempts):
                     logger.error("the handler raised after it had settled %s", self, exc_info=error)
             elif self.is_shared:
                 self._conclude_together(unsettled, ungroup(error))
@@ -118,15 +140,11 @@ class Call:
 
     def release(self) -> None:
         for attempt in self.attempts:
-            attempt.outcome = attempt.outcome or RELEASE
+            attempt.end_with(RELEASE)
 
     def take_unsent(self) -> list[Attempt]:
         """The jobs whose outcomes the caller must send."""
-        with self._lock:
-            unsent = [attempt for attempt in self.attempts if not attempt.is_sent]
-            for attempt in unsent:
-                attempt.is_sent = True
-        return unsent
+        return [attempt for attempt in self.attempts if attempt.hand_over()]
 
     def _checked_results(self, output: Any, source: str) -> list[Any]:
         if output is None:
@@ -150,13 +168,13 @@ class Call:
                 attempt.conclude(None, item.output)
 
     def _conclude_together(self, attempts: list[Attempt], error: BaseException) -> None:
-        is_stop = attempts[0].is_shutdown(error) or attempts[0].is_interruption(error)
-        is_failure = not (is_stop or is_outage(error) or isinstance(error, Suspend))
-        if is_failure:
+        cause, origin = attempts[0].stop_behind(error), origin_of(error)
+        has_failed = cause in (None, "timeout") and origin is None and not isinstance(error, Suspend)
+        if has_failed and attempts[0].stage == "running":
             logger.warning("%s failed, so its jobs will run in smaller batches", self, exc_info=error)
-            if type(error) is Cancelled:  # It is that of one job.
-                error = ActaError(f"its batch was interrupted: {error}")
-        shared = self._shared_outcome(error)
+        if cause is None and isinstance(error, Cancelled):  # It is that of one job.
+            error = ActaError(f"its batch was interrupted: {error}")
+        shared = STOPPED if cause else abridged(from_exception(error))
         for attempt in attempts:
             if attempt.cancel_requested:
                 attempt.conclude(Cancelled())
@@ -165,15 +183,10 @@ class Call:
             elif attempt.pending.is_leaving:
                 attempt.conclude(attempt.leave())
             elif isinstance(error, Suspend):
-                attempt.outcome = RELEASE
-            elif is_stop or not attempt.raw["retryable"]:
-                attempt.conclude(error)
+                attempt.end_with(RELEASE)
+            elif "once" in attempt.plan:  # It will keep its failure, so it needs the details.
+                attempt.conclude(error, is_shared=True)
             else:
-                attempt.outcome = shared
-
-    def _shared_outcome(self, error: BaseException) -> Outcome:
-        if isinstance(error, AttemptTimedOut):
-            cause, has_waited = TIMED_OUT, any(attempt.contact.has_waited for attempt in self.attempts)
-        else:
-            cause, has_waited = from_exception(error), is_outage(error)
-        return give_back("outage" if has_waited else "batch-failed", cause)
+                if cause:
+                    attempt.ask_to_stop(cause)
+                attempt.end_with(attempt.with_facts(shared, origin, is_shared=True))

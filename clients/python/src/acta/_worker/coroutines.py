@@ -1,20 +1,20 @@
 """Runs async handlers as tasks, and cancels those that must stop."""
 
 import asyncio
-import sys
 import threading
-import traceback
 from collections.abc import Awaitable, Callable
 from contextvars import Context
 from queue import SimpleQueue
+from typing import NamedTuple
 
 from .._model.errors import ActaError, AttemptTimedOut, LoopEnded
-from .._runtime.clock import monotonic
 from .._runtime.loops import Run, loops
 from .attempt import Attempt
 from .branches import cancel_steps
 from .call import Call
+from .culprits import jobs_on_loop, place_of
 from .shutdown import Shutdown
+from .stalls import LONG_DELAY, stalls
 
 _WATCH_INTERVAL = 0.05
 _LONG_BLOCK = 2.0
@@ -22,12 +22,22 @@ _LONG_BLOCK = 2.0
 Finish = Callable[[Call, BaseException | None], object]
 
 
+class Sighting(NamedTuple):
+    """An event loop has run the watcher's timer."""
+
+    # By `Stalls.running_time`.
+    at: float
+    thread: int
+    loop: asyncio.AbstractEventLoop
+
+
 class Coroutines:
     def __init__(self, loop: asyncio.AbstractEventLoop | None, shutdown: Shutdown) -> None:
         self._given_loop = loop
         self._shutdown = shutdown
         self._loops = loops.get()
-        self._watcher = Watcher(shutdown)
+        self.watcher = Watcher(shutdown)
+        self._counted_until = 0.0
         if loop:
             self._loops.borrowed.append(loop)
 
@@ -40,7 +50,7 @@ class Coroutines:
 
         def run_of(call: Call) -> Run:
             async def main(is_apart: bool) -> None:
-                watcher = Watcher(self._shutdown) if is_apart else self._watcher
+                watcher = Watcher(self._shutdown) if is_apart else self.watcher
                 finish(call, await watcher.supervise(call, handle(call)))
 
             return Run([attempt.id for attempt in call.attempts], (call.queue_worker.path, call.name), main)
@@ -58,31 +68,31 @@ class Coroutines:
             error = None  # Its traceback holds this frame.
 
     def watch_loop(self) -> float:
-        """Warn if the loop is blocked, and return for how many seconds it has been. Call it from another thread."""
-        if (seen := self._watcher.last_seen) and (blocked_for := monotonic() - seen[0]) > _LONG_BLOCK:
-            self._loops.warn(
-                "the event loop has been blocked for %.0f s, which holds up every async handler; "
-                "use `item.aio` and `asyncio.to_thread`, or a plain `def` handler. It is at:\n%s",
-                blocked_for,
-                place_of(seen[1]),
-            )
-            self._watcher.excuse_bystanders()
-            return blocked_for
-        return 0
-
-
-def place_of(thread: int) -> str:
-    """The innermost calls of a running thread."""
-    frame = sys._current_frames().get(thread)
-    return "".join(traceback.format_stack(frame, limit=8)).rstrip() if frame else "an unknown place"
+        """From another thread: measure a block. If it is a long one, warn, and return its seconds so far."""
+        now = stalls.get().running_time()
+        if not (seen := self.watcher.last_seen):
+            return 0
+        if now - (due := seen.at + _WATCH_INTERVAL) >= LONG_DELAY:
+            for call in self.watcher.bystanders():
+                call.note_block(now - max(due, self._counted_until))
+            self._counted_until = now
+        if (blocked_for := now - seen.at) <= _LONG_BLOCK:
+            return 0
+        self._loops.warn(
+            "the event loop has been blocked for %.0f s, which holds up every async handler; "
+            "use `item.aio` and `asyncio.to_thread`, or a plain `def` handler. It is at:\n%s",
+            blocked_for,
+            place_of(seen.thread),
+        )
+        return blocked_for
 
 
 class Watcher:
     """The handlers of one worker on one loop."""
 
     def __init__(self, shutdown: Shutdown) -> None:
-        # While there are handlers: when the loop last ran the timer, and on which thread.
-        self.last_seen: tuple[float, int] | None = None
+        # None while there are no handlers.
+        self.last_seen: Sighting | None = None
         self._shutdown = shutdown
         self._watched: dict[Call, asyncio.Task[object]] = {}
         self._reasons: dict[Call, ActaError] = {}
@@ -113,28 +123,44 @@ class Watcher:
                 return LoopEnded("the event loop has ended")
         return error
 
-    def excuse_bystanders(self) -> None:
-        """From another thread, while the loop is blocked: excuse the handlers that are not blocking it.
+    def calls(self) -> set[Call]:
+        return set(self._watched.copy())
 
-        A lone handler is excused only if another job's task is the blocker.
+    def running_jobs(self) -> list[str] | None:
+        return jobs_on_loop(seen.loop) if (seen := self.last_seen) else None
+
+    def bystanders(self) -> list[Call]:
+        """From another thread, while the loop is blocked: the calls that are not blocking it.
+
+        A callback belongs to no task. It is taken to be the handler's if there is only one.
         """
-        watched = self._watched.copy()
-        for call, task in watched.items():
-            blocker = asyncio.current_task(task.get_loop())
-            if blocker is not task and (len(watched) > 1 or loops.get().is_of_handler(blocker)):
-                for attempt in call.attempts:
-                    attempt.was_held_up = True
+        calls = list(self.calls())
+        if (culprits := self.running_jobs()) is None:
+            return calls if len(calls) > 1 else []
+        return [call for call in calls if call.attempts[0].id not in culprits]
+
+    def cancel_first(self) -> None:
+        """From another thread, while the loop is blocked: cancel the handlers that must stop before any goes on."""
+        if seen := self.last_seen:
+            handle = seen.loop.call_soon_threadsafe(self._cancel_stopped, context=Context())
+            # asyncio has no public way to jump the queue. Running the callback twice does no harm.
+            if (ready := getattr(seen.loop, "_ready", None)) is not None:
+                ready.appendleft(handle)
 
     def _set_timer(self) -> None:
-        self.last_seen = monotonic(), threading.get_ident()
+        stalls.get().note_thread()
+        self.last_seen = Sighting(stalls.get().running_time(), threading.get_ident(), asyncio.get_running_loop())
         asyncio.get_running_loop().call_later(_WATCH_INTERVAL, self._watch, context=Context())
 
-    def _watch(self) -> None:
+    def _cancel_stopped(self) -> None:
         for call, task in list(self._watched.items()):
             if (reason := call.reason_to_stop()) and _must_cancel(call):
                 del self._watched[call]
                 self._reasons[call] = reason
                 cancel_steps([attempt.calls for attempt in call.attempts], task, str(reason))
+
+    def _watch(self) -> None:
+        self._cancel_stopped()
         if self._watched:
             self._set_timer()
         else:
@@ -145,7 +171,7 @@ def _must_cancel(call: Call) -> bool:
     """A handler that has settled its jobs may go on. The worker itself settles a batch that has timed out."""
     if call.is_shared and call.has_timed_out:
         return True
-    return any(attempt.outcome is None for attempt in call.attempts) and not any(map(_may_finish_steps, call.attempts))
+    return not all(attempt.is_settled for attempt in call.attempts) and not any(map(_may_finish_steps, call.attempts))
 
 
 def _may_finish_steps(attempt: Attempt) -> bool:

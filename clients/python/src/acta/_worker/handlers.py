@@ -162,7 +162,7 @@ async def _await(call: Call, handler: Callable[[], Any]) -> None:
 def _keep_context(call: Call) -> None:
     context = copy_context()
     for attempt in call.attempts:
-        if not attempt.is_sent:
+        if attempt.stage != "sent":
             attempt.failure_log.context = context
 
 

@@ -13,13 +13,16 @@ from .._runtime.logger import logger
 from .._runtime.loops import loops
 from .._runtime.process import exit_child
 from .call import Call
-from .coroutines import Coroutines, place_of
+from .coroutines import Coroutines
+from .culprits import place_of
 from .handlers import Handlers
 from .pool import Pool
+from .stalls import stalls
+from .stuck_loop import StuckLoop
 
-# How long a handler keeps its slot after its job has timed out.
+# How long a handler keeps its slot after its job has timed out or was lost.
 _PATIENCE = 5.0
-# The same for the handlers of a blocked event loop. Only a new process can free their slots.
+# How long the event loop may stay blocked after that. Only a new process can free it.
 _LOOP_PATIENCE = 30.0
 # How many more abandoned handlers than slots a process may have. One outage can hang every slot at once.
 _SPARE_ABANDONED = 20
@@ -30,7 +33,7 @@ _ADVICE = "restart it, and give the worker `isolation=True`, which can kill a ha
 @dataclass
 class _Progress:
     thread: int | None = None
-    # When the job was first seen to have timed out.
+    # When the job was first seen to be over.
     over_since: float | None = None
 
 
@@ -39,14 +42,19 @@ class InProcess:
         self._pool = pool
         self._handlers = handlers
         self._coroutines = Coroutines(loop, pool.shutdown)
+        self._stuck_loop = StuckLoop(self._coroutines.watcher, pool.send)
         self._lock = threading.Lock()
         self._calls: dict[Call, _Progress] = {}
+        self._abandoned: set[Call] = set()
         # Without the abandoned ones.
         self._threads = 0
         self._thread_numbers = count()
         # None tells a thread to exit.
         self._ready: SimpleQueue[Call | None] = SimpleQueue()
         self._next_watch = 0.0
+        # Since when the event loop has been blocked although one of its jobs has timed out or was lost.
+        self._overdue_since: float | None = None
+        stalls.get().observers.add(self._note_gil_holder)
 
     def start(self, calls: list[Call]) -> None:
         coroutines = []
@@ -66,38 +74,46 @@ class InProcess:
 
     def watch(self) -> None:
         blocked_for, now = self._coroutines.watch_loop(), monotonic()
+        is_stuck = self._stuck_loop.is_stuck(blocked_for)
         # A blocking `result` may be waiting for a job that this worker has yet to claim.
-        self._pool.is_blocked = blocked_for > 0 and not loops.get().has_waits
+        self._pool.is_blocked = is_stuck or (blocked_for > 0 and not loops.get().has_waits)
+        if is_stuck:
+            self._stuck_loop.give_back_neighbours(list(self._calls))
         self._give_back_late_batches()
         if now < self._next_watch:
             return
         self._next_watch = now + _WATCH_INTERVAL
-        with self._lock:
-            over = [(call, progress) for call, progress in self._calls.items() if call.has_timed_out]
-        for call, progress in over:
-            progress.over_since = progress.over_since or now
-            if call.is_async and blocked_for:
-                if min(blocked_for, now - progress.over_since) > _LOOP_PATIENCE:
-                    self._pool.fail(ActaError(f"the worker has stopped, because its event loop is stuck; {_ADVICE}"))
-            elif now - progress.over_since > _PATIENCE:
-                self._abandon(call)
+        self._watch_blocked_loop(blocked_for, now)
+        for call, progress in self._calls.copy().items():
+            if call.has_timed_out or call.is_lost or call.is_taken:
+                progress.over_since = progress.over_since or now
+                if now - progress.over_since > _PATIENCE:
+                    self._abandon(call)
 
     def close(self) -> None:
+        stalls.get().observers.discard(self._note_gil_holder)
         if self._pool.is_blocked:
-            self._drop_repeated_blockers()
+            self._stuck_loop.drop_repeated_culprit(list(self._calls))
         self._coroutines.close()
         for _ in range(self._threads):
             self._ready.put(None)
 
-    def _drop_repeated_blockers(self) -> None:
-        """Let the leases expire of async jobs that an earlier shutdown has already given back.
+    def _watch_blocked_loop(self, blocked_for: float, now: float) -> None:
+        calls = [*self._calls.copy(), *self._abandoned.copy()] if blocked_for else []
+        if not any(call.is_async and (call.has_timed_out or call.is_lost) for call in calls):
+            self._overdue_since = None
+            return
+        self._overdue_since = self._overdue_since or now
+        if min(blocked_for, now - self._overdue_since) > _LOOP_PATIENCE:
+            self._pool.fail(ActaError(f"the worker has stopped, because its event loop is stuck; {_ADVICE}"))
 
-        Such a job may block the loop and so cause the restarts. The ledger runs it alone only after lost leases.
-        """
-        for call in self._calls.copy():
-            if call.is_async:
-                running = [attempt for attempt in call.attempts if attempt.has_begun and not attempt.outcome]
-                call.queue_worker.forget([attempt for attempt in running if attempt.times_given_back("shut-down")])
+    def _note_gil_holder(self, thread: int, seconds: float) -> None:
+        watcher, calls = self._coroutines.watcher, self._calls.copy()
+        held_up = {call for call, progress in calls.items() if progress.thread != thread}
+        if (seen := watcher.last_seen) and seen.thread == thread:
+            held_up -= watcher.calls().difference(watcher.bystanders())
+        for call in held_up:
+            call.note_block(seconds)
 
     def _give_back_late_batches(self) -> None:
         """Without waiting for their handlers, which may hang."""
@@ -117,6 +133,7 @@ class InProcess:
             return False
         if progress := self._calls.get(call):
             progress.thread = threading.get_ident()
+        stalls.get().note_thread()
         try:
             Context().run(self._handlers.run, call, self._coroutines.wait)
         except BaseException as error:
@@ -129,6 +146,7 @@ class InProcess:
             exit_child(error)
         with self._lock:
             if not self._calls.pop(call, None):
+                self._abandoned.discard(call)
                 call.queue_worker.stuck_handlers -= 1
                 return False
         try:
@@ -142,6 +160,7 @@ class InProcess:
         with self._lock:
             if not (progress := self._calls.pop(call, None)):
                 return
+            self._abandoned.add(call)
             call.queue_worker.stuck_handlers += 1
             stuck = self._pool.queue_workers.stuck_handlers
             self._threads -= 0 if call.is_async else 1
@@ -153,5 +172,6 @@ class InProcess:
         )
         if stuck > self._pool.concurrency + _SPARE_ABANDONED:
             self._pool.fail(ActaError(f"the worker has stopped, because {stuck} handlers hang; {_ADVICE}"))
-        call.stop(AttemptTimedOut(f"{call} has timed out"))
+        if reason := call.reason_to_stop():
+            call.stop(reason)
         self._pool.finish(call)

@@ -58,21 +58,23 @@ def make_current(item: Item) -> Iterator[None]:
     attempt, outer_branch = item._attempt, current_branch.get()
     item_token, contact_token = _current.set(item), current_contact.set(attempt.contact)
     # A background task keeps the context of the handler that started it, and may go on to serve other jobs.
-    metadata_token = inherited_metadata.set(lambda: item.metadata if attempt.is_running else {})
-    was_running, attempt.is_running = attempt.is_running, True
+    metadata_token = inherited_metadata.set(lambda: item.metadata if item._is_running else {})
+    was_running, item._is_running = item._is_running, True
     try:
         yield
     finally:
-        attempt.is_running = was_running
+        item._is_running = was_running
         _current.reset(item_token)
         current_contact.reset(contact_token)
         inherited_metadata.reset(metadata_token)
         current_branch.set(outer_branch)
 
 
-def _of_attempt(name: str) -> Any:
+def _of_attempt(name: str, shown: str | None = None) -> Any:
     """An attribute that the worker changes while the handler runs."""
-    return property(lambda item: getattr(item._attempt, name), lambda item, value: setattr(item._attempt, name, value))
+    return property(
+        lambda item: getattr(item._attempt, shown or name), lambda item, value: setattr(item._attempt, name, value)
+    )
 
 
 class Item(Job):
@@ -83,8 +85,9 @@ class Item(Job):
     - If it ends normally, including by `continue`, `break` or `return`, the item succeeds with `item.output`.
     - `BusinessException` is a business failure, which is final in transaction and plain queues.
     - `AttemptTimedOut` is a system failure with the code `timeout`, and any other `Cancelled` cancels the item.
-    - `Unavailable`, `KeyboardInterrupt` and a timeout that is not the job's own doing give the item back without using
-      an attempt, a limited number of times. An item that is not retryable fails at `Unavailable` and at any timeout.
+    - `Unavailable`, `KeyboardInterrupt`, a system failure after a stop signal and a timeout that is not the job's own
+      doing give the item back without using an attempt, a limited number of times. An item that is not retryable fails
+      at `Unavailable` and at any timeout.
     - Any other exception is a system failure with its traceback, and is retried while attempts remain.
     - If the lease was lost, the item is unchanged. `item.lost` is set and a warning is logged.
 
@@ -98,7 +101,7 @@ class Item(Job):
     """
 
     timeout_at: datetime | None = _of_attempt("timeout_at")
-    lost: bool = _of_attempt("lost")
+    lost: bool = _of_attempt("lost", shown="is_gone")
     cancel_requested: bool = _of_attempt("cancel_requested")
 
     def __init__(self, attempt: Attempt) -> None:
@@ -107,6 +110,8 @@ class Item(Job):
         self.fence: int = attempt.fence
         self._attempt = attempt
         self._blocks: list[Around] = []
+        # Whether its handler or block is in progress.
+        self._is_running = False
         self._inputs = Downloads(self.id, inputs_only=True, listed=None if self.raw.get("attachments") else [])
         self._attached: set[str] = set()
         # Branches may run on several loops.
@@ -114,7 +119,7 @@ class Item(Job):
 
     def __enter__(self) -> Self:
         self._attempt.holder.owner.require(self.id)
-        if self._attempt.outcome is not None:
+        if self._attempt.is_settled:
             raise ActaError(f"{self.id} is already settled or released; process it inside the loop that claimed it")
         # In a handler, the middleware is running already.
         hooks = self._attempt.holder.middleware.handle if self._attempt.holder.is_loop and not self._blocks else []
@@ -131,7 +136,7 @@ class Item(Job):
         is_handled = isinstance(error, Exception | Suspend)
         if self._blocks:
             error = self._blocks.pop().leave(error)
-        if self._attempt.outcome is not None:
+        if self._attempt.is_settled:
             # Settled inside the block. An error cannot be recorded any more, so do not hide it.
             return isinstance(error, LeaseLost)
         self._attempt.conclude(error, self.output)

@@ -6,11 +6,9 @@ from typing import Any, Literal
 
 from .._encryption.cipher import Cipher
 from .._model.errors import (
-    EXCEPTION_GROUP,
     BusinessException,
     ProcessDied,
     TooLarge,
-    Unavailable,
     Undecryptable,
     UnsavableResult,
     WaitChanged,
@@ -19,22 +17,28 @@ from .._model.json import UNENCODABLE, snapshot
 from .._model.wire import Duration, fields, format_ms, text, to_ms
 
 Outcome = dict[str, Any]
-# Why a worker gives a job back. The ledger counts each, and fails a job that has had too many of the first four.
-Reason = Literal["shut-down", "outage", "interrupted", "batch-failed", "missing-key", "not-started"]
+# Why a worker leaves a job to another.
+Reason = Literal["missing-key", "not-started"]
 
 RELEASE: Outcome = {"outcome": "release"}
+CANCELLED: Outcome = {"outcome": "cancelled"}
+# The handler has produced nothing, because of the `stop` in its facts.
+STOPPED: Outcome = {"outcome": "stopped"}
 
 # The member of a failure that holds the steps which handled it. It is sent in a request of its own, but travels with
 # the outcome from an isolated handler's process.
 ERROR_PATH = "errorPath"
 
 REFUSED_CODE = "invalid-outcome"
-UNSAVABLE_CODES = (REFUSED_CODE, UnsavableResult._code)
 
 _MAX_TEXT = 64 * 1024
-# The message of a release is short, because one request repeats it for each job of a batch.
-_MAX_REASON_TEXT = 1024
+# For a message that one request may repeat for each job of a batch.
+_MAX_SHARED_BYTES = 1024
 _POSTPONE_MS = 30_000
+_STOP_MESSAGES = {
+    "timeout": "the attempt did not finish within its timeout",
+    "shutdown": "the worker shut down before the handler had finished",
+}
 
 
 def success(cipher: Cipher, job_id: str, output: Any) -> Outcome:
@@ -65,13 +69,26 @@ def failure(
     }
 
 
-def give_back(reason: Reason, cause: Outcome) -> Outcome:
-    """A release. `cause` is the failure that the ledger records if the job has no such release left."""
-    return {
-        **RELEASE,
-        "reason": reason,
-        **fields({"message": cause["message"][:_MAX_REASON_TEXT], "code": cause.get("code")}),
-    }
+def give_back(reason: Reason, cause: object) -> Outcome:
+    return {**RELEASE, "reason": reason, "message": _shortened(text(cause))}
+
+
+def abridged(failed: Outcome) -> Outcome:
+    return {**failed, "message": _shortened(failed["message"]), "details": None}
+
+
+def _shortened(message: str) -> str:
+    return message.encode()[:_MAX_SHARED_BYTES].decode(errors="ignore")
+
+
+def is_failure(outcome: Outcome) -> bool:
+    """Whether the handler has failed or timed out."""
+    name: str = outcome["outcome"]
+    return name == "failed" or (name == "stopped" and outcome["facts"]["stop"] == "timeout")
+
+
+def message_of(outcome: Outcome) -> str | None:
+    return _STOP_MESSAGES.get(outcome["facts"]["stop"]) if outcome["outcome"] == "stopped" else outcome.get("message")
 
 
 def postponed(now: datetime) -> Outcome:
@@ -79,23 +96,23 @@ def postponed(now: datetime) -> Outcome:
     return {"outcome": "snooze", "until": format_ms(to_ms(now) + _POSTPONE_MS)}
 
 
-def for_older_server(outcome: Outcome, now: datetime) -> Outcome:
-    """A server that was rolled back knows neither reasons nor a list of waits. That must not fail a healthy job."""
-    if "waits" in outcome or outcome["reason"] in ("missing-key", "not-started"):
-        return postponed(now)
-    return {key: value for key, value in outcome.items() if key in ("outcome", "until")}
+def substitutes(outcome: Outcome, refusal: Exception, now: datetime) -> list[Outcome]:
+    """What to send in turn for an outcome that the server has refused.
 
-
-TIMED_OUT = failure("the attempt did not finish within its timeout", code="timeout")
-STOPPED = failure("the worker shut down before the handler had finished", code="shut-down")
-
-
-def is_outage(error: BaseException) -> bool:
-    if isinstance(error, EXCEPTION_GROUP):
-        return all(map(is_outage, error.exceptions))
-    if isinstance(error, BusinessException):
-        return False
-    return isinstance(error, Unavailable) or isinstance(error.__cause__, Unavailable)
+    Either the outcome is invalid, or the server was rolled back and lacks a field. That must not fail a healthy job.
+    """
+    if "waits" in outcome or outcome.get("reason") in ("missing-key", "not-started"):
+        return [postponed(now)]
+    if outcome["outcome"] == "stopped":
+        return [CANCELLED if outcome["facts"]["stop"] == "cancel" else RELEASE]
+    # Another attempt would repeat work that is done, but a system failure keeps its retries.
+    is_final = outcome["outcome"] == "succeeded" or outcome.get("kind") == "business"
+    invalid = failure(f"the server refused the outcome: {refusal}", is_final, REFUSED_CODE)
+    if not (facts := outcome.get("facts")):
+        return [invalid]
+    if is_final and "batch" not in facts:
+        return [{name: value for name, value in outcome.items() if name != "facts"}, invalid]
+    return [{**invalid, "facts": facts}, RELEASE]
 
 
 def traceback_details(error: BaseException) -> dict[str, str]:

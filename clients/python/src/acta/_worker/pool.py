@@ -25,6 +25,7 @@ from .intake import Intake
 from .queue_worker import MAX_PER_REQUEST
 from .queue_workers import QueueWorkers
 from .shutdown import Shutdown, was_signalled
+from .signals import read_arrivals
 
 _TICK = 0.05
 # How long a finished item waits for others to join its wave.
@@ -158,6 +159,7 @@ class Pool:
         while not condition() and monotonic() < deadline:
             time.sleep(_TICK)
             self.queue_workers.owner.require("this run of the worker")  # A signal handler may have forked.
+            read_arrivals()
             self._runner.watch()
             self._release_overdue_batches()
             if self._health:

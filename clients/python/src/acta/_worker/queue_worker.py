@@ -4,7 +4,7 @@ import atexit
 import os
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache, partial
@@ -14,10 +14,10 @@ import httpx
 
 from .._hooks.middleware import Chain
 from .._hooks.tracing import Untraced
-from .._model.errors import ActaError, ApiError, AttemptTimedOut, explain_missing_route
+from .._model.errors import ActaError, ApiError, explain_missing_route
 from .._model.remainder import suggest
 from .._model.request import Operation
-from .._model.wire import FOREVER, Duration, fields, format_ms, parse_time, to_ms
+from .._model.wire import FOREVER, Duration, fields, parse_time
 from .._runtime.clock import monotonic
 from .._runtime.logger import logger
 from .._runtime.process import Owner
@@ -26,8 +26,10 @@ from .._transport.http import Http
 from .._version import __version__
 from .attempt import Attempt
 from .claims import Claim, poll
-from .outcome import REFUSED_CODE, RELEASE, STOPPED, Outcome, failure, for_older_server, give_back
-from .shutdown import Shutdown
+from .facts import Observed, Origin
+from .outcome import REFUSED_CODE, RELEASE, Outcome, failure, give_back, substitutes
+from .shutdown import Shutdown, was_signalled
+from .stalls import stalls
 from .undecryptable import decrypt_claimed
 from .verdict import Explain, Verdict
 
@@ -38,7 +40,7 @@ MAX_PER_REQUEST = 10_000
 # Heartbeats also fetch cancel requests, so they are frequent even under a long lease.
 _MAX_HEARTBEAT_INTERVAL = 5.0
 # The version of the API that a worker needs. An older server refuses it, before the worker has a job.
-_PROTOCOL = "2"
+_PROTOCOL = "3"
 _HEARTBEAT_TIMEOUT = 10.0
 RECOVERY_TIMEOUT = 5.0
 _MAX_REQUEST_THREADS = 64
@@ -47,8 +49,6 @@ _MAX_REQUEST_THREADS = 64
 _SUSPENSION_MEMORY = 60.0
 # How long after its deadline a handler may still report its timeout itself, with the place where it was.
 _TIMEOUT_NOTICE = 0.25
-# How long the job of a handler that has not stopped waits for this process to exit.
-_EXIT_DELAY_MS = 5_000
 _WARNING_INTERVAL = 60.0
 _LEFT_OPEN = failure("the robot stopped without settling the item")
 
@@ -76,7 +76,7 @@ class QueueWorker:
         self.middleware = middleware or Chain()
         self.serves_failures = serves_failures
         self.is_loop = is_loop
-        self._is_of_worker = shutdown is not None and not is_loop
+        self.is_of_worker = shutdown is not None and not is_loop
         self.aborting = False
         # The handlers that the worker has abandoned, and that have not returned.
         self.stuck_handlers = 0
@@ -108,9 +108,12 @@ class QueueWorker:
         self._changed = threading.Condition()
         self._attempts: set[Attempt] = set()
         self._suspects: set[Attempt] = set()
+        # The attempts whose timeouts the heartbeats must report.
+        self._timed: set[Attempt] = set()
         self._unanswered: set[Claim] = set()
         self._next_heartbeat = 0.0
         self._reporter: threading.Thread | None = None
+        stalls.get().begin()
         self._sign_on()
 
     @property
@@ -131,7 +134,7 @@ class QueueWorker:
         retry_end = cache(lambda: monotonic() + self.http.retry_for)
 
         def is_wanted() -> bool:
-            return not attempt.lost or (outlasts_timeout and attempt.time_left() == 0 and monotonic() < retry_end())
+            return not attempt.is_gone or (outlasts_timeout and attempt.time_left() == 0 and monotonic() < retry_end())
 
         return self.http.run(operation, lambda: not self.is_closed and is_wanted())
 
@@ -209,30 +212,36 @@ class QueueWorker:
 
     def release(self, attempts: list[Attempt]) -> None:
         for attempt in attempts:
-            attempt.outcome = RELEASE
+            attempt.end_with(RELEASE)
         self.settle(attempts)
 
-    def settle(self, attempts: list[Attempt], claim: int = 0) -> list[Attempt]:
+    def settle(self, attempts: list[Attempt], claim: int = 0, **options: Any) -> list[Attempt]:
         """Send the items' outcomes, and claim up to `claim` more in the same write."""
         try:
             for attempt in attempts:
                 attempt.send_error_path()
-            return self._settle(attempts, claim)
+            return self._settle(attempts, claim, **options)
         except ApiError as error:
             if error.status not in REFUSED_BODY:
                 raise
             # One invalid outcome, such as an oversized output, makes the server refuse the whole wave.
             if len(attempts) > 1:
-                return self.settle(attempts[::2]) + self.settle(attempts[1::2])
-            attempt = attempts[0]
-            if "reason" in (outcome := _outcome_of(attempt)) or "waits" in outcome:
-                attempt.imposed = for_older_server(outcome, attempt.now())
-                return self._settle(attempts, 0)
-            logger.warning("%s failed: the server refused its outcome: %s", attempt.id, error)
-            # Another attempt would repeat work that is done, but a system failure keeps its retries.
-            is_final = outcome.get("outcome") == "succeeded" or outcome.get("kind") == "business"
-            attempt.outcome = failure(f"the server refused the outcome: {error}", is_final, REFUSED_CODE)
-            return self._settle(attempts, 0)
+                return self.settle(attempts[::2], **options) + self.settle(attempts[1::2], **options)
+            self._settle_refused(attempts[0], error, **options)
+            return []
+
+    def _settle_refused(self, attempt: Attempt, refusal: ApiError, **options: Any) -> None:
+        for outcome in substitutes(_outcome_of(attempt), refusal, attempt.now()):
+            try:
+                self._settle([attempt], 0, outcome, **options)
+            except ApiError as error:
+                if error.status not in REFUSED_BODY:
+                    raise
+                continue
+            if outcome.get("code") == REFUSED_CODE:
+                logger.warning("%s failed: the server refused its outcome: %s", attempt.id, refusal)
+            return
+        raise refusal
 
     def renew(self, attempts: list[Attempt], **options: Any) -> None:
         """Send one heartbeat, and mark the items that were lost or cancelled."""
@@ -247,22 +256,42 @@ class QueueWorker:
             self._may_be_listed_as_stuck = stuck > 0
         for attempt, result in zip(attempts, response.json()["results"], strict=True):
             if "fault" not in result:
-                attempt.renewed = sent
-                attempt.cancel_requested = result["cancelRequested"]
+                attempt.note_renewal(sent)
+                if result["cancelRequested"]:
+                    attempt.note_cancel()
             elif attempt.outcome is None:  # Otherwise its own settle may have overtaken this heartbeat.
                 self.lose(attempt, result["detail"])
 
     def lose(self, attempt: Attempt, detail: str) -> None:
-        if not attempt.lost:
+        if not attempt.is_gone:
             logger.warning("lost %s, so its outcome will not be recorded: %s", attempt.id, detail)
-            attempt.lost = True
+        attempt.note_loss()
         self.forget([attempt])
+
+    def observe(self, attempt: Attempt, origin: Origin | None) -> Observed:
+        after_signal = was_signalled()
+        if not after_signal and origin == "signal" and self.shutdown:
+            after_signal = self.shutdown.follows_child()
+        return Observed(after_signal, attempt.has_lease_lapsed, attempt.frozen)
+
+    def abort(self) -> None:
+        """Ask every handler to stop."""
+        with self._changed:
+            for attempt in self._attempts:
+                attempt.ask_to_stop("shutdown")
+            self.aborting = True
+
+    def leave_timeout(self, attempt: Attempt) -> None:
+        """Do not report this attempt's timeout. The caller concludes it."""
+        with self._changed:
+            self._timed.discard(attempt)
 
     def forget(self, attempts: list[Attempt]) -> None:
         """Stop renewing their leases."""
         with self._changed:
             self._attempts.difference_update(attempts)
             self._suspects.difference_update(attempts)
+            self._timed.difference_update(attempts)
 
     def close(self) -> None:
         """Stop the heartbeats, and try once to send what is pending and to give back the unfinished items."""
@@ -270,15 +299,15 @@ class QueueWorker:
             return
         atexit.unregister(self.close)
         with self._changed:
+            if self.is_closed:
+                return
             # Choose the outcomes first: closing cancels the remaining steps, whose items must not be released at once.
             attempts = list(self._attempts)
             for attempt in attempts:
-                if attempt.outcome is None:
-                    attempt.imposed, attempt.lost = attempt.imposed or self._outcome_at_close(attempt), True
-                    if not self._is_of_worker:
-                        attempt.outcome = attempt.imposed
+                self._take_at_close(attempt)
             self.is_closed = True
             self._changed.notify()
+        stalls.get().end()
         self.executor.shutdown(wait=False, cancel_futures=True)
         try:
             if attempts:
@@ -295,23 +324,16 @@ class QueueWorker:
         if self._attempts:
             logger.warning("%d unsettled items will run again when their leases expire", len(self._attempts))
 
-    def _outcome_at_close(self, attempt: Attempt) -> Outcome:
-        if not attempt.has_begun:
-            return RELEASE
-        if attempt.time_left() == 0:
-            return attempt.outcome_of_timeout()
-        if not self._is_of_worker:
-            return attempt.interrupted(_LEFT_OPEN)
-        if not attempt.raw["retryable"]:
-            return STOPPED
-        until = format_ms(to_ms(attempt.now()) + _EXIT_DELAY_MS)
-        return {**give_back("shut-down", STOPPED), "outcome": "snooze", "until": until}
+    def _take_at_close(self, attempt: Attempt) -> None:
+        if self.is_of_worker:
+            attempt.ask_to_stop("shutdown")
+        attempt.take(None if self.is_of_worker or attempt.stop == "timeout" else _LEFT_OPEN)
 
     def _screen(self, attempt: Attempt) -> None:
         """Give an outcome to an item that this robot cannot run."""
         decrypt_claimed(attempt)
         if not attempt.outcome and self._obstacle and (obstacle := self._obstacle(attempt)):
-            attempt.outcome = give_back("not-started", failure(obstacle))
+            attempt.end_with(give_back("not-started", obstacle))
             if monotonic() >= self._next_obstacle_warning:
                 self._next_obstacle_warning = monotonic() + _WARNING_INTERVAL
                 logger.warning("%s is left for another worker: %s", attempt.id, obstacle)
@@ -327,18 +349,21 @@ class QueueWorker:
     def _fields_of(self, claim: Claim) -> dict[str, Any]:
         return {"count": claim.count, "names": self.names_for(claim), **self.lease}
 
-    def _settle(self, attempts: list[Attempt], count: int, **options: Any) -> list[Attempt]:
+    def _settle(
+        self, attempts: list[Attempt], count: int, substitute: Outcome | None = None, **options: Any
+    ) -> list[Attempt]:
         claim = Claim(count, lambda: not self.is_closed) if count else None
-        with self._changed:
-            settlements = [{"id": attempt.id, "fence": attempt.fence, **_outcome_of(attempt)} for attempt in attempts]
+        outcomes = [(attempt, substitute or _outcome_of(attempt)) for attempt in attempts]
+        settlements = [{"id": attempt.id, "fence": attempt.fence, **outcome} for attempt, outcome in outcomes]
         body = {"settlements": settlements, "claim": claim and self._fields_of(claim)}
         if claim:
             reply, claimed = self._send_claim("settle", body, claim)
         else:
             with Untraced():
                 reply, claimed = self.post(f"{self.path}/settle", body, **options).json(), []
-        for attempt, result in zip(attempts, reply["results"], strict=True):
-            attempt.failure_log.settled(_outcome_of(attempt), result.get("state"))
+        for (attempt, outcome), result in zip(outcomes, reply["results"], strict=True):
+            attempt.hand_over()
+            attempt.failure_log.settled(outcome, result)
             if "fault" in result:
                 self.lose(attempt, result["detail"])
         self.forget(attempts)
@@ -358,10 +383,12 @@ class QueueWorker:
 
     def _track(self, claim: Claim, attempts: list[Attempt]) -> list[Attempt]:
         """Keep the items' leases alive, or release the items if the queue worker has closed."""
-        due = _heartbeat_due(attempts)
+        timed = [attempt for attempt in attempts if attempt.timeout_at]
+        due = _heartbeat_due(attempts, timed)
         with self._changed:
             self._attempts.update(attempts)
-            self._suspects.update(attempt for attempt in attempts if attempt.is_suspect)
+            self._suspects.update(attempt for attempt in attempts if "alone" in attempt.plan)
+            self._timed.update(timed)
             self._unanswered.discard(claim)
             if due < self._next_heartbeat:
                 self._next_heartbeat = due
@@ -379,8 +406,8 @@ class QueueWorker:
                 if self.is_closed:
                     return
                 attempts = list(self._attempts)
-                late = _impose_timeouts(attempts)
-                self._next_heartbeat = _heartbeat_due(attempts)
+                late = _take_timeouts(self._timed)
+                self._next_heartbeat = _heartbeat_due(attempts, self._timed)
             try:
                 self._report_timeouts(late, attempts)
                 for start in range(0, len(attempts) or 1, MAX_PER_REQUEST):
@@ -394,10 +421,8 @@ class QueueWorker:
 
     def _report_timeouts(self, late: list[Attempt], attempts: list[Attempt]) -> None:
         """Report on another thread, so that a slow settle cannot delay the heartbeats. Each heartbeat retries."""
-        for attempt in late:
-            attempt.failure_log.note(_outcome_of(attempt), AttemptTimedOut(f"{attempt.id} has timed out"))
         is_reporting = self._reporter is not None and self._reporter.is_alive()
-        if (late or not is_reporting) and (unreported := [attempt for attempt in attempts if attempt.imposed]):
+        if (late or not is_reporting) and (unreported := [attempt for attempt in attempts if attempt.is_taken]):
             reporter = threading.Thread(target=self._try_settle, args=[unreported], name="acta-timeouts", daemon=True)
             with suppress(RuntimeError):  # The process may have no room for a thread.
                 reporter.start()
@@ -405,7 +430,7 @@ class QueueWorker:
 
     def _try_settle(self, attempts: list[Attempt]) -> None:
         with suppress(ActaError, RuntimeError):  # httpx raises RuntimeError once the client is closed.
-            self._settle(attempts[:MAX_PER_REQUEST], 0, timeout=RECOVERY_TIMEOUT, retry_while=lambda: False)
+            self.settle(attempts[:MAX_PER_REQUEST], timeout=RECOVERY_TIMEOUT, retry_while=lambda: False)
 
 
 def queue_worker_of(attempt: Attempt) -> QueueWorker:
@@ -413,30 +438,26 @@ def queue_worker_of(attempt: Attempt) -> QueueWorker:
 
 
 def _outcome_of(attempt: Attempt) -> Outcome:
-    return attempt.imposed or attempt.outcome or RELEASE
+    return attempt.outcome or RELEASE
 
 
 def _was_passed_over(attempt: Attempt) -> bool:
     return attempt.times_given_back("missing-key") + attempt.times_given_back("not-started") > 0
 
 
-def _impose_timeouts(attempts: list[Attempt]) -> list[Attempt]:
+def _take_timeouts(timed: Iterable[Attempt]) -> list[Attempt]:
     """Take the items that have just run out of time from their handlers, which may hang, and return them."""
-    now, late = monotonic(), []
-    for attempt in attempts:
-        if now - attempt.renewed >= attempt.lease:
-            attempt.was_held_up = True
-        if now >= _timeout_due(attempt):
-            attempt.imposed, attempt.lost = attempt.outcome_of_timeout(), True
-            late.append(attempt)
-    return late
+    now = monotonic()
+    late = [attempt for attempt in timed if now >= _timeout_due(attempt)]
+    for attempt in late:
+        attempt.ask_to_stop("timeout")
+    return [attempt for attempt in late if attempt.take()]
 
 
 def _timeout_due(attempt: Attempt) -> float:
-    is_open = attempt.is_timed_by_holder and not (attempt.outcome or attempt.imposed)
-    return attempt.deadline + _TIMEOUT_NOTICE if is_open else FOREVER
+    return FOREVER if attempt.outcome else attempt.deadline + _TIMEOUT_NOTICE
 
 
-def _heartbeat_due(attempts: list[Attempt]) -> float:
+def _heartbeat_due(attempts: list[Attempt], timed: Iterable[Attempt]) -> float:
     renewal = monotonic() + min([_MAX_HEARTBEAT_INTERVAL, *(attempt.lease / 3 for attempt in attempts)])
-    return min([renewal, *map(_timeout_due, attempts)])
+    return min([renewal, *map(_timeout_due, timed)])

@@ -52,7 +52,7 @@ class QueueWorkers:
 
     def abort(self) -> None:
         for queue_worker in self.queues:
-            queue_worker.aborting = True
+            queue_worker.abort()
 
     def close(self, deadline: float = FOREVER) -> None:
         """Close the queue workers in parallel, on other threads, because each may have to wait for a silent server."""

@@ -11,8 +11,8 @@ from typing_extensions import Self
 from .._model.wire import FOREVER
 from .._runtime.clock import monotonic
 from .._runtime.process import at_fork
+from .signals import STOP_SIGNALS, has_arrived
 
-_SIGNALS = [getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGBREAK") if hasattr(signal, name)]
 # How much later than its child this process may get a signal that was sent to both.
 _SIGNAL_SPREAD = 2.0
 
@@ -32,7 +32,7 @@ class Shutdown:
     def __enter__(self) -> Self:
         if threading.current_thread() is threading.main_thread() and self not in _blocks:
             _blocks.append(self)
-            for number in _SIGNALS:
+            for number in STOP_SIGNALS:
                 if (handler := signal.getsignal(number)) in (signal.SIG_DFL, signal.default_int_handler):
                     _previous[number] = handler
                     signal.signal(number, _handle)
@@ -48,10 +48,8 @@ class Shutdown:
         """Called at a signal."""
         self.requested = True
 
-    def has_ended(self, status: int) -> bool:
-        """Whether a child got this exit status from a signal that stops this process too, as under systemd."""
-        if not is_from_stop_signal(status):
-            return False
+    def follows_child(self) -> bool:
+        """After a signal has ended a child: wait to see whether this process stops too, as under systemd."""
         deadline = monotonic() + _SIGNAL_SPREAD
         while not self.requested and monotonic() < deadline:
             time.sleep(0.01)
@@ -75,7 +73,7 @@ _forking = threading.local()
 
 
 def was_signalled() -> bool:
-    return _received
+    return _received or has_arrived()
 
 
 def join_until(deadline: float, threads: list[threading.Thread]) -> bool:
@@ -84,10 +82,6 @@ def join_until(deadline: float, threads: list[threading.Thread]) -> bool:
         while thread.is_alive() and monotonic() < deadline:
             thread.join(0.05)
     return not any(thread.is_alive() for thread in threads)
-
-
-def is_from_stop_signal(status: int) -> bool:
-    return any(status in (-number, 128 + number) for number in _SIGNALS)
 
 
 def _handle(*_: object) -> None:
@@ -112,7 +106,7 @@ def _restore_handlers() -> None:
 
 def _block_signals() -> None:
     """Python discards a signal that reaches an inherited handler before the child's fork hooks have run."""
-    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS) if _previous else None
+    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS) if _previous else None
 
 
 def _unblock_signals() -> None:

@@ -8,7 +8,7 @@ from .._model.errors import BusinessException, MissingKey, Suspend, Undecryptabl
 from .._runtime.clock import monotonic
 from .._runtime.logger import logger
 from .attempt import Attempt
-from .outcome import failure, give_back
+from .outcome import give_back
 
 _WARNING_INTERVAL = 60.0
 
@@ -30,7 +30,7 @@ def decrypt(attempt: Attempt, value: Any) -> Any:
         if monotonic() >= attempt.cipher.next_warning:
             attempt.cipher.next_warning = monotonic() + _WARNING_INTERVAL
             logger.warning("%s is left for another worker: %s", attempt.id, error)
-        attempt.pending.halt(give_back("missing-key", failure(error)))
+        attempt.pending.halt(give_back("missing-key", error))
         raise attempt.leave() from None
     except Undecryptable as error:
         attempt.damage = BusinessException(str(error), "undecryptable")

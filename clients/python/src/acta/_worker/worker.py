@@ -34,6 +34,7 @@ from .queue_worker import QueueWorker
 from .queue_workers import QueueWorkers
 from .served import Queues, Served
 from .shutdown import Shutdown
+from .signals import SignalWatch
 from .task import Task
 
 H = TypeVar("H", bound=Handler)
@@ -102,7 +103,8 @@ class Worker:
 
         Plain functions run on threads, so use `isolation` for work that is CPU-bound or may hang or crash. Async
         functions run on an event loop. A loop that is blocked for 2 seconds is reported, at most once a minute. Its
-        worker then claims no jobs until the loop goes on, unless `Client.result` is waiting for one.
+        worker then claims no jobs until the loop goes on, unless `Client.result` is waiting for one. After 10 seconds,
+        it gives back the jobs of the other async handlers.
 
         If its job is cancelled, times out or loses its lease, an async handler is cancelled with its steps, and may
         clean up in `finally`. Work in `asyncio.to_thread` goes on, and can overlap the job's next attempt: after a
@@ -197,7 +199,7 @@ class Worker:
         `httpx.AsyncClient` or a connection pool.
         """
         limit = self._check_run(wait)
-        with self._shutdown.get() as shutdown:
+        with self._shutdown.get() as shutdown, SignalWatch():
             self._work(shutdown, None, limit, wait_for_limits)
 
     async def run_async(self, *, wait: Duration = FOREVER, wait_for_limits: bool = True) -> None:
@@ -207,7 +209,7 @@ class Worker:
         while the application went on. Use `running` for that.
         """
         limit = self._check_run(wait)
-        with self._shutdown.get() as shutdown:
+        with self._shutdown.get() as shutdown, SignalWatch():
             done = self._start(shutdown, limit, wait_for_limits)
             try:
                 await asyncio.shield(done)
@@ -236,8 +238,8 @@ class Worker:
         If a claim is unanswered, the worker repeats it once and releases its items, as a loop does. If that fails too,
         they return when their leases expire.
 
-        Ctrl+C, Ctrl+Break and SIGTERM have the same effect. If the signal also ends a program that a job runs, as under
-        systemd, a `CalledProcessError` for it releases the job.
+        Ctrl+C, Ctrl+Break and SIGTERM have the same effect. A system failure after such a signal uses no attempt,
+        because the signal may also have ended a program that the job runs, as under systemd.
         """
         self._shutdown.get().requested = True
 
@@ -341,17 +343,22 @@ class _Running(Generic[W]):
 
     def __init__(self, worker: W) -> None:
         self._worker = worker
+        self._signals = SignalWatch()
 
     async def __aenter__(self) -> W:
         worker = self._worker
         limit, self._shutdown = worker._check_run(FOREVER), worker._shutdown.get()
         self._done = worker._start(self._shutdown, limit, True)
         self._done.add_done_callback(self._report)
+        self._signals.__enter__()
         return worker
 
     async def __aexit__(self, *_: object) -> None:
         self._shutdown.requested = True
-        await asyncio.shield(self._done)
+        try:
+            await asyncio.shield(self._done)
+        finally:
+            self._signals.__exit__()
 
     def _report(self, done: asyncio.Future[None]) -> None:
         if error := done.exception():

@@ -99,7 +99,7 @@ class _TaskRun:
         """Send `task_finished` only if the failure may be final. A task that will run again has not finished."""
         if isinstance(error, Cancelled | LeaseLost) and not isinstance(error, AttemptTimedOut):
             return
-        if not self._attempt.failure_log.may_be_final(self._attempt.imposed or self._attempt.outcome_of_error(error)):
+        if not self._attempt.failure_log.may_be_final(self._attempt.outcome or self._attempt.outcome_of_error(error)):
             return
         path, text = f"{type(error).__module__}.{type(error).__qualname__}", "".join(traceback.format_exception(error))
         self.result.errors.append(base.TaskError(exception_class_path=path, traceback=text))

@@ -8,7 +8,7 @@ from datetime import timedelta
 from ..._model.errors import BusinessException, Cancelled, LeaseLost
 from ..._model.wire import FOREVER
 from ..._runtime.clock import monotonic
-from ..attempt import Attempt
+from ..attempt import Attempt, join_batch
 from ..call import Call
 from ..handlers import Handlers
 from ..queue_workers import QueueWorkers
@@ -81,7 +81,7 @@ class Batches:
 
     def _place(self, attempt: Attempt) -> Call | None:
         handler = self._handlers.of(attempt)
-        size = 1 if attempt.is_suspect else max(1, handler.size >> 2 * attempt.times_given_back("batch-failed"))
+        size = 1 if "alone" in attempt.plan else max(1, handler.size // attempt.plan.get("batchDivisor", 1))
         for call, allowed in self._open.items():
             if call.handler is handler and call.queue_worker is attempt.holder and len(call.attempts) < size:
                 call.attempts.append(attempt)
@@ -110,8 +110,7 @@ def prepare(call: Call) -> list[Attempt]:
             attempt.conclude(reason)
     removed = [attempt for attempt in call.attempts if attempt.outcome]
     call.attempts = [attempt for attempt in call.attempts if not attempt.outcome]
-    for attempt in call.attempts:
-        attempt.shares_deadline = call.is_shared
+    join_batch(call.attempts)
     if call.is_shared and (left := min(attempt.time_until(_END_BY) for attempt in call.attempts)) != FOREVER:
         for attempt in call.attempts:
             attempt.timeout_at = attempt.now() + timedelta(seconds=left)

@@ -10,9 +10,9 @@ from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
 from datetime import datetime
+from itertools import count
 from multiprocessing.connection import Connection
 from queue import SimpleQueue
-from subprocess import CalledProcessError
 from typing import Any, NamedTuple
 
 from ..._model.errors import ActaError
@@ -22,13 +22,14 @@ from ..._runtime.process import exit_child
 from ..._transport.endpoint import Endpoint
 from ..._transport.http import Http
 from ..._transport.trust import Verify
-from ..attempt import Attempt
+from ..attempt import Attempt, join_batch
 from ..call import Call
 from ..coroutines import Coroutines
+from ..facts import Observed, Origin, was_cut_short
 from ..handlers import Handlers
 from ..outcome import Outcome
 from ..queue_worker import QueueWorker
-from ..shutdown import Shutdown, is_from_stop_signal
+from ..shutdown import Shutdown
 from . import process_group
 from .memory import resident_bytes
 
@@ -88,10 +89,28 @@ class Report(NamedTuple):
     # Whether the server has answered the child's settle of those outcomes.
     are_settled: bool = False
     memory: int = 0
-    # The exit status of a program whose failure the handler has raised.
-    program_status: int = 0
-    # The id and fence of each job whose handler the server has kept waiting.
-    kept_waiting: tuple[tuple[str, int], ...] = ()
+
+
+class Question(NamedTuple):
+    """To the parent: what it has observed of a job that is concluding."""
+
+    number: int
+    position: int
+    origin: Origin | None
+
+
+class Answer(NamedTuple):
+    number: int
+    observed: Observed
+
+
+class LostTime(NamedTuple):
+    """To the parent, which needs it if it has to kill the call: the seconds so far."""
+
+    # The id and fence of the call's first job.
+    claim: tuple[str, int]
+    waited: float
+    frozen: float
 
 
 class _LeftToParent(Shutdown):
@@ -139,13 +158,11 @@ def _run(call: Call, handlers: Handlers, coroutines: Coroutines) -> Report:
         error = raised
     if call.queue_worker.owner.forked:
         exit_child(error)
-    status = error.returncode if isinstance(error, CalledProcessError) else 0
     call.conclude(error)
     del error  # Its traceback holds this frame.
-    # Settle final failures here, because only this process can log them with their exceptions. After a stop, though,
-    # the parent must kill this process before the job is settled.
-    last = [attempt for attempt in call.take_unsent() if attempt.failure_log.may_be_final(attempt.outcome)]
-    if last and not call.reason_to_stop() and not is_from_stop_signal(status):
+    # After a stop, the parent must kill this process before the job is settled.
+    last = [attempt for attempt in call.take_unsent() if _needs_own_settle(attempt)]
+    if last and not call.reason_to_stop():
         with suppress(ActaError):  # The parent then tries.
             call.queue_worker.settle(last)
     for attempt in call.attempts:
@@ -154,7 +171,12 @@ def _run(call: Call, handlers: Handlers, coroutines: Coroutines) -> Report:
     for stream in (sys.stdout, sys.stderr):
         with suppress(AttributeError, OSError, ValueError):
             stream.flush()
-    return Report(tuple(enumerate(attempt.outcome for attempt in call.attempts)), program_status=status)
+    return Report(tuple(enumerate(attempt.outcome for attempt in call.attempts)))
+
+
+def _needs_own_settle(attempt: Attempt) -> bool:
+    """Only this process can log a handler's own failure with its exception, for which it needs the ledger's answer."""
+    return attempt.failure_log.awaits_result and not was_cut_short((attempt.outcome or {}).get("facts", {}))
 
 
 class _ChildQueueWorker(QueueWorker):
@@ -170,18 +192,29 @@ class _ChildQueueWorker(QueueWorker):
         self.current: list[Attempt] = []
         self._pipe = pipe
         self._sending = threading.Lock()
+        self._numbers = count()
+        self._answers: dict[int, SimpleQueue[Observed]] = {}
 
-    def report(self, report: Report) -> None:
+    def report(self, report: Report | Question | LostTime) -> None:
         with self._sending:
             self._pipe.send(report)
 
-    def settle(self, attempts: list[Attempt], claim: int = 0) -> list[Attempt]:
+    def observe(self, attempt: Attempt, origin: Origin | None) -> Observed:
+        if attempt not in (current := self.current):  # A thread that the handler left behind has outlasted the call.
+            return Observed(False, False, attempt.frozen)
+        number = next(self._numbers)
+        answer = self._answers[number] = SimpleQueue()
+        self.report(Question(number, current.index(attempt), origin))
+        observed = answer.get()
+        return observed._replace(frozen=max(observed.frozen, attempt.frozen))
+
+    def settle(self, attempts: list[Attempt], claim: int = 0, **options: Any) -> list[Attempt]:
         chosen = set(attempts)
         outcomes = tuple((index, attempt.outcome) for index, attempt in enumerate(self.current) if attempt in chosen)
         # Tell the parent first, or it would think that the settled jobs have lost their leases.
         self.report(Report(outcomes, has_ended=False))
         current = self.current
-        super().settle(attempts)
+        super().settle(attempts, **options)
         if self.current is current:  # A thread that the handler left behind may outlast the call.
             self.report(Report(outcomes, has_ended=False, are_settled=True))
         return []
@@ -189,22 +222,25 @@ class _ChildQueueWorker(QueueWorker):
     def listen(self, marker: str) -> None:
         try:
             while self._take(self._pipe.recv()):
-                self._report_outage()
+                self._report_lost_time()
         except (EOFError, OSError):  # The parent has died.
             process_group.kill(os.getpid(), marker)
         except Exception as error:  # Such as a lack of memory for a job, for which the parent would wait for ever.
             exit_child(error)
 
-    def _report_outage(self) -> None:
-        """Watch until the next message. The parent must know of an outage before it kills a call for its timeout."""
-        while any(attempt.timeout_at for attempt in self.current) and not self._pipe.poll(_WATCH_INTERVAL):
-            if claims := tuple((attempt.id, attempt.fence) for attempt in self.current if attempt.contact.has_waited):
-                self.report(Report(has_ended=False, kept_waiting=claims))
-                return
+    def _report_lost_time(self) -> None:
+        """Watch until the next message."""
+        reported = (0.0, 0.0)
+        while (current := self.current) and current[0].timeout_at and not self._pipe.poll(_WATCH_INTERVAL):
+            if (lost := (current[0].contact.waited, current[0].frozen)) != reported:
+                self.report(LostTime((current[0].id, current[0].fence), *lost))
+                reported = lost
 
-    def _take(self, message: Start | Stop | None) -> bool:
+    def _take(self, message: Start | Stop | Answer | None) -> bool:
         if message is None:
             self.inbox.put([])
+        elif isinstance(message, Answer):
+            self._answers.pop(message.number).put(message.observed)
         elif isinstance(message, Start):
             # Acknowledge the call before the handler can run. If a child dies without that, the parent gives its job
             # back.
@@ -212,14 +248,18 @@ class _ChildQueueWorker(QueueWorker):
             self.path, self.serves_failures = message.path, message.serves_failures
             self.current = [Attempt(self, job.raw, job.age) for job in message.jobs]
             for attempt, job in zip(self.current, message.jobs, strict=True):
-                attempt.timeout_at, attempt.shares_deadline = job.timeout_at, len(message.jobs) > 1
+                attempt.timeout_at = job.timeout_at
+            join_batch(self.current)
             self.inbox.put(self.current)
         elif attempts := self.current:
-            self.aborting = message.aborting
             for index in message.lost:
-                attempts[index].lost = True
+                attempts[index].note_loss()
             for index in message.cancelled:
-                attempts[index].cancel_requested = True
+                attempts[index].note_cancel()
+            if message.aborting:
+                for attempt in attempts:
+                    attempt.ask_to_stop("shutdown")
+            self.aborting = message.aborting
         return message is not None
 
     def _sign_on(self) -> None:

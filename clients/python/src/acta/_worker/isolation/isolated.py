@@ -17,11 +17,12 @@ from ..._runtime.logger import logger
 from ..._transport.trust import Verify
 from ..attempt import Attempt
 from ..call import Call
-from ..outcome import TIMED_OUT, from_exception
+from ..outcome import Outcome
 from ..pool import Pool
 from ..shutdown import join_until
+from ..signals import is_from_stop_signal
 from . import process_group
-from .child import NAME, Claimed, Report, SetUp, Start, Stop, main
+from .child import NAME, Answer, Claimed, LostTime, Question, Report, SetUp, Start, Stop, main
 
 # How long a child has between the request to stop and its kill. A shutdown waits a little longer.
 _NOTICE = 3.0
@@ -135,7 +136,7 @@ class Isolated:
             self._has_loaded = True
             return child
         status = child.kill()
-        if shutdown.requested or shutdown.has_ended(status):
+        if shutdown.requested or (is_from_stop_signal(status) and shutdown.follows_child()):
             return None
         cause = process_group.describe_exit(status) if monotonic() < deadline else "it took too long"
         raise ActaError(f"a child process could not load the handlers ({cause}); see its standard error")
@@ -172,16 +173,13 @@ class _Child:
             return call.stop(reason)
         if any(attempt.is_in_doubt() for attempt in call.attempts):
             return call.release()
+        for attempt in call.attempts:
+            call.queue_worker.leave_timeout(attempt)  # The child must be gone before its timeout is reported.
         watch = _Watch(call, self._send, is_closed)
         self._send(
             Start(call.queue_worker.path, call.queue_worker.serves_failures, list(map(_describe, call.attempts)))
         )
-        for attempt in call.attempts:
-            attempt.is_timed_by_holder = False  # The child must be gone before its timeout is reported.
-        while report := self.receive(watch.time_to_kill):
-            _record(call, report)
-            if report.has_ended:
-                break
+        report = self._follow(call, watch)
         reason = watch.reason or call.reason_to_stop()
         if report:
             self._jobs_left -= len(call.attempts)
@@ -189,25 +187,37 @@ class _Child:
             if reason:  # The handler may have left processes behind.
                 self.kill()
             return None
-        cause = process_group.describe_exit(self.kill())
-        if not reason and not call.attempts[0].has_begun:
+        cause = process_group.describe_exit(status := self.kill())
+        if not reason and call.attempts[0].stage == "claimed":  # Receiving these jobs may have killed the child.
             logger.warning(_IDLE_DEATH, cause)
-            for attempt in call.attempts:  # Receiving one of these jobs may have killed the child.
-                attempt.outcome = attempt.interrupted(from_exception(ProcessDied(cause)))
-            return None
-        if not reason:
+        elif not reason:
             logger.warning("the process of %s has died (%s)", call, cause)
-        return call.stop(reason or ProcessDied(cause))
+        return call.stop(reason or ProcessDied(cause, status))
 
-    def receive(self, time_left: Callable[[], float]) -> Report | None:
+    def _follow(self, call: Call, watch: "_Watch") -> Report | None:
+        """Serve the child until it reports the end of the call. Returns none if it dies or runs out of time."""
+        while message := self.receive(watch.time_to_kill):
+            if isinstance(message, Question):
+                # The position is out of range if a thread of an earlier call is asking.
+                attempt = call.attempts[min(message.position, len(call.attempts) - 1)]
+                self._send(Answer(message.number, call.queue_worker.observe(attempt, message.origin)))
+            elif isinstance(message, LostTime):
+                _record_lost_time(call, message)
+            else:
+                _record(call, message)
+                if message.has_ended:
+                    return message
+        return None
+
+    def receive(self, time_left: Callable[[], float]) -> Report | Question | LostTime | None:
         """Return none if the child has died and all its reports are read, or if there is no time left."""
         with suppress(EOFError, OSError):
             while True:
                 # A process that the child has forked can keep the pipe open after its death.
                 wait = min(time_left(), _TICK) if self._status() is None else 0
                 if self._pipe.poll(max(wait, 0)):
-                    report: Report = self._pipe.recv()
-                    return report
+                    message: Report | Question | LostTime = self._pipe.recv()
+                    return message
                 if wait <= 0:
                     return None
         # The child closes the pipe while it exits, and a kill at that moment would replace its exit status.
@@ -245,7 +255,7 @@ class _Child:
             return _UNKNOWN_STATUS if self._process.exitcode is None else self._process.exitcode
         return self._process.exitcode
 
-    def _send(self, message: Start | Stop | None) -> None:
+    def _send(self, message: Start | Stop | Answer | None) -> None:
         with suppress(OSError):  # `receive` notices a dead child.
             self._pipe.send(message)
 
@@ -258,21 +268,29 @@ def _describe(attempt: Attempt) -> Claimed:
 
 def _record(call: Call, report: Report) -> None:
     for attempt in call.attempts:
-        attempt.has_begun = True
-        attempt.contact.was_broken |= (attempt.id, attempt.fence) in report.kept_waiting
-    is_interrupted = call.attempts[0].is_ended_by_shutdown(report.program_status)
+        attempt.start()
     for index, outcome in report.outcomes:
         attempt = call.attempts[index]
-        if report.has_ended and attempt.outcome is None and outcome:
-            # Only the parent knows of the worker's signals and leases, so it corrects the child's outcome.
-            if is_interrupted and "message" in outcome:
-                outcome = attempt.interrupted(outcome)
-            elif outcome == TIMED_OUT:
-                outcome = attempt.outcome_of_timeout()
-        attempt.outcome = outcome
+        if outcome and attempt.end_with(outcome) and report.has_ended and _is_unlogged(outcome):
+            attempt.failure_log.note(outcome, None)
         if report.are_settled:
-            attempt.is_sent = True
+            attempt.hand_over()
             call.queue_worker.forget([attempt])
+
+
+def _is_unlogged(outcome: Outcome) -> bool:
+    """The child has logged a failure without facts, and that of a whole batch."""
+    return "facts" in outcome and "batch" not in outcome["facts"]
+
+
+def _record_lost_time(call: Call, lost: LostTime) -> None:
+    first = call.attempts[0]
+    if lost.claim != (first.id, first.fence):
+        return
+    if lost.waited > first.contact.waited:
+        first.contact.note_wait(lost.waited - first.contact.waited)
+    for attempt in call.attempts:
+        attempt.frozen_in_child = lost.frozen
 
 
 class _Watch:
@@ -304,7 +322,7 @@ class _Watch:
         return 0 if self._is_closed() else self._kill_at - now
 
     def _tell_changes(self) -> None:
-        lost = tuple(index for index, attempt in enumerate(self._call.attempts) if attempt.lost)
+        lost = tuple(index for index, attempt in enumerate(self._call.attempts) if attempt.is_gone)
         cancelled = tuple(index for index, attempt in enumerate(self._call.attempts) if attempt.cancel_requested)
         if (stop := Stop(lost, cancelled, self._call.queue_worker.aborting)) != self._told:
             self._told = stop

@@ -1,0 +1,58 @@
+"""What a worker reports about a run that did not succeed. The ledger decides from it whether the job is to blame."""
+
+import math
+from subprocess import CalledProcessError
+from typing import Any, Literal, NamedTuple
+
+from .._model.errors import EXCEPTION_GROUP, BusinessException, ProcessDied, Unavailable
+from .signals import is_from_stop_signal
+
+Facts = dict[str, Any]
+# What asks a handler to stop.
+StopCause = Literal["timeout", "cancel", "shutdown", "lost"]
+# The source of a failure outside the handler.
+Origin = Literal["ledger", "signal", "worker"]
+
+_LOST_TIME = ("frozen", "blocked", "waited", "leaseLapsed")
+
+
+class Observed(NamedTuple):
+    """What the process that holds a claim has seen. An isolated handler's process has to ask for it."""
+
+    after_signal: bool
+    lease_lapsed: bool
+    frozen: float
+
+
+def origin_of(error: BaseException) -> Origin | None:
+    if isinstance(error, KeyboardInterrupt):
+        return "worker"
+    if isinstance(error, CalledProcessError | ProcessDied) and is_from_stop_signal(error.returncode):
+        return "signal"
+    return "ledger" if _is_outage(error) else None
+
+
+def _is_outage(error: BaseException) -> bool:
+    if isinstance(error, EXCEPTION_GROUP):
+        return all(map(_is_outage, error.exceptions))
+    if isinstance(error, BusinessException):
+        return False
+    return isinstance(error, Unavailable) or isinstance(error.__cause__, Unavailable)
+
+
+def span(seconds: float) -> str | None:
+    return f"{math.ceil(seconds * 1000)}ms" if seconds > 0 else None
+
+
+def was_cut_short(facts: Facts) -> bool:
+    """Whether the worker or a signal to it has ended the run."""
+    if facts.get("origin") == "signal":
+        return "afterSignal" in facts
+    return facts.get("origin") == "worker" or facts.get("stop") == "shutdown" or "unstarted" in facts
+
+
+def has_other_cause(facts: Facts) -> bool:
+    """Whether they name anything that may have caused the failure in place of the job."""
+    if facts.get("stop") == "timeout" and any(name in facts for name in _LOST_TIME):
+        return True
+    return facts.get("origin") == "ledger" or "afterSignal" in facts or "batch" in facts

@@ -1,0 +1,167 @@
+"""Handlers share an event loop and the GIL. The one that takes them from the others pays, and the others do not."""
+
+import asyncio
+import re
+import threading
+import time
+
+import pytest
+
+import acta
+from endings import endings
+from support import TIMEOUT, background, eventually
+from support.clocks import pass_deadline
+
+
+@pytest.fixture
+def impatient(monkeypatch):
+    """A worker soon takes its loop to be stuck."""
+    monkeypatch.setattr("acta._worker.coroutines._LONG_BLOCK", 0.2)
+    monkeypatch.setattr("acta._worker.stuck_loop._STUCK_AFTER", 0.6)
+
+
+class Scene:
+    """The job `block` blocks the loop from a task of its own, once the job `healthy` has begun."""
+
+    def __init__(self, queue, healthy, **options):
+        self.begun, self.is_blocking, self.go = threading.Event(), threading.Event(), threading.Event()
+        self.worker = acta.Worker(queue, concurrency=2)
+        self.worker.handler("healthy")(healthy)
+        self.worker.handler("block")(self._handle)
+        self.healthy = queue.enqueue(name="healthy", max_attempts=1, **options)
+        self.culprit = queue.enqueue(name="block", max_attempts=1)
+
+    async def _handle(self, _):
+        while not self.begun.is_set():
+            await asyncio.sleep(0.01)
+        await asyncio.gather(self._block())
+
+    async def _block(self):
+        self.is_blocking.set()
+        self.go.wait(TIMEOUT)
+
+    def __enter__(self):
+        self._running = background(lambda: self.worker.run(wait=0))
+        assert self.is_blocking.wait(TIMEOUT)
+        return self
+
+    def __exit__(self, *_):
+        self.go.set()
+        self._running.result(TIMEOUT)
+
+
+@pytest.mark.usefixtures("impatient")
+def test_a_stuck_loop_gives_back_the_neighbour_whose_run_then_goes_no_further(client, queue):
+    async def healthy(item):
+        scene.begun.set()
+        while not scene.is_blocking.is_set():
+            await asyncio.sleep(0)
+        finished.append(item.fence)
+        return item.fence
+
+    finished, scene = [], Scene(queue, healthy)
+    with scene:
+        assert eventually(lambda: endings(client, scene.healthy)) == ["interrupted"]
+        assert (client.job(scene.healthy.id).state, client.job(scene.culprit.id).state) == ("ready", "claimed")
+    assert (client.result(scene.healthy.id, 0), finished) == (2, [2])
+    assert (client.job(scene.culprit.id).state, endings(client, scene.culprit)) == ("succeeded", [])
+
+
+@pytest.mark.usefixtures("impatient")
+def test_a_neighbour_is_not_given_back_while_its_thread_works(client, queue, caplog):
+    def work():
+        scene.begun.set()
+        done.wait(TIMEOUT)
+
+    async def healthy(_):
+        await asyncio.to_thread(work)
+
+    done, scene = threading.Event(), Scene(queue, healthy)
+    with scene:
+        eventually(lambda: "is stuck" in caplog.text)
+        time.sleep(0.3)
+        assert client.job(scene.healthy.id).state == "claimed"
+        done.set()
+        assert eventually(lambda: endings(client, scene.healthy)) == ["interrupted"]
+
+
+@pytest.mark.usefixtures("impatient")
+def test_a_neighbour_that_must_not_run_twice_waits_for_the_loop(client, queue, caplog):
+    async def healthy(item):
+        scene.begun.set()
+        while not scene.go.is_set():
+            await asyncio.sleep(0.01)
+        return item.fence
+
+    scene = Scene(queue, healthy, retryable=False)
+    with scene:
+        eventually(lambda: "is stuck" in caplog.text)
+        time.sleep(0.3)
+    assert client.result(scene.healthy.id, 0) == 1
+
+
+@pytest.mark.full
+def test_a_block_of_a_few_seconds_repeats_no_work(client, queue):
+    async def healthy(item):
+        scene.begun.set()
+        while not scene.go.is_set():
+            await asyncio.sleep(0.01)
+        return item.fence
+
+    scene = Scene(queue, healthy)
+    with scene:
+        time.sleep(3)
+    assert client.result(scene.healthy.id, 0) == 1
+
+
+@pytest.mark.full
+@pytest.mark.usefixtures("punctual")
+def test_blocks_in_pieces_add_up_for_the_neighbour_only(client, queue):
+    async def pieces():
+        for _ in range(2):
+            time.sleep(1.5)
+            await asyncio.sleep(0.1)
+
+    async def handle(item):
+        if item.fence == 1:
+            items.append(item)
+            if len(items) == 2:
+                await asyncio.gather(pieces())
+                for each in items:
+                    pass_deadline(each)
+            await asyncio.Event().wait()
+
+    items, (healthy, blocker) = [], queue.enqueue_many([{"timeout": 600, "max_attempts": 1}] * 2)
+    worker = acta.Worker(queue, concurrency=2)
+    worker.handler(handle)
+    worker.run(wait=0)
+    assert (endings(client, healthy)[0], endings(client, blocker)) == ("interrupted", ["timed-out"])
+
+
+def hold_the_gil(seconds):
+    """Each further letter doubles the time of the match."""
+    held, letters = 0, 20
+    while held < seconds:
+        start = time.monotonic()
+        re.match("(a+)+b", "a" * letters)
+        took = time.monotonic() - start
+        held, letters = (held + took, letters) if took > 0.8 else (held, letters + 1)
+
+
+@pytest.mark.full
+def test_a_handler_that_holds_the_gil_is_not_frozen_but_holds_up_its_neighbour(client, queue):
+    def handle(item):
+        if item.fence == 1:
+            both.wait(TIMEOUT)
+            if item.payload:
+                hold_the_gil(2.5)
+            both.wait(TIMEOUT)
+            pass_deadline(item)
+            item.check()
+
+    both = threading.Barrier(2)
+    healthy, hog = queue.enqueue_many({"payload": each, "timeout": 600, "max_attempts": 1} for each in (False, True))
+    worker = acta.Worker(queue, concurrency=2)
+    worker.handler(handle)
+    worker.run(wait=0)
+    assert (endings(client, healthy)[0], endings(client, hog)) == ("interrupted", ["timed-out"])
