@@ -20,10 +20,12 @@ pub use crate::model::queue_config::{feature_of_config, has_partitions, join_con
 pub use crate::model::retention::{SCHEDULE_PREFIX, STALE_STATS_MS, is_request_key, request_key, request_retention};
 pub use crate::model::search::{Hit, Search};
 pub use crate::model::{bounded, failure_queue, gate, log, sharing, steps, successor_lanes, unknown, waits};
+pub use crate::rules::conclusion::{FailureOrigin, RunFacts, StopCause, Unstopped, conclude};
 pub use crate::rules::debounce::is_replaced_by;
 pub use crate::rules::deliver::delivery_record;
 pub use crate::rules::demand::MAX_DEMAND;
 pub use crate::rules::enqueue::shrinking;
+pub use crate::rules::plan::{Plan, UNSTORABLE};
 pub use crate::rules::timeouts::timed_out;
 pub use crate::rules::turns::TURN_PREFIX;
 pub use crate::rules::waits::{

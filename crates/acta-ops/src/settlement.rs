@@ -1,7 +1,7 @@
 //! Settlements as robots write them, over HTTP or on a wave processor's stdout.
 
 use acta_core::history::EndReason;
-use acta_core::internal::{Interruption, PendingWait, suspension};
+use acta_core::internal::{Interruption, PendingWait, RunFacts, conclude, suspension};
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Error, JobId, Json, Name, Result, Span, Timestamp};
@@ -17,6 +17,8 @@ pub enum OutcomeName {
     Snooze,
     Release,
     Cancelled,
+    /// The handler stopped because of the `stop` in `facts`.
+    Stopped,
 }
 
 /// How one claim ended.
@@ -52,6 +54,8 @@ pub struct SettlementInput {
     /// Why a release or a snooze gives the job back: `shut-down`, `outage`, `interrupted`, `batch-failed`, `held`,
     /// `missing-key` or `not-started`. It may have a `message` and a `code`.
     reason: Option<EndReason>,
+    /// What the robot saw of a run that `failed` or `stopped`. The ledger may then give the job a free run.
+    facts: Option<RunFacts>,
 }
 
 impl SettlementInput {
@@ -76,11 +80,18 @@ impl SettlementInput {
         }
     }
 
+    /// Takes the run to have ended at `now`, unless its facts say when it did.
+    pub fn end_by(&mut self, now: Timestamp) {
+        if let Some(facts) = &mut self.facts {
+            facts.ended_at.get_or_insert(now);
+        }
+    }
+
     /// The fields that are given but do not apply to the outcome.
     pub fn ignored(&self) -> Vec<&'static str> {
-        use OutcomeName::{Failed, Release, Snooze, Succeeded, Wait};
+        use OutcomeName::{Failed, Release, Snooze, Stopped, Succeeded, Wait};
         let described: &[_] = if self.reason.is_some() { &[Failed, Release, Snooze] } else { &[Failed] };
-        let fields: [(_, _, &[_]); 10] = [
+        let fields: [(_, _, &[_]); 11] = [
             ("output", self.output.is_some(), &[Succeeded]),
             ("kind", self.kind.is_some(), &[Failed]),
             ("message", self.message.is_some(), described),
@@ -91,6 +102,7 @@ impl SettlementInput {
             ("signal", self.signal.is_some(), &[Wait]),
             ("waits", !self.waits.is_empty(), &[]),
             ("reason", self.reason.is_some(), &[Release, Snooze]),
+            ("facts", self.facts.is_some(), &[Failed, Stopped]),
         ];
         let ignored =
             fields.into_iter().filter(|(_, is_given, outcomes)| *is_given && !outcomes.contains(&self.outcome));
@@ -111,16 +123,24 @@ impl SettlementInput {
         }
     }
 
-    pub fn into_outcome(self) -> Result<Outcome> {
+    pub fn into_outcome(mut self) -> Result<Outcome> {
+        let facts = self.facts.take().unwrap_or_default();
         let outcome = match self.outcome {
             OutcomeName::Succeeded => Outcome::Succeeded(self.output),
-            OutcomeName::Failed => Outcome::Failed(Failure {
-                kind: self.kind.unwrap_or(FailureKind::System),
-                message: self.message.unwrap_or_else(|| "failed".into()),
-                code: self.code,
-                details: self.details,
-                retry_after: self.retry_after,
-            }),
+            OutcomeName::Failed => {
+                let failure = Failure {
+                    kind: self.kind.unwrap_or(FailureKind::System),
+                    message: self.message.unwrap_or_else(|| "failed".into()),
+                    code: self.code,
+                    details: self.details,
+                    retry_after: self.retry_after,
+                };
+                conclude(Outcome::Failed(failure), &facts)
+            }
+            OutcomeName::Stopped if facts.stop.is_none() => {
+                return Err(Error::invalid("facts.stop", "", "is required for the outcome `stopped`"));
+            }
+            OutcomeName::Stopped => conclude(Outcome::Cancelled, &facts),
             OutcomeName::Wait => Outcome::Wait { until: self.until, signal: self.signal },
             OutcomeName::Snooze => {
                 let until = self.until.ok_or_else(|| Error::invalid("until", "", "is required for a snooze"))?;

@@ -3,13 +3,11 @@
 use std::fmt;
 use std::time::Duration;
 
+use acta_core::internal::UNSTORABLE;
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Json, Span};
 use serde::Serialize;
-
-/// The code of a failure whose cause is a result that the ledger refuses.
-pub(crate) const UNSTORABLE: &str = "output";
 
 /// Why a handler did not finish its job.
 ///

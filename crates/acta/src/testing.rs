@@ -6,14 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::internal::if_supported;
+use acta_core::internal::{Plan, RunFacts, conclude, if_supported};
 use acta_core::store::{Claim, ClaimOutcome, Claimant, JobQuery, Outcome};
 use acta_core::worker::Ticket;
 use acta_core::{Clock, Item, JobId, Label, ManualClock, Result, Span, State, Timestamp};
 use acta_store::internal::memory_store;
 
 use crate::enqueue::job::{Job, name_of, namespace_of};
-use crate::handler::batch::{is_spared, spared};
 use crate::handler::{Handler, panicked};
 use crate::internal::test_clock::catch_up;
 use crate::ledger::Ledger;
@@ -104,7 +103,7 @@ impl TestLedger {
             self.ledger.fill_failure_queue(&served.queue.namespace).await;
             let ClaimOutcome::Claimed(mut jobs) = store.claim(claim_of(served)).await?.outcome else { continue };
             let batching = served.handler_of(&jobs[0]).and_then(Handler::batching);
-            let count = batching.map_or(0, |batching| batching.size_for(&jobs[0]) - 1);
+            let count = batching.map_or(0, |batching| Plan::of(&jobs[0]).batch_size(batching.size) - 1);
             let rest = Claim { count, names: Some(Vec::from_iter(jobs[0].identity.name.clone())), ..claim_of(served) };
             if count > 0
                 && let ClaimOutcome::Claimed(more) = store.claim(rest).await?.outcome
@@ -247,8 +246,11 @@ async fn run_call(served: &Served, call: Call) -> Result<Vec<(JobId, Outcome)>> 
     for (index, job) in call.jobs.iter().enumerate() {
         let outcome = match &result {
             Ok(outcomes) => outcomes[index].clone(),
-            Err(panic) if is_spared(job, call.jobs.len()) => spared(panic, None),
-            Err(panic) => panic.clone(),
+            Err(panic) => {
+                let mut facts = RunFacts::under(Plan::of(job));
+                facts.batch = Some(call.jobs.len());
+                conclude(panic.clone(), &facts)
+            }
         };
         let Ticket { id, fence } = Ticket::of(job);
         claims.settle_one(&id, Claimant::fence(fence), outcome.clone()).await?;

@@ -38,11 +38,6 @@ impl Interruption {
         Self { code: failure.code.clone(), ..Self::new(reason, &failure.message) }
     }
 
-    /// The end of a run that its worker's shutdown has cut short.
-    pub fn shut_down() -> Self {
-        Self::new(EndReason::ShutDown, "the worker shut down before the job had finished")
-    }
-
     /// Delays the next run.
     #[must_use]
     pub fn until(self, until: Timestamp) -> Self {

@@ -6,6 +6,7 @@
 mod amend;
 mod breaker;
 mod claim;
+pub(crate) mod conclusion;
 pub(crate) mod debounce;
 pub(crate) mod deliver;
 pub(crate) mod demand;
@@ -30,6 +31,7 @@ mod operate;
 mod overview;
 mod parking;
 mod pause;
+pub(crate) mod plan;
 mod prune;
 mod repeats;
 mod report;

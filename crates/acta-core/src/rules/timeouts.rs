@@ -10,8 +10,12 @@ use crate::value::{Result, Timestamp};
 /// The outcome of an attempt that has passed its deadline. The worker and the ledger write the same outcome, so the
 /// second write counts as a repeat.
 pub fn timed_out() -> Outcome {
+    Outcome::Failed(timeout_failure())
+}
+
+pub(super) fn timeout_failure() -> Failure {
     let failure = Failure::new(FailureKind::System, "the attempt did not finish within its timeout");
-    Outcome::Failed(Failure { code: Some(TIMEOUT_CODE.into()), ..failure })
+    Failure { code: Some(TIMEOUT_CODE.into()), ..failure }
 }
 
 pub(super) static TIMED_OUT_MARK: LazyLock<i64> = LazyLock::new(|| timed_out().mark());

@@ -56,7 +56,7 @@ pub(super) async fn render(State(app): AppState) -> Result<Response, Problem> {
         by_queue(|queue| queue.workers().filter(|worker| worker.lost).count() as u64),
     );
     let stuck = |queue: &QueueSummary| queue.workers().filter_map(|worker| worker.stuck).map(u64::from).sum();
-    gauge("stuck_handlers", "Handlers that have not stopped after their timeout.", by_queue(stuck));
+    gauge("stuck_handlers", "Handlers that have not stopped after losing their jobs.", by_queue(stuck));
     gauge(
         "suspensions",
         "Paused robots, and what the breaker has suspended.",

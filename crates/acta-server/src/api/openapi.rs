@@ -59,6 +59,7 @@ fn complete_item(schemas: &mut Value) {
     for name in ["fence", "claimedBy", "claimedAt", "leaseExpiresAt"] {
         remove_null(&mut claimed["properties"][name]);
     }
+    claimed["properties"]["plan"] = json!({ "$ref": "#/components/schemas/Plan" });
     schemas["ClaimedItem"] = claimed;
 }
 

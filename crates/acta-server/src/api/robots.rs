@@ -5,6 +5,8 @@ use std::time::Duration;
 use acta::internal::Verdict;
 use acta::internal::grants::Right;
 use acta::ops::{self, Claims, JobView, Renewal};
+use acta_core::history::EndReason;
+use acta_core::internal::{Interruption, Plan};
 use acta_core::policy::MAX_PER_CALL;
 use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{Beat, ClaimOutcome, Settlement};
@@ -70,7 +72,7 @@ pub(super) fn routes() -> Vec<Route> {
             heartbeat,
             "Extend leases; reports cancel requests and lost leases",
         )
-        .header("Acta-Stuck-Handlers", "How many of the worker's handlers have not stopped after their timeout.")
+        .header("Acta-Stuck-Handlers", "How many of the worker's handlers have not stopped after losing their jobs.")
         .body::<HeartbeatRequest>()
         .returns::<Renewed>(),
         route(
@@ -112,8 +114,7 @@ enum Explain {
 
 #[derive(Serialize, ToSchema)]
 struct Claimed {
-    #[schema(value_type = Vec<ClaimedItem>)]
-    items: Vec<JobView>,
+    items: Vec<ClaimedItem>,
     /// One for each queue, if there are no items.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     verdicts: Vec<Verdict>,
@@ -125,6 +126,9 @@ enum Protocol {
     /// The server resolves waits, and gives verdicts.
     #[serde(rename = "2")]
     Second,
+    /// It also gives a claimed item its `plan`, and decides from a settlement's `facts`.
+    #[serde(rename = "3")]
+    Third,
 }
 
 /// Describes a [`ClaimRequest`] inside a settle, where it cannot wait and its robot is the settle's by default.
@@ -144,9 +148,15 @@ impl PartialSchema for NextClaim {
 
 impl ToSchema for NextClaim {}
 
-/// Stands for the schema that the document derives from that of an item.
-#[derive(ToSchema)]
-struct ClaimedItem;
+/// The document replaces this schema with one that it derives from that of an item.
+#[derive(Serialize, ToSchema)]
+struct ClaimedItem {
+    #[serde(flatten)]
+    #[schema(value_type = Object)]
+    job: JobView,
+    #[serde(skip_serializing_if = "Plan::is_ordinary")]
+    plan: Plan,
+}
 
 #[derive(Deserialize, ToSchema)]
 struct Names(#[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_NAMES, _, _>")] Vec<Name>);
@@ -182,9 +192,9 @@ impl ClaimRequest {
     }
 }
 
-fn items(queue: &Namespace, outcome: ClaimOutcome) -> Vec<JobView> {
+fn items(queue: &Namespace, outcome: ClaimOutcome) -> Vec<ClaimedItem> {
     let ClaimOutcome::Claimed(jobs) = outcome else { return Vec::new() };
-    jobs.into_iter().map(|job| JobView::new(queue, job)).collect()
+    jobs.into_iter().map(|job| ClaimedItem { plan: Plan::of(&job), job: JobView::new(queue, job) }).collect()
 }
 
 async fn claim(
@@ -266,8 +276,7 @@ struct QueueClaim {
 struct ClaimedFromQueue {
     /// The qualified name, such as `jobs/mail`. Without items, it is the first queue.
     queue: String,
-    #[schema(value_type = Vec<ClaimedItem>)]
-    items: Vec<JobView>,
+    items: Vec<ClaimedItem>,
     /// One for each queue, if there are no items.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     verdicts: Vec<Verdict>,
@@ -345,6 +354,9 @@ pub(super) struct ItemResult {
     /// When a retried, snoozed or waiting item is due.
     #[serde(skip_serializing_if = "Option::is_none")]
     run_at: Option<Timestamp>,
+    /// Why the item was given back. It has failed all the same if it had no free run left.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<EndReason>,
     #[serde(skip_serializing_if = "Option::is_none")]
     lease_expires_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -372,8 +384,7 @@ struct Settled {
     results: Vec<ItemResult>,
     /// The items of the next claim, if one was asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Vec<ClaimedItem>>)]
-    items: Option<Vec<JobView>>,
+    items: Option<Vec<ClaimedItem>>,
 }
 
 async fn settle(
@@ -386,7 +397,11 @@ async fn settle(
     let robot = caller.robot(request.robot)?;
     let has_several_waits = request.settlements.iter().any(SettlementInput::has_several_waits);
     let can_wait_for_any = has_several_waits && app.ledger.jobs().can_wait_for_any().await?;
-    request.settlements.iter_mut().for_each(|input| input.join_waits(app.now(), can_wait_for_any));
+    let now = app.now();
+    for input in &mut request.settlements {
+        input.join_waits(now, can_wait_for_any);
+        input.end_by(now);
+    }
     let inputs: Vec<_> = request.settlements.iter().map(|input| (input.id.clone(), input.ignored())).collect();
     let settlement = |input: SettlementInput| {
         let fence = input.fence.ok_or_else(|| Problem::invalid("fence", "send the fence that the claim returned"))?;
@@ -396,12 +411,14 @@ async fn settle(
             outcome: input.into_outcome()?,
         })
     };
-    let settlements = request
+    let settlements: Vec<_> = request
         .settlements
         .into_iter()
         .enumerate()
         .map(|(index, input)| settlement(input).map_err(|problem| problem.within("settlements", index)))
         .collect::<Result<_, _>>()?;
+    let reasons: Vec<_> =
+        settlements.iter().map(|settlement| Some(Interruption::of(&settlement.outcome)?.reason)).collect();
     let claims = app.ledger.queue_at(&queue).claims();
     let (results, items) = match request.claim {
         Some(ClaimRequest { wait: Some(_), .. }) => {
@@ -418,11 +435,12 @@ async fn settle(
         }
         None => (claims.settle(settlements).await?, None),
     };
-    let results = inputs.into_iter().zip(results).map(|((id, ignored), result)| {
+    let results = inputs.into_iter().zip(reasons).zip(results).map(|(((id, ignored), reason), result)| {
         ItemResult::of(
             &id,
             result.map(|settled| ItemResult {
                 ignored,
+                reason,
                 state: Some(settled.state),
                 run_at: settled.run_at,
                 ..ItemResult::default()

@@ -13,14 +13,12 @@ pub use waits::Wait;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use acta_core::history::EndReason;
-use acta_core::internal::{Interruption, SavedSteps};
-use acta_core::job::FailureKind;
-use acta_core::store::{Claimant, Failure, JobUpdate, Outcome, Report};
+use acta_core::internal::{FailureOrigin, Plan, SavedSteps, StopCause, conclude};
+use acta_core::store::{Claimant, JobUpdate, Outcome, Report};
 use acta_core::worker::{StopReason, Ticket};
 use acta_core::{Clock, FailedJob, JobId, Name, Namespace, Result, Span, Store, Timestamp, Traceparent};
 use tokio::sync::{OnceCell, watch};
@@ -29,6 +27,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::context::stop_signal::StopSignal;
 use crate::encryption::{Encryption, undecrypted};
 use crate::error::JobError;
+use crate::handler::freezes::LostTime;
 
 /// Gives a handler access to its job, cancellation, durable steps and waits. Cheap to clone.
 ///
@@ -53,11 +52,11 @@ struct Inner {
     undecrypted: OnceLock<Box<Outcome>>,
     /// The end of the hold that the handler has put on a limit.
     held_until: OnceLock<Timestamp>,
-    /// Whether a call has had to wait for the ledger, and whether one has given up.
-    has_waited: AtomicBool,
+    /// The longest that a call has waited for an unreachable ledger, and whether one has given up.
+    waited_ms: AtomicI64,
     was_cut_off: AtomicBool,
-    /// Whether the handler stood still for a while before it timed out.
-    has_frozen: AtomicBool,
+    /// Set if the handler has timed out.
+    lost_time: OnceLock<LostTime>,
     /// The task of the handler.
     task: Option<tokio::task::Id>,
 }
@@ -95,9 +94,9 @@ impl Context {
                 busy,
                 undecrypted,
                 held_until: OnceLock::new(),
-                has_waited: AtomicBool::new(false),
+                waited_ms: AtomicI64::new(0),
                 was_cut_off: AtomicBool::new(false),
-                has_frozen: AtomicBool::new(false),
+                lost_time: OnceLock::new(),
                 task: tokio::task::try_id(),
             }),
         }
@@ -160,22 +159,23 @@ impl Context {
         self.inner.held_until.get().copied()
     }
 
-    pub(crate) fn note_freeze(&self, has_frozen: bool) {
-        self.inner.has_frozen.store(has_frozen, Relaxed);
+    pub(crate) fn time_out(&self, lost_time: LostTime) {
+        self.inner.lost_time.get_or_init(|| lost_time);
+        self.inner.stop_signal.tell(StopReason::Lost);
     }
 
-    /// The interruption to report instead of a failure that a shutdown, a freeze or an outage of the ledger has caused.
-    pub(crate) fn excuse(&self, outcome: &Outcome) -> Option<Outcome> {
-        let outcome = outcome.without_reason();
-        let Outcome::Failed(failure @ Failure { kind: FailureKind::System, .. }) = &*outcome else { return None };
-        if self.stop_reason() == Some(StopReason::Stop) {
-            return Some(Interruption::shut_down().into());
+    /// What replaces a failure for which the job is not to blame. `batch` is the size of a call that failed as a whole.
+    pub(crate) fn excuse(&self, outcome: &Outcome, batch: Option<usize>) -> Option<Outcome> {
+        let Outcome::Failed(_) = outcome else { return None };
+        let mut facts = self.inner.stop_signal.facts(Plan::of(self.job()));
+        (facts.ended_at, facts.batch) = (Some(self.now()), batch);
+        facts.origin = self.inner.was_cut_off.load(Relaxed).then_some(FailureOrigin::Ledger);
+        facts.waited = Some(self.inner.waited_ms.load(Relaxed)).filter(|millis| *millis > 0).map(Span::from_millis);
+        if let Some(lost) = self.inner.lost_time.get() {
+            (facts.stop, facts.frozen, facts.blocked) =
+                (Some(StopCause::Timeout), Some(lost.frozen), Some(lost.blocked));
         }
-        if self.inner.has_frozen.load(Relaxed) && self.job().standing.retryable {
-            return Some(Interruption::instead_of(EndReason::Interrupted, failure).into());
-        }
-        let outage = if failure.is_timeout() { &self.inner.has_waited } else { &self.inner.was_cut_off };
-        outage.load(Relaxed).then(|| Interruption::instead_of(EndReason::Outage, failure).into())
+        Some(conclude(outcome.clone(), &facts)).filter(|concluded| concluded != outcome)
     }
 
     /// The job as it was claimed.
@@ -294,18 +294,19 @@ impl Context {
             job_state.claimed_at.zip(job_state.lease_expires_at).map_or(0, |(from, until)| until.since_ms(from));
         let patience = Duration::from_millis(lease.unsigned_abs());
         let (start, mut pause) = (Instant::now(), RETRY_DELAYS.0);
+        let note_wait = || self.inner.waited_ms.fetch_max(Span::of(start.elapsed()).as_millis().max(1), Relaxed);
         loop {
             let mut call = pin!(call());
             let answer = if let Ok(answer) = timeout(SILENCE, &mut call).await {
                 answer
             } else {
-                self.inner.has_waited.store(true, Relaxed);
+                note_wait();
                 call.await
             };
             if !answer.as_ref().is_err_and(acta_core::Error::is_unavailable) {
                 return answer;
             }
-            self.inner.has_waited.store(true, Relaxed);
+            note_wait();
             if start.elapsed() >= patience {
                 self.inner.was_cut_off.store(true, Relaxed);
                 return answer;

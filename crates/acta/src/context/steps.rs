@@ -2,6 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use acta_core::internal::UNSTORABLE;
 use acta_core::internal::steps::StepName;
 use acta_core::internal::{SavedSteps, WaitQuestion};
 use acta_core::job::FailureKind;
@@ -159,7 +160,7 @@ impl Context {
 
 /// A business failure, because a retry would repeat the step's work and its result would be refused again.
 fn unsavable(step: &str, error: &impl std::fmt::Display) -> JobError {
-    JobError::business(crate::error::UNSTORABLE, format!("the result of the step {step:?} cannot be stored: {error}"))
+    JobError::business(UNSTORABLE, format!("the result of the step {step:?} cannot be stored: {error}"))
 }
 
 /// Decodes a saved value. An error names the field and the type, and does not quote a value that `is_secret`.

@@ -1,7 +1,9 @@
 //! The stop signal from a worker to a running handler.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use acta_core::internal::{Plan, RunFacts, StopCause};
 use acta_core::store::Outcome;
 use acta_core::worker::StopReason;
 use tokio::sync::Notify;
@@ -11,6 +13,8 @@ use tokio::sync::Notify;
 pub(crate) struct StopSignal {
     word: Mutex<Option<StopReason>>,
     changed: Notify,
+    /// Whether a signal has begun the shutdown of the worker.
+    is_after_signal: AtomicBool,
     /// The success that the handler has written in its own transaction. The end of its lease is then expected.
     completion: Mutex<Option<Box<Outcome>>>,
 }
@@ -28,6 +32,22 @@ impl StopSignal {
 
     pub(crate) fn word(&self) -> Option<StopReason> {
         *self.lock()
+    }
+
+    pub(crate) fn note_signal(&self) {
+        self.is_after_signal.store(true, Relaxed);
+    }
+
+    /// The facts about the run that its worker knows.
+    pub(crate) fn facts(&self, plan: Plan) -> RunFacts {
+        let mut facts = RunFacts::under(plan);
+        facts.after_signal = self.is_after_signal.load(Relaxed);
+        facts.stop = self.word().map(|word| match word {
+            StopReason::Cancel => StopCause::Cancel,
+            StopReason::Lost => StopCause::Lost,
+            StopReason::Stop => StopCause::Shutdown,
+        });
+        facts
     }
 
     #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]

@@ -7,21 +7,16 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::history::EndReason;
-use acta_core::internal::Interruption;
 use acta_core::store::Outcome;
-use acta_core::{Error, Result, Timestamp};
+use acta_core::{Error, Result};
 use serde::Serialize;
 
-use super::is_suspect;
 use super::{Handler, Run, decode, outcome_of};
 use crate::enqueue::job::definition_of;
 use crate::{Context, Job, JobError, NextBatch};
 
 const MAX_SIZE: usize = 1_000;
 const MAX_WAIT: Duration = Duration::from_hours(24);
-/// Each failed call divides the size of its jobs' batches by this.
-const SPLIT: usize = 4;
 
 pub(crate) type RunBatch = Arc<dyn Fn(Vec<Context>) -> NextBatch + Send + Sync>;
 
@@ -30,14 +25,6 @@ pub(crate) type RunBatch = Arc<dyn Fn(Vec<Context>) -> NextBatch + Send + Sync>;
 pub(crate) struct Batching {
     pub(crate) size: usize,
     pub(crate) wait: Duration,
-}
-
-impl Batching {
-    /// The size of the largest batch that a job may be in.
-    pub(crate) fn size_for(self, job: &acta_core::Job) -> usize {
-        let failed_calls = job.identity.interruptions().count(EndReason::BatchFailed);
-        if is_suspect(job) { 1 } else { (self.size / SPLIT.saturating_pow(failed_calls)).max(1) }
-    }
 }
 
 pub(crate) fn handler<J, T, F>(
@@ -90,17 +77,6 @@ fn one_each<T>(results: Vec<T>, jobs: usize) -> Result<Vec<T>, Outcome> {
     Err(JobError::system(message).into_outcome())
 }
 
-/// Whether a job is given back when its whole batch of `jobs` fails. One that is not retryable must not run again.
-pub(crate) fn is_spared(job: &acta_core::Job, jobs: usize) -> bool {
-    jobs > 1 && job.standing.retryable
-}
-
-/// The outcome of a job that [is spared](is_spared) the failure of its `whole` call.
-pub(crate) fn spared(whole: &Outcome, until: Option<Timestamp>) -> Outcome {
-    let Outcome::Failed(failure) = whole else { return whole.clone() };
-    Interruption { until, ..Interruption::instead_of(EndReason::BatchFailed, failure) }.into()
-}
-
 /// Each job's outcome, from the result of their call.
 pub(crate) fn outcomes(contexts: &[Context], result: Result<Vec<Outcome>, Outcome>) -> Vec<Outcome> {
     let jobs = contexts.len();
@@ -108,11 +84,7 @@ pub(crate) fn outcomes(contexts: &[Context], result: Result<Vec<Outcome>, Outcom
         log_failure(jobs, &whole);
         let is_durable_wait = contexts.iter().any(Context::is_waiting);
         let outcome = |context: &Context| match &whole {
-            Outcome::Failed(failure) if is_spared(context.job(), jobs) => match context.excuse(&whole) {
-                Some(outcome) => outcome,
-                None => spared(&whole, failure.retry_after.map(|delay| context.after(delay.to_std()))),
-            },
-            Outcome::Failed(_) => whole.clone(),
+            Outcome::Failed(_) => context.excuse(&whole, Some(jobs)).unwrap_or_else(|| whole.clone()),
             _ if is_durable_wait && !context.is_waiting() => Outcome::Release,
             _ => whole.clone(),
         };

@@ -9,10 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta_core::history::EndReason;
-use acta_core::internal::Interruption;
-use acta_core::job::FailureKind;
+use acta_core::internal::{Interruption, Plan};
+use acta_core::job::{Exception, FailureKind};
 use acta_core::store::{Failure, Outcome};
-use acta_core::worker::StopReason;
 use acta_core::{Definition, Error, Json, Result, State};
 use serde::Serialize;
 
@@ -20,9 +19,9 @@ use crate::context::stop_signal::StopSignal;
 use crate::context::{Context, QueueHandle};
 use crate::encryption::misfit;
 use crate::enqueue::job::{Job, definition_of};
-use crate::error::{JobError, UNSTORABLE, unstorable};
+use crate::error::{JobError, unstorable};
 use crate::handler::batch::{Batching, RunBatch};
-use crate::handler::freezes::noticing_freezes;
+use crate::handler::freezes::measuring_lost_time;
 use crate::middleware::{Middleware as _, Next};
 
 /// The handler of one job name.
@@ -103,7 +102,7 @@ impl Handler {
                     *outcome = Box::pin(after_completion(context, success, outcome.clone())).await;
                 } else if let Some(undecrypted) = context.undecrypted() {
                     *outcome = undecrypted;
-                } else if let Some(excused) = context.excuse(outcome) {
+                } else if let Some(excused) = context.excuse(outcome, None) {
                     *outcome = excused;
                 } else if context.is_waiting() {
                     *outcome = Box::pin(context.with_all_waits(outcome.clone())).await;
@@ -120,22 +119,16 @@ impl Handler {
     }
 }
 
-/// Whether a job may be what crashes its workers.
-pub(crate) fn is_suspect(job: &acta_core::Job) -> bool {
-    job.standing.lost_leases >= acta_core::policy::APART_AFTER
-}
-
 /// Runs a handler. At its timeout, signals a lost lease and drops the handler.
 async fn within<T>(timeout: Option<Duration>, mut running: Next<T>, jobs: &[Context]) -> Result<T, Outcome> {
     let Some(timeout) = timeout else { return Ok(running.await) };
-    let (ended, has_frozen) = Box::pin(noticing_freezes(tokio::time::timeout(timeout, &mut running))).await;
+    let (ended, lost_time) = Box::pin(measuring_lost_time(tokio::time::timeout(timeout, &mut running))).await;
     if let Ok(result) = ended {
         return Ok(result);
     }
     tracing::warn!(job = %jobs[0].id(), timeout = %acta_core::Span::of(timeout), "the handler has timed out");
     for job in jobs {
-        job.stop_signal().tell(StopReason::Lost);
-        job.note_freeze(has_frozen);
+        job.time_out(lost_time);
     }
     Err(acta_core::internal::timed_out())
 }
@@ -157,7 +150,10 @@ async fn after_completion(context: &Context, success: Outcome, returned: Outcome
 
 /// Decodes the payload. A retry cannot fix invalid input, so an error is a business failure.
 pub(crate) fn decode<J: Job>(context: &Context) -> Result<J, Failure> {
-    check_not_unstorable(context.job())?;
+    if let Some(refusal) = Plan::of(context.job()).refusal {
+        let Exception { kind, message, code, details } = *refusal;
+        return Err(Failure { kind, message, code, details, retry_after: None });
+    }
     let mut text = serde_json::Deserializer::from_str(context.job().identity.payload.as_str());
     serde_path_to_error::deserialize(&mut text).map_err(|error| {
         let (path, why) = (error.path(), misfit(error.inner(), context.encryption().has_keys()));
@@ -175,20 +171,6 @@ pub(crate) fn outcome_of<T: Serialize>(result: Result<T, JobError>) -> Outcome {
         }
         Ok(Err(error)) => unstorable(&error),
         Err(error) => error.into_outcome(),
-    }
-}
-
-/// A job queue retries even business failures, but work whose result could not be stored must not run again.
-fn check_not_unstorable(job: &acta_core::Job) -> Result<(), Failure> {
-    match &job.detail.exception {
-        Some(last)
-            if job.standing.attempts > 1
-                && last.kind == FailureKind::Business
-                && last.code.as_deref() == Some(UNSTORABLE) =>
-        {
-            Err(Failure { code: last.code.clone(), ..Failure::new(FailureKind::Business, last.message.clone()) })
-        }
-        _ => Ok(()),
     }
 }
 

@@ -299,7 +299,7 @@ impl Worker {
     ///
     /// A settle is retried until the lease would expire. The result is then logged and dropped, and the job runs again.
     ///
-    /// It also shuts down if more than its concurrency plus 20 handlers block their threads past their timeouts. Then
+    /// It also shuts down if more than its concurrency plus 20 handlers block their threads after losing their jobs. Then
     /// call [`std::process::exit`], because dropping the runtime would wait for them.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<()> {
         run_with_shutdown(shutdown, |shutdown| self.start(shutdown)).await

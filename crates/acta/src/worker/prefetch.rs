@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use acta_core::internal::Plan;
 use acta_core::worker::Ticket;
 use acta_core::{Job, Name};
 use tokio::time::Instant;
@@ -75,7 +76,8 @@ impl Prefetched {
 
     pub(crate) fn push(&mut self, queue: usize, job: Job, batching: Option<Batching>) {
         self.has_met_timeouts |= job.standing.timeout_at().is_some();
-        let (size, wait) = batching.map_or((1, Duration::ZERO), |batching| (batching.size_for(&job), batching.wait));
+        let (size, wait) =
+            batching.map_or((1, Duration::ZERO), |Batching { size, wait }| (Plan::of(&job).batch_size(size), wait));
         let has_room =
             |call: &&mut Call| call.jobs.len() < call.size.min(size) && call.is_for(queue, job.identity.name.as_ref());
         if size > 1

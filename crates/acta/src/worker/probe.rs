@@ -15,7 +15,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const READ_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Answers HTTP requests with 200, or with 503 while a [watched](crate::Worker::health) worker is stuck: its loop has
-/// not run for 30 s, or as many handlers as it has slots block their threads past their timeouts.
+/// not run for 30 s, or as many handlers as it has slots block their threads after losing their jobs.
 ///
 /// It has its own thread, and does not depend on the ledger. It stops when its last clone is dropped.
 #[derive(Clone, Debug)]
@@ -44,7 +44,8 @@ impl Pulse {
         if self.at.elapsed() > MAX_SILENCE {
             return Some(format!("the worker's loop has not run for {} s", self.at.elapsed().as_secs()));
         }
-        (self.stuck >= self.concurrency).then(|| format!("{} handlers have not stopped at their timeout", self.stuck))
+        (self.stuck >= self.concurrency)
+            .then(|| format!("{} handlers have not stopped after losing their jobs", self.stuck))
     }
 }
 
@@ -116,6 +117,6 @@ mod tests {
         };
         assert_eq!(fault(1, 1), None);
         assert!(fault(31, 0).unwrap().contains("loop has not run"));
-        assert_eq!(fault(1, 2).unwrap(), "2 handlers have not stopped at their timeout");
+        assert_eq!(fault(1, 2).unwrap(), "2 handlers have not stopped after losing their jobs");
     }
 }

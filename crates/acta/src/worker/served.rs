@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use acta_core::internal::Plan;
 use acta_core::internal::failure_queue;
 use acta_core::internal::gate::alone_until;
 use acta_core::store::Outcome;
@@ -13,7 +14,6 @@ use tokio::time::Instant;
 
 use crate::context::QueueHandle;
 use crate::handler::Handler;
-use crate::handler::is_suspect;
 
 /// How often a busy worker looks into a failure queue that was empty.
 const FAILURES_INTERVAL: Duration = Duration::from_secs(1);
@@ -155,7 +155,7 @@ impl QueueOrder {
         if queue > 0 {
             self.homes.extend(jobs.iter().map(|job| (Ticket::of(job), queue)));
         }
-        if let Some(suspect) = jobs.iter().find(|job| is_suspect(job)) {
+        if let Some(suspect) = jobs.iter().find(|job| Plan::of(job).alone) {
             let probation = alone_until(&suspect.standing).zip(suspect.standing.claimed_at);
             let until =
                 probation.map(|(until, from)| Instant::now() + Span::from_millis(until.since_ms(from)).to_std());

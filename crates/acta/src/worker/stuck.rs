@@ -1,4 +1,5 @@
-//! Handlers that block their thread past their timeout. They cannot be dropped, so the worker gives up on them.
+//! Handlers that go on after their timeout or the loss of their job. The worker drops them, and gives their slots to
+//! other jobs. One that blocks its thread cannot be dropped, and counts as stuck.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -7,14 +8,14 @@ use acta_core::Error;
 use tokio::task::{AbortHandle, Id};
 use tokio::time::Instant;
 
-/// How long a handler keeps its slot after its timeout.
+/// How long a handler keeps its slot after its timeout, or the loss of its job.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// How many more stuck handlers than slots a worker may have. One outage can hang every slot at once.
 const SPARE: usize = 20;
 
 #[derive(Default)]
 pub(crate) struct Stuck {
-    /// The running handlers that have a timeout, and when they are given up.
+    /// The running handlers that have a timeout or have lost their jobs, and when they are given up.
     timed: HashMap<Id, (Instant, AbortHandle)>,
     abandoned: HashSet<Id>,
     checked_at: Option<Instant>,
@@ -25,6 +26,13 @@ impl Stuck {
         // The jobs of a batch must be released before the ledger times them all out.
         let patience = if jobs > 1 { PATIENCE.min(timeout / 50) } else { PATIENCE };
         self.timed.insert(task.id(), (Instant::now() + timeout + patience, task));
+    }
+
+    /// Gives up on a handler that has lost its jobs, unless it ends soon.
+    pub(crate) fn watch_lost(&mut self, task: &AbortHandle) {
+        let end = Instant::now() + PATIENCE;
+        let (at, _) = self.timed.entry(task.id()).or_insert_with(|| (end, task.clone()));
+        *at = end.min(*at);
     }
 
     /// Notes the end of a task, and returns whether it had been given up.

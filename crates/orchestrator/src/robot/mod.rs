@@ -22,6 +22,7 @@ use anyhow::Result;
 pub(crate) use crate::platform::Interrupts;
 pub(crate) use heartbeat::{Heartbeat, HeartbeatEvent};
 pub(crate) use input::JobInput;
+pub(crate) use outcome::outcome_after_stop;
 pub(crate) use secrets::{SecretSource, Secrets};
 pub(crate) use watch::{Order, Orders, STOPPING, Stop};
 pub(crate) use wave::run_wave;

@@ -3,12 +3,15 @@
 use std::io;
 use std::process::ExitStatus;
 
-use acta_core::history::EndReason;
-use acta_core::internal::Interruption;
+use acta::internal::freezes::FreezeWatch;
+use acta_core::internal::{Plan, RunFacts, StopCause, conclude};
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Job, Json};
 use serde::Deserialize;
+
+use super::watch::Stop;
+use crate::platform::INTERRUPTED;
 
 /// The exit code for a business exception: the job rejects its input.
 const BUSINESS: i32 = 65;
@@ -35,14 +38,24 @@ struct FailureReport {
     details: Option<Json>,
 }
 
-/// Gives a job back instead of timing it out, because some of its time went to something else.
-pub(super) fn excused(outcome: Outcome, job: &Job, reason: EndReason) -> Outcome {
-    match &outcome {
-        Outcome::Failed(failure) if failure.is_timeout() && job.standing.retryable => {
-            Interruption::instead_of(reason, failure).into()
-        }
-        _ => outcome,
-    }
+/// The facts about a program that has ended with `outcome`. `freezes` has watched since it started.
+pub(super) fn facts_of(job: &Job, outcome: &Outcome, freezes: FreezeWatch) -> RunFacts {
+    let mut facts = RunFacts::under(Plan::of(job));
+    facts.stop = matches!(outcome, Outcome::Failed(failure) if failure.is_timeout()).then_some(StopCause::Timeout);
+    (facts.frozen, facts.after_signal) = (Some(freezes.frozen()), INTERRUPTED.is_cancelled());
+    facts
+}
+
+/// The outcome of a job that its robot has stopped. The exit status is ignored.
+pub(crate) fn outcome_after_stop(job: &Job, stop: &Stop, has_started: bool) -> Outcome {
+    let mut facts = RunFacts::under(Plan::of(job)).stopped_by(match stop {
+        Stop::TimedOut(_) => StopCause::Timeout,
+        Stop::Interrupted | Stop::ShutDown => StopCause::Shutdown,
+        Stop::CancelRequested => StopCause::Cancel,
+        Stop::Lost => StopCause::Lost,
+    });
+    facts.unstarted = !has_started;
+    conclude(Outcome::Cancelled, &facts)
 }
 
 /// The outcome of an attempt.

@@ -14,9 +14,7 @@ use super::process::{Line, Next, Process};
 const GRACE: Duration = Duration::from_secs(5);
 /// How long to wait for a killed group to exit.
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long before the ledger's deadline a process is killed, so that it has gone when the job is retried.
-const DEADLINE_MARGIN: Duration = Duration::from_millis(250);
-/// An upper bound on stopping a group and collecting its output.
+/// An upper bound on stopping a group and collecting its output. The ledger waits longer for the report of a timeout.
 pub(crate) const STOPPING: Duration = Duration::from_secs(8);
 
 /// Why a process was stopped.
@@ -59,7 +57,7 @@ pub(super) struct Watched {
     pub(super) last_words: Option<String>,
 }
 
-/// When a process is killed for the ledger's timeout.
+/// When a process is stopped for a timeout.
 #[derive(Clone, Copy)]
 pub(super) struct Deadline {
     pub(super) at: Instant,
@@ -68,8 +66,7 @@ pub(super) struct Deadline {
 
 impl Deadline {
     pub(super) fn after(timeout: Span) -> Self {
-        let length = timeout.to_std();
-        Self { at: Instant::now() + length.saturating_sub(DEADLINE_MARGIN.min(length / 10)), timeout }
+        Self { at: Instant::now() + timeout.to_std(), timeout }
     }
 }
 
@@ -78,9 +75,6 @@ pub(super) struct Watch<'a, O> {
     /// Receives each line of output.
     pub(super) output: &'a mut (dyn FnMut(&Line) + Send),
     pub(super) orders: &'a mut O,
-    /// The jobdef's timeout, after which the process gets the grace period.
-    pub(super) timeout: Option<Span>,
-    /// The ledger's timeout, by which the process must be gone.
     pub(super) deadline: Option<Deadline>,
 }
 
@@ -88,8 +82,6 @@ impl<O: Orders> Watch<'_, O> {
     /// Reads output until the process exits. A stop request or timeout terminates the whole group; output is still read
     /// and the claim is kept during the grace period.
     pub(super) async fn until_the_end(mut self, process: &mut Process) -> Result<Watched> {
-        let limit = self.timeout.map(|limit| (Instant::now() + limit.to_std(), limit));
-        let mut deadline = self.deadline.map(|deadline| (deadline.at, deadline.timeout));
         let mut stop: Option<Stop> = None;
         let mut kill_at: Option<Instant> = None;
         let mut last_words = None;
@@ -98,11 +90,7 @@ impl<O: Orders> Watch<'_, O> {
                 // Poll output last, so that constant output cannot starve a stop request.
                 biased;
                 order = self.orders.next() => order,
-                limit = expiry(limit), if stop.is_none() => Order::Stop(Stop::TimedOut(limit)),
-                limit = expiry(deadline) => {
-                    deadline = None;
-                    Order::Kill(Stop::TimedOut(limit))
-                }
+                timeout = expiry(self.deadline), if stop.is_none() => Order::Stop(Stop::TimedOut(timeout)),
                 () = at(kill_at) => {
                     kill_at = None;
                     process.kill();
@@ -146,7 +134,6 @@ impl<O: Orders> Watch<'_, O> {
         if stop.is_some() {
             // The leader has exited. The rest of the group gets the remaining grace period.
             let end = kill_at.unwrap_or_else(Instant::now);
-            let end = deadline.map_or(end, |(at, _)| at.min(end));
             while let Some(line) = process.line_of_group(end).await {
                 self.keep(&line, &mut last_words);
             }
@@ -194,14 +181,10 @@ async fn at(instant: Option<Instant>) {
 }
 
 /// Waits for the timeout and returns its duration.
-async fn expiry(limit: Option<(Instant, Span)>) -> Span {
-    match limit {
-        Some((end, limit)) => {
-            tokio::time::sleep_until(end).await;
-            limit
-        }
-        None => std::future::pending().await,
-    }
+async fn expiry(deadline: Option<Deadline>) -> Span {
+    let Some(Deadline { at, timeout }) = deadline else { return std::future::pending().await };
+    tokio::time::sleep_until(at).await;
+    timeout
 }
 
 /// Kills what is left of a failed attempt, so that it cannot overlap the retry or the lane's next job.

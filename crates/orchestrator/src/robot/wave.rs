@@ -5,8 +5,7 @@ use std::ops::ControlFlow;
 
 use acta::internal::freezes::FreezeWatch;
 use acta::ops::JobView;
-use acta_core::history::EndReason;
-use acta_core::internal::Interruption;
+use acta_core::internal::{Plan, conclude};
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Job, JobId, Json};
@@ -15,7 +14,7 @@ use anyhow::Result;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::log::JobLog;
-use super::outcome::excused;
+use super::outcome::{facts_of, outcome_after_stop};
 use super::process::Line;
 use super::watch::{self, Deadline, Orders, Stop};
 use super::work::{Scratch, Work, Worked};
@@ -34,7 +33,7 @@ pub(crate) async fn run_wave(
     let is_suspect = |job: &Job| {
         let was_unanswered =
             job.detail.exception.as_ref().is_some_and(|exception| exception.code.as_deref() == Some(UNANSWERED));
-        is_last_attempt(job) && (was_unanswered || job.identity.interruptions().count(EndReason::BatchFailed) > 0)
+        is_last_attempt(job) && (was_unanswered || Plan::of(job).batch_divisor.is_some())
     };
     for group in jobs.chunk_by(|one, next| !is_suspect(one) && !is_suspect(next)) {
         if run_process(work, group, orders, &answers).await?.is_break() {
@@ -89,7 +88,6 @@ async fn run_process(
         jobs.iter().map(|job| job.standing.timeout()).collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max());
     let watching = work.watch(&mut process, &scratch, deadline.map(Deadline::after), orders, &mut output);
     let worked = Box::pin(watching).await?;
-    let has_frozen = freezes.has_frozen();
     let unanswered = |cause: &str| {
         let message =
             format!("the processor did not answer for this item{cause}{}", first_error.as_deref().unwrap_or_default());
@@ -102,10 +100,13 @@ async fn run_process(
     };
     watch::clear(&mut process).await;
     log.finish().await;
-    let has_failed_together = jobs.len() > 1 && matches!(worked, Worked::Ended(Outcome::Failed(_)));
+    let open = jobs.iter().filter(|job| open.contains(&job.identity.id));
+    let has_failed_together = matches!(worked, Worked::Ended(Outcome::Failed(_)));
     let default = match worked {
         Worked::Stopped(Stop::ShutDown) => {
-            open.into_iter().try_for_each(|id| answers.send((id.clone(), Interruption::shut_down().into())))?;
+            for job in open {
+                answers.send((job.identity.id.clone(), outcome_after_stop(job, &Stop::ShutDown, true)))?;
+            }
             return Ok(ControlFlow::Break(()));
         }
         Worked::Stopped(_) => return Ok(ControlFlow::Break(())),
@@ -116,15 +117,11 @@ async fn run_process(
         Worked::Ended(_) => unanswered(""),
     };
     let default = secrets.mask_outcome(default);
-    for job in jobs.iter().filter(|job| open.contains(&job.identity.id)) {
-        let outcome = match &default {
-            Outcome::Failed(failure) if has_failed_together && is_last_attempt(job) => {
-                Interruption::instead_of(EndReason::BatchFailed, failure).into()
-            }
-            _ if has_frozen => excused(default.clone(), job, EndReason::Interrupted),
-            _ => default.clone(),
-        };
-        answers.send((job.identity.id.clone(), outcome))?;
+    for job in open {
+        let mut facts = facts_of(job, &default, freezes);
+        // Until its last attempt, an unanswered item is simply retried.
+        facts.batch = (has_failed_together && is_last_attempt(job)).then_some(jobs.len());
+        answers.send((job.identity.id.clone(), conclude(default.clone(), &facts)))?;
     }
     Ok(ControlFlow::Continue(()))
 }

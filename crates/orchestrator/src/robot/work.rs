@@ -5,9 +5,7 @@ use std::io::Read as _;
 use std::path::Path;
 use std::time::Duration;
 
-use acta::internal::freezes::FreezeWatch;
 use acta::internal::undecrypted;
-use acta_core::history::EndReason;
 use acta_core::store::Outcome;
 use acta_core::{Job, Label, Namespace};
 use acta_store::internal::health::Health;
@@ -17,7 +15,7 @@ use anyhow::Result;
 use super::folders::Folders;
 use super::input::JobInput;
 use super::log::JobLog;
-use super::outcome::{AttemptResult, MAX_RESULT_BYTES, excused, outcome_of};
+use super::outcome::{AttemptResult, MAX_RESULT_BYTES, outcome_of};
 use super::process::{Line, Process, Start};
 use super::secrets::Secrets;
 use super::transfers::Transfers;
@@ -105,7 +103,7 @@ impl Work<'_> {
         orders: &mut impl Orders,
         show: Option<&Printer>,
     ) -> Result<Worked> {
-        let (deadline, freezes) = (job.standing.timeout().map(Deadline::after), FreezeWatch::start());
+        let deadline = job.standing.timeout().map(Deadline::after);
         let mut transfers = Transfers::new(self.ledger.queue_at(self.namespace).claims(), job, deadline);
         let Some(phase) = transfers.watch(Box::pin(Phase::begin(self.ledger, job))).await? else {
             return Ok(Worked::Ended(acta_core::workflow::wait_for_children()));
@@ -147,9 +145,7 @@ impl Work<'_> {
         // A timed-out job is lost to this robot, but the ledger still accepts its files, which show what happened.
         let may_be_timeout = |stop: &Stop| matches!(stop, Stop::Lost) && job.standing.timeout().is_some();
         let (outcome, stop) = match worked {
-            Worked::Ended(outcome) if transfers.has_met_outage => (excused(outcome, job, EndReason::Outage), None),
-            Worked::Ended(outcome) if freezes.has_frozen() => (excused(outcome, job, EndReason::Interrupted), None),
-            Worked::Ended(outcome) => (outcome, None),
+            Worked::Ended(outcome) => (transfers.conclude(outcome), None),
             Worked::Stopped(stop) if may_be_timeout(&stop) => (acta_core::internal::timed_out(), Some(stop)),
             Worked::Stopped(_) => {
                 log.finish().await;
@@ -194,8 +190,9 @@ impl Work<'_> {
         orders: &mut impl Orders,
         output: &mut (dyn FnMut(&Line) + Send),
     ) -> Result<Worked> {
-        let timeout = self.jobdef.timeout.map(|limit| limit.0);
-        let watched = Watch { output, orders, timeout, deadline }.until_the_end(process).await?;
+        let of_jobdef = self.jobdef.timeout.map(|limit| Deadline::after(limit.0));
+        let deadline = of_jobdef.into_iter().chain(deadline).min_by_key(|deadline| deadline.at);
+        let watched = Watch { output, orders, deadline }.until_the_end(process).await?;
         Ok(match watched.stop {
             Some(Stop::TimedOut(_)) | None => {
                 Worked::Ended(outcome_of(&watched.ending, scratch.read().await, watched.last_words.as_deref()))

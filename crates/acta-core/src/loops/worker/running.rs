@@ -2,14 +2,17 @@
 
 use super::heartbeat::Lease;
 use super::{Action, Note, StopReason, Ticket, Worker};
-use crate::interface::{Interruption, Outcome};
-use crate::model::{EndReason, FailureKind, Job};
+use crate::interface::Outcome;
+use crate::model::Job;
+use crate::rules::conclusion::{RunFacts, StopCause, conclude};
+use crate::rules::plan::Plan;
 use crate::value::Error;
 
 /// A job whose handler runs.
 #[derive(Debug)]
 pub(super) struct RunningJob {
     pub(super) lease: Lease,
+    pub(super) plan: Plan,
     /// The handler has been notified of a cancellation.
     is_cancelled: bool,
     /// The handler was told to stop.
@@ -21,7 +24,8 @@ impl Worker {
     pub(super) fn start(&mut self, job: Job, since_ms: u64) {
         let lease = Lease::of(&job, since_ms);
         self.beats_for(lease);
-        self.held.insert(Ticket::of(&job), RunningJob { lease, is_cancelled: false, is_stopped: false });
+        let running = RunningJob { lease, plan: Plan::of(&job), is_cancelled: false, is_stopped: false };
+        self.held.insert(Ticket::of(&job), running);
         self.actions.push(Action::Start(Box::new(job)));
     }
 
@@ -59,20 +63,14 @@ impl Worker {
         if !held.lease.is_renewed {
             return;
         }
-        // A handler that gave up because of the shutdown releases its job without using an attempt.
-        let has_given_up = match &*outcome.without_reason() {
-            Outcome::Failed(failure) => failure.kind == FailureKind::System,
-            Outcome::Cancelled => !held.is_cancelled,
-            Outcome::Succeeded(_) | Outcome::Wait { .. } | Outcome::Snooze(_) | Outcome::Release => false,
+        let stop = match &outcome {
+            Outcome::Succeeded(_) => return self.queue_result(ticket.clone(), outcome, held.lease),
+            Outcome::Cancelled if held.is_cancelled => Some(StopCause::Cancel),
+            _ if held.is_stopped => Some(StopCause::Shutdown),
+            Outcome::Failed(failure) if failure.is_timeout() => Some(StopCause::Timeout),
+            _ => None,
         };
-        let outcome = match outcome {
-            _ if held.is_stopped && has_given_up => Interruption::shut_down().into(),
-            // This process was frozen or cut off for a whole lease, so the timeout may not be the job's fault.
-            Outcome::Failed(failure) if failure.is_timeout() && now_ms >= held.lease.expires_at_ms() => {
-                Interruption::instead_of(EndReason::Interrupted, &failure).into()
-            }
-            outcome => outcome,
-        };
-        self.queue_result(ticket.clone(), outcome, held.lease);
+        let facts = RunFacts { stop, lease_lapsed: now_ms >= held.lease.expires_at_ms(), ..RunFacts::under(held.plan) };
+        self.queue_result(ticket.clone(), conclude(outcome, &facts), held.lease);
     }
 }

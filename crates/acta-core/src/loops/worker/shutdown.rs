@@ -1,7 +1,8 @@
 //! Shutdown: stop claiming, let jobs finish, tell the remaining handlers to stop, give their jobs back, then exit.
 
 use super::{Action, Note, Worker};
-use crate::interface::Interruption;
+use crate::interface::Outcome;
+use crate::rules::conclusion::{RunFacts, StopCause, conclude};
 use crate::value::Error;
 
 /// How long a shutdown waits for the ledger to confirm the last results.
@@ -55,7 +56,8 @@ impl Worker {
         for (ticket, held) in std::mem::take(&mut self.held) {
             if held.lease.is_renewed {
                 self.note(Note::Abandoned(ticket.clone()));
-                self.queue_result(ticket, Interruption::shut_down().into(), held.lease);
+                let facts = RunFacts::under(held.plan).stopped_by(StopCause::Shutdown);
+                self.queue_result(ticket, conclude(Outcome::Cancelled, &facts), held.lease);
             }
         }
     }

@@ -62,7 +62,7 @@ pub enum AlertKind {
     RobotPaused,
     /// An attempt has run for 30 minutes without a timeout, or for the time that the queue sets.
     LongJob,
-    /// A worker has handlers that did not stop at their timeout.
+    /// A worker has handlers that did not stop after losing their jobs.
     StuckSlots,
     /// A worker has fallen silent without shutting down, and none has replaced it.
     WorkerLost,

@@ -104,7 +104,7 @@ pub struct Renewal {
     pub worker: Option<Presence>,
     /// The job names that this worker claims.
     pub names: Option<Vec<Name>>,
-    /// How many of this worker's handlers have not stopped after their timeout. It is shown for 90 seconds.
+    /// How many of this worker's handlers have not stopped after losing their jobs. It is shown for 90 seconds.
     pub stuck: Option<u32>,
 }
 

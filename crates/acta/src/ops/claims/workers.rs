@@ -31,7 +31,7 @@ pub struct WorkerStatus {
     /// The job names that it claims. Absent if it claims any; beyond 1,000 workers, also for a lost one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub names: Option<Vec<Name>>,
-    /// How many of its handlers have not stopped after their timeout. It has given their slots to other jobs.
+    /// How many of its handlers have not stopped after losing their jobs. It has given their slots to other jobs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stuck: Option<u32>,
 }

@@ -1,5 +1,6 @@
 //! The worker runtime: performs the state machine's store calls, handlers and timers.
 
+mod calls;
 mod notes;
 mod requests;
 
@@ -9,10 +10,10 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use acta_core::policy::WORKER_PAUSE;
+use acta_core::internal::Plan;
 use acta_core::store::Outcome;
 use acta_core::worker::{Action, Event, Note, Settings, StopReason, Ticket, Worker};
-use acta_core::{Error, JobId, Label, Random, Result};
+use acta_core::{JobId, Label, Random, Result};
 use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
@@ -21,13 +22,12 @@ use tokio::time::{Instant, sleep, sleep_until};
 use self::requests::Watch;
 use super::blocking::BlockingGuard;
 use super::exchange::{Ask, Tried};
-use super::prefetch::{Call, Prefetched};
+use super::prefetch::Prefetched;
 use super::presence::Registration;
-use super::probe::{Pulse, lock};
+use super::probe::Pulse;
 use super::served::{QueueOrder, Served};
 use super::stuck::Stuck;
 use crate::context::stop_signal::StopSignal;
-use crate::handler::batch::{is_spared, log_failure, spared};
 use crate::handler::{Handler, died, panicked};
 use crate::ledger::Ledger;
 use crate::maintenance;
@@ -44,8 +44,11 @@ enum TaskOutput {
 
 /// A task's purpose, needed to report its failure if it panics.
 enum TaskKind {
-    /// A handler's jobs, each with whether it [is spared](is_spared).
-    Handler(Vec<(Ticket, bool)>),
+    Handler {
+        jobs: Vec<(Ticket, Plan)>,
+        /// Whether the handler ends its own work at a timeout or the loss of its job.
+        stops_itself: bool,
+    },
     Exchange(u64),
     Heartbeat,
     Watch(usize),
@@ -95,6 +98,8 @@ pub(crate) struct WorkerLoop {
     background: JoinSet<()>,
     blocking_guard: BlockingGuard,
     stuck: Stuck,
+    /// Whether a running job has been lost since the last check.
+    has_losses: bool,
     pulse: Arc<Mutex<Pulse>>,
     /// When the stuck handlers are reported again, and when a held-back claim is next explained.
     report_at: Instant,
@@ -158,6 +163,7 @@ impl WorkerLoop {
             background: JoinSet::new(),
             blocking_guard: BlockingGuard::start(),
             stuck: Stuck::default(),
+            has_losses: false,
             pulse: Arc::new(Mutex::new(Pulse { at: std::time::Instant::now(), stuck: 0, concurrency })),
             report_at: Instant::now(),
             explain_at: Instant::now(),
@@ -218,6 +224,9 @@ impl WorkerLoop {
                 }
                 () = &mut shutdown, if !is_shutting_down => {
                     is_shutting_down = true;
+                    if crate::shutdown::was_signalled() {
+                        self.stop_signal.values().for_each(|signal| signal.note_signal());
+                    }
                     self.shut_down(&mut events);
                 }
                 Some(output) = self.tasks.join_next_with_id() => {
@@ -265,27 +274,6 @@ impl WorkerLoop {
         events.extend(waiting.map(|job| Event::Returned(Ticket::of(&job), Outcome::Release)));
     }
 
-    /// Frees the slots of stuck handlers, and reports them. Returns an error if there are too many.
-    fn check(&mut self, events: &mut Vec<Event>) -> Option<Error> {
-        while self.background.try_join_next().is_some() {}
-        for task in self.stuck.abandon() {
-            let Some((TaskKind::Handler(jobs), _)) = self.task_kinds.remove(&task) else { continue };
-            let (namespace, job) = (&self.queues[self.queue_order.home(&jobs[0].0)].queue.namespace, &jobs[0].0.id);
-            tracing::error!(%namespace, %job, "the handler blocks its thread, so its slot goes to other jobs");
-            for (ticket, _) in &jobs {
-                self.stop_signal.get(ticket).inspect(|signal| signal.tell(StopReason::Lost));
-            }
-            self.fail_call(jobs, &acta_core::internal::timed_out(), events);
-        }
-        let (mut pulse, count) = (lock(&self.pulse), self.stuck.count());
-        if count != pulse.stuck || (count > 0 && self.report_at <= Instant::now()) {
-            self.report_at = Instant::now() + WORKER_PAUSE.to_std();
-            self.background.spawn(self.registrations[0].clone().keep_stuck(count));
-        }
-        (pulse.at, pulse.stuck) = (std::time::Instant::now(), count);
-        self.stuck.overflow(pulse.concurrency)
-    }
-
     /// Collects all ready events, so that their results share one store call. Briefly waits for handlers that have not
     /// started, since they may finish just as quickly.
     async fn gather(&mut self, events: &mut Vec<Event>) {
@@ -315,60 +303,6 @@ impl WorkerLoop {
         }
     }
 
-    /// Starts handlers for claimed jobs, as far as the concurrency allows.
-    fn start_handlers(&mut self) {
-        let now_ms = self.now_ms();
-        while let Some(call) = self.prefetched.next(self.free_slots(), |ticket| self.worker.has_lease(ticket, now_ms)) {
-            self.start_call(call);
-        }
-        self.registrations.iter().for_each(|registration| registration.set_running(self.calls));
-    }
-
-    fn start_call(&mut self, call: Call) {
-        let (served, timeout, count) = (&self.queues[call.queue], call.timeout(), call.jobs.len());
-        let Some(handler) = served.handler_of(&call.jobs[0]) else { unreachable!("only handled jobs wait") };
-        let tickets = call.jobs.iter().map(|job| (Ticket::of(job), is_spared(job, count))).collect();
-        let with_signal = |job| {
-            let signal = Arc::clone(self.stop_signal.entry(Ticket::of(&job)).or_default());
-            (job, signal)
-        };
-        let timeout = timeout.filter(|_| !handler.outlasts_timeout);
-        let running = handler.call(served.queue.clone(), call.jobs.into_iter().map(with_signal).collect(), timeout);
-        let running = self.blocking_guard.guard(running, self.beginning.subscribe());
-        let task = self.spawn(TaskKind::Handler(tickets), async move { TaskOutput::Handled(running.await) });
-        self.calls += 1;
-        if let Some(timeout) = timeout {
-            self.stuck.watch(task, timeout, count);
-        }
-    }
-
-    fn end_call(&mut self, jobs: Vec<(Ticket, bool)>, outcomes: Vec<Outcome>, events: &mut Vec<Event>) {
-        self.calls -= 1;
-        for ((ticket, _), outcome) in jobs.into_iter().zip(outcomes) {
-            if self.stop_signal.remove(&ticket).is_some_and(|signal| signal.completion().is_some()) {
-                self.completed.push(ticket.clone());
-            }
-            events.push(Event::Returned(ticket, outcome));
-        }
-    }
-
-    /// Ends a call that has panicked or is stuck.
-    fn fail_call(&mut self, jobs: Vec<(Ticket, bool)>, failure: &Outcome, events: &mut Vec<Event>) {
-        log_failure(jobs.len(), failure);
-        let outcomes = jobs
-            .iter()
-            .map(|(_, is_spared)| if *is_spared { spared(failure, None) } else { failure.clone() })
-            .collect();
-        self.end_call(jobs, outcomes, events);
-    }
-
-    /// Drops the handlers that have not stopped at a shutdown, before their jobs are given back.
-    fn abort_handlers(&mut self) {
-        for (_, (_, task)) in self.task_kinds.extract_if(|_, (kind, _)| matches!(kind, TaskKind::Handler(_))) {
-            task.abort();
-        }
-    }
-
     fn now_ms(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
@@ -393,8 +327,10 @@ impl WorkerLoop {
             (Ok(TaskOutput::Event(event)), _) => events.push(event),
             (Ok(TaskOutput::Exchanged(event, tried)), _) => self.take_exchanged(event, tried, events),
             (Ok(TaskOutput::Seen(queue, token)), _) => events.extend(self.watches[queue].end(token.ok())),
-            (Ok(TaskOutput::Handled(outcomes)), Some(TaskKind::Handler(jobs))) => self.end_call(jobs, outcomes, events),
-            (Err(task), Some(TaskKind::Handler(jobs))) => self.fail_call(jobs, &panicked(task), events),
+            (Ok(TaskOutput::Handled(outcomes)), Some(TaskKind::Handler { jobs, .. })) => {
+                self.end_call(jobs, outcomes, events)
+            }
+            (Err(task), Some(TaskKind::Handler { jobs, .. })) => self.fail_call(jobs, &panicked(task), None, events),
             (Err(task), Some(TaskKind::Exchange(number))) => {
                 events.push(Event::Exchanged { number, answer: Err(died(&task)) });
             }
@@ -421,6 +357,7 @@ impl WorkerLoop {
             Action::Tell(ticket, reason) => {
                 if let Some(stop_signal) = self.stop_signal.get(&ticket) {
                     stop_signal.tell(reason);
+                    self.has_losses |= reason == StopReason::Lost;
                 } else if self.prefetched.remove(&ticket) {
                     // The ledger turns this into a cancellation if one was requested.
                     events.push(Event::Returned(ticket, Outcome::Release));

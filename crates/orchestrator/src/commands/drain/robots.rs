@@ -7,7 +7,6 @@ use acta::Ledger;
 use acta::internal::drains::{Drain, DrainCounts};
 use acta::ops::{ClaimRequest, Claims, JobQuery, Renewal};
 use acta_core::history::EndReason;
-use acta_core::internal::Interruption;
 use acta_core::job::FailureKind;
 use acta_core::policy::WORKER_PAUSE;
 use acta_core::stats::{Presence, WorkerInfo};
@@ -23,7 +22,9 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::jobdef::Jobdef;
-use crate::robot::{Heartbeat, HeartbeatEvent, Order, Orders, Scratch, Stop, Work, Worked, is_shortage, run_wave};
+use crate::robot::{
+    Heartbeat, HeartbeatEvent, Order, Orders, Scratch, Stop, Work, Worked, is_shortage, outcome_after_stop, run_wave,
+};
 
 const POLL: Duration = Duration::from_millis(200);
 /// How long a robot pauses after its machine could not start a process for lack of resources.
@@ -303,9 +304,7 @@ async fn run_one(work: &Work<'_>, job: &Job, orders: &mut DrainOrders<'_>) -> Re
             anyhow::bail!(failure.message)
         }
         Worked::Ended(outcome) => outcome,
-        Worked::Stopped(Stop::ShutDown) => Interruption::shut_down().into(),
-        // The ledger turns this into a cancellation if one was requested.
-        Worked::Stopped(_) => Outcome::Release,
+        Worked::Stopped(stop) => outcome_after_stop(job, &stop, true),
     })
 }
 

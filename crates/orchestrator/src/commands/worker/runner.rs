@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use acta::{Context, StopReason, Ticket};
 use acta_core::history::EndReason;
-use acta_core::internal::Interruption;
+use acta_core::internal::{FailureOrigin, Interruption, Plan, RunFacts, conclude};
 use acta_core::job::{Exception, FailureKind};
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Job, Label, Span};
@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::reporter::Notice;
 use crate::jobdef::Jobdef;
-use crate::robot::{Order, Orders, Scratch, Stop, Work, Worked};
+use crate::robot::{Order, Orders, Scratch, Stop, Work, Worked, outcome_after_stop};
 
 /// The delay of a job that could not start, on a server of format 13. Later servers choose the delay themselves.
 const SNOOZE_DELAY: Duration = Duration::from_secs(10);
@@ -54,11 +54,11 @@ impl Runner {
         if let Some(failure) = without_retry(jobdef, context.job()) {
             return Ok(Outcome::Failed(failure));
         }
-        let scratch = Scratch::create()?;
+        let (job, scratch) = (context.job(), Scratch::create()?);
         let mut orders = RunnerOrders { context, known: None, is_over: self.is_over.clone(), is_killed: false };
         tokio::select! {
             biased;
-            order = orders.next() => return Ok(outcome_before_start(&order)),
+            Order::Stop(stop) | Order::Kill(stop) = orders.next() => return Ok(outcome_after_stop(job, &stop, false)),
             result = context.started() => match result {
                 // The ledger also rejects this `Release` outcome, and the worker reports that.
                 Err(error) if !error.is_unavailable() => return Ok(Outcome::Release),
@@ -66,18 +66,19 @@ impl Runner {
             },
         }
         let work = Work { jobdef, namespace: context.namespace(), robot: &self.robot, ledger: &self.ledger };
-        Ok(match work.run(context.job(), scratch, &mut orders, None).await? {
+        Ok(match work.run(job, scratch, &mut orders, None).await? {
             Worked::Ended(Outcome::Failed(failure)) if failure.kind == FailureKind::System && jobdef.is_removed() => {
                 let message = format!("its release was removed while it ran: {}", failure.message);
-                Interruption::new(EndReason::Interrupted, message).into()
+                let mut facts = RunFacts::under(Plan::of(job));
+                facts.origin = Some(FailureOrigin::Worker);
+                conclude(Outcome::Failed(Failure::new(FailureKind::System, message)), &facts)
             }
             // Another machine may have the program, or a deploy may be replacing it.
             Worked::Ended(Outcome::Failed(failure)) if failure.code.as_deref() == Some("not-started") => {
                 anyhow::bail!(failure.message)
             }
             Worked::Ended(outcome) => outcome,
-            Worked::Stopped(Stop::ShutDown) => Interruption::shut_down().into(),
-            Worked::Stopped(stop) => outcome_after_stop(&stop),
+            Worked::Stopped(stop) => outcome_after_stop(job, &stop, true),
         })
     }
 
@@ -104,22 +105,6 @@ struct Returning<'a> {
 impl Drop for Returning<'_> {
     fn drop(&mut self) {
         self.runner.emit(Notice::Returned(self.ticket.clone()));
-    }
-}
-
-/// The outcome of a job stopped before its process started.
-fn outcome_before_start(order: &Order) -> Outcome {
-    match order {
-        Order::Stop(stop) | Order::Kill(stop) => outcome_after_stop(stop),
-    }
-}
-
-/// The outcome of a job whose process was stopped. Its exit status is ignored.
-fn outcome_after_stop(stop: &Stop) -> Outcome {
-    match stop {
-        Stop::CancelRequested => Outcome::Cancelled,
-        // A lost claim is never settled, and timeouts are handled earlier.
-        Stop::ShutDown | Stop::Interrupted | Stop::Lost | Stop::TimedOut(_) => Outcome::Release,
     }
 }
 

@@ -1,0 +1,112 @@
+//! How a run ended. Every worker reports facts, and [`conclude`] alone decides whether the job is to blame.
+
+mod facts;
+#[cfg(test)]
+mod tests;
+
+pub use self::facts::{FailureOrigin, RunFacts, StopCause, Unstopped};
+use crate::interface::{Failure, Interruption, Outcome};
+use crate::model::{EndReason, FailureKind, Span};
+use crate::rules::timeouts::timeout_failure;
+
+/// A job that has lost this much of its time has not had a fair attempt.
+const UNFAIR_MS: i64 = 2_000;
+/// Nor has one that has lost this fraction of a shorter timeout.
+const UNFAIR_DIVISOR: i64 = 5;
+/// How long the job of a handler that has not stopped waits for its process to exit.
+const EXIT_DELAY: Span = Span::of(std::time::Duration::from_secs(5));
+
+/// The outcome to settle with. `reported` is what the handler returned, or [`Outcome::Cancelled`] if it only stopped.
+///
+/// The same facts always give the same outcome, so the ledger recognises a repeated settlement.
+pub fn conclude(reported: Outcome, facts: &RunFacts) -> Outcome {
+    if Interruption::of(&reported).is_some() {
+        return reported;
+    }
+    let failure = match (reported, facts.stop) {
+        (Outcome::Failed(failure), _) => failure,
+        (Outcome::Cancelled, Some(StopCause::Timeout)) => timeout_failure(),
+        (Outcome::Cancelled, Some(StopCause::Shutdown)) if !facts.unstarted => shutdown_failure(),
+        (Outcome::Cancelled, Some(StopCause::Shutdown | StopCause::Lost)) => return Outcome::Release,
+        (other, _) => return other,
+    };
+    let Some(reason) = reason_to_spare(&failure, facts) else { return Outcome::Failed(failure) };
+    let (interruption, delay) = match reason {
+        EndReason::ShutDown => (Interruption::new(reason, SHUT_DOWN), facts.still_running.map(|_| EXIT_DELAY)),
+        EndReason::BatchFailed => (Interruption::instead_of(reason, &failure), failure.retry_after),
+        _ => (Interruption::instead_of(reason, &explained(failure, facts)), None),
+    };
+    let until = facts.ended_at.zip(delay).map(|(end, delay)| end.plus_ms(delay.as_millis()));
+    Interruption { until, ..interruption }.into()
+}
+
+/// Why the job gets a free run instead of this failure, if it does.
+fn reason_to_spare(failure: &Failure, facts: &RunFacts) -> Option<EndReason> {
+    let (may_repeat, is_shared) = (!facts.plan.once, facts.batch > Some(1));
+    let of_batch = (is_shared && may_repeat).then_some(EndReason::BatchFailed);
+    if failure.kind == FailureKind::Business {
+        return of_batch;
+    }
+    if facts.stop == Some(StopCause::Shutdown) {
+        // A thread may still do the work, however long the job is delayed.
+        return (may_repeat || facts.still_running != Some(Unstopped::Thread)).then_some(EndReason::ShutDown);
+    }
+    if may_repeat && is_outage(facts) {
+        return Some(EndReason::Outage);
+    }
+    if was_cut_short(facts) || (may_repeat && was_hindered(facts)) {
+        // A batch that is interrupted again must shrink, or the job that causes it would fail all the others.
+        let must_shrink = is_shared && facts.plan.was_interrupted;
+        return Some(if must_shrink { EndReason::BatchFailed } else { EndReason::Interrupted });
+    }
+    of_batch
+}
+
+fn is_outage(facts: &RunFacts) -> bool {
+    facts.origin == Some(FailureOrigin::Ledger) || (has_timed_out(facts) && facts.waited.is_some())
+}
+
+/// Whether something other than the job is known to have ended the run.
+fn was_cut_short(facts: &RunFacts) -> bool {
+    match facts.origin {
+        Some(FailureOrigin::Worker) => true,
+        Some(FailureOrigin::Signal) if facts.after_signal => true,
+        _ => facts.unstarted,
+    }
+}
+
+/// Whether something other than the job may have caused its failure.
+fn was_hindered(facts: &RunFacts) -> bool {
+    if has_timed_out(facts) { facts.lease_lapsed || has_lost_time(facts) } else { facts.after_signal }
+}
+
+fn has_timed_out(facts: &RunFacts) -> bool {
+    facts.stop == Some(StopCause::Timeout)
+}
+
+fn has_lost_time(facts: &RunFacts) -> bool {
+    let share_ms = facts.plan.timeout.map_or(UNFAIR_MS, |timeout| timeout.as_millis() / UNFAIR_DIVISOR);
+    lost_time(facts).as_millis() >= share_ms.clamp(1, UNFAIR_MS)
+}
+
+fn lost_time(facts: &RunFacts) -> Span {
+    Span::from_millis(facts.frozen.into_iter().chain(facts.blocked).map(Span::as_millis).sum())
+}
+
+/// Adds to the message of a timeout where the time went.
+fn explained(failure: Failure, facts: &RunFacts) -> Failure {
+    let cause = match () {
+        () if !has_timed_out(facts) => return failure,
+        () if facts.waited.is_some() => "it had to wait for the ledger".into(),
+        () if has_lost_time(facts) => format!("it was frozen or blocked for {}", lost_time(facts)),
+        () if facts.unstarted => "its handler had not begun".into(),
+        () => "its worker could not renew the lease".into(),
+    };
+    Failure { message: format!("{}; {cause}", failure.message), ..failure }
+}
+
+const SHUT_DOWN: &str = "the worker shut down before the job had finished";
+
+fn shutdown_failure() -> Failure {
+    Failure { code: Some(EndReason::ShutDown.word().into()), ..Failure::new(FailureKind::System, SHUT_DOWN) }
+}

@@ -1,0 +1,73 @@
+//! What a claim tells its worker to do with a job.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::{APART_AFTER, EndReason, Exception, FailureKind, Job, Span};
+
+/// Each failed call divides the size of its jobs' batches by this.
+const SPLIT: u32 = 4;
+
+/// The code with which Rust fails a job whose result the ledger cannot store.
+pub const UNSTORABLE: &str = "output";
+/// That code, and those of the Python and TypeScript clients.
+const UNSTORABLE_CODES: [&str; 3] = [UNSTORABLE, "invalid-outcome", "ActaError"];
+
+/// How to run a claimed job. A robot that settles with `facts` sends it back unchanged.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct Plan {
+    /// The job may be what crashes its workers. Put it in no batch, and claim from no other queue while it runs, or
+    /// until its `aloneUntil`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub alone: bool,
+    /// Divide the size of the job's batch by this, because earlier ones have failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub batch_divisor: Option<u32>,
+    /// Do not run the job, but fail it with this. Its work is done, and its result could not be stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<Box<Exception>>,
+    /// The job is not retryable.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub once: bool,
+    /// The length of the attempt's timeout.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<Span>,
+    /// An earlier claim has ended as `interrupted`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub was_interrupted: bool,
+}
+
+impl Plan {
+    /// The plan for a job that has just been claimed.
+    pub fn of(job: &Job) -> Self {
+        let (state, interruptions) = (&job.standing, job.identity.interruptions());
+        let failed_calls = interruptions.count(EndReason::BatchFailed);
+        // A job queue retries even business failures.
+        let refusal = job.detail.exception.as_ref().filter(|last| state.attempts > 1 && is_unstorable(last));
+        Self {
+            alone: state.lost_leases >= APART_AFTER,
+            batch_divisor: (failed_calls > 0).then(|| SPLIT.saturating_pow(failed_calls)),
+            refusal: refusal.cloned().map(Box::new),
+            once: !state.retryable,
+            timeout: state.timeout(),
+            was_interrupted: interruptions.count(EndReason::Interrupted) > 0,
+        }
+    }
+
+    /// Whether the job needs nothing special.
+    pub fn is_ordinary(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The size of the largest batch that the job may be in, if its handler takes `size` jobs.
+    pub fn batch_size(&self, size: usize) -> usize {
+        if self.alone { 1 } else { (size / self.batch_divisor.unwrap_or(1) as usize).max(1) }
+    }
+}
+
+fn is_unstorable(exception: &Exception) -> bool {
+    exception.kind == FailureKind::Business
+        && exception.code.as_deref().is_some_and(|code| UNSTORABLE_CODES.contains(&code))
+}
