@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 import acta
-from support import TIMEOUT, run
+from endings import endings
+from support import TIMEOUT, eventually, run
 
 COMMAND = Path(sys.executable).with_name("acta-worker")
 PRELUDE = """
@@ -126,3 +127,50 @@ if __name__ == "__main__":
     queue.enqueue()
     assert python("app.py").returncode == 0
     assert [(job.state, job.attempts) for job in queue.find()] == [("ready", 0)]
+
+
+def is_alive(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] not in "ZX"
+    except OSError:
+        return False
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+def test_detached_descendants_end_with_a_killed_worker_although_the_handler_holds_the_gil(queue, write):
+    write("""
+import re, subprocess
+
+@worker.handler
+def browse(_):
+    unmarked = subprocess.Popen(["/bin/sleep", "90"], start_new_session=True, env={}).pid
+    orphan = int(subprocess.check_output("sleep 90 > /dev/null & echo $!", shell=True, start_new_session=True))
+    print(os.getpid(), unmarked, orphan, flush=True)
+    re.match("(a+)+b", "a" * 32)
+""")
+    queue.enqueue()
+    with subprocess.Popen([COMMAND, "app"], stdout=subprocess.PIPE) as worker:
+        pids = [int(pid) for pid in worker.stdout.readline().split()]
+        worker.kill()
+    assert len(pids) == 3
+    eventually(lambda: not any(map(is_alive, pids)))
+
+
+@pytest.mark.parametrize("isolation", [False, True])
+@pytest.mark.parametrize("ending", ["raise ValueError", "item.fail('no dump')"])
+def test_a_failure_just_after_a_signal_is_free(client, queue, write, isolation, ending):
+    write(f"""
+import signal
+worker = acta.Worker(acta.Client().queue(os.environ["QUEUE"]), isolation={isolation})
+
+@worker.handler
+def dump(item):
+    if {isolation}:
+        os.kill(os.getppid(), signal.SIGTERM)
+    else:  # The main thread, which runs Python's signal handlers, sleeps on.
+        signal.pthread_kill(threading.get_ident(), signal.SIGTERM)
+    {ending}
+""")
+    job = queue.enqueue(max_attempts=1)
+    run(COMMAND, "app")
+    assert (client.job(job.id).state, endings(client, job)[0]) == ("ready", "interrupted")

@@ -129,9 +129,9 @@ def refuse_while_loading() -> None:
         )
 
 
-def main(pipe: Connection, set_up: SetUp, marker: str) -> None:
+def main(pipe: Connection, lifeline: Connection, set_up: SetUp, marker: str) -> None:
     """Run jobs until the parent sends None."""
-    process_group.lead(marker)
+    process_group.lead(marker, lifeline)
     with _LeftToParent() as shutdown:
         queue_worker = _ChildQueueWorker(pipe, set_up)
         threading.Thread(target=queue_worker.listen, args=[marker], name="acta-parent", daemon=True).start()

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from queue import SimpleQueue
+from typing import cast
 
 from ..._model.errors import ActaError, AttemptTimedOut, ProcessDied
 from ..._model.wire import FOREVER, parse_time
@@ -159,10 +160,13 @@ class _Child:
         self._is_killed = False
         self._marker = process_group.new_marker()
         self._pipe, theirs = _CONTEXT.Pipe()
-        with theirs:
+        watched, self._lifeline = _CONTEXT.Pipe(duplex=False)
+        with theirs, watched:
+            arguments = (theirs, watched, set_up, self._marker)
             # Not a daemon, which could not start processes of its own.
-            self._process = _CONTEXT.Process(target=main, args=(theirs, set_up, self._marker), name=NAME, daemon=False)
+            self._process = _CONTEXT.Process(target=main, args=arguments, name=NAME, daemon=False)
             self._process.start()
+        self._guard = process_group.Guard(cast(int, self._process.pid), self._marker, self._lifeline)
 
     def run(self, call: Call, is_closed: Callable[[], bool]) -> None:
         """Give each job an outcome. If the call was stopped, nothing of the child is left."""
@@ -238,6 +242,8 @@ class _Child:
         self.send_kill()
         while (status := self._status()) is None:
             time.sleep(0.001)
+        self._guard.dismiss()
+        self._lifeline.close()
         return status
 
     def close(self) -> None:

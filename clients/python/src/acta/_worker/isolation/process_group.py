@@ -1,13 +1,15 @@
 """A child process with its descendants, which end together."""
 
-import multiprocessing
 import os
 import signal
 import subprocess
 import sys
 import uuid
 from contextlib import suppress
-from pathlib import Path
+from multiprocessing.connection import Connection
+from multiprocessing.spawn import get_executable
+
+from . import descendants
 
 
 def new_marker() -> str:
@@ -15,59 +17,48 @@ def new_marker() -> str:
     return f"ACTA_CHILD_{uuid.uuid4().hex}"
 
 
-def lead(marker: str) -> None:
+def lead(marker: str, lifeline: Connection) -> None:
     """In the child: start a group."""
     os.environ[marker] = "1"
     if sys.platform != "win32":
         os.setsid()
-    if sys.platform == "linux" and (parent := multiprocessing.parent_process()):
+    if sys.platform == "linux":
         import fcntl
 
-        # The kernel kills the group when the parent's end of this pipe closes, even while a handler holds the GIL.
-        fcntl.fcntl(parent.sentinel, fcntl.F_SETOWN, -os.getpid())
-        fcntl.fcntl(parent.sentinel, fcntl.F_SETSIG, signal.SIGKILL)
-        fcntl.fcntl(parent.sentinel, fcntl.F_SETFL, os.O_ASYNC)
+        # The kernel kills the group when the other end of this pipe closes, even while a handler holds the GIL.
+        fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpid())
+        fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
+        fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
 
 
 def kill(leader: int, marker: str) -> None:
     if sys.platform == "win32":
         subprocess.run(["taskkill", "/T", "/F", "/PID", str(leader)], capture_output=True, check=False)
     else:
-        # A child that is still starting is in this process's group.
-        seen = {leader, os.getpgrp()}
-        # The search comes first, because the leader's death cuts the line to its descendants.
-        groups = [*(_groups_of_descendants(leader, marker) - seen), leader]
-        while groups:
-            for group in groups:
-                with suppress(ProcessLookupError, PermissionError):
-                    os.killpg(group, signal.SIGKILL)
-            seen.update(groups)
-            groups = list(_groups_of_descendants(leader, marker) - seen)
+        descendants.kill(leader, marker)
 
 
-def _groups_of_descendants(leader: int, marker: str) -> set[int]:
-    """Some descendants, such as browsers, start groups of their own. These can be found only on Linux."""
-    children: dict[int, list[int]] = {}
-    group_of, found = {}, [leader]
-    for pid in _process_ids():
-        with suppress(OSError, ValueError):  # It has ended, or is another user's.
-            _, parent, group, *_ = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
-            children.setdefault(int(parent), []).append(pid)
-            group_of[pid] = int(group)
-            if f"{marker}=".encode() in Path(f"/proc/{pid}/environ").read_bytes():
-                found.append(pid)
-    for pid in found:
-        found.extend(children.pop(pid, []))
-    # A group outside this process's namespace shows as 0.
-    return {group_of[pid] for pid in found if group_of.get(pid)}
+class Guard:
+    """On Linux, a small process that kills a child with its descendants if the worker dies.
 
+    The child cannot do that while a handler holds the GIL, and the kernel would kill only its group.
+    """
 
-def _process_ids() -> list[int]:
-    with suppress(OSError):
-        # The ids of a /proc that belongs to another namespace would name other processes here.
-        if sys.platform == "linux" and os.readlink("/proc/self") == str(os.getpid()):
-            return [int(name) for name in os.listdir("/proc") if name.isdecimal()]
-    return []
+    def __init__(self, leader: int, marker: str, lifeline: Connection) -> None:
+        """The guard holds `lifeline` open too, so that the kernel leaves the child to it."""
+        self._process: subprocess.Popen[bytes] | None = None
+        # A frozen or zipped application has no such program.
+        if sys.platform == "linux" and not hasattr(sys, "frozen") and os.path.isfile(descendants.__file__):
+            command = [get_executable(), "-I", "-S", descendants.__file__, str(leader), marker]
+            with suppress(OSError):
+                self._process = subprocess.Popen(
+                    command, stdin=subprocess.PIPE, pass_fds=[lifeline.fileno()], start_new_session=True
+                )
+
+    def dismiss(self) -> None:
+        if self._process:
+            with self._process as process:
+                process.kill()
 
 
 def is_reaped(pid: int) -> bool:
