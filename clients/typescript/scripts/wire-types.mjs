@@ -22,7 +22,8 @@ export async function generate(url) {
       used.add(match[1]);
   }
   const schemas = Object.fromEntries([...used].sort().map((name) => [name, components.schemas[name]]));
-  const nodes = await openapiTS({ openapi, info, components: { schemas } }, { defaultNonNullable: false });
+  const options = { defaultNonNullable: false, emptyObjectsUnknown: true };
+  const nodes = await openapiTS({ openapi, info, components: { schemas } }, options);
   // Without comments, rewording a description on the server does not make this file stale.
   const wanted = nodes.filter((node) => node.name?.escapedText === "components");
   return HEADER + astToString(wanted, { formatOptions: { removeComments: true } });

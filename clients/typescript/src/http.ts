@@ -16,8 +16,8 @@ export interface Request extends Exchange {
   hasFallback?: boolean;
   /** Hears of each failed try that the server may have applied, or may still apply. */
   onDoubt?: (() => void) | undefined;
-  /** Hears that the request has to wait for the server. */
-  onOutage?: (() => void) | undefined;
+  /** Hears that the request has to wait for the server, and for how long. */
+  onOutage?: ((waitedMs: number) => void) | undefined;
 }
 
 export interface Reply<Body> {
@@ -40,7 +40,7 @@ const MAX_PAUSE_MS = 2000;
 
 export class Http {
   /** Called at each outage that a request without an `onOutage` meets. */
-  readonly outageListeners = new Set<() => void>();
+  readonly outageListeners = new Set<(waitedMs: number) => void>();
   readonly #transport: Transport;
   /** The request whose failure was logged. Others are not, until it ends or any request succeeds. */
   #reported: Request | undefined;
@@ -106,10 +106,11 @@ export class Http {
       const isSafe = unsent || !request.unrepeatable;
       const isOutage = error instanceof UnavailableError;
       const retries = request.retry ? request.retry(error, tries) : isSafe && isOutage;
-      if (retries || (isOutage && request.hasFallback)) this.#report(request, scope, error);
-      if (!retries) throw error;
       const backoffMs = Math.min(FIRST_PAUSE_MS * 2 ** (tries++ - 1), MAX_PAUSE_MS);
-      await pause(Math.min(retryAfterMs, MAX_PAUSE_MS) + backoffMs * (0.5 + Math.random() / 2), scope.signal);
+      const pauseMs = Math.min(retryAfterMs, MAX_PAUSE_MS) + backoffMs * (0.5 + Math.random() / 2);
+      if (retries || (isOutage && request.hasFallback)) this.#report(request, scope, error, pauseMs);
+      if (!retries) throw error;
+      await pause(pauseMs, scope.signal);
     }
   }
 
@@ -119,22 +120,23 @@ export class Http {
     // A file or a large batch takes its time.
     if (request.upload || request.receive) return answer;
     const expectedMs = (request.heldMs ?? 0) + Math.max((request.tryMs ?? 0) - TRY_MS, 0);
-    const cancel = startTimer(expectedMs + SILENCE_MS, () =>
-      this.#noteOutage(request, scope, new UnavailableError(lookup ?? `${this.#transport.host} does not answer`)),
-    );
+    const cancel = startTimer(expectedMs + SILENCE_MS, () => {
+      const error = new UnavailableError(lookup ?? `${this.#transport.host} does not answer`);
+      this.#noteOutage(request, scope, error, SILENCE_MS);
+    });
     return answer.finally(cancel);
   }
 
-  #report(request: Request, scope: Scope, error: ActaError): void {
+  #report(request: Request, scope: Scope, error: ActaError, waitedMs: number): void {
     if (!this.#reported) this.logger.warn(`${error.message}; retrying`);
     this.#reported ??= request;
     scope.obstacle = error.message;
-    this.#noteOutage(request, scope, error);
+    this.#noteOutage(request, scope, error, waitedMs);
   }
 
-  #noteOutage({ onOutage }: Request, scope: Scope, error: ActaError): void {
+  #noteOutage({ onOutage }: Request, scope: Scope, error: ActaError, waitedMs: number): void {
     scope.outage = error;
-    for (const listener of onOutage ? [onOutage] : this.outageListeners) listener();
+    for (const listener of onOutage ? [onOutage] : this.outageListeners) listener(waitedMs);
   }
 
   #read({ status, headers, text }: RawResponse): unknown {

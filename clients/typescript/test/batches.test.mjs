@@ -184,8 +184,9 @@ test("a call that hangs is stopped and released before its timeout", async (cont
   assert.equal(signal.reason.name, "AttemptTimeoutError");
   assert.deepEqual(
     via.sent("settle")[0].body.settlements.map(({ outcome }) => outcome),
-    ["release", "release"],
+    ["stopped", "stopped"],
   );
+  assert.deepEqual(await endsOf(server, added[0]), ["batch-failed"]);
 });
 
 test("a hold applies to every job of the call, and a wait only to its own", async () => {

@@ -141,7 +141,7 @@ test("pausing a host stops a worker with the default name", async () => {
 });
 
 test("a job is still given back if the server refuses the reason", async (context) => {
-  const refuses = ({ body }) => body?.settlements?.some(({ reason }) => reason) && 400;
+  const refuses = ({ body }) => body?.settlements?.some(({ reason, facts }) => reason ?? facts) && 400;
   const { client, queue, drain } = fixture(await startProxy(context, server, refuses));
   const added = await queue.enqueue(null, LONG);
   await drain(({ raw }) => {

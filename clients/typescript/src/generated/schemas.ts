@@ -128,6 +128,7 @@ export interface components {
             parent?: components["schemas"]["JobId"];
             paused?: boolean;
             payload: components["schemas"]["Json"];
+            plan?: components["schemas"]["Plan"];
             priority?: number;
             progress?: string;
             queue?: components["schemas"]["Name"];
@@ -170,6 +171,7 @@ export interface components {
             message: string;
         };
         FailureKind: "business" | "system";
+        FailureOrigin: "ledger" | "signal" | "worker";
         FileName: string;
         Flow: {
             added: number;
@@ -298,6 +300,7 @@ export interface components {
             id: components["schemas"]["JobId"];
             ignored?: string[];
             leaseExpiresAt?: components["schemas"]["Timestamp"];
+            reason?: components["schemas"]["EndReason"];
             runAt?: components["schemas"]["Timestamp"];
             state?: components["schemas"]["State"];
         };
@@ -364,7 +367,7 @@ export interface components {
             whileLive?: boolean | null;
         };
         NextStep: "claim" | "wait" | "finish";
-        OutcomeName: "succeeded" | "failed" | "wait" | "snooze" | "release" | "cancelled";
+        OutcomeName: "succeeded" | "failed" | "wait" | "snooze" | "release" | "cancelled" | "stopped";
         Overlap: "allow" | "skip" | "queue";
         Pause: {
             actor?: components["schemas"]["Label"];
@@ -375,6 +378,14 @@ export interface components {
             signal?: components["schemas"]["Name"] | null;
             until?: components["schemas"]["Timestamp"] | null;
         };
+        Plan: {
+            alone?: boolean;
+            batchDivisor?: number;
+            once?: boolean;
+            refusal?: components["schemas"]["Exception"];
+            timeout?: components["schemas"]["Span"];
+            wasInterrupted?: boolean;
+        };
         Problem: {
             cause?: string;
             code: string;
@@ -383,7 +394,7 @@ export interface components {
             status: number;
             title: string;
         };
-        Protocol: "2";
+        Protocol: "2" | "3";
         QueueActivity: {
             at: components["schemas"]["Timestamp"];
             minutes: components["schemas"]["Minute"][];
@@ -466,6 +477,20 @@ export interface components {
             refusals: components["schemas"]["ItemResult"][];
             refused: number;
         };
+        RunFacts: {
+            afterSignal?: boolean;
+            batch?: number | null;
+            blocked?: components["schemas"]["Span"] | null;
+            endedAt?: components["schemas"]["Timestamp"] | null;
+            frozen?: components["schemas"]["Span"] | null;
+            leaseLapsed?: boolean;
+            origin?: components["schemas"]["FailureOrigin"] | null;
+            plan?: Record<string, unknown>;
+            stillRunning?: components["schemas"]["Unstopped"] | null;
+            stop?: components["schemas"]["StopCause"] | null;
+            unstarted?: boolean;
+            waited?: components["schemas"]["Span"] | null;
+        };
         ScheduleRequest: {
             backoff?: components["schemas"]["Backoff"] | null;
             businessDay?: components["schemas"]["BusinessDay"] | null;
@@ -511,6 +536,7 @@ export interface components {
         SettlementInput: {
             code?: string | null;
             details?: components["schemas"]["Json"];
+            facts?: components["schemas"]["RunFacts"] | null;
             fence: number;
             id: components["schemas"]["JobId"];
             kind?: components["schemas"]["FailureKind"] | null;
@@ -542,6 +568,7 @@ export interface components {
             };
             waitsForAny: boolean;
         };
+        StopCause: "timeout" | "cancel" | "shutdown" | "lost";
         Suspension: {
             actor?: components["schemas"]["Label"];
             name?: components["schemas"]["Name"];
@@ -552,6 +579,7 @@ export interface components {
         };
         Timestamp: string;
         Traceparent: string;
+        Unstopped: "task" | "thread";
         Verdict: {
             limits: string[];
             next?: components["schemas"]["NextStep"];

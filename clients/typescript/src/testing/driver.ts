@@ -232,15 +232,14 @@ function nextAtMs({ verdict }: QueueWorker): number {
   return verdict?.nextAt ? Date.parse(verdict.nextAt) : Infinity;
 }
 
-function toTestRun({ id, raw, outcome, error: thrown }: Attempt): TestRun {
-  const run = { id, name: raw.name ?? undefined, at: new Date(raw.claimedAt ?? NaN) };
-  // A result that cannot be saved fails the job without an error.
-  if (outcome?.failure) return { ...run, outcome: "failed", error: thrown ?? new ActaError(outcome.failure.message) };
-  const name = outcome?.name;
-  if (name === "succeeded" || name === "cancelled") return { ...run, outcome: name, error: undefined };
-  return {
-    ...run,
-    outcome: "waiting",
-    error: outcome?.interruption && !(thrown instanceof Suspension) ? thrown : undefined,
-  };
+function toTestRun({ id, raw, outcome, receipt, error: thrown }: Attempt): TestRun {
+  const run = { id, name: raw.name ?? undefined, at: new Date(raw.claimedAt) };
+  const reason = receipt?.reason;
+  if (reason ? receipt.state === "failed" : outcome?.failure) {
+    // A result that cannot be saved fails the job without an error.
+    return { ...run, outcome: "failed", error: thrown ?? new ActaError(outcome?.failure?.message ?? reason) };
+  }
+  if (outcome?.name === "succeeded") return { ...run, outcome: "succeeded", error: undefined };
+  if (outcome?.facts?.stop === "cancel") return { ...run, outcome: "cancelled", error: undefined };
+  return { ...run, outcome: "waiting", error: reason && !(thrown instanceof Suspension) ? thrown : undefined };
 }

@@ -1,48 +1,52 @@
 import { type ActaError, AttemptTimeoutError, LeaseLostError } from "../errors.js";
+import { formatMoment } from "../time.js";
 import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
-import { MIN_BLOCK_MS, noteProgress } from "./blocks.js";
-import { givenBack, type Interruption, type Outcome, type Reason, RELEASE } from "./outcome.js";
+import { noteProgress } from "./blocks.js";
+import { MIN_DELAY_MS } from "./freezes.js";
+import { causeOf, type Facts, type Outcome, type Reason, RELEASE, settlementOf, stopped } from "./outcome.js";
+import { hasReceivedSignal } from "./signals.js";
 
 const MIN_ESTIMATED_LEASE_MS = 300;
-const SUSPECT_LOST_LEASES = 2;
-// A job that has lost this fraction of its timeout has not had a fair attempt.
-const UNFAIR_PART = 0.2;
+// A job is not begun once this fraction of its timeout has passed.
+const STALE_PART = 0.2;
+const MAX_SERIAL = 2 ** 31 - 1;
 
-const AFTER_OUTAGE: Interruption = {
-  reason: "outage",
-  message: "the attempt timed out after it had to wait for the server",
-  code: "timeout",
-};
-const AFTER_BLOCK: Interruption = {
-  reason: "interrupted",
-  message: "the attempt timed out after its process was frozen or its event loop was blocked",
-  code: "timeout",
-};
+let attempts = 0;
 
-/** One claim of one job: its lease, the server's clock, and why its handler should stop. */
+const spanOf = (ms: number) => (ms > 0 ? `${Math.ceil(ms)}ms` : undefined);
+
+/** One claim of one job: its stage, its lease, the server's clock, and what has happened to its handler. */
 export class Attempt {
   readonly id: string;
   readonly fence: number;
+  /** Names it in shared memory. */
+  readonly serial = (attempts++ % MAX_SERIAL) + 1;
+  /** How the ledger wants the job to be run. */
+  readonly plan: Wire<"Plan">;
   readonly leaseMs: number;
   /** On the server's clock. */
   readonly timeoutAtMs: number | undefined;
-  /** On the monotonic clock. */
-  renewedAtMs: number;
+  stage: "claimed" | "running" | "concluded" | "sent" = "claimed";
+  /** Whether the ledger has said that the claim is gone. */
   lost = false;
-  /** Set when the handler has ended, or will not start. */
+  /** Set once it is concluded. */
   outcome: Outcome | undefined;
   /** What ended the handler, if it threw. */
   error: unknown;
-  /** Whether it has failed because a termination signal ended a program that the handler ran. */
-  isTerminated = false;
+  /** What the ledger has made of the outcome, once that is sent. */
+  receipt: Wire<"ItemResult"> | undefined;
+  /** The same object for all the jobs of a shared call. */
+  batch: { label: string; isLogged: boolean } | undefined;
+  /** On the monotonic clock. */
+  renewedAtMs: number;
   /** The warning, if its handler has used a step's name twice. */
   reuse: string | undefined;
   /** Hears every reason to stop, also those after the first. */
   onStop: ((reason: ActaError) => void) | undefined;
-  /** Set if a timeout would not be the job's own fault. */
-  excuse: Interruption | undefined;
-  #blockedMs = 0;
+  readonly #delaysMs = { frozen: 0, blocked: 0, waited: 0 };
+  #waitedAtMs = -Infinity;
+  #hasLapsed = false;
   readonly #timeoutMs: number;
   #stopReason: ActaError | undefined;
   #thrown = false;
@@ -51,20 +55,31 @@ export class Attempt {
 
   /** A repeated claim has renewed the lease, up to `ageMs(claimedAtMs)` after `claimedAt`. */
   constructor(
-    readonly raw: Wire<"Item">,
+    readonly raw: Wire<"ClaimedItem">,
     receivedAtMs: number,
     ageMs: (claimedAtMs: number) => number,
   ) {
-    const claimedAtMs = Date.parse(raw.claimedAt ?? "");
-    const heldForMs = Date.parse(raw.leaseExpiresAt ?? "") - claimedAtMs;
+    const claimedAtMs = Date.parse(raw.claimedAt);
+    const heldForMs = Date.parse(raw.leaseExpiresAt) - claimedAtMs;
     const age = ageMs(claimedAtMs);
     this.id = raw.id;
-    this.fence = raw.fence ?? 0;
+    this.fence = raw.fence;
+    this.plan = raw.plan ?? {};
     this.leaseMs = Math.max(heldForMs - age, Math.min(heldForMs, MIN_ESTIMATED_LEASE_MS));
     this.timeoutAtMs = raw.timeoutAt ? Date.parse(raw.timeoutAt) : undefined;
     this.#timeoutMs = (this.timeoutAtMs ?? Infinity) - claimedAtMs;
     this.renewedAtMs = receivedAtMs;
     this.#clockOffsetMs = claimedAtMs + age - receivedAtMs;
+  }
+
+  /** The first thing that asked it to stop. */
+  get stop(): Wire<"StopCause"> | undefined {
+    return causeOf(this.#stopReason);
+  }
+
+  /** The same, as the error that its handler gets. */
+  get stopReason(): ActaError | undefined {
+    return this.#stopReason;
   }
 
   /** Made on first use, because most handlers never ask for it. */
@@ -86,25 +101,34 @@ export class Attempt {
     return !this.#stopReason && performance.now() - this.renewedAtMs >= this.leaseMs;
   }
 
-  /** Whether the job may be what crashes its workers. */
-  get isSuspect(): boolean {
-    return (this.raw.lostLeases ?? 0) >= SUSPECT_LOST_LEASES;
-  }
-
   get mustBeAlone(): boolean {
     const { aloneUntil } = this.raw;
-    return this.isSuspect && (!aloneUntil || this.nowMs() < Date.parse(aloneUntil));
+    return Boolean(this.plan.alone) && (!aloneUntil || this.nowMs() < Date.parse(aloneUntil));
   }
 
   /** Whether an earlier claim of the job has failed, was lost or was interrupted. */
   get hasEndedBadly(): boolean {
-    return this.raw.attempts > 1 || Boolean(this.raw.lostLeases) || this.count("interrupted") > 0;
+    return this.raw.attempts > 1 || Boolean(this.raw.lostLeases || this.plan.wasInterrupted);
+  }
+
+  get hasTimedOutBefore(): boolean {
+    return this.raw.attempts > 1 && this.raw.exception?.code === "timeout";
   }
 
   /** Whether so much of its timeout has passed that the handler should not start before a new claim. */
   get isStale(): boolean {
     const passedMs = this.#timeoutMs - this.untilPartOfTimeoutMs(1);
-    return this.timeoutAtMs !== undefined && passedMs >= Math.max(UNFAIR_PART * this.#timeoutMs, MIN_BLOCK_MS);
+    return this.timeoutAtMs !== undefined && passedMs >= Math.max(STALE_PART * this.#timeoutMs, MIN_DELAY_MS);
+  }
+
+  /** How long it was frozen or blocked. */
+  get lostTimeMs(): number {
+    return this.#delaysMs.frozen + this.#delaysMs.blocked;
+  }
+
+  /** Whether it has lost time, or has waited for the server. */
+  get wasDelayed(): boolean {
+    return this.lostTimeMs + this.#delaysMs.waited > 0;
   }
 
   /** How often the job was given back for this reason. */
@@ -112,20 +136,23 @@ export class Attempt {
     return this.raw.interruptions?.[reason] ?? 0;
   }
 
-  noteOutage(): void {
-    if (!this.#stopReason) this.excuse = AFTER_OUTAGE;
+  /** A request has had to wait for the server. Requests that wait at the same time count once. */
+  noteOutage(waitedMs: number): void {
+    if (this.#stopReason) return;
+    const nowMs = performance.now();
+    this.#delaysMs.waited += Math.min(waitedMs, nowMs - this.#waitedAtMs);
+    this.#waitedAtMs = nowMs;
   }
 
-  /** Something else has blocked the event loop for this long, until now. */
-  noteBlock(blockedMs: number): void {
-    const beganInTime = this.untilPartOfTimeoutMs(1) + blockedMs > 0;
-    if (beganInTime) this.#blockedMs += blockedMs;
-    if (this.#blockedMs >= UNFAIR_PART * this.#timeoutMs) this.excuse ??= AFTER_BLOCK;
+  /** It has been frozen or blocked for this long, until now. */
+  noteLostTime(how: "frozen" | "blocked", lostMs: number): void {
+    const beganInTime = this.untilPartOfTimeoutMs(1) + lostMs > 0;
+    if (beganInTime) this.#delaysMs[how] += lostMs;
   }
 
-  /** As JSON. */
-  settlement(outcome = this.outcome ?? RELEASE): string {
-    return `{"id":${JSON.stringify(this.id)},"fence":${this.fence},${outcome.json.slice(1)}`;
+  /** The age of the last renewal alone shows no lapse, because a thread renews the lease while the loop is blocked. */
+  noteFailedHeartbeat(sentAtMs: number): void {
+    this.#hasLapsed ||= sentAtMs - this.renewedAtMs >= this.leaseMs;
   }
 
   /** The time until this fraction of its timeout has passed, or `Infinity`. */
@@ -134,26 +161,56 @@ export class Attempt {
     return this.timeoutAtMs - (1 - part) * this.#timeoutMs - this.nowMs();
   }
 
-  /** The first outcome stays, so a handler that was abandoned changes nothing when it returns. */
-  conclude(outcome: Outcome, error?: unknown): void {
-    if (this.timeoutAtMs !== undefined) noteProgress();
-    if (this.outcome) return;
-    // A job that is not retryable fails even with an excuse, because its handler may have done its work.
-    this.outcome = outcome.isTimeout && this.excuse && this.raw.retryable ? givenBack(this.excuse) : outcome;
-    this.error = error;
-  }
-
   /** The server's time, whatever this machine's clock says. */
   nowMs(): number {
     return performance.now() + this.#clockOffsetMs;
   }
 
-  get stopReason(): ActaError | undefined {
-    return this.#stopReason;
+  begin(): void {
+    if (this.stage === "claimed") this.stage = "running";
+  }
+
+  /** The first outcome stays, so a handler that was abandoned changes nothing when it returns. */
+  conclude(reached: Outcome, error?: unknown): void {
+    if (this.timeoutAtMs !== undefined) noteProgress();
+    if (this.outcome) return;
+    const outcome = reached.name === "stopped" && this.#stopReason ? stopped(this.#stopReason) : reached;
+    const hasFacts = outcome.name === "failed" || outcome.name === "stopped";
+    // They are fixed now, because a settle that is repeated must be identical.
+    this.outcome = hasFacts ? { ...outcome, facts: this.facts(reached.facts) } : outcome;
+    this.error = error;
+    this.stage = "concluded";
+  }
+
+  /** The report for the ledger, unless nothing special has happened. `ending` is what its outcome knows. */
+  facts(ending: Facts = {}): Facts | undefined {
+    const { frozen, blocked, waited } = this.#delaysMs;
+    const seen: Facts = {
+      unstarted: this.stage === "claimed",
+      stop: this.stop,
+      afterSignal: hasReceivedSignal(),
+      frozen: spanOf(frozen),
+      blocked: spanOf(blocked),
+      waited: spanOf(waited),
+      leaseLapsed: this.#hasLapsed,
+    };
+    const special = [...Object.entries(ending), ...Object.entries(seen)].filter(([, value]) => value);
+    if (special.length === 0) return undefined;
+    return { ...Object.fromEntries(special), plan: this.raw.plan, endedAt: formatMoment(0, this.nowMs()) };
+  }
+
+  /** As JSON. */
+  settlement(): string {
+    return settlementOf(this, this.outcome ?? RELEASE);
+  }
+
+  noteSent(receipt: Wire<"ItemResult">): void {
+    this.stage = "sent";
+    this.receipt = receipt;
   }
 
   /** The first reason stays. */
-  stop(reason: ActaError): void {
+  askToStop(reason: ActaError): void {
     this.onStop?.(reason);
     if (this.#stopReason) return;
     this.#stopReason = reason;
@@ -161,12 +218,12 @@ export class Attempt {
   }
 
   timeOut(): void {
-    this.stop(new AttemptTimeoutError(`${this.id} has timed out`));
+    this.askToStop(new AttemptTimeoutError(`${this.id} has timed out`));
   }
 
   lose(detail: string): void {
     this.lost = true;
-    this.stop(new LeaseLostError(`${this.id} no longer belongs to this worker: ${detail}`));
+    this.askToStop(new LeaseLostError(`${this.id} no longer belongs to this worker: ${detail}`));
   }
 
   throwIfStopped(): void {

@@ -3,35 +3,34 @@
 
 import { createHook, executionAsyncResource } from "node:async_hooks";
 import { performance } from "../timers.js";
-
-/** A shorter delay is ordinary load. */
-export const MIN_BLOCK_MS = 500;
+import { MIN_DELAY_MS, newPulse, type Pulse, takeFrozenMs } from "./freezes.js";
 
 /** What this module needs of an `Attempt`. */
 interface BlockableAttempt {
-  readonly excuse: object | undefined;
   readonly hasEndedBadly: boolean;
-  noteBlock(blockedMs: number): void;
+  readonly plan: { wasInterrupted?: boolean };
 }
 
 /** What this module needs of a `Call`. */
 interface BlockableCall {
   readonly serial: number;
-  readonly first: BlockableAttempt;
   readonly attempts: readonly BlockableAttempt[];
+  noteLostTime(how: "frozen" | "blocked", lostMs: number): void;
   endIfOverdue(): void;
 }
 
-/** The serial numbers of calls, or 0, in memory that standby threads share. */
+/** Memory that standby threads share. A call is named by its serial number, and none by 0. */
 export interface Blame {
   /** The call that is at fault if the loop is blocked now. */
   candidate: Int32Array;
   /** The candidate that a thread has seen blocking. A freeze of the whole process has no such witness. */
   witnessed: Int32Array;
+  /** Tells a freeze from a block while a call is at fault. */
+  pulse: Pulse;
 }
 
 export const sharedInteger = (): Int32Array => new Int32Array(new SharedArrayBuffer(4));
-export const blame: Blame = { candidate: sharedInteger(), witnessed: sharedInteger() };
+export const blame: Blame = { candidate: sharedInteger(), witnessed: sharedInteger(), pulse: newPulse() };
 
 /** The calls with a timeout, including those in child processes. */
 const watched = new Set<BlockableCall>();
@@ -74,7 +73,8 @@ export function unwatchBlocks(call: BlockableCall): void {
 
 /** Runs the call's handler on this loop. `work` must not reject. */
 export async function runAs(call: BlockableCall, work: () => Promise<void>): Promise<void> {
-  if (watched.has(call) && call.attempts.some(({ hasEndedBadly }) => hasEndedBadly)) {
+  const isTimed = watched.has(call);
+  if (call.attempts.some(({ hasEndedBadly, plan }) => (isTimed ? hasEndedBadly : plan.wasInterrupted))) {
     traced.add(call);
     tracer.enable();
   }
@@ -92,12 +92,20 @@ export function noteProgress(): void {
   const blockedMs = performance.now() - movedAtMs;
   movedAtMs += blockedMs;
   const witnessed = Atomics.exchange(blame.witnessed, 0, 0);
-  if (blockedMs < MIN_BLOCK_MS) return;
-  for (const call of watched) {
-    if (call === executing || call.serial === witnessed) call.endIfOverdue();
-    else for (const attempt of call.attempts) attempt.noteBlock(blockedMs);
+  if (blockedMs < MIN_DELAY_MS) {
+    // The loop has run, so only the thread was held up.
+    Atomics.store(blame.pulse.frozenMs, 0, 0);
+    return;
   }
-  publishCandidate();
+  const frozenMs = Math.min(takeFrozenMs(blame.pulse), blockedMs);
+  for (const call of watched) {
+    if (call === executing || call.serial === witnessed) {
+      if (frozenMs > 0) call.noteLostTime("frozen", frozenMs);
+      call.endIfOverdue();
+    } else {
+      call.noteLostTime("blocked", blockedMs);
+    }
+  }
 }
 
 function switchTo(call: BlockableCall | undefined): void {
@@ -108,6 +116,5 @@ function switchTo(call: BlockableCall | undefined): void {
 
 function publishCandidate(): void {
   const [only] = unfinished.size === 1 ? unfinished : [];
-  const call = executing ?? only;
-  Atomics.store(blame.candidate, 0, call && !call.first.excuse ? call.serial : 0);
+  Atomics.store(blame.candidate, 0, (executing ?? only)?.serial ?? 0);
 }

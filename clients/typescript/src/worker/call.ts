@@ -1,14 +1,14 @@
 // One call of a handler, which takes one slot: a single job, or the jobs of a batch.
 
-import { type ActaError, AttemptTimeoutError, CancelledError } from "../errors.js";
-import { traceOf } from "../thrown.js";
-import { formatMoment, startTimer } from "../time.js";
+import { type ActaError, AttemptTimeoutError } from "../errors.js";
+import { startTimer } from "../time.js";
 import { clearTimeout, performance, setTimeout } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Route } from "./handlers.js";
 import type { Leases } from "./leases.js";
 import type { Link } from "./link.js";
-import { excused, fromError, type Outcome, stopped, TIMED_OUT } from "./outcome.js";
+import { fromError, type Outcome, shortened, stopped, withFacts } from "./outcome.js";
+import { hearSignals, stopsSoon } from "./signals.js";
 
 // The fractions of the earliest timeout at which a shared call is stopped and given up.
 const STOP_AT = 0.9;
@@ -17,20 +17,19 @@ const GIVE_UP_AT = 0.95;
 const REACTION_MS = 500;
 /** How long a handler that does not react keeps its slot. */
 export const PATIENCE_MS = 5000;
-const MAX_SERIAL = 2 ** 31 - 1;
-
-let calls = 0;
 
 export class Call {
-  /** Names it in shared memory. */
-  readonly serial = (calls++ % MAX_SERIAL) + 1;
   /** Whether it has several jobs, so that a failure of the call is no one job's. */
   readonly isShared: boolean;
   /** Hears every reason to stop the whole call, also those after the first. */
   onStop: ((reason: ActaError) => void) | undefined;
   /** Hears that one job of a shared call should stop. */
   onJobStop: ((attempt: Attempt, reason: ActaError) => void) | undefined;
-  onOutage: (() => void) | undefined;
+  /** Hears that the ledger has taken away all the jobs that it still works on. */
+  onLost: (() => void) | undefined;
+  onOutage: ((waitedMs: number) => void) | undefined;
+  /** Hears that it has lost time, or has waited for the server. */
+  onDelay: (() => void) | undefined;
   /** Hears repeatedly for how long other work has kept a pending wait from suspending its job. */
   onHeldWait: ((attempt: Attempt, heldMs: number) => void) | undefined;
   /** Set by the test kit, which skips time. After this grace period, every wait counts as due. */
@@ -52,11 +51,20 @@ export class Call {
     this.isShared = attempts.length > 1;
     this.sharedSteps = this.isShared ? new Set() : undefined;
     this.#controller = this.isShared ? new AbortController() : undefined;
-    for (const attempt of attempts) attempt.onStop = (reason) => this.#hear(attempt, reason);
+    const batch = this.isShared ? { label: this.label, isLogged: false } : undefined;
+    for (const attempt of attempts) {
+      attempt.batch = batch;
+      attempt.onStop = (reason) => this.#hear(attempt, reason);
+    }
   }
 
   get first(): Attempt {
     return this.attempts[0] as Attempt;
+  }
+
+  /** Names it in shared memory. */
+  get serial(): number {
+    return this.first.serial;
   }
 
   /** Names it in messages. */
@@ -98,10 +106,16 @@ export class Call {
   }
 
   /** Notes that the handler has to wait for the server. */
-  readonly noteOutage = (): void => {
-    for (const attempt of this.attempts) attempt.noteOutage();
-    this.onOutage?.();
+  readonly noteOutage = (waitedMs: number): void => {
+    for (const attempt of this.attempts) attempt.noteOutage(waitedMs);
+    this.onOutage?.(waitedMs);
+    this.onDelay?.();
   };
+
+  noteLostTime(how: "frozen" | "blocked", lostMs: number): void {
+    for (const attempt of this.attempts) attempt.noteLostTime(how, lostMs);
+    this.onDelay?.();
+  }
 
   /** Stops the call when it has run out of time. Returns a function that cancels this. */
   watchTimeout(): (() => void) | undefined {
@@ -113,7 +127,7 @@ export class Call {
   enforceTimeout(onEnd: () => void): () => void {
     let timer: NodeJS.Timeout | undefined;
     const end = () => {
-      this.end(TIMED_OUT);
+      this.endUnstopped();
       onEnd();
     };
     this.onStop = (reason) => {
@@ -128,15 +142,15 @@ export class Call {
 
   /** For a handler that has blocked the event loop, and may return before any timer fires. */
   endIfOverdue(): void {
-    if (this.leftMs > 0 || this.first.excuse) return;
+    if (this.leftMs > 0 || this.first.wasDelayed) return;
     this.#timeOut();
-    this.end(TIMED_OUT);
+    this.end(stopped(this.stopReason));
   }
 
   stop(reason: ActaError): void {
     if (this.isShared) this.onStop?.(reason);
     this.#controller?.abort(reason);
-    for (const attempt of this.attempts) attempt.stop(reason);
+    for (const attempt of this.attempts) attempt.askToStop(reason);
   }
 
   /** Fails the call without waiting for its handler. */
@@ -160,27 +174,31 @@ export class Call {
 
   /** Gives its share of the call's outcome to each job that has none. */
   end(outcome: Outcome, error?: unknown): void {
-    this.warnOfSplit(outcome, error);
     for (const attempt of this.attempts) attempt.conclude(this.shareOf(attempt, outcome), error);
   }
 
-  /** After a failure, a job comes back in a smaller batch, and so the bad one ends up alone. */
-  shareOf(attempt: Attempt, outcome: Outcome): Outcome {
-    const { raw, stopReason } = attempt;
-    if (!this.isShared) return outcome;
-    if (stopReason instanceof CancelledError) return stopped(stopReason);
-    if (outcome.failure && !raw.retryable) return outcome;
-    const delayMs = outcome.failure?.retryAfterMs;
-    return excused(outcome, "batch-failed", delayMs ? formatMoment(delayMs, attempt.nowMs()) : undefined);
+  /** Ends a call that was asked to stop, although its handler goes on. */
+  endUnstopped(): void {
+    // A batch's jobs can all be lost or concluded, although nothing has stopped the call as a whole.
+    const reason = this.stopReason ?? this.attempts.find(({ lost }) => lost)?.stopReason;
+    this.end(withFacts(stopped(reason), { stillRunning: "task" }));
   }
 
-  warnOfSplit({ failure, isTimeout }: Outcome, error: unknown): void {
-    if (isTimeout && this.first.excuse) return;
-    if (!this.isShared || !failure || this.attempts.every(({ outcome, raw }) => outcome || !raw.retryable)) return;
-    const why = error === undefined ? failure.message : traceOf(error);
-    this.queueWorker.link.logger.warn(
-      `the batch of ${this.label} failed, so its jobs will run in smaller ones: ${why}`,
-    );
+  shareOf(attempt: Attempt, outcome: Outcome): Outcome {
+    if (!this.isShared) return outcome;
+    if (attempt.stop === "cancel") return stopped(attempt.stopReason);
+    if (outcome.name !== "failed" && outcome.name !== "stopped") return outcome;
+    // One request repeats the failure for each job, and only a job that cannot run again keeps all of it.
+    return withFacts(attempt.plan.once ? outcome : shortened(outcome), { batch: this.attempts.length });
+  }
+
+  /** Lets a signal that may have caused a system failure arrive, before the facts of that failure are fixed. */
+  async withSignal(outcome: Outcome): Promise<Outcome> {
+    const { pool } = this.queueWorker.link.worker;
+    if (!pool || outcome.name !== "failed" || outcome.failure?.kind !== "system") return outcome;
+    await hearSignals();
+    const isShared = outcome.facts?.origin === "signal" && (await stopsSoon(pool));
+    return isShared ? withFacts(outcome, { afterSignal: true }) : outcome;
   }
 
   #timeOut(): void {
@@ -195,6 +213,7 @@ export class Call {
   }
 
   #hear(attempt: Attempt, reason: ActaError): void {
+    if (attempt.lost && this.attempts.every(({ lost, outcome }) => lost || outcome)) this.onLost?.();
     if (!this.isShared) return this.onStop?.(reason);
     if (this.stopReason || attempt.stopReason) return;
     this.onJobStop?.(attempt, reason);

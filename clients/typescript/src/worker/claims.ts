@@ -15,10 +15,10 @@ export interface SendOptions {
   scope?: Scope;
 }
 
-type Claimed = { items?: Wire<"Item">[] | null } | undefined;
+type Claimed = { items?: Wire<"ClaimedItem">[] | null } | undefined;
 
 /** The version of the API that a worker needs. An older server refuses it, before the worker has a job. */
-export const PROTOCOL = "2";
+export const PROTOCOL = "3";
 
 /** One logical claim, which may be sent several times. Its key makes a repeat return the items of the first. */
 export class Claim<Fields> {

@@ -2,7 +2,7 @@
 
 import { AsyncResource } from "node:async_hooks";
 import { ActaError } from "../errors.js";
-import { clearTimeout, setTimeout } from "../timers.js";
+import { clearTimeout, performance, setTimeout } from "../timers.js";
 import { runAs } from "./blocks.js";
 import { type Call, PATIENCE_MS } from "./call.js";
 import { execute } from "./execute.js";
@@ -11,6 +11,9 @@ import type { Standby } from "./standby.js";
 
 // How many more abandoned handlers than slots a process may have. One outage can hang every slot at once.
 const SPARE_ABANDONED = 20;
+// A job lets others go first for at most this fraction of its time, and for at most this long.
+const HEAD_START_PART = 0.1;
+const HEAD_START_MS = 5000;
 
 /**
  * Returns a function that calls `work` in a copy of the context that is current now, so that it sees nothing that an
@@ -19,6 +22,20 @@ const SPARE_ABANDONED = 20;
 export function freshScopes(): (work: () => void) => void {
   const root = new AsyncResource("acta.worker");
   return (work) => root.runInAsyncScope(() => new AsyncResource("acta.job").runInAsyncScope(work));
+}
+
+/**
+ * A job that has timed out may have blocked the loop. The jobs that were given back for that are often claimed together
+ * with its retry, and would be interrupted by each one.
+ */
+async function letInterruptedGoFirst({ attempts, queueWorker, leftMs }: Call): Promise<void> {
+  const endMs = performance.now() + Math.min(leftMs * HEAD_START_PART, HEAD_START_MS);
+  const { held } = queueWorker.leases;
+  const others = [...held].filter(
+    (each) => each.plan.wasInterrupted && !each.hasTimedOutBefore && !attempts.includes(each),
+  );
+  while (others.some((each) => held.has(each)) && performance.now() < endMs)
+    await new Promise((resume) => setTimeout(resume, 10));
 }
 
 export class InProcess implements Runner {
@@ -33,24 +50,37 @@ export class InProcess implements Runner {
 
   execute(call: Call): void {
     let timer: NodeJS.Timeout | undefined;
+    const abandon = () => {
+      unwatch();
+      this.#abandon(call);
+    };
+    const abandonLater = () => void (timer ??= setTimeout(abandon, PATIENCE_MS).unref());
     const onTimeout = () => {
-      if (call.isShared) return this.#abandon(call);
+      if (call.isShared) return abandon();
       this.pool.settleEarly(call);
-      timer = setTimeout(() => this.#abandon(call), PATIENCE_MS).unref();
+      abandonLater();
     };
     const cancel = call.enforceTimeout(() => this.#inFreshScope(onTimeout));
-    const done = () => {
+    call.onLost = () => this.#inFreshScope(abandonLater);
+    const unwatch = () => {
       cancel();
       clearTimeout(timer);
+      call.onLost = undefined;
+    };
+    const done = () => {
+      unwatch();
       if (this.#abandoned.delete(call)) call.queueWorker.link.worker.stuckHandlers--;
       else this.#inFreshScope(() => this.pool.finish(call));
     };
     this.standby.watch(call);
-    this.#inFreshScope(() => void runAs(call, () => execute(call)).then(done));
+    const start = () => this.#inFreshScope(() => void runAs(call, () => execute(call)).then(done));
+    if (call.first.hasTimedOutBefore) void letInterruptedGoFirst(call).then(start);
+    else start();
   }
 
   #abandon(call: Call): void {
     const { worker, logger } = call.queueWorker.link;
+    call.endUnstopped();
     this.#abandoned.add(call);
     const count = ++worker.stuckHandlers;
     logger.warn(

@@ -63,7 +63,7 @@ export class Leases {
   hold(attempts: readonly Attempt[]): void {
     for (const attempt of attempts) {
       this.held.add(attempt);
-      if (attempt.isSuspect) this.#suspects.add(attempt);
+      if (attempt.plan.alone) this.#suspects.add(attempt);
     }
     const interval = intervalMs(attempts);
     this.#standby?.add(this.#link.queue, attempts, interval);
@@ -116,7 +116,7 @@ export class Leases {
       if (!result) return;
       if (!result.fault) {
         attempt.renewedAtMs = sentAtMs;
-        if (result.cancelRequested) attempt.stop(new CancelledError(`${attempt.id} was cancelled`));
+        if (result.cancelRequested) attempt.askToStop(new CancelledError(`${attempt.id} was cancelled`));
       } else if (!attempt.outcome) {
         // With an outcome, its own settle may have overtaken this heartbeat.
         this.lose(attempt, result.detail ?? result.fault);
@@ -144,7 +144,8 @@ export class Leases {
     const attempts = [...this.held];
     const interval = intervalMs(attempts);
     this.#beating = true;
-    this.#dueAtMs = performance.now() + interval;
+    const sentAtMs = performance.now();
+    this.#dueAtMs = sentAtMs + interval;
     try {
       do {
         await this.renew(attempts.splice(0, MAX_PER_REQUEST), {
@@ -154,6 +155,7 @@ export class Leases {
       } while (attempts.length > 0);
       this.#warned = false;
     } catch (error) {
+      for (const attempt of this.held) attempt.noteFailedHeartbeat(sentAtMs);
       if (!this.#warned && !this.#link.closed) this.#link.logger.warn(`a heartbeat failed: ${messageOf(error)}`);
       this.#warned = true;
     }

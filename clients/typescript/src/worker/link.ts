@@ -15,6 +15,8 @@ interface WorkerState {
   hasReachedServer: boolean;
   /** The handlers that the worker has abandoned, and that have not returned. */
   stuckHandlers: number;
+  /** Set where handlers run for a pool of this process, and so not in a child or under the test kit. */
+  pool?: { readonly isStopping: boolean };
   /** When it last warned of a missing key, on the monotonic clock. */
   keyWarningAtMs?: number;
 }
@@ -68,7 +70,7 @@ export class Link {
   }
 
   /** Hears when a call of the worker's client waits for the server. Returns a function that ends this. */
-  onClientOutage(listener: () => void): () => void {
+  onClientOutage(listener: (waitedMs: number) => void): () => void {
     this.#http.outageListeners.add(listener);
     return () => void this.#http.outageListeners.delete(listener);
   }

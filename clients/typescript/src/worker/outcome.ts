@@ -1,35 +1,38 @@
-// How a claim ends, in the form that a settle takes.
+// How a claim ends, in the form that a settle takes. The ledger decides from its facts whether the job is to blame.
 
 import { inspect } from "node:util";
 import type { Cipher } from "../encryption/cipher.js";
-import { type ActaError, AttemptTimeoutError, CancelledError, ShutdownError, UnavailableError } from "../errors.js";
+import {
+  type ActaError,
+  AttemptTimeoutError,
+  CancelledError,
+  LeaseLostError,
+  ShutdownError,
+  UnavailableError,
+} from "../errors.js";
 import { BusinessError, SystemError } from "../failures.js";
 import { clip, encode, withMember } from "../json.js";
 import { hasCause, messageOf, nameOf, traceOf } from "../thrown.js";
 import { formatMoment } from "../time.js";
 import type { Wire } from "../wire.js";
+import { isTermination } from "./signals.js";
 
 export interface Outcome {
   readonly name: Wire<"OutcomeName">;
-  /** A settlement without its id and fence. It is serialized at once, so that later changes to an output do not count. */
+  /**
+   * A settlement without its id, fence and facts. It is serialized at once, so that later changes to an output do not
+   * count.
+   */
   readonly json: string;
   readonly failure?: Failure;
-  readonly interruption?: Interruption;
-  /** Whether the worker has ended the call for its timeout. */
-  readonly isTimeout?: boolean;
+  /** Why the job is left for a worker that has its key. */
+  readonly missingKey?: string;
+  /** What is known of how the handler has failed or stopped. Its attempt completes them when it concludes. */
+  readonly facts?: Facts | undefined;
 }
 
 export type Reason = Wire<"EndReason">;
-
-/**
- * Why a job is given back. The ledger counts each reason, and records a failure once the job has no free runs left for
- * it.
- */
-export interface Interruption {
-  reason: Reason;
-  message: string;
-  code?: string | undefined;
-}
+export type Facts = Wire<"RunFacts">;
 
 interface Failure {
   kind: Wire<"FailureKind">;
@@ -40,6 +43,7 @@ interface Failure {
 }
 
 const MAX_TEXT_BYTES = 64 * 1024;
+const MAX_SHORT_TEXT_BYTES = 1024;
 const MAX_CODE_BYTES = 200;
 const POSTPONE_MS = 30_000;
 
@@ -50,37 +54,47 @@ export function plain(fields: Pick<Wire<"SettlementInput">, "outcome" | "until" 
 export const RELEASE = plain({ outcome: "release" });
 const CANCELLED = plain({ outcome: "cancelled" });
 const EMPTY_SUCCESS = plain({ outcome: "succeeded" });
+const STOPPED = plain({ outcome: "stopped" });
+/** Its failure is only for logs and spans. The ledger writes its own. */
 export const TIMED_OUT: Outcome = {
-  ...failed({ kind: "system", message: "the attempt did not finish within its timeout", code: "timeout" }),
-  isTimeout: true,
+  ...withFacts(STOPPED, { stop: "timeout" }),
+  failure: { kind: "system", message: "the attempt did not finish within its timeout", code: "timeout" },
 };
-export const SHUT_DOWN: Interruption = { reason: "shut-down", message: "the worker shut down during the attempt" };
 
-export function givenBack(interruption: Interruption, until?: string): Outcome {
-  const name = until ? "snooze" : "release";
-  const json = JSON.stringify({ outcome: name, until, reason: interruption.reason, ...clipped(interruption) });
-  return { name, json, interruption };
+export function withFacts(outcome: Outcome, facts: Facts): Outcome {
+  return { ...outcome, facts: { ...outcome.facts, ...facts } };
 }
 
-/** Gives a job back instead of failing it. Any other outcome stays. */
-export function excused(outcome: Outcome, reason: Reason, until?: string): Outcome {
-  if (!outcome.failure) return outcome;
-  const { message, code } = outcome.failure;
-  return { ...givenBack({ reason, message, code }, until), isTimeout: outcome.isTimeout };
+/** As JSON. */
+export function settlementOf({ id, fence }: { id: string; fence: number }, { json, facts }: Outcome): string {
+  const report = facts ? `"facts":${JSON.stringify(facts)},` : "";
+  return `{"id":${JSON.stringify(id)},"fence":${fence},${report}${json.slice(1)}`;
 }
 
-function clipped({ message, code }: Failure | Interruption) {
-  return {
-    message: clip(message, MAX_TEXT_BYTES),
-    code: code === undefined ? code : clip(messageOf(code), MAX_CODE_BYTES),
-  };
+export function withoutKey(why: string): Outcome {
+  const json = JSON.stringify({ outcome: "release", reason: "missing-key", message: clip(why, MAX_TEXT_BYTES) });
+  return { name: "release", json, missingKey: why };
 }
 
-/** The outcome of a handler that has stopped, or was stopped, for this reason. */
-export function stopped(reason: ActaError): Outcome {
-  if (reason instanceof AttemptTimeoutError) return TIMED_OUT;
-  if (reason instanceof ShutdownError) return givenBack(SHUT_DOWN);
-  return reason instanceof CancelledError ? CANCELLED : RELEASE;
+export function causeOf(reason: ActaError | undefined): Wire<"StopCause"> | undefined {
+  if (reason instanceof AttemptTimeoutError) return "timeout";
+  if (reason instanceof ShutdownError) return "shutdown";
+  if (reason instanceof CancelledError) return "cancel";
+  return reason instanceof LeaseLostError ? "lost" : undefined;
+}
+
+/** The outcome of a handler that has stopped, or was given up, for this reason. */
+export function stopped(reason: ActaError | undefined): Outcome {
+  const stop = causeOf(reason);
+  if (stop === "timeout") return TIMED_OUT;
+  return stop ? withFacts(STOPPED, { stop }) : RELEASE;
+}
+
+/** Cuts a failure's message, and leaves out its details. Any other outcome stays. */
+export function shortened(outcome: Outcome): Outcome {
+  const { name, failure, facts } = outcome;
+  if (name !== "failed" || !failure) return outcome;
+  return { ...failed({ ...failure, message: clip(failure.message, MAX_SHORT_TEXT_BYTES), details: undefined }), facts };
 }
 
 export function succeeded(output: unknown, cipher: Cipher, id: string): Outcome {
@@ -105,20 +119,30 @@ export function postponed(nowMs: number): Outcome {
 
 /** What to send instead of an outcome that the server has refused. */
 export function replacement(refused: Outcome, why: string, nowMs: number): Outcome {
-  // A server that was rolled back knows neither reasons nor a list of waits. That must not fail a healthy job.
+  // A server that was rolled back knows neither facts nor reasons nor a list of waits. That must not fail a healthy job.
+  if (refused.facts) return replacementOfFacts(refused, refused.facts);
   const { reason, until, waits } = JSON.parse(refused.json) as Wire<"SettlementInput">;
-  if (waits || reason === "missing-key") return { ...refused, ...postponed(nowMs) };
-  if (reason) return { ...refused, ...(until ? plain({ outcome: "snooze", until }) : RELEASE) };
+  if (waits || refused.missingKey) return { ...refused, ...postponed(nowMs) };
+  if (reason) return until ? plain({ outcome: "snooze", until }) : RELEASE;
   const kind = refused.name === "succeeded" ? "business" : (refused.failure?.kind ?? "system");
   return failed({ kind, message: `the server refused the outcome: ${why}`, code: "invalid-outcome" });
 }
 
+function replacementOfFacts(refused: Outcome, { stop, batch }: Facts): Outcome {
+  if (refused.name === "stopped") return stop === "cancel" ? CANCELLED : RELEASE;
+  if (refused.failure?.kind === "business" && !batch) return { ...refused, facts: undefined };
+  // If only its size or its details were refused, a release would make the job fail in the same way for ever.
+  const short = shortened(refused);
+  return short.json === refused.json ? RELEASE : short;
+}
+
 export function failed(failure: Failure): Outcome {
-  const { kind, details, retryAfterMs } = failure;
+  const { kind, message, code, details, retryAfterMs } = failure;
   const fields: Omit<Wire<"SettlementInput">, "id" | "fence"> = {
     outcome: "failed",
     kind,
-    ...clipped(failure),
+    message: clip(message, MAX_TEXT_BYTES),
+    code: code === undefined ? code : clip(messageOf(code), MAX_CODE_BYTES),
     retryAfter: retryAfterMs === undefined ? undefined : `${retryAfterMs}ms`,
   };
   const json = details === undefined ? JSON.stringify(fields) : withMember(fields, "details", encodeDetails(details));
@@ -135,9 +159,9 @@ function encodeDetails(details: unknown): string {
 
 export function fromError(error: unknown): Outcome {
   const outcome = failureOf(error);
-  return outcome.failure?.kind === "system" && hasCause(error, (cause) => cause instanceof UnavailableError)
-    ? excused(outcome, "outage")
-    : outcome;
+  if (outcome.failure?.kind !== "system") return outcome;
+  if (hasCause(error, (cause) => cause instanceof UnavailableError)) return withFacts(outcome, { origin: "ledger" });
+  return isTermination(error) ? withFacts(outcome, { origin: "signal" }) : outcome;
 }
 
 function failureOf(error: unknown): Outcome {

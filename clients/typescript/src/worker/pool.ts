@@ -4,7 +4,7 @@
 // request. The poller long-polls for the slots that stayed empty, so a result never waits behind a poll.
 
 import { ShutdownError } from "../errors.js";
-import { formatMoment, startTimer } from "../time.js";
+import { startTimer } from "../time.js";
 import { clearImmediate, performance, setImmediate } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import { Collector } from "./batches/collector.js";
@@ -12,11 +12,10 @@ import type { Group } from "./batches/group.js";
 import { unwatchBlocks, watchBlocks } from "./blocks.js";
 import { Call } from "./call.js";
 import type { Intake } from "./intake.js";
-import { givenBack, RELEASE, SHUT_DOWN, stopped } from "./outcome.js";
+import { stopped } from "./outcome.js";
 import type { QueueWorker } from "./queue-worker.js";
 import type { Delivery, QueueWorkers } from "./queue-workers.js";
 import { Settler } from "./settler.js";
-import { EXIT_MS } from "./signals.js";
 
 // How long prefetched jobs follow each other before the event loop gets a turn.
 const SLICE_MS = 20;
@@ -166,13 +165,10 @@ export class Pool {
     return this.#collector.isBusy || [...this.#settlers.values()].some(({ isIdle }) => !isIdle);
   }
 
-  /**
-   * Gives back the jobs whose handlers have not stopped. Those end only with the process, so the jobs become due after
-   * it should have exited.
-   */
+  /** Gives back the jobs whose handlers have not stopped. Those end only with the process. */
   #giveBackRunning(): void {
     for (const call of this.#running) {
-      call.end(givenBack(SHUT_DOWN, formatMoment(EXIT_MS, call.first.nowMs())));
+      call.endUnstopped();
       unwatchBlocks(call);
     }
   }
@@ -278,7 +274,7 @@ export class Pool {
 
   /** Settles jobs whose handler will not be called. */
   #release({ queueWorker, attempts }: Delivery, hasSlot: boolean): void {
-    for (const attempt of attempts) attempt.conclude(attempt.stopReason ? stopped(attempt.stopReason) : RELEASE);
+    for (const attempt of attempts) attempt.conclude(stopped(attempt.stopReason));
     this.#settlers.get(queueWorker)?.add(attempts, hasSlot);
     this.#gather(true);
   }

@@ -1,4 +1,4 @@
-import { messageOf, revive, traceOf } from "../thrown.js";
+import { messageOf } from "../thrown.js";
 import { ApiError, explainOlderServer } from "../errors.js";
 import { get } from "../http.js";
 import { performance } from "../timers.js";
@@ -8,7 +8,8 @@ import { Claim, Claims, PROTOCOL, type SendOptions } from "./claims.js";
 import type { Handlers, Route } from "./handlers.js";
 import { Leases, type Terms } from "./leases.js";
 import { isRefusedBody, type Link } from "./link.js";
-import { failed, RELEASE, replacement } from "./outcome.js";
+import { RELEASE, replacement } from "./outcome.js";
+import { logOutcome } from "./outcome-log.js";
 import type { Standby } from "./standby.js";
 
 interface Wanted {
@@ -21,7 +22,6 @@ const MAX_BATCHED_PER_CLAIM = 1000;
 // A busy worker has no empty claim that shows the end of a suspension. So a suspension that was not seen for this long
 // counts as new.
 const SUSPENSION_MEMORY_MS = 60_000;
-const KEY_WARNING_INTERVAL_MS = 60_000;
 
 /** One worker's claims and settles on one queue. */
 export class QueueWorker {
@@ -96,14 +96,14 @@ export class QueueWorker {
 
   /** Takes charge of claimed jobs. */
   receive(attempts: readonly Attempt[]): void {
-    this.#expectsWholeBatches =
-      attempts.length > 0 && attempts.every((each) => !each.isSuspect && each.count("batch-failed") === 0);
+    this.#expectsWholeBatches = attempts.length > 0 && attempts.every(({ plan }) => !plan.alone && !plan.batchDivisor);
     this.leases.hold(attempts);
   }
 
   /** Sends the attempts' outcomes, and claims for this many slots in the same write. */
   async settle(wave: readonly Attempt[], slots: number, sendOptions: SendOptions = {}): Promise<Attempt[]> {
-    if (wave.some(({ outcome }) => outcome?.name === "release")) this.#expectsWholeBatches = false;
+    if (wave.some(({ outcome }) => outcome?.name === "release" || outcome?.facts?.batch))
+      this.#expectsWholeBatches = false;
     try {
       return await this.#settle(wave, slots, sendOptions, true);
     } catch (error) {
@@ -114,8 +114,10 @@ export class QueueWorker {
         await this.settle(wave.slice(0, half), 0, sendOptions);
         return this.settle(wave.slice(half), 0, sendOptions);
       }
+      // What replaces an outcome with facts may be refused in its turn.
+      const hadFacts = wave.some(({ outcome }) => outcome?.facts);
       for (const attempt of wave) this.#replaceOutcome(attempt, messageOf(error));
-      return this.#settle(wave, 0, sendOptions, false);
+      return hadFacts ? this.settle(wave, 0, sendOptions) : this.#settle(wave, 0, sendOptions, false);
     }
   }
 
@@ -132,7 +134,7 @@ export class QueueWorker {
 
   reportUnsettled(): void {
     const { held } = this.leases;
-    for (const attempt of held) this.#logFailure(attempt, false);
+    for (const attempt of held) logOutcome(this.link, attempt);
     if (held.size > 0) this.link.logger.warn(`${held.size} unsettled jobs will run again when their leases expire`);
   }
 
@@ -177,12 +179,10 @@ export class QueueWorker {
 
     const invalid: Attempt[] = [];
     wave.forEach((attempt, index) => {
-      const { fault, detail, state } = reply.body.results[index] ?? {};
-      const isFinal = !fault && state === "failed";
-      const interruption = attempt.outcome?.interruption;
-      if (isFinal && interruption) attempt.outcome = failed({ kind: "system", ...interruption });
-      this.#logFailure(attempt, isFinal);
-      this.#logMissingKey(attempt);
+      const result = reply.body.results[index];
+      const { fault, detail } = result ?? {};
+      if (result && !fault) attempt.noteSent(result);
+      logOutcome(this.link, attempt);
       if (!fault) {
         this.leases.drop(attempt);
       } else if (fault === "invalid" && mayReplace) {
@@ -202,27 +202,6 @@ export class QueueWorker {
 
   #replaceOutcome(attempt: Attempt, why: string): void {
     attempt.outcome = replacement(attempt.outcome ?? RELEASE, why, attempt.nowMs());
-  }
-
-  /** Only the answer to a settle tells whether a failure is final. */
-  #logFailure({ id, outcome, error }: Attempt, isFinal: boolean): void {
-    if (!outcome?.failure) return;
-    const { kind, message, code = "Error" } = outcome.failure;
-    if (isFinal) {
-      const cause = error ?? revive({ name: code, message, stack: `${code}: ${message}` });
-      this.link.logger.error?.(`${id} failed: ${message} (it will not be retried)`, cause);
-    } else {
-      const hasTrace = kind === "system" && code !== "timeout" && error !== undefined;
-      this.link.logger.warn(`${id} failed: ${hasTrace ? traceOf(error) : message}`);
-    }
-  }
-
-  #logMissingKey({ id, outcome }: Attempt): void {
-    if (outcome?.interruption?.reason !== "missing-key") return;
-    const { worker, logger } = this.link;
-    if (performance.now() - (worker.keyWarningAtMs ?? -Infinity) < KEY_WARNING_INTERVAL_MS) return;
-    worker.keyWarningAtMs = performance.now();
-    logger.warn(`${id} is left for another worker: ${outcome.interruption.message}`);
   }
 
   #claimFields({ fields: { count, names } }: Claim<Wanted>): Omit<Wire<"ClaimRequest">, "robot" | "wait"> {

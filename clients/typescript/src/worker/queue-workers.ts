@@ -41,7 +41,7 @@ const REASONS_INTERVAL_MS = 30_000;
  * queues.
  */
 function isStillUnreadable(attempt: Attempt): boolean {
-  return attempt.outcome?.interruption?.reason === "missing-key" && attempt.count("missing-key") > 0;
+  return Boolean(attempt.outcome?.missingKey) && attempt.count("missing-key") > 0;
 }
 
 export class QueueWorkers {

@@ -11,8 +11,7 @@ import { messageOf } from "../thrown.js";
 import { setImmediate } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Call } from "./call.js";
-import { excused, fromError, givenBack, type Outcome, stopped, succeeded } from "./outcome.js";
-import { isTermination, sharesSignal } from "./signals.js";
+import { fromError, type Outcome, stopped, succeeded, withoutKey } from "./outcome.js";
 import { Branches } from "./waits/branches.js";
 import { isInStepOf } from "./waits/step-context.js";
 
@@ -26,9 +25,6 @@ export interface Wait extends Verdict {
   /** Set if the job has asked to hold a limit. */
   hold?: { until: string; limit: string | undefined; isGranted: boolean } | undefined;
 }
-
-// The codes of a result that could not be saved. `ActaError` comes from the Python client.
-const UNSAVABLE_CODES = ["invalid-outcome", "ActaError"];
 
 export class Run {
   readonly queueWorker: Call["queueWorker"];
@@ -151,7 +147,7 @@ export class Run {
     } catch (error) {
       if (!(error instanceof DecryptionError)) throw error;
       if (error.reason === "damaged") return this.#fail(new BusinessError(error.message, { code: "undecryptable" }));
-      return this.suspendNow(givenBack({ reason: "missing-key", message: error.message }));
+      return this.suspendNow(withoutKey(error.message));
     }
   }
 
@@ -159,12 +155,13 @@ export class Run {
   admit(): void {
     const { attempt } = this;
     attempt.throwIfStopped();
-    const { attempts, exception } = attempt.raw;
-    // A job queue retries even business failures. Work whose result could not be saved must not run again.
-    if (attempts > 1 && exception?.kind === "business" && exception.code && UNSAVABLE_CODES.includes(exception.code)) {
-      throw new BusinessError(exception.message, { code: exception.code, details: exception.details });
+    const { refusal } = attempt.plan;
+    if (refusal) {
+      const Refusal = refusal.kind === "business" ? BusinessError : SystemError;
+      throw new Refusal(refusal.message, { code: refusal.code, details: refusal.details });
     }
     this.job.payload = this.decrypt("the payload", attempt.raw.payload);
+    attempt.begin();
   }
 
   /** Replaces the job's payload with the validator's output. */
@@ -189,10 +186,8 @@ export class Run {
     const { attempt } = this;
     // Libraries wrap or replace an abort's reason, so any error counts as that reason once the handler can have seen it.
     const outcome = attempt.noticedReason ? stopped(attempt.noticedReason) : fromError(error);
-    if (outcome.failure && this.beforeFailure) await this.beforeFailure(error);
-    attempt.isTerminated = outcome.failure !== undefined && isTermination(error);
-    const isShared = attempt.isTerminated && (await sharesSignal());
-    return this.end(isShared ? excused(outcome, "interrupted") : outcome, error);
+    if (outcome.failure && outcome.facts?.origin !== "ledger" && this.beforeFailure) await this.beforeFailure(error);
+    return this.end(outcome, error);
   }
 
   /** With `isOfCall`, the outcome is that of a whole batch, and the job gets its share. */
@@ -205,7 +200,7 @@ export class Run {
     const waited = reached.name === "succeeded" || reached.name === "snooze" || isOfCall ? this.#suspension : undefined;
     const share = isOfCall ? call.shareOf(attempt, reached) : reached;
     const { outcome, error } = this.#failure ?? waited ?? { outcome: share, error: thrown };
-    attempt.conclude(outcome, error);
+    attempt.conclude(outcome.name === "failed" ? await call.withSignal(outcome) : outcome, error);
     try {
       this.onEnd?.((outcome.failure ?? reached.failure)?.message);
     } catch (fault) {

@@ -1,16 +1,15 @@
 // Turns the first termination signal into a graceful stop of all running workers.
 
 import { constants } from "node:os";
-import { setTimeout as delay } from "node:timers/promises";
 import { shared } from "../copies.js";
-import { performance, setTimeout } from "../timers.js";
+import { performance, setImmediate, setTimeout } from "../timers.js";
 
 const SIGNALS: NodeJS.Signals[] =
   process.platform === "win32" ? ["SIGINT", "SIGTERM", "SIGBREAK"] : ["SIGINT", "SIGTERM"];
 // Under `npm start`, Ctrl+C arrives twice: from the terminal and from npm.
 const ECHO_MS = 500;
 // How long a program gets for its own clean-up after its workers have stopped.
-export const EXIT_MS = 5000;
+const EXIT_MS = 5000;
 
 // How much later than its child this process may get a signal that was sent to both.
 const SPREAD_MS = 2000;
@@ -62,11 +61,20 @@ export function isTermination(error: unknown): boolean {
   }
 }
 
-/** Whether the signal that has ended a job's program reaches this worker too, as under systemd. */
-export async function sharesSignal(): Promise<boolean> {
-  if (stops.size === 0) return false;
-  for (const endMs = performance.now() + SPREAD_MS; !state.received && performance.now() < endMs;) await delay(10);
+export function hasReceivedSignal(): boolean {
   return state.received !== undefined;
+}
+
+/** Lets the listeners hear a signal that the kernel has delivered. Only the second immediate is sure to follow a poll. */
+export function hearSignals(): Promise<void> {
+  return new Promise((resolve) => setImmediate(() => setImmediate(resolve)));
+}
+
+/** Whether the worker stops too, after a signal has ended a job's program, as under systemd. */
+export async function stopsSoon(pool: { readonly isStopping: boolean }): Promise<boolean> {
+  const endMs = performance.now() + SPREAD_MS;
+  while (!pool.isStopping && performance.now() < endMs) await new Promise((resume) => setTimeout(resume, 10));
+  return pool.isStopping;
 }
 
 /** In a child: a signal that reaches the whole service is left to the parent, which gives the job its grace period. */

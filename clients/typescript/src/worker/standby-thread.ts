@@ -7,12 +7,13 @@ import { Http } from "../http.js";
 import { messageOf } from "../thrown.js";
 import { performance } from "../timers.js";
 import { Transport } from "../transport.js";
+import { beat } from "./freezes.js";
 import { MAX_PER_REQUEST, MIN_TRY_MS } from "./leases.js";
-import { Link, NO_RETRY } from "./link.js";
-import type { Change, Deadline, StandbySetUp } from "./standby.js";
+import { isRefusedBody, Link, NO_RETRY } from "./link.js";
+import { replacement, settlementOf } from "./outcome.js";
+import type { Change, StandbySetUp } from "./standby.js";
+import { type Block, type CalledJob, type Ending, MAX_BLOCK_MS, sharedNowMs, StandbyJobs } from "./standby-jobs.js";
 
-// A loop that is blocked for longer may never go on. Its jobs are then left to other workers.
-const MAX_BLOCK_MS = 5 * 60_000;
 // For how many ticks a call must be seen blocking. After a freeze, this thread may merely be the first to wake.
 const WITNESS_TICKS = 3;
 
@@ -23,22 +24,17 @@ const pems = address.ca?.map((pem) => Buffer.from(pem));
 // The worker has given the same warnings about its settings.
 const transport = new Transport(address.url, address.token, pems, { warn: () => undefined });
 const link = Link.open(new Http(transport, Infinity, logger), queue, robot);
-const held = new Map<string, { id: string; fence: number; queue: string; intervalMs: number; deadline?: Deadline }>();
+const jobs = new StandbyJobs();
 let dueMs = 0;
 
-parentPort?.on("message", (message: Change | Deadline) => {
-  if ("serial" in message) {
-    const job = held.get(`${message.id} ${message.fence}`);
-    if (job) job.deadline = message;
-    return;
-  }
-  const { removed, added, intervalMs } = message;
-  for (const [id, fence] of removed) held.delete(`${id} ${fence}`);
-  for (const [id, fence, queue] of added) held.set(`${id} ${fence}`, { id, fence, queue, intervalMs });
+parentPort?.on("message", (message: Change | CalledJob[]) => {
+  if (Array.isArray(message)) return message.forEach((job) => jobs.update(job));
+  for (const [id, fence] of message.removed) jobs.remove(id, fence);
+  for (const job of message.added) jobs.add(job);
 });
 
 async function renew(queue: string, tryMs: number): Promise<void> {
-  const items = [...held.values()].filter((job) => job.queue === queue).map(({ id, fence }) => ({ id, fence }));
+  const items = jobs.unsettled.filter((job) => job.queue === queue).map(({ id, fence }) => ({ id, fence }));
   while (items.length > 0) {
     const body = JSON.stringify({ robot, lease, items: items.splice(0, MAX_PER_REQUEST) });
     await link.send({ method: "POST", path: `/queues/${queue}/heartbeat`, body, retry: NO_RETRY, tryMs });
@@ -50,11 +46,12 @@ async function coverBlock(isBlocked: () => boolean): Promise<void> {
   const endMs = performance.now() + MAX_BLOCK_MS;
   let hasWarned = false;
   for (; isBlocked() && performance.now() < endMs; await delay(tickMs)) {
-    if (performance.now() < dueMs || held.size === 0) continue;
-    const intervalMs = [...held.values()].reduce((least, job) => Math.min(least, job.intervalMs), Infinity);
+    const held = performance.now() < dueMs ? [] : jobs.unsettled;
+    if (held.length === 0) continue;
+    const intervalMs = held.reduce((least, job) => Math.min(least, job.intervalMs), Infinity);
     dueMs = performance.now() + intervalMs;
     try {
-      const queues = new Set(Array.from(held.values(), (job) => job.queue));
+      const queues = new Set(held.map((job) => job.queue));
       await Promise.all(Array.from(queues, (each) => renew(each, Math.max(intervalMs, MIN_TRY_MS))));
     } catch (error) {
       if (!hasWarned) logger.warn(`a heartbeat failed: ${messageOf(error)}`);
@@ -63,7 +60,7 @@ async function coverBlock(isBlocked: () => boolean): Promise<void> {
   }
   if (isBlocked()) {
     logger.warn(
-      `the event loop of the worker of ${queue} has been blocked for 5 minutes, so its leases will expire; ` +
+      `the event loop of the worker of ${queue} has been blocked for 5 minutes, so it gives up its jobs; ` +
         "give the worker `isolation`, which can kill a handler",
     );
   }
@@ -78,28 +75,55 @@ async function watch(): Promise<never> {
   }
 }
 
-async function reportIfOverdue(serial: number): Promise<void> {
-  const job = [...held.values()].find(({ deadline }) => deadline?.serial === serial);
-  if (!job?.deadline || process.hrtime.bigint() < job.deadline.atNs) return;
-  const body = `{"robot":${JSON.stringify(robot)},"settlements":[${job.deadline.settlements}]}`;
-  job.deadline = undefined;
-  logger.warn(`the handler of ${job.id} blocks the event loop past its timeout`);
-  await link
-    .send({ method: "POST", path: `/queues/${job.queue}/settle`, body })
-    .catch((error: unknown) => logger.warn(`could not record the timeout of ${job.id}: ${messageOf(error)}`));
+/** The jobs are of one queue, and fit into one request. */
+async function settle(queue: string, endings: Ending[]): Promise<void> {
+  const settlements = endings.map(({ job, outcome }) => settlementOf(job, outcome));
+  const body = `{"robot":${JSON.stringify(robot)},"settlements":[${settlements.join()}]}`;
+  try {
+    await link.send({ method: "POST", path: `/queues/${queue}/settle`, body });
+  } catch (error) {
+    if (!isRefusedBody(error) || !endings.some(({ outcome }) => outcome.facts)) throw error;
+    const why = messageOf(error);
+    const replaced = endings.map(({ job, outcome }) => ({ job, outcome: replacement(outcome, why, Date.now()) }));
+    await settle(queue, replaced);
+  }
+}
+
+function report(endings: Ending[], warning: (id: string) => string): void {
+  const id = endings[0]?.job.id;
+  if (!id) return;
+  logger.warn(warning(id));
+  const warn = (error: unknown) => logger.warn(`could not record the outcome of ${id}: ${messageOf(error)}`);
+  for (const queue of new Set(endings.map(({ job }) => job.queue))) {
+    const left = endings.filter(({ job }) => job.queue === queue);
+    while (left.length > 0) settle(queue, left.splice(0, MAX_PER_REQUEST)).catch(warn);
+  }
+}
+
+function settleOverdue(block: Block): void {
+  const nowMs = sharedNowMs();
+  report(jobs.takeTimedOut(block, nowMs), (id) => `the handler of ${id} blocks the event loop past its timeout`);
+  const neighbours = jobs.takeNeighbours(block, nowMs);
+  report(neighbours, () => `the event loop stays blocked, so ${neighbours.length} jobs are given back`);
+}
+
+/** Returns once the loop has moved, or another call has taken it. */
+async function witnessBlock(): Promise<void> {
+  const [seen, serial] = [Atomics.load(ticks, 0), Atomics.load(blame.candidate, 0)];
+  const startMs = performance.now();
+  for (let stillTicks = 1; ; stillTicks++) {
+    await delay(tickMs);
+    beat(blame.pulse);
+    if (Atomics.load(ticks, 0) !== seen || Atomics.load(blame.candidate, 0) !== serial) return;
+    if (stillTicks < WITNESS_TICKS) continue;
+    Atomics.store(blame.witnessed, 0, serial);
+    const frozenMs = Atomics.load(blame.pulse.frozenMs, 0);
+    settleOverdue({ serial, blockedMs: performance.now() - startMs - frozenMs, frozenMs });
+  }
 }
 
 async function witness(): Promise<never> {
-  for (let stillTicks = 0; ;) {
-    const seen = Atomics.load(ticks, 0);
-    const serial = Atomics.load(blame.candidate, 0);
-    await delay(tickMs);
-    const isStill = Atomics.load(ticks, 0) === seen && Atomics.load(blame.candidate, 0) === serial;
-    stillTicks = isStill ? stillTicks + 1 : 0;
-    if (stillTicks < WITNESS_TICKS) continue;
-    Atomics.store(blame.witnessed, 0, serial);
-    void reportIfOverdue(serial);
-  }
+  for (;;) await witnessBlock();
 }
 
 void watch();

@@ -1,4 +1,4 @@
-// A thread that renews a worker's leases while a handler blocks its event loop, and reports that handler's timeout.
+// A thread that renews a worker's leases while a handler blocks its event loop, and settles the jobs if that lasts.
 
 import type { Worker as Thread } from "node:worker_threads";
 import type { Logger } from "../logger.js";
@@ -8,9 +8,11 @@ import type { Address } from "../transport.js";
 import type { Attempt } from "./attempt.js";
 import { type Blame, blame, noteProgress, sharedInteger } from "./blocks.js";
 import type { Call } from "./call.js";
+import { beat, endPulse } from "./freezes.js";
 import type { Link } from "./link.js";
 import { TIMED_OUT } from "./outcome.js";
 import { STANDBY_THREAD } from "./programs.js";
+import { type CalledJob, type HeldJob, sharedNowMs } from "./standby-jobs.js";
 import { startThread } from "./threads.js";
 
 export interface StandbySetUp {
@@ -27,20 +29,7 @@ export interface StandbySetUp {
 /** A change to the jobs that the worker holds. */
 export interface Change {
   removed: [id: string, fence: number][];
-  added: [id: string, fence: number, queue: string][];
-  /** How often the added ones need a heartbeat. */
-  intervalMs: number;
-}
-
-/** What to send if a call blocks the event loop past its timeout. */
-export interface Deadline {
-  /** Its first job. */
-  id: string;
-  fence: number;
-  serial: number;
-  /** By `process.hrtime`, which all threads share. */
-  atNs: number;
-  settlements: string;
+  added: HeldJob[];
 }
 
 const TICK_MS = 100;
@@ -59,22 +48,20 @@ export class Standby {
   add(queue: string, attempts: readonly Attempt[], intervalMs: number): void {
     if (attempts.length === 0) return;
     this.#started ??= { thread: this.#startThread(), ticker: setInterval(() => this.#tick(), TICK_MS).unref() };
-    this.#post(
-      attempts.map(({ id, fence }) => [id, fence, queue]),
-      intervalMs,
-    );
+    const nowMs = sharedNowMs();
+    const added = attempts.map((attempt): HeldJob => {
+      const { id, fence, serial, raw } = attempt;
+      const [interruptions, timeoutAtMs] = [attempt.count("interrupted"), nowMs + attempt.untilPartOfTimeoutMs(1)];
+      return { id, fence, queue, serial, plan: raw.plan, interruptions, timeoutAtMs, intervalMs };
+    });
+    this.#post(added);
   }
 
+  /** Keeps the thread informed of a call. It knows enough of a single job without a timeout. */
   watch(call: Call): void {
-    const { first, attempts, serial, leftMs } = call;
-    if (leftMs === Infinity) return;
-    this.#started?.thread?.postMessage({
-      id: first.id,
-      fence: first.fence,
-      serial,
-      atNs: Number(process.hrtime.bigint()) + leftMs * 1e6,
-      settlements: attempts.map((attempt) => attempt.settlement(call.shareOf(attempt, TIMED_OUT))).join(),
-    } satisfies Deadline);
+    if (call.leftMs === Infinity && !call.isShared) return;
+    call.onDelay = () => this.#started?.thread?.postMessage(call.attempts.map((attempt) => describe(call, attempt)));
+    call.onDelay();
   }
 
   /** The thread learns of it with the next change or tick. */
@@ -84,24 +71,34 @@ export class Standby {
 
   close(): void {
     clearInterval(this.#started?.ticker);
-    void this.#started?.thread?.terminate();
+    void this.#started?.thread?.terminate().then(() => endPulse(blame.pulse));
   }
 
   #tick(): void {
     Atomics.add(this.#setUp.ticks, 0, 1);
     noteProgress();
-    if (this.#removed.length > 0) this.#post([], Infinity);
+    if (this.#removed.length > 0) this.#post([]);
   }
 
-  #post(added: Change["added"], intervalMs: number): void {
-    this.#started?.thread?.postMessage({ removed: this.#removed, added, intervalMs } satisfies Change);
+  #post(added: HeldJob[]): void {
+    this.#started?.thread?.postMessage({ removed: this.#removed, added } satisfies Change);
     this.#removed = [];
   }
 
   /** Node's permission model can forbid threads. The worker's own heartbeats do not depend on this one. */
   #startThread(): Thread | undefined {
-    return startThread(STANDBY_THREAD, this.#setUp, (error) =>
-      this.#logger.warn(`leases will not be renewed while the event loop is blocked: ${messageOf(error)}`),
-    );
+    // The process may be frozen before the thread has started.
+    beat(blame.pulse);
+    return startThread(STANDBY_THREAD, this.#setUp, (error) => {
+      endPulse(blame.pulse);
+      this.#logger.warn(`leases will not be renewed while the event loop is blocked: ${messageOf(error)}`);
+    });
   }
+}
+
+function describe(call: Call, attempt: Attempt): CalledJob {
+  const { id, fence, wasDelayed } = attempt;
+  // A handler that blocks the loop has begun, and its end is not known yet.
+  const facts = { ...attempt.facts(call.shareOf(attempt, TIMED_OUT).facts), unstarted: undefined, endedAt: undefined };
+  return { id, fence, serial: call.serial, wasDelayed, facts };
 }

@@ -12,7 +12,7 @@ export class Undecryptable {
 
   note({ id, outcome }: Attempt): void {
     if (outcome === RELEASE) return;
-    if (outcome?.interruption?.reason !== "missing-key") return this.reset();
+    if (!outcome?.missingKey) return this.reset();
     const count = (this.#returns.get(id) ?? 0) + 1;
     this.#returns.set(id, count);
     this.isAllThatIsLeft ||= count >= MAX_RETURNS;

@@ -51,8 +51,8 @@ export interface WorkerOptions {
    * If your program has no listener of its own for the signal, a second one ends the process at once. So does the
    * first, if the process is still alive 5 seconds after its workers have stopped, or 8 seconds after `grace`.
    *
-   * The signal may also end a program that a job runs, as under systemd. The error of `exec` or `execFile` for that
-   * program then releases the job.
+   * The signal may also end a program that a job runs, as under systemd. So a retryable job that fails after the signal
+   * is given back, unless it throws a `BusinessError`.
    */
   handleSignals?: boolean | undefined;
   /** Runs each handler in a child process. */
@@ -212,6 +212,7 @@ export class Worker {
       graceMs: this.#graceMs,
       runner: (pool) => this.#runner(pool, standby),
     });
+    link.worker.pool = pool;
     const forgetSignals = this.#handleSignals ? stopOnSignal(() => pool.stop(), this.#graceMs + STOP_MS) : undefined;
     const forgetAbort = signal && onAbort(signal, () => pool.stop());
     const ended = this.#runPool(pool, link).finally(() => {

@@ -110,7 +110,6 @@ async function replace(returned: unknown, results: unknown[]): Promise<unknown[]
 async function failTogether(call: Call, runs: Run[], error: unknown): Promise<void> {
   if (!call.isShared) return runs[0]?.fail(error);
   const outcome = call.stopReason ? stopped(call.stopReason) : fromError(error);
-  call.warnOfSplit(outcome, error);
   await Promise.all(runs.map((run) => run.end(outcome, error, true)));
 }
 

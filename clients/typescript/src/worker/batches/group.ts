@@ -36,9 +36,9 @@ export class Group {
   }
 }
 
-/** Each failed call divides the size by four, so that a job which breaks its batches is soon alone. */
-function capacityOf(attempt: Attempt, size: number): number {
-  return attempt.isSuspect ? 1 : Math.max(Math.floor(size / 4 ** attempt.count("batch-failed")), 1);
+/** The size of the largest batch that the job may be in. */
+function capacityOf({ plan }: Attempt, size: number): number {
+  return plan.alone ? 1 : Math.max(Math.floor(size / (plan.batchDivisor ?? 1)), 1);
 }
 
 /** Puts a job into the first of the groups that takes it, or else into a new one at their end. Returns its group. */

@@ -5,12 +5,13 @@ import { randomBytes } from "node:crypto";
 import { ActaError } from "../../errors.js";
 import { messageOf, revive } from "../../thrown.js";
 import { startTimer } from "../../time.js";
-import { setImmediate } from "../../timers.js";
+import { performance, setImmediate } from "../../timers.js";
 import type { Attempt } from "../attempt.js";
+import { noteProgress } from "../blocks.js";
 import type { Call } from "../call.js";
-import { excused, failed, stopped } from "../outcome.js";
+import { failed, stopped, withFacts } from "../outcome.js";
 import { CHILD_PROCESS } from "../programs.js";
-import { isTermination, sharesSignal } from "../signals.js";
+import { isTermination } from "../signals.js";
 import { describeExit, IS_DETACHED, killFamily } from "./group.js";
 import { type Ended, type Load, LOADING_VARIABLE, type Order, type Report } from "./messages.js";
 import type { CheckedIsolation } from "./options.js";
@@ -37,7 +38,9 @@ export class Child {
   readonly #marker = `ACTA_CHILD_${randomBytes(8).toString("hex")}`;
   #jobs = 0;
   #call: Call | undefined;
-  #hasAcknowledged = false;
+  #calledAtMs = 0;
+  /** How long the child was frozen during the call. */
+  #frozenMs = 0;
   #cause: string | undefined;
   #onReport: ((report: Report | undefined) => void) | undefined;
 
@@ -53,8 +56,9 @@ export class Child {
       stdio: ["ignore", "inherit", "inherit", "ipc"],
     });
     this.#process.on("message", (report: { acta?: Report } | null) => {
-      if (report?.acta?.kind === "acknowledged") this.#hasAcknowledged = true;
-      else if (report?.acta?.kind === "outage") this.#call?.noteOutage();
+      if (report?.acta?.kind === "acknowledged") this.#call?.attempts.forEach((attempt) => attempt.begin());
+      else if (report?.acta?.kind === "outage") this.#call?.noteOutage(report.acta.waitedMs);
+      else if (report?.acta?.kind === "frozen") this.#noteFreeze(report.acta.frozenMs);
       else if (report?.acta) this.#onReport?.(report.acta);
     });
     this.exited = new Promise((resolve) => {
@@ -94,12 +98,11 @@ export class Child {
     const { stopReason } = call;
     const cause = await this.#killAndWait();
     if (stopReason) return call.end(stopped(stopReason));
-    if (!this.#hasAcknowledged) call.queueWorker.link.logger.warn(`an idle child process has died (${cause})`);
+    if (call.first.stage === "claimed") call.queueWorker.link.logger.warn(`an idle child process has died (${cause})`);
     const message = `the handler's process has died (${cause})`;
     const death = failed({ kind: "system", message, code: cause.replaceAll(" ", "-") });
     const { exitCode: code, signalCode: signal } = this.#process;
-    const mayBeInnocent = !this.#hasAcknowledged || (isTermination({ code, signal }) && (await sharesSignal()));
-    call.end(mayBeInnocent ? excused(death, "interrupted") : death);
+    call.end(await call.withSignal(isTermination({ code, signal }) ? withFacts(death, { origin: "signal" }) : death));
   }
 
   async #supervise(call: Call): Promise<Report | undefined> {
@@ -107,7 +110,7 @@ export class Child {
     const timers = call.isShared ? [call.watchTimeout(), startTimer(call.giveUpInMs, () => this.kill())] : [];
     let items = attempts.map(({ raw }) => raw);
     if (!call.isShared && first.timeoutAtMs !== undefined) {
-      const tenthMs = (first.timeoutAtMs - Date.parse(first.raw.claimedAt ?? "")) / 10;
+      const tenthMs = (first.timeoutAtMs - Date.parse(first.raw.claimedAt)) / 10;
       const killAtMs = first.timeoutAtMs - Math.min(DEADLINE_MARGIN_MS, tenthMs);
       const stopAtMs = killAtMs - Math.min(NOTICE_MS, tenthMs);
       items = [{ ...first.raw, timeoutAt: new Date(stopAtMs).toISOString() }];
@@ -120,8 +123,7 @@ export class Child {
       this.#send({ kind: "stop", name, message });
       timers.push(startTimer(NOTICE_MS, () => this.kill()));
     };
-    this.#hasAcknowledged = false;
-    this.#call = call;
+    [this.#call, this.#calledAtMs, this.#frozenMs] = [call, performance.now(), 0];
     const report = await this.#ask({ kind: "start", queue: queueWorker.link.queue, items, nowMs: first.nowMs() });
     this.#call = call.onStop = call.onJobStop = undefined;
     for (const cancel of timers) cancel?.();
@@ -134,12 +136,20 @@ export class Child {
     this.isSpent ||= this.#jobs >= maxJobs || memory > maxMemory || isDamaged;
     // The handler may have left processes behind.
     if (call.stopReason || hasTimedOut) await this.#killAndWait();
-    const ends = jobs.map(async ({ outcome, thrown, isTerminated }, index) => {
+    const ends = jobs.map(async ({ outcome, thrown }, index) => {
       const attempt = call.attempts[index] as Attempt;
-      const isShared = isTerminated && (await sharesSignal());
-      attempt.conclude(isShared ? excused(outcome, "interrupted") : outcome, thrown && revive(thrown));
+      attempt.conclude(await call.withSignal(outcome), thrown && revive(thrown));
     });
     await Promise.all(ends);
+  }
+
+  /** This process may have been frozen with the child. That time must count only once. */
+  #noteFreeze(frozenMs: number): void {
+    if (!this.#call) return;
+    noteProgress();
+    this.#frozenMs += Math.min(frozenMs, performance.now() - this.#calledAtMs);
+    const uncountedMs = this.#frozenMs - this.#call.first.lostTimeMs;
+    if (uncountedMs > 0) this.#call.noteLostTime("frozen", uncountedMs);
   }
 
   /** Lets an idle child send its spans and run its exit listeners. */

@@ -58,8 +58,8 @@ export class Host {
     const attempts = items.map((raw) => new Attempt(raw, performance.now(), (claimedAtMs) => nowMs - claimedAtMs));
     const call = new Call({ link, leases: new Leases(link, lease) }, handlers.find(queue, items[0]?.name), attempts);
     this.#current = call;
-    call.onOutage = () => {
-      if (call === this.#current) report({ kind: "outage" });
+    call.onOutage = (waitedMs) => {
+      if (call === this.#current) report({ kind: "outage", waitedMs });
     };
     // The parent gives a job back if its child dies without acknowledging it, so this must be sent before the handler
     // runs.
@@ -73,7 +73,7 @@ export class Host {
     this.#current = undefined;
     report({
       kind: "ended",
-      jobs: call.attempts.map(toJobEnd),
+      jobs: toJobEnds(call.attempts),
       hasTimedOut: call.stopReason instanceof AttemptTimeoutError,
       memory: this.load.reportsMemory ? process.memoryUsage.rss() : 0,
       isDamaged: this.#isDamaged,
@@ -85,7 +85,8 @@ export class Host {
     if (!call || !Reason) return;
     const attempt = call.isShared ? call.attempts.find((each) => each.id === id) : call.first;
     if (attempt && Reason === LeaseLostError) attempt.lost = true;
-    (attempt ?? call).stop(new Reason(message));
+    if (attempt) attempt.askToStop(new Reason(message));
+    else call.stop(new Reason(message));
   }
 
   /** A promise that one job has forgotten to await must not fail the next. */
@@ -97,9 +98,14 @@ export class Host {
   }
 }
 
-function toJobEnd({ outcome = RELEASE, error, isTerminated }: Attempt): JobEnd {
-  // A failure's details need not be cloneable, and are in the JSON already.
-  const failure = outcome.failure && { ...outcome.failure, details: undefined };
-  const thrown = failure && error !== undefined ? summarize(error) : undefined;
-  return { outcome: { ...outcome, failure }, thrown, isTerminated };
+function toJobEnds(attempts: readonly Attempt[]): JobEnd[] {
+  // The jobs of a batch share an error, whose summary is then sent once.
+  const errors = new Set(attempts.map(({ error }) => error));
+  errors.delete(undefined);
+  const summaries = new Map(Array.from(errors, (error) => [error, summarize(error)]));
+  return attempts.map(({ outcome = RELEASE, error }) => {
+    // A failure's details need not be cloneable, and are in the JSON already.
+    const failure = outcome.failure && { ...outcome.failure, details: undefined };
+    return { outcome: { ...outcome, failure }, thrown: failure && summaries.get(error) };
+  });
 }

@@ -14,12 +14,15 @@ declare const ORPHAN_THREAD: string;
 
 let isInJob = () => false;
 
-function dieWithParent(marker: string): void {
+/** Ends this process with its parent, and tells the parent when it was frozen. */
+function watchOverProcess(marker: string): void {
   process.on("disconnect", () => killFamily(process.pid, marker));
   if (!IS_DETACHED) return;
-  startThread(ORPHAN_THREAD, { parent: process.ppid, marker }, (error) =>
+  const thread = startThread(ORPHAN_THREAD, { parent: process.ppid, marker }, (error) =>
     console.error("acta: cannot watch the parent process:", error),
   );
+  // A listener would keep the process alive.
+  thread?.on("message", (frozenMs: number) => report({ kind: "frozen", frozenMs })).unref();
 }
 
 function isWorkerOf(queue: string, value: unknown): value is Worker {
@@ -71,7 +74,7 @@ async function load(order: Load): Promise<void> {
 // it.
 process.execArgv.splice(-2);
 if (process.platform !== "win32") process.title = "node (acta child)";
-dieWithParent(process.env[LOADING_VARIABLE] as string);
+watchOverProcess(process.env[LOADING_VARIABLE] as string);
 ignoreSignals();
 process.once("message", (order: Load) => {
   load(order).catch((error: unknown) => {

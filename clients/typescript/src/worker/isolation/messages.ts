@@ -22,7 +22,7 @@ export interface Load {
 export interface Start {
   kind: "start";
   queue: string;
-  items: Wire<"Item">[];
+  items: Wire<"ClaimedItem">[];
   /** The server's time. */
   nowMs: number;
 }
@@ -38,7 +38,6 @@ export interface Stop {
 export interface JobEnd {
   outcome: Outcome;
   thrown: Summary | undefined;
-  isTerminated: boolean;
 }
 
 export interface Ended {
@@ -53,7 +52,12 @@ export interface Ended {
 export type Order = Load | Start | Stop | { kind: "exit" };
 
 export type Report =
-  { kind: "ready" } | { kind: "refused"; why: string } | { kind: "acknowledged" } | { kind: "outage" } | Ended;
+  | { kind: "ready" }
+  | { kind: "refused"; why: string }
+  | { kind: "acknowledged" }
+  | { kind: "outage"; waitedMs: number }
+  | { kind: "frozen"; frozenMs: number }
+  | Ended;
 
 /**
  * The `acta` wrapper distinguishes a report from the application's own messages, such as `ready` for a process manager.
