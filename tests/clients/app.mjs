@@ -1,8 +1,10 @@
 // The TypeScript client's side of the scenarios. app.py offers the same commands and jobs.
 
+import { execFile } from "node:child_process";
 import { appendFileSync, existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 
 const require = createRequire(new URL("../../clients/typescript/package.json", import.meta.url));
 const { BusinessError, Client, TimeoutError } = require("acta-client");
@@ -43,6 +45,10 @@ worker.handle("charge", async (job) => {
   await wait(job);
   return amount;
 });
+
+worker.handle("shell", async ({ payload }) => void (await promisify(execFile)("sh", ["-c", payload])));
+
+worker.handle("hang", () => new Promise(() => record("hanging")));
 
 worker.handle("unsavable", (job) =>
   job.step("pay", () => {

@@ -3,7 +3,9 @@
 import asyncio
 import json
 import os
+import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import acta
@@ -44,6 +46,17 @@ async def wait(_):
     except asyncio.CancelledError:
         record("aborted")
         raise
+
+
+@worker.handler("shell")
+def shell(item):
+    subprocess.run(["sh", "-c", item.payload], check=True)
+
+
+@worker.handler("hang")
+def hang(_):
+    record("hanging")
+    threading.Event().wait()
 
 
 @worker.handler("unsavable")

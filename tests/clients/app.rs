@@ -31,6 +31,8 @@ jobs! {
     Echo(Json) = "echo" in "plain/q",
     Charge(Value) = "charge" in "plain/q",
     Wait(Value) = "wait" in "plain/q",
+    Shell(String) = "shell" in "plain/q",
+    Hang(Value) = "hang" in "plain/q",
     Unsavable(Value) = "unsavable" in "plain/q",
     UnsavableJob(Value) = "unsavable" in "jobs/q",
     Square(i64) = "square" in "plain/q",
@@ -78,6 +80,17 @@ async fn wait(context: &Context) -> Result<(), JobError> {
 async fn charge(_: Charge, context: Context) -> Result<u128, JobError> {
     let amount = context.step("pay", async || Ok(record("charged").map(|()| LARGE)?)).await?;
     wait(&context).await.map(|()| amount)
+}
+
+async fn shell(Shell(script): Shell, _: Context) -> Result<(), JobError> {
+    let run = move || std::process::Command::new("sh").args(["-c", &script]).status();
+    let status = tokio::task::spawn_blocking(run).await??;
+    if status.success() { Ok(()) } else { Err(JobError::system(status)) }
+}
+
+async fn hang(_: Hang, _: Context) -> Result<(), JobError> {
+    record("hanging")?;
+    std::future::pending().await
 }
 
 async fn unsavable<J>(_: J, context: Context) -> Result<(), JobError> {
@@ -138,6 +151,8 @@ fn worker(ledger: &Ledger, options: &Options) -> Worker {
         .handle(|Echo(payload), _| async { Ok(Echoed { payload, by: "rust" }) })
         .handle(|_: Wait, context| async move { wait(&context).await })
         .handle(charge)
+        .handle(shell)
+        .handle(hang)
         .handle(unsavable::<Unsavable>)
         .handle(square)
         .handle(sum)

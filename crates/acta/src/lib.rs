@@ -26,6 +26,7 @@ mod records;
 mod schedule;
 mod schema;
 mod shutdown;
+mod stop_signals;
 pub mod testing;
 mod worker;
 

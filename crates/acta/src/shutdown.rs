@@ -1,18 +1,11 @@
 //! Shutdown signals.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-
 use acta_core::Result;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
-static WAS_SIGNALLED: AtomicBool = AtomicBool::new(false);
-
-/// Whether [`shutdown_signal`] has resolved in this process.
-pub(crate) fn was_signalled() -> bool {
-    WAS_SIGNALLED.load(Relaxed)
-}
+use crate::stop_signals;
 
 /// Resolves when the application's shutdown future has.
 pub(crate) type Shutdown = BoxFuture<'static, ()>;
@@ -38,8 +31,9 @@ pub(crate) async fn run_with_shutdown(
 /// Resolves on SIGTERM or Ctrl-C.
 ///
 /// From the first poll on, the signals no longer end the process by themselves. The same signal often ends the programs
-/// and services that handlers use, so a job gets a free run if it fails while its worker shuts down for one.
+/// and services that handlers use, so a job gets a free run if it was running at the signal and then fails.
 pub async fn shutdown_signal() {
+    stop_signals::listen();
     let interrupt = async {
         if let Err(fault) = tokio::signal::ctrl_c().await {
             tracing::error!(%fault, "cannot install the Ctrl-C handler");
@@ -50,7 +44,7 @@ pub async fn shutdown_signal() {
         () = interrupt => {}
         () = terminate() => {}
     }
-    WAS_SIGNALLED.store(true, Relaxed);
+    stop_signals::note();
 }
 
 #[cfg(unix)]

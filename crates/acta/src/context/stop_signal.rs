@@ -1,6 +1,5 @@
 //! The stop signal from a worker to a running handler.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use acta_core::internal::{Plan, RunFacts, StopCause};
@@ -8,15 +7,24 @@ use acta_core::store::Outcome;
 use acta_core::worker::StopReason;
 use tokio::sync::Notify;
 
+use crate::stop_signals;
+
 /// The latest stop reason sent to a handler. Every job needs one, and a `watch` channel would be ten times as large.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct StopSignal {
     word: Mutex<Option<StopReason>>,
     changed: Notify,
-    /// Whether a signal has begun the shutdown of the worker.
-    is_after_signal: AtomicBool,
+    /// Whether the process had got a stop signal before the job began. That one is no excuse.
+    follows_signal: bool,
     /// The success that the handler has written in its own transaction. The end of its lease is then expected.
     completion: Mutex<Option<Box<Outcome>>>,
+}
+
+impl Default for StopSignal {
+    fn default() -> Self {
+        let (word, changed, completion) = Default::default();
+        Self { word, changed, follows_signal: stop_signals::was_handled(), completion }
+    }
 }
 
 impl StopSignal {
@@ -34,14 +42,10 @@ impl StopSignal {
         *self.lock()
     }
 
-    pub(crate) fn note_signal(&self) {
-        self.is_after_signal.store(true, Relaxed);
-    }
-
     /// The facts about the run that its worker knows.
     pub(crate) fn facts(&self, plan: Plan) -> RunFacts {
         let mut facts = RunFacts::under(plan);
-        facts.after_signal = self.is_after_signal.load(Relaxed);
+        facts.after_signal = !self.follows_signal && stop_signals::was_sent();
         facts.stop = self.word().map(|word| match word {
             StopReason::Cancel => StopCause::Cancel,
             StopReason::Lost => StopCause::Lost,

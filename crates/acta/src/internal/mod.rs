@@ -22,6 +22,7 @@ pub use crate::ops::jobs::{phases, timeline};
 pub use crate::ops::remote::api as remote;
 pub use crate::ops::replacing::{Cell, GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, SheetRow, TAKE_AS_WRITTEN};
 pub use crate::schema::Schema;
+pub use crate::stop_signals::{listen as record_stop_signals, was_sent as was_sent_stop_signal};
 pub use acta_core::internal::sha256;
 use acta_core::{Error, Result};
 

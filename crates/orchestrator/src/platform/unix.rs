@@ -64,6 +64,7 @@ impl Interrupts {
     pub(crate) fn listen() -> Result<Self> {
         // A handler would undo `nohup`. There is no safe call to read a signal's disposition, but children inherit it.
         let ignores_hangup = shell("kill -HUP $$").status().is_ok_and(|status| status.success());
+        acta::internal::record_stop_signals();
         let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::quit()];
         kinds.into_iter().chain((!ignores_hangup).then(SignalKind::hangup)).map(signal).collect::<Result<_>>().map(Self)
     }

@@ -41,8 +41,11 @@ struct FailureReport {
 /// The facts about a program that has ended with `outcome`. `freezes` has watched since it started.
 pub(super) fn facts_of(job: &Job, outcome: &Outcome, freezes: FreezeWatch) -> RunFacts {
     let mut facts = RunFacts::under(Plan::of(job));
-    facts.stop = matches!(outcome, Outcome::Failed(failure) if failure.is_timeout()).then_some(StopCause::Timeout);
-    (facts.frozen, facts.after_signal) = (Some(freezes.frozen()), INTERRUPTED.is_cancelled());
+    if let Outcome::Failed(failure) = outcome {
+        facts.stop = failure.is_timeout().then_some(StopCause::Timeout);
+        facts.frozen = Some(freezes.frozen());
+        facts.after_signal = INTERRUPTED.is_cancelled() || acta::internal::was_sent_stop_signal();
+    }
     facts
 }
 

@@ -224,9 +224,6 @@ impl WorkerLoop {
                 }
                 () = &mut shutdown, if !is_shutting_down => {
                     is_shutting_down = true;
-                    if crate::shutdown::was_signalled() {
-                        self.stop_signal.values().for_each(|signal| signal.note_signal());
-                    }
                     self.shut_down(&mut events);
                 }
                 Some(output) = self.tasks.join_next_with_id() => {
@@ -328,7 +325,7 @@ impl WorkerLoop {
             (Ok(TaskOutput::Exchanged(event, tried)), _) => self.take_exchanged(event, tried, events),
             (Ok(TaskOutput::Seen(queue, token)), _) => events.extend(self.watches[queue].end(token.ok())),
             (Ok(TaskOutput::Handled(outcomes)), Some(TaskKind::Handler { jobs, .. })) => {
-                self.end_call(jobs, outcomes, events)
+                self.end_call(jobs, outcomes, events);
             }
             (Err(task), Some(TaskKind::Handler { jobs, .. })) => self.fail_call(jobs, &panicked(task), None, events),
             (Err(task), Some(TaskKind::Exchange(number))) => {
