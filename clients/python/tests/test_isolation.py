@@ -174,3 +174,20 @@ def dump(item):
     job = queue.enqueue(max_attempts=1)
     run(COMMAND, "app")
     assert (client.job(job.id).state, endings(client, job)[0]) == ("ready", "interrupted")
+
+
+@pytest.mark.parametrize("wait", ["time.sleep(600)", "while True: item.check(); time.sleep(0.01)"])
+@pytest.mark.full
+def test_a_timeout_after_a_freeze_of_the_child_alone_is_free(client, queue, write, wait):
+    write(f"""
+import subprocess
+
+@worker.handler
+def freeze(item):
+    if item.fence == 1:
+        subprocess.run("kill -STOP $PPID; sleep 2; kill -CONT $PPID", shell=True)
+        {wait}
+""")
+    job = queue.enqueue(timeout=5, max_attempts=1)
+    run(COMMAND, "app", "--until-idle")
+    assert (client.job(job.id).state, endings(client, job)) == ("succeeded", ["interrupted"])

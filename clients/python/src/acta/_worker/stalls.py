@@ -11,8 +11,9 @@ from .._runtime.process import PerProcess
 # A shorter delay is ordinary load.
 LONG_DELAY = 0.5
 _TICK = 0.1
-# A process that has used more of a stall's time than this on a CPU was not frozen.
-_IDLE_SHARE = 0.1
+# A process that has used more of a stall's time than this on a CPU was not frozen. On a busy machine, even a thread
+# that computes gets only a small share.
+_IDLE_SHARE = 0.02
 
 # Takes a thread that has kept the GIL, and for how many seconds.
 Observer = Callable[[int, float], None]
@@ -27,6 +28,8 @@ class Stalls:
         self._frozen = 0.0
         self._gil_held = 0.0
         self._looked_at = self._cpu_time = 0.0
+        # How many cores the process was using before the latest stall.
+        self._cores = 0.0
         # The CPU clock of each thread that runs handlers, and its last reading.
         self._threads: dict[int, tuple[int, float]] = {}
 
@@ -73,11 +76,14 @@ class Stalls:
             used_by = self._read_threads()
             if delay >= LONG_DELAY:
                 self._count(delay, used, used_by)
+            elif delay >= 0:
+                self._cores = used / (delay + _TICK)
             self._looked_at, self._cpu_time = now, cpu_time
         return now
 
     def _count(self, delay: float, used: float, used_by: dict[int, float]) -> None:
-        if used < _TICK + delay * _IDLE_SHARE:
+        # The process may have worked for a tick before it froze.
+        if used < _TICK * max(self._cores, 1) + delay * _IDLE_SHARE:
             self._frozen += delay
             return
         self._gil_held += delay
