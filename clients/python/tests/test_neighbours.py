@@ -6,6 +6,7 @@ import threading
 import time
 
 import pytest
+from asgiref.sync import sync_to_async
 
 import acta
 from endings import endings
@@ -23,7 +24,8 @@ def impatient(monkeypatch):
 class Scene:
     """The job `block` blocks the loop from a task of its own, once the job `healthy` has begun."""
 
-    def __init__(self, queue, healthy, **options):
+    def __init__(self, queue, healthy, borrows_loop=False, **options):
+        self._borrows_loop = borrows_loop
         self.begun, self.is_blocking, self.go = threading.Event(), threading.Event(), threading.Event()
         self.worker = acta.Worker(queue, concurrency=2)
         self.worker.handler("healthy")(healthy)
@@ -40,8 +42,11 @@ class Scene:
         self.is_blocking.set()
         self.go.wait(TIMEOUT)
 
+    def _run(self):
+        return asyncio.run(self.worker.run_async(wait=0)) if self._borrows_loop else self.worker.run(wait=0)
+
     def __enter__(self):
-        self._running = background(lambda: self.worker.run(wait=0))
+        self._running = background(self._run)
         assert self.is_blocking.wait(TIMEOUT)
         return self
 
@@ -50,8 +55,9 @@ class Scene:
         self._running.result(TIMEOUT)
 
 
+@pytest.mark.parametrize("borrows_loop", [False, True])
 @pytest.mark.usefixtures("impatient")
-def test_a_stuck_loop_gives_back_the_neighbour_whose_run_then_goes_no_further(client, queue):
+def test_a_stuck_loop_gives_back_the_neighbour_whose_run_then_goes_no_further(client, queue, borrows_loop):
     async def healthy(item):
         scene.begun.set()
         while not scene.is_blocking.is_set():
@@ -59,7 +65,7 @@ def test_a_stuck_loop_gives_back_the_neighbour_whose_run_then_goes_no_further(cl
         finished.append(item.fence)
         return item.fence
 
-    finished, scene = [], Scene(queue, healthy)
+    finished, scene = [], Scene(queue, healthy, borrows_loop)
     with scene:
         assert eventually(lambda: endings(client, scene.healthy)) == ["interrupted"]
         assert (client.job(scene.healthy.id).state, client.job(scene.culprit.id).state) == ("ready", "claimed")
@@ -67,14 +73,15 @@ def test_a_stuck_loop_gives_back_the_neighbour_whose_run_then_goes_no_further(cl
     assert (client.job(scene.culprit.id).state, endings(client, scene.culprit)) == ("succeeded", [])
 
 
+@pytest.mark.parametrize("on_thread", [asyncio.to_thread, lambda work: sync_to_async(work)()])
 @pytest.mark.usefixtures("impatient")
-def test_a_neighbour_is_not_given_back_while_its_thread_works(client, queue, caplog):
+def test_a_neighbour_is_not_given_back_while_its_thread_works(client, queue, caplog, on_thread):
     def work():
         scene.begun.set()
         done.wait(TIMEOUT)
 
     async def healthy(_):
-        await asyncio.to_thread(work)
+        await on_thread(work)
 
     done, scene = threading.Event(), Scene(queue, healthy)
     with scene:
@@ -98,6 +105,31 @@ def test_a_neighbour_that_must_not_run_twice_waits_for_the_loop(client, queue, c
         eventually(lambda: "is stuck" in caplog.text)
         time.sleep(0.3)
     assert client.result(scene.healthy.id, 0) == 1
+
+
+@pytest.mark.full
+@pytest.mark.usefixtures("impatient")
+def test_a_program_whose_long_blocks_end_stops_repeating_work(client, queue):
+    async def handle(item):
+        while item.payload and not begun:
+            await asyncio.sleep(0.01)
+        if item.payload:
+            for _ in range(2):
+                time.sleep(1)
+                while len(begun) < 2:
+                    await asyncio.sleep(0.01)
+                await asyncio.sleep(0.2)
+            done.set()
+        else:
+            begun.append(item.fence)
+        while not done.is_set():
+            await asyncio.sleep(0.01)
+
+    begun, done, worker = [], threading.Event(), acta.Worker(queue, concurrency=2)
+    queue.enqueue_many([{"payload": False}, {"payload": True}])
+    worker.handler(handle)
+    worker.run(wait=0)
+    assert begun == [1, 2]
 
 
 @pytest.mark.full
@@ -142,10 +174,12 @@ def hold_the_gil(seconds):
     """Each further letter doubles the time of the match."""
     held, letters = 0, 20
     while held < seconds:
-        start = time.monotonic()
+        start, cpu_before = time.monotonic(), time.thread_time()
         re.match("(a+)+b", "a" * letters)
-        took = time.monotonic() - start
-        held, letters = (held + took, letters) if took > 0.8 else (held, letters + 1)
+        if time.thread_time() - cpu_before > 0.7:
+            held += time.monotonic() - start - 0.2
+        else:
+            letters += 1
 
 
 @pytest.mark.full

@@ -4,10 +4,10 @@ import asyncio
 import gc
 import sys
 import traceback
-from collections.abc import Iterator
 from concurrent.futures import thread as pool_threads
 from contextvars import Context
-from types import BuiltinMethodType
+from functools import partial
+from types import BuiltinMethodType, FrameType
 
 from .._runtime.loops import jobs_of
 
@@ -28,15 +28,16 @@ def jobs_on_loop(loop: asyncio.AbstractEventLoop) -> list[str] | None:
 
 def jobs_on_pool_threads() -> set[str]:
     """The jobs whose async handlers have work on a thread, as with `asyncio.to_thread` and `sync_to_async`."""
-    return {job_id for context in _contexts_on_pool_threads() for job_id in jobs_of(context)}
+    frames = [frame for innermost in sys._current_frames().values() for frame, _ in traceback.walk_stack(innermost)]
+    contexts = [context for context in map(_context_entered_by, frames) if isinstance(context, Context)]
+    return {job_id for context in contexts for job_id in jobs_of(context)}
 
 
-def _contexts_on_pool_threads() -> Iterator[Context]:
-    for innermost in sys._current_frames().values():
-        for frame, _ in traceback.walk_stack(innermost):
-            if frame.f_code is pool_threads._WorkItem.run.__code__ and (work := frame.f_locals.get("self")):
-                # Python 3.14 keeps the function and its arguments in `task`.
-                function, arguments, *_ = getattr(work, "task", None) or (work.fn, work.args)
-                for part in (function, *arguments, getattr(function, "func", None), *getattr(function, "args", ())):
-                    if isinstance(part, BuiltinMethodType) and isinstance(part.__self__, Context):
-                        yield part.__self__
+def _context_entered_by(frame: FrameType) -> object:
+    if frame.f_globals.get("__name__") == "asgiref.sync":
+        return frame.f_locals.get("context")
+    if frame.f_code is pool_threads._WorkItem.run.__code__ and (work := frame.f_locals.get("self")):
+        function = work.task[0] if hasattr(work, "task") else work.fn  # Python 3.14 has `task`.
+        if isinstance(function, partial) and isinstance(function.func, BuiltinMethodType):
+            return function.func.__self__
+    return None
