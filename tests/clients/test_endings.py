@@ -14,8 +14,8 @@ from support import BINARY, TIMEOUT, eventually, run
 
 each_worker = pytest.mark.parametrize("language", [*PLAYERS, "program"])
 
-# Like pg_dump, it answers SIGTERM with an ordinary failure.
-DUMP = "trap 'exit 1' TERM; echo $$ > pid; echo dumping >> events; while :; do sleep 0.05 & wait; done"
+# Like pg_dump, it answers SIGTERM with an ordinary failure. A second run succeeds.
+DUMP = "[ -e pid ] && exit; trap 'exit 1' TERM; echo $$ > pid; echo dumping >> events; while :; do sleep 1 & wait; done"
 # The counterparts of the players' handlers.
 SCRIPTS = {
     "echo": "true",
@@ -53,28 +53,18 @@ def test_a_job_that_times_out_after_a_freeze_gets_a_free_run(stage, language):
     assert stage.ended(job).state == "succeeded"
 
 
+@pytest.mark.parametrize(("retryable", "ending"), [(True, "interrupted"), (False, "failed")])
 @each_worker
-def test_a_failure_after_the_stop_signal_is_free(stage, language):
-    job = stage.queue.enqueue(DUMP, name="shell", max_attempts=1)
+def test_a_failure_after_the_stop_signal_is_free_if_the_job_may_run_again(stage, language, retryable, ending):
+    job = stage.queue.enqueue(DUMP, name="shell", max_attempts=1, retryable=retryable)
     worker = start_worker(stage, language)
     stage.wait_for("dumping")
     # In the order of systemd.
     for pid in (worker.pid, int((stage.folder / "pid").read_text())):
         os.kill(pid, signal.SIGTERM)
     assert worker.wait(TIMEOUT) == 0
-    found = stage.client.job(job.id)
-    assert (found.state, found.attempts, stage.endings(job)) == ("ready", 0, ["interrupted"])
-
-
-@each_worker
-def test_a_failure_after_the_stop_signal_does_not_repeat_a_job_that_is_not_retryable(stage, language):
-    job = stage.queue.enqueue(DUMP, name="shell", retryable=False)
-    worker = start_worker(stage, language)
-    stage.wait_for("dumping")
-    for pid in (worker.pid, int((stage.folder / "pid").read_text())):
-        os.kill(pid, signal.SIGTERM)
-    assert worker.wait(TIMEOUT) == 0
-    assert stage.endings(job) == ["failed"]
+    # The worker may claim the job once more, in the moment before it acts on the signal.
+    assert (stage.endings(job)[0], stage.client.job(job.id).state == "failed") == (ending, not retryable)
 
 
 @each_worker

@@ -23,6 +23,10 @@ OBSOLETE_TYPESCRIPT_TESTS = [
 CHANGED_PYTHON_TESTS = [
     # It expects the error with which release 0.4 refuses a spawn that release 0.3 accepts.
     "test_children.py::test_a_spawn_refuses_children_for_several_queues",
+    # It expects a system failure after the stop signal to use the job's attempt.
+    "test_robocorp_endings.py::test_an_unfinished_input_records_why[runner2-",
+    # Its proxy spoils a field of the request that the client no longer sends. The current suite spoils `facts`.
+    "test_interruptions.py::test_a_job_is_still_given_back_if_the_server_refuses_the_reason",
 ]
 
 

@@ -3,7 +3,12 @@
 import inspect
 import re
 
+from acta._worker import attempt
+
 PRIVATE_NAME = re.compile(r"(?<!\bself)(?<!\bos)\._[a-zA-Z]")
+
+# A fixture of release 0.4 raises this threshold, which now belongs to the ledger.
+attempt._FROZEN = None
 
 
 def pytest_collection_modifyitems(config, items):
