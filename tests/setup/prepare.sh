@@ -29,6 +29,7 @@ ensure_tools() {
     ensure_libreoffice
     ensure_manual_tools
     ensure_openapi_tools
+    ensure_import_linter
 }
 
 # Usage: start_databases postgres [mariadb]. They stop when the calling shell exits.

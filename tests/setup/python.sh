@@ -28,12 +28,15 @@ ensure_python_extra() {
 
 ensure_python_client() { ensure_python_extra dev; }
 
+# Its dependencies stay out of the client's environment, where httpx would import them in every process.
+ensure_import_linter() { ensure_python_packages "${target:?}/tools/import-linter" import-linter~=2.18; }
+
 lint_python() {
     local python=$python_client/bin/python config=clients/python/pyproject.toml
     local ruff=(--no-cache --config "$config" --config 'extend-exclude = ["target", "*.md"]')
     "$python" -m ruff check "${ruff[@]}" . &&
         "$python" -m ruff format --check "${ruff[@]}" . &&
-        "$python_client/bin/lint-imports" --no-cache --no-logo "$config" &&
+        PYTHONPATH=clients/python/src "$target/tools/import-linter/bin/lint-imports" --no-cache --no-logo "$config" &&
         "$python" -m mypy --config-file "$config" --cache-dir "$python_client/mypy-cache" clients/python/src &&
         MYPYPATH=tests "$python" -m mypy --strict --follow-imports=silent --implicit-reexport --untyped-calls-exclude=support \
             --cache-dir "$python_client/mypy-cache-benches" benches/round_trips.py benches/trips tests/support/postgres_proxy.py
