@@ -15,7 +15,8 @@ export interface JobSpecification<Input, Payload> {
    * Validates the payload at enqueue, and again before the handler, which gets its output.
    *
    * It can be any [Standard Schema](https://standardschema.dev) validator, such as one of zod or valibot. A stored
-   * payload that it refuses is a business failure with the code `invalid-payload`.
+   * payload that it refuses is a business failure with the code `invalid-payload`. If the job is `typed`, it first
+   * waits an hour for a newer worker, except under the test kit.
    */
   schema?: Schema<Input, Payload> | undefined;
   /** Options for every job of this definition. Those of a call take precedence. */

@@ -86,6 +86,8 @@ function recheck({ queue, items }: Enqueue, batch: Batch): CheckedItem[] {
   return items.map((item, index) => {
     const position = `the middleware's items[${index}]`;
     refuseUnknown(item, NAMED_ITEM, position);
-    return checkItem(queue, `${position}.`, item, item.name);
+    const checked = checkItem(queue, `${position}.`, item, item.name);
+    checked.isAccepted = batch.items[index]?.isAccepted;
+    return checked;
   });
 }

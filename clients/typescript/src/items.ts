@@ -31,6 +31,11 @@ export interface RunOptions {
   metadata?: Readonly<Record<string, string | undefined>> | undefined;
   /** How many units of a rate limit each start uses, from 1 to 1,000,000. */
   cost?: number | undefined;
+  /**
+   * Whether your own type has accepted the payload, so that a worker whose schema refuses it leaves it for a newer one.
+   * A definition's `schema` implies it, except in an outbox. `true` needs servers and relays that are newer than 0.4.
+   */
+  typed?: boolean | undefined;
 }
 
 /** The options of one new job, in an enqueue or a spawn. */
@@ -91,6 +96,8 @@ export interface CheckedItem {
   fields: Fields;
   /** The inputs, if there are any. Uploading them puts their ids into `fields`. */
   files?: Source[] | undefined;
+  /** Whether its definition's schema has accepted the payload. */
+  isAccepted?: boolean | undefined;
 }
 
 const TRACEPARENT = /^(?!ff)[\da-f]{2}-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2}$/;
@@ -135,6 +142,7 @@ const CHECKS: { [Name in FieldOption]: (what: string, value: NonNullable<JobOpti
   ref: checkName,
   metadata: mergeMetadata,
   cost: (what, value) => checkInteger(what, value, 1, MAX_COST),
+  typed: checkFlag,
   traceparent(what, value) {
     if (typeof value === "string" && TRACEPARENT.test(value)) return value;
     throw new ValidationError(`${what} must be 00-<32 digits>-<16 digits>-<2 digits>, in lower-case hexadecimal`);
@@ -153,6 +161,7 @@ export const RUN_OPTIONS = [
   "attemptTimeout",
   "metadata",
   "cost",
+  "typed",
 ] as const;
 
 export const DEFAULTS = [
@@ -225,15 +234,28 @@ export function hasRelativeTime({ fields }: CheckedItem): boolean {
   return typeof fields.runAt === "number" || typeof fields.expiresAt === "number";
 }
 
-/** The fields with their times as text. Only HTTP takes durations for times; the others need `nowMs`. */
-export function formatFields(fields: Fields, nowMs?: number): Wire<"NewItem"> {
-  const format = (time: Moment | undefined) => (time === undefined ? undefined : formatMoment(time, nowMs));
-  // V8 is slow with objects that begin with a spread and then get more members.
-  const { runAt, expiresAt, scheduledAt, ...others } = fields;
-  return { runAt: format(runAt), expiresAt: format(expiresAt), scheduledAt: format(scheduledAt), ...others };
+/** Whether it is typed without the caller having said so. */
+export function hasMark({ isAccepted = false, fields }: CheckedItem): boolean {
+  return isAccepted && fields.typed === undefined;
 }
 
-/** A JSON array of the items. */
-export function formatItems(items: readonly CheckedItem[], nowMs?: number): string {
-  return `[${items.map(({ payload, fields }) => withMember(formatFields(fields, nowMs), "payload", payload)).join()}]`;
+/** The fields with their times as text. Only HTTP takes durations for times; the others need `nowMs`. */
+export function formatFields(fields: Fields, nowMs?: number, isMarked = false): Wire<"NewItem"> {
+  const format = (time: Moment | undefined) => (time === undefined ? undefined : formatMoment(time, nowMs));
+  // V8 is slow with objects that begin with a spread and then get more members.
+  const { runAt, expiresAt, scheduledAt, typed, ...others } = fields;
+  return {
+    runAt: format(runAt),
+    expiresAt: format(expiresAt),
+    scheduledAt: format(scheduledAt),
+    typed: typed || isMarked ? true : undefined,
+    ...others,
+  };
+}
+
+/** A JSON array of the items. `withMarks` is for a receiver that may know the field `typed`. */
+export function formatItems(items: readonly CheckedItem[], withMarks: boolean, nowMs?: number): string {
+  const format = (item: CheckedItem) =>
+    withMember(formatFields(item.fields, nowMs, withMarks && hasMark(item)), "payload", item.payload);
+  return `[${items.map(format).join()}]`;
 }

@@ -7,8 +7,8 @@ import { bounded, CALL_OPTIONS, checkSignal } from "./bounds.js";
 import { writeThrough, writeThroughAtOnce } from "./enqueue-hooks.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 import { ActaError, explainOlderServer, refuseUnknown, ValidationError } from "./errors.js";
-import { batchTryMs, type Http } from "./http.js";
-import { type CheckedItem, formatItems, JOB_OPTIONS, type NamedItem } from "./items.js";
+import { batchTryMs, type Http, type Request } from "./http.js";
+import { type CheckedItem, formatItems, hasMark, JOB_OPTIONS, type NamedItem } from "./items.js";
 import type { Hooks } from "./middleware.js";
 import { checkFlag, keyHeader } from "./names.js";
 import { program } from "./program.js";
@@ -18,6 +18,7 @@ import { limitMs } from "./time.js";
 import { activeTraceparent, traceHeaders } from "./tracing.js";
 import { adapt, type Database } from "./transaction/connection.js";
 import { writerOf } from "./transaction/writer.js";
+import { sendMarked } from "./typed.js";
 import type { Wire } from "./wire.js";
 
 type Options = Omit<EnqueueOptions, "connection"> & Partial<Omit<TransactionOptions, "idempotencyKey" | "attachments">>;
@@ -100,20 +101,16 @@ export class Producer {
     // First, so that an invalid key is refused before any upload.
     const headers = { "idempotency-key": keyHeader(key ?? randomUUID()), ...(shared ? {} : traceHeaders()) };
     if (items.some(({ files }) => files)) await uploadInputs(this.http.send.bind(this.http), queue, items, scope, key);
-    const usesNewFields = items.some(({ fields }) => fields.metadata ?? fields.cost);
-    const { body } = await this.http
-      .send<Wire<"AddedItems">>(
-        {
-          method: "POST",
-          path: `/queues/${queue}/items${shared && items.length > 1 ? "?shared=true" : ""}`,
-          body: `{"items":${formatItems(items)}}`,
-          headers,
-          tryMs: batchTryMs(items.length),
-          ...shared,
-        },
-        scope,
-      )
-      .catch(usesNewFields ? explainOlderServer("a job with metadata or a cost") : undefined);
+    const usesNewFields = items.some(({ fields }) => fields.metadata ?? fields.cost ?? fields.typed);
+    const path = `/queues/${queue}/items${shared && items.length > 1 ? "?shared=true" : ""}`;
+    const send = (withMarks: boolean) => {
+      const body = `{"items":${formatItems(items, withMarks)}}`;
+      const request: Request = { method: "POST", path, body, headers, tryMs: batchTryMs(items.length), ...shared };
+      return this.http.send<Wire<"AddedItems">>(request, scope);
+    };
+    const { body } = await sendMarked(items.some(hasMark), send).catch(
+      usesNewFields ? explainOlderServer("a job with metadata, a cost or typed") : undefined,
+    );
     for (const warning of body.warnings ?? []) this.http.logger.warn(`${queue}: ${warning}`);
     return body.items.map(({ id, created, payloadDiffers = false, replaced = false }) => ({
       id,

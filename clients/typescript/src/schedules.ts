@@ -8,6 +8,7 @@ import { checkOptions, RUN_OPTIONS, type RunOptions } from "./items.js";
 import { encode, withMember } from "./json.js";
 import { mergeMetadata } from "./metadata.js";
 import { checkName, qualify } from "./names.js";
+import { sendMarked } from "./typed.js";
 import type { Wire } from "./wire.js";
 
 export interface ScheduleOptions extends RunOptions, CallOptions {
@@ -64,7 +65,7 @@ export async function putSchedule(
   refuseUnknown(options, definition ? OPTIONS : ["job", ...OPTIONS]);
   const path = pathOf(queue, name);
   const { schedule, timezone, missed, overlap, businessDay, job = definition?.name } = options;
-  const run = checkOptions(queue, "", RUN_OPTIONS, options, definition?.defaults);
+  const { typed, ...run } = checkOptions(queue, "", RUN_OPTIONS, options, definition?.defaults);
   run.metadata = mergeMetadata("metadata", definition?.defaults.metadata, options.metadata);
   const fields: Wire<"ScheduleRequest"> = { schedule, timezone, missed, overlap, businessDay, job, ...run };
   // A server without calendars refuses even an empty list.
@@ -72,15 +73,17 @@ export async function putSchedule(
   const payload = encode("payload", options.payload);
   // A definition's handler must get the payload that was validated, and not the server's default.
   // An absent one is encrypted too, or a worker without the key would run the jobs and store plain results.
-  const body =
-    definition || http.cipher.hasKeys || options.payload !== undefined
-      ? withMember(fields, "payload", http.cipher.encryptPayload("payload", payload))
-      : JSON.stringify(fields);
+  const hasPayload = definition !== undefined || http.cipher.hasKeys || options.payload !== undefined;
+  const stored = hasPayload ? http.cipher.encryptPayload("payload", payload) : undefined;
+  const format = (withMark: boolean) => {
+    const all = { ...fields, typed: typed || withMark ? true : undefined };
+    return stored === undefined ? JSON.stringify(all) : withMember(all, "payload", stored);
+  };
   return bounded(options, http.timeoutMs, async (scope) => {
     await validateStored(http.cipher, definition, "payload", payload);
-    const reply = await http
-      .send<Wire<"ScheduleView">>({ method: "PUT", path, body }, scope)
-      .catch(explainOlderServer("this schedule"));
+    const reply = await sendMarked(definition?.schema !== undefined && typed === undefined, (withMark) =>
+      http.send<Wire<"ScheduleView">>({ method: "PUT", path, body: format(withMark) }, scope),
+    ).catch(explainOlderServer("this schedule"));
     return toSchedule(reply.body);
   });
 }

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import { encryption } from "acta-client";
-import { startProxy, startServerWithoutCollect } from "./proxy.mjs";
+import { startProxy, startServerWithout } from "./proxy.mjs";
 import { api, eventually, fixture, gate, numbered, sharedServer, test } from "./support.mjs";
 import { oneJob } from "./waiting.mjs";
 
@@ -161,7 +161,7 @@ test("a job goes on although its handler follows a wait that a hold has ended", 
 });
 
 test("a server that cannot collect hands over the signal after the run", async (context) => {
-  const { client, queue, drain, warnings } = fixture(await startServerWithoutCollect(context, server));
+  const { client, queue, drain, warnings } = fixture(await startServerWithout(context, server, "collect"));
   const added = await queue.enqueue(null, ONCE);
   await client.signal(added, "go", "payload");
   await drain(async (job) => {
@@ -175,7 +175,7 @@ test("a server that cannot collect hands over the signal after the run", async (
 });
 
 test("a server that cannot collect does not leave a followed signal hanging", async (context) => {
-  const { client, queue, drain } = fixture(await startServerWithoutCollect(context, server));
+  const { client, queue, drain } = fixture(await startServerWithout(context, server, "collect"));
   const added = await queue.enqueue(null, ONCE);
   await client.signal(added, "go", "payload");
   await drain((job) => follow(job.waitForSignal("go", { step: "go" })), { grace: 100 });

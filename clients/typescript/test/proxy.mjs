@@ -37,7 +37,7 @@ async function relayTo(context, target, relay, prefix = "") {
 
 /**
  * `disturb(request)` may return `"drop"` to lose the request, `"lose"` to lose the response, `"hang"` to withhold the
- * response, or a status to answer with.
+ * response, or a status to answer with. It may also return a function, which gets the response and can delay it.
  */
 export async function startProxy(context, target, disturb = () => undefined, prefix = "") {
   const requests = [];
@@ -55,6 +55,7 @@ export async function startProxy(context, target, disturb = () => undefined, pre
     const [response] = await once(forward().end(bytes), "response");
     const answer = await buffer(response);
     request.applied = true;
+    if (typeof fault === "function") await fault(String(answer));
     if (fault === "lose") socket.destroy();
     else if (fault !== "hang")
       outgoing.writeHead(response.statusCode, { ...response.headers, connection: "keep-alive" }).end(answer);
@@ -83,12 +84,13 @@ export async function startOlderServer(context, target) {
   return { url, requests };
 }
 
-/** Renames `collect`, so that the server refuses it as release 0.4.0 does. */
-export async function startServerWithoutCollect(context, target) {
+/** Renames a field, so that the server refuses it as release 0.4.0 does. */
+export async function startServerWithout(context, target, field) {
+  const unknown = field.toUpperCase();
   const url = await relayTo(context, target, async ({ incoming, outgoing, forward }) => {
-    const body = String(await buffer(incoming)).replace('"collect"', '"collekt"');
+    const body = String(await buffer(incoming)).replaceAll(`"${field}"`, `"${unknown}"`);
     const [response] = await once(forward().end(body), "response");
-    const text = String(await buffer(response)).replace("`collekt`", "`collect`");
+    const text = String(await buffer(response)).replaceAll(unknown, field);
     outgoing.writeHead(response.statusCode, response.headers).end(text);
   });
   return { url };

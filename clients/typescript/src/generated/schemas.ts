@@ -171,7 +171,7 @@ export interface components {
             message: string;
         };
         FailureKind: "business" | "system";
-        FailureOrigin: "ledger" | "signal" | "worker";
+        FailureOrigin: "ledger" | "signal" | "worker" | "payload";
         FileName: string;
         Flow: {
             added: number;
@@ -297,6 +297,8 @@ export interface components {
             cancelRequested?: boolean;
             detail?: string;
             fault?: string;
+            heldBack?: boolean;
+            holdsBack?: boolean;
             id: components["schemas"]["JobId"];
             ignored?: string[];
             leaseExpiresAt?: components["schemas"]["Timestamp"];
@@ -363,6 +365,7 @@ export interface components {
             scheduledAt?: components["schemas"]["When"] | null;
             timeout?: components["schemas"]["Span"] | null;
             traceparent?: components["schemas"]["Traceparent"] | null;
+            typed?: boolean | null;
             unique?: boolean | null;
             whileLive?: boolean | null;
         };
@@ -381,9 +384,11 @@ export interface components {
         Plan: {
             alone?: boolean;
             batchDivisor?: number;
+            late?: components["schemas"]["Span"];
             once?: boolean;
             refusal?: components["schemas"]["Exception"];
             timeout?: components["schemas"]["Span"];
+            typed?: boolean;
             wasInterrupted?: boolean;
         };
         Problem: {
@@ -511,6 +516,7 @@ export interface components {
             schedule: string;
             timeout?: components["schemas"]["Span"] | null;
             timezone?: string | null;
+            typed?: boolean | null;
         };
         ScheduleView: components["schemas"]["Calendar"] & {
             description: string;

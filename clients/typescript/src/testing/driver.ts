@@ -152,6 +152,8 @@ export class Driver {
   }
 
   async #run({ queueWorker, route, attempts }: Group, limit: number): Promise<void> {
+    // No newer worker will come, so a payload that the schema refuses must fail at once.
+    for (const { plan } of attempts) delete plan.typed;
     const call = new Call(queueWorker, route, attempts);
     if (this.#runs.length >= limit) {
       throw new ActaError(

@@ -145,7 +145,15 @@ function locate(ledger: TestLedger, database: Database): string | undefined {
 
 function newEntry({ queue, items }: Enqueue, url: string | undefined): Entry {
   const name = `test-${randomBytes(16).toString("hex")}`;
-  return { name, queue, items: formatItems(items), database: url ?? null, transaction: null, table: null, ids: [] };
+  return {
+    name,
+    queue,
+    items: formatItems(items, false),
+    database: url ?? null,
+    transaction: null,
+    table: null,
+    ids: [],
+  };
 }
 
 async function transactionOf(run: Query): Promise<string | null> {

@@ -3,7 +3,7 @@
 import type { Signal } from "../bounds.js";
 import type { Added, Staged } from "../enqueued.js";
 import { ActaError, QueueFullError, ValidationError } from "../errors.js";
-import { type CheckedItem, formatItems, hasRelativeTime } from "../items.js";
+import { type CheckedItem, formatItems, hasMark, hasRelativeTime } from "../items.js";
 import { messageOf } from "../thrown.js";
 import { type Database, findCause } from "./connection.js";
 import { missingOutbox, quoteTable, stage } from "./outbox.js";
@@ -19,10 +19,14 @@ export interface Enqueue {
 }
 
 // Trying the function would abort the caller's transaction where it is missing, and `to_regprocedure` fails without USAGE
-// on the schema. All columns are text, so that an application's own type parsers do not matter.
+// on the schema. For the same reason, the attributes are read from their function's source.
+// All columns are text, so that an application's own type parsers do not matter.
 const PROBE = `
   SELECT EXISTS (SELECT FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
                  WHERE n.nspname = 'acta' AND p.proname = 'enqueue_many')::text AS ledger,
+         EXISTS (SELECT FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+                 WHERE n.nspname = 'acta' AND p.proname = '_attribute_kinds'
+                   AND strpos(p.prosrc, '"typed"') > 0)::text AS typed,
          (to_regclass($1::text) IS NOT NULL)::text AS outbox,
          floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint::text AS now`;
 
@@ -34,8 +38,15 @@ const WAKE = "SELECT acta.wake($1::text)::text AS woken";
 const INSUFFICIENT_PRIVILEGE = "42501";
 const QUEUE_FULL = "ACTA8";
 
-// Connections that are known to reach a ledger. The absence of one is not remembered, because a migration can end it.
-const withLedger = new WeakSet<object>();
+interface Findings {
+  usesOutbox: boolean;
+  /** Whether the ledger takes the field `typed`. */
+  knowsTyped: boolean;
+  nowMs: number;
+}
+
+// Connections that are known to reach a ledger. What a database lacks is not relied on, because a migration can add it.
+const withLedger = new WeakMap<object, Pick<Findings, "knowsTyped">>();
 
 export async function enqueueOnPostgres(
   database: Database,
@@ -47,14 +58,16 @@ export async function enqueueOnPostgres(
   const query = queryOn(database, signal);
 
   let nowMs;
-  if (outbox || !identity || !withLedger.has(identity) || items.some(hasRelativeTime)) {
+  let ledger = identity && withLedger.get(identity);
+  if (outbox || !ledger || items.some(hasRelativeTime) || (!ledger.knowsTyped && items.some(hasMark))) {
     const found = await probe(query, outbox);
     nowMs = found.nowMs;
     if (found.usesOutbox) return stage(database, outbox, queue, items, nowMs);
-    if (identity) withLedger.add(identity);
+    ledger = found;
+    if (identity) withLedger.set(identity, ledger);
   }
 
-  const rows = await query(ENQUEUE, [queue, formatItems(items, nowMs)]).catch((error: unknown) => {
+  const rows = await query(ENQUEUE, [queue, formatItems(items, ledger.knowsTyped, nowMs)]).catch((error: unknown) => {
     const full = findCause(error, ({ code }) => code === QUEUE_FULL);
     if (full) throw Object.assign(new QueueFullError(messageOf(full)), { cause: error });
     if (identity) withLedger.delete(identity);
@@ -80,12 +93,12 @@ export function queryOn(database: Database, signal: Signal): Query {
 }
 
 /** Finds out where the jobs go, and the database's time. */
-export async function probe(query: Query, outbox: string | undefined): Promise<{ usesOutbox: boolean; nowMs: number }> {
+export async function probe(query: Query, outbox: string | undefined): Promise<Findings> {
   const [found] = await query(PROBE, [quoteTable("postgres", outbox)]);
   if (!found?.now) throw unreadable();
   const usesOutbox = outbox !== undefined || found.ledger !== "true";
   if (usesOutbox && found.outbox !== "true") throw missingOutbox("postgres", outbox);
-  return { usesOutbox, nowMs: Number(found.now) };
+  return { usesOutbox, knowsTyped: found.typed === "true", nowMs: Number(found.now) };
 }
 
 function rowsOf(result: unknown): Partial<Record<string, string>>[] {

@@ -30,6 +30,8 @@ export class Attempt {
   stage: "claimed" | "running" | "concluded" | "sent" = "claimed";
   /** Whether the ledger has said that the claim is gone. */
   lost = false;
+  /** Whether it must be released instead of started, because a claim might no longer take it. */
+  isHeldBack = false;
   /** Set once it is concluded. */
   outcome: Outcome | undefined;
   /** What ended the handler, if it threw. */
@@ -53,11 +55,15 @@ export class Attempt {
   #controller: AbortController | undefined;
   readonly #clockOffsetMs: number;
 
-  /** A repeated claim has renewed the lease, up to `ageMs(claimedAtMs)` after `claimedAt`. */
+  /**
+   * A repeated claim has renewed the lease, up to `ageMs(claimedAtMs)` after `claimedAt`. The claim was first sent at
+   * `requestedAtMs`, on the monotonic clock.
+   */
   constructor(
     readonly raw: Wire<"ClaimedItem">,
     receivedAtMs: number,
     ageMs: (claimedAtMs: number) => number,
+    readonly requestedAtMs = receivedAtMs,
   ) {
     const claimedAtMs = Date.parse(raw.claimedAt);
     const heldForMs = Date.parse(raw.leaseExpiresAt) - claimedAtMs;

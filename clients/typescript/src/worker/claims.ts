@@ -40,13 +40,14 @@ export class Claims<Fields> {
     body: string,
     claim: Claim<Fields> | undefined,
     { retry, scope }: SendOptions,
+    ownHeaders?: Request["headers"],
   ): Promise<Reply<Body> & { attempts: Attempt[] }> {
-    const request: Request = { method: "POST", path, body, retry };
+    const request: Request = { method: "POST", path, body, retry, headers: ownHeaders };
     if (!claim) return { ...(await this.link.sendUntraced<Body>(request, scope)), attempts: [] };
     const wasSent = this.unanswered.has(claim);
     this.unanswered.add(claim);
     try {
-      const headers = { "idempotency-key": claim.key, "acta-reports-timeouts": "true" };
+      const headers = { "idempotency-key": claim.key, "acta-reports-timeouts": "true", ...ownHeaders };
       const reply = await this.link.sendUntraced<Body>({ ...request, headers }, scope);
       reply.repeated ||= wasSent;
       this.unanswered.delete(claim);
@@ -66,5 +67,5 @@ function toAttempts({ body, headers, repeated }: Reply<Claimed>, firstSentAtMs: 
     const byServer = Date.parse(headers.date?.[0] ?? "") + 1000 - claimedAtMs;
     return Math.max(Math.min(receivedAtMs - firstSentAtMs, Number.isNaN(byServer) ? Infinity : byServer), 0);
   };
-  return (body?.items ?? []).map((raw) => new Attempt(raw, receivedAtMs, ageMs));
+  return (body?.items ?? []).map((raw) => new Attempt(raw, receivedAtMs, ageMs, firstSentAtMs));
 }

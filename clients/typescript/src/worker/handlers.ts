@@ -92,16 +92,20 @@ export class Handlers {
     if (kind.onFailure) for (const queue of queues) this.watched.add(queue);
   }
 
+  /** The settings of the first batch handler, if there is one. */
+  get firstBatch(): Route["batch"] {
+    return [...this.byQueue.values()].flatMap((routes) => [...routes.values()]).find(({ batch }) => batch)?.batch;
+  }
+
   /** Throws unless a worker can run with these. */
   check(): void {
-    const { byQueue, hooks } = this;
+    const { byQueue, hooks, firstBatch: batch } = this;
     if (byQueue.size === 0) throw new ValidationError("the worker has no handlers; add one with handle()");
     const unserved = this.queues.find((queue) => !byQueue.has(queue) && !this.watched.has(queue));
     if (unserved) throw new ValidationError(`the worker has no handler for ${unserved}; add one, or remove that queue`);
     if (byQueue.size > MAX_QUEUES) {
       throw new ValidationError(`a worker serves at most ${MAX_QUEUES} queues, including failure queues`);
     }
-    const batch = [...byQueue.values()].flatMap((routes) => [...routes.values()]).find((route) => route.batch)?.batch;
     const lacking = hooks.handle.find(({ owner }) => !hooks.handleBatch.some((hook) => hook.owner === owner));
     if (batch && lacking) {
       throw new ValidationError(

@@ -7,7 +7,7 @@ import { clearTimeout, performance, setTimeout } from "../timers.js";
 import { VERSION } from "../version.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
-import { type Link, NO_RETRY } from "./link.js";
+import { CLAIMS_AHEAD, type Link, NO_RETRY } from "./link.js";
 
 export interface Terms {
   lease: string | undefined;
@@ -82,7 +82,7 @@ export class Leases {
     attempt.lose(detail);
   }
 
-  /** Sends one heartbeat, and stops the attempts that were lost or cancelled. */
+  /** Sends one heartbeat, stops the attempts that were lost or cancelled, and marks those that are held back. */
   async renew(
     attempts: readonly Attempt[],
     options: Pick<Request, "retry" | "tryMs" | "onOutage"> = {},
@@ -98,11 +98,12 @@ export class Leases {
     };
     const sentAtMs = performance.now();
     const tellsStuck = (this.#mayBeListedAsStuck ||= stuckHandlers > 0);
+    const hasWaiting = this.#link.claimsAhead && attempts.some(({ stage }) => stage === "claimed");
     const request: Request = {
       method: "POST",
       path: `/queues/${queue}/heartbeat`,
       body: JSON.stringify(body),
-      headers: tellsStuck ? { "acta-stuck-handlers": String(stuckHandlers) } : {},
+      headers: { ...(tellsStuck && { "acta-stuck-handlers": String(stuckHandlers) }), ...(hasWaiting && CLAIMS_AHEAD) },
       ...options,
     };
     const reply = await this.#link.sendUntraced<Wire<"Renewed">>(request, scope).catch((error: unknown) => {
@@ -122,10 +123,25 @@ export class Leases {
         this.lose(attempt, result.detail ?? result.fault);
       }
     });
+    if (hasWaiting) this.#holdBack(attempts.filter((_, index) => reply?.body.results[index]?.heldBack));
+  }
+
+  /** Asks at once whether these jobs are held back. Without an answer they are, which leaves it to a new claim. */
+  async recheck(attempts: readonly Attempt[]): Promise<void> {
+    await this.#renewOnce(attempts, intervalMs(attempts)).catch((error: unknown) => {
+      this.#warn(error);
+      this.#holdBack(attempts);
+    });
   }
 
   stop(): void {
     clearTimeout(this.#timer);
+  }
+
+  #holdBack(attempts: readonly Attempt[]): void {
+    const unstarted = attempts.filter(({ stage }) => stage === "claimed");
+    for (const attempt of unstarted) attempt.isHeldBack = true;
+    if (unstarted.length > 0) this.#link.worker.onHeldBack?.();
   }
 
   #schedule(dueAtMs: number): void {
@@ -147,20 +163,27 @@ export class Leases {
     const sentAtMs = performance.now();
     this.#dueAtMs = sentAtMs + interval;
     try {
-      do {
-        await this.renew(attempts.splice(0, MAX_PER_REQUEST), {
-          retry: NO_RETRY,
-          tryMs: Math.max(interval, MIN_TRY_MS),
-        });
-      } while (attempts.length > 0);
+      await this.#renewOnce(attempts, interval);
       this.#warned = false;
     } catch (error) {
       for (const attempt of this.held) attempt.noteFailedHeartbeat(sentAtMs);
-      if (!this.#warned && !this.#link.closed) this.#link.logger.warn(`a heartbeat failed: ${messageOf(error)}`);
-      this.#warned = true;
+      this.#warn(error);
     }
     this.#beating = false;
     this.#arm();
+  }
+
+  /** Renews any number of leases, without a retry. */
+  async #renewOnce(attempts: readonly Attempt[], interval: number): Promise<void> {
+    const left = [...attempts];
+    do {
+      await this.renew(left.splice(0, MAX_PER_REQUEST), { retry: NO_RETRY, tryMs: Math.max(interval, MIN_TRY_MS) });
+    } while (left.length > 0);
+  }
+
+  #warn(error: unknown): void {
+    if (!this.#warned && !this.#link.closed) this.#link.logger.warn(`a heartbeat failed: ${messageOf(error)}`);
+    this.#warned = true;
   }
 }
 

@@ -17,8 +17,10 @@ interface WorkerState {
   stuckHandlers: number;
   /** Set where handlers run for a pool of this process, and so not in a child or under the test kit. */
   pool?: { readonly isStopping: boolean };
-  /** When it last warned of a missing key, on the monotonic clock. */
-  keyWarningAtMs?: number;
+  /** Hears that a job which has not started is held back. It is set only if the worker claims ahead. */
+  onHeldBack?: () => void;
+  /** When it last warned that it leaves a job for another worker, on the monotonic clock. */
+  leftWarningAtMs?: number;
 }
 
 /** A worker's requests. They are retried until it has stopped: an outage must not fail a job or discard its result. */
@@ -51,6 +53,11 @@ export class Link {
 
   get closed(): boolean {
     return this.worker.lifetime.signal.aborted;
+  }
+
+  /** Whether the worker has prefetch or batches. */
+  get claimsAhead(): boolean {
+    return this.worker.onHeldBack !== undefined;
   }
 
   /** Aborted when the worker has stopped. */
@@ -102,5 +109,8 @@ export class Link {
 export function isRefusedBody(error: unknown): boolean {
   return error instanceof ApiError && (error.status === 400 || error.status === 413);
 }
+
+/** Makes the results of a settle or a heartbeat tell what is held back. */
+export const CLAIMS_AHEAD = { "acta-claims-ahead": "true" };
 
 export const NO_RETRY = (): boolean => false;

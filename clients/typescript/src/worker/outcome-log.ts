@@ -5,12 +5,13 @@ import { performance } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Link } from "./link.js";
 
-const KEY_WARNING_INTERVAL_MS = 60_000;
+const LEFT_WARNING_INTERVAL_MS = 60_000;
 
 export function logOutcome(link: Link, attempt: Attempt): void {
   const { state, reason } = attempt.receipt ?? {};
   if (state === "failed") logFinalFailure(link, attempt);
-  else if (attempt.outcome?.missingKey) logMissingKey(link, attempt.id, attempt.outcome.missingKey);
+  else if (attempt.outcome?.missingKey) logLeft(link, attempt.id, attempt.outcome.missingKey);
+  else if (reason === "not-started") logLeft(link, attempt.id, attempt.outcome?.failure?.message ?? reason);
   else if (reason === "batch-failed") logSplit(link, attempt);
   else if (!reason) logFailure(link, attempt);
 }
@@ -38,8 +39,8 @@ function logSplit({ logger }: Link, { batch, outcome, error }: Attempt): void {
   logger.warn(`the batch of ${batch.label} failed, so its jobs will run in smaller ones: ${why}`);
 }
 
-function logMissingKey({ worker, logger }: Link, id: string, why: string): void {
-  if (performance.now() - (worker.keyWarningAtMs ?? -Infinity) < KEY_WARNING_INTERVAL_MS) return;
-  worker.keyWarningAtMs = performance.now();
+function logLeft({ worker, logger }: Link, id: string, why: string): void {
+  if (performance.now() - (worker.leftWarningAtMs ?? -Infinity) < LEFT_WARNING_INTERVAL_MS) return;
+  worker.leftWarningAtMs = performance.now();
   logger.warn(`${id} is left for another worker: ${why}`);
 }

@@ -25,6 +25,7 @@ export interface Outcome {
    */
   readonly json: string;
   readonly failure?: Failure;
+  readonly reason?: Wire<"SettlementInput">["reason"];
   /** Why the job is left for a worker that has its key. */
   readonly missingKey?: string;
   /** What is known of how the handler has failed or stopped. Its attempt completes them when it concludes. */
@@ -48,7 +49,7 @@ const MAX_CODE_BYTES = 200;
 const POSTPONE_MS = 30_000;
 
 export function plain(fields: Pick<Wire<"SettlementInput">, "outcome" | "until" | "waits" | "reason">): Outcome {
-  return { name: fields.outcome, json: JSON.stringify(fields) };
+  return { name: fields.outcome, json: JSON.stringify(fields), reason: fields.reason };
 }
 
 export const RELEASE = plain({ outcome: "release" });
@@ -63,6 +64,11 @@ export const TIMED_OUT: Outcome = {
 
 export function withFacts(outcome: Outcome, facts: Facts): Outcome {
   return { ...outcome, facts: { ...outcome.facts, ...facts } };
+}
+
+/** Whether the breaker may count it, as it does a timeout, or its handler has held a limit. */
+export function mayStopClaims(outcome: Outcome | undefined): boolean {
+  return outcome?.failure?.kind === "system" || outcome?.reason === "held";
 }
 
 /** As JSON. */

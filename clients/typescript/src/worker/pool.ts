@@ -6,6 +6,7 @@
 import { ShutdownError } from "../errors.js";
 import { startTimer } from "../time.js";
 import { clearImmediate, performance, setImmediate } from "../timers.js";
+import { Ahead } from "./ahead.js";
 import type { Attempt } from "./attempt.js";
 import { Collector } from "./batches/collector.js";
 import type { Group } from "./batches/group.js";
@@ -31,6 +32,7 @@ type Work = Pick<Group, "queueWorker" | "route" | "attempts">;
 export interface PoolOptions {
   concurrency: number;
   prefetch: number;
+  hasBatches: boolean;
   graceMs: number;
   runner: (pool: Pool) => Runner;
 }
@@ -49,6 +51,8 @@ export class Pool {
   readonly #options: PoolOptions;
   readonly #runner: Runner;
   readonly #collector: Collector;
+  /** Set if it has prefetch or batches. */
+  readonly #ahead: Ahead | undefined;
   readonly #settlers = new Map<Call["queueWorker"], Settler>();
   readonly #ready: Work[] = [];
   readonly #running = new Set<Call>();
@@ -79,6 +83,10 @@ export class Pool {
       release: (group) => this.#release(group, false),
       fail: (error) => this.fail(error),
     });
+    if (options.prefetch > 0 || options.hasBatches) {
+      this.#ahead = new Ahead(queueWorkers, () => this.#review());
+      queueWorkers.link.worker.onHeldBack = () => this.#review();
+    }
     for (const queueWorker of queueWorkers.all) {
       const send = (wave: Attempt[], freed: number) => this.#settle(queueWorker, wave, freed);
       this.#settlers.set(queueWorker, new Settler(send, (freed, delivery) => this.#refill(freed, delivery)));
@@ -130,6 +138,7 @@ export class Pool {
     this.#running.delete(call);
     unwatchBlocks(call);
     if (this.#settled.delete(call)) return this.#refill(1, undefined);
+    this.#ahead?.noteEnded(call.attempts);
     this.#settlers.get(call.queueWorker)?.add(call.attempts, true);
     if (this.#ready.length > 0) {
       // Handlers that never wait for I/O would otherwise run the whole prefetch without a heartbeat or a settle.
@@ -142,6 +151,7 @@ export class Pool {
   /** Settles the jobs of a call that keeps its slot until `finish`. */
   settleEarly(call: Call): void {
     this.#settled.add(call);
+    this.#ahead?.noteEnded(call.attempts);
     this.#settlers.get(call.queueWorker)?.add(call.attempts, false);
     this.#gather();
   }
@@ -226,6 +236,7 @@ export class Pool {
   #accept(delivery: Delivery, filling: Group | undefined): void {
     const { queueWorker, attempts } = delivery;
     if (this.#stopping || !this.#queueWorkers.mayClaim(queueWorker)) return this.#release(delivery, false);
+    this.#ahead?.noteDelivery(delivery);
     const batched = [];
     const singles = [];
     for (const attempt of attempts) {
@@ -245,17 +256,33 @@ export class Pool {
     const isTimed = work.attempts.some(({ timeoutAtMs }) => timeoutAtMs !== undefined);
     if (isTimed) this.#slots = this.#options.concurrency;
     if (this.#stopping) this.#release(work, true);
+    else if (this.#ahead?.awaitsAnswer) this.#ready.push(work);
     else if (this.#hasRoom) this.#start(work);
     else if (isTimed) this.#release(work, true);
     else this.#ready.push(work);
   }
 
-  #start({ queueWorker, route, attempts }: Work): void {
-    const live = attempts.filter(({ stopReason, isStale }) => !stopReason && !isStale);
+  /** Releases the waiting jobs that are held back, and dispatches the others again. */
+  #review(): void {
+    this.#collector.closeHeldBack();
+    for (const work of this.#ready.splice(0)) {
+      const attempts = this.#sift(work);
+      if (attempts.length > 0) this.#dispatch({ queueWorker: work.queueWorker, route: work.route, attempts });
+    }
+  }
+
+  /** Releases the jobs that must not start, and returns the others. The slot goes with the last job. */
+  #sift({ queueWorker, attempts }: Work): Attempt[] {
+    const live = attempts.filter(({ stopReason, isStale, isHeldBack }) => !stopReason && !isStale && !isHeldBack);
     if (live.length < attempts.length)
       this.#release({ queueWorker, attempts: attempts.filter((each) => !live.includes(each)) }, live.length === 0);
+    return live;
+  }
+
+  #start(work: Work): void {
+    const live = this.#sift(work);
     if (live.length === 0) return;
-    const call = new Call(queueWorker, route, live);
+    const call = new Call(work.queueWorker, work.route, live);
     this.#running.add(call);
     if (call.leftMs !== Infinity) watchBlocks(call);
     this.#runner.execute(call);
@@ -269,6 +296,7 @@ export class Pool {
   }
 
   #startReady(): void {
+    if (this.#ahead?.awaitsAnswer) return;
     for (let next; this.#hasRoom && (next = this.#ready.shift());) this.#start(next);
   }
 
@@ -294,6 +322,7 @@ export class Pool {
     const mayClaim = !this.#stopping && !this.#intake.isFutile;
     // The other free slots are the poller's.
     const room = mayClaim ? freed - Math.max(this.#occupied - this.#slots, 0) - this.#collector.waiting : 0;
-    return this.#queueWorkers.settle(queueWorker, wave, room).catch((error: unknown) => void this.fail(error));
+    const sent = this.#queueWorkers.settle(queueWorker, wave, room).catch((error: unknown) => void this.fail(error));
+    return this.#ahead ? sent.finally(() => this.#ahead?.noteSettled(wave)) : sent;
   }
 }

@@ -7,7 +7,7 @@ import type { Attempt } from "./attempt.js";
 import { Claim, Claims, PROTOCOL, type SendOptions } from "./claims.js";
 import type { Handlers, Route } from "./handlers.js";
 import { Leases, type Terms } from "./leases.js";
-import { isRefusedBody, type Link } from "./link.js";
+import { CLAIMS_AHEAD, isRefusedBody, type Link } from "./link.js";
 import { RELEASE, replacement } from "./outcome.js";
 import { logOutcome } from "./outcome-log.js";
 import type { Standby } from "./standby.js";
@@ -174,6 +174,7 @@ export class QueueWorker {
       body,
       claim,
       sendOptions,
+      this.link.claimsAhead ? CLAIMS_AHEAD : undefined,
     );
     if (claim) this.receive(reply.attempts);
 

@@ -37,11 +37,13 @@ const FAILURE_INTERVAL_MS = 1000;
 const REASONS_INTERVAL_MS = 30_000;
 
 /**
- * Whether the job is given back again for a missing key. A backlog of such jobs must not keep the worker from its other
- * queues.
+ * Whether the job is given back again for a missing key or its payload. A backlog of such jobs must not keep the worker
+ * from its other queues.
  */
 function isStillUnreadable(attempt: Attempt): boolean {
-  return Boolean(attempt.outcome?.missingKey) && attempt.count("missing-key") > 0;
+  const { outcome, plan } = attempt;
+  if (plan.typed && outcome?.facts?.origin === "payload") return attempt.count("not-started") > 0;
+  return Boolean(outcome?.missingKey) && attempt.count("missing-key") > 0;
 }
 
 export class QueueWorkers {

@@ -11,7 +11,7 @@ import { messageOf } from "../thrown.js";
 import { setImmediate } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Call } from "./call.js";
-import { fromError, type Outcome, stopped, succeeded, withoutKey } from "./outcome.js";
+import { fromError, type Outcome, stopped, succeeded, withFacts, withoutKey } from "./outcome.js";
 import { Branches } from "./waits/branches.js";
 import { isInStepOf } from "./waits/step-context.js";
 
@@ -26,6 +26,8 @@ export interface Wait extends Verdict {
   hold?: { until: string; limit: string | undefined; isGranted: boolean } | undefined;
 }
 
+const fromRefusal = (error: unknown) => withFacts(fromError(error), { origin: "payload" });
+
 export class Run {
   readonly queueWorker: Call["queueWorker"];
   readonly job: ActiveJob;
@@ -37,6 +39,8 @@ export class Run {
   #streams: Set<Readable> | undefined;
   #suspension: Wait | undefined;
   #failure: Verdict | undefined;
+  /** Set once the schema has refused the payload. A hook may still replace its error. */
+  #refusal: Verdict | undefined;
   #ended = false;
 
   constructor(
@@ -174,7 +178,9 @@ export class Run {
       // An invalid payload may be the very failure that an on-failure handler must hear of.
       if (this.job.failure) return;
       const details = isEncrypted ? undefined : { issues: error.issues };
-      throw new BusinessError(error.message, { code: "invalid-payload", details });
+      const refusal = new BusinessError(error.message, { code: "invalid-payload", details });
+      this.#refusal = { outcome: fromRefusal(refusal), error: refusal };
+      throw refusal;
     }
   }
 
@@ -184,8 +190,9 @@ export class Run {
 
   async fail(error: unknown): Promise<void> {
     const { attempt } = this;
+    const toOutcome = this.#refusal ? fromRefusal : fromError;
     // Libraries wrap or replace an abort's reason, so any error counts as that reason once the handler can have seen it.
-    const outcome = attempt.noticedReason ? stopped(attempt.noticedReason) : fromError(error);
+    const outcome = attempt.noticedReason ? stopped(attempt.noticedReason) : toOutcome(error);
     if (outcome.failure && outcome.facts?.origin !== "ledger" && this.beforeFailure) await this.beforeFailure(error);
     return this.end(outcome, error);
   }
@@ -199,7 +206,9 @@ export class Run {
     const { attempt, call, queueWorker } = this;
     const waited = reached.name === "succeeded" || reached.name === "snooze" || isOfCall ? this.#suspension : undefined;
     const share = isOfCall ? call.shareOf(attempt, reached) : reached;
-    const { outcome, error } = this.#failure ?? waited ?? { outcome: share, error: thrown };
+    // The handler never got a refused job, so the end of its call does not concern it.
+    const refused = isOfCall ? this.#refusal : undefined;
+    const { outcome, error } = this.#failure ?? waited ?? refused ?? { outcome: share, error: thrown };
     attempt.conclude(outcome.name === "failed" ? await call.withSignal(outcome) : outcome, error);
     try {
       this.onEnd?.((outcome.failure ?? reached.failure)?.message);

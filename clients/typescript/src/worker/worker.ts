@@ -209,6 +209,7 @@ export class Worker {
     const pool = new Pool(queueWorkers, intake, {
       concurrency,
       prefetch: this.#prefetch,
+      hasBatches: this.#handlers.firstBatch !== undefined,
       graceMs: this.#graceMs,
       runner: (pool) => this.#runner(pool, standby),
     });

@@ -70,6 +70,12 @@ export class Collector {
     for (const group of [...this.#filling, ...this.#waiting]) this.#close(group);
   }
 
+  /** Stops collecting for the batches that have a job which is held back. */
+  closeHeldBack(): void {
+    for (const group of [...this.#filling, ...this.#waiting])
+      if (group.attempts.some(({ isHeldBack }) => isHeldBack)) this.#close(group);
+  }
+
   async #fill(group: Group): Promise<void> {
     const endMs = group.openedAtMs + (group.route.batch?.waitMs ?? 0);
     const leftMs = () => Math.max(Math.min(endMs, group.deadlineMs) - performance.now(), 0);

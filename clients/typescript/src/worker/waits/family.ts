@@ -5,9 +5,10 @@ import { prepare, type Target } from "../../batch.js";
 import { bounded } from "../../bounds.js";
 import { writeThrough } from "../../enqueue-hooks.js";
 import { batchTryMs, paged, type Query } from "../../http.js";
-import { type CheckedItem, formatItems, type NamedItem } from "../../items.js";
+import { type CheckedItem, formatItems, hasMark, type NamedItem } from "../../items.js";
 import { type LinkedJob, toLinkedJob } from "../../job.js";
 import { traceHeaders } from "../../tracing.js";
+import { sendMarked } from "../../typed.js";
 import type { Wire } from "../../wire.js";
 import type { Journal } from "./journal.js";
 import { checkStepName, SPAWN_PREFIX } from "./step-names.js";
@@ -32,7 +33,9 @@ export class Family {
         if (items.some(({ files }) => files)) await this.#upload(target.queue, items);
         const options = { headers: traceHeaders(), tryMs: batchTryMs(items.length) };
         const fields = { step, queue: target.queue, detached };
-        saved = await journal.post<Wire<"Spawned">>("children", fields, ["items", formatItems(items)], options);
+        saved = await sendMarked(items.some(hasMark), (withMarks) =>
+          journal.post<Wire<"Spawned">>("children", fields, ["items", formatItems(items, withMarks)], options),
+        );
         return saved.ids.map((id) => ({ id }));
       });
       return saved;
