@@ -36,7 +36,7 @@ class Claim:
         self.passed_over: list[tuple[str, str]] = []
         # The paths of the queues from which this claim wants a verdict, but no job.
         self.given_up: set[str] = set()
-        self._first_sent = monotonic()
+        self.first_sent = monotonic()
         self._repeated = False
 
     def should_retry(self) -> bool:
@@ -47,7 +47,7 @@ class Claim:
         """An upper bound on the seconds between an item's claim and the repeat that renewed its lease."""
         if not self._repeated:
             return 0.0
-        age = monotonic() - self._first_sent
+        age = monotonic() - self.first_sent
         with suppress(KeyError, TypeError, ValueError):
             # The header is rounded down to a second.
             age = min(age, (parsedate_to_datetime(response.headers["date"]) - claimed_at).total_seconds() + 1)

@@ -87,6 +87,13 @@ def is_failure(outcome: Outcome) -> bool:
     return name == "failed" or (name == "stopped" and outcome["facts"]["stop"] == "timeout")
 
 
+def may_stop_claims(outcome: Outcome | None) -> bool:
+    """Whether the breaker may count the outcome, or it has held a limit."""
+    if outcome is None or outcome.get("kind") == "business":
+        return False
+    return is_failure(outcome) or outcome.get("reason") == "held"
+
+
 def message_of(outcome: Outcome) -> str | None:
     return _STOP_MESSAGES.get(outcome["facts"]["stop"]) if outcome["outcome"] == "stopped" else outcome.get("message")
 

@@ -16,12 +16,14 @@ from typing import Protocol
 
 from .._model.wire import FOREVER
 from .._runtime.clock import monotonic
+from .ahead import Ahead
 from .attempt import Attempt
-from .batches.collector import Batches, is_overdue, prepare
+from .batches.collector import Batches, is_answer_overdue, is_overdue, prepare
 from .call import Call
 from .exiting import disown_pool_threads
 from .health.check import Health
 from .intake import Intake
+from .outcome import RELEASE
 from .queue_worker import MAX_PER_REQUEST
 from .queue_workers import QueueWorkers
 from .shutdown import Shutdown, was_signalled
@@ -71,11 +73,19 @@ class Pool:
         self._changed = threading.Condition()
         self._occupied = 0
         self._waiting: deque[Call] = deque()
+        # The batches that count as running, but have not started.
+        self._filling: set[Call] = set()
         self._running = 0
         self._polling = True
         # Items to settle, and how many slots that frees. None tells the settler to exit.
         self._finished: SimpleQueue[tuple[list[Attempt], int] | None] = SimpleQueue()
         self._error: BaseException | None = None
+        self._prefetches = prefetch > 0
+        self._ahead: Ahead | None = None
+        if prefetch or batches.are_used:
+            self._ahead = Ahead([each.recheck for each in queue_workers.queues], partial(self._guard, self._dispatch))
+            for queue_worker in queue_workers.queues:
+                queue_worker.ahead = self._ahead
 
     def run(self, runner: Runner, intake: Intake, grace: float) -> None:
         self._runner = runner
@@ -102,14 +112,7 @@ class Pool:
 
     def spawn(self, name: str, target: Callable[[], None]) -> threading.Thread:
         """Start a thread whose error stops the worker."""
-
-        def guarded() -> None:
-            try:
-                target()
-            except BaseException as error:
-                self.fail(error)
-
-        thread = threading.Thread(target=guarded, name=f"acta-{name}", daemon=True)
+        thread = threading.Thread(target=self._guard, args=[target], name=f"acta-{name}", daemon=True)
         thread.start()
         return thread
 
@@ -120,15 +123,20 @@ class Pool:
 
     def send(self, attempts: list[Attempt]) -> None:
         """Settle items whose call keeps its slot."""
+        if self._ahead:
+            self._ahead.expect_settle(attempts)
         if attempts:
             self._finished.put((attempts, 0))
 
     def finish(self, call: Call) -> None:
         """Settle the jobs of a running call, all of which have outcomes, and free its slot."""
+        unsent = call.take_unsent()
+        if self._ahead:
+            self._ahead.expect_settle(unsent)
         with self._changed:
             self._running -= 1
         # Go through the settler even without items, so that the slot is not freed before earlier ones are settled.
-        self._finished.put((call.take_unsent(), 1))
+        self._finished.put((unsent, 1))
         if self._waiting:
             self._dispatch()
 
@@ -143,6 +151,12 @@ class Pool:
         with self._changed:
             self._running -= 1
         self._refill(1, [])
+
+    def _guard(self, work: Callable[[], None]) -> None:
+        try:
+            work()
+        except BaseException as error:
+            self.fail(error)
 
     def _stopping(self) -> bool:
         return self.shutdown.requested
@@ -181,6 +195,25 @@ class Pool:
                         self._waiting.remove(call)
                         self._release(call)
 
+    def _release_held_back(self) -> None:
+        """The caller holds the lock."""
+        if not (self._ahead and (held_back := self._ahead.held_back())):
+            return
+        for call in (*self._filling, *self._waiting):
+            for attempt in self._batches.remove(call, held_back):
+                attempt.end_with(RELEASE)
+                if attempt.hand_over():
+                    self.send([attempt])
+        if emptied := sum(not call.attempts for call in self._waiting):
+            self._waiting = deque(call for call in self._waiting if call.attempts)
+            self._finished.put(([], emptied))
+
+    def _awaits_answer(self, call: Call) -> bool:
+        """A job with a timeout is never prefetched, and a batch waits once it has filled."""
+        if not self._prefetches or call.handler.size or call.attempts[0].timeout_at:
+            return False
+        return self._ahead is not None and self._ahead.awaits_answer
+
     def _refill(self, freed: int, calls: list[Call]) -> None:
         with self._changed:
             self._occupied += len(calls) - freed
@@ -205,9 +238,12 @@ class Pool:
         with self._changed:
             while self._waiting and self._stopping():
                 self._release(self._waiting.popleft())
-            while self._waiting and self._running < self.concurrency:
-                starting.append(self._waiting.popleft())
+            self._release_held_back()
+            while self._waiting and self._running < self.concurrency and not self._awaits_answer(self._waiting[0]):
+                starting.append(call := self._waiting.popleft())
                 self._running += 1
+                if call.handler.size:
+                    self._filling.add(call)
         if not starting:
             return
         if singles := [call for call in starting if not call.handler.size]:
@@ -219,6 +255,11 @@ class Pool:
     def _start_batch(self, call: Call) -> None:
         try:
             self._batches.fill(call, call.handler.wait, self._refuses_jobs, partial(self._refill, 0))
+            if self._ahead and not self._ahead.wait(lambda: self._stopping() or is_answer_overdue(call)):
+                self._ahead.hold_back(call.attempts)
+            with self._changed:
+                self._release_held_back()
+                self._filling.remove(call)
             self.send(prepare(call))
         except Exception as error:
             self.fail(error)

@@ -24,6 +24,7 @@ from .._runtime.process import Owner
 from .._transport.attempts import REFUSED_BODY
 from .._transport.http import Http
 from .._version import __version__
+from .ahead import CLAIMS_AHEAD, Ahead
 from .attempt import Attempt
 from .claims import Claim, poll
 from .facts import Observed, Origin
@@ -78,6 +79,8 @@ class QueueWorker:
         self.is_loop = is_loop
         self.is_of_worker = shutdown is not None and not is_loop
         self.aborting = False
+        # Set by a pool that has prefetch or batches.
+        self.ahead: Ahead | None = None
         # The handlers that the worker has abandoned, and that have not returned.
         self.stuck_handlers = 0
         self._may_be_listed_as_stuck = False
@@ -112,6 +115,8 @@ class QueueWorker:
         self._timed: set[Attempt] = set()
         self._unanswered: set[Claim] = set()
         self._next_heartbeat = 0.0
+        # What `ahead` awaits of the next heartbeat.
+        self._rechecks: list[object] = []
         self._reporter: threading.Thread | None = None
         stalls.get().begin()
         self._sign_on()
@@ -199,6 +204,8 @@ class QueueWorker:
             Attempt(self, raw, claim.age(parse_time(raw["claimedAt"]), response)) for raw in reply.get("items", [])
         ]
         attempts = self._track(claim, attempts)
+        if attempts and self.ahead and claim.first_sent <= self.ahead.rechecked_at:
+            self.recheck()  # The last one has missed these items, which may have been on their way.
         for attempt in attempts:
             self._screen(attempt)
         runnable = [attempt for attempt in attempts if not attempt.outcome]
@@ -217,6 +224,8 @@ class QueueWorker:
 
     def settle(self, attempts: list[Attempt], claim: int = 0, **options: Any) -> list[Attempt]:
         """Send the items' outcomes, and claim up to `claim` more in the same write."""
+        if self.ahead:
+            self.ahead.expect_settle(attempts)
         try:
             for attempt in attempts:
                 attempt.send_error_path()
@@ -229,6 +238,9 @@ class QueueWorker:
                 return self.settle(attempts[::2], **options) + self.settle(attempts[1::2], **options)
             self._settle_refused(attempts[0], error, **options)
             return []
+        finally:
+            if self.ahead:
+                self.ahead.end(attempts)
 
     def _settle_refused(self, attempt: Attempt, refusal: ApiError, **options: Any) -> None:
         for outcome in substitutes(_outcome_of(attempt), refusal, attempt.now()):
@@ -244,23 +256,37 @@ class QueueWorker:
         raise refusal
 
     def renew(self, attempts: list[Attempt], **options: Any) -> None:
-        """Send one heartbeat, and mark the items that were lost or cancelled."""
+        """Send one heartbeat, and mark the items that were lost, cancelled or held back."""
         leases = [{"id": attempt.id, "fence": attempt.fence} for attempt in attempts]
         body = {"items": leases, "worker": self._presence(), **self.lease}
         sent, stuck = monotonic(), self.stuck_handlers
         self._may_be_listed_as_stuck |= stuck > 0
-        headers = {"Acta-Stuck-Handlers": str(stuck)} if self._may_be_listed_as_stuck else None
+        headers = {"Acta-Stuck-Handlers": str(stuck)} if self._may_be_listed_as_stuck else {}
+        if self.ahead and _has_unstarted(attempts):
+            headers |= CLAIMS_AHEAD
         with Untraced():
             response = self.post(f"{self.path}/heartbeat", body, headers=headers, timeout=_HEARTBEAT_TIMEOUT, **options)
-        if headers:
+        if "Acta-Stuck-Handlers" in headers:
             self._may_be_listed_as_stuck = stuck > 0
-        for attempt, result in zip(attempts, response.json()["results"], strict=True):
+        results = list(zip(attempts, response.json()["results"], strict=True))
+        for attempt, result in results:
             if "fault" not in result:
                 attempt.note_renewal(sent)
                 if result["cancelRequested"]:
                     attempt.note_cancel()
             elif attempt.outcome is None:  # Otherwise its own settle may have overtaken this heartbeat.
                 self.lose(attempt, result["detail"])
+        if self.ahead:
+            self.ahead.hold_back([attempt for attempt, result in results if result.get("heldBack")])
+
+    def recheck(self) -> None:
+        """If any item has not started, send a heartbeat at once, and have `ahead` wait for it."""
+        with self._changed:
+            if self.ahead and _has_unstarted(self._attempts):
+                self._rechecks.append(request := object())
+                self.ahead.expect(request)
+                self._next_heartbeat = 0.0
+                self._changed.notify()
 
     def lose(self, attempt: Attempt, detail: str) -> None:
         if not attempt.is_gone:
@@ -356,17 +382,21 @@ class QueueWorker:
         outcomes = [(attempt, substitute or _outcome_of(attempt)) for attempt in attempts]
         settlements = [{"id": attempt.id, "fence": attempt.fence, **outcome} for attempt, outcome in outcomes]
         body = {"settlements": settlements, "claim": claim and self._fields_of(claim)}
+        headers = CLAIMS_AHEAD if self.ahead else {}
         if claim:
+            claim.headers |= headers
             reply, claimed = self._send_claim("settle", body, claim)
         else:
             with Untraced():
-                reply, claimed = self.post(f"{self.path}/settle", body, **options).json(), []
+                reply, claimed = self.post(f"{self.path}/settle", body, headers=headers, **options).json(), []
         for (attempt, outcome), result in zip(outcomes, reply["results"], strict=True):
             attempt.hand_over()
             attempt.failure_log.settled(outcome, result)
             if "fault" in result:
                 self.lose(attempt, result["detail"])
         self.forget(attempts)
+        if self.ahead and any(result.get("holdsBack") for result in reply["results"]):
+            self.ahead.recheck()
         return claimed
 
     def _send_claim(self, route: str, body: dict[str, Any], claim: Claim, **options: Any) -> tuple[Any, list[Attempt]]:
@@ -406,6 +436,7 @@ class QueueWorker:
                 if self.is_closed:
                     return
                 attempts = list(self._attempts)
+                rechecks, self._rechecks = self._rechecks, []
                 late = _take_timeouts(self._timed)
                 self._next_heartbeat = _heartbeat_due(attempts, self._timed)
             try:
@@ -417,6 +448,10 @@ class QueueWorker:
                 if attempts and not warned:
                     logger.warning("a heartbeat failed: %s", error)
                     warned = True
+                if self.ahead and rechecks:  # Without an answer, leave the decision to a new claim.
+                    self.ahead.hold_back(attempts)
+            if self.ahead:
+                self.ahead.end(rechecks)
             del attempts, late
 
     def _report_timeouts(self, late: list[Attempt], attempts: list[Attempt]) -> None:
@@ -439,6 +474,10 @@ def queue_worker_of(attempt: Attempt) -> QueueWorker:
 
 def _outcome_of(attempt: Attempt) -> Outcome:
     return attempt.outcome or RELEASE
+
+
+def _has_unstarted(attempts: Iterable[Attempt]) -> bool:
+    return any(attempt.stage == "claimed" for attempt in attempts)
 
 
 def _was_passed_over(attempt: Attempt) -> bool:

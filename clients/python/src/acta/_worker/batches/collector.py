@@ -16,6 +16,8 @@ from ..queue_workers import QueueWorkers
 # The fractions of a job's timeout by which its batch must have begun, and ended.
 _BEGIN_BY = 0.1
 _END_BY = 0.9
+# The fraction at which a filled batch is released, if the server has not yet said whether it may begin.
+_ANSWER_BY = 0.2
 _TICK = 0.02
 # A batch polls, because a long poll would compete with the worker's own, and both together would claim too much.
 _FIRST_PAUSE = 0.05
@@ -48,7 +50,9 @@ class Batches:
 
     def fill(self, call: Call, wait: float, stopped: Callable[[], bool], admit: Callable[[list[Call]], None]) -> None:
         """Claim for a batch until it is full or must begin. `admit` gets the jobs that need smaller batches."""
-        deadline, pause = call.attempts[0].received + wait, _FIRST_PAUSE
+        if not (attempts := call.attempts):  # All were held back.
+            return
+        deadline, pause = attempts[0].received + wait, _FIRST_PAUSE
 
         def may_wait() -> bool:
             return call in self._open and not (stopped() or monotonic() >= deadline or is_overdue(call))
@@ -69,6 +73,15 @@ class Batches:
     def close(self, call: Call) -> None:
         with self._lock:
             self._open.pop(call, None)
+
+    def remove(self, call: Call, unwanted: set[Attempt]) -> list[Attempt]:
+        """Take jobs out of a call that has not started, and return them. No job joins a call that is left empty."""
+        with self._lock:
+            removed = [attempt for attempt in call.attempts if attempt in unwanted]
+            call.attempts = [attempt for attempt in call.attempts if attempt not in unwanted]
+            if not call.attempts:
+                self._open.pop(call, None)
+        return removed
 
     def _claim_for(self, call: Call, stopped: Callable[[], bool]) -> list[Call]:
         if call not in self._open:
@@ -98,6 +111,10 @@ class Batches:
 def is_overdue(call: Call) -> bool:
     """Whether a batch has waited for as long as its jobs' timeouts allow."""
     return any(attempt.time_until(_BEGIN_BY) <= 0 for attempt in call.attempts)
+
+
+def is_answer_overdue(call: Call) -> bool:
+    return any(attempt.time_until(_ANSWER_BY) <= 0 for attempt in call.attempts)
 
 
 def prepare(call: Call) -> list[Attempt]:

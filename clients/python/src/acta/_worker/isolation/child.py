@@ -88,6 +88,7 @@ class Report(NamedTuple):
     has_ended: bool = True
     # Whether the server has answered the child's settle of those outcomes.
     are_settled: bool = False
+    has_settle_failed: bool = False
     memory: int = 0
 
 
@@ -214,7 +215,12 @@ class _ChildQueueWorker(QueueWorker):
         # Tell the parent first, or it would think that the settled jobs have lost their leases.
         self.report(Report(outcomes, has_ended=False))
         current = self.current
-        super().settle(attempts, **options)
+        try:
+            super().settle(attempts, **options)
+        except Exception:
+            if self.current is current:
+                self.report(Report(outcomes, has_ended=False, has_settle_failed=True))
+            raise
         if self.current is current:  # A thread that the handler left behind may outlast the call.
             self.report(Report(outcomes, has_ended=False, are_settled=True))
         return []

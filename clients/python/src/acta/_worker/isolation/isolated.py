@@ -16,9 +16,10 @@ from ..._model.wire import FOREVER, parse_time
 from ..._runtime.clock import monotonic
 from ..._runtime.logger import logger
 from ..._transport.trust import Verify
+from ..ahead import Ahead
 from ..attempt import Attempt
 from ..call import Call
-from ..outcome import Outcome
+from ..outcome import Outcome, may_stop_claims
 from ..pool import Pool
 from ..shutdown import join_until
 from ..signals import is_from_stop_signal
@@ -282,6 +283,19 @@ def _record(call: Call, report: Report) -> None:
         if report.are_settled:
             attempt.hand_over()
             call.queue_worker.forget([attempt])
+    if call.queue_worker.ahead and not report.has_ended:
+        _follow_settle(call.queue_worker.ahead, [call.attempts[index] for index, _ in report.outcomes], report)
+
+
+def _follow_settle(ahead: Ahead, attempts: list[Attempt], report: Report) -> None:
+    """Wait for a child's own settle. If the child dies first, the parent's settle takes its place."""
+    if report.are_settled and any(may_stop_claims(attempt.outcome) for attempt in attempts):
+        ahead.recheck()
+    if report.are_settled or report.has_settle_failed:
+        ahead.end(attempts)
+    else:
+        # Another thread settles a taken job, and may end that wait before it has begun here.
+        ahead.expect_settle(attempt for attempt in attempts if attempt.stage == "concluded" and not attempt.is_taken)
 
 
 def _is_unlogged(outcome: Outcome) -> bool:
