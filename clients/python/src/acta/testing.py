@@ -54,6 +54,8 @@ class Server:
     A job from `enqueue_in` arrives here once its transaction has committed, which the kit asks the database on a
     connection of its own. A ledger in that database gets nothing. An outbox gets rows that no relay delivers, and
     `close` deletes them. Inside Django's `TestCase`, the end of your outermost `atomic()` counts as the commit.
+
+    A payload that a task refuses fails at once, and does not wait for a newer worker.
     """
 
     def __init__(self, *arguments: str, database_url: str | None = None) -> None:

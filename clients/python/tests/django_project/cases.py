@@ -19,6 +19,8 @@ from django.utils import timezone
 
 import acta.django
 import acta.testing
+from acta._testing import interception
+from acta._worker.queue_worker import QueueWorker
 from acta.django._framework import TaskResultDoesNotExist, signals
 from chores import tasks
 from databases import create_outbox, database
@@ -167,6 +169,36 @@ def test_a_task_of_a_newer_release_is_left_for_a_worker_that_has_it(acta_server,
         assert work() == ["behind it"]
     assert (set(endings(acta_client, job)), fresh(result).status) == ({"not-started"}, "READY")
     assert acta_server.driver(acta.django.worker()).finish(job.id).output == "first"
+
+
+@pytest.fixture
+def deploys(monkeypatch):
+    """Workers leave a typed payload for a newer one, as they do without the kit."""
+    monkeypatch.setattr(QueueWorker, "_screen", interception._screen)
+
+
+@pytest.mark.usefixtures("deploys")
+def test_an_argument_of_a_newer_release_is_left_for_a_worker_that_has_it(acta_server, acta_client):
+    def record(task_result, **_):
+        finished.append(task_result.status)
+
+    finished, result = [], tasks.send.enqueue("hello")
+    signals.task_finished.connect(record)
+    [job] = acta_server.assert_enqueued("chores.tasks.send")
+    with pytest.MonkeyPatch.context() as old_release:
+        old_release.setattr(tasks, "send", tasks.version)
+        work()
+    assert (set(endings(acta_client, job)), fresh(result).status, finished) == ({"not-started"}, "READY", [])
+    acta_server.driver(acta.django.worker()).finish(job.id)
+    assert finished == ["SUCCESSFUL"]
+
+
+@pytest.mark.usefixtures("deploys")
+def test_a_type_error_that_no_deploy_explains_is_a_failure(acta_server, acta_client):
+    tasks.version.enqueue("an argument that the producer's task lacks too")
+    tasks.parse.enqueue(None)
+    work()
+    assert [endings(acta_client, job)[0] for job in acta_server.assert_enqueued(count=2)] == ["failed"] * 2
 
 
 def test_the_kit_raises_for_a_missing_task(acta_server):

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from .._encryption.cipher import Cipher, PlainTextWarning
 from .._items.new_items import copy_items
 from .._items.options import NewItem
+from .._items.typed import take_acceptance, with_mark
 from .around import Around, Hook, name_of
 
 T = TypeVar("T")
@@ -159,6 +160,8 @@ class _Adding:
 
     def __init__(self, items: Iterable[NewItem], cipher: Cipher) -> None:
         self.items = copy_items(items, inherited_metadata.get()())
+        # Decided before the hooks, because a worker's hook undoes what they do to a payload, such as compressing it.
+        self._accepted = [take_acceptance(item) for item in self.items]
         self.seen = SimpleNamespace(output=None)
         self._cipher = cipher
         self._count = len(self.items)
@@ -167,7 +170,8 @@ class _Adding:
     def to_send(self) -> list[NewItem]:
         if len(self.items) != self._count:
             raise ValueError("an enqueue hook has added or removed items; it may change them, or raise to refuse all")
-        return self._cipher.encrypt_items(self.items)
+        pairs = zip(self._cipher.encrypt_items(self.items), self._accepted, strict=True)
+        return [with_mark(item) if is_accepted else item for item, is_accepted in pairs]
 
     def record(self, result: Any) -> None:
         self.seen.output = result

@@ -187,6 +187,10 @@ def unknown_part(detail: str) -> str | None:
     return match[1] if match else None
 
 
+def refuses_typed(error: Exception) -> bool:
+    return isinstance(error, ApiError) and error.status == 400 and (error.field or "").rpartition(".")[2] == "typed"
+
+
 def is_from_older_server(error: ApiError) -> bool:
     """Whether the server does not know the request at all."""
     # Released servers take a new action of a robot for one of an operator, which has no `robot`.

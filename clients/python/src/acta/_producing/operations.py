@@ -9,6 +9,7 @@ from .._encryption.cipher import Cipher
 from .._hooks.tracing import trace_headers
 from .._items.new_items import encode_items
 from .._items.options import NewItem
+from .._items.typed import as_typed, has_marks, unmarked
 from .._model.job import Added, Job, parse_added
 from .._model.request import MAX_PATIENCE, PATIENCE, Listing, Operation, Request
 from .._model.wire import job_path, segment
@@ -29,7 +30,10 @@ def add(
     headers = {"Idempotency-Key": segment("key", idempotency_key or uuid.uuid4().hex), **trace_headers()}
     yield from upload_inputs(path, batch, idempotency_key)
     patience = PATIENCE + len(batch) / _ITEMS_PER_SECOND
-    request = Request("POST", f"{path}/items", {"items": batch}, headers=headers, patience=patience, started=started)
+    body = {"items": list(map(as_typed, batch))}
+    request = Request("POST", f"{path}/items", body, headers=headers, patience=patience, started=started)
+    if has_marks(batch):
+        request.unmarked_body = lambda: {"items": list(map(unmarked, batch))}
     return parse_added((yield request))
 
 

@@ -8,6 +8,7 @@ from typing import Any, Literal, TypedDict
 from .._encryption.cipher import Cipher
 from .._items.new_items import copy_items, encode_items
 from .._items.options import NewItem
+from .._items.typed import as_typed, has_marks, take_acceptance, unmarked, with_mark
 from .._model.request import Operation, Request
 from .._model.wire import parse_time, segment
 
@@ -23,6 +24,7 @@ _ITEM_OPTIONS = (
     "timeout",
     "metadata",
     "cost",
+    "typed",
 )
 
 
@@ -73,7 +75,8 @@ def store(
     cipher: Cipher, path: str, name: str, expression: str, item: NewItem | None, options: ScheduleOptions
 ) -> Operation[Schedule]:
     (item,) = copy_items([item or {}], {})
-    (job,) = encode_items(cipher.encrypt_items([item]))
+    is_accepted = take_acceptance(item)
+    (job,) = encode_items(cipher.encrypt_items([with_mark(item) if is_accepted else item]))
     if others := {option for option, value in item.items() if value is not None}.difference(_ITEM_OPTIONS):
         raise TypeError(f"a scheduled item cannot have {min(others)!r}; its options are {', '.join(_ITEM_OPTIONS)}")
     body = {"schedule": expression, "job": job.pop("name", None), **job, **options}
@@ -82,7 +85,10 @@ def store(
         body["holidays"] = holidays
     if (business_day := body.pop("business_day", None)) is not None:
         body["businessDay"] = business_day
-    return Schedule._parse((yield Request("PUT", _path(path, name), body)))
+    request = Request("PUT", _path(path, name), as_typed(body))
+    if has_marks([body]):
+        request.unmarked_body = lambda: unmarked(body)
+    return Schedule._parse((yield request))
 
 
 def remove(path: str, name: str) -> Operation[None]:

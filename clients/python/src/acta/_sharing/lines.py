@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from .._model.errors import ApiError
+from .._model.errors import ApiError, refuses_typed
 from .request import Caller, Send, SharedRequest
 
 # Far below the server's limits: more would gain little, and a refused request is repeated for each caller.
@@ -127,8 +127,8 @@ class Sharing:
             group.callers[0].ended.wait(_MAX_WAIT)
         else:
             error = SharedRequest(call, line.path, callers).send()
-            # The queue has a `maxBacklog`, or the server is too old to know the parameter.
-            if isinstance(error, ApiError) and error.field == "shared":
+            # The queue has a `maxBacklog`, or the server is too old to know the parameter or `typed`.
+            if isinstance(error, ApiError) and (error.field == "shared" or refuses_typed(error)):
                 with self._lock:
                     line.unshared = _CALLS_AFTER_REFUSAL
         group.ended.set()

@@ -18,6 +18,8 @@ from .._transaction.connection import stage, stage_async
 from .._transaction.staging import Staging
 from .._transport import http as _http
 from .._transport.connections import Connections
+from .._worker.attempt import Attempt
+from .._worker.queue_worker import QueueWorker
 from .django_callbacks import send_due_tasks
 from .ledger import TestLedger, exclusive_ledger, inherit, ledger_at, running
 from .staging import TestStaging
@@ -26,6 +28,7 @@ from .staging import TestStaging
 _Exchange = Generator[dict[str, Any], httpx.Response, httpx.Response]
 
 _request, _request_async = Connections.request, Connections.request_async
+_screen = QueueWorker._screen
 
 # Those whose URL is not a test server's, but leads to one, as through a proxy.
 _indirect: WeakSet[Connections] = WeakSet()
@@ -39,6 +42,7 @@ def install() -> None:
         (Connections, "request_async", _intercept_async),
         (BaseQueue, "_stage", _stage),
         (BaseQueue, "_stage_async", _stage_async),
+        (QueueWorker, "_screen", _screen_without_deploys),
     ):
         setattr(kind, name, method)
 
@@ -56,6 +60,13 @@ async def _stage_async(queue: BaseQueue, connection: Any, items: Iterable[NewIte
 def _staging_of(queue: BaseQueue, connection: Any) -> Staging:
     ledger = ledger_at(queue._http.endpoint.url) or exclusive_ledger()
     return TestStaging(queue._staging, ledger, connection) if ledger else queue._staging
+
+
+def _screen_without_deploys(queue_worker: QueueWorker, attempt: Attempt) -> None:
+    """A refused payload fails at once, or a test that waits for its job would wait an hour for a newer worker."""
+    if ledger_at(queue_worker.http.endpoint.url) or exclusive_ledger():
+        attempt.plan.pop("typed", None)
+    _screen(queue_worker, attempt)
 
 
 def _intercept(connections: Connections, **options: Any) -> httpx.Response:

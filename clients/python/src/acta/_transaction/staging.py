@@ -10,6 +10,7 @@ from typing import Any, Literal, cast
 from .._hooks.tracing import trace_headers
 from .._items.new_items import encode_items
 from .._items.options import NewItem
+from .._items.typed import as_typed, unmarked
 from .._model.errors import ActaError
 from .._model.job import Staged
 from .._model.json import encode
@@ -30,10 +31,13 @@ class Statement:
 
 Statements = Generator[Statement, Any, list[Staged]]
 
-# Not `to_regprocedure`, which fails for a role that may not use the schema.
+# Not `to_regprocedure`, which fails for a role that may not use the schema. The attributes are read from their
+# function's source, because a call would abort the transaction in a database without a ledger.
 _PROBE = """SELECT CAST(json_build_array(
     EXISTS (SELECT FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
             WHERE n.nspname = 'acta' AND p.proname = 'enqueue_many'),
+    EXISTS (SELECT FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+            WHERE n.nspname = 'acta' AND p.proname = '_attribute_kinds' AND strpos(p.prosrc, '"typed"') > 0),
     to_regclass(CAST(? AS text)) IS NOT NULL,
     extract(epoch FROM clock_timestamp())) AS text)"""
 # Through `to_json`, because the function's columns differ between releases.
@@ -55,18 +59,19 @@ class Staging:
         jobs = encode_items(items)
         if not jobs:
             return []
-        has_ledger, has_outbox, now = False, True, datetime.now(timezone.utc)
+        has_ledger, knows_typed, has_outbox, now = False, False, True, datetime.now(timezone.utc)
         if dialect == "postgresql":
             probe = Statement(_PROBE, [self.quoted_table(dialect)], returns=True)
-            has_ledger, has_outbox, epoch = json.loads((yield probe))
+            has_ledger, knows_typed, has_outbox, epoch = json.loads((yield probe))
             now = datetime.fromtimestamp(epoch, timezone.utc)
         context = trace_headers()
         jobs = [{"payload": None, **context, **job} for job in jobs]
         if has_ledger and not self._forces_outbox:
+            jobs = list(map(as_typed if knows_typed else unmarked, jobs))
             return (yield from self._add_to_ledger(queue, jobs, now))
         if not has_outbox:
             raise self.missing_table(dialect)
-        return (yield from self._add_to_outbox(dialect, queue, jobs, now))
+        return (yield from self._add_to_outbox(dialect, queue, list(map(unmarked, jobs)), now))
 
     def _add_to_ledger(self, queue: str, jobs: list[dict[str, Any]], now: datetime) -> Statements:
         rows = json.loads((yield Statement(_ENQUEUE, [queue, encode(as_in_sql(jobs, now)).decode()], returns=True)))

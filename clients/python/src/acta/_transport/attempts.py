@@ -15,6 +15,7 @@ from .._model.errors import (
     LeaseLost,
     QueueFull,
     Unavailable,
+    refuses_typed,
     unknown_part,
 )
 from .._model.json import encode
@@ -115,6 +116,9 @@ class Attempts:
             self._endpoint.has_answered = True
             return outcome
         error = _error_of(outcome, self._endpoint.host)
+        if self._request.unmarked_body and refuses_typed(error):
+            self._content, self._request.unmarked_body = encode(self._request.unmarked_body()), None
+            return 0.0
         is_refused = isinstance(error, ApiError) and 400 <= error.status < 500
         if not (is_refused or (isinstance(outcome, httpx.TransportError) and is_unsent(outcome))):
             self._request.is_in_doubt = True
@@ -192,6 +196,6 @@ def _error_of(outcome: httpx.Response | httpx.TransportError, host: str) -> Exce
         return unavailable
     if problem.get("code") == "lease-lost":
         return LeaseLost(detail)
-    if unknown_part(detail) in ("metadata", "cost"):
+    if unknown_part(detail) in ("metadata", "cost", "typed"):
         detail = "this option needs a newer server; upgrade `orchestrator`"
     return ApiError(detail, status, problem.get("code", "unexpected"), problem.get("field"))

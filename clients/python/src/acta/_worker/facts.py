@@ -11,9 +11,10 @@ Facts = dict[str, Any]
 # What asks a handler to stop.
 StopCause = Literal["timeout", "cancel", "shutdown", "lost"]
 # The source of a failure outside the handler.
-Origin = Literal["ledger", "signal", "worker"]
+Origin = Literal["ledger", "signal", "worker", "payload"]
 
 _LOST_TIME = ("frozen", "blocked", "waited", "leaseLapsed")
+_BLAMES_PAYLOAD = "_acta_blames_payload"
 
 
 class Observed(NamedTuple):
@@ -24,7 +25,20 @@ class Observed(NamedTuple):
     frozen: float
 
 
+def blame_payload(error: BaseException) -> None:
+    """Mark an error of the client's own decoding. It keeps its class, which middleware and the failure's code show."""
+    vars(error)[_BLAMES_PAYLOAD] = True
+
+
+def invalid_payload(message: str) -> BusinessException:
+    error = BusinessException(message, "invalid-payload")
+    blame_payload(error)
+    return error
+
+
 def origin_of(error: BaseException) -> Origin | None:
+    if _BLAMES_PAYLOAD in vars(error):
+        return "payload"
     if isinstance(error, KeyboardInterrupt):
         return "worker"
     if isinstance(error, CalledProcessError | ProcessDied) and is_from_stop_signal(error.returncode):

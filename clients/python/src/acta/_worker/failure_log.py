@@ -23,6 +23,8 @@ class FailureLog:
     def may_be_final(self, outcome: Outcome) -> bool:
         """A forecast, for what has to happen before the ledger has answered."""
         job, facts = self._job, outcome.get("facts", {})
+        if facts.get("origin") == "payload" and "typed" in facts.get("plan", {}):
+            return False
         if outcome.get("kind") == "business":
             return True
         if not is_failure(outcome) or was_cut_short(facts):

@@ -9,9 +9,9 @@ from typing import Any, get_type_hints
 from .._encryption.cipher import Cipher
 from .._encryption.secrets import holds_secret
 from .._model.codec import Codec, describe, describe_encrypted
-from .._model.errors import BusinessException
 from .._model.json import snapshot
 from .._runtime.logger import logger
+from .facts import invalid_payload
 
 _RETURN = "return"
 
@@ -22,7 +22,7 @@ class Signature:
         self._describe = describe_encrypted if cipher.encrypts else describe
         self._function = function
         self._name = name
-        self._signature = _read_signature(function)
+        self._signature = read_signature(function)
         self._codecs: dict[str, Codec | None] = {}
         for parameter in self._signature.parameters.values():
             if parameter.kind not in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY):
@@ -47,16 +47,16 @@ class Signature:
     def to_arguments(self, payload: Any) -> dict[str, Any]:
         """Raises BusinessException, because another attempt would find the same payload."""
         if not isinstance(payload, dict | None):
-            raise BusinessException(f"{self._name}: the payload must be an object of arguments", "invalid-payload")
+            raise invalid_payload(f"{self._name}: the payload must be an object of arguments")
         try:
             arguments = self._bind((), payload or {})
         except TypeError as error:
-            raise BusinessException(str(error), "invalid-payload") from None
+            raise invalid_payload(str(error)) from None
         for name, value in arguments.items():
             try:
                 arguments[name] = self._load(name, value)
             except ValueError as error:
-                raise BusinessException(f"{self._name}: {self._describe(name, error)}", "invalid-payload") from None
+                raise invalid_payload(f"{self._name}: {self._describe(name, error)}") from None
         return arguments
 
     def to_output(self, result: Any) -> Any:
@@ -117,7 +117,7 @@ class Signature:
         return get_type_hints(holder, getattr(function, "__globals__", {}), generics, include_extras=True)[name]
 
 
-def _read_signature(function: Callable[..., Any]) -> inspect.Signature:
+def read_signature(function: Callable[..., Any]) -> inspect.Signature:
     if sys.version_info >= (3, 14):  # By default, `signature` would evaluate the annotations now.
         from annotationlib import Format
 

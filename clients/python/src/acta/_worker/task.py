@@ -16,6 +16,7 @@ from .._attachments.source import list_files
 from .._encryption.cipher import Cipher
 from .._items.new_items import TASK_QUEUE, encode_items
 from .._items.options import ItemOptions, NewItem
+from .._items.typed import accepted
 from .._model.job import Added, Staged
 from .._model.request import Operation
 from .._model.wire import FOREVER, NAME_RULE, Duration, is_name
@@ -34,8 +35,9 @@ class Task(Generic[P, R]):
     """A function under `@worker.task`. Calling it runs the function here, without a job.
 
     Pydantic checks the arguments against their annotations when they are enqueued, and again before the function runs.
-    A stored payload that does not fit is a business failure with the code `invalid-payload`. So give a new argument a
-    default, and deploy workers before producers.
+    A stored payload that does not fit is a business failure with the code `invalid-payload`. If a task has enqueued
+    it, other than through an outbox, it first waits an hour for a newer worker. Give a new argument a default, so that
+    older jobs still fit.
 
     A pydantic model keeps the same fields as in `Item.step`, and one that would change raises `ValueError` at the
     enqueue. To pass an instance of a subclass, the argument must declare that class. `bytes` are stored as base64.
@@ -72,7 +74,7 @@ class Task(Generic[P, R]):
 
     def item(self, /, *args: P.args, **kwargs: P.kwargs) -> NewItem:
         """The job for these arguments, for `enqueue_many`, `spawn` or `schedule`. A spawn uses the task's queue."""
-        payload = self._signature.to_payload(args, kwargs)
+        payload = accepted(self.name, self._signature.to_payload(args, kwargs))
         return cast(NewItem, {**self._options, "payload": payload, TASK_QUEUE: self._queue.name})
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Added:

@@ -11,13 +11,26 @@ from typing_extensions import Unpack
 
 from .._items.new_items import encode_items
 from .._items.options import ItemOptions, NewItem, check_options
-from .._model.errors import BusinessException
+from .._items.typed import accepted
+from .._worker.facts import invalid_payload
+from .._worker.signature import read_signature
 from ._framework import base
 
 T = TypeVar("T")
 
 # The options that a task may have. Django sets the others, or they could leave a result's id without a job.
-_OPTIONS = ("backoff", "cost", "expires_at", "lane", "lease", "max_attempts", "metadata", "retryable", "timeout")
+_OPTIONS = (
+    "backoff",
+    "cost",
+    "expires_at",
+    "lane",
+    "lease",
+    "max_attempts",
+    "metadata",
+    "retryable",
+    "timeout",
+    "typed",
+)
 _ATTRIBUTE = "_acta_options"
 # Django has 201 priorities and the ledger 101. Those up to this far from zero stay distinct.
 _EXACT_PRIORITIES = 25
@@ -51,16 +64,26 @@ def to_item(result: Any, defaults: ItemOptions) -> NewItem:
         payload["run_after"] = run_at.isoformat()
         run_at = run_at if timezone.is_aware(run_at) else timezone.make_aware(run_at, timezone.get_default_timezone())
     own: ItemOptions = getattr(task.func, _ATTRIBUTE, ItemOptions())
+    name = re.sub(r"[^A-Za-z0-9._]", "-", task.module_path)[-100:].lstrip("._-") or "task"
     return {
         **defaults,
         **own,
         "metadata": {**defaults.get("metadata", {}), **own.get("metadata", {})},
-        "name": re.sub(r"[^A-Za-z0-9._]", "-", task.module_path)[-100:].lstrip("._-") or "task",
+        "name": name,
         "key": result.id,
-        "payload": payload,
+        "payload": accepted(name, payload) if arguments_bind(result) else payload,
         "priority": _ledger_priority(int(task.priority)),
         "run_at": run_at,
     }
+
+
+def arguments_bind(result: Any) -> bool:
+    context = [None] if result.task.takes_context else []
+    try:
+        read_signature(result.task.func).bind(*context, *result.args, **result.kwargs)
+    except (TypeError, ValueError):
+        return False
+    return True
 
 
 def read_payload(name: str | None, payload: Any) -> dict[str, Any]:
@@ -70,9 +93,8 @@ def read_payload(name: str | None, payload: Any) -> dict[str, Any]:
         call.update(payload or {})
         if isinstance(call["task"], str) and isinstance(call["args"], list) and isinstance(call["kwargs"], dict):
             return call
-    raise BusinessException(
-        f'{name} has no handler, or is a Django task whose payload is not like {{"args": [], "kwargs": {{}}}}',
-        "invalid-payload",
+    raise invalid_payload(
+        f'{name} has no handler, or is a Django task whose payload is not like {{"args": [], "kwargs": {{}}}}'
     )
 
 

@@ -12,10 +12,11 @@ from .._model.codec import describe_encrypted
 from .._model.errors import AttemptTimedOut, Cancelled, LeaseLost, UnsavableResult
 from .._model.job import Job
 from .._worker.call import Registration
+from .._worker.facts import blame_payload
 from .._worker.item import Item, attempt_of
 from . import _results
 from ._framework import base, normalize_json, signals, task_backends
-from ._jobs import NotATask, import_task
+from ._jobs import NotATask, arguments_bind, import_task
 
 
 class TaskHandler(Registration):
@@ -99,11 +100,20 @@ class _TaskRun:
         """Send `task_finished` only if the failure may be final. A task that will run again has not finished."""
         if isinstance(error, Cancelled | LeaseLost) and not isinstance(error, AttemptTimedOut):
             return
+        if self._refuses_arguments(error):
+            blame_payload(error)
         if not self._attempt.failure_log.may_be_final(self._attempt.outcome or self._attempt.outcome_of_error(error)):
             return
         path, text = f"{type(error).__module__}.{type(error).__qualname__}", "".join(traceback.format_exception(error))
         self.result.errors.append(base.TaskError(exception_class_path=path, traceback=text))
         self._finish(status=_results.Status.FAILED)
+
+    def _refuses_arguments(self, error: BaseException) -> bool:
+        """Decided after the call, because a decorator may supply arguments that the payload lacks."""
+        if type(error) is not TypeError or arguments_bind(self.result):
+            return False
+        body = getattr(inspect.unwrap(self.result.task.func), "__code__", None)
+        return all(frame.f_code is not body for frame, _ in traceback.walk_tb(error.__traceback__))
 
     def _finish(self, **values: Any) -> None:
         self.result.update(finished_at=timezone.now(), **values)

@@ -11,7 +11,8 @@ from ..._attachments.upload import upload_inputs
 from ..._hooks.tracing import trace_headers
 from ..._items.new_items import TASK_QUEUE, copy_items, encode_items
 from ..._items.options import NewItem
-from ..._model.errors import ActaError, ApiError, LeaseLost
+from ..._items.typed import as_typed, has_marks, unmarked
+from ..._model.errors import ActaError, ApiError, LeaseLost, refuses_typed
 from ..._model.request import LONG_PATIENCE
 from ..._model.wire import job_path, queue_path, split_queue
 from ..._model.workflow import Spawned
@@ -141,7 +142,8 @@ class _Spawn:
 
     def _post(self, part: Part, items: list[dict[str, Any]]) -> Any:
         attempt = self._attempt
-        body = {"fence": attempt.fence, "step": part.step, "detached": self._detached, "items": items}
+        jobs = list(map(as_typed, items))
+        body = {"fence": attempt.fence, "step": part.step, "detached": self._detached, "items": jobs}
         if part.queue != attempt.queue:
             body["queue"] = part.queue
         path, patience = f"{job_path(attempt.id)}/children", LONG_PATIENCE + len(items) / _SPAWNED_PER_SECOND
@@ -154,6 +156,8 @@ class _Spawn:
                     attempt.holder.lose(attempt, str(error))
                 raise
             except ApiError as error:
+                if refuses_typed(error) and has_marks(items):  # The server was rolled back during this run.
+                    return self._post(part, list(map(unmarked, items)))
                 _name_callers_item(error, part)
                 raise
 
