@@ -86,6 +86,8 @@ pub struct NewItem {
     /// How many units of its limits' rates and windows each start uses; 1 by default.
     #[schema(minimum = 1, maximum = 1_000_000)]
     pub cost: Option<u32>,
+    /// The producer's own type has accepted the payload. A worker that refuses it leaves it for a newer worker.
+    pub typed: Option<bool>,
 }
 
 pub(crate) fn metadata<'de, D: Deserializer<'de>>(input: D) -> Result<Option<BTreeMap<String, String>>, D::Error> {
@@ -152,6 +154,7 @@ impl NewItem {
             always: self.always.or(defaults.always),
             metadata: Some(defaults.metadata.into_iter().chain(self.metadata).flatten().collect()),
             cost: self.cost.or(defaults.cost),
+            typed: self.typed.or(defaults.typed),
             reference: self.reference,
             attachments: self.attachments,
         }
@@ -195,6 +198,7 @@ impl NewItem {
         job.attributes.after = self.after.iter().flatten().map(id).collect::<Result<_>>()?;
         job.attributes.attachments = self.attachments.unwrap_or_default();
         (job.attributes.metadata, job.attributes.cost) = (self.metadata.unwrap_or_default(), self.cost);
+        job.attributes.typed = self.typed == Some(true);
         job.attributes.always = self.always == Some(true);
         job.attributes.reference = self.reference.map(|name| Name::new("ref", &name)).transpose()?;
         Ok(job)

@@ -107,6 +107,8 @@ pub struct ScheduleRequest {
     /// The cost of each job under its limits.
     #[schema(minimum = 1, maximum = 1_000_000)]
     cost: Option<u32>,
+    /// The producer's own type has accepted the payload. A worker that refuses it leaves it for a newer worker.
+    typed: Option<bool>,
 }
 
 pub async fn store(ledger: &Ledger, queue: Namespace, name: Name, request: ScheduleRequest) -> Result<ScheduleView> {
@@ -123,6 +125,7 @@ pub async fn store(ledger: &Ledger, queue: Namespace, name: Name, request: Sched
     schedule.name = name;
     schedule.metadata = request.metadata.unwrap_or_default();
     schedule.cost = request.cost;
+    schedule.typed = request.typed == Some(true);
     view(ledger.store_schedule(schedule).await?, ledger.clock().now())
 }
 

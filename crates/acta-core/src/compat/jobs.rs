@@ -103,7 +103,7 @@ impl NewJob {
 
     /// The job for a store that knows only this form. It refuses to drop an attribute that could not be read back.
     pub(super) fn whole(job: JobSpec, method: &str) -> Result<Self> {
-        let mut lost = job.attributes.clone();
+        let mut lost = Attributes { typed: false, ..job.attributes.clone() };
         lost.scheduled_at.take_if(|at| job.dedup.as_ref().and_then(|dedup| tick_in(&dedup.key)) == Some(*at));
         if lost.is_empty() {
             return Ok(Self::without_attributes(job));

@@ -365,6 +365,12 @@ forwardable!(
             Ok(if_supported(self.limit_usage(claim.namespace).await)?.iter().any(LimitUsage::is_blocking))
         }
 
+        /// Those of these claimed jobs that their holder could not claim now, because of a pause, the breaker, a held
+        /// limit or a job that must run alone. The default finds none.
+        async fn held_back(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<Vec<JobId>> {
+            Ok(Vec::new())
+        }
+
         /// For each of these queues, in order: its running jobs, and up to 10,000 more that could start now, given
         /// pauses, lanes, limits and the breaker. Due jobs and expired leases count. If none could start, jobs that a
         /// claim would end count as one, unless the queue is paused. A missing queue has none.

@@ -120,9 +120,13 @@ impl MemoryQueue {
 
     /// Whether a claim may need to know in which queues its process is busy.
     pub(crate) fn may_have_suspects(&self) -> bool {
-        let gate = self.common.record(RecordKind::Gate.name(), &self.contents.queue.namespace.to_string());
+        let has_entries = |key: &str| {
+            let gate = self.common.record(RecordKind::Gate.name(), key);
+            gate.is_some_and(|gate| gate.decode::<Gate>().is_ok_and(|gate| !gate.apart.is_empty()))
+        };
         self.live().any(|job| job.standing.lost_leases > 0)
-            || gate.is_some_and(|gate| gate.decode::<Gate>().is_ok_and(|gate| !gate.apart.is_empty()))
+            || has_entries(&self.contents.queue.namespace.to_string())
+            || has_entries(crate::model::ALL_QUEUES)
     }
 
     /// Whether a parent or a child has ended, which other queues may be waiting for.

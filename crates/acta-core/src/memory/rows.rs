@@ -287,16 +287,22 @@ impl Rows for MemoryQueue {
     fn newest_candidates(&mut self, now: Timestamp, name: &Name, limit: usize) -> Result<Vec<u64>> {
         let named = self.contents.jobs.values().rev().filter(|job| is_named(job, Some(std::slice::from_ref(name))));
         let ready = named.filter(|job| job.standing.is_candidate() && !job.standing.is_expired(now));
-        Ok(ready.take(limit).map(|job| job.row).collect())
+        let (failed, others): (Vec<_>, Vec<_>) = ready.take(limit).partition(|job| job.detail.exception.is_some());
+        let chosen = if others.is_empty() { failed } else { others };
+        Ok(chosen.iter().map(|job| job.row).collect())
     }
 
     fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
         Ok(self.live().any(|job| is_leased_to(job, robot, now)))
     }
 
-    fn busy_queues(&mut self, robot: &Label, now: Timestamp) -> Result<Vec<Namespace>> {
+    fn busy_queues(&mut self, process: &Label, now: Timestamp) -> Result<Vec<Namespace>> {
         let queues = self.surroundings.queues.values().chain([&*self]);
-        let busy = queues.filter(|queue| queue.live().any(|job| is_leased_to(job, robot, now)));
+        let is_own = |claimer: &Label| crate::model::process_of(claimer) == *process;
+        let is_held = |job: &Job| {
+            job.standing.lease_expires_at > Some(now) && job.standing.claimed_by.as_ref().is_some_and(is_own)
+        };
+        let busy = queues.filter(|queue| queue.live().any(is_held));
         Ok(busy.map(|queue| queue.contents.queue.namespace.clone()).collect())
     }
 

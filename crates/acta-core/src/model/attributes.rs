@@ -56,6 +56,10 @@ pub struct Attributes {
     /// How many units of its limits' rates and windows each start uses; 1 by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cost: Option<u32>,
+    /// The producer's own type has accepted the payload. A worker that refuses it leaves it for a newer worker.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub typed: bool,
     /// In a failure queue: the failure that the job reports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<Box<FailedJob>>,
@@ -75,7 +79,7 @@ pub struct Attributes {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) follower: Option<Box<Name>>,
-    /// See [`Identity::interruptions`]. Only this and `handled` change after the enqueue, unless the job is replaced.
+    /// See [`Identity::interruptions`]. Only this, `handled` and `typed` change later, unless the job is replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) interruptions: Option<Box<Interruptions>>,
@@ -124,7 +128,7 @@ impl Job {
 impl Attributes {
     /// The JSON names of the attributes that an outbox row can have.
     pub(crate) const NAMES: &[&str] =
-        &["scheduledAt", "timeout", "onDuplicate", "maxDelay", "after", "always", "metadata", "cost"];
+        &["scheduledAt", "timeout", "onDuplicate", "maxDelay", "after", "always", "metadata", "cost", "typed"];
 
     /// Whether the job replaces the one that has its deduplication key.
     pub fn replaces(&self) -> bool {
@@ -243,6 +247,7 @@ pub fn initial_attributes(job: &Identity) -> Attributes {
     Attributes {
         scheduled_at: job.scheduled_at(),
         handled: None,
+        typed: false,
         interruptions: None,
         parent: None,
         depth: None,

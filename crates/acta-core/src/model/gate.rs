@@ -24,6 +24,8 @@ const MAX_CIRCUITS: usize = 200;
 const MAX_ERROR_CHARS: usize = 200;
 /// Stands for all job names in the key of a circuit. An empty robot stands for all robots.
 const ANY_NAME: &str = "*";
+/// The key of the gate that reserves processes in all queues.
+pub(crate) const ALL_QUEUES: &str = "*";
 
 /// The value of a queue's gate record. A job without a name uses the empty string as its name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,13 +62,23 @@ pub struct Apart {
     pub(crate) since: Option<i64>,
     /// When the process stops waiting for its other jobs, or when the probation ends.
     pub until: i64,
-    /// The suspect's queue, while the process finishes its jobs before the suspect's last run. The queues of those jobs
-    /// get the same entry, which holds only as long as the suspect's queue has it.
+    /// The suspect's queue, while the process finishes its jobs before the suspect's last run. A reservation
+    /// always has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) home: Option<Namespace>,
 }
 
 impl Apart {
+    /// Whether one more lost lease would fail the suspect.
+    pub(crate) fn is_last_run(&self) -> bool {
+        self.until == Timestamp::MAX.as_millis()
+    }
+
+    /// Whether the suspect's last run waits until its process is idle.
+    pub(crate) fn awaits_process(&self) -> bool {
+        self.home.is_some()
+    }
+
     /// Says why the process gets no other job.
     pub fn describe(&self, claimer: &Label) -> String {
         let Self { job, losses, until, .. } = self;
@@ -293,11 +305,6 @@ impl Gate {
         }
     }
 
-    /// Removes the entries of `apart` that another queue has put into the gate of `queue`.
-    pub fn forget_other_queues(&mut self, queue: &str) {
-        self.apart.retain(|_, apart| apart.home.as_ref().is_none_or(|home| home.to_string() == queue));
-    }
-
     /// Ends the suspensions of one robot, or all of them.
     pub fn close_circuits(&mut self, robot: Option<&Label>) {
         self.cleared.retain(|_, _| robot.is_some());
@@ -321,6 +328,10 @@ impl Gate {
         let keys = [key(name, ""), key(name, robot_of(claimer).as_str())];
         let open = keys.iter().filter_map(|key| self.circuits.get(key)).find(|circuit| circuit.trial_at.is_some());
         open.map(|circuit| circuit.failed_trials)
+    }
+
+    pub(crate) fn is_trial(&self, job: &JobId) -> bool {
+        self.circuits.values().any(|circuit| circuit.trial.as_ref() == Some(job))
     }
 
     /// Records the job as the current trial of the open circuits for its name and robot.

@@ -20,6 +20,15 @@ pub fn robot_of(claimer: &Label) -> Label {
     }
 }
 
+/// The process that a claimer runs in. Rust's workers add their number to its name, as in `HOST~PID-2`.
+pub(crate) fn process_of(claimer: &Label) -> Label {
+    let is_digit = |character: char| character.is_ascii_digit();
+    match claimer.as_str().trim_end_matches(is_digit).strip_suffix('-') {
+        Some(process) if process.trim_end_matches(is_digit).ends_with('~') => Label::trusted(process),
+        _ => claimer.clone(),
+    }
+}
+
 /// Whether an operator's `name` matches the claimer `TOKEN/ROBOT~PROCESS`. It may be the whole name, `TOKEN/ROBOT`,
 /// `TOKEN` or `ROBOT`.
 pub fn is_named(claimer: &Label, name: &Label) -> bool {

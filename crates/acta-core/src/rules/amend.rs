@@ -84,7 +84,7 @@ impl<R: Rows> Rules<'_, R> {
         let changed = identity.payload != *payload;
         if changed {
             check_stays_encrypted(&identity, &job, payload)?;
-            self.rows.save_payload(row, payload)?;
+            self.replace_payload(row, &identity, payload)?;
             // Saving unparks the job, whose partition or tenant may have changed.
             self.rows.save(row, &job)?;
             self.rows.wake();
@@ -100,6 +100,12 @@ impl<R: Rows> Rules<'_, R> {
             }
         }
         Ok(Operated { state: job.state, changed, cancel_requested: false })
+    }
+
+    /// Saves an operator's payload, which no producer's type has checked.
+    fn replace_payload(&mut self, row: u64, job: &Identity, payload: &Json) -> Result<()> {
+        self.rows.save_payload(row, payload)?;
+        if job.attributes().typed { self.rows.forget_typed(row) } else { Ok(()) }
     }
 
     fn cancel_unclaimed(&mut self, id: &JobId, by: &Amendments) -> Result<Operated> {
@@ -247,7 +253,7 @@ impl<R: Rows> Rules<'_, R> {
             self.take_key_again(&identity, key, job_state)?;
         }
         if let Some(payload) = payload {
-            self.rows.save_payload(row, payload)?;
+            self.replace_payload(row, &identity, payload)?;
         }
         self.withdraw_failure(&identity, job_state)?;
         let is_linked = self.rows.links().map_or(Ok(false), |links| links.is_linked(row))?;

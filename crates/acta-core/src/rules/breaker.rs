@@ -60,7 +60,8 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// The job to take instead of `first`, if that would be a trial. Bad jobs tend to be neighbours, so the first trial
-    /// takes the newest job, and each later one moves on by the golden ratio, which spreads them evenly.
+    /// takes the newest job, and each later one moves on by the golden ratio, which spreads them evenly. A job that has
+    /// failed before says little about the robot, so it is taken only if there is no other.
     pub(super) fn trial(
         &mut self,
         claimer: &Label,

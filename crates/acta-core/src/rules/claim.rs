@@ -60,7 +60,10 @@ impl<R: Rows> Rules<'_, R> {
         let has_notices = self.follow(&mut brought_in)? && self.rows.claims_in_rounds();
         self.is_cut_short = !self.rows.queue().paused && (has_notices || self.clear_backlog(due)?);
         let brought_in = if claim.trace { self.states(&brought_in)? } else { Vec::new() };
-        self.tidy_gate()?;
+        if !self.rows.queue().paused {
+            self.tidy_gate()?;
+            self.reserve(&claim.robot)?;
+        }
         let outcome = self.pick(claim)?;
         let trace = if claim.trace { Some(self.trace(brought_in, claim, &outcome)?) } else { None };
         Ok(ClaimAnswer { outcome, trace })
@@ -140,6 +143,7 @@ impl<R: Rows> Rules<'_, R> {
         let mismatch = claim.expect.as_ref().filter(|expected| Some(*expected) != found);
         if let Some(gate) = gate.filter(|_| mismatch.is_none() || found.is_none()) {
             self.save_gate(gate)?;
+            self.reserve(&claim.robot)?;
         }
         if let Some(expected) = mismatch {
             return Ok(ClaimOutcome::Mismatch { expected: expected.clone(), found: found.cloned() });
@@ -196,15 +200,16 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Whether a claim would find a candidate.
     pub fn is_candidate_there(&mut self, claim: &Claim) -> Result<bool> {
-        if self.rows.queue().paused || self.held_back(claim)?.is_some() {
+        if self.rows.queue().paused {
             return Ok(false);
         }
         let names = claim.names.as_deref();
-        match self.load_for(&claim.robot)? {
-            Some(load) => self.has_admitted(&load, names),
-            None if self.policy()?.fair_by.is_some() => self.has_candidates(names),
-            None => Ok(!self.rows.upcoming(self.now, names, 1)?.is_empty()),
-        }
+        let is_there = match self.load_for(&claim.robot)? {
+            Some(load) => self.has_admitted(&load, names)?,
+            None if self.policy()?.fair_by.is_some() => self.has_candidates(names)?,
+            None => !self.rows.upcoming(self.now, names, 1)?.is_empty(),
+        };
+        Ok(is_there && self.held_back(claim)?.is_none())
     }
 
     /// Whether the queue has limits, and has jobs that this claim could take but for those limits.

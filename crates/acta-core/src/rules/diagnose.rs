@@ -73,7 +73,13 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Names the workers that take no jobs because of a suspect.
     fn add_suspects(&mut self, diagnosis: &mut Diagnosis) -> Result<()> {
-        for (claimer, apart) in self.gate()?.apart.clone().into_iter().take(MAX_NAMED) {
+        let mut entries = self.gate()?.apart.clone();
+        for (claimer, reservation) in self.reservations()? {
+            if self.rows.is_busy(&claimer, self.now)? {
+                entries.entry(claimer).or_insert(reservation);
+            }
+        }
+        for (claimer, apart) in entries.into_iter().take(MAX_NAMED) {
             if self.kept_apart_until(&claimer)?.is_some() {
                 let cause = Cause::new(CauseCode::Suspended, apart.describe(&claimer));
                 diagnosis.advice = format!("{}; {}", diagnosis.advice, cause.message);

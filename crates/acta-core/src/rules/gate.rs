@@ -8,7 +8,7 @@ use super::claim::Candidate;
 use super::{Rows, Rules};
 use crate::interface::{Claim, EmptyClaim, EmptyReason, Record, RecordKind};
 use crate::model::{APART_AFTER, Gate, Identity};
-use crate::value::{Label, Name, Namespace, Result, Timestamp, if_supported};
+use crate::value::{Label, Name, Result, Timestamp, if_supported};
 
 pub(super) fn name_of(job: &Identity) -> &str {
     job.name.as_ref().map_or("", Name::as_str)
@@ -22,33 +22,33 @@ impl<R: Rows> Rules<'_, R> {
     pub(super) fn gate(&mut self) -> Result<&Gate> {
         let gate = match self.gate.take() {
             Some(gate) => gate,
-            None => self.gate_of(&self.rows.queue().namespace.clone())?,
+            None => self.read_gate(&self.rows.queue().namespace.to_string())?,
         };
         Ok(self.gate.insert(gate))
     }
 
-    pub(super) fn gate_of(&mut self, queue: &Namespace) -> Result<Gate> {
-        let record = if_supported(self.rows.shared(RecordKind::Gate, &queue.to_string(), self.now))?;
+    pub(super) fn read_gate(&mut self, key: &str) -> Result<Gate> {
+        let record = if_supported(self.rows.shared(RecordKind::Gate, key, self.now))?;
         // A damaged record must not stop the queue.
         Ok(record.and_then(|record| record.decode().ok()).unwrap_or_default())
     }
 
     pub(super) fn save_gate(&mut self, gate: Gate) -> Result<()> {
         if *self.gate()? != gate {
-            self.save_gate_of(&self.rows.queue().namespace.clone(), &gate)?;
+            self.write_gate(&self.rows.queue().namespace.to_string(), &gate)?;
             self.gate = Some(gate);
         }
         Ok(())
     }
 
-    pub(super) fn save_gate_of(&mut self, queue: &Namespace, gate: &Gate) -> Result<()> {
-        let record = Record::new(RecordKind::Gate.name(), &queue.to_string(), gate)?;
+    pub(super) fn write_gate(&mut self, key: &str, gate: &Gate) -> Result<()> {
+        let record = Record::new(RecordKind::Gate.name(), key, gate)?;
         if_supported(self.rows.save_shared(if gate.is_empty() { record.expiring(Timestamp::MIN) } else { record }))
     }
 
     /// Removes the gate's outdated entries.
     pub(super) fn tidy_gate(&mut self) -> Result<()> {
-        if self.rows.queue().paused || self.gate()?.is_empty() {
+        if self.gate()?.is_empty() {
             return Ok(());
         }
         let mut gate = self.gate()?.clone();
@@ -58,7 +58,6 @@ impl<R: Rows> Rules<'_, R> {
         }
         for (robot, apart) in std::mem::take(&mut gate.apart) {
             if self.is_current(&robot, &apart)? {
-                self.spread(&robot, &apart)?;
                 gate.apart.insert(robot, apart);
             }
         }

@@ -21,6 +21,7 @@ mod fencing;
 pub mod files;
 mod follow;
 mod gate;
+mod held_back;
 mod interruptions;
 mod lane_holds;
 mod lanes;
@@ -35,6 +36,7 @@ pub(crate) mod plan;
 mod prune;
 mod repeats;
 mod report;
+mod reservations;
 pub(crate) mod rows;
 mod settle;
 mod sharing;
@@ -73,6 +75,7 @@ pub struct Rules<'a, R: Rows> {
     format: Option<Format>,
     /// Read on first use.
     gate: Option<Gate>,
+    gate_of_all: Option<Gate>,
     is_cut_short: bool,
     reports_timeouts: bool,
     places: operate::Places,
@@ -88,6 +91,7 @@ impl<'a, R: Rows> Rules<'a, R> {
             policy: None,
             format: None,
             gate: None,
+            gate_of_all: None,
             is_cut_short: false,
             reports_timeouts: false,
             places: operate::Places::default(),

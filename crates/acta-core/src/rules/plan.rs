@@ -7,6 +7,11 @@ use crate::model::{APART_AFTER, EndReason, Exception, FailureKind, Job, Span};
 /// Each failed call divides the size of its jobs' batches by this.
 const SPLIT: u32 = 4;
 
+/// A typed job whose payload its workers refuse waits for a newer worker until it is this old,
+const DEPLOY_MS: i64 = 3_600_000;
+/// and until it has been given back this often, which leaves several minutes for its alert.
+const DEPLOY_CLAIMS: u32 = 15;
+
 /// The code with which Rust fails a job whose result the ledger cannot store.
 pub const UNSTORABLE: &str = "output";
 /// That code, and those of the Python and TypeScript clients.
@@ -34,6 +39,12 @@ pub struct Plan {
     /// The length of the attempt's timeout.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Span>,
+    /// How much of that had passed before the claim reached its worker, because a response was lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub late: Option<Span>,
+    /// The producer's type has accepted the payload, and the job may still wait for a worker that does so too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub typed: bool,
     /// An earlier claim has ended as `interrupted`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_interrupted: bool,
@@ -46,12 +57,16 @@ impl Plan {
         let failed_calls = interruptions.count(EndReason::BatchFailed);
         // A job queue retries even business failures.
         let refusal = job.detail.exception.as_ref().filter(|last| state.attempts > 1 && is_unstorable(last));
+        // A repeated claim renews the lease.
+        let late_ms = state.heard_at().zip(state.claimed_at).map(|(renewed, claimed)| renewed.since_ms(claimed));
         Self {
             alone: state.lost_leases >= APART_AFTER,
             batch_divisor: (failed_calls > 0).then(|| SPLIT.saturating_pow(failed_calls)),
             refusal: refusal.cloned().map(Box::new),
             once: !state.retryable,
             timeout: state.timeout(),
+            late: late_ms.filter(|millis| *millis > 0 && state.timeout_at().is_some()).map(Span::from_millis),
+            typed: job.identity.attributes().typed && may_await_deploy(job),
             was_interrupted: interruptions.count(EndReason::Interrupted) > 0,
         }
     }
@@ -65,6 +80,11 @@ impl Plan {
     pub fn batch_size(&self, size: usize) -> usize {
         if self.alone { 1 } else { (size / self.batch_divisor.unwrap_or(1) as usize).max(1) }
     }
+}
+
+fn may_await_deploy(job: &Job) -> bool {
+    job.standing.claimed_at < Some(job.identity.created_at.plus_ms(DEPLOY_MS))
+        || job.identity.interruptions().count(EndReason::NotStarted) < DEPLOY_CLAIMS
 }
 
 fn is_unstorable(exception: &Exception) -> bool {

@@ -82,6 +82,13 @@ pub trait Rows {
         let attributes = Attributes { interruptions: counts.cloned().map(Box::new), ..identity.attributes().clone() };
         if_supported(self.save_identity(row, &identity.with_attributes(attributes)))
     }
+    /// Removes the attribute `typed` of the job in `row`.
+    #[doc(hidden)]
+    fn forget_typed(&mut self, row: u64) -> Result<()> {
+        let identity = self.identity(row)?;
+        let attributes = Attributes { typed: false, ..identity.attributes().clone() };
+        self.save_identity(row, &identity.with_attributes(attributes))
+    }
     /// Deletes the job in `row` and all its data except its deduplication key.
     fn delete(&mut self, row: u64) -> Result<()>;
     /// [`Rows::delete`] for several jobs.
@@ -130,8 +137,8 @@ pub trait Rows {
     fn upcoming(&mut self, now: Timestamp, names: Option<&[Name]>, limit: usize) -> Result<Vec<(u64, JobState)>> {
         Ok(self.candidates(now, names, limit)?.into_iter().map(|(row, state, _)| (row, state)).collect())
     }
-    /// The rows of the newest claimable jobs of one name, parked or not. The default returns none, so that each of the
-    /// breaker's trials takes the first job in the queue.
+    /// The rows of the newest claimable jobs of one name, parked or not. If some of them have no exception, it
+    /// returns only those. The default returns none, so that each of the breaker's trials takes the first job in the queue.
     fn newest_candidates(&mut self, now: Timestamp, name: &Name, limit: usize) -> Result<Vec<u64>> {
         Ok(Vec::new())
     }
@@ -144,7 +151,7 @@ pub trait Rows {
     fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
         Ok(false)
     }
-    /// The queues of the ledger in which a robot [is busy](Rows::is_busy).
+    /// The queues of the ledger in which any worker of a process [is busy](Rows::is_busy).
     #[doc(hidden)]
     fn busy_queues(&mut self, robot: &Label, now: Timestamp) -> Result<Vec<Namespace>> {
         Ok(Vec::from_iter(self.is_busy(robot, now)?.then(|| self.queue().namespace.clone())))

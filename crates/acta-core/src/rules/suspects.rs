@@ -7,7 +7,7 @@
 
 use super::claim::Candidate;
 use super::{Rows, Rules};
-use crate::model::{APART_AFTER, Apart, Gate, JobState, probation_ms};
+use crate::model::{APART_AFTER, Apart, Gate, JobState, probation_ms, process_of};
 use crate::value::{Label, Result, State, Timestamp};
 
 /// How long a process waits for its other jobs before a probation. Long jobs must not hold up the queue.
@@ -30,7 +30,7 @@ impl<R: Rows> Rules<'_, R> {
         let must_wait = match probation {
             // After a whole probation, the process may be busy with suspects that must not delay the others.
             Some(_) => survived == 0 && !has_waited && self.rows.is_busy(claimer, self.now)?,
-            None => !self.rows.busy_queues(claimer, self.now)?.is_empty(),
+            None => self.is_process_busy(claimer)?,
         };
         let home = (must_wait && probation.is_none()).then(|| self.rows.queue().namespace.clone());
         let most = if must_wait { 1 } else { 1 << survived.min(MAX_DOUBLINGS) };
@@ -52,32 +52,16 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Whether an entry of the gate still matters.
     pub(super) fn is_current(&mut self, claimer: &Label, apart: &Apart) -> Result<bool> {
-        let Some(home) = &apart.home else {
-            let is_probation = apart.since.is_some() && apart.until > self.now.as_millis();
-            return Ok(is_probation || self.suspect_of(apart)?.is_some());
-        };
-        let is_waiting = if *home == self.rows.queue().namespace {
-            self.suspect_of(apart)?.is_some_and(|job| job.state == State::Ready)
-        } else {
-            self.gate_of(home)?.apart.get(claimer) == Some(apart)
-        };
-        Ok(is_waiting && !self.rows.busy_queues(claimer, self.now)?.is_empty())
+        if apart.awaits_process() {
+            let is_ready = self.suspect_of(apart)?.is_some_and(|job| job.state == State::Ready);
+            return Ok(is_ready && self.is_process_busy(claimer)?);
+        }
+        let is_probation = apart.since.is_some() && apart.until > self.now.as_millis();
+        Ok(is_probation || self.suspect_of(apart)?.is_some())
     }
 
-    /// Keeps the other queues from giving jobs to a process that must become idle.
-    pub(super) fn spread(&mut self, claimer: &Label, apart: &Apart) -> Result<()> {
-        let own = self.rows.queue().namespace.clone();
-        if apart.home.as_ref() != Some(&own) {
-            return Ok(());
-        }
-        for queue in self.rows.busy_queues(claimer, self.now)?.into_iter().filter(|queue| *queue != own) {
-            let mut gate = self.gate_of(&queue)?;
-            if gate.apart.get(claimer).is_none_or(|other| other.until < apart.until) {
-                gate.apart.insert(claimer.clone(), apart.clone());
-                self.save_gate_of(&queue, &gate)?;
-            }
-        }
-        Ok(())
+    fn is_process_busy(&mut self, claimer: &Label) -> Result<bool> {
+        Ok(!self.rows.busy_queues(&process_of(claimer), self.now)?.is_empty())
     }
 
     /// The suspect's state, if it is still waiting for the claim that `apart` records or is held under that claim.
@@ -90,10 +74,13 @@ impl<R: Rows> Rules<'_, R> {
 
     /// The time until which a process gets no jobs because of a suspect.
     pub(super) fn kept_apart_until(&mut self, claimer: &Label) -> Result<Option<Timestamp>> {
+        if let Some(reservation) = self.reservation_against(claimer)? {
+            return Ok(Some(Timestamp::from_millis(reservation.until)));
+        }
         let Some(apart) = self.gate()?.apart.get(claimer).cloned() else { return Ok(None) };
         let end = Some(Timestamp::from_millis(apart.until));
         let until = match self.suspect_of(&apart)? {
-            _ if apart.home.is_some() => self.is_current(claimer, &apart)?.then_some(Timestamp::MAX),
+            _ if apart.awaits_process() => self.is_current(claimer, &apart)?.then_some(Timestamp::MAX),
             Some(job) if job.state.is_held() => {
                 job.lease_expires_at.min(end).filter(|_| job.claimed_by.as_ref() == Some(claimer))
             }

@@ -202,6 +202,10 @@ impl<S: Shared> Store for S {
         read(self, move |store| store.under_limits(&namespace, |rules| rules.limit_usage())).await
     }
 
+    async fn held_back(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<Vec<JobId>> {
+        read(self, move |store| store.under_limits(&namespace, |rules| rules.held_back_jobs(&ids))).await
+    }
+
     async fn awaits_limits(&self, claim: Claim) -> Result<bool> {
         read(self, move |store| store.under_limits(&claim.namespace, |rules| rules.awaits_limits(&claim))).await
     }

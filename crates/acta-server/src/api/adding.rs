@@ -165,7 +165,7 @@ async fn add(
     let (mut imported, mapping) = read(&app, &queue, intent, params, &upload, trace.into_defaults()).await?;
     let mut request = imported.request(intent.replace_failed).shared(shared);
     if let Some(key) = key {
-        let digest = sha256(sha256(without_metadata(&upload.bytes)) + uri.query().unwrap_or_default());
+        let digest = sha256(sha256(compared_part(&upload.bytes)) + uri.query().unwrap_or_default());
         request = request.idempotent(&format!("{} {key}", caller.name()), &digest);
     }
     let mut outcome = caller.ops(&app, None)?.add(&namespace, request).await?;
@@ -190,7 +190,8 @@ fn joined(of_file: Vec<String>, of_ledger: Vec<String>) -> Vec<String> {
 }
 
 /// The part of a body that a repeated request must match. Metadata may differ, since it can hold the id of each request.
-fn without_metadata(body: &[u8]) -> Cow<'_, [u8]> {
+/// So may `typed`, which the clients of 0.4 do not send.
+fn compared_part(body: &[u8]) -> Cow<'_, [u8]> {
     #[derive(Deserialize)]
     struct Body<'a> {
         #[serde(borrow, deserialize_with = "bounded::list::<MAX_ENQUEUED, _, _>")]
@@ -200,14 +201,20 @@ fn without_metadata(body: &[u8]) -> Cow<'_, [u8]> {
     struct Item<'a> {
         #[serde(borrow)]
         metadata: Option<&'a RawValue>,
+        #[serde(borrow)]
+        typed: Option<&'a RawValue>,
     }
     let items = serde_json::from_slice::<Body<'_>>(body).map(|body| body.items).unwrap_or_default();
+    let mut ignored: Vec<_> =
+        items.iter().flat_map(|item| [item.metadata, item.typed]).flatten().map(RawValue::get).collect();
+    ignored.sort_by_key(|value| value.as_ptr());
     let (mut kept, mut rest) = (Vec::new(), body);
-    for value in items.iter().filter_map(|item| item.metadata).map(RawValue::get) {
+    for value in ignored {
         let start = value.as_ptr().addr() - rest.as_ptr().addr();
-        let separator = rest[..start].iter().rposition(|byte| b",{".contains(byte)).unwrap_or(start);
-        let is_first_member = rest[separator] == b'{';
-        kept.extend_from_slice(&rest[..separator + usize::from(is_first_member)]);
+        // There is no separator left if the member before was the first, and was removed.
+        let separator = rest[..start].iter().rposition(|byte| b",{".contains(byte));
+        let is_first_member = separator.is_none_or(|at| rest[at] == b'{');
+        kept.extend_from_slice(&rest[..separator.map_or(0, |at| at + usize::from(is_first_member))]);
         rest = &rest[start + value.len()..];
         if is_first_member {
             rest = rest.strip_prefix(b",").unwrap_or(rest).trim_ascii_start();

@@ -1,9 +1,10 @@
 //! What robots do: claim, heartbeat and settle.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
-use acta::internal::Verdict;
 use acta::internal::grants::Right;
+use acta::internal::{Obstacle, Verdict};
 use acta::ops::{self, Claims, JobView, Renewal};
 use acta_core::history::EndReason;
 use acta_core::internal::{Interruption, Plan};
@@ -36,6 +37,8 @@ const MAX_QUEUES: usize = 100;
 pub(super) fn routes() -> Vec<Route> {
     const KEY: &str = "A repeated claim with the same key returns the items that the robot still holds from the first.";
     const TIMEOUTS: &str = "`true` if the robot itself fails an attempt within 10 s of its `timeoutAt`. If it dies, the job then loses its lease instead of timing out.";
+    const AHEAD: &str =
+        "`true` if the robot holds items that it has not started. Results then have `heldBack` or `holdsBack`.";
     vec![
         route("POST Q/claim claimItems", ROBOT, claim, "Claim items, optionally waiting for one")
             .header("Idempotency-Key", KEY)
@@ -64,6 +67,7 @@ pub(super) fn routes() -> Vec<Route> {
         route("POST Q/settle settleItems", ROBOT, settle, "Settle items in one write, and optionally claim the next")
             .header("Idempotency-Key", KEY)
             .header("Acta-Reports-Timeouts", TIMEOUTS)
+            .header("Acta-Claims-Ahead", AHEAD)
             .body::<SettleRequest>()
             .returns::<Settled>(),
         route(
@@ -73,6 +77,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Extend leases; reports cancel requests and lost leases",
         )
         .header("Acta-Stuck-Handlers", "How many of the worker's handlers have not stopped after losing their jobs.")
+        .header("Acta-Claims-Ahead", AHEAD)
         .body::<HeartbeatRequest>()
         .returns::<Renewed>(),
         route(
@@ -166,6 +171,11 @@ struct Names(#[serde(deserialize_with = "acta_core::internal::bounded::list::<MA
 struct ClaimHeaders {
     key: Option<Label>,
     reports_timeouts: bool,
+    claims_ahead: bool,
+}
+
+fn claims_ahead(headers: &HeaderMap) -> bool {
+    headers.get("acta-claims-ahead").is_some_and(|value| value == "true")
 }
 
 impl<S: Sync> FromRequestParts<S> for ClaimHeaders {
@@ -178,7 +188,7 @@ impl<S: Sync> FromRequestParts<S> for ClaimHeaders {
             Some(b"false") | None => false,
             Some(_) => return Err(Problem::invalid("Acta-Reports-Timeouts", "send `true` or `false`")),
         };
-        Ok(Self { key, reports_timeouts })
+        Ok(Self { key, reports_timeouts, claims_ahead: claims_ahead(&request.headers) })
     }
 }
 
@@ -361,6 +371,12 @@ pub(super) struct ItemResult {
     lease_expires_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     cancel_requested: Option<bool>,
+    /// A claim would not take the item now. Release it, unless it has started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    held_back: Option<bool>,
+    /// This outcome may have stopped claims. Send a heartbeat before you start another item.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    holds_back: Option<bool>,
     /// `lease-lost`, `refused`, `not-found` or `invalid`.
     #[serde(skip_serializing_if = "Option::is_none")]
     fault: Option<&'static str>,
@@ -417,8 +433,10 @@ async fn settle(
         .enumerate()
         .map(|(index, input)| settlement(input).map_err(|problem| problem.within("settlements", index)))
         .collect::<Result<_, _>>()?;
-    let reasons: Vec<_> =
-        settlements.iter().map(|settlement| Some(Interruption::of(&settlement.outcome)?.reason)).collect();
+    let ending = |Settlement { outcome, .. }: &Settlement| {
+        (Interruption::of(outcome).map(|given| given.reason), Obstacle::of(outcome).filter(|_| headers.claims_ahead))
+    };
+    let endings: Vec<_> = settlements.iter().map(ending).collect();
     let claims = app.ledger.queue_at(&queue).claims();
     let (results, items) = match request.claim {
         Some(ClaimRequest { wait: Some(_), .. }) => {
@@ -435,12 +453,17 @@ async fn settle(
         }
         None => (claims.settle(settlements).await?, None),
     };
-    let results = inputs.into_iter().zip(reasons).zip(results).map(|(((id, ignored), reason), result)| {
+    let holds_back = match endings.iter().filter_map(|(_, obstacle)| *obstacle).max() {
+        Some(obstacle) => claims.may_hold_back(obstacle).await,
+        None => false,
+    };
+    let results = inputs.into_iter().zip(endings).zip(results).map(|(((id, ignored), (reason, obstacle)), result)| {
         ItemResult::of(
             &id,
             result.map(|settled| ItemResult {
                 ignored,
                 reason,
+                holds_back: (holds_back && obstacle.is_some()).then_some(true),
                 state: Some(settled.state),
                 run_at: settled.run_at,
                 ..ItemResult::default()
@@ -522,12 +545,21 @@ async fn heartbeat(
     // This is a header because older servers refuse unknown fields, and a refused heartbeat would lose the leases. For
     // the same reason, ignore a bad value.
     renewal.stuck = headers.get("acta-stuck-handlers").and_then(|count| count.to_str().ok()?.parse().ok());
-    let results = app.ledger.queue_at(&namespace).claims().heartbeat(renewal).await?;
-    let renewed = |beat: Beat| ItemResult {
+    let claims = app.ledger.queue_at(&namespace).claims();
+    let (results, mut held_back) = (claims.heartbeat(renewal).await?, HashSet::new());
+    if claims_ahead(&headers) && !request.items.is_empty() {
+        held_back.extend(claims.held_back(request.items.iter().map(|item| item.id.clone()).collect()).await?);
+    }
+    let renewed = |id: &JobId, beat: Beat| ItemResult {
+        held_back: held_back.contains(id).then_some(true),
         lease_expires_at: Some(beat.lease_expires_at),
         cancel_requested: Some(beat.cancel_requested),
         ..ItemResult::default()
     };
-    let results = request.items.iter().zip(results).map(|(item, result)| ItemResult::of(&item.id, result.map(renewed)));
+    let results = request
+        .items
+        .iter()
+        .zip(results)
+        .map(|(item, result)| ItemResult::of(&item.id, result.map(|beat| renewed(&item.id, beat))));
     Ok(Json(Renewed { results: results.collect() }))
 }

@@ -399,6 +399,10 @@ impl Store for PostgresStore {
         Ok(self.query(&namespace, |rules| rules.limit_usage()).await?.unwrap_or_default())
     }
 
+    async fn held_back(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<Vec<JobId>> {
+        Ok(self.query(&namespace, move |rules| rules.held_back_jobs(&ids)).await?.unwrap_or_default())
+    }
+
     async fn awaits_limits(&self, claim: Claim) -> Result<bool> {
         Ok(self.query(&claim.namespace.clone(), move |rules| rules.awaits_limits(&claim)).await? == Some(true))
     }

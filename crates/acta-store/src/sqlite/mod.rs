@@ -372,6 +372,12 @@ impl Store for SqliteStore {
             .await
     }
 
+    async fn held_back(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<Vec<JobId>> {
+        self.reader
+            .run(move |session| Ok(session.rules(&namespace, |rules| rules.held_back_jobs(&ids))?.unwrap_or_default()))
+            .await
+    }
+
     async fn awaits_limits(&self, claim: Claim) -> Result<bool> {
         self.reader
             .run(move |session| Ok(session.rules(&claim.namespace, |rules| rules.awaits_limits(&claim))? == Some(true)))

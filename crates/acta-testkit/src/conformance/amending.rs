@@ -1,6 +1,7 @@
 //! From a failure to its fix: trends, search, corrections and handled failures.
 
 use acta_core::history::EventKind;
+use acta_core::internal::{FailureOrigin, Plan, RunFacts, conclude};
 use acta_core::job::FailureKind;
 use acta_core::store::{Action, Amendment, Amendments, Dedup, Failure, JobQuery, JobSpec, Operated, Outcome, Restart};
 use acta_core::{Error, Job, JobId, Json, Result, State};
@@ -253,4 +254,24 @@ pub async fn a_trend_has_retries_times_and_the_exact_backlog(fixture: Fixture) {
         fixture.store.due_queues().await.unwrap();
     }
     assert_eq!(fixture.store.trends(None, 3).await.unwrap()[0].initial_backlog, 3);
+}
+
+/// An operator's payload has not passed the producer's type.
+pub async fn a_typed_job_waits_for_a_newer_worker_for_an_hour_unless_it_is_edited(fixture: Fixture) {
+    let mut typed = new_job();
+    typed.attributes.typed = true;
+    let (edited, kept) = (fixture.add_one("q", typed.clone()).await, fixture.add_one("q", typed).await);
+    let edit = Amendment::Edit { payload: json("7"), fence: None };
+    amend(&fixture, &edited, edit).await.unwrap();
+    for minute in (0..=60).step_by(3) {
+        for job in fixture.claim("q", "old", 2).await {
+            let mut facts = RunFacts::under(Plan::of(&job));
+            facts.origin = Some(FailureOrigin::Payload);
+            let refusal = Outcome::Failed(Failure::new(FailureKind::Business, "unknown argument"));
+            fixture.settle("q", &job, conclude(refusal, &facts)).await.unwrap();
+        }
+        let expected = if minute < 60 { State::Scheduled } else { State::Failed };
+        assert_eq!((fixture.state(&edited).await, fixture.state(&kept).await), (State::Failed, expected), "{minute}");
+        fixture.pass(180);
+    }
 }

@@ -3,7 +3,7 @@
 use acta_core::explain::{CauseCode, Suspension};
 use acta_core::internal::gate::Gate;
 use acta_core::job::FailureKind;
-use acta_core::store::{Claim, EmptyReason, Failure, JobSpec, Outcome, Record, RecordKind};
+use acta_core::store::{Claim, EmptyReason, Failure, Hold, JobSpec, Outcome, Record, RecordKind};
 use acta_core::{Job, JobId, Name, Span, State};
 
 use crate::fixture::{Fixture, ids, in_lane, label, namespace, new_job};
@@ -102,8 +102,8 @@ pub async fn an_outage_suspends_the_name_and_costs_four_jobs(fixture: Fixture) {
             tried.extend(work(&fixture, robot, |_| false).await);
         }
     }
-    let spread = [29, 14, 24, 4, 18, 27, 8, 21].map(|index| added[index].clone());
-    assert_eq!((&tried[..], ends(&fixture).await), (&spread[..], [1, 4]), "each trial takes another job");
+    let spread = [29, 19, 25, 15, 22, 28, 17, 24].map(|index| added[index].clone());
+    assert_eq!((&tried[..], ends(&fixture).await), (&spread[..], [1, 4]), "each trial takes a job that has not failed");
     fixture.pass(120);
     let trial = fixture.claim("q", "a", 10).await;
     assert_eq!((trial.len(), fixture.claim("q", "b", 10).await.len()), (1, 0));
@@ -483,4 +483,82 @@ pub async fn a_job_that_crashes_its_worker_late_fails_alone(fixture: Fixture) {
         fixture.pass(1_000);
     }
     assert_eq!((ends(&fixture).await, fixture.state(&added[1]).await), ([2, 1], State::Failed));
+}
+
+/// The process has another queue, and a second worker.
+pub async fn a_last_run_has_its_whole_process_to_itself(fixture: Fixture) {
+    fixture.configure("q", r#"{"maxLostLeases": 2}"#).await;
+    let suspect = fixture.add("q", vec![new_job(); 3]).await.remove(0);
+    fixture.add("other", vec![new_job(); 9]).await;
+    for _ in 0..2 {
+        claim_briefly(&fixture, "killed", 1).await;
+        fixture.pass(60);
+    }
+    let neighbour = fixture.claim_one("other", "host~7-2").await;
+    assert!(fixture.claim("q", "host~7-1", 9).await.is_empty());
+    fixture.done("other", &neighbour).await;
+    assert!(fixture.claim("other", "host~7-2", 9).await.is_empty(), "the suspect goes first");
+    let running = fixture.claim_for("q", "host~7-1", 999).await;
+    assert_eq!(running.identity.id, suspect);
+    fixture.pass(500);
+    for (queue, worker) in [("other", "host~7-1"), ("other", "host~7-2"), ("q", "host~7-2")] {
+        assert!(fixture.claim(queue, worker, 9).await.is_empty(), "{worker} in {queue}");
+    }
+    fixture.claim_one("other", "host~71-2").await;
+    fixture.done("q", &running).await;
+    fixture.claim_one("other", "host~7-2").await;
+}
+
+/// The suspect's worker has stopped claiming.
+pub async fn a_process_is_not_reserved_for_ever(fixture: Fixture) {
+    fixture.configure("q", r#"{"maxLostLeases": 2}"#).await;
+    fixture.add_one("q", new_job()).await;
+    fixture.add("other", vec![new_job(); 2]).await;
+    for _ in 0..2 {
+        claim_briefly(&fixture, "killed", 1).await;
+        fixture.pass(60);
+    }
+    fixture.claim_for("other", "r", 999).await;
+    assert!(fixture.claim("q", "r", 1).await.is_empty());
+    fixture.pass(30);
+    assert_eq!(fixture.claim("other", "r", 1).await.len(), 1);
+}
+
+/// However many trials have failed before it arrives.
+pub async fn a_job_that_has_never_failed_is_the_next_trial(fixture: Fixture) {
+    fixture.configure("q", r#"{"breaker": 5, "maxAttempts": 9, "backoff": {"initial": "1s", "max": "1s"}}"#).await;
+    fixture.add("q", vec![new_job(); 6]).await;
+    work_off(&fixture, "r", |_| false).await;
+    for _ in 0..4 {
+        fixture.pass(60);
+        assert_eq!(work_off(&fixture, "r", |_| false).await, 1);
+        let late = fixture.add_one("q", new_job()).await;
+        fixture.pass(60);
+        assert_eq!(work(&fixture, "r", |_| false).await, Some(late));
+    }
+}
+
+/// A trial is not held back by the suspension that it tests.
+pub async fn claimed_jobs_are_held_back_by_what_would_stop_their_claim(fixture: Fixture) {
+    fixture.configure("q", r#"{"breaker": 2, "limits": [{"name": "api", "concurrency": 9}]}"#).await;
+    let added = fixture.add("q", vec![in_lane("l"), named("a"), named("a"), named("a"), named("a")]).await;
+    let jobs = fixture.claim("q", "r", 4).await;
+    let held_back = async || fixture.store.held_back(namespace("q"), added.clone()).await.unwrap();
+    for (lane, count) in [(None, 4), (Some(label("l")), 1)] {
+        for (paused, count) in [(true, count), (false, 0)] {
+            let hold = Hold { namespace: namespace("q"), lane: lane.clone(), paused, actor: None, reason: None };
+            fixture.store.hold(hold).await.unwrap();
+            assert_eq!(held_back().await, added[..count]);
+        }
+    }
+    fixture.store.hold_limit(namespace("q"), "api:".into(), Some(Fixture::at(5))).await.unwrap();
+    assert_eq!(held_back().await, added[..4]);
+    fixture.pass(5);
+    for job in &jobs[2..] {
+        assert_eq!(held_back().await, []);
+        fixture.settle("q", job, failure(FailureKind::System)).await.unwrap();
+    }
+    fixture.pass(1);
+    fixture.claim_one("q", "r").await;
+    assert_eq!(held_back().await, added[1..2]);
 }

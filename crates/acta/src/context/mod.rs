@@ -13,7 +13,7 @@ pub use waits::Wait;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -52,9 +52,10 @@ struct Inner {
     undecrypted: OnceLock<Box<Outcome>>,
     /// The end of the hold that the handler has put on a limit.
     held_until: OnceLock<Timestamp>,
-    /// The longest that a call has waited for an unreachable ledger, and whether one has given up.
+    /// The longest that a call has waited for an unreachable ledger.
     waited_ms: AtomicI64,
-    was_cut_off: AtomicBool,
+    /// Set if a call to the ledger has given up, or the payload was refused.
+    origin: OnceLock<FailureOrigin>,
     /// Set if the handler has timed out.
     lost_time: OnceLock<LostTime>,
     /// The task of the handler.
@@ -95,7 +96,7 @@ impl Context {
                 undecrypted,
                 held_until: OnceLock::new(),
                 waited_ms: AtomicI64::new(0),
-                was_cut_off: AtomicBool::new(false),
+                origin: OnceLock::new(),
                 lost_time: OnceLock::new(),
                 task: tokio::task::try_id(),
             }),
@@ -131,6 +132,11 @@ impl Context {
     #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
     pub(crate) fn parts(&self) -> (&Namespace, &StopSignal) {
         (&self.inner.queue.namespace, &self.inner.stop_signal)
+    }
+
+    /// Notes that the payload does not fit the handler's type.
+    pub(crate) fn refuse_payload(&self) {
+        self.inner.origin.get_or_init(|| FailureOrigin::Payload);
     }
 
     pub(crate) fn stop_signal(&self) -> &StopSignal {
@@ -169,7 +175,7 @@ impl Context {
         let Outcome::Failed(_) = outcome else { return None };
         let mut facts = self.inner.stop_signal.facts(Plan::of(self.job()));
         (facts.ended_at, facts.batch) = (Some(self.now()), batch);
-        facts.origin = self.inner.was_cut_off.load(Relaxed).then_some(FailureOrigin::Ledger);
+        facts.origin = self.inner.origin.get().copied();
         facts.waited = Some(self.inner.waited_ms.load(Relaxed)).filter(|millis| *millis > 0).map(Span::from_millis);
         if let Some(lost) = self.inner.lost_time.get() {
             (facts.stop, facts.frozen, facts.blocked) =
@@ -308,7 +314,7 @@ impl Context {
             }
             note_wait();
             if start.elapsed() >= patience {
-                self.inner.was_cut_off.store(true, Relaxed);
+                self.inner.origin.get_or_init(|| FailureOrigin::Ledger);
                 return answer;
             }
             drop(answer);

@@ -29,6 +29,7 @@ fn new_job<J: Job>(job: &J) -> Result<JobSpec> {
     let dedup = label("dedup key", job.dedup_key())?;
     let mut spec = JobSpec::new(Json::new(text)?);
     spec.name = Some(name_of::<J>()?);
+    spec.attributes.typed = true;
     spec.lane = label("lane", job.lane())?;
     spec.key = label("key", job.key())?;
     spec.dedup = dedup.map(|key| Dedup { key, while_live: J::DEDUP_WHILE_LIVE });

@@ -156,6 +156,7 @@ pub(crate) fn decode<J: Job>(context: &Context) -> Result<J, Failure> {
     }
     let mut text = serde_json::Deserializer::from_str(context.job().identity.payload.as_str());
     serde_path_to_error::deserialize(&mut text).map_err(|error| {
+        context.refuse_payload();
         let (path, why) = (error.path(), misfit(error.inner(), context.encryption().has_keys()));
         let message = format!("the payload is not a valid {}: at {path}: {why}", std::any::type_name::<J>());
         Failure { code: Some("undecodable".into()), ..Failure::new(FailureKind::Business, message) }

@@ -13,6 +13,7 @@ pub use crate::handler::freezes;
 pub use crate::maintenance::admission;
 pub use crate::ops::alerts::notifications;
 pub use crate::ops::caller_ops::CallerOps;
+pub use crate::ops::claims::ahead::Obstacle;
 pub use crate::ops::claims::drains;
 pub use crate::ops::claims::leftovers;
 pub use crate::ops::claims::verdicts::Verdict;

@@ -66,6 +66,10 @@ impl Outbox {
 /// Converts typed jobs to rows. An error includes the index of the invalid job.
 fn staged<'j, J: Job>(stack: &Stack, jobs: impl IntoIterator<Item = &'j J>) -> Result<Vec<Staged>> {
     let namespace = namespace_of::<J>()?;
-    let jobs = new_jobs(stack, jobs)?;
+    let mut jobs = new_jobs(stack, jobs)?;
+    // A relay of 0.4 would quarantine a row with this option.
+    for job in &mut jobs {
+        job.attributes.typed = false;
+    }
     jobs.iter().enumerate().map(|(index, job)| Staged::new(&namespace, job).map_err(|error| error.at(index))).collect()
 }

@@ -66,6 +66,9 @@ pub struct Schedule {
     /// The [cost](crate::Prepared::cost) of each job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cost: Option<u32>,
+    /// Whether its jobs are [typed](crate::Attributes::typed).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub typed: bool,
     /// Its holidays and business day.
     #[serde(default, skip_serializing_if = "Calendar::is_empty")]
     pub calendar: Calendar,
@@ -78,7 +81,7 @@ impl Schedule {
     pub fn new<J: Job>(name: &str, expression: &str, job: &J) -> Result<Self> {
         let payload = Json::new(serde_json::to_string(job).map_err(|error| unwritable("payload", &error))?)?;
         let schedule = Self::raw(definition_of::<J>()?, namespace_of::<J>()?, expression, payload)?;
-        Ok(Self { name: Name::new("schedule", name)?, ..schedule })
+        Ok(Self { name: Name::new("schedule", name)?, typed: true, ..schedule })
     }
 
     /// A schedule for a job without a Rust type. It takes the definition's name.
@@ -93,6 +96,7 @@ impl Schedule {
             queue,
             metadata: BTreeMap::new(),
             cost: None,
+            typed: false,
             calendar: Calendar::default(),
             definition,
             payload,
@@ -201,6 +205,7 @@ impl Schedule {
         job.attributes.scheduled_at = tick;
         job.attributes.metadata.clone_from(&self.metadata);
         job.attributes.cost = self.cost;
+        job.attributes.typed = self.typed;
         if is_stored {
             let options = &self.definition;
             job.lane = job.lane.or_else(|| options.lane.clone());

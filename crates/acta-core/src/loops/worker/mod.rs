@@ -298,6 +298,12 @@ impl Worker {
         self.held.get(ticket).is_some_and(|job| now_ms < job.lease.expires_at_ms())
     }
 
+    /// Whether the result of this running job would be sent to the ledger, because its lease is not known to be lost.
+    #[doc(hidden)]
+    pub fn will_settle(&self, ticket: &Ticket) -> bool {
+        self.held.get(ticket).is_some_and(|job| job.lease.is_renewed)
+    }
+
     /// The free slots, less those reserved by claims in flight.
     fn free_slots(&self) -> usize {
         let coming: usize = self.flights.values().map(|flight| flight.wanted).sum();

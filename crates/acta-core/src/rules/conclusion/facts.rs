@@ -79,6 +79,8 @@ pub enum FailureOrigin {
     Signal,
     /// The worker's own program cut the run short, as with `KeyboardInterrupt`.
     Worker,
+    /// The payload does not fit the handler's type.
+    Payload,
 }
 
 impl RunFacts {

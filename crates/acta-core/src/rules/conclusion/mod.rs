@@ -42,6 +42,9 @@ pub fn conclude(reported: Outcome, facts: &RunFacts) -> Outcome {
 
 /// Why the job gets a free run instead of this failure, if it does.
 fn reason_to_spare(failure: &Failure, facts: &RunFacts) -> Option<EndReason> {
+    if facts.origin == Some(FailureOrigin::Payload) && facts.batch <= Some(1) {
+        return facts.plan.typed.then_some(EndReason::NotStarted);
+    }
     let (may_repeat, is_shared) = (!facts.plan.once, facts.batch > Some(1));
     let of_batch = (is_shared && may_repeat).then_some(EndReason::BatchFailed);
     if failure.kind == FailureKind::Business {
@@ -90,7 +93,7 @@ fn has_lost_time(facts: &RunFacts) -> bool {
 }
 
 fn lost_time(facts: &RunFacts) -> Span {
-    Span::from_millis(facts.frozen.into_iter().chain(facts.blocked).map(Span::as_millis).sum())
+    Span::from_millis([facts.frozen, facts.blocked, facts.plan.late].into_iter().flatten().map(Span::as_millis).sum())
 }
 
 /// Adds to the message of a timeout where the time went.
@@ -98,6 +101,7 @@ fn explained(failure: Failure, facts: &RunFacts) -> Failure {
     let cause = match () {
         () if !has_timed_out(facts) => return failure,
         () if facts.waited.is_some() => "it had to wait for the ledger".into(),
+        () if facts.plan.late.is_some() => "the response to its claim was lost".into(),
         () if has_lost_time(facts) => format!("it was frozen or blocked for {}", lost_time(facts)),
         () if facts.unstarted => "its handler had not begun".into(),
         () => "its worker could not renew the lease".into(),

@@ -199,6 +199,10 @@ impl Rows for PgRows<'_> {
         self.save_attribute(row, "interruptions", counts.map(|counts| serde_json::json!(counts).to_string()).as_deref())
     }
 
+    fn forget_typed(&mut self, row: u64) -> Result<()> {
+        self.save_attribute(row, "typed", None)
+    }
+
     fn delete(&mut self, row: u64) -> Result<()> {
         self.known.drop_job(row);
         self.write(Write::Deletion, params![row.cast_signed() => INT8])

@@ -86,14 +86,19 @@
 \set CLAIM_LOCK           1633907811
 \set LIMITS_LOCK          1633907812
 \set SHARED_LIMIT_LOCK    1633907813
+\set PROCESS_LOCK         1633907814
 \set REPLACING_LOCK       1633907821
 \set REPLACED_LANE_LOCK   1633907822
 \set LINK_LOCK            1633907831
 \set SPAWN_LOCK           1633907832
 
+-- The attributes of most jobs of an application, which no SQL rule reads.
+\set ONLY_TYPED           '{"typed": true}'
+
 -- The gate (acta-core: model::gate, rules::breaker and rules::suspects).
 \set APART_AFTER          2
 \set QUIET_MS             30000
+\set RESERVATION_MS       30000
 \set FIRST_INTERVAL_MS    1000
 \set MAX_INTERVAL_MS      60000
 \set TRIAL_MS             300000

@@ -182,5 +182,10 @@ pub(super) fn newest(rows: &mut SqlRows<'_, '_>, now: Timestamp, name: &Name, li
     rows.flush()?;
     let number = names_to_scan(rows, Some(std::slice::from_ref(name)))?.pop();
     let params = (rows.ns, number, now.as_millis(), count_of(limit));
-    rows.session.db.all(statement!("newest_candidates"), params, |row| codec::number(row, 0))
+    let newest: Vec<(u64, bool)> = rows
+        .session
+        .db
+        .all(statement!("newest_candidates"), params, |row| Ok((codec::number(row, 0)?, row.get(1)?)))?;
+    let have_all_failed = newest.iter().all(|(_, has_failed)| *has_failed);
+    Ok(newest.into_iter().filter(|(_, has_failed)| have_all_failed || !has_failed).map(|(row, _)| row).collect())
 }

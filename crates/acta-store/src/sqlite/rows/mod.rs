@@ -294,6 +294,10 @@ impl Rows for SqlRows<'_, '_> {
         self.session.db.execute(statement!("save_attribute"), (row.cast_signed(), "interruptions", text)).map(drop)
     }
 
+    fn forget_typed(&mut self, row: u64) -> Result<()> {
+        self.session.db.execute(statement!("save_attribute"), (row.cast_signed(), "typed", None::<&str>)).map(drop)
+    }
+
     fn delete(&mut self, row: u64) -> Result<()> {
         self.delete_many(&[row])
     }

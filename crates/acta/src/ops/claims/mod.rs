@@ -1,5 +1,6 @@
 //! Claiming, renewing and settling manually. A [`Worker`](crate::Worker) does all of this for its handlers.
 
+pub(crate) mod ahead;
 #[doc(hidden)]
 pub mod drains;
 #[doc(hidden)]

@@ -181,7 +181,6 @@ impl CallerOps<'_> {
             only.is_some() || queue.is_some_and(|queue| self.rights.sees(&queue))
         };
         let shown = |Stored { key, value: mut gate, .. }: Stored<Gate>| {
-            gate.forget_other_queues(&key);
             if only.as_ref().is_some_and(|queue| !self.rights.sees(queue)) {
                 gate.conceal(|robot| self.rights.owns(robot));
             }

@@ -4,7 +4,7 @@
 CREATE OR REPLACE FUNCTION acta._attribute_kinds() RETURNS jsonb
 LANGUAGE sql IMMUTABLE AS $$
     SELECT '{"scheduledAt": "instant", "timeout": "span", "onDuplicate": "text", "maxDelay": "span", "after": "ids",
-             "always": "flag", "ref": "name", "metadata": "value", "cost": "number"}'::jsonb
+             "always": "flag", "ref": "name", "metadata": "value", "cost": "number", "typed": "flag"}'::jsonb
 $$;
 
 -- The stored form of an attribute of the `nth` job, from the text that `_items` has extracted.

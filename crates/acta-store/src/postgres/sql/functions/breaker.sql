@@ -197,10 +197,15 @@ BEGIN
     IF head.number IS NULL OR failed IS NULL THEN
         RETURN picks;
     END IF;
-    ready := ARRAY(SELECT s.ctid FROM acta.standing s
-                   WHERE s.ns = space.ns AND s.attempts >= 0 AND s.state + (s.flags & {BUSINESS}) = {READY}
-                     AND s.name = head.number AND NOT {IS_PAUSED} AND NOT {IS_EXPIRED}
-                   ORDER BY s.job + 0 DESC LIMIT {TRIAL_RANGE});
+    SELECT coalesce(array_agg(n.at ORDER BY n.job DESC) FILTER (WHERE d.job IS NULL),
+                    array_agg(n.at ORDER BY n.job DESC))
+    INTO ready FROM (SELECT s.ctid AS at, s.job, s.flags FROM acta.standing s
+                     WHERE s.ns = space.ns AND s.attempts >= 0 AND s.state + (s.flags & {BUSINESS}) = {READY}
+                       AND s.name = head.number AND NOT {IS_PAUSED} AND NOT {IS_EXPIRED}
+                     ORDER BY s.job + 0 DESC LIMIT {TRIAL_RANGE}) n
+    LEFT JOIN LATERAL (SELECT o.job FROM acta.details o
+                       WHERE n.flags & {HAS_DETAILS} <> 0 AND o.job = n.job AND o.exception IS NOT NULL
+                       LIMIT 1) d ON true;
     SELECT s.ctid AS at, (SELECT acta._limit_key(space.policy -> 'limits', j.name, j.payload)
                           FROM acta.jobs j WHERE j.job = s.job) AS limit_key
     INTO trial FROM acta.standing s

@@ -76,6 +76,9 @@ CREATE OR REPLACE FUNCTION acta._clear_the_way(space acta.namespaces, asked acta
                                                OUT is_clear boolean, OUT has_more boolean, OUT gate jsonb)
 LANGUAGE plpgsql AS $$
 DECLARE
+    -- It fails while another worker of the process is claiming a suspect's last run. It must precede the gate's read.
+    may_claim constant boolean :=
+        pg_try_advisory_xact_lock_shared({PROCESS_LOCK}, hashtext(acta._process_of(asked.robot)));
     has_due boolean;
     has_notices boolean;
     has_gate boolean;
@@ -85,6 +88,7 @@ BEGIN
     SELECT EXISTS (SELECT FROM acta.standing s WHERE s.ns = space.ns AND s.due_at BETWEEN space.due_from AND now_ms),
            EXISTS (SELECT FROM acta.notices n WHERE n.ns = space.ns),
            EXISTS (SELECT FROM acta.records r WHERE r.kind = 'gate' AND r.key = space.path)
+           OR EXISTS (SELECT FROM acta.records r WHERE r.kind = 'gate' AND r.key = '*')
     INTO has_due, has_notices, has_gate;
     IF has_due THEN
         IF cardinality(acta._recover(space, space.due_from, now_ms)) = {MAX_DUE} AND asked.in_rounds THEN
@@ -107,9 +111,9 @@ BEGIN
     END IF;
     -- A timeout may have made the gate just now.
     IF has_gate OR (has_due AND space.policy ? 'breaker') THEN
-        gate := acta._tidy_gate(space, NULL, NULL, now_ms);
+        gate := acta._tidy_gate(space, asked.robot, NULL, now_ms);
     END IF;
-    is_clear := NOT (has_notices OR has_many_expired OR space.unparking);
+    is_clear := may_claim AND NOT (has_notices OR has_many_expired OR space.unparking);
     -- Jobs that other transactions have locked are no reason to repeat at once.
     has_more := has_notices OR has_many_expired OR unparked > 0;
 END $$;
@@ -123,7 +127,8 @@ DECLARE
     unyielding jsonb;
 BEGIN
     IF gate IS NOT NULL THEN
-        IF acta._is_shut_out(space.ns, gate, asked.robot, now_ms) THEN
+        IF acta._is_shut_out(space.ns, gate, asked.robot, now_ms)
+           OR acta._is_reserved(acta._reservations(acta._gate('*'), now_ms), space.path, asked.robot) THEN
             RETURN;
         END IF;
         numbers := acta._narrowed(gate, asked.robot, numbers, now_ms);
@@ -179,8 +184,8 @@ BEGIN
     FOR job IN
         SELECT p AS at, s.job, s.name, s.flags, s.fence, s.lost_leases, j.*
         FROM unnest(picked) p, acta.standing s, LATERAL (
-            SELECT o.ctid AS spec_at, o.lease_ms, o.attributes, octet_length(o.payload) AS bytes,
-                   greatest(o.created_at, s.run_at) AS ready_at
+            SELECT o.ctid AS spec_at, o.lease_ms, nullif(o.attributes, {ONLY_TYPED}) AS attributes,
+                   octet_length(o.payload) AS bytes, greatest(o.created_at, s.run_at) AS ready_at
             FROM acta.jobs o WHERE o.job = s.job OFFSET 0) j
         WHERE s.ctid = p
     LOOP

@@ -62,7 +62,8 @@ DECLARE
     number bigint;
 BEGIN
     IF num_nonnulls(new.lane, new.priority, new.run_at, new.expires_at, new.lease_ms, new.dedup_key, new.max_attempts,
-                    new.attributes) > 0 OR space.policy ?| '{jobName,uniqueKeys,maxBacklog,limits,fairBy}' THEN
+                    nullif(new.attributes, {ONLY_TYPED})) > 0
+       OR space.policy ?| '{jobName,uniqueKeys,maxBacklog,limits,fairBy}' THEN
         RETURN NULL;
     ELSIF new.name IS NULL THEN
         named.number := 0;
@@ -78,9 +79,9 @@ BEGIN
     now_ms := acta._now(now_ms);
     number := nextval('acta.numbers');
     stem := stem || acta._base36(number);
-    INSERT INTO acta.jobs (job, created_at, ns, id, name, key, backoff, traceparent, payload)
+    INSERT INTO acta.jobs (job, created_at, ns, id, name, key, backoff, traceparent, attributes, payload)
     VALUES (number, now_ms, space.ns, stem, new.name, new.key, coalesce(new.backoff, named.backoff), new.traceparent,
-            new.payload);
+            new.attributes, new.payload);
     INSERT INTO acta.standing (job, place, ns, generation, name, max_attempts, priority, state, retention_ms, flags)
     VALUES (number, number, space.ns, space.generation, named.number, named.max_attempts, {DEFAULT_PRIORITY}, {READY},
             named.retention_ms, acta._option_flags(coalesce(new.retryable, named.retryable), NULL, NULL)

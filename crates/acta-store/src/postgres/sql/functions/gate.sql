@@ -1,4 +1,4 @@
--- What a queue's gate does to claims (acta-core: rules::gate and rules::suspects).
+-- What a queue's gate does to claims (acta-core: rules::gate, rules::suspects and rules::reservations).
 
 -- The gate, with all of its members; null if the queue has none.
 CREATE OR REPLACE FUNCTION acta._gate(queue text) RETURNS jsonb
@@ -16,6 +16,12 @@ $$;
 -- The part of the name `ROBOT~PROCESS` that outlasts a restart.
 CREATE OR REPLACE FUNCTION acta._robot_of(claimer text) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$ SELECT coalesce(substring(claimer FROM '^(.+)~'), claimer) $$;
+
+-- The process that a claimer runs in (acta-core: process_of).
+CREATE OR REPLACE FUNCTION acta._process_of(claimer text) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN claimer LIKE '%~%-%' THEN regexp_replace(claimer, '(~[0-9]*)-[0-9]*$', '\1') ELSE claimer END
+$$;
 
 -- The lock that an operator's change of the record takes too. Only that waits for it.
 CREATE OR REPLACE FUNCTION acta._try_lock_gate(queue text) RETURNS boolean
@@ -48,9 +54,14 @@ LANGUAGE sql STABLE AS $$
             ORDER BY s.due_at LIMIT 1) IS TRUE
 $$;
 
+-- The queues in which any worker of the robot's process holds a job.
 CREATE OR REPLACE FUNCTION acta._busy_queues(robot text, now_ms bigint) RETURNS SETOF text
 LANGUAGE sql STABLE AS $$
-    SELECT n.path FROM acta.namespaces n WHERE n.path >= {FIRST_PATH} AND acta._is_busy(n.ns, robot, now_ms)
+    SELECT n.path FROM acta.namespaces n WHERE n.path >= {FIRST_PATH} AND (
+        SELECT true FROM acta.standing s
+        WHERE s.ns = n.ns AND s.due_at > now_ms AND {IS_HELD}
+          AND acta._process_of(s.claimed_by) = acta._process_of(robot)
+        ORDER BY s.due_at LIMIT 1)
 $$;
 
 -- The job of an entry of `apart`, while it waits for that claim or is held under it.
@@ -64,35 +75,50 @@ $$;
 -- Whether an entry of `apart` still matters (acta-core: Rules::is_current).
 CREATE OR REPLACE FUNCTION acta._is_current(of_ns integer, claimer text, apart jsonb, now_ms bigint) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
-DECLARE
-    home constant text := apart ->> 'home';
 BEGIN
-    IF home IS NULL THEN
-        RETURN (apart ->> 'since' IS NOT NULL AND (apart ->> 'until')::bigint > now_ms)
-            OR EXISTS (SELECT FROM acta._suspect_of(of_ns, apart));
+    IF apart ->> 'home' IS NOT NULL THEN
+        RETURN EXISTS (SELECT FROM acta._suspect_of(of_ns, apart) s WHERE s.state = {READY})
+           AND EXISTS (SELECT FROM acta._busy_queues(claimer, now_ms));
     END IF;
-    RETURN CASE WHEN home = (SELECT n.path FROM acta.namespaces n WHERE n.ns = of_ns)
-                THEN EXISTS (SELECT FROM acta._suspect_of(of_ns, apart) s WHERE s.state = {READY})
-                ELSE (acta._gate(home) -> 'apart' -> claimer = apart) IS TRUE END
-       AND EXISTS (SELECT FROM acta._busy_queues(claimer, now_ms));
+    RETURN (apart ->> 'since' IS NOT NULL AND (apart ->> 'until')::bigint > now_ms)
+        OR EXISTS (SELECT FROM acta._suspect_of(of_ns, apart));
 END $$;
 
--- Keeps the other queues from giving jobs to the processes that must become idle for a suspect of `home`.
-CREATE OR REPLACE FUNCTION acta._spread(home text, entries jsonb, now_ms bigint) RETURNS void
+-- The entries of the gate of all queues whose suspects still wait or run.
+CREATE OR REPLACE FUNCTION acta._reservations(stored jsonb, now_ms bigint) RETURNS jsonb
+LANGUAGE plpgsql STRICT AS $$
+BEGIN
+    RETURN (SELECT jsonb_object_agg(e.key, e.value)
+            FROM jsonb_each(stored -> 'apart') e,
+                 jsonb_extract_path(acta._gate(e.value ->> 'home'), 'apart', e.key) original
+            WHERE (e.value ->> 'until')::bigint > now_ms
+              AND (original ->> 'until')::bigint = {MAX_TIME} AND original -> 'job' = e.value -> 'job'
+              AND (original ? 'home' OR acta._is_busy(
+                  (SELECT n.ns FROM acta.namespaces n WHERE n.path = e.value ->> 'home'), e.key, now_ms)));
+END $$;
+
+-- Whether another queue or worker has reserved the claimer's process.
+CREATE OR REPLACE FUNCTION acta._is_reserved(reservations jsonb, queue text, claimer text) RETURNS boolean
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM jsonb_each(reservations) e
+                   WHERE acta._process_of(e.key) = acta._process_of(claimer)
+                     AND (e.key <> claimer OR e.value ->> 'home' <> queue));
+END $$;
+
+-- Drops the outdated reservations. If the claimer's entry `apart` is for a last run, reserves its process. Returns
+-- false if another transaction is changing them.
+CREATE OR REPLACE FUNCTION acta._reserve(queue text, claimer text, apart jsonb, now_ms bigint) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
-    busy record;
-    gate jsonb;
+    stored constant jsonb := acta._gate('*');
+    reservations jsonb := coalesce(acta._reservations(stored, now_ms), '{}');
 BEGIN
-    FOR busy IN
-        SELECT e.key AS claimer, e.value AS apart, queue
-        FROM jsonb_each(entries) e, acta._busy_queues(e.key, now_ms) queue
-        WHERE e.value ->> 'home' = home AND queue <> home
-    LOOP
-        gate := coalesce(acta._gate(busy.queue), acta._empty_gate());
-        CONTINUE WHEN gate -> 'apart' -> busy.claimer -> 'until' >= busy.apart -> 'until';
-        PERFORM acta._swap_gate(busy.queue, gate, jsonb_set(gate, ARRAY['apart', busy.claimer], busy.apart));
-    END LOOP;
+    IF (apart ->> 'until')::bigint = {MAX_TIME} AND NOT acta._is_reserved(reservations, queue, claimer) THEN
+        reservations := jsonb_set(reservations, ARRAY[claimer], apart || jsonb_build_object(
+            'home', queue, 'until', CASE WHEN apart ? 'home' THEN now_ms + {RESERVATION_MS} ELSE {MAX_TIME} END));
+    END IF;
+    RETURN acta._swap_gate('*', stored, jsonb_set(acta._empty_gate(), '{apart}', reservations));
 END $$;
 
 -- Whether a robot is paused, or gets nothing because of a suspect.
@@ -137,15 +163,15 @@ BEGIN
                  WHERE (numbers IS NULL OR n.number = ANY (numbers)) AND n.name <> ALL (barred));
 END $$;
 
--- Drops from the gate what no longer applies, and returns the gate. Only format 13 passes `robot` and `names`, and
--- has the member `aside`, whose jobs return when they are due.
+-- Drops from the gate what no longer applies, renews the robot's reservation, and returns the gate. `names` is unused.
+-- Only format 13 has the member `aside`, whose jobs return when they are due.
 CREATE OR REPLACE FUNCTION acta._tidy_gate(space acta.namespaces, robot text, names text[], now_ms bigint) RETURNS jsonb
 LANGUAGE plpgsql AS $$
 DECLARE
-    stored jsonb := acta._gate(space.path);
+    stored jsonb := coalesce(acta._gate(space.path), acta._empty_gate());
     gate jsonb;
 BEGIN
-    IF stored IS NULL OR space.paused THEN
+    IF space.paused THEN
         RETURN stored;
     END IF;
     gate := stored - 'aside' || jsonb_build_object(
@@ -161,7 +187,7 @@ BEGIN
                       WHERE (e.value ->> 'until')::bigint > now_ms));
     -- If this fails, a later claim comes to the same result.
     PERFORM acta._swap_gate(space.path, stored, gate);
-    PERFORM acta._spread(space.path, gate -> 'apart', now_ms);
+    PERFORM acta._reserve(space.path, robot, gate -> 'apart' -> robot, now_ms);
     RETURN gate;
 END $$;
 
@@ -179,11 +205,14 @@ DECLARE
     probation constant bigint := CASE WHEN NOT is_last THEN {PROBATION_MS} * 6 ^ (level - {APART_AFTER}) END;
     survived constant bigint := greatest((now_ms - since) / probation, 0);
     until bigint := {MAX_TIME};
+    is_only_claim boolean;
 BEGIN
     IF is_last THEN
         most := 1;
         since := NULL;
-        IF EXISTS (SELECT FROM acta._busy_queues(claimer, now_ms)) THEN
+        -- Each claim shares this lock, because the jobs that it takes are invisible until it commits.
+        is_only_claim := pg_try_advisory_xact_lock({PROCESS_LOCK}, hashtext(acta._process_of(claimer)));
+        IF NOT is_only_claim OR EXISTS (SELECT FROM acta._busy_queues(claimer, now_ms)) THEN
             most := 0;
             suspect := suspect || jsonb_build_object('home', space.path);
         END IF;
@@ -226,6 +255,9 @@ BEGIN
         SELECT * INTO apart, most FROM acta._admit_suspects(space, gate -> 'apart' -> robot, robot, jobs.ids[1],
                                                             jobs.fences[1], jobs.lost[:most], now_ms);
         gate := jsonb_set(gate, ARRAY['apart', robot], apart);
+        IF (apart ->> 'until')::bigint = {MAX_TIME} AND NOT acta._reserve(space.path, robot, apart, now_ms) THEN
+            RETURN 0;
+        END IF;
     END IF;
     FOREACH scope IN ARRAY (acta._circuit_keys(jobs.names[1], acta._robot_of(robot)))[3:] LOOP
         CONTINUE WHEN most = 0 OR gate -> 'circuits' -> scope ->> 'trial_at' IS NULL;

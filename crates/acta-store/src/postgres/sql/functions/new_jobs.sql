@@ -56,7 +56,7 @@ BEGIN
                                    job.lease_ms) = 0;
         has_lanes := has_lanes OR job.lane IS NOT NULL;
         has_options := has_options OR num_nonnulls(job.priority, job.max_attempts, job.lease_ms) > 0;
-        has_attributes := has_attributes OR job.attributes IS NOT NULL;
+        has_attributes := has_attributes OR job.attributes <> {ONLY_TYPED};
         dedup_keys := dedup_keys + num_nonnulls(job.dedup_key);
     END LOOP;
     FOR named IN SELECT * FROM acta.names n WHERE n.name = ANY (wanted) LOOP

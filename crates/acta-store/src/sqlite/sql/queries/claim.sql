@@ -21,7 +21,8 @@ FROM acta_standing s JOIN acta_jobs j ON j.job = s.job
 WHERE s.job = ?1
 
 -- name: newest_candidates
-SELECT s.job FROM acta_standing s INDEXED BY acta_status
+SELECT s.job, EXISTS (SELECT 1 FROM acta_details d WHERE d.job = s.job AND d.exception IS NOT NULL)
+FROM acta_standing s INDEXED BY acta_status
 WHERE s.ns = ?1 AND s.state + (s.flags & 16) = 1 AND s.name = ?2 AND s.ready_place IS NOT NULL
   AND (s.expires_by IS NULL OR s.expires_by > ?3)
 ORDER BY s.job DESC
@@ -128,10 +129,13 @@ WHERE s.ns = ?1 AND s.lease_expires_at IS NOT NULL AND s.lease_expires_at > ?2 A
 LIMIT 1
 
 -- name: busy_queues
+-- ?2 is a process (acta-core: process_of).
 SELECT ns, path, settings, paused FROM acta_namespaces n
 WHERE {IS_PRESENT} AND EXISTS (
     SELECT 1 FROM acta_standing s INDEXED BY acta_leases
-    WHERE s.ns = n.ns AND s.lease_expires_at IS NOT NULL AND s.lease_expires_at > ?1 AND s.claimed_by = ?2)
+    WHERE s.ns = n.ns AND s.lease_expires_at IS NOT NULL AND s.lease_expires_at > ?1
+      AND (s.claimed_by = ?2
+           OR (rtrim(s.claimed_by, '0123456789') = ?2 || '-' AND rtrim(?2, '0123456789') GLOB '*~')))
 
 -- name: lapsed
 -- Expired leases. Flags: 2 lane paused, 4 cancel requested. If ?4 is false, only jobs with a cancel request match.

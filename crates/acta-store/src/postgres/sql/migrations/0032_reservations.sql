@@ -1,0 +1,1 @@
+-- Only functions change: reserved processes, the order of the breaker's trials, and the attribute `typed`.
