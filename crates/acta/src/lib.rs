@@ -60,6 +60,8 @@ pub use observed::Observed;
 pub use schedule::{BusinessDay, Calendar, Missed, Overlap, Schedule, ScheduleStatus, Scheduler};
 pub use shutdown::shutdown_signal;
 pub use worker::Worker;
+#[doc(hidden)]
+pub use worker::directed;
 pub use worker::probe::HealthProbe;
 
 /// Runs the Rust examples of the manual.

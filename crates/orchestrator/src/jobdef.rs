@@ -64,9 +64,6 @@ fn yes() -> bool {
     true
 }
 
-/// The lease of a run whose definition sets none.
-const LEASE_MS: i64 = 600_000;
-
 impl Jobdef {
     /// The number of attempts, if the file limits it explicitly.
     pub(crate) fn stated_attempts(&self) -> Option<u32> {
@@ -164,10 +161,6 @@ impl Jobdef {
             Some(cwd) => self.folder.join(crate::settings::with_home(cwd)),
             None => self.folder.clone(),
         }
-    }
-
-    pub(crate) fn lease(&self) -> Span {
-        self.lease.map_or(Span::from_millis(LEASE_MS), |lease| lease.0)
     }
 
     /// The policy to register in the ledger.
@@ -290,7 +283,7 @@ mod tests {
     fn omitted_fields_have_defaults() {
         let jobdef = read(r#"{"name": "invoices", "command": ["true"]}"#).unwrap();
         assert_eq!(jobdef.home().path(), "jobs/invoices");
-        assert_eq!(jobdef.lease().to_string(), "10m");
+        assert_eq!((jobdef.definition().lease, jobdef.home().family().lease_ms()), (None, 600_000));
         assert_eq!(jobdef.input, Json::null());
         assert!(jobdef.cwd().is_absolute());
         let definition = jobdef.definition();

@@ -11,7 +11,7 @@ use crate::args::LogFormat;
 use crate::background::{self, Stream};
 use crate::exit::Exit;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Printer {
     json: bool,
     log_format: LogFormat,

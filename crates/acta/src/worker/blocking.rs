@@ -33,6 +33,7 @@ impl Drop for InPlacePermit {
 }
 
 /// Leaves one of the runtime's threads free of handlers, for as long as it exists.
+#[derive(Default)]
 pub(crate) struct BlockingGuard {
     /// How many handlers may be polled in place at once; `None` if the runtime cannot hand its work to another thread.
     permits: Option<usize>,
@@ -44,7 +45,7 @@ impl BlockingGuard {
     pub(crate) fn start() -> Self {
         let runtime = Handle::current();
         if runtime.runtime_flavor() != RuntimeFlavor::MultiThread {
-            return Self { permits: None, _nudging: None };
+            return Self::default();
         }
         let (permits, (nudging, stopped)) = (runtime.metrics().num_workers() - 1, mpsc::channel());
         // If the blocked thread was the one that watched the timers and sockets, the others sleep until a task arrives.

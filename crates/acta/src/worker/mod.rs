@@ -1,6 +1,8 @@
 //! The worker builder.
 
 pub(crate) mod blocking;
+#[doc(hidden)]
+pub mod directed;
 pub(crate) mod exchange;
 pub(crate) mod prefetch;
 pub(crate) mod presence;
@@ -208,7 +210,7 @@ impl Worker {
     /// batches. The default is 0, and the sum of both is capped at 10,000.
     ///
     /// A prefetched job is leased: it is heartbeated, counts against limits, and is not available to other workers. A
-    /// cancel ends it before it starts, and a shutdown releases it at no cost in attempts.
+    /// cancel ends it before it starts, and a shutdown, a pause, the breaker or a held limit releases it.
     /// In a crash it loses a lease even if it never started, so do not prefetch where `maxLostLeases` is 0.
     ///
     /// A timeout counts from the claim, so a worker stops prefetching once it claims a job that has one.

@@ -2,7 +2,7 @@
 //!
 //! To the worker's state machine they are running jobs, so their leases are renewed and cancel requests reach them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use acta_core::internal::Plan;
@@ -103,6 +103,14 @@ impl Prefetched {
         }
     }
 
+    /// Adds a job to the only call, whatever its name.
+    pub(crate) fn join(&mut self, job: Job) {
+        match self.waiting.front_mut() {
+            Some(call) => call.jobs.push(job),
+            None => self.push(0, job, None),
+        }
+    }
+
     /// The next call to start. A job whose lease may have expired waits for a heartbeat, because another worker may be
     /// running it.
     pub(crate) fn next(&mut self, free: usize, has_lease: impl Fn(&Ticket) -> bool) -> Option<Call> {
@@ -132,6 +140,20 @@ impl Prefetched {
     /// Removes a job, and returns whether it was waiting.
     pub(crate) fn remove(&mut self, ticket: &Ticket) -> bool {
         !self.remove_jobs(0, |job| Ticket::of(job) == *ticket).is_empty()
+    }
+
+    /// Removes these jobs, and returns those that were waiting.
+    pub(crate) fn remove_all(&mut self, tickets: &HashSet<Ticket>) -> Vec<Ticket> {
+        self.remove_jobs(0, |job| tickets.contains(&Ticket::of(job)))
+    }
+
+    /// The waiting jobs of each queue.
+    pub(crate) fn tickets(&self) -> BTreeMap<usize, Vec<Ticket>> {
+        let mut tickets = BTreeMap::<_, Vec<_>>::new();
+        for call in &self.waiting {
+            tickets.entry(call.queue).or_default().extend(call.jobs.iter().map(Ticket::of));
+        }
+        tickets
     }
 
     /// Removes the jobs that have a timeout and no slot. Their timeout would run while they wait.

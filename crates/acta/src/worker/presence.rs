@@ -29,6 +29,7 @@ pub(crate) struct Registration {
     /// The operations on the worker's queue.
     queue: Queue,
     info: WorkerInfo,
+    /// Empty if it takes jobs of any name.
     names: Arc<[Name]>,
     running: Arc<AtomicU32>,
     /// The time of the last successful registration, in milliseconds since `start`; 0 if there was none.
@@ -68,6 +69,12 @@ impl Registration {
             in_flight: Arc::default(),
             start: Instant::now(),
         })
+    }
+
+    /// Uses the robot's name as the worker's id.
+    pub(crate) fn under_robot_name(mut self) -> Self {
+        self.info.id = self.info.robot.clone();
+        self
     }
 
     pub(crate) fn set_running(&self, running: usize) {
@@ -120,7 +127,7 @@ impl Registration {
         let mut health = Health::new(format!("worker heartbeat in {:#}", queue.namespace));
         let mut names_due = Instant::now();
         loop {
-            if names_due <= Instant::now() {
+            if !self.names.is_empty() && names_due <= Instant::now() {
                 // An outage is reported below. A custom store may have no records.
                 let kept = self.queue.keep_worker_names(&self.info.id, &self.names).await;
                 if kept.err().is_none_or(|error| error.is_permanent()) {
@@ -166,6 +173,9 @@ impl Registration {
             let gone = queue.store.heartbeat(presence_only(queue, Presence::Gone(self.info.id.clone()))).await;
             if gone.is_err_and(|error| error.is_not_found()) {
                 self.warn_of_namesakes().await;
+            }
+            if self.names.is_empty() {
+                return Ok(());
             }
             self.queue.forget_worker_names(&self.info.id, &self.names).await
         };

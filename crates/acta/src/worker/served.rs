@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::context::QueueHandle;
 use crate::handler::Handler;
+use crate::ops::Claims;
 
 /// How often a busy worker looks into a failure queue that was empty.
 const FAILURES_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,6 +36,10 @@ pub(crate) struct Served {
 }
 
 impl Served {
+    pub(crate) fn claims(&self) -> Claims {
+        self.queue.ledger.queue_at(&self.queue.namespace).claims()
+    }
+
     pub(crate) fn names(&self) -> Vec<Name> {
         self.handlers.keys().cloned().collect()
     }
@@ -106,8 +111,8 @@ pub(crate) struct QueueOrder {
     turns: Vec<Turn>,
     /// The queues of the jobs that are not from the first one.
     homes: HashMap<Ticket, usize>,
-    /// The running job that is suspected of crashing its workers, and the end of its probation if it has one. The
-    /// ledger keeps such a job apart only from the jobs of its own queue.
+    /// The running job that is suspected of crashing its workers, and the end of its probation if it has one. During
+    /// a probation, the ledger keeps it apart only from the jobs of its own queue.
     suspect: Option<(Ticket, Option<Instant>)>,
 }
 

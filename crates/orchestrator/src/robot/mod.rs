@@ -2,9 +2,9 @@
 
 mod escapes;
 mod folders;
-mod heartbeat;
 mod input;
 mod log;
+mod orders;
 mod outcome;
 mod process;
 mod secrets;
@@ -20,13 +20,16 @@ use acta_store::internal::health::Health;
 use anyhow::Result;
 
 pub(crate) use crate::platform::Interrupts;
-pub(crate) use heartbeat::{Heartbeat, HeartbeatEvent};
 pub(crate) use input::JobInput;
+pub(crate) use orders::{Order, Orders, Stop};
 pub(crate) use outcome::outcome_after_stop;
 pub(crate) use secrets::{SecretSource, Secrets};
-pub(crate) use watch::{Order, Orders, STOPPING, Stop};
+pub(crate) use watch::STOPPING;
 pub(crate) use wave::run_wave;
 pub(crate) use work::{Scratch, Work, Worked};
+
+/// The maximum heartbeat interval, which bounds how long a cancellation takes to arrive.
+pub(crate) const HEARTBEAT: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// The variables that a job's process gets from its robot, and that a jobdef therefore cannot set.
 pub(crate) const VARIABLES: [&str; 17] = [

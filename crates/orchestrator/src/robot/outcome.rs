@@ -10,7 +10,7 @@ use acta_core::store::{Failure, Outcome};
 use acta_core::{Job, Json};
 use serde::Deserialize;
 
-use super::watch::Stop;
+use super::orders::Stop;
 use crate::platform::INTERRUPTED;
 
 /// The exit code for a business exception: the job rejects its input.

@@ -7,6 +7,7 @@ use acta_core::Span;
 use anyhow::Result;
 use tokio::time::Instant;
 
+use super::orders::{Order, Orders, Stop};
 use super::outcome::AttemptResult;
 use super::process::{Line, Next, Process};
 
@@ -16,35 +17,6 @@ const GRACE: Duration = Duration::from_secs(5);
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 /// An upper bound on stopping a group and collecting its output. The ledger waits longer for the report of a timeout.
 pub(crate) const STOPPING: Duration = Duration::from_secs(8);
-
-/// Why a process was stopped.
-#[derive(Debug)]
-pub(crate) enum Stop {
-    /// It took longer than its timeout.
-    TimedOut(Span),
-    /// A signal to the robot.
-    Interrupted,
-    /// The shutdown grace period has expired.
-    ShutDown,
-    /// The job's cancellation was requested.
-    CancelRequested,
-    /// The claim was lost.
-    Lost,
-}
-
-/// A request to stop the process.
-#[derive(Debug)]
-pub(crate) enum Order {
-    /// Send TERM, then KILL after the grace period.
-    Stop(Stop),
-    /// Kill it now.
-    Kill(Stop),
-}
-
-/// A source of stop requests. `next` must be cancellation safe.
-pub(crate) trait Orders {
-    fn next(&mut self) -> impl Future<Output = Order> + Send;
-}
 
 /// How a process ended.
 #[derive(Debug)]
@@ -71,14 +43,14 @@ impl Deadline {
 }
 
 /// The supervisor of one process.
-pub(super) struct Watch<'a, O> {
+pub(super) struct Watch<'a, 'o> {
     /// Receives each line of output.
     pub(super) output: &'a mut (dyn FnMut(&Line) + Send),
-    pub(super) orders: &'a mut O,
+    pub(super) orders: &'a mut Orders<'o>,
     pub(super) deadline: Option<Deadline>,
 }
 
-impl<O: Orders> Watch<'_, O> {
+impl Watch<'_, '_> {
     /// Reads output until the process exits. A stop request or timeout terminates the whole group; output is still read
     /// and the claim is kept during the grace period.
     pub(super) async fn until_the_end(mut self, process: &mut Process) -> Result<Watched> {
@@ -159,7 +131,6 @@ impl<O: Orders> Watch<'_, O> {
         tokio::select! {
             biased;
             is_shared = crate::platform::shares_interrupt(status) => is_shared.then_some(Stop::ShutDown),
-            // `run` receives its signals only here.
             Order::Stop(stop) | Order::Kill(stop) = self.orders.next() => Some(stop),
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
+use acta::directed::Answers;
 use acta::internal::freezes::FreezeWatch;
 use acta::ops::JobView;
 use acta_core::internal::{Plan, conclude};
@@ -11,12 +12,12 @@ use acta_core::store::{Failure, Outcome};
 use acta_core::{Job, JobId, Json};
 use acta_ops::settlement::SettlementInput;
 use anyhow::Result;
-use tokio::sync::mpsc::UnboundedSender;
 
 use super::log::JobLog;
+use super::orders::{Orders, Stop};
 use super::outcome::{facts_of, outcome_after_stop};
 use super::process::Line;
-use super::watch::{self, Deadline, Orders, Stop};
+use super::watch::{self, Deadline};
 use super::work::{Scratch, Work, Worked};
 
 const UNANSWERED: &str = "unanswered";
@@ -24,19 +25,14 @@ const UNANSWERED: &str = "unanswered";
 /// Sends each item's outcome as soon as it is known. After a stop, the remaining items get none.
 ///
 /// An unanswered item runs its last attempt alone, so that an item that crashes the processor cannot fail the others.
-pub(crate) async fn run_wave(
-    work: &Work<'_>,
-    jobs: &[Job],
-    orders: &mut impl Orders,
-    answers: UnboundedSender<(JobId, Outcome)>,
-) -> Result<()> {
+pub(crate) async fn run_wave(work: &Work<'_>, jobs: &[Job], orders: &mut Orders<'_>, answers: &Answers) -> Result<()> {
     let is_suspect = |job: &Job| {
         let was_unanswered =
             job.detail.exception.as_ref().is_some_and(|exception| exception.code.as_deref() == Some(UNANSWERED));
         is_last_attempt(job) && (was_unanswered || Plan::of(job).batch_divisor.is_some())
     };
     for group in jobs.chunk_by(|one, next| !is_suspect(one) && !is_suspect(next)) {
-        if run_process(work, group, orders, &answers).await?.is_break() {
+        if run_process(work, group, orders, answers).await?.is_break() {
             break;
         }
     }
@@ -51,8 +47,8 @@ fn is_last_attempt(job: &Job) -> bool {
 async fn run_process(
     work: &Work<'_>,
     jobs: &[Job],
-    orders: &mut impl Orders,
-    answers: &UnboundedSender<(JobId, Outcome)>,
+    orders: &mut Orders<'_>,
+    answers: &Answers,
 ) -> Result<ControlFlow<()>> {
     let (mut input, scratch, first) = (String::new(), Scratch::create()?, &jobs[0].identity.id);
     for job in jobs {
@@ -60,7 +56,7 @@ async fn run_process(
         input.push('\n');
     }
     let secrets = work.jobdef.secrets()?;
-    let answer = |(id, outcome)| anyhow::Ok(answers.send((id, secrets.mask_outcome(outcome)))?);
+    let answer = |(id, outcome)| answers.give(&id, secrets.mask_outcome(outcome));
     let freezes = FreezeWatch::start();
     let mut process = work.start(&secrets, [], input)?;
     let mut open: HashSet<&JobId> = jobs.iter().map(|job| &job.identity.id).collect();
@@ -75,7 +71,7 @@ async fn run_process(
         if let Some(note) = accepted.as_ref().ok().and_then(|(id, outcome)| secrets.note_on(id, outcome)) {
             log.line(&note);
         }
-        if let Err(error) = accepted.and_then(answer) {
+        if let Err(error) = accepted.map(answer) {
             let error = super::refusal(work.ledger, &error);
             // The line may hold an output that was to be encrypted.
             let text = if work.ledger.encrypts() { "" } else { &line.text };
@@ -105,7 +101,7 @@ async fn run_process(
     let default = match worked {
         Worked::Stopped(Stop::ShutDown) => {
             for job in open {
-                answers.send((job.identity.id.clone(), outcome_after_stop(job, &Stop::ShutDown, true)))?;
+                answers.give(&job.identity.id, outcome_after_stop(job, &Stop::ShutDown, true));
             }
             return Ok(ControlFlow::Break(()));
         }
@@ -121,7 +117,7 @@ async fn run_process(
         let mut facts = facts_of(job, &default, freezes);
         // Until its last attempt, an unanswered item is simply retried.
         facts.batch = (has_failed_together && is_last_attempt(job)).then_some(jobs.len());
-        answers.send((job.identity.id.clone(), conclude(default.clone(), &facts)))?;
+        answers.give(&job.identity.id, conclude(default.clone(), &facts));
     }
     Ok(ControlFlow::Continue(()))
 }

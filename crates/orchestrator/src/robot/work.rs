@@ -15,11 +15,12 @@ use anyhow::Result;
 use super::folders::Folders;
 use super::input::JobInput;
 use super::log::JobLog;
+use super::orders::{Order, Orders, Stop};
 use super::outcome::{AttemptResult, MAX_RESULT_BYTES, outcome_of};
 use super::process::{Line, Process, Start};
 use super::secrets::Secrets;
 use super::transfers::Transfers;
-use super::watch::{self, Deadline, Order, Orders, Stop, Watch};
+use super::watch::{self, Deadline, Watch};
 use super::workflow::Phase;
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
@@ -73,7 +74,7 @@ impl Work<'_> {
         &self,
         job: &Job,
         scratch: Scratch,
-        orders: &mut impl Orders,
+        orders: &mut Orders<'_>,
         show: Option<&Printer>,
     ) -> Result<Worked> {
         let secrets = self.jobdef.secrets()?;
@@ -100,7 +101,7 @@ impl Work<'_> {
         secrets: &Secrets,
         job: &Job,
         scratch: Scratch,
-        orders: &mut impl Orders,
+        orders: &mut Orders<'_>,
         show: Option<&Printer>,
     ) -> Result<Worked> {
         let deadline = job.standing.timeout().map(Deadline::after);
@@ -187,7 +188,7 @@ impl Work<'_> {
         process: &mut Process,
         scratch: &Scratch,
         deadline: Option<Deadline>,
-        orders: &mut impl Orders,
+        orders: &mut Orders<'_>,
         output: &mut (dyn FnMut(&Line) + Send),
     ) -> Result<Worked> {
         let of_jobdef = self.jobdef.timeout.map(|limit| Deadline::after(limit.0));

@@ -18,10 +18,16 @@ impl WorkerLoop {
     /// Starts handlers for claimed jobs, as far as the concurrency allows.
     pub(super) fn start_handlers(&mut self) {
         let now_ms = self.now_ms();
-        while let Some(call) = self.prefetched.next(self.free_slots(), |ticket| self.worker.has_lease(ticket, now_ms)) {
-            self.start_call(call);
+        while self.doubts.is_empty()
+            && let Some(call) = self.prefetched.next(self.free_slots(), |ticket| self.worker.has_lease(ticket, now_ms))
+        {
+            match self.director.clone() {
+                Some(director) => self.run_by(director, call.jobs),
+                None => self.start_call(call),
+            }
         }
-        self.registrations.iter().for_each(|registration| registration.set_running(self.calls));
+        let running = if self.director.is_some() { self.worker.running() } else { self.calls };
+        self.registrations.iter().for_each(|registration| registration.set_running(running));
     }
 
     fn start_call(&mut self, call: Call) {
@@ -46,10 +52,12 @@ impl WorkerLoop {
 
     pub(super) fn end_call(&mut self, jobs: Vec<(Ticket, Plan)>, outcomes: Vec<Outcome>, events: &mut Vec<Event>) {
         self.calls -= 1;
+        self.take_answers(events);
         for ((ticket, _), outcome) in jobs.into_iter().zip(outcomes) {
             if self.stop_signal.remove(&ticket).is_some_and(|signal| signal.completion().is_some()) {
                 self.completed.push(ticket.clone());
             }
+            self.doubt(&ticket, &outcome);
             events.push(Event::Returned(ticket, outcome));
         }
     }

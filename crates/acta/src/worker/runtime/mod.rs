@@ -1,10 +1,12 @@
 //! The worker runtime: performs the state machine's store calls, handlers and timers.
 
+mod ahead;
 mod calls;
+mod directed;
 mod notes;
 mod requests;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::future::Future;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -13,14 +15,16 @@ use std::time::Duration;
 use acta_core::internal::Plan;
 use acta_core::store::Outcome;
 use acta_core::worker::{Action, Event, Note, Settings, StopReason, Ticket, Worker};
-use acta_core::{JobId, Label, Random, Result};
+use acta_core::{JobId, Label, Random, Result, Span};
 use futures_util::future::join_all;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use self::ahead::Doubts;
 use self::requests::Watch;
 use super::blocking::BlockingGuard;
+use super::directed::Director;
 use super::exchange::{Ask, Tried};
 use super::prefetch::Prefetched;
 use super::presence::Registration;
@@ -38,6 +42,7 @@ enum TaskOutput {
     /// The outcomes of a handler's jobs.
     Handled(Vec<Outcome>),
     Exchanged(Event, Tried),
+    HeldBack(HashSet<Ticket>),
     /// A queue's index and its current change token.
     Seen(usize, Result<u64>),
 }
@@ -51,6 +56,10 @@ enum TaskKind {
     },
     Exchange(u64),
     Heartbeat,
+    HeldBack {
+        /// Whether the waiting jobs wait for the answer.
+        is_awaited: bool,
+    },
     Watch(usize),
 }
 
@@ -69,11 +78,16 @@ pub(crate) type Listener = Arc<dyn Fn(&Note) + Send + Sync>;
 pub(crate) struct WorkerLoop {
     ledger: Ledger,
     queues: Arc<[Served]>,
-    /// One for each queue, as are the watches.
+    /// One for each queue, as are the watches. A worker that is not listed has none.
     registrations: Arc<[Registration]>,
     watches: Vec<Watch>,
     queue_order: QueueOrder,
     robot: Label,
+    director: Option<Arc<dyn Director>>,
+    /// The outcomes that a director gives while its call goes on.
+    answers: (mpsc::UnboundedSender<Event>, mpsc::UnboundedReceiver<Event>),
+    /// The lease that heartbeats ask for, instead of the job's own.
+    lease: Option<Span>,
     concurrency: usize,
     prefetch: usize,
     has_batches: bool,
@@ -86,6 +100,7 @@ pub(crate) struct WorkerLoop {
     answered: Vec<Ask>,
     worker: Worker,
     prefetched: Prefetched,
+    doubts: Doubts,
     listener: Option<Listener>,
     random: Box<dyn Random>,
     tasks: JoinSet<TaskOutput>,
@@ -145,6 +160,9 @@ impl WorkerLoop {
             queue_order: QueueOrder::new(&queues),
             queues: queues.into(),
             robot,
+            director: None,
+            answers: mpsc::unbounded_channel(),
+            lease: None,
             concurrency,
             prefetch,
             has_batches: batch_size.is_some(),
@@ -153,6 +171,7 @@ impl WorkerLoop {
             calls: 0,
             answered: Vec::new(),
             prefetched: Prefetched::default(),
+            doubts: Doubts::default(),
             worker: Worker::new(with_prefetch),
             listener,
             random,
@@ -193,6 +212,7 @@ impl WorkerLoop {
             self.set_asked(&answered, true);
             for action in actions {
                 if matches!(action, Action::End) {
+                    self.await_director().await;
                     join_all(self.registrations.iter().zip(&*self.queues).map(|(own, served)| own.end(&served.queue)))
                         .await;
                     return fault.map_or(Ok(()), Err);
@@ -200,6 +220,7 @@ impl WorkerLoop {
                 self.act(action, &mut events);
             }
             self.completed.clear();
+            self.resolve_doubts();
             self.start_handlers();
             let timed = self.prefetched.remove_timed(self.free_slots());
             events.extend(timed.into_iter().map(|ticket| Event::Returned(ticket, Outcome::Release)));
@@ -210,7 +231,7 @@ impl WorkerLoop {
             if self.worker.awaits_changes() {
                 self.watch();
             }
-            let alarm = self.worker.alarm_ms().map(|at_ms| self.start + Duration::from_millis(at_ms));
+            let alarm = self.worker.alarm_ms().and_then(|at_ms| self.start.checked_add(Duration::from_millis(at_ms)));
             let alarm = alarm.into_iter().chain(self.prefetched.alarm(self.free_slots(), now)).min();
             tokio::select! {
                 biased;
@@ -230,6 +251,10 @@ impl WorkerLoop {
                     self.take(output, &mut events);
                     self.gather(&mut events).await;
                 }
+                Some(answer) = self.answers.1.recv(), if self.director.is_some() => {
+                    events.push(answer);
+                    self.take_answers(&mut events);
+                }
                 () = sleep_until(alarm.unwrap_or(self.start)), if alarm.is_some() => {
                     events.push(Event::Tick);
                     self.gather(&mut events).await;
@@ -242,7 +267,7 @@ impl WorkerLoop {
         let mut maintained = Vec::new();
         for (served, registration) in self.queues.iter().zip(&*self.registrations) {
             // A server maintains its own ledger, and a remote worker has registered what its token allows.
-            if !self.ledger.is_remote() {
+            if !self.ledger.is_remote() && self.director.is_none() {
                 // An on-failure handler has the name of the failed job, whose definition it must not replace.
                 if served.source.is_none() {
                     let definitions = served.handlers.values().map(|handler| handler.definition.clone()).collect();
@@ -265,7 +290,10 @@ impl WorkerLoop {
     }
 
     fn shut_down(&mut self, events: &mut Vec<Event>) {
-        tracing::info!(namespace = %self.queues[0].queue.namespace, running = self.worker.running(), "shutting down");
+        if self.director.is_none() {
+            let running = self.worker.running();
+            tracing::info!(namespace = %self.queues[0].queue.namespace, running, "shutting down");
+        }
         events.push(Event::ShutDown);
         let waiting = self.prefetched.drain().flat_map(|call| call.jobs);
         events.extend(waiting.map(|job| Event::Returned(Ticket::of(&job), Outcome::Release)));
@@ -333,13 +361,18 @@ impl WorkerLoop {
             }
             (Err(task), Some(TaskKind::Heartbeat)) => events.push(Event::Beaten(Err(died(&task)))),
             (Err(_), Some(TaskKind::Watch(queue))) => events.extend(self.watches[queue].end(None)),
-            (Ok(TaskOutput::Handled(_)), _) | (Err(_), None) => {}
+            (Ok(TaskOutput::HeldBack(tickets)), Some(TaskKind::HeldBack { is_awaited })) => {
+                self.give_back(&tickets, is_awaited, events)
+            }
+            (Err(_), Some(TaskKind::HeldBack { is_awaited })) => self.give_back(&HashSet::new(), is_awaited, events),
+            (Ok(TaskOutput::Handled(_) | TaskOutput::HeldBack(_)), _) | (Err(_), None) => {}
         }
     }
 
     fn act(&mut self, action: Action, events: &mut Vec<Event>) {
         match action {
             Action::Exchange { number, settlements, wanted } => self.exchange(number, settlements, wanted),
+            Action::Start(job) if self.director.is_some() => self.prefetched.join(*job),
             Action::Start(job) => {
                 self.postpone_reason();
                 self.returns.clear();
@@ -360,7 +393,10 @@ impl WorkerLoop {
                     events.push(Event::Returned(ticket, Outcome::Release));
                 }
             }
-            Action::Heartbeat(tickets) => self.heartbeat(tickets),
+            Action::Heartbeat(tickets) => {
+                self.heartbeat(tickets);
+                self.ask_about_waiting(BTreeMap::new());
+            }
             Action::Note(note) => self.take_note(&note, events),
             Action::End => {}
         }

@@ -14,11 +14,15 @@ impl WorkerLoop {
             note
         {
             queue = self.queue_order.home(ticket);
+            self.doubts.settle(ticket, queue);
             if matches!(note, Note::Abandoned(_)) {
                 self.abort_handlers();
             } else {
                 events.extend(self.queue_order.forget(ticket).then_some(Event::Changed));
             }
+        }
+        if let Some(director) = &self.director {
+            return director.note(note);
         }
         match note {
             Note::Failing(error, _) if admission::is_refusal(error) => admission::notice(&self.ledger, error),

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{TaskKind, TaskOutput, WorkerLoop};
 use crate::worker::exchange::{Ask, ByQueue, Exchange, Tried, unless_deleted};
+use crate::worker::presence::Registration;
 
 /// The delay before a failed watch is retried. The worker polls in the meantime.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
@@ -89,6 +90,12 @@ impl WorkerLoop {
     }
 
     pub(super) fn exchange(&mut self, number: u64, results: Vec<(Ticket, Outcome)>, wanted: usize) {
+        let wanted = match self.director.clone() {
+            Some(director) if results.is_empty() => return self.claim_by(director, number),
+            // A director must hear of the results before it claims again.
+            Some(_) => 0,
+            None => wanted,
+        };
         let settlement = |(ticket, outcome): (Ticket, Outcome)| {
             (
                 self.queue_order.home(&ticket),
@@ -147,6 +154,8 @@ impl WorkerLoop {
                 self.background.spawn(self.registrations[queue].clone().explain(empty));
             }
         }
+        // A director does its own pausing.
+        events.extend(self.director.as_ref().map(|_| Event::Changed));
         self.answered.extend(asks);
         events.push(event);
     }
@@ -155,11 +164,17 @@ impl WorkerLoop {
         let beat = |ticket: Ticket| (self.queue_order.home(&ticket), (ticket.id, Claimant::fence(ticket.fence)));
         let mut beats = ByQueue::split(tickets.into_iter().map(beat));
         let calls = join_all(std::mem::take(&mut beats.parts).into_iter().map(|(index, beats)| {
-            let (queue, registration) = (self.queues[index].queue.clone(), self.registrations[index].clone());
+            let (queue, registration) = (self.queues[index].queue.clone(), self.registrations.get(index).cloned());
+            let lease = self.lease;
             async move {
                 let (namespace, count) = (queue.namespace.clone(), beats.len());
-                let heartbeats = Heartbeats { namespace, beats, lease: None, worker: Some(registration.presence()) };
-                Ok((index, unless_deleted(registration.send(&queue, heartbeats).await, count)?))
+                let worker = registration.as_ref().map(Registration::presence);
+                let heartbeats = Heartbeats { namespace, beats, lease, worker };
+                let answer = match registration {
+                    Some(registration) => registration.send(&queue, heartbeats).await,
+                    None => queue.store.heartbeat(heartbeats).await,
+                };
+                Ok((index, unless_deleted(answer, count)?))
             }
         }));
         self.spawn(TaskKind::Heartbeat, async move {

@@ -20,6 +20,8 @@ use crate::platform::Interrupts;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
+mod intake;
+mod robot;
 mod robots;
 mod supervisor;
 
@@ -51,7 +53,7 @@ pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainAr
     let (counts, started) = (tokio::sync::watch::Sender::new(drain.counts), drain.clone());
     let (stop, abort) = (CancellationToken::new(), CancellationToken::new());
     let robots =
-        robots::Robots { ledger: &ledger, drain: &started, jobdef: &jobdef, counts, stop: stop.clone(), abort };
+        robots::Robots { ledger: ledger.clone(), drain: started.clone(), jobdef, counts, stop: stop.clone(), abort };
     let bar = ProgressBar::new(drain.remaining)
         .with_style(ProgressStyle::with_template("{bar:30} {pos}/{len}, {eta} left; {msg}")?);
     let watching = async {

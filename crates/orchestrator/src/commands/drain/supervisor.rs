@@ -81,7 +81,8 @@ impl Supervisor {
         // Some of the stored system exceptions may yet turn out to be business exceptions.
         let known = DrainCounts { system_exceptions: 0, ..drain.counts };
         let (counts, stop, abort) = (watch::Sender::new(known), self.stop.child_token(), self.abort.clone());
-        let robots = Robots { ledger: &self.ledger, drain, jobdef, counts, stop, abort };
+        let robots =
+            Robots { ledger: self.ledger.clone(), drain: drain.clone(), jobdef: jobdef.clone(), counts, stop, abort };
         let mut health = Health::new(format!("the progress report of {}", drain.id));
         let reporting = async {
             loop {
@@ -109,7 +110,7 @@ impl Supervisor {
     }
 
     /// Stores the progress. With a `result`, also records the end of this server's work on the drain.
-    async fn report(&self, robots: &Robots<'_>, result: Option<&Result<Vec<String>>>) -> acta::Result<Drain> {
+    async fn report(&self, robots: &Robots, result: Option<&Result<Vec<String>>>) -> acta::Result<Drain> {
         let counters = match Counters::read(&self.ledger, &robots.drain.queue).await {
             Err(error) if error.is_not_found() => None,
             counters => Some(counters?),

@@ -14,8 +14,9 @@ use acta::{Context, HealthProbe, Ledger, Worker};
 use acta_core::Namespace;
 use anyhow::Result;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use self::reporter::{Notice, Reporter};
 use self::runner::Runner;
@@ -23,11 +24,9 @@ use crate::args::WorkerArgs;
 use crate::exit::{CliError, Exit};
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
-use crate::robot::{Interrupts, STOPPING, robot_name};
+use crate::robot::{HEARTBEAT, Interrupts, STOPPING, robot_name};
 use crate::settings::Settings;
 
-/// The maximum heartbeat interval, which bounds how long a cancellation takes to arrive.
-const HEARTBEAT: Duration = Duration::from_secs(2);
 /// How long to wait for the ledger to release jobs after their processes are killed.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
@@ -57,8 +56,8 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
         () = interrupts.next(), if settings.server().is_some() => return Ok(Exit::Done),
     }
     let (news, mut events) = mpsc::unbounded_channel();
-    let (kill, is_over) = watch::channel(false);
-    let runner = Runner { robot: robot.clone(), ledger: ledger.clone(), is_over, news: news.clone() };
+    let kill = CancellationToken::new();
+    let runner = Runner { robot: robot.clone(), ledger: ledger.clone(), kill: kill.clone(), news: news.clone() };
     let weights = weighted.iter().filter_map(|(queue, weight)| Some((queue.path(), (*weight)?)));
     let worker = weights
         .fold(set_up(runner, &queues), |worker, (queue, weight)| worker.weight(&queue, weight))
@@ -90,7 +89,7 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
                 // Fails only if the worker has already stopped.
                 let _ = shut_down.send(());
             } else {
-                kill.send_replace(true);
+                kill.cancel();
                 give_up_at = give_up_at.or(Some(Instant::now() + RELEASE_TIMEOUT));
             },
             () = tokio::time::sleep_until(give_up_at.unwrap_or_else(Instant::now)), if give_up_at.is_some() => {
@@ -246,6 +245,6 @@ pub(super) fn local(ledger: &Ledger, namespace: Namespace, jobdefs: Vec<Jobdef>)
             }
         }
     });
-    let is_over = watch::channel(false).1;
-    Ok(set_up(Runner { robot: robot_name(None)?, ledger: ledger.clone(), is_over, news }, &[(namespace, jobdefs)]))
+    let kill = CancellationToken::new();
+    Ok(set_up(Runner { robot: robot_name(None)?, ledger: ledger.clone(), kill, news }, &[(namespace, jobdefs)]))
 }

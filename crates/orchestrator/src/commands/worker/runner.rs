@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use acta::{Context, StopReason, Ticket};
+use acta::{Context, Ticket};
 use acta_core::history::EndReason;
 use acta_core::internal::{FailureOrigin, Interruption, Plan, RunFacts, conclude};
 use acta_core::job::{Exception, FailureKind};
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Job, Label, Span};
 use anyhow::Result;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
 use super::reporter::Notice;
 use crate::jobdef::Jobdef;
@@ -23,7 +24,7 @@ pub(super) struct Runner {
     pub(super) robot: Label,
     pub(super) ledger: acta::Ledger,
     /// Set when all processes must be killed.
-    pub(super) is_over: watch::Receiver<bool>,
+    pub(super) kill: CancellationToken,
     pub(super) news: mpsc::UnboundedSender<Notice>,
 }
 
@@ -55,7 +56,8 @@ impl Runner {
             return Ok(Outcome::Failed(failure));
         }
         let (job, scratch) = (context.job(), Scratch::create()?);
-        let mut orders = RunnerOrders { context, known: None, is_over: self.is_over.clone(), is_killed: false };
+        let mut orders =
+            Orders::default().with(Order::for_job(context)).after(self.kill.cancelled(), Order::Kill(Stop::ShutDown));
         tokio::select! {
             biased;
             Order::Stop(stop) | Order::Kill(stop) = orders.next() => return Ok(outcome_after_stop(job, &stop, false)),
@@ -105,39 +107,5 @@ struct Returning<'a> {
 impl Drop for Returning<'_> {
     fn drop(&mut self) {
         self.runner.emit(Notice::Returned(self.ticket.clone()));
-    }
-}
-
-/// Stop requests from the worker and from a forced shutdown.
-struct RunnerOrders<'a> {
-    context: &'a Context,
-    /// The last stop reason delivered.
-    known: Option<StopReason>,
-    is_over: watch::Receiver<bool>,
-    is_killed: bool,
-}
-
-impl Orders for RunnerOrders<'_> {
-    async fn next(&mut self) -> Order {
-        let is_over = async {
-            if self.is_killed || self.is_over.wait_for(|is_over| *is_over).await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        };
-        tokio::select! {
-            () = is_over => {
-                self.is_killed = true;
-                Order::Kill(Stop::ShutDown)
-            }
-            reason = self.context.stop_reason_changed(self.known) => {
-                self.known = Some(reason);
-                match reason {
-                    StopReason::Cancel => Order::Stop(Stop::CancelRequested),
-                    // Another robot may be running the job already.
-                    StopReason::Lost => Order::Kill(Stop::Lost),
-                    StopReason::Stop => Order::Stop(Stop::ShutDown),
-                }
-            }
-        }
     }
 }
