@@ -3,7 +3,9 @@
 //! A seed decides the settings, the jobs and the faults, and replays exactly. The result is judged only by the manual's
 //! guarantees. `one_simulated_seed` repeats the hour of `ACTA_SEED`, and prints its story.
 
+mod blame;
 mod handlers;
+mod http;
 mod judge;
 mod operator;
 mod outbox;
@@ -45,14 +47,25 @@ fn a_seed_keeps_the_guarantees_on_sqlite() {
 
 #[test]
 #[ignore = "needs PostgreSQL; runs in ./test full"]
-fn a_seed_keeps_the_guarantees_on_postgres() {
-    simulate(Some(on_postgres), 5, 3);
+fn seeds_keep_the_guarantees_on_postgres() {
+    for seed in 5..11 {
+        simulate(Some(on_postgres), seed, 3);
+    }
 }
 
 #[test]
 #[ignore = "runs in ./test long"]
 fn one_simulated_seed() {
     println!("{}", simulate(None, acta_testkit::seed(), 60).join("\n"));
+}
+
+/// Ten minutes have as many jobs as an hour, and so more faults for each second that is simulated.
+#[test]
+#[ignore = "slow; runs in ./test full"]
+fn many_simulated_short_seeds_keep_the_guarantees() {
+    for seed in 100..300 {
+        simulate(None, seed, 10);
+    }
 }
 
 /// `ACTA_SEEDS` sets their number. Every 500th also runs on SQLite and PostgreSQL, for ten minutes.

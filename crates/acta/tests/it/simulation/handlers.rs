@@ -20,6 +20,10 @@ pub(super) enum Act {
     SaveSteps,
     Sleep,
     HoldLimit,
+    /// It waits for a signal that carries its number.
+    AwaitSignal,
+    /// It spawns two children, and waits for them.
+    Spawn,
     Fail,
     Hang,
     Crash,
@@ -28,12 +32,13 @@ pub(super) enum Act {
 }
 
 impl Act {
-    pub(super) const HEALTHY: [Self; 5] = [Self::Work, Self::Listen, Self::SaveSteps, Self::Sleep, Self::HoldLimit];
+    pub(super) const HEALTHY: [Self; 7] =
+        [Self::Work, Self::Listen, Self::SaveSteps, Self::Sleep, Self::HoldLimit, Self::AwaitSignal, Self::Spawn];
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Single {
-    /// The order in which it was added. A schedule's jobs have 0.
+    /// The order in which it was added. A schedule's jobs and children have 0.
     pub(super) number: u64,
     pub(super) tenant: u64,
     pub(super) act: Act,
@@ -93,6 +98,25 @@ pub(super) struct Application {
 /// Records the end of a call, however it ends.
 struct Call<'a>(&'a Application, usize);
 
+/// Keeps a process from being skipped as idle.
+struct Busy(Arc<Connection>);
+
+impl Busy {
+    fn new(process: &Arc<Connection>) -> Self {
+        process.condition().running_calls += 1;
+        Self(Arc::clone(process))
+    }
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        if !self.0.condition.is_poisoned() {
+            self.0.condition().running_calls -= 1;
+            self.0.wake();
+        }
+    }
+}
+
 impl Drop for Call<'_> {
     fn drop(&mut self) {
         let Ok(mut journal) = self.0.journal.lock() else { return };
@@ -124,7 +148,11 @@ impl Application {
             let hangs = has_timeout && task.tenant == 1 && context.attempt() == 1;
             journal.undone.push((id.clone(), context.job().standing.claimed_at.unwrap()));
             journal.reported.extend((!hangs).then_some(id));
-            async move { if hangs { std::future::pending().await } else { Ok::<_, JobError>(()) } }
+            let busy = Busy::new(&self.process);
+            async move {
+                let _busy = busy;
+                if hangs { std::future::pending().await } else { Ok::<_, JobError>(()) }
+            }
         })
     }
 
@@ -142,7 +170,7 @@ impl Application {
 
     async fn call(self, jobs: Vec<(Single, Context)>) -> Result<(), JobError> {
         self.process.unless_crashed().await;
-        let _call = self.begin(&jobs);
+        let (_call, _busy) = (self.begin(&jobs), Busy::new(&self.process));
         for (task, context) in &jobs {
             self.act(*task, context).await?;
         }
@@ -165,6 +193,13 @@ impl Application {
                 for name in ["a", "b", "c"] {
                     context.named(name).sleep(Duration::from_secs(10)).await?;
                 }
+            }
+            Act::AwaitSignal => {
+                assert_eq!(context.named("go").wait_signal::<u64>("go", None).await?, Some(task.number));
+            }
+            Act::Spawn => {
+                context.spawn("two", &[Single { number: 0, act: Act::Work, ..task }; 2]).await?;
+                context.named("two").wait_for_children().await?;
             }
             Act::HoldLimit if context.fence() <= 8 => return Err(context.hold_limit(Duration::from_secs(3)).await),
             Act::Fail => return Err(JobError::system("it is bad")),

@@ -42,16 +42,15 @@ impl World {
         history.iter().filter_map(|entry| entry.fence.zip(entry.ended())).collect()
     }
 
-    /// Whether a failure's on-failure job has lost more leases than any job may, and so need not have run.
-    fn has_lost_its_report(&self, failed: &Job) -> bool {
+    /// Whether a failure's on-failure job has met too many faults, and so need not have run.
+    fn has_lost_its_report(&self, journal: &Journal, failed: &Job) -> bool {
         let query = JobQuery::new().state(State::Failed).limit(1_000);
         let all = self.io.block_on(self.ledger.jobs().list(query)).unwrap().jobs;
         let is_own = |job: &&JobView| job.attributes().failure.is_some_and(|failure| failure.id == failed.identity.id);
-        let lost = |job: &JobView| self.endings(&job.job).values().filter(|end| **end == EndReason::WorkerLost).count();
-        all.iter().filter(is_own).any(|report| lost(report) > LOST_LEASES)
+        all.iter().filter(is_own).any(|report| self.is_excused(journal, &report.job))
     }
 
-    /// Checks what must hold at any time. Returns whether the faults have stopped, and nothing is left to wait for.
+    /// Checks what must hold at any time. Returns whether nothing is left to wait for.
     pub(super) fn inspect(&self, calm_s: i64) -> bool {
         let (journal, jobs, now) = (self.journal.lock().unwrap(), self.jobs(), self.now());
         for link in self.processes.iter().map(|process| &process.link).filter(|link| !link.name.starts_with("server")) {
@@ -93,12 +92,10 @@ impl World {
                 || is_batched(job)
                 || is_elsewhere(job)
                 || journal.reported.contains(&job.identity.id)
-                || self.has_lost_its_report(job)
+                || self.has_lost_its_report(&journal, job)
         };
         // The first job is explained at any time.
-        unfinished.iter().all(awaits_operator)
-            && calm_s >= 0
-            && (!self.has(Feature::OnFailure) || jobs.iter().all(is_reported))
+        unfinished.iter().all(awaits_operator) && (!self.has(Feature::OnFailure) || jobs.iter().all(is_reported))
     }
 
     fn check_missing_key(&self, journal: &Journal, unfinished: &[&Job]) {
@@ -122,11 +119,13 @@ impl World {
 
     /// Two lost leases must not keep jobs from a worker that has room for them.
     fn check_free_slots(&self, journal: &Journal, unfinished: &[&Job]) {
-        use Feature::{Breaker, Concurrency, PausedRobot, Rate, SecondQueue};
+        use Feature::{Breaker, Concurrency, FewLosses, PausedRobot, Rate, SecondQueue};
         let since = self.now().plus_ms(-120_000);
         let has_waited = |job: &&Job| job.standing.ready_since().is_some_and(|at| at < since);
         let mut recent = journal.runs.iter().filter(|run| run.ended_at.is_none_or(|at| at >= since));
-        if [Breaker, Concurrency, PausedRobot, Rate, SecondQueue].into_iter().any(|feature| self.has(feature))
+        if [Breaker, Concurrency, FewLosses, PausedRobot, Rate, SecondQueue]
+            .into_iter()
+            .any(|feature| self.has(feature))
             || !unfinished.iter().any(has_waited)
             || unfinished.iter().any(|job| job.standing.lost_leases > 2)
         {
@@ -149,20 +148,52 @@ impl World {
     pub(super) fn judge(&self) {
         let (journal, jobs) = (self.journal.lock().unwrap(), self.jobs());
         let endings: BTreeMap<_, _> = jobs.iter().map(|job| (job.identity.id.clone(), self.endings(job))).collect();
-        let (mut numbers, mut ticks) = (Vec::new(), BTreeSet::new());
+        let (mut numbers, mut ticks) = (self.replaced.clone(), BTreeSet::new());
         for job in &jobs {
             let decrypted = self.io.block_on(self.ledger.jobs().get(&job.identity.id)).unwrap();
             let task: Single = serde_json::from_str(decrypted.payload().as_str()).unwrap();
             match job.identity.scheduled_at() {
                 Some(tick) => guarantee!(self, journal, ticks.insert(tick), "the tick {tick} has one job"),
+                None if job.identity.parent().is_some() => {}
                 None => numbers.push(task.number),
             }
+            self.judge_family(&journal, job, task, &jobs);
             self.judge_job(&journal, job, task, &endings[&job.identity.id]);
         }
         numbers.sort_unstable();
         guarantee!(self, journal, numbers.iter().copied().eq(1..=self.added), "each job exists once: {numbers:?}");
         self.judge_runs(&journal, &endings);
         assert_eq!(self.io.block_on(acta_testkit::invariants::violations(&*self.fixture.store)).unwrap(), [""; 0]);
+    }
+
+    /// Checks a job's cancel, and its children.
+    fn judge_family(&self, journal: &Journal, job: &Job, task: Single, all: &[Job]) {
+        let (id, state) = (&job.identity.id, &job.standing);
+        if let Some(cancel) = self.cancels.get(id) {
+            let is_obeyed = state.fence == cancel.fence && matches!(state.state, State::Cancelled | State::Succeeded);
+            guarantee!(self, journal, is_obeyed, "a cancel ends {id} without another claim: {state:?}");
+        } else if state.state == State::Cancelled {
+            let has_ended_early = |parent: &Job| {
+                parent.standing.state != State::Succeeded || self.restarts.contains_key(&parent.identity.id)
+            };
+            let parent = all.iter().find(|other| Some(&other.identity.id) == job.identity.parent());
+            guarantee!(self, journal, parent.is_some_and(has_ended_early), "nothing else cancels {id}");
+        }
+        if task.act == Act::Spawn && state.state == State::Succeeded && !self.restarts.contains_key(id) {
+            let children = all.iter().filter(|child| child.identity.parent() == Some(id));
+            let ends: Vec<_> = children.map(|child| child.standing.finished_at).collect();
+            let has_waited = ends.len() == 2 && ends.iter().all(|end| end.is_some() && *end <= state.finished_at);
+            guarantee!(self, journal, has_waited, "{id} has two children, and waits for them: {ends:?}");
+        }
+    }
+
+    /// Whether a cancel may have taken the job from this run before it had stopped.
+    fn was_taken(&self, run: &Run, end: Option<&EndReason>) -> bool {
+        let is_forced = self
+            .cancels
+            .get(&run.job.identity.id)
+            .is_some_and(|cancel| cancel.is_forced && cancel.fence == run.job.standing.fence);
+        is_forced || (end == Some(&EndReason::Cancelled) && had(run, None))
     }
 
     fn is_bounded(&self, job: &Job, endings: &Endings) -> bool {
@@ -175,7 +206,6 @@ impl World {
 
     fn judge_job(&self, journal: &Journal, job: &Job, task: Single, endings: &Endings) {
         let (state, about) = (job.standing.state, format!("{task:?}, {endings:?}, {:?}", job.detail.exception));
-        let count = |reason| endings.values().filter(|end| **end == reason).count();
         let runs: Vec<_> = journal.runs.iter().filter(|run| run.job.identity.id == job.identity.id).collect();
         let last = runs.iter().find(|run| run.job.standing.fence == job.standing.fence);
         let is_healthy = Act::HEALTHY.contains(&task.act);
@@ -193,22 +223,25 @@ impl World {
             "an on-failure handler starts only for a failed job: {about}"
         );
         if is_healthy && state == State::Failed {
-            let is_excused = match endings.get(&job.standing.fence) {
-                Some(EndReason::WorkerLost) => {
-                    let is_by_neighbour = |run: &&Run| run.process.condition().crashed_by.is_some() && !had(run, None);
-                    count(EndReason::WorkerLost) > LOST_LEASES && !last.is_some_and(is_by_neighbour)
-                }
-                _ => FREE_RUNS.iter().any(|(reason, free)| count(*reason) >= *free),
-            };
-            guarantee!(self, journal, is_excused, "only its own behaviour fails a job: {about}");
+            guarantee!(self, journal, self.is_excused(journal, job), "only its own behaviour fails a job: {about}");
         }
         let is_bounded = self.is_bounded(job, endings)
             && (task.act != Act::Crash || self.has(Feature::Batches) || runs.len() <= 10 * LOST_LEASES);
         guarantee!(self, journal, is_bounded, "a job runs a bounded number of times: {about}");
         // In a paused queue, the last claim may not have ended.
         let is_last_unrecorded = state == State::Succeeded || state.is_held();
+        // A wait whose signal has already arrived leaves only the signal in the history.
+        let mut met_waits = if task.act == Act::AwaitSignal {
+            1 + usize::from(self.restarts.contains_key(&job.identity.id))
+        } else {
+            0
+        };
         for run in runs.iter().filter(|run| !is_last_unrecorded || run.job.standing.fence < job.standing.fence) {
             let (fence, end) = (run.job.standing.fence, endings.get(&run.job.standing.fence));
+            if end.is_none() && met_waits > 0 {
+                met_waits -= 1;
+                continue;
+            }
             guarantee!(
                 self,
                 journal,
@@ -227,8 +260,10 @@ impl World {
 
     /// A run whose lease was lost may go on beside anything.
     fn judge_runs(&self, journal: &Journal, endings: &BTreeMap<JobId, Endings>) {
-        let has_lease =
-            |run: &&Run| endings[&run.job.identity.id].get(&run.job.standing.fence) != Some(&EndReason::WorkerLost);
+        let has_lease = |run: &&Run| {
+            let end = endings[&run.job.identity.id].get(&run.job.standing.fence);
+            end != Some(&EndReason::WorkerLost) && !self.was_taken(run, end)
+        };
         let claimed_at = |run: &Run| run.job.standing.claimed_at.unwrap();
         let may_shrink =
             endings.values().flatten().any(|(_, end)| matches!(end, EndReason::BatchFailed | EndReason::WorkerLost));
@@ -238,6 +273,10 @@ impl World {
             let shares_limit = |other: &Run| self.shares_limit() || is_elsewhere(&other.job) == is_elsewhere(&run.job);
             guarantee!(self, journal, !run.process.condition().claimed_without_demand, "a claim has demand, near {at}");
             let beside: Vec<_> = run.beside.iter().map(|index| &journal.runs[*index]).filter(has_lease).collect();
+            let key = run.job.identity.dedup_key.as_ref();
+            let is_latest = !self.replaced.contains(&task.number)
+                && beside.iter().all(|other| key.is_none() || other.job.identity.dedup_key.as_ref() != key);
+            guarantee!(self, journal, is_latest, "the debounced {task:?} is the latest, and runs alone, at {at}");
             if let Some(lane) = &run.job.identity.lane {
                 let is_alone = beside.iter().all(|other| other.job.identity.lane.as_ref() != Some(lane));
                 guarantee!(

@@ -1,7 +1,10 @@
 //! A simulated process: a paused runtime of its own, and an unreliable connection to the ledger.
 //!
 //! A process runs only while it is stepped. Dropping it is a kill.
+//!
+//! Most seconds are idle, so a process without jobs is stepped only now and then, and most maintenance calls are skipped.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -14,7 +17,13 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
+use super::http::Client;
+
 pub(super) const STEP_MS: i64 = 500;
+/// How long a process is stepped after it has had something to do. This covers a poll, and a retry's back-off.
+const AWAKE_MS: i64 = 7_000;
+/// The time between the maintenance calls of one kind that reach the ledger.
+const MAINTENANCE_MS: i64 = 20_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
@@ -36,13 +45,23 @@ pub(super) struct Condition {
     /// The number of the job that has crashed it.
     pub(super) crashed_by: Option<u64>,
     pub(super) is_killed: bool,
+    pub(super) died_at: Option<Timestamp>,
     pub(super) claimed_without_demand: bool,
+    /// The claims that the ledger has granted it, with their times.
+    pub(super) claims: BTreeMap<worker::Ticket, Timestamp>,
+    pub(super) running_calls: usize,
+    active_at: Option<Timestamp>,
+    maintained_at: BTreeMap<&'static str, Timestamp>,
+    /// How many claims of each queue were answered. A claim that was not is repeated under the same key.
+    answered: BTreeMap<Namespace, u64>,
 }
 
 /// The part of a process that its handlers and the judge see too.
 pub(super) struct Connection {
     pub(super) name: String,
+    pub(super) number: usize,
     pub(super) has_key: bool,
+    pub(super) client: Option<Client>,
     pub(super) clock: Arc<ManualClock>,
     pub(super) store: Arc<dyn Store>,
     /// The runtime in real time, for a store that does I/O. Virtual time stands still during its calls.
@@ -82,8 +101,31 @@ impl Connection {
         }
     }
 
-    /// Checks that a claim succeeds only in a queue that had demand.
-    async fn exchange_on_demand(
+    pub(super) fn wake(&self) {
+        self.condition().active_at = Some(self.clock.now());
+    }
+
+    fn is_idle(&self) -> bool {
+        let (condition, since) = (self.condition(), self.clock.now().plus_ms(-AWAKE_MS));
+        condition.running_calls == 0 && condition.stopped_at.is_none() && condition.active_at < Some(since)
+    }
+
+    /// Makes a maintenance call, unless it was made in a recent pass.
+    async fn now_and_then<T: Default + Send>(
+        &self,
+        kind: &'static str,
+        call: impl Future<Output = Result<T>> + Send,
+    ) -> Result<T> {
+        let (now, last) = (self.clock.now(), self.condition().maintained_at.get(kind).copied());
+        if last.is_some_and(|at| (1..MAINTENANCE_MS).contains(&now.since_ms(at))) {
+            return Ok(T::default());
+        }
+        self.condition().maintained_at.insert(kind, now);
+        self.call(call).await
+    }
+
+    /// Records the claims, and checks that they succeed only in a queue that had demand.
+    async fn watched_exchange(
         &self,
         wave: Option<Wave>,
         claim: Claim,
@@ -92,9 +134,26 @@ impl Connection {
         let (queue, settles) =
             (claim.namespace.clone(), wave.as_ref().is_some_and(|wave| !wave.settlements.is_empty()));
         let has_demand = settles || self.store.demand(vec![queue.clone()]).await? != [0];
-        let (settled, answer) = self.store.exchange_with(wave, claim, options).await?;
-        let has_jobs = matches!(answer.outcome, ClaimOutcome::Claimed(_));
-        self.condition().claimed_without_demand |= has_jobs && !has_demand;
+        let key = format!("{}-{}", self.number, self.condition().answered.entry(queue.clone()).or_default());
+        let (settled, answer) = match &self.client {
+            Some(client) => client.exchange(wave, claim, &key).await?,
+            None => self.store.exchange_with(wave, claim, options).await?,
+        };
+        let is_answered = !self.has(Fault::LostReplies);
+        *self.condition().answered.entry(queue).or_default() += u64::from(is_answered);
+        if let ClaimOutcome::Claimed(jobs) = &answer.outcome {
+            self.wake();
+            for job in jobs {
+                let earlier = self.condition().claims.insert(worker::Ticket::of(job), job.standing.claimed_at.unwrap());
+                // A parent is waiting until a claim or a maintenance pass has seen that its children have ended.
+                if earlier.is_none()
+                    && !has_demand
+                    && self.store.child_counts(job.identity.id.clone(), None).await? == ChildCounts::default()
+                {
+                    self.condition().claimed_without_demand = true;
+                }
+            }
+        }
         Ok((settled, answer))
     }
 
@@ -121,7 +180,20 @@ impl Connection {
 
 macro_rules! unreliably {
     ($this:ident.exchange_with($wave:ident, $claim:ident, $options:ident)) => {
-        $this.call($this.exchange_on_demand($wave, $claim, $options)).await
+        $this.call($this.watched_exchange($wave, $claim, $options)).await
+    };
+    ($this:ident.settle($wave:ident)) => { unreliably!(by either way $this.settle($wave)) };
+    ($this:ident.heartbeat($beats:ident)) => { unreliably!(by either way $this.heartbeat($beats)) };
+    (by either way $this:ident.$method:ident($argument:ident)) => {
+        match &$this.client {
+            Some(client) => $this.call(client.$method($argument)).await,
+            None => $this.call($this.store.$method($argument)).await,
+        }
+    };
+    ($this:ident.recover($queue:ident)) => { $this.now_and_then("recover", $this.store.recover($queue)).await };
+    ($this:ident.due_among($queues:ident)) => { $this.now_and_then("due", $this.store.due_among($queues)).await };
+    ($this:ident.prune($queue:ident, $most:ident)) => {
+        $this.now_and_then("prune", $this.store.prune($queue, $most)).await
     };
     // Notifications in real time would not replay, so those workers only poll.
     ($this:ident.changed($queue:ident, $seen:ident)) => {
@@ -143,22 +215,30 @@ pub(super) struct Process {
     pub(super) link: Arc<Connection>,
     runtime: Runtime,
     main: JoinHandle<Result<()>>,
-    /// The time that has passed while it was frozen.
+    /// The time that has passed while it was frozen or idle.
     missed: Duration,
 }
 
 impl Process {
     pub(super) fn start(link: Arc<Connection>, main: impl Future<Output = Result<()>> + Send + 'static) -> Self {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        link.wake();
         Self { link, main: runtime.spawn(main), runtime, missed: Duration::ZERO }
     }
 
-    /// Lets one step of time pass, and returns whether the process is still alive.
-    pub(super) fn step(&mut self) -> bool {
+    /// Lets one step of time pass, and returns whether the process is still alive. If it is idle, it runs once in a `nap`.
+    pub(super) fn step(&mut self, nap: Duration) -> bool {
         let step = Duration::from_millis(STEP_MS.cast_unsigned());
         if self.link.condition().is_killed {
+            self.link.condition().died_at = Some(self.link.clock.now());
             return false;
-        } else if self.link.has(Fault::Freeze) {
+        }
+        let (is_idle, now) = (self.link.is_idle(), self.link.clock.now());
+        if !is_idle && self.link.had(None, now, now) {
+            // It may have results to settle once the fault is over.
+            self.link.wake();
+        }
+        if (is_idle && self.missed < nap) || self.link.has(Fault::Freeze) {
             self.missed += step;
             return true;
         }
@@ -168,6 +248,8 @@ impl Process {
             }
             tokio::time::timeout(step, &mut self.main).await
         });
-        ended.map(|ended| ended.unwrap().unwrap()).is_err() && self.link.condition().crashed_by.is_none()
+        let mut condition = self.link.condition();
+        condition.died_at = condition.crashed_by.map(|_| now);
+        ended.map(|ended| ended.unwrap().unwrap()).is_err() && condition.died_at.is_none()
     }
 }

@@ -1,18 +1,21 @@
 //! What a seed decides: the settings, the jobs and the faults. A supervisor replaces the processes that end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use acta::ops::{AddRequest, JobSpec};
 use acta::outbox::Relay;
 use acta::{Clock as _, Encryption, Job as _, JobId, Ledger, Name, Schedule, Scheduler, Timestamp, Worker};
-use acta_core::{Random as _, Seeded};
+use acta_core::store::Dedup;
+use acta_core::{OnDuplicate, Random as _, Seeded};
 use acta_testkit::fixture::{Fixture, Provider, json, label};
 use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
 
 use super::handlers::{Act, Application, Batched, Elsewhere, Journal, Single};
+use super::http::Client;
+use super::operator::Cancel;
 use super::outbox::Outbox;
 use super::process::{Connection, Fault, Process, STEP_MS};
 
@@ -23,6 +26,9 @@ pub(super) const CONCURRENCY: usize = 3;
 pub(super) const PER_MINUTE: usize = 20;
 /// When a deploy brings the key to workers that began without it.
 pub(super) const KEY_ARRIVES_S: i64 = 150;
+/// The time between the steps of an idle process, while there are unfinished jobs and while there are none.
+const NAPS: (Duration, Duration) = (Duration::from_secs(20), Duration::from_mins(5));
+const TICK_MS: i64 = 15 * 60_000;
 const KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 
 /// What a seed can turn on.
@@ -49,6 +55,14 @@ pub(super) enum Feature {
     SecondQueue,
     /// The workers of the first queue serve the second, which otherwise has its own.
     SharedWorkers,
+    /// They do so with a second worker in the same process.
+    Siblings,
+    /// The first robot uses the HTTP API.
+    Http,
+    /// A job may lose two leases instead of five.
+    FewLosses,
+    Debouncing,
+    Cancels,
     SharedLimit,
     /// The second queue is paused for good.
     PausedQueue,
@@ -64,7 +78,12 @@ pub(super) enum Feature {
 #[allow(clippy::enum_glob_use)]
 use Feature::*;
 
-const FEATURES: [Feature; 35] = [
+const FEATURES: [Feature; 40] = [
+    Siblings,
+    Http,
+    FewLosses,
+    Debouncing,
+    Cancels,
     Retries,
     Timeout,
     ShortLease,
@@ -104,6 +123,9 @@ const FEATURES: [Feature; 35] = [
 
 pub(super) struct World {
     pub(super) processes: Vec<Process>,
+    /// Those of all processes so far.
+    pub(super) links: Vec<Arc<Connection>>,
+    server: Option<axum::Router>,
     /// The ledger of the producer and the operator, which has no faults.
     pub(super) ledger: Ledger,
     pub(super) fixture: Fixture,
@@ -115,10 +137,14 @@ pub(super) struct World {
     pub(super) journal: Arc<Mutex<Journal>>,
     outbox: Arc<Outbox>,
     pub(super) slots: usize,
-    /// The numbers of the jobs that were acknowledged, and of the processes that were started.
+    /// The number of jobs that were acknowledged.
     pub(super) added: u64,
-    started: u64,
-    /// Whether any of them has had the key.
+    /// The latest number of each job that was added directly, and the numbers that debouncing has replaced.
+    numbers: BTreeMap<JobId, u64>,
+    pub(super) replaced: Vec<u64>,
+    pub(super) signalled: BTreeSet<JobId>,
+    pub(super) cancels: BTreeMap<JobId, Cancel>,
+    /// Whether any process has had the key.
     pub(super) has_key_arrived: bool,
     /// The period in which the first robot is paused.
     pub(super) pause: Option<(Timestamp, Timestamp)>,
@@ -130,6 +156,7 @@ impl World {
         let (fixture, mut random) = (Fixture::open(provider), Seeded::new(seed));
         let features: Vec<_> = FEATURES.into_iter().filter(|_| random.next_u64() % 5 < 2).collect();
         let mut ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
+        let server = features.contains(&Http).then(|| acta_server::Server::new(&ledger).allow_anonymous(true).router());
         if features.contains(&Encrypted) {
             ledger = ledger.middleware(Encryption::new(KEY).unwrap().readable("/tenant").unwrap());
         }
@@ -141,7 +168,12 @@ impl World {
             processes: Vec::new(),
             journal: Arc::default(),
             added: 0,
-            started: 0,
+            links: Vec::new(),
+            server,
+            numbers: BTreeMap::new(),
+            replaced: Vec::new(),
+            signalled: BTreeSet::new(),
+            cancels: BTreeMap::new(),
             has_key_arrived: false,
             pause: None,
             restarts: BTreeMap::new(),
@@ -166,11 +198,15 @@ impl World {
         if self.has(Retries) { 3 } else { 1 }
     }
 
+    pub(super) fn lost_leases(&self) -> usize {
+        if self.has(FewLosses) { 2 } else { 5 }
+    }
+
     pub(super) fn shares_limit(&self) -> bool {
         self.has(SecondQueue) && self.has(SharedLimit) && (self.has(Concurrency) || self.has(Rate))
     }
 
-    fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+    pub(super) fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
         choices[usize::try_from(self.random.next_u64() % choices.len() as u64).unwrap()].clone()
     }
 
@@ -184,11 +220,16 @@ impl World {
 
     pub(super) fn run(mut self, faulty_s: i64) -> Vec<String> {
         self.configure();
+        let mut has_work = true;
         for second in 0.. {
             self.supervise(second, second < faulty_s);
             if second < faulty_s {
                 if second == 0 || self.one_in(faulty_s / 3) {
                     self.add_jobs();
+                    has_work = true;
+                }
+                if self.has(Server) && self.now().as_millis() % TICK_MS == 0 {
+                    self.wake_all();
                 }
                 // Most faults are spent on busy workers.
                 let is_busy = self.journal.lock().unwrap().runs.iter().any(|run| run.ended_at.is_none());
@@ -199,10 +240,13 @@ impl World {
             self.operate(second, faulty_s);
             for _ in 0..1_000 / STEP_MS {
                 self.fixture.clock.advance_ms(STEP_MS);
-                self.processes.retain_mut(Process::step);
+                self.processes.retain_mut(|process| process.step(if has_work { NAPS.0 } else { NAPS.1 }));
             }
-            if second % 30 == 29 && self.inspect(second - faulty_s) && self.outbox.rows.lock().unwrap().is_empty() {
-                break;
+            if second % 30 == 29 {
+                has_work = !self.inspect(second - faulty_s) || !self.outbox.rows.lock().unwrap().is_empty();
+                if !has_work && second >= faulty_s {
+                    break;
+                }
             }
         }
         self.judge();
@@ -219,6 +263,7 @@ impl World {
             "maxAttempts": self.attempts(),
             "timeout": self.has(Timeout).then_some("60s"),
             "lease": self.has(ShortLease).then_some("20s"),
+            "maxLostLeases": self.lost_leases(),
             "breaker": self.has(Breaker).then_some(3),
             "fairBy": self.has(Turns).then_some("/tenant"),
             "onLaneFailure": self.has(HeldLanes).then_some("hold"),
@@ -253,10 +298,17 @@ impl World {
     }
 
     fn start(&mut self, robot: &str, has_key: bool) {
-        self.started += 1;
+        let number = self.links.len() + 1;
+        let server = self.server.clone().filter(|_| robot == "desk");
         self.has_key_arrived |= has_key;
         let link = Arc::new(Connection {
-            name: if self.has(FixedNames) { robot.into() } else { format!("{robot}~{}", self.started) },
+            name: if self.has(FixedNames) { robot.into() } else { format!("{robot}~{number}") },
+            number,
+            client: server.map(|server| Client {
+                server,
+                store: Arc::clone(&self.fixture.store),
+                robots: Mutex::default(),
+            }),
             has_key,
             clock: Arc::clone(&self.fixture.clock),
             store: Arc::clone(&self.fixture.store),
@@ -264,6 +316,7 @@ impl World {
             condition: Mutex::default(),
             stop: tokio::sync::Notify::new(),
         });
+        self.links.push(Arc::clone(&link));
         let mut ledger = Ledger::seeded(link.clone(), link.clock.clone(), self.random.next_u64());
         if self.has(Encrypted) && has_key {
             ledger = ledger.middleware(Encryption::new(KEY).unwrap());
@@ -277,27 +330,40 @@ impl World {
             let both = futures_util::future::try_join(scheduler.run(stop.clone()), relay.run(stop));
             Process::start(link, async { both.await.map(drop) })
         } else {
-            let mut worker = Worker::new(&ledger, if robot == "other" { OTHER_QUEUE } else { QUEUE })
-                .named(&link.name)
-                .concurrency(self.slots)
-                .prefetch(if self.has(Prefetch) { 3 } else { 0 })
-                .poll(Duration::from_secs(5))
-                .grace(Duration::from_secs(GRACE_S.cast_unsigned()));
-            let application = Application { process: Arc::clone(&link), journal: Arc::clone(&self.journal) };
-            if robot == "other" {
-                worker = application.handle_elsewhere(worker);
-            } else {
-                if self.has(SecondQueue) && self.has(SharedWorkers) {
-                    worker = application.clone().handle_elsewhere(worker.queue(OTHER_QUEUE));
-                }
-                worker = application.handle(worker, self.has(OnFailure), self.has(Timeout));
-            }
-            Process::start(link, worker.run(stop))
+            let running = self.workers(&ledger, &link).into_iter().map(|worker| worker.run(stop.clone()));
+            let all = futures_util::future::try_join_all(running);
+            Process::start(link, async { all.await.map(drop) })
         };
         self.processes.push(process);
     }
 
+    fn workers(&self, ledger: &Ledger, link: &Arc<Connection>) -> Vec<Worker> {
+        let new = |queue, number: u8| {
+            Worker::new(ledger, queue)
+                .named(&if self.has(FixedNames) { link.name.clone() } else { format!("{}-{number}", link.name) })
+                .concurrency(self.slots)
+                .prefetch(if self.has(Prefetch) { 3 } else { 0 })
+                .poll(Duration::from_secs(5))
+                .grace(Duration::from_secs(GRACE_S.cast_unsigned()))
+        };
+        let application = Application { process: Arc::clone(link), journal: Arc::clone(&self.journal) };
+        if link.name.starts_with("other") {
+            return vec![application.handle_elsewhere(new(OTHER_QUEUE, 1))];
+        }
+        let first = application.clone().handle(new(QUEUE, 1), self.has(OnFailure), self.has(Timeout));
+        match (self.has(SecondQueue) && self.has(SharedWorkers), self.has(Siblings)) {
+            (false, _) => vec![first],
+            (true, false) => vec![application.handle_elsewhere(first.queue(OTHER_QUEUE))],
+            (true, true) => vec![first, application.handle_elsewhere(new(OTHER_QUEUE, 2))],
+        }
+    }
+
+    fn wake_all(&self) {
+        self.processes.iter().for_each(|process| process.link.wake());
+    }
+
     fn add_jobs(&mut self) {
+        self.wake_all();
         let (is_batched, is_staged) = (self.has(Batches) && self.one_in(2), self.has(Server) && self.one_in(2));
         let (queue, name) = if self.has(SecondQueue) && !is_batched && self.one_in(2) {
             (OTHER_QUEUE, Elsewhere::NAME)
@@ -317,7 +383,8 @@ impl World {
                 (self.pick(&[Act::Work, Act::Listen, Act::HoldLimit]), 1)
             } else {
                 let act = self.pick(&Act::HEALTHY);
-                (act, if matches!(act, Act::Sleep | Act::HoldLimit) { 2 } else { self.pick(&[3, longest, longest]) })
+                let waits = matches!(act, Act::Sleep | Act::HoldLimit | Act::AwaitSignal | Act::Spawn);
+                (act, if waits { 2 } else { self.pick(&[3, longest, longest]) })
             };
             self.added += 1;
             let task = Single { number: self.added, tenant: self.pick(&[1, 2]), act, seconds };
@@ -328,11 +395,20 @@ impl World {
             } else {
                 let mut job = JobSpec::new(json(&payload));
                 (job.name, job.lane) = (Some(Name::trusted(name)), lane.as_deref().map(label));
-                match self.io.block_on(self.ledger.queue(queue).unwrap().add(AddRequest::new(vec![job]))) {
-                    Err(error) if error.is_queue_full() => self.added -= 1,
-                    added => drop(added.unwrap()),
+                if self.has(Debouncing) && lane.is_none() && self.one_in(2) {
+                    job.dedup = Some(Dedup { key: label(&format!("{name} {}", task.tenant)), while_live: true });
+                    (job.attributes.on_duplicate, job.run_at) =
+                        (Some(OnDuplicate::Replace), Some(self.now().plus_ms(5_000)));
                 }
+                self.add(queue, job);
             }
+        }
+    }
+
+    fn add(&mut self, queue: &str, job: JobSpec) {
+        match self.io.block_on(self.ledger.queue(queue).unwrap().add(AddRequest::new(vec![job]))) {
+            Err(error) if error.is_queue_full() => self.added -= 1,
+            added => self.replaced.extend(self.numbers.insert(added.unwrap().items.remove(0).id, self.added)),
         }
     }
 
