@@ -7,13 +7,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
 const require = createRequire(new URL("../../clients/typescript/package.json", import.meta.url));
-const { BusinessError, Client, TimeoutError } = require("acta-client");
+const { BusinessError, Client, defineJob, TimeoutError } = require("acta-client");
 
 const [command, options] = [process.argv[2], JSON.parse(process.argv[3])];
 const LARGE = 2n ** 64n + 1n;
 const client = new Client({ timeout: options.timeout && options.timeout * 1000 });
 const queue = client.queue(options.queue);
-const worker = client.worker(queue, { concurrency: options.concurrency ?? 4, grace: (options.grace ?? 60) * 1000 });
+const { concurrency = 4, prefetch, grace = 60 } = options;
+const worker = client.worker(queue, { concurrency, prefetch, grace: grace * 1000 });
 
 const record = (event) => appendFileSync("events", `${event}\n`);
 
@@ -49,6 +50,19 @@ worker.handle("charge", async (job) => {
 worker.handle("shell", async ({ payload }) => void (await promisify(execFile)("sh", ["-c", payload])));
 
 worker.handle("hang", () => new Promise(() => record("hanging")));
+
+worker.handle("down", () => {
+  record("tried");
+  throw new Error("the service is down");
+});
+
+worker.handle("throttled", (job) => record("tried") ?? job.holdLimit("1h"));
+
+// As after a deploy that has added an optional member.
+const validate = (value) => (options.newer || !value.title ? { value } : { issues: [{ message: "unknown title" }] });
+const schema = { "~standard": { version: 1, vendor: "scenarios", validate } };
+const greet = defineJob({ name: "greet", queue: options.queue, schema });
+worker.handle(greet, ({ payload }) => payload.title ?? payload.name);
 
 worker.handle("unsavable", (job) =>
   job.step("pay", () => {
@@ -109,6 +123,12 @@ const commands = {
   work: () => worker.run(),
   drain: async () => void (await worker.run({ untilIdle: 0 })),
   enqueue: async () => (await queue.enqueue(LARGE, { name: "echo" })).id,
+  invite: async () => (await client.enqueue(greet, { name: "Ada", title: "Dr" })).id,
+  share() {
+    const sibling = client.worker(client.queue("plain/other"));
+    sibling.handle("crash", () => process.exit(3));
+    return Promise.all([worker.run(), sibling.run()]);
+  },
   async transact() {
     const connection = new (require("pg").Client)(process.env.DATABASE_URL);
     await connection.connect();

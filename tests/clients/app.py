@@ -13,7 +13,9 @@ import acta
 command, options = sys.argv[1], json.loads(sys.argv[2])
 client = acta.AsyncClient(timeout=options.get("timeout"))
 queue = client.queue(options["queue"])
-worker = acta.Worker(queue, concurrency=options.get("concurrency", 4), grace=options.get("grace", 60))
+worker = acta.Worker(
+    queue, concurrency=options.get("concurrency", 4), prefetch=options.get("prefetch", 0), grace=options.get("grace", 60)
+)
 
 
 def record(event):
@@ -57,6 +59,30 @@ def shell(item):
 def hang(_):
     record("hanging")
     threading.Event().wait()
+
+
+@worker.handler("down")
+def down(_):
+    record("tried")
+    raise ConnectionError("the service is down")
+
+
+@worker.handler("throttled")
+def throttled(item):
+    record("tried")
+    item.hold_limit(3600)
+
+
+def greet_by_name(name: str):
+    return name
+
+
+def greet_by_title(name: str, title: str | None = None):
+    return title or name
+
+
+# As after a deploy that has added an optional argument.
+greet = worker.task(name="greet")(greet_by_title if options.get("newer") else greet_by_name)
 
 
 @worker.handler("unsavable")
@@ -125,6 +151,16 @@ async def drain():
 
 async def enqueue():
     return (await queue.enqueue(2**64 + 1, name="echo")).id
+
+
+async def invite():
+    return (await greet.enqueue_async("Ada", title="Dr")).id
+
+
+async def share():
+    sibling = acta.Worker(client.queue("plain/other"))
+    sibling.handler("crash")(lambda _: os._exit(3))
+    await asyncio.gather(worker.run_async(), sibling.run_async())
 
 
 async def transact():

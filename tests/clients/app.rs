@@ -1,13 +1,16 @@
-//! The Rust side of the scenarios. It opens the server's ledger itself. app.py offers the same commands and jobs.
+//! The Rust side of the scenarios. app.py offers the same commands and jobs.
+//!
+//! It opens the ledger itself, unless the scenario is about the server or its clock.
 
 mod relay;
+mod remote;
 
 use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
-use acta::ops::LinkStatus;
-use acta::{Context, Job, JobError, Json, Ledger, Worker};
+use acta::ops::{AddRequest, JobSpec, LinkStatus};
+use acta::{Context, Job, JobError, JobId, Json, Ledger, Name, Schedule, Worker};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -39,6 +42,11 @@ jobs! {
     Sum(Vec<i64>) = "sum" in "plain/q",
     Recover(Value) = "recover" in "plain/q",
     Stamp(Value) = "stamp" in "plain/q",
+    Down(Value) = "down" in "plain/q",
+    Throttled(Value) = "throttled" in "plain/q",
+    Crash(Value) = "crash" in "plain/other",
+    Greet(Greeting) = "greet" in "plain/q",
+    NewerGreet(Value) = "greet" in "plain/q",
     Report(Value) = "report" in "plain/q",
 }
 
@@ -47,6 +55,18 @@ struct Options {
     queue: String,
     concurrency: Option<usize>,
     grace: Option<f64>,
+    prefetch: Option<usize>,
+    timeout: Option<f64>,
+    id: Option<JobId>,
+    /// As after a deploy that has added an optional argument.
+    #[serde(default)]
+    newer: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Greeting {
+    name: String,
 }
 
 #[derive(Serialize)]
@@ -91,6 +111,20 @@ async fn shell(Shell(script): Shell, _: Context) -> Result<(), JobError> {
 async fn hang(_: Hang, _: Context) -> Result<(), JobError> {
     record("hanging")?;
     std::future::pending().await
+}
+
+async fn down(_: Down, _: Context) -> Result<(), JobError> {
+    record("tried")?;
+    Err(JobError::system("the service is down"))
+}
+
+async fn throttled(_: Throttled, context: Context) -> Result<(), JobError> {
+    record("tried")?;
+    Err(context.hold_limit(Duration::from_hours(1)).await)
+}
+
+async fn crash(_: Crash, _: Context) -> Result<(), JobError> {
+    std::process::exit(3)
 }
 
 async fn unsavable<J>(_: J, context: Context) -> Result<(), JobError> {
@@ -143,11 +177,20 @@ async fn report(_: Report, context: Context) -> Result<Vec<Option<Json>>, JobErr
 fn worker(ledger: &Ledger, options: &Options) -> Worker {
     let worker = Worker::new(ledger, &options.queue)
         .concurrency(options.concurrency.unwrap_or(4))
+        .prefetch(options.prefetch.unwrap_or(0))
+        .heartbeat(Duration::from_secs(2))
         .grace(Duration::from_secs_f64(options.grace.unwrap_or(60.0)));
     if options.queue == UnsavableJob::QUEUE {
         return worker.handle(unsavable::<UnsavableJob>);
     }
+    let worker = if options.newer {
+        worker.handle(|NewerGreet(greeting), _| async move { Ok(greeting["title"].clone()) })
+    } else {
+        worker.handle(|Greet(greeting), _| async { Ok(greeting.name) })
+    };
     worker
+        .handle(down)
+        .handle(throttled)
         .handle(|Echo(payload), _| async { Ok(Echoed { payload, by: "rust" }) })
         .handle(|_: Wait, context| async move { wait(&context).await })
         .handle(charge)
@@ -162,16 +205,61 @@ fn worker(ledger: &Ledger, options: &Options) -> Worker {
         .handle(report)
 }
 
+type Failure = Box<dyn std::error::Error>;
+
+/// A ledger behind a server takes only untyped jobs.
+async fn enqueue(ledger: &Ledger) -> acta::Result<JobId> {
+    let mut job = JobSpec::new(Json::new(LARGE.to_string())?);
+    job.name = Some(Name::new("name", Echo::NAME)?);
+    Ok(ledger.queue(Echo::QUEUE)?.add(AddRequest::new(vec![job])).await?.items.remove(0).id)
+}
+
+async fn transact(ledger: &Ledger) -> Result<(), Failure> {
+    let url = std::env::var("DATABASE_URL")?;
+    let (mut client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await?;
+    tokio::spawn(connection);
+    for ending in ["rollback", "commit"] {
+        let (mut transaction, job) = (client.transaction().await?, Echo(Json::new(json!(ending).to_string())?));
+        transaction.execute("INSERT INTO orders VALUES ($1)", &[&ending]).await?;
+        if std::env::var("ACTA_LEDGER")? == url {
+            drop(ledger.enqueue_in(&mut transaction, &job).await?);
+        } else {
+            acta::outbox::Outbox::default().stage_in(&mut transaction, &job).await?;
+        }
+        if ending == "commit" { transaction.commit().await? } else { transaction.rollback().await? }
+    }
+    Ok(())
+}
+
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> Result<(), Failure> {
     let [_, command, options] = &std::env::args().collect::<Vec<_>>()[..] else {
         return Err("pass a command and its options".into());
     };
-    let (ledger, options) = (Ledger::open(&std::env::var("ACTA_LEDGER")?).await?, serde_json::from_str(options)?);
+    let options: Options = serde_json::from_str(options)?;
+    let patience = Duration::from_secs_f64(options.timeout.unwrap_or(60.0));
+    let ledger = match std::env::var("ACTA_LEDGER")?.as_str() {
+        "" => remote::connect(&std::env::var("ACTA_URL")?, patience),
+        location => Ledger::open(location).await?,
+    };
     let result = match command.as_str() {
         "work" => json!(worker(&ledger, &options).run(acta::shutdown_signal()).await?),
         "drain" => json!(worker(&ledger, &options).until_idle().run(acta::shutdown_signal()).await?),
-        "enqueue" => json!(ledger.enqueue(&Echo(Json::new(LARGE.to_string())?)).await?.id),
+        "share" => {
+            let sibling = Worker::new(&ledger, Crash::QUEUE).handle(crash).run(acta::shutdown_signal());
+            json!(tokio::try_join!(worker(&ledger, &options).run(acta::shutdown_signal()), sibling)?)
+        }
+        "enqueue" => json!(tokio::time::timeout(patience, enqueue(&ledger)).await??),
+        "invite" => json!(ledger.enqueue(&NewerGreet(json!({ "name": "Ada", "title": "Dr" }))).await?.id),
+        "transact" => json!(transact(&ledger).await?),
+        "schedule" => {
+            let schedule = Schedule::new("often", "@every 1s", &Echo(Json::new(r#""tick""#)?))?;
+            json!(ledger.store_schedule(schedule).await?.next_at)
+        }
+        "result" => match tokio::time::timeout(patience, ledger.wait_for(&options.id.ok_or("pass an id")?)).await {
+            Ok(item) => json!(item?.output),
+            Err(_) => json!("timed out"),
+        },
         other => return Err(format!("there is no command {other}").into()),
     };
     Ok(writeln!(std::io::stdout(), "{result}")?)

@@ -89,6 +89,7 @@ async function linger() {
 }
 
 worker.handle("linger", linger);
+worker.handle("linger-async", linger);
 
 worker.handle("report", async (job) => {
   await linger();

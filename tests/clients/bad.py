@@ -109,6 +109,12 @@ def linger(_):
         time.sleep(0.01)
 
 
+@worker.handler("linger-async")
+async def linger_async(_):
+    record("lingering")
+    await asyncio.Event().wait()
+
+
 @worker.handler("report")
 def report(item):
     linger(item)

@@ -7,13 +7,14 @@ import sys
 from contextlib import closing
 from pathlib import Path
 
+import httpx
+
 import acta
 from endings import endings
 from support import BINARY, TIMEOUT, eventually, run, tool
 
 HERE = Path(__file__).parent
 PROGRAMS = {"python": [sys.executable, HERE / "app.py"], "typescript": [tool("node"), HERE / "app.mjs"]}
-# Rust opens the ledger itself, so it plays no scenario about HTTP or the server's test clock.
 PLAYERS = PROGRAMS | {"rust": [Path(BINARY).parent / "examples/player"]}
 WORKERS = {
     "python": [sys.executable, HERE / "bad.py"],
@@ -36,7 +37,8 @@ class Stage:
         self.queue = self.client.queue(QUEUE)
 
     def start(self, language, command, url=None, env=None, **options):
-        env = {"ACTA_LEDGER": f"sqlite:{self.folder / 'ledger/acta.db'}"} | (env or {})
+        """Rust opens the ledger itself, unless it is given a `url`."""
+        env = {"ACTA_LEDGER": "" if url else f"sqlite:{self.folder / 'ledger/acta.db'}"} | (env or {})
         return self.spawn([*PLAYERS[language], command, json.dumps({"queue": QUEUE, **options})], url, env)
 
     def start_worker(self, language, **options):
@@ -50,6 +52,9 @@ class Stage:
     def operate(self, *arguments):
         """Runs a command on the queue."""
         return run(*self.server.command, *arguments, "--queue", QUEUE)
+
+    def configure(self, **settings):
+        httpx.patch(f"{self.server.url}/queues/{QUEUE}", json=settings).raise_for_status()
 
     def get(self, path):
         return self.client._http.request("GET", path)

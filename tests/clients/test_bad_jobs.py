@@ -164,8 +164,9 @@ def test_a_job_that_signals_its_own_worker_is_not_released_for_ever(stage, start
     assert (stage.ended(job).state, stage.ended(job).attempts) == ("failed", 1)
 
 
-def test_no_child_outlives_a_killed_worker(stage, start):
-    stage.queue.enqueue(name="spin", lane="l")
+@pytest.mark.parametrize("name", ["spin", "detach"])
+def test_no_child_outlives_a_killed_worker(stage, start, name):
+    stage.queue.enqueue(name=name, lane="l")
     worker = start(isolation={}, concurrency=1)
     pids = processes_of(stage, "l")
     worker.kill()

@@ -3,6 +3,8 @@
 import json
 import os
 import signal
+import socket
+import subprocess
 import time
 from itertools import pairwise
 
@@ -12,12 +14,14 @@ from stage import IS_LONG, PLAYERS, QUEUE
 
 from support import BINARY, TIMEOUT, eventually, run
 
+each_player = pytest.mark.parametrize("language", PLAYERS)
 each_worker = pytest.mark.parametrize("language", [*PLAYERS, "program"])
 
 # Like pg_dump, it answers SIGTERM with an ordinary failure. A second run succeeds.
 DUMP = "[ -e pid ] && exit; trap 'exit 1' TERM; echo $$ > pid; echo dumping >> events; while :; do sleep 1 & wait; done"
 # The counterparts of the players' handlers.
 SCRIPTS = {
+    "down": "echo tried >> events; exit 1",
     "echo": "true",
     "hang": "trap '' TERM; echo hanging >> events; sleep 600",
     "shell": DUMP,
@@ -95,6 +99,70 @@ def test_work_whose_result_was_refused_is_not_repeated_in_another_language(stage
     run(*stage.server.command, "jobs", "run-now", job.id)
     stage.call(other, "drain", queue="jobs/q")
     assert (stage.client.job(job.id).state, stage.count("charged")) == ("failed", 1)
+
+
+@each_player
+def test_a_payload_that_its_producer_has_typed_waits_for_a_newer_worker(stage, language):
+    typed = stage.client.job(stage.call(language, "invite", newer=True))
+    untyped = stage.queue.enqueue(typed.payload, name="greet")
+    stage.call(language, "drain")
+    assert (set(stage.endings(typed)), stage.endings(untyped)) == ({"not-started"}, ["failed"])
+    stage.start(language, "work", newer=True)
+    assert (stage.ended(typed).output, stage.ended(typed).attempts) == ("Dr", 1)
+
+
+@pytest.mark.parametrize("pause", [[], ["--robot", socket.gethostname()]], ids=["queue", "robot"])
+@each_player
+def test_a_pause_gives_back_the_jobs_that_were_claimed_ahead(stage, language, pause):
+    running, *ahead = stage.queue.enqueue_many([{"name": "wait", "lease": 6}] * 3)
+    stage.start(language, "work", concurrency=1, prefetch=5)
+    stage.wait_for("waiting")
+    eventually(lambda: stage.client.job(ahead[-1].id).state == "claimed")
+    stage.operate("queues", "pause", *pause)
+    eventually(lambda: all(stage.endings(job) == ["released"] for job in ahead))
+    stage.let_go()
+    assert (stage.ended(running).state, stage.count("waiting")) == ("succeeded", 1)
+
+
+@pytest.mark.parametrize(("name", "runs"), [("down", 2), ("throttled", 1)])
+@each_player
+def test_no_job_that_was_claimed_ahead_starts_after_its_worker_has_stopped_claims(stage, language, name, runs):
+    """A job that is not retryable puts off the breaker's trial."""
+    *_, last = stage.queue.enqueue_many([{"name": "wait"}] + [{"name": name, "retryable": False}] * 6)
+    stage.configure(breaker=2)
+    stage.operate("limits", "set", "api", "--concurrency=9")
+    stage.start(language, "work", concurrency=1, prefetch=9)
+    eventually(lambda: stage.client.job(last.id).state == "claimed")
+    stage.let_go()
+    assert (eventually(lambda: stage.endings(last)), stage.count("tried")) == (["released"], runs)
+
+
+@each_worker
+def test_a_new_job_is_the_next_trial_after_bad_ones_have_tripped_the_breaker(stage, language):
+    bad = stage.queue.enqueue_many([{"name": "down", "max_attempts": 9}] * 3)
+    stage.configure(breaker=2)
+    start_worker(stage, language)
+    eventually(lambda: all(map(stage.endings, bad)))
+    new = stage.queue.enqueue(name="down")
+    tried = sum(stage.client.job(job.id).raw["fence"] for job in bad)
+    eventually(lambda: stage.endings(new))
+    assert sum(stage.client.job(job.id).raw["fence"] for job in bad) == tried
+
+
+@each_player
+def test_a_crash_in_another_queue_of_the_process_does_not_fail_a_last_run(stage, language):
+    healthy = stage.queue.enqueue(name="wait")
+    stage.configure(maxLostLeases=2)
+    for _ in range(2):
+        claim = {"robot": "killed", "lease": "1ms", "wait": "10s"}
+        assert httpx.post(f"{stage.server.url}/queues/{QUEUE}/claim", json=claim).status_code == 200
+    worker = stage.start(language, "share")
+    stage.wait_for("waiting")
+    stage.client.queue("plain/other").enqueue(name="crash")
+    with pytest.raises(subprocess.TimeoutExpired):
+        worker.wait(8 if IS_LONG else 2)
+    stage.let_go()
+    assert (worker.wait(TIMEOUT), stage.ended(healthy).state) == (3, "succeeded")
 
 
 def test_a_robot_follows_its_plan_and_reports_facts_over_http(stage):

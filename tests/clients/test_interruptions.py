@@ -76,3 +76,12 @@ def test_a_program_with_a_result_file_succeeds_although_a_frozen_server_holds_up
     eventually(lambda: datetime.now(timezone.utc) > deadline + timedelta(seconds=3.5))
     stage.server.process.send_signal(signal.SIGCONT)
     assert stage.ended(job).state == "succeeded", log_of(stage)
+
+
+def test_the_neighbour_of_a_handler_that_blocks_its_loop_for_good_is_given_back(stage, start):
+    neighbour = stage.queue.enqueue(name="linger-async", max_attempts=1)
+    start()
+    stage.wait_for("lingering")
+    culprit = stage.queue.enqueue(name="block", timeout=3, max_attempts=1)
+    assert eventually(lambda: stage.endings(neighbour))[0] == "interrupted"
+    assert stage.ended(culprit).failure.code == "timeout"

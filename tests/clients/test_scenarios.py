@@ -8,7 +8,7 @@ from contextlib import closing
 from itertools import permutations
 
 import pytest
-from stage import PLAYERS, QUEUE, Stage, play_relay
+from stage import PLAYERS, PROGRAMS, QUEUE, Stage, play_relay
 
 from databases import PostgresServer, create_outbox, database, execute
 from support import TIMEOUT, Server, eventually, run
@@ -19,6 +19,8 @@ LARGE = 2**64 + 1
 
 each_player = pytest.mark.parametrize("language", PLAYERS)
 each_pair = pytest.mark.parametrize(("language", "other"), list(permutations(PLAYERS, 2)))
+# Each language plays each of the two parts.
+each_part = pytest.mark.parametrize(("language", "other"), [*permutations(PROGRAMS), ("rust", "rust")])
 
 
 @each_pair
@@ -48,13 +50,14 @@ def test_attachments(stage, language):
     assert stage.client.read_attachment(job.id, "stamped.txt") == b"TOTAL: 120"
 
 
+@each_player
 def test_restart(stage, language):
     job = stage.queue.enqueue(name="charge")
-    stage.start(language, "work")
+    stage.start(language, "work", url=stage.server.url)
     stage.wait_for("waiting")
     stage.server.close()
     stage.let_go()
-    producer = stage.start(language, "enqueue")
+    producer = stage.start(language, "enqueue", url=stage.server.url)
     with socket.create_server(("127.0.0.1", stage.server.port)) as stand_in:
         stand_in.settimeout(TIMEOUT)
         for _ in range(8):  # Until the clients have tried several times.
@@ -64,6 +67,7 @@ def test_restart(stage, language):
     assert stage.client.result(json.loads(producer.stdout.read()), TIMEOUT)["payload"] == LARGE
 
 
+@each_player
 def test_lost_responses(stage, stack, language):
     gateway, lost = stack.enter_context(closing(Proxy(stage.server.url))), set()
 
@@ -87,6 +91,7 @@ with_test_clock = pytest.mark.parametrize("server_arguments", [["--test-clock"]]
 
 
 @with_test_clock
+@each_part
 def test_lost_lease(stage, stack, language, other):
     proxy = stack.enter_context(closing(Proxy(stage.server.url)))
     job = stage.queue.enqueue(name="charge", lease=600, backoff="none")
@@ -94,7 +99,7 @@ def test_lost_lease(stage, stack, language, other):
     stage.wait_for("waiting")
     proxy.blocked = {"heartbeat", "claim", "settle"}
     expire_lease(stage.server.url, stage.client, job)
-    stage.start(other, "work")
+    stage.start(other, "work", url=stage.server.url)
     stage.wait_for("waiting", 2)
     proxy.blocked = set()
     stage.wait_for("aborted")
@@ -104,6 +109,7 @@ def test_lost_lease(stage, stack, language, other):
 
 
 @with_test_clock
+@each_part
 def test_kill(stage, language, other):
     job = stage.queue.enqueue(name="charge", lease=600, backoff="none")
     worker = stage.start(language, "work", concurrency=1)
@@ -112,7 +118,7 @@ def test_kill(stage, language, other):
     worker.wait()
     expire_lease(stage.server.url, stage.client, job)
     stage.let_go()
-    stage.start(other, "work")
+    stage.start(other, "work", url=stage.server.url)
     assert (stage.ended(job).output, stage.count("charged")) == (LARGE, 1)
 
 
@@ -133,6 +139,7 @@ def test_attempt_timeout(stage, language):
     assert stage.ended(job).failure.code == "timeout"
 
 
+@each_player
 def test_call_timeout(stage, language):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"http://127.0.0.1:{silent.getsockname()[1]}"
@@ -156,16 +163,18 @@ def test_shutdown(stage, language, grace, outcome):
 
 
 @pytest.mark.parametrize("route", ["ledger", "outbox"])
+@each_part
 def test_rollback(stack, tmp_path, language, other, route):
     url = stack.enter_context(database("postgres", None))
     stage = Stage(stack, tmp_path, PostgresServer(tmp_path, url) if route == "ledger" else Server(tmp_path / "ledger"))
     execute(url, "CREATE TABLE orders (ending text)")
     if route == "outbox":
         create_outbox(url)
-    stage.call(language, "transact", env={"DATABASE_URL": url})
+    ledger = {"ACTA_LEDGER": url} if route == "ledger" else {}
+    stage.call(language, "transact", env={"DATABASE_URL": url} | ledger)
     if route == "outbox":
         run(*stage.server.command, "outbox", "relay", "--source", url, "--until-idle")
-    stage.start(other, "work")
+    stage.start(other, "work", env=ledger)
     (job,) = stage.queue.find()
     assert stage.ended(job).output == {"payload": "commit", "by": other}
     assert execute(url, "SELECT * FROM orders") == [("commit",)]
@@ -197,6 +206,7 @@ def test_unsavable_result(stage, language, queue):
     assert (stage.ended(job).failure.kind, stage.count("charged")) == ("business", 1)
 
 
+@each_part
 def test_schedule(stage, language, other):
     stage.call(language, "schedule")
     stage.server.close()

@@ -55,7 +55,8 @@ long_part() {
         build_workspace --release
         npm run --prefix clients/typescript --silent build -- --noCheck
         ACTA_LONG=1 ACTA_TEST_ORCHESTRATOR=$binary "${python_client:?}/bin/python" -m pytest --quiet \
-            tests/clients/test_neighbours.py tests/clients/test_bad_robots.py tests/clients/test_interruptions.py
+            tests/clients/test_neighbours.py tests/clients/test_bad_robots.py tests/clients/test_interruptions.py \
+            tests/clients/test_endings.py
         ;;
     client-packages)
         prepare

@@ -15,7 +15,7 @@ Exchange = namedtuple("Exchange", "operation key response")
 
 
 class Proxy(ThreadingHTTPServer):
-    """An operation is the last segment of a request's path. The faults apply in this order:
+    """An operation is the last segment of a request's path, or its header `Test-Operation`. Faults apply in this order:
 
     - `blocked`: these operations get `blocked_status`, and do not reach the server.
     - `on_request(operation, key)` is called before the server sees the request.
@@ -74,7 +74,8 @@ class Forwarder(BaseHTTPRequestHandler):
     def do_POST(self):
         # The client's connection closes without a complete response.
         with suppress(ConnectionError, httpx.TransportError):
-            self.forward(self.server, self.path.rpartition("/")[2], self.headers.get("idempotency-key"))
+            operation = self.headers.get("test-operation") or self.path.rpartition("/")[2]
+            self.forward(self.server, operation, self.headers.get("idempotency-key"))
 
     do_GET = do_PUT = do_DELETE = do_POST
 
