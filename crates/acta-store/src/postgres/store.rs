@@ -1,0 +1,414 @@
+//! The [`Store`] interface of a PostgreSQL ledger.
+
+use std::path::PathBuf;
+
+use acta_core::explain::{Diagnosis, LaneView};
+use acta_core::history::Entry;
+use acta_core::limit::LimitUsage;
+use acta_core::memory::Common;
+use acta_core::rows::KeyRecord;
+use acta_core::store::{
+    Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Define, Delivered, Enqueued, ExportChunk, FailurePage,
+    FileWrite, Finding, Found, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation,
+    Outlook, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, RequestKey,
+    SettleAnswer, Sieve, Sifted, Wave,
+};
+use acta_core::trend::Trend;
+use acta_core::workflow::{ChildCounts, Link, LinkPage, LinkQuery, Spawn, Spawned};
+use acta_core::{Attachment, AttachmentId, Identity, QueueConfig};
+use acta_core::{Error, Format, JobId, Json, Label, Namespace, Result, Store, Timestamp};
+use async_trait::async_trait;
+
+use super::{
+    PostgresStore, admin, attachments, claim, codec, connection, deliver, limits, links, list, logs, transaction,
+    transfer,
+};
+use crate::bulk::Bulk;
+
+#[expect(clippy::redundant_closure_for_method_calls, reason = "a bare method is not general enough in its lifetimes")]
+#[async_trait]
+impl Store for PostgresStore {
+    async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
+        Ok(self.exchange_jobs(None, claim, &ClaimOptions::default()).await?.1)
+    }
+
+    async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
+        if let Err(error) = wave.check() {
+            return self.refuse(&wave.namespace, error).await;
+        }
+        let (answers, _) = self.settle_wave(&wave, &[]).await?;
+        // Settling may advance a lane or requeue a job, and this call claims neither.
+        if answers.iter().any(Result::is_ok) {
+            self.notifier.notify(&wave.namespace);
+        }
+        Ok(answers)
+    }
+
+    async fn exchange(&self, wave: Wave, claim: Claim) -> Result<claim::Exchanged> {
+        self.exchange_jobs(Some(&wave), claim, &ClaimOptions::default()).await
+    }
+
+    async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
+        if let Err(error) = beats.check() {
+            return self.refuse(&beats.namespace, error).await;
+        }
+        self.beat(&beats).await
+    }
+
+    async fn report(&self, report: Report) -> Result<()> {
+        if let Err(error) = report.news.check() {
+            return self.refuse(&report.namespace, error).await;
+        }
+        self.report_on(report).await
+    }
+
+    async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
+        self.operate_on(&Bulk::Operate(operation)).await
+    }
+
+    async fn hold(&self, hold: Hold) -> Result<()> {
+        let namespace = hold.namespace.clone();
+        self.hold_or_resume(hold).await?;
+        self.notifier.notify(&namespace);
+        Ok(())
+    }
+
+    async fn recover(&self, namespace: Namespace) -> Result<usize> {
+        let changed = self.recover_queue(&namespace).await?;
+        if changed > 0 {
+            self.notifier.notify(&namespace);
+        }
+        Ok(changed)
+    }
+
+    async fn prune(&self, namespace: Namespace, limit: usize) -> Result<(usize, usize)> {
+        self.prune_some(&namespace, limit).await
+    }
+
+    async fn define(&self, define: Define) -> Result<()> {
+        define.check()?;
+        self.define_one(define).await
+    }
+
+    async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64> {
+        Ok(self.notifier.changed(&namespace, seen).await)
+    }
+
+    async fn job(&self, id: JobId) -> Result<Found> {
+        self.find(id, false).await
+    }
+
+    async fn key_holder(&self, namespace: Namespace, key: Label) -> Result<Option<JobId>> {
+        Ok(self.query(&namespace, move |rules| rules.key_holder(&key)).await?.flatten())
+    }
+
+    async fn history(&self, id: JobId) -> Result<Vec<Entry>> {
+        self.history_of(id).await
+    }
+
+    async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>> {
+        self.query_job(id, |rules, id| rules.steps(id)).await
+    }
+
+    async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>> {
+        let namespace = filter.namespace.clone();
+        let found = self.query(&namespace, move |rules| rules.lanes(&filter)).await?;
+        found.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))
+    }
+
+    async fn queues(&self, filter: QueueFilter) -> Result<Overview> {
+        self.overview(filter).await
+    }
+
+    async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk> {
+        self.read(move |session| transfer::export(session, namespace.as_ref(), None)).await
+    }
+
+    async fn import(&self, chunk: ExportChunk) -> Result<()> {
+        self.transaction(transaction::BEGIN_WRITE, move |session| {
+            transfer::import(session, &chunk.common, chunk.contents.into_iter().map(Ok))
+        })
+        .await
+    }
+
+    async fn export_parts(&self, namespace: Namespace, parts: PartSender) -> Result<()> {
+        self.read(move |session| transfer::export(session, Some(&namespace), Some(parts))).await.map(drop)
+    }
+
+    async fn import_parts(&self, common: Common, parts: PartReceiver) -> Result<()> {
+        // No idle timeout: the source may take long over a part, and a ledger being copied into has no other writers.
+        self.transaction("BEGIN ISOLATION LEVEL READ COMMITTED", move |session| {
+            transfer::import(session, &common, parts.blocking())
+        })
+        .await
+    }
+
+    async fn mark(&self, mark: Mark) -> Result<()> {
+        let clock = self.clock.clone();
+        self.transaction(transaction::BEGIN_WRITE, move |session| transfer::mark(session, &mark, clock.as_deref()))
+            .await
+    }
+
+    async fn backup(&self, _path: PathBuf) -> Result<()> {
+        let why = "is not supported on PostgreSQL; use `pg_dump --schema=acta` or a server backup";
+        Err(Error::invalid("backup", self.db.place(), why))
+    }
+
+    async fn examine(&self) -> Result<Vec<Finding>> {
+        self.findings().await
+    }
+
+    async fn search(&self, query: JobQuery) -> Result<Page> {
+        self.read_in_order(move |session| crate::search::page(&mut list::Indexes(session), &query)).await
+    }
+
+    async fn sift(&self, query: JobQuery, sieve: Sieve) -> Result<Sifted> {
+        self.read_in_order(move |session| crate::search::sift(&mut list::Indexes(session), &query, &sieve)).await
+    }
+
+    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
+        batch.check()?;
+        self.enqueue_jobs(batch).await
+    }
+
+    async fn add_if(&self, batch: JobBatch, record: Record) -> Result<Vec<Enqueued>> {
+        self.enqueue_if(batch, record).await
+    }
+
+    async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
+        self.deliver_all(deliver::Request { namespace, jobs, closed: Vec::new() }).await
+    }
+
+    async fn add_request(&self, batch: JobBatch, key: RequestKey) -> Result<Vec<Delivered>> {
+        batch.check()?;
+        self.enqueue_request(batch, &key).await
+    }
+
+    async fn close_deliveries(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Delivered>> {
+        self.deliver_all(deliver::Request { namespace, jobs: Vec::new(), closed: keys }).await
+    }
+
+    async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
+        self.query_job(id, |rules, id| rules.diagnose(id)).await
+    }
+
+    async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {
+        self.config_of(namespace).await
+    }
+
+    async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
+        config.check()?;
+        let (attempts, clock) = (admin::Attempts::default(), self.clock.clone());
+        self.write(move |session| {
+            admin::swap_config(session, (&attempts, clock.as_deref()), &namespace, &expected, &config)
+        })
+        .await
+    }
+
+    async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
+        Ok(self.query(&namespace, |rules| rules.limit_usage()).await?.unwrap_or_default())
+    }
+
+    async fn held_back(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<Vec<JobId>> {
+        Ok(self.query(&namespace, move |rules| rules.held_back_jobs(&ids)).await?.unwrap_or_default())
+    }
+
+    async fn awaits_limits(&self, claim: Claim) -> Result<bool> {
+        Ok(self.query(&claim.namespace.clone(), move |rules| rules.awaits_limits(&claim)).await? == Some(true))
+    }
+
+    async fn demand(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
+        let clock = self.clock.clone();
+        self.read_rows(move |session| limits::demand(session, clock.as_deref(), &queues)).await
+    }
+
+    async fn hold_limit(&self, namespace: Namespace, key: String, until: Option<Timestamp>) -> Result<()> {
+        let clock = self.clock.clone();
+        self.write(move |session| limits::hold(session, clock.as_deref(), &namespace, &key, until)).await
+    }
+
+    async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
+        let (attempts, clock) = (admin::Attempts::default(), self.clock.clone());
+        self.write(move |session| admin::delete_queue(session, (&attempts, clock.as_deref()), &namespace, force)).await
+    }
+
+    async fn append_log(&self, id: JobId, text: String) -> Result<()> {
+        self.write(move |session| logs::append(session, &id, &text)).await
+    }
+
+    async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
+        let job = id.clone();
+        self.log_files.read(&id, offset, |offset| self.read(move |session| logs::read(session, &job, offset))).await
+    }
+
+    async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
+        let queue = namespace.clone();
+        let stored = self.read(move |session| logs::jobs(session, &queue)).await?;
+        self.log_files.add_jobs(self, &namespace, stored).await
+    }
+
+    async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
+        self.list_records(&kind, key).await
+    }
+
+    async fn record_page(&self, query: RecordQuery) -> Result<Vec<Record>> {
+        self.page_of_records(query).await
+    }
+
+    async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
+        self.swap_one_record((expected, record)).await
+    }
+
+    async fn exchange_once(&self, wave: Wave, claim: Claim, key: String) -> Result<claim::Exchanged> {
+        let wave = Some(wave).filter(|wave| !wave.settlements.is_empty());
+        self.exchange_with(wave, claim, ClaimOptions::new(Some(key), false)).await
+    }
+
+    async fn exchange_with(&self, wave: Option<Wave>, claim: Claim, options: ClaimOptions) -> Result<claim::Exchanged> {
+        self.exchange_jobs(wave.as_ref(), claim, &options).await
+    }
+
+    async fn outlooks(&self, claims: Vec<(Claim, ClaimOptions)>) -> Result<Vec<Outlook>> {
+        self.outlooks_of(claims).await
+    }
+
+    async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
+        transaction::existing(&namespace, self.query(&namespace, move |rules| rules.key_records(&keys)).await?)
+    }
+
+    async fn newest_by_key(
+        &self,
+        namespace: Namespace,
+        keys: Vec<(Label, Option<u64>)>,
+    ) -> Result<Vec<Option<Identity>>> {
+        self.newest_with_keys(&namespace, &keys).await
+    }
+
+    async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
+        self.apply_retention_to(&namespace, &ids).await
+    }
+
+    async fn outline(&self, id: JobId) -> Result<Found> {
+        self.find(id, true).await
+    }
+
+    async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
+        self.policies_of(&queues).await
+    }
+
+    async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
+        self.read_in_order(move |session| list::Indexes(session).oldest_ready(&queues.into_iter().collect(), limit))
+            .await
+    }
+
+    async fn due_queues(&self) -> Result<Vec<Result<Namespace>>> {
+        self.list_due_queues(None).await
+    }
+
+    async fn due_among(&self, queues: Vec<Namespace>) -> Result<Vec<Namespace>> {
+        self.list_due_queues(Some(&queues)).await?.into_iter().collect()
+    }
+
+    async fn purge(&self) -> Result<bool> {
+        self.purge_some().await
+    }
+
+    async fn write_file(&self, write: FileWrite) -> Result<Attachment> {
+        let clock = self.clock.clone();
+        self.write(move |session| attachments::write(session, clock.as_deref(), &write)).await
+    }
+
+    async fn attachments(&self, id: JobId) -> Result<Vec<Attachment>> {
+        self.read_rows(move |session| attachments::of_job(session, &id)).await
+    }
+
+    async fn attachment_chunk(&self, id: JobId, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        self.read_rows(move |session| attachments::chunk(session, &id, &file, nth)).await
+    }
+
+    async fn upload_chunk(&self, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        self.read_rows(move |session| attachments::upload_chunk(session, &file, nth)).await
+    }
+
+    async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
+        self.read(move |session| attachments::jobs(session, &namespace)).await
+    }
+
+    async fn check_writable(&self) -> Result<()> {
+        self.probe_writes().await
+    }
+
+    async fn database_time(&self) -> Result<Option<Timestamp>> {
+        let rows =
+            if self.clock.is_some() { Vec::new() } else { self.db.all(None, query!("postgres/now"), &[]).await? };
+        rows.first().map(|row| codec::get(row, 0).map(Timestamp::from_millis)).transpose()
+    }
+
+    async fn format(&self) -> Result<Format> {
+        let rows = self.db.all_as(connection::capacity::Call::Urgent, None, query!("postgres/format"), &[]).await?;
+        codec::format(rows.first().ok_or_else(|| self.db.unreadable("acta.ledger", "has no row"))?)
+    }
+
+    async fn finalize(&self) -> Result<()> {
+        let attempts = admin::Attempts::default();
+        self.write(move |session| admin::finalize(session, &attempts)).await
+    }
+
+    async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
+        let answers = self.operate_on(&Bulk::Amend(amendments.clone())).await?;
+        self.log_files.erase(&amendments, &answers).await;
+        Ok(answers)
+    }
+
+    async fn failures(&self, queues: Vec<Namespace>, after: Option<u64>) -> Result<FailurePage> {
+        self.read_in_order(move |session| crate::search::failures(&mut list::Indexes(session), &queues, after)).await
+    }
+
+    async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
+        self.count_handled(&queues).await
+    }
+
+    async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
+        self.trends_of(only, minutes).await
+    }
+
+    async fn spawn(&self, spawn: Spawn) -> Result<Spawned> {
+        self.spawn_children(spawn).await
+    }
+
+    async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
+        self.read_in_order(move |session| links::page(session, &query)).await
+    }
+
+    async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
+        self.read_rows(move |session| links::child_counts(session, &id, first)).await
+    }
+
+    async fn link_pages(&self, queries: Vec<LinkQuery>) -> Result<Vec<LinkPage>> {
+        self.read_in_order(move |session| links::pages(session, &queries)).await
+    }
+
+    async fn links_ahead(&self, id: JobId, limit: usize) -> Result<Vec<Link>> {
+        self.read_in_order(move |session| links::ahead(session, id, limit)).await
+    }
+
+    async fn existing(&self, queues: Vec<Namespace>) -> Result<Vec<bool>> {
+        self.existing_among(&queues).await
+    }
+
+    async fn child_counts_of(&self, ids: Vec<JobId>) -> Result<Vec<ChildCounts>> {
+        self.read_rows(move |session| links::child_counts_of(session, &ids)).await
+    }
+
+    async fn notified_queues(&self) -> Result<Vec<Namespace>> {
+        self.list_notified_queues().await
+    }
+
+    async fn cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
+        self.list_cancelled_dependents().await
+    }
+
+    fn is_parallel(&self) -> bool {
+        true
+    }
+}
