@@ -53,7 +53,7 @@ groups:
         expr: max by (queue) (acta_stuck_handlers) > 0
         for: 2m
         annotations:
-          summary: "Handlers in {{ $labels.queue }} did not stop at their timeout; restart their worker"
+          summary: "Handlers in {{ $labels.queue }} did not stop after a timeout or a lost claim; restart their worker"
 
       - alert: ActaScheduleFailed
         expr: max by (schedule) (acta_schedule_failed) == 1

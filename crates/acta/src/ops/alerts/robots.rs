@@ -66,7 +66,8 @@ fn of_stuck_handlers(queue: &QueueSummary) -> Option<Alert> {
         || queue.workers().filter(|worker| !worker.lost).filter_map(|of| Some((of.stuck?, &of.worker.card.robot)));
     let (most, robot) = stuck().max()?;
     let total = stuck().map(|(count, _)| u64::from(count)).sum::<u64>().of("handler");
-    let detail = format!("{total} did not stop at the timeout, {most} in {robot}. Only a restart ends them.");
+    let detail =
+        format!("{total} did not stop after a timeout or a lost claim, {most} in {robot}. Only a restart ends them.");
     Some(Alert { robot: Some(robot.clone()), ..Alert::of_queue(AlertKind::StuckSlots, &queue.namespace, detail) })
 }
 
