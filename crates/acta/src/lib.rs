@@ -12,6 +12,7 @@ mod context;
 mod encryption;
 mod enqueue;
 mod error;
+mod freezes;
 mod handler;
 #[doc(hidden)]
 pub mod internal;

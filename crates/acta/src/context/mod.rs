@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::context::stop_signal::StopSignal;
 use crate::encryption::{Encryption, undecrypted};
 use crate::error::JobError;
-use crate::handler::freezes::LostTime;
+use crate::freezes::LostTime;
 
 /// Gives a handler access to its job, cancellation, durable steps and waits. Cheap to clone.
 ///

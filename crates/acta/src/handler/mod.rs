@@ -1,8 +1,6 @@
 //! Runs handlers and converts their results to outcomes.
 
 pub(crate) mod batch;
-#[doc(hidden)]
-pub mod freezes;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -20,8 +18,8 @@ use crate::context::{Context, QueueHandle};
 use crate::encryption::misfit;
 use crate::enqueue::job::{Job, definition_of};
 use crate::error::{JobError, unstorable};
+use crate::freezes::measuring_lost_time;
 use crate::handler::batch::{Batching, RunBatch};
-use crate::handler::freezes::measuring_lost_time;
 use crate::middleware::{Middleware as _, Next};
 
 /// The handler of one job name.

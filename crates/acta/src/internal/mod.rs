@@ -9,7 +9,7 @@ pub use crate::access::rights;
 pub use crate::access::sessions;
 pub use crate::access::tokens;
 pub use crate::encryption::{misfit, undecrypted};
-pub use crate::handler::freezes;
+pub use crate::freezes::FreezeWatch;
 pub use crate::maintenance::admission;
 pub use crate::ops::alerts::notifications;
 pub use crate::ops::caller_ops::CallerOps;

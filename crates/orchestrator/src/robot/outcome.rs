@@ -3,7 +3,7 @@
 use std::io;
 use std::process::ExitStatus;
 
-use acta::internal::freezes::FreezeWatch;
+use acta::internal::FreezeWatch;
 use acta_core::internal::{Plan, RunFacts, StopCause, conclude};
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};

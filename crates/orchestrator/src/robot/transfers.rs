@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use acta::internal::freezes::FreezeWatch;
+use acta::internal::FreezeWatch;
 use acta::ops::{Claims, Renewal};
 use acta_core::internal::{conclude, timed_out};
 use acta_core::store::{Claimant, Outcome};

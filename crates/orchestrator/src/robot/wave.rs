@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use acta::directed::Answers;
-use acta::internal::freezes::FreezeWatch;
+use acta::internal::FreezeWatch;
 use acta::ops::JobView;
 use acta_core::internal::{Plan, conclude};
 use acta_core::job::FailureKind;
