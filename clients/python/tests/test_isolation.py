@@ -173,7 +173,7 @@ def dump(item):
 """)
     job = queue.enqueue(max_attempts=1)
     run(COMMAND, "app")
-    assert (client.job(job.id).state, endings(client, job)[0]) == ("ready", "interrupted")
+    assert (client.job(job.id).state, endings(client, job)) == ("ready", ["interrupted"])
 
 
 @pytest.mark.parametrize("wait", ["time.sleep(600)", "while True: item.check(); time.sleep(0.01)"])

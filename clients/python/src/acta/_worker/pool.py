@@ -26,7 +26,7 @@ from .intake import Intake
 from .outcome import RELEASE
 from .queue_worker import MAX_PER_REQUEST
 from .queue_workers import QueueWorkers
-from .shutdown import Shutdown, was_signalled
+from .shutdown import Shutdown, is_about_to_stop, was_signalled
 from .signals import read_arrivals
 
 _TICK = 0.05
@@ -159,7 +159,7 @@ class Pool:
             self.fail(error)
 
     def _stopping(self) -> bool:
-        return self.shutdown.requested
+        return self.shutdown.requested or is_about_to_stop()
 
     def _refuses_jobs(self) -> bool:
         return self.is_blocked or self._stopping()

@@ -11,7 +11,7 @@ from typing_extensions import Self
 from .._model.wire import FOREVER
 from .._runtime.clock import monotonic
 from .._runtime.process import at_fork
-from .signals import STOP_SIGNALS, has_arrived
+from .signals import STOP_SIGNALS, has_arrived, known_arrivals
 
 # How much later than its child this process may get a signal that was sent to both.
 _SIGNAL_SPREAD = 2.0
@@ -74,6 +74,11 @@ _forking = threading.local()
 
 def was_signalled() -> bool:
     return _received or has_arrived()
+
+
+def is_about_to_stop() -> bool:
+    """Whether a signal has arrived that stops every worker as soon as the main thread runs."""
+    return any(signal.getsignal(number) is _handle for number in known_arrivals())
 
 
 def join_until(deadline: float, threads: list[threading.Thread]) -> bool:

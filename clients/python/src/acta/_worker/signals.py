@@ -18,7 +18,7 @@ class _Wakeups:
         self.reader.setblocking(False)
         self.writer.setblocking(False)
         self.lock = threading.Lock()
-        self.has_stop_signal = False
+        self.stop_signals: frozenset[int] = frozenset()
         self.users = 0
 
     def close(self) -> None:
@@ -57,14 +57,19 @@ def has_arrived() -> bool:
         # Unblocking makes this thread take a signal that is still waiting for another one to be scheduled.
         signal.pthread_sigmask(signal.SIG_SETMASK, signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS))
     read_arrivals()
-    return wakeups.has_stop_signal
+    return bool(wakeups.stop_signals)
+
+
+def known_arrivals() -> frozenset[int]:
+    """The stop signals that some thread has seen arrive. It makes no system call."""
+    return wakeups.stop_signals if (wakeups := _wakeups) else frozenset()
 
 
 def read_arrivals() -> None:
     """Call it often, so that other signals do not fill the socket."""
     if wakeups := _wakeups:
         with wakeups.lock, suppress(OSError):
-            wakeups.has_stop_signal |= any(number in STOP_SIGNALS for number in wakeups.reader.recv(4096))
+            wakeups.stop_signals |= set(wakeups.reader.recv(4096)).intersection(STOP_SIGNALS)
 
 
 def is_from_stop_signal(status: int) -> bool:
