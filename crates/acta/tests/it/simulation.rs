@@ -1,7 +1,7 @@
 //! The real worker, maintenance, scheduler and relay loops in virtual time, under random faults.
 //!
 //! A seed decides the settings, the jobs and the faults, and replays exactly. The result is judged only by the manual's
-//! guarantees. `one_simulated_seed` repeats the hour of `ACTA_SEED`, and prints its story.
+//! guarantees. `one_simulated_seed` repeats `ACTA_SEED` for `ACTA_MINUTES`, and prints its story.
 
 mod blame;
 mod handlers;
@@ -24,6 +24,10 @@ use world::World;
 /// Runs a seed with faults for this many minutes, and then without until every job has ended. Returns its story.
 fn simulate(provider: Option<Provider>, seed: u64, minutes: i64) -> Vec<String> {
     World::new(provider.unwrap_or(reference), provider.is_some(), seed).run(minutes * 60)
+}
+
+fn minutes() -> i64 {
+    std::env::var("ACTA_MINUTES").map_or(60, |minutes| minutes.parse().unwrap())
 }
 
 #[test]
@@ -56,7 +60,7 @@ fn seeds_keep_the_guarantees_on_postgres() {
 #[test]
 #[ignore = "runs in ./test long"]
 fn one_simulated_seed() {
-    println!("{}", simulate(None, acta_testkit::seed(), 60).join("\n"));
+    println!("{}", simulate(None, acta_testkit::seed(), minutes()).join("\n"));
 }
 
 /// Ten minutes have as many jobs as an hour, and so more faults for each second that is simulated.
@@ -77,7 +81,7 @@ fn many_simulated_seeds() {
     let next = AtomicU64::new(1);
     let work = || {
         for number in std::iter::repeat_with(|| next.fetch_add(1, Relaxed)).take_while(|number| *number <= count) {
-            simulate(None, first + number, 60);
+            simulate(None, first + number, minutes());
             if number % 500 == 0 {
                 simulate(Some(on_sqlite), first + number, 10);
                 simulate(Some(on_postgres), first + number, 10);

@@ -162,6 +162,9 @@ impl World {
         }
         numbers.sort_unstable();
         guarantee!(self, journal, numbers.iter().copied().eq(1..=self.added), "each job exists once: {numbers:?}");
+        for unexpected in self.links.iter().map(|link| link.condition().claimed_without_demand.clone()) {
+            guarantee!(self, journal, unexpected.is_none(), "a claim has demand: {unexpected:?}");
+        }
         self.judge_runs(&journal, &endings);
         assert_eq!(self.io.block_on(acta_testkit::invariants::violations(&*self.fixture.store)).unwrap(), [""; 0]);
     }
@@ -271,7 +274,6 @@ impl World {
         for run in journal.runs.iter().filter(has_lease) {
             let (task, at) = (run.task, claimed_at(run));
             let shares_limit = |other: &Run| self.shares_limit() || is_elsewhere(&other.job) == is_elsewhere(&run.job);
-            guarantee!(self, journal, !run.process.condition().claimed_without_demand, "a claim has demand, near {at}");
             let beside: Vec<_> = run.beside.iter().map(|index| &journal.runs[*index]).filter(has_lease).collect();
             let key = run.job.identity.dedup_key.as_ref();
             let is_latest = !self.replaced.contains(&task.number)

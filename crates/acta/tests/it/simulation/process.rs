@@ -46,7 +46,8 @@ pub(super) struct Condition {
     pub(super) crashed_by: Option<u64>,
     pub(super) is_killed: bool,
     pub(super) died_at: Option<Timestamp>,
-    pub(super) claimed_without_demand: bool,
+    /// A job that it has claimed from a queue without demand.
+    pub(super) claimed_without_demand: Option<Box<Job>>,
     /// The claims that the ledger has granted it, with their times.
     pub(super) claims: BTreeMap<worker::Ticket, Timestamp>,
     pub(super) running_calls: usize,
@@ -145,16 +146,20 @@ impl Connection {
             self.wake();
             for job in jobs {
                 let earlier = self.condition().claims.insert(worker::Ticket::of(job), job.standing.claimed_at.unwrap());
-                // A parent is waiting until a claim or a maintenance pass has seen that its children have ended.
-                if earlier.is_none()
-                    && !has_demand
-                    && self.store.child_counts(job.identity.id.clone(), None).await? == ChildCounts::default()
-                {
-                    self.condition().claimed_without_demand = true;
+                if earlier.is_none() && !has_demand && !self.needs_no_demand(job).await? {
+                    self.condition().claimed_without_demand = Some(Box::new(job.clone()));
                 }
             }
         }
         Ok((settled, answer))
+    }
+
+    /// A parent is waiting until a claim or a maintenance pass has seen that its children have ended. And a maintenance
+    /// pass can add an on-failure job while the request for a claim is on its way.
+    async fn needs_no_demand(&self, job: &Job) -> Result<bool> {
+        let is_new_report =
+            job.identity.attributes().failure.is_some() && Some(job.identity.created_at) == job.standing.claimed_at;
+        Ok(is_new_report || self.store.child_counts(job.identity.id.clone(), None).await? != ChildCounts::default())
     }
 
     async fn call<T: Send>(&self, call: impl Future<Output = Result<T>> + Send) -> Result<T> {
