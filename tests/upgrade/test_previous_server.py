@@ -77,3 +77,9 @@ def test_a_shutdown_fails_no_job_if_the_server_refuses_facts(rolled_back, langua
     stage.wait_for("waiting")
     worker.terminate()
     assert (worker.wait(TIMEOUT), stage.client.job(job.id).state) == (0, "ready")
+
+
+@pytest.mark.parametrize("language", PROGRAMS)
+def test_a_typed_producer_enqueues_on_the_previous_server(rolled_back, language):
+    stage, _ = rolled_back
+    assert stage.client.job(stage.call(language, "invite", newer=True)).payload == {"name": "Ada", "title": "Dr"}

@@ -104,3 +104,19 @@ def test_a_new_robot_works_through_the_old_server(fleet):
 
     assert_jobs_run(robot)
     fleet.stop(worker)
+
+
+@pytest.mark.parametrize("release", ["PREVIOUS", "CURRENT"])
+def test_an_old_robot_runs_a_typed_job(fleet, release):
+    old, new, server = binaries(f"PREVIOUS CURRENT {release}")
+    fleet.create_empty(old)
+    token = fleet.cli(old, "tokens", "create", "robot", "--role=operator").stdout.strip()
+    fleet.cli(new, "migrate")
+    (fleet.folder / "typed.jsonl").write_text('{"name": "echo", "key": "k", "payload": 7, "typed": true}\n')
+    fleet.cli(new, "buildout", "add", f"--queue={QUEUE}", "--from=typed.jsonl")
+    fleet.start_server(server)
+    robot = Robot(old, fleet.server.url, token, fleet.folder / "robot")
+    worker = fleet.watch(robot.start_worker(), robot.log)
+
+    assert robot.ended("k")["output"] == 7
+    fleet.stop(worker)

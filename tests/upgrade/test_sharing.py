@@ -13,13 +13,14 @@ JOB = "mkdir slot || echo exceeded >>log; echo started >>log; sleep 0.03; rmdir 
 WINDOW = 100_000
 
 
-# Release 0.3 keeps a copy of the limit in each queue.
+# Release 0.3 keeps a copy of the limit in each queue, and so does 0.4 until its upgrade is finalized.
 @pytest.mark.parametrize("release", ["previous", RELEASE_0_3])
 def test_a_shared_limit_holds_through_a_rolling_upgrade(fleet, release):
-    old, (new,) = binary_of(release), binaries("CURRENT")
-    fleet.create_empty(old)
+    creator, (old, new) = binary_of(release), binaries("PREVIOUS CURRENT")
+    fleet.create_empty(creator)
     numbers = "--concurrency=1", f"--window={WINDOW}/1d"
-    fleet.cli(old, "limits", "set", "api", f"--queue={QUEUES[0]}", f"--share-with={QUEUES[1]}", *numbers)
+    fleet.cli(creator, "limits", "set", "api", f"--queue={QUEUES[0]}", f"--share-with={QUEUES[1]}", *numbers)
+    fleet.cli(old, "migrate")
     (fleet.folder / "rows.jsonl").write_text('{"payload": 1}\n' * 400)
     log = fleet.folder / "log"
     log.touch()

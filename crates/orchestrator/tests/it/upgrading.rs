@@ -269,8 +269,8 @@ fn address(fixture: &Fixture) -> String {
 fn assert_is_whole(fixture: &Fixture, release: &str) {
     let expected = repository(&format!("{release}/{}.expected.jsonl", fixture.provider()));
     assert_eq!(fixture.ok("jobs list --json"), std::fs::read_to_string(expected).unwrap());
-    if release == RELEASES[3] {
-        assert_eq!(block_on(fixture.store().format()), Ok(Format::of(Format::CURRENT, 13)), "{release} may go on");
+    if release == RELEASES[4] {
+        assert_eq!(block_on(fixture.store().format()), Ok(Format::of(Format::CURRENT, 16)), "{release} may go on");
         fixture.ok("migrate --finalize --force");
     }
     assert_eq!(block_on(fixture.store().format()), Ok(Format::default()), "after a stop, every feature is on");
