@@ -86,15 +86,27 @@ def a_final_result_is_final(run):
             yield f"{job} ended under fence {fence}, but was claimed under {last_fence[job]}"
 
 
+def failures_after_sigterm(run):
+    """The claims that were given back because their handler failed in a process that was told to stop."""
+    processes = tuple(f"~{event['pid']}" for event in run.all("terminated"))
+    failed = set(map(claim_of, run.all("end", outcome="system")))
+    return failed & {
+        (job["id"], entry["fence"])
+        for job in run.jobs.values()
+        for entry in job["history"]
+        if entry.get("ended") == "interrupted" and entry["actor"].endswith(processes)
+    }
+
+
 @check
 def reruns_have_a_cause(run):
-    endings, started = run.endings(), run.positions("start")
+    endings, started, spared = run.endings(), run.positions("start"), failures_after_sigterm(run)
     for job in run.jobs.values():
         for fence in range(1, job.get("fence", 0)):
             claim = job["id"], fence
             # A robot gives back a job that it cannot start, and a server one whose client has gone.
             was_returned = claim not in started and endings[claim] in (["released"], ["snoozed"])
-            if endings[claim] not in (["retried"], ["lease-lost"]) and not was_returned:
+            if endings[claim] not in (["retried"], ["lease-lost"]) and not was_returned and claim not in spared:
                 yield f"{claim} was followed by another claim after {endings[claim]}"
 
 

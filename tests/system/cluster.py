@@ -97,6 +97,8 @@ class Cluster:
 
     def stop(self, *names, how=signal.SIGKILL):
         for name in names:
+            if how == signal.SIGTERM:
+                record(self.folder, "terminated", pid=self.processes[name].pid)
             self.processes[name].send_signal(how)
         self.join(*names, expected=-how if how == signal.SIGKILL else 0)
 
