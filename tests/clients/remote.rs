@@ -16,7 +16,7 @@ pub(crate) fn connect(url: &str, patience: Duration) -> Ledger {
 /// The route that the other languages use for a call, by which the tests' proxy tells calls apart.
 fn operation(message: &[u8]) -> &'static str {
     let text = String::from_utf8_lossy(message);
-    match text.split('"').nth(1).unwrap_or_default() {
+    match text.split('"').nth(3).unwrap_or_default() {
         "Add" => "items",
         "Claim" if !text.contains("claimant") => "claim",
         "Claim" | "Settle" => "settle",

@@ -22,6 +22,7 @@ const UNSTORABLE_CODES: [&str; 3] = [UNSTORABLE, "invalid-outcome", "ActaError"]
 #[serde(rename_all = "camelCase", default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of the JSON")]
 pub struct Plan {
     /// The job may be what crashes its workers. Put it in no batch, and claim from no other queue while it runs, or
     /// until its `aloneUntil`.

@@ -362,7 +362,7 @@ impl WorkerLoop {
             (Err(task), Some(TaskKind::Heartbeat)) => events.push(Event::Beaten(Err(died(&task)))),
             (Err(_), Some(TaskKind::Watch(queue))) => events.extend(self.watches[queue].end(None)),
             (Ok(TaskOutput::HeldBack(tickets)), Some(TaskKind::HeldBack { is_awaited })) => {
-                self.give_back(&tickets, is_awaited, events)
+                self.give_back(&tickets, is_awaited, events);
             }
             (Err(_), Some(TaskKind::HeldBack { is_awaited })) => self.give_back(&HashSet::new(), is_awaited, events),
             (Ok(TaskOutput::Handled(_) | TaskOutput::HeldBack(_)), _) | (Err(_), None) => {}

@@ -69,7 +69,7 @@ impl Robots {
             match (state, outcome) {
                 (State::Succeeded, _) => counts.successful += 1,
                 (State::Failed, Outcome::Failed(Failure { kind: FailureKind::Business, .. })) => {
-                    counts.business_exceptions += 1
+                    counts.business_exceptions += 1;
                 }
                 (State::Failed | State::Cancelled, _) => counts.system_exceptions += 1,
                 (_, outcome) => counts.retries += u64::from(matches!(outcome, Outcome::Failed(_))),
