@@ -109,10 +109,15 @@ impl World {
         let longest = unfinished.iter().map(lacks_key).max().unwrap_or(0);
         guarantee!(self, journal, !is_raised || (self.has(Feature::LateKey) && longest > 0), "no key is missing");
         let has_lost_some = unfinished.iter().any(|job| job.standing.lost_leases > 0);
+        // The alert names one job. After a cancel of that, it returns when the next is given back.
+        let given_back_at =
+            |job: &&Job| Some(self.io.block_on(self.ledger.jobs().history(&job.identity.id)).unwrap().last()?.at);
+        let latest = unfinished.iter().filter(|job| lacks_key(job) >= 7).filter_map(given_back_at).max();
+        let is_interrupted = self.cancels.values().any(|cancel| Some(cancel.at) >= latest);
         guarantee!(
             self,
             journal,
-            is_raised || longest < 7 || self.has_key_arrived || has_lost_some,
+            is_raised || longest < 7 || self.has_key_arrived || has_lost_some || is_interrupted,
             "a missing key raises its alert"
         );
     }

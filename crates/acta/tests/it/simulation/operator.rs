@@ -1,7 +1,7 @@
 //! What an operator does while the workers run.
 
-use acta::State;
 use acta::ops::LimitRequest;
+use acta::{State, Timestamp};
 use acta_core::store::Action;
 use acta_testkit::fixture::{Fixture, namespace};
 
@@ -10,6 +10,7 @@ use super::world::Feature::{Cancels, PausedQueue, PausedRobot, Regrouping, Resta
 use super::world::{KEY_ARRIVES_S, OTHER_QUEUE, QUEUE, World};
 
 pub(super) struct Cancel {
+    pub(super) at: Timestamp,
     /// That of the job's latest claim at the time.
     pub(super) fence: u64,
     pub(super) is_forced: bool,
@@ -61,7 +62,7 @@ impl World {
             let (job, is_forced) = (self.pick(&jobs), self.one_in(3));
             self.tell(&format!("{} is cancelled; by force: {is_forced}", job.identity.id));
             self.io.block_on(self.ledger.jobs().apply(&job.identity.id, &Action::Cancel { force: is_forced })).unwrap();
-            self.cancels.insert(job.identity.id, Cancel { fence: job.standing.fence, is_forced });
+            self.cancels.insert(job.identity.id, Cancel { at: self.now(), fence: job.standing.fence, is_forced });
         }
     }
 
