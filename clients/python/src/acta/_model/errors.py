@@ -194,7 +194,7 @@ def refuses_typed(error: Exception) -> bool:
 def is_from_older_server(error: ApiError) -> bool:
     """Whether the server does not know the request at all."""
     # Released servers take a new action of a robot for one of an operator, which has no `robot`.
-    return unknown_part(str(error)) in ("route", "protocol", "explain", "robot")
+    return error.field == "protocol" or unknown_part(str(error)) in ("route", "protocol", "explain", "robot")
 
 
 def explain_missing_route(error: ApiError, feature: str) -> None:
