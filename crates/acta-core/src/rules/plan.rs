@@ -10,12 +10,12 @@ const SPLIT: u32 = 4;
 /// A typed job whose payload its workers refuse waits for a newer worker until it is this old,
 const DEPLOY_MS: i64 = 3_600_000;
 /// and until it has been given back this often, which leaves several minutes for its alert.
-const DEPLOY_CLAIMS: u32 = 15;
+const DEPLOY_CLAIMS: u32 = 10;
 
 /// The code with which Rust fails a job whose result the ledger cannot store.
 pub const UNSTORABLE: &str = "output";
-/// That code, and those of the Python and TypeScript clients.
-const UNSTORABLE_CODES: [&str; 3] = [UNSTORABLE, "invalid-outcome", "ActaError"];
+/// Those of the Python and TypeScript clients. Their handlers may use Rust's code for failures of their own.
+const UNSTORABLE_IN_CLIENTS: [&str; 2] = ["invalid-outcome", "ActaError"];
 
 /// How to run a claimed job. A robot that settles with `facts` sends it back unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,10 +54,19 @@ pub struct Plan {
 impl Plan {
     /// The plan for a job that has just been claimed.
     pub fn of(job: &Job) -> Self {
+        Self::with_unstorable(job, &[UNSTORABLE])
+    }
+
+    /// The plan for a job that was claimed over HTTP.
+    pub fn for_client(job: &Job) -> Self {
+        Self::with_unstorable(job, &UNSTORABLE_IN_CLIENTS)
+    }
+
+    fn with_unstorable(job: &Job, codes: &[&str]) -> Self {
         let (state, interruptions) = (&job.standing, job.identity.interruptions());
         let failed_calls = interruptions.count(EndReason::BatchFailed);
         // A job queue retries even business failures.
-        let refusal = job.detail.exception.as_ref().filter(|last| state.attempts > 1 && is_unstorable(last));
+        let refusal = job.detail.exception.as_ref().filter(|last| state.attempts > 1 && is_unstorable(last, codes));
         // A repeated claim renews the lease.
         let late_ms = state.heard_at().zip(state.claimed_at).map(|(renewed, claimed)| renewed.since_ms(claimed));
         Self {
@@ -88,7 +97,6 @@ fn may_await_deploy(job: &Job) -> bool {
         || job.identity.interruptions().count(EndReason::NotStarted) < DEPLOY_CLAIMS
 }
 
-fn is_unstorable(exception: &Exception) -> bool {
-    exception.kind == FailureKind::Business
-        && exception.code.as_deref().is_some_and(|code| UNSTORABLE_CODES.contains(&code))
+fn is_unstorable(exception: &Exception, codes: &[&str]) -> bool {
+    exception.kind == FailureKind::Business && exception.code.as_deref().is_some_and(|code| codes.contains(&code))
 }
