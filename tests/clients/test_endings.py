@@ -6,11 +6,11 @@ import signal
 import socket
 import subprocess
 import time
-from itertools import pairwise
+from itertools import permutations
 
 import httpx
 import pytest
-from stage import IS_LONG, PLAYERS, QUEUE
+from stage import IS_LONG, PLAYERS, PROGRAMS, QUEUE
 
 from support import BINARY, TIMEOUT, eventually, run
 
@@ -92,13 +92,23 @@ def test_a_program_can_clean_up_after_the_timeout_of_its_job(stage):
     assert (stage.folder / "events").read_text().split()[-3:] == ["waiting", "tidied", "waiting"]
 
 
-@pytest.mark.parametrize(("language", "other"), list(pairwise([*PLAYERS, "python"])))
-def test_work_whose_result_was_refused_is_not_repeated_in_another_language(stage, language, other):
+@pytest.mark.parametrize(("language", "other"), [*permutations(PROGRAMS), ("rust", "rust")])
+def test_work_whose_result_was_refused_is_not_repeated_by_another_worker(stage, language, other):
     job = stage.client.queue("jobs/q").enqueue(name="unsavable", max_attempts=2, backoff=3600)
     stage.call(language, "drain", queue="jobs/q")
     run(*stage.server.command, "jobs", "run-now", job.id)
     stage.call(other, "drain", queue="jobs/q")
     assert (stage.client.job(job.id).state, stage.count("charged")) == ("failed", 1)
+
+
+def test_a_handlers_own_failure_may_have_the_code_of_rusts_unstorable_result(stage):
+    queue = stage.client.queue("jobs/q")
+    job = queue.enqueue(name="echo", max_attempts=2, backoff="none")
+    for item in queue.items(wait=0):
+        item.fail("no output yet", code="output", business=True)
+        break
+    stage.call("python", "drain", queue="jobs/q")
+    assert stage.client.job(job.id).state == "succeeded"
 
 
 @each_player
@@ -130,11 +140,13 @@ def test_no_job_that_was_claimed_ahead_starts_after_its_worker_has_stopped_claim
     """A job that is not retryable puts off the breaker's trial."""
     *_, last = stage.queue.enqueue_many([{"name": "wait"}] + [{"name": name, "retryable": False}] * 6)
     stage.configure(breaker=2)
-    stage.operate("limits", "set", "api", "--concurrency=9")
+    stage.operate("limits", "set", "api", "--window=99/1d")
     stage.start(language, "work", concurrency=1, prefetch=9)
     eventually(lambda: stage.client.job(last.id).state == "claimed")
     stage.let_go()
     assert (eventually(lambda: stage.endings(last)), stage.count("tried")) == (["released"], runs)
+    # Only the jobs that have started count.
+    eventually(lambda: json.loads(stage.operate("limits", "list", "--json"))["usage"][0]["used"] == [1 + runs])
 
 
 @each_worker

@@ -80,6 +80,12 @@ impl SettlementInput {
         }
     }
 
+    /// Whether the job was claimed ahead, and is given back before its start.
+    pub fn is_held_back(&self) -> bool {
+        let stop = self.facts.as_ref().and_then(|facts| facts.stop);
+        self.outcome == OutcomeName::Stopped && stop == Some(acta_core::internal::StopCause::HeldBack)
+    }
+
     /// Takes the run to have ended at `now`, unless its facts say when it did.
     pub fn end_by(&mut self, now: Timestamp) {
         if let Some(facts) = &mut self.facts {

@@ -574,7 +574,7 @@ export interface components {
             };
             waitsForAny: boolean;
         };
-        StopCause: "timeout" | "cancel" | "shutdown" | "lost";
+        StopCause: "timeout" | "cancel" | "shutdown" | "lost" | "held-back";
         Suspension: {
             actor?: components["schemas"]["Label"];
             name?: components["schemas"]["Name"];

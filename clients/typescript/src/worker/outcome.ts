@@ -56,6 +56,7 @@ export const RELEASE = plain({ outcome: "release" });
 const CANCELLED = plain({ outcome: "cancelled" });
 const EMPTY_SUCCESS = plain({ outcome: "succeeded" });
 const STOPPED = plain({ outcome: "stopped" });
+export const HELD_BACK = withFacts(STOPPED, { stop: "held-back" });
 /** Its failure is only for logs and spans. The ledger writes its own. */
 export const TIMED_OUT: Outcome = {
   ...withFacts(STOPPED, { stop: "timeout" }),

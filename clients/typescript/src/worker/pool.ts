@@ -13,7 +13,7 @@ import type { Group } from "./batches/group.js";
 import { unwatchBlocks, watchBlocks } from "./blocks.js";
 import { Call } from "./call.js";
 import type { Intake } from "./intake.js";
-import { stopped } from "./outcome.js";
+import { HELD_BACK, stopped } from "./outcome.js";
 import type { QueueWorker } from "./queue-worker.js";
 import type { Delivery, QueueWorkers } from "./queue-workers.js";
 import { Settler } from "./settler.js";
@@ -302,7 +302,7 @@ export class Pool {
 
   /** Settles jobs whose handler will not be called. */
   #release({ queueWorker, attempts }: Delivery, hasSlot: boolean): void {
-    for (const attempt of attempts) attempt.conclude(stopped(attempt.stopReason));
+    for (const attempt of attempts) attempt.conclude(attempt.isHeldBack ? HELD_BACK : stopped(attempt.stopReason));
     this.#settlers.get(queueWorker)?.add(attempts, hasSlot);
     this.#gather(true);
   }

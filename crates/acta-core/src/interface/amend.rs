@@ -88,6 +88,12 @@ pub enum Amendment {
         /// The wait's deadline.
         until: Option<Timestamp>,
     },
+    /// Releases a job whose handler has not begun, as a settlement would, and returns its units to its limits' windows.
+    #[doc(hidden)]
+    ReleaseUnstarted {
+        /// The job's holder.
+        claimant: Claimant,
+    },
 }
 
 impl Amendment {
@@ -96,7 +102,7 @@ impl Amendment {
         match self {
             Self::Restart(_) => super::Action::Restart.applies_to(state),
             Self::SignalOnce { .. } | Self::CancelUnclaimed => !state.is_final(),
-            Self::CollectSignal { .. } => state.is_held(),
+            Self::CollectSignal { .. } | Self::ReleaseUnstarted { .. } => state.is_held(),
             Self::Reinstate => state == State::Cancelled,
             Self::Withdraw => !state.is_final() || state == State::Cancelled,
             Self::Erase | Self::CheckErase | Self::ForgetPartition => state.is_final(),

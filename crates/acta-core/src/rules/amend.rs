@@ -48,6 +48,7 @@ impl<R: Rows> Rules<'_, R> {
                 Amendment::Restart(restart) => rules.restart_as(id, restart, amendments),
                 Amendment::SignalOnce { name, payload, key } => rules.signal_once(id, (name, payload), key, amendments),
                 Amendment::CollectSignal { claimant, name, until } => rules.collect_signal(id, claimant, name, *until),
+                Amendment::ReleaseUnstarted { claimant } => rules.release_unstarted(id, claimant),
                 Amendment::Edit { payload, fence } => rules.edit(id, payload, *fence, amendments),
                 Amendment::CancelUnclaimed => rules.cancel_unclaimed(id, amendments),
                 Amendment::Withdraw => rules.withdraw(id, amendments),

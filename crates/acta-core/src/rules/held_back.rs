@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, HashSet};
 
 use super::gate::name_of;
+use super::load::cost_of;
 use super::{Rows, Rules};
-use crate::model::APART_AFTER;
-use crate::value::{JobId, Label, Result};
+use crate::interface::{Claimant, Operated, Outcome};
+use crate::model::{APART_AFTER, Identity, Throttle, current_slice, tagged};
+use crate::value::{JobId, Label, Namespace, Result, Timestamp};
 
 impl<R: Rows> Rules<'_, R> {
     /// See [`Store::held_back`](crate::Store::held_back).
@@ -28,6 +30,47 @@ impl<R: Rows> Rules<'_, R> {
             }
         }
         Ok(held_back)
+    }
+
+    /// See [`Amendment::ReleaseUnstarted`](crate::store::Amendment::ReleaseUnstarted).
+    pub(super) fn release_unstarted(&mut self, id: &JobId, claimant: &Claimant) -> Result<Operated> {
+        let (row, mut job) = self.held(id, claimant)?;
+        if let Some(claimed_at) = job.claimed_at {
+            let identity = self.rows.identity(row)?;
+            self.refund(&identity, claimed_at)?;
+        }
+        let settled = self.end_claim(row, &mut job, &Outcome::Release, Outcome::Release.mark(), None)?;
+        Ok(Operated { state: settled.state, changed: true, cancel_requested: false })
+    }
+
+    /// Returns the units of a claim to the slices that counted them. A rate needs none, because it soon recovers.
+    fn refund(&mut self, job: &Identity, claimed_at: Timestamp) -> Result<()> {
+        let (policy, own) = (self.policy()?, self.rows.queue().namespace.clone());
+        for key in policy.limit_key(job).into_iter().chain(policy.overall_key()) {
+            let sharers = policy.limit_of(&key).map(|limit| limit.shared_with.as_slice()).unwrap_or_default();
+            for window in policy.quota(&key).windows.rates() {
+                let slice = tagged(&key, &current_slice(window, claimed_at.as_millis() * 1_000).0);
+                for queue in [&own].into_iter().chain(sharers) {
+                    if self.reduce_slice(queue, &slice, cost_of(job))? {
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether that queue stores the slice.
+    fn reduce_slice(&mut self, queue: &Namespace, slice: &str, units: i64) -> Result<bool> {
+        let (now_us, mut is_stored) = (self.now.as_millis() * 1_000, false);
+        self.in_queue(queue, |rows| {
+            let Some(counted) = rows.throttles(now_us)?.remove(slice) else { return Ok(()) };
+            let left = counted.interval_us - units;
+            let reduced = if left > 0 { Throttle::new(counted.until_us, left) } else { Throttle::ENDED };
+            is_stored = true;
+            rows.save_throttles([(slice.to_owned(), reduced)].into(), now_us)
+        })?;
+        Ok(is_stored)
     }
 
     /// Whether the breaker keeps this job from the claimer.

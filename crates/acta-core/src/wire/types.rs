@@ -100,6 +100,7 @@ wire_enums! {
     Amendment {
         Restart(options), SignalOnce { name, payload, key }, Handle, Reopen, Edit { payload, fence }, CancelUnclaimed,
         Erase, CheckErase, Withdraw, Reinstate, ForgetPartition, CollectSignal { claimant, name, until },
+        ReleaseUnstarted { claimant },
     }
     CauseCode {
         Next, BehindOthers, BehindHead, QueuePaused, LanePaused, Paused, Deferred, WaitingForSignal, Expired, Held,

@@ -204,7 +204,7 @@ impl ClaimRequest {
 
 fn items(queue: &Namespace, outcome: ClaimOutcome) -> Vec<ClaimedItem> {
     let ClaimOutcome::Claimed(jobs) = outcome else { return Vec::new() };
-    jobs.into_iter().map(|job| ClaimedItem { plan: Plan::of(&job), job: JobView::new(queue, job) }).collect()
+    jobs.into_iter().map(|job| ClaimedItem { plan: Plan::for_client(&job), job: JobView::new(queue, job) }).collect()
 }
 
 async fn claim(
@@ -371,7 +371,7 @@ pub(super) struct ItemResult {
     lease_expires_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     cancel_requested: Option<bool>,
-    /// A claim would not take the item now. Release it, unless it has started.
+    /// A claim would not take the item now. Unless it has started, settle it as `stopped` with the `stop` `held-back`.
     #[serde(skip_serializing_if = "Option::is_none")]
     held_back: Option<bool>,
     /// This outcome may have stopped claims. Send a heartbeat before you start another item.
@@ -419,6 +419,8 @@ async fn settle(
         input.end_by(now);
     }
     let inputs: Vec<_> = request.settlements.iter().map(|input| (input.id.clone(), input.ignored())).collect();
+    let held_back = request.settlements.iter().filter(|input| input.is_held_back());
+    let held_back = held_back.filter_map(|input| Some((input.id.clone(), claimant(&robot, input.fence?)))).collect();
     let settlement = |input: SettlementInput| {
         let fence = input.fence.ok_or_else(|| Problem::invalid("fence", "send the fence that the claim returned"))?;
         Ok::<_, Problem>(Settlement {
@@ -438,6 +440,7 @@ async fn settle(
     };
     let endings: Vec<_> = settlements.iter().map(ending).collect();
     let claims = app.ledger.queue_at(&queue).claims();
+    claims.refund(held_back).await?;
     let (results, items) = match request.claim {
         Some(ClaimRequest { wait: Some(_), .. }) => {
             return Err(Problem::invalid("claim.wait", "a settle does not wait; long-poll with a separate claim"));

@@ -116,15 +116,23 @@ fn operate(session: &Session, clock: Option<&dyn Clock>, bulk: &Bulk) -> Result<
     let ns: NamespaceNumber = get(&context, 0)?;
     let mut done = None;
     if get(locked, 0)? {
+        if any_amendment(bulk, |amendment| matches!(amendment, Amendment::ReleaseUnstarted { .. })) {
+            // After the jobs, as in a settle that also claims.
+            super::limits::lock(session, ns, namespace)?;
+        }
         let act = |rules: &mut Rules<'_, PgRows<'_>>| bulk.apply(rules, clock.unwrap_or(&SystemClock));
         done = with_context(session, clock, namespace, Some(context), act)?;
     }
     session.defer(statement!("let_go"), &jobs[..3])?;
-    if matches!(bulk, Bulk::Amend(all) if all.jobs.iter().any(|(_, amendment)| *amendment == Amendment::Erase)) {
+    if any_amendment(bulk, |amendment| *amendment == Amendment::Erase) {
         let (keys, lanes): (Option<Vec<&str>>, Option<Vec<&str>>) = (get(locked, 1)?, get(locked, 2)?);
         session.defer(statement!("let_go_of_erased"), params![ns => INT4, keys => TEXT_ARRAY, lanes => TEXT_ARRAY])?;
     }
     Ok(done)
+}
+
+fn any_amendment(bulk: &Bulk, is_wanted: impl Fn(&Amendment) -> bool) -> bool {
+    matches!(bulk, Bulk::Amend(all) if all.jobs.iter().any(|(_, amendment)| is_wanted(amendment)))
 }
 
 pub(super) fn config(session: &Session, namespace: &Namespace) -> Result<QueueConfig> {

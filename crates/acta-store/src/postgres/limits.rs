@@ -87,6 +87,12 @@ pub(super) fn save_throttles(rows: &PgRows<'_>, throttles: BTreeMap<String, Thro
     rows.db()?.execute(statement!("remove_throttles"), params![rows.ns => INT4, now_us => INT8]).map(drop)
 }
 
+/// Keeps claims from charging the queue's limits until the transaction ends.
+pub(super) fn lock(session: &Session, ns: i32, queue: &Namespace) -> Result<()> {
+    session.all(statement!("lock_claims"), params![ns => INT4])?;
+    session.all(statement!("lock_shared_limits"), params![queue.to_string() => TEXT]).map(drop)
+}
+
 pub(super) fn hold(
     session: &Session,
     clock: Option<&dyn Clock>,
@@ -96,7 +102,6 @@ pub(super) fn hold(
 ) -> Result<()> {
     session.defer(statement!("begin"), &[])?;
     let (ns, _) = existing(queue, session.namespace(queue)?)?;
-    session.all(statement!("lock_claims"), params![ns => INT4])?;
-    session.all(statement!("lock_shared_limits"), params![queue.to_string() => TEXT])?;
+    lock(session, ns, queue)?;
     existing(queue, with_rules(session, clock, queue, |rules| rules.hold_limit(key, until))?)
 }

@@ -275,3 +275,21 @@ pub async fn a_typed_job_waits_for_a_newer_worker_for_an_hour_unless_it_is_edite
         fixture.pass(180);
     }
 }
+
+/// The settlement that follows is a repeat.
+pub async fn an_unstarted_job_returns_its_units_to_a_window_once(fixture: Fixture) {
+    fixture.configure("q", r#"{"limits": [{"name": "api", "windows": ["3/1d"]}]}"#).await;
+    fixture.add("q", vec![new_job(); 5]).await;
+    let jobs = fixture.claim("q", "r", 9).await;
+    fixture.pass(5);
+    for job in &jobs[1..] {
+        let claimant = acta_core::store::Claimant::fence(job.standing.fence);
+        let release = Amendment::ReleaseUnstarted { claimant };
+        assert_eq!(amend(&fixture, &job.identity.id, release.clone()).await.unwrap().state, State::Ready);
+        assert!(amend(&fixture, &job.identity.id, release).await.is_err());
+        assert_eq!(fixture.settle("q", job, Outcome::Release).await.unwrap().state, State::Ready);
+    }
+    let again = fixture.claim("q", "r", 9).await;
+    assert_eq!(crate::fixture::ids(&again), crate::fixture::ids(&jobs[1..]));
+    assert_eq!(again[0].standing.attempts, 1);
+}

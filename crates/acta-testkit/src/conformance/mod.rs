@@ -98,6 +98,7 @@ macro_rules! conformance {
                 a_correction_keeps_the_job_and_its_old_payload,
                 a_refused_correction_changes_nothing,
                 an_edit_changes_only_the_payload_of_an_unclaimed_job,
+                an_unstarted_job_returns_its_units_to_a_window_once,
                 a_typed_job_waits_for_a_newer_worker_for_an_hour_unless_it_is_edited,
                 an_edit_moves_a_held_back_job_to_its_new_partition,
                 a_corrected_job_is_limited_by_its_new_payload,

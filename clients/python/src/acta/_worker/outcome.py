@@ -21,6 +21,7 @@ Outcome = dict[str, Any]
 Reason = Literal["missing-key", "not-started"]
 
 RELEASE: Outcome = {"outcome": "release"}
+HELD_BACK: Outcome = {"outcome": "stopped", "facts": {"stop": "held-back"}}
 CANCELLED: Outcome = {"outcome": "cancelled"}
 # The handler has produced nothing, because of the `stop` in its facts.
 STOPPED: Outcome = {"outcome": "stopped"}

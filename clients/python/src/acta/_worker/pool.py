@@ -23,7 +23,7 @@ from .call import Call
 from .exiting import disown_pool_threads
 from .health.check import Health
 from .intake import Intake
-from .outcome import RELEASE
+from .outcome import HELD_BACK
 from .queue_worker import MAX_PER_REQUEST
 from .queue_workers import QueueWorkers
 from .shutdown import Shutdown, is_about_to_stop, was_signalled
@@ -201,7 +201,7 @@ class Pool:
             return
         for call in (*self._filling, *self._waiting):
             for attempt in self._batches.remove(call, held_back):
-                attempt.end_with(RELEASE)
+                attempt.end_with(HELD_BACK)
                 if attempt.hand_over():
                     self.send([attempt])
         if emptied := sum(not call.attempts for call in self._waiting):

@@ -53,6 +53,8 @@ pub enum StopCause {
     Shutdown,
     /// Its worker has lost the job.
     Lost,
+    /// It has not begun, and a claim would no longer take its job.
+    HeldBack,
 }
 
 /// What a handler that has not stopped runs as.

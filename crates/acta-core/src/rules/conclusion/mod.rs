@@ -27,7 +27,9 @@ pub fn conclude(reported: Outcome, facts: &RunFacts) -> Outcome {
         (Outcome::Failed(failure), _) => failure,
         (Outcome::Cancelled, Some(StopCause::Timeout)) => timeout_failure(),
         (Outcome::Cancelled, Some(StopCause::Shutdown)) if !facts.unstarted => shutdown_failure(),
-        (Outcome::Cancelled, Some(StopCause::Shutdown | StopCause::Lost)) => return Outcome::Release,
+        (Outcome::Cancelled, Some(StopCause::Shutdown | StopCause::Lost | StopCause::HeldBack)) => {
+            return Outcome::Release;
+        }
         (other, _) => return other,
     };
     let Some(reason) = reason_to_spare(&failure, facts) else { return Outcome::Failed(failure) };
@@ -96,9 +98,10 @@ fn lost_time(facts: &RunFacts) -> Span {
     Span::from_millis([facts.frozen, facts.blocked, facts.plan.late].into_iter().flatten().map(Span::as_millis).sum())
 }
 
-/// Adds to the message of a timeout where the time went.
+/// Adds to the message why the job is spared, such as where the time of a timeout went.
 fn explained(failure: Failure, facts: &RunFacts) -> Failure {
     let cause = match () {
+        () if facts.origin == Some(FailureOrigin::Payload) => AWAITS_DEPLOY.into(),
         () if !has_timed_out(facts) => return failure,
         () if facts.waited.is_some() => "it had to wait for the ledger".into(),
         () if facts.plan.late.is_some() => "the response to its claim was lost".into(),
@@ -109,6 +112,8 @@ fn explained(failure: Failure, facts: &RunFacts) -> Failure {
     Failure { message: format!("{}; {cause}", failure.message), ..failure }
 }
 
+const AWAITS_DEPLOY: &str =
+    "its producer accepted this payload, so the job waits about an hour for a newer worker, and then fails";
 const SHUT_DOWN: &str = "the worker shut down before the job had finished";
 
 fn shutdown_failure() -> Failure {

@@ -3,7 +3,8 @@
 use acta_core::history::EndReason;
 use acta_core::internal::Interruption;
 use acta_core::job::FailureKind;
-use acta_core::store::Outcome;
+use acta_core::limit::Limit;
+use acta_core::store::{Amendment, Amendments, Claimant, Outcome};
 use acta_core::{JobId, Result};
 
 use super::Claims;
@@ -36,6 +37,19 @@ impl Claims {
     /// job that must run alone. Release any that has not started.
     pub async fn held_back(&self, ids: Vec<JobId>) -> Result<Vec<JobId>> {
         self.0.ledger.store().held_back(self.0.namespace.clone(), ids).await
+    }
+
+    /// Returns the units of jobs that never started to their limits' windows. Call it before you settle their release.
+    #[doc(hidden)]
+    pub async fn refund(&self, jobs: Vec<(JobId, Claimant)>) -> Result<()> {
+        let has_windows =
+            |limit: &Limit| limit.partitions.values().chain([&limit.quota]).any(|quota| !quota.windows.is_empty());
+        if jobs.is_empty() || !self.0.config().await?.limits.iter().any(has_windows) {
+            return Ok(());
+        }
+        // The same transaction releases each job, so that a repeat returns no units again.
+        let releases = jobs.into_iter().map(|(id, claimant)| (id, Amendment::ReleaseUnstarted { claimant }));
+        self.0.ledger.store().amend(Amendments::new(self.0.namespace.clone(), releases.collect())).await.map(drop)
     }
 
     /// Whether [`Claims::held_back`] is worth asking after this outcome was settled. It is, if that cannot be told.

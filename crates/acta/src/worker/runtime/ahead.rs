@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use acta_core::JobId;
-use acta_core::store::Outcome;
-use acta_core::worker::{Event, Ticket};
+use acta_core::store::{Claimant, Outcome};
+use acta_core::worker::Ticket;
 use acta_store::internal::health::Recurring;
 
 use super::{TaskKind, TaskOutput, WorkerLoop};
@@ -80,9 +80,23 @@ impl WorkerLoop {
         });
     }
 
-    pub(super) fn give_back(&mut self, held_back: &HashSet<Ticket>, is_awaited: bool, events: &mut Vec<Event>) {
+    pub(super) fn give_back(&mut self, held_back: &HashSet<Ticket>, is_awaited: bool) {
+        static KEPT: Recurring = Recurring::new("jobs that did not start still count against their limits' windows");
         self.doubts.asked -= usize::from(is_awaited);
         let unstarted = self.prefetched.remove_all(held_back);
-        events.extend(unstarted.into_iter().map(|ticket| Event::Returned(ticket, Outcome::Release)));
+        if unstarted.is_empty() {
+            return;
+        }
+        let (queues, mut claims) = (self.queues.clone(), BTreeMap::<_, Vec<_>>::new());
+        for ticket in &unstarted {
+            let claim = (ticket.id.clone(), Claimant::fence(ticket.fence));
+            claims.entry(self.queue_order.home(ticket)).or_default().push(claim);
+        }
+        self.spawn(TaskKind::Refund(unstarted), async move {
+            for (queue, jobs) in claims {
+                queues[queue].claims().refund(jobs).await.unwrap_or_else(|error| KEPT.warn(&error));
+            }
+            TaskOutput::Refunded
+        });
     }
 }

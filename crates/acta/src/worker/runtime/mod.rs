@@ -43,6 +43,7 @@ enum TaskOutput {
     Handled(Vec<Outcome>),
     Exchanged(Event, Tried),
     HeldBack(HashSet<Ticket>),
+    Refunded,
     /// A queue's index and its current change token.
     Seen(usize, Result<u64>),
 }
@@ -60,6 +61,8 @@ enum TaskKind {
         /// Whether the waiting jobs wait for the answer.
         is_awaited: bool,
     },
+    /// These jobs are released when it ends.
+    Refund(Vec<Ticket>),
     Watch(usize),
 }
 
@@ -362,10 +365,13 @@ impl WorkerLoop {
             (Err(task), Some(TaskKind::Heartbeat)) => events.push(Event::Beaten(Err(died(&task)))),
             (Err(_), Some(TaskKind::Watch(queue))) => events.extend(self.watches[queue].end(None)),
             (Ok(TaskOutput::HeldBack(tickets)), Some(TaskKind::HeldBack { is_awaited })) => {
-                self.give_back(&tickets, is_awaited, events);
+                self.give_back(&tickets, is_awaited);
             }
-            (Err(_), Some(TaskKind::HeldBack { is_awaited })) => self.give_back(&HashSet::new(), is_awaited, events),
-            (Ok(TaskOutput::Handled(_) | TaskOutput::HeldBack(_)), _) | (Err(_), None) => {}
+            (Err(_), Some(TaskKind::HeldBack { is_awaited })) => self.give_back(&HashSet::new(), is_awaited),
+            (_, Some(TaskKind::Refund(tickets))) => {
+                events.extend(tickets.into_iter().map(|ticket| Event::Returned(ticket, Outcome::Release)));
+            }
+            (Ok(TaskOutput::Handled(_) | TaskOutput::HeldBack(_) | TaskOutput::Refunded), _) | (Err(_), None) => {}
         }
     }
 
