@@ -14,7 +14,10 @@ command, options = sys.argv[1], json.loads(sys.argv[2])
 client = acta.AsyncClient(timeout=options.get("timeout"))
 queue = client.queue(options["queue"])
 worker = acta.Worker(
-    queue, concurrency=options.get("concurrency", 4), prefetch=options.get("prefetch", 0), grace=options.get("grace", 60)
+    queue,
+    concurrency=options.get("concurrency", 4),
+    prefetch=options.get("prefetch", 0),
+    grace=options.get("grace", 60),
 )
 
 

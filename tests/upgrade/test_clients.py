@@ -20,6 +20,11 @@ OBSOLETE_TYPESCRIPT_TESTS = [
     "the wire types are those that the server describes",
 ]
 
+CHANGED_TYPESCRIPT_TESTS = [
+    # Its proxy expects the client's own verdict in the request. The job still ends as `batch-failed`.
+    "a call that hangs is stopped and released before its timeout",
+]
+
 CHANGED_PYTHON_TESTS = [
     # It expects the error with which release 0.4 refuses a spawn that release 0.3 accepts.
     "test_children.py::test_a_spawn_refuses_children_for_several_queues",
@@ -53,11 +58,11 @@ def build_typescript(package):
     run("npm", "run", "build", "--", "--noCheck", cwd=package)
 
 
-def run_typescript_tests(package):
+def run_typescript_tests(package, *skipped):
     build_typescript(package)
     files = sorted(package.glob("test/*.test.mjs"))
     # Node.js 20 has no pattern for skipping. It runs a test if its name or an ancestor's matches, even the root's.
-    obsolete = "|".join(map(re.escape, ["<root>", *OBSOLETE_TYPESCRIPT_TESTS]))
+    obsolete = "|".join(map(re.escape, ["<root>", *OBSOLETE_TYPESCRIPT_TESTS, *skipped]))
     options = ["--test-concurrency=3", "--test-reporter=spec", f"--test-name-pattern=^(?!({obsolete})$)"]
     assert files
     run_suite("node", "--test", *options, *files, cwd=package)
@@ -93,7 +98,7 @@ def with_new_typescript_source(release):
 
 
 def test_the_new_typescript_client_passes_the_old_tests(release):
-    run_typescript_tests(with_new_typescript_source(release))
+    run_typescript_tests(with_new_typescript_source(release), *CHANGED_TYPESCRIPT_TESTS)
 
 
 def test_the_new_typescript_client_names_the_features_that_the_server_of_0_2_lacks(release):
