@@ -31,7 +31,8 @@ stage() {
     docs)
         # It runs beside tests with short leases.
         nice cargo test --workspace --all-features --doc
-        RUSTDOCFLAGS="-D warnings" nice cargo doc --workspace --all-features --no-deps --quiet
+        # An example brings in the features of the dev-dependencies, so that no dependency is checked again after clippy.
+        RUSTDOCFLAGS="-D warnings" nice cargo doc --workspace --all-features --no-deps --quiet --lib --bins --example encryption
         ;;
     rust-plain) test_plain_rust ;;
     rust) test_rust_with_tools ;;
