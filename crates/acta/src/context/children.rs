@@ -72,10 +72,11 @@ impl Context {
         Ok(spawned)
     }
 
-    async fn spawn_anew(&self, name: &str, step: &str, jobs: JobSet, detached: bool) -> Result<Spawned, JobError> {
+    async fn spawn_anew(&self, name: &str, step: &str, mut jobs: JobSet, detached: bool) -> Result<Spawned, JobError> {
         let queue = self.queue();
         self.begin(name).await?;
-        let batch = jobs.into_batch(&queue.ledger).await?;
+        let batch = jobs.take_batch()?;
+        self.with_retries(|| jobs.define(&queue.ledger)).await?;
         let batch = batch.unwrap_or_else(|| JobBatch::new(queue.namespace.clone(), Vec::new()));
         let mut spawn =
             Spawn::new(queue.namespace.clone(), self.id().clone(), Claimant::fence(self.fence()), step, batch);

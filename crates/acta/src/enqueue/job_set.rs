@@ -32,9 +32,15 @@ impl JobSet {
     }
 
     /// Registers the jobs' definitions. An empty set has no queue, and so gives no batch.
-    pub(crate) async fn into_batch(self, ledger: &Ledger) -> Result<Option<JobBatch>> {
+    pub(crate) async fn into_batch(mut self, ledger: &Ledger) -> Result<Option<JobBatch>> {
+        let batch = self.take_batch()?;
+        self.define(ledger).await?;
+        Ok(batch)
+    }
+
+    pub(crate) fn take_batch(&mut self) -> Result<Option<JobBatch>> {
         let mut batch = None;
-        for (index, job) in self.jobs.into_iter().enumerate() {
+        for (index, job) in std::mem::take(&mut self.jobs).into_iter().enumerate() {
             let (queue, job) = job.map_err(|error| error.at(index))?;
             let batch = batch.get_or_insert_with(|| JobBatch::new(queue.clone(), Vec::new()));
             if batch.namespace != queue {
@@ -44,10 +50,15 @@ impl JobSet {
             }
             batch.jobs.push(job);
         }
-        for (name, definition) in self.definitions {
+        Ok(batch)
+    }
+
+    /// Registers the jobs' types, unless this process has done so.
+    pub(crate) async fn define(&self, ledger: &Ledger) -> Result<()> {
+        for (name, definition) in self.definitions.clone() {
             ledger.define_once(name, definition).await?;
         }
-        Ok(batch)
+        Ok(())
     }
 }
 
