@@ -82,6 +82,6 @@ def test_the_neighbour_of_a_handler_that_blocks_its_loop_for_good_is_given_back(
     neighbour = stage.queue.enqueue(name="linger-async", max_attempts=1)
     start()
     stage.wait_for("lingering")
-    culprit = stage.queue.enqueue(name="block", timeout=3, max_attempts=1)
+    culprit = stage.queue.enqueue(name="block", timeout=10, max_attempts=1)
     assert eventually(lambda: stage.endings(neighbour))[0] == "interrupted"
     assert stage.ended(culprit).failure.code == "timeout"

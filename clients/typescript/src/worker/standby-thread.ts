@@ -126,5 +126,7 @@ async function witness(): Promise<never> {
   for (;;) await witnessBlock();
 }
 
+beat(blame.pulse);
+parentPort?.postMessage("started");
 void watch();
 void witness();

@@ -8,7 +8,7 @@ import type { Address } from "../transport.js";
 import type { Attempt } from "./attempt.js";
 import { type Blame, blame, noteProgress, sharedInteger } from "./blocks.js";
 import type { Call } from "./call.js";
-import { beat, endPulse } from "./freezes.js";
+import { endPulse } from "./freezes.js";
 import type { Link } from "./link.js";
 import { TIMED_OUT } from "./outcome.js";
 import { STANDBY_THREAD } from "./programs.js";
@@ -38,11 +38,17 @@ export class Standby {
   readonly #setUp: StandbySetUp;
   readonly #logger: Logger;
   #removed: Change["removed"] = [];
+  #starting: Promise<void> | undefined;
   #started: { thread: Thread | undefined; ticker: NodeJS.Timeout } | undefined;
 
   constructor({ queue, robot, logger }: Link, address: Address, lease: string | undefined) {
     this.#setUp = { address, queue, robot, lease, ticks: sharedInteger(), tickMs: TICK_MS, blame };
     this.#logger = logger;
+  }
+
+  /** Set until the thread keeps the pulse, or has ended. Before that, nothing can tell a freeze from a block. */
+  get starting(): Promise<void> | undefined {
+    return this.#starting;
   }
 
   add(queue: string, attempts: readonly Attempt[], intervalMs: number): void {
@@ -87,12 +93,14 @@ export class Standby {
 
   /** Node's permission model can forbid threads. The worker's own heartbeats do not depend on this one. */
   #startThread(): Thread | undefined {
-    // The process may be frozen before the thread has started.
-    beat(blame.pulse);
-    return startThread(STANDBY_THREAD, this.#setUp, (error) => {
+    const thread = startThread(STANDBY_THREAD, this.#setUp, (error) => {
       endPulse(blame.pulse);
       this.#logger.warn(`leases will not be renewed while the event loop is blocked: ${messageOf(error)}`);
     });
+    if (!thread) return undefined;
+    const started = new Promise((resolve) => thread.once("message", resolve).once("exit", resolve));
+    this.#starting = started.then(() => (this.#starting = undefined));
+    return thread;
   }
 }
 
