@@ -294,7 +294,7 @@ impl Context {
     }
 
     /// Retries a call while the ledger is unreachable, for at most the length of a lease.
-    async fn with_retries<T, F: Future<Output = Result<T>>>(&self, call: impl Fn() -> F) -> Result<T> {
+    pub(crate) async fn with_retries<T, F: Future<Output = Result<T>>>(&self, call: impl Fn() -> F) -> Result<T> {
         let job_state = &self.inner.job.standing;
         let lease =
             job_state.claimed_at.zip(job_state.lease_expires_at).map_or(0, |(from, until)| until.since_ms(from));

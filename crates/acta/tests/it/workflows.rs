@@ -46,6 +46,7 @@ async fn a_parent_of_200_children_runs_twice(bench: Bench) {
     let [empty, full] = [0, 200].map(|rows| Sheet { rows });
     let (empty, full) = (bench.ledger.enqueue(&empty).await.unwrap().id, bench.ledger.enqueue(&full).await.unwrap().id);
     bench.outage.fail("spawn", 1);
+    bench.outage.fail("links", 2);
     let parents = Running::start(Worker::new(&bench.ledger, "sheets").handle(add_up));
     bench.until(&empty, State::Succeeded).await;
     bench.until(&full, State::Waiting).await;

@@ -137,7 +137,11 @@ impl JobResults {
 
     async fn next_link(&mut self) -> Result<Option<Link>> {
         if let Some(query) = self.query.clone().filter(|_| self.page.is_empty()) {
-            let page = self.ledger.store().links(query.clone()).await?;
+            let read = || self.ledger.store().links(query.clone());
+            let page = match &self.reader {
+                Some(handler) => handler.with_retries(read).await?,
+                None => read().await?,
+            };
             (self.query, self.page) = (page.next.map(|next| query.after(next)), page.links.into());
         }
         Ok(self.page.pop_front())
