@@ -15,7 +15,7 @@ pub use crate::model::attributes::{
 pub use crate::model::definition::feature_of_definition;
 pub use crate::model::grouping::Signature;
 pub use crate::model::history::is_known_event;
-pub use crate::model::holder::{is_named, robot_of};
+pub use crate::model::holder::{Holder, HolderId, is_named, robot_of};
 pub use crate::model::queue_config::{feature_of_config, has_partitions, join_config, split_config};
 pub use crate::model::retention::{SCHEDULE_PREFIX, STALE_STATS_MS, is_request_key, request_key, request_retention};
 pub use crate::model::search::{Hit, Search};

@@ -69,6 +69,8 @@ pub mod store {
     pub use crate::interface::claim::{
         Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Outlook, Trace,
     };
+    #[doc(hidden)]
+    pub use crate::interface::contact::Contact;
     pub use crate::interface::deliver::Delivered;
     pub use crate::interface::list::{Found, LaneFilter, Overview, Page, QueueFilter};
     #[doc(hidden)]

@@ -212,6 +212,23 @@ impl FromStr for Address {
     }
 }
 
+impl Address {
+    /// The same text in every process on this machine that opens this ledger in the same way, whatever its folder.
+    #[doc(hidden)]
+    pub fn place(&self) -> String {
+        #[cfg(any(feature = "sqlite", feature = "file"))]
+        let full = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone()).display().to_string();
+        match *self {
+            #[cfg(feature = "sqlite")]
+            Self::Sqlite(ref path) => full(path),
+            #[cfg(feature = "file")]
+            Self::File(ref root) => full(root),
+            #[cfg(feature = "postgres")]
+            Self::Postgres(ref url) => url.to_string(),
+        }
+    }
+}
+
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -2,6 +2,7 @@
 
 mod controls;
 mod generators;
+mod holders;
 mod quotas;
 mod workflows;
 
@@ -26,6 +27,7 @@ use crate::invariants::{all_jobs, violations};
 use crate::spec;
 pub use generators::{ClaimShape, ClaimantShape, JobShape, OutcomeShape, Step, steps};
 use generators::{NAMES, PATHS, Pick, backlog_steps, breaker_steps, control_steps, quota_steps, workflow_steps};
+use holders::{contact, options};
 pub use workflows::LinkedShape;
 
 /// Runs `cases` random sequences of up to `most` steps on the reference model and every provider.
@@ -227,13 +229,13 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
             };
             format!("{:?}", store.hold(hold).await)
         }
-        Step::Recover(path) => format!("{:?}", store.recover(namespace(PATHS[*path])).await),
+        Step::Recover(path) => format!("{:?}", store.recover_with(namespace(PATHS[*path]), contact(fixture)).await),
         Step::Prune(path, limit) => format!("{:?}", store.prune(namespace(PATHS[*path]), usize::from(*limit)).await),
         Step::ApplyRetention(path) => {
             format!("{:?}", store.apply_retention(namespace(PATHS[*path]), jobs_of(store).await).await)
         }
         Step::ClaimOnce(path, shape, key) => {
-            claim_twice(store, claim(fixture, *path, shape).await, &key.to_string()).await
+            claim_twice(store, claim(fixture, *path, shape).await, options(fixture, *key)).await
         }
         Step::Define(what, number) => format!("{:?}", store.define(define(*what, *number)).await),
         Step::Pass(millis) => {
@@ -279,15 +281,16 @@ async fn claim_as_foreseen(store: &dyn Store, claim: Claim) -> acta_core::Result
     }
 }
 
-async fn claim_twice(store: &dyn Store, claim: Claim, key: &str) -> String {
+async fn claim_twice(store: &dyn Store, claim: Claim, options: ClaimOptions) -> String {
     use acta_core::internal::receipt::{KIND, Receipt};
     let wave = Wave { namespace: claim.namespace.clone(), settlements: Vec::new() };
-    let first = store.exchange_with(None, claim.clone(), ClaimOptions::new(Some(key.into()), true)).await;
+    let key = options.receipt.clone().unwrap_or_default();
+    let first = store.exchange_with(None, claim.clone(), options).await;
     if first.is_err() {
         return format!("{first:?}");
     }
-    let second = store.exchange_once(wave, Claim::one(claim.namespace, claim.robot), key.into()).await;
-    let record = store.records(KIND.into(), Some(key.into())).await.unwrap_or_else(|error| panic!("{error}")).pop();
+    let second = store.exchange_once(wave, Claim::one(claim.namespace, claim.robot), key.clone()).await;
+    let record = store.records(KIND.into(), Some(key)).await.unwrap_or_else(|error| panic!("{error}")).pop();
     format!("{first:?} {second:?} {:?}", record.map(|record| (record.decode::<Receipt>(), record.expires_at)))
 }
 

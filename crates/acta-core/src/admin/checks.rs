@@ -195,6 +195,8 @@ impl Warnings {
                 let until = job_state.lease_expires_at.map(|at| at.to_string()).unwrap_or_default();
                 let fix = if queue.paused || job_state.lane_paused {
                     "jobs are not reclaimed while their queue or lane is paused; resume it"
+                } else if job_state.holder().is_some_and(|holder| holder.is_behind_server) {
+                    crate::rules::silence::AWAITS_SERVER
                 } else {
                     "the next claim in this queue reclaims it; check that a worker is running"
                 };

@@ -94,6 +94,12 @@ pub enum Amendment {
         /// The job's holder.
         claimant: Claimant,
     },
+    /// Ends the claim as a lost lease, if this worker still has it.
+    #[doc(hidden)]
+    HolderDied {
+        /// A worker whose process is known to have ended.
+        holder: crate::model::HolderId,
+    },
 }
 
 impl Amendment {
@@ -102,7 +108,7 @@ impl Amendment {
         match self {
             Self::Restart(_) => super::Action::Restart.applies_to(state),
             Self::SignalOnce { .. } | Self::CancelUnclaimed => !state.is_final(),
-            Self::CollectSignal { .. } | Self::ReleaseUnstarted { .. } => state.is_held(),
+            Self::CollectSignal { .. } | Self::ReleaseUnstarted { .. } | Self::HolderDied { .. } => state.is_held(),
             Self::Reinstate => state == State::Cancelled,
             Self::Withdraw => !state.is_final() || state == State::Cancelled,
             Self::Erase | Self::CheckErase | Self::ForgetPartition => state.is_final(),

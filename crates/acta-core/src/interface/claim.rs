@@ -48,12 +48,18 @@ pub struct ClaimOptions {
     pub receipt: Option<String>,
     /// The claimer settles the attempts that time out. An expired lease is then always a lost one.
     pub reports_timeouts: bool,
+    /// The worker that claims, if it is one of Acta's.
+    #[doc(hidden)]
+    pub holder: Option<crate::model::Holder>,
+    /// Decides whether other workers' expired leases are taken.
+    #[doc(hidden)]
+    pub contact: super::Contact,
 }
 
 impl ClaimOptions {
     /// Options with both values.
     pub fn new(receipt: Option<String>, reports_timeouts: bool) -> Self {
-        Self { receipt, reports_timeouts }
+        Self { receipt, reports_timeouts, ..Self::default() }
     }
 }
 

@@ -48,6 +48,8 @@ pub enum RecordKind {
     Import,
     /// The people who have signed in, by the digest of their cookie.
     Session,
+    /// The workers that have recently been found dead, by id.
+    Death,
 }
 
 impl RecordKind {
@@ -56,6 +58,7 @@ impl RecordKind {
         match self {
             Self::Alerts => "alerts",
             Self::Audit => "audit",
+            Self::Death => "death",
             Self::Drain => "drain",
             Self::DrainStart => "drain-start",
             Self::Failure => "failure",

@@ -418,6 +418,12 @@ forwardable!(
             Err(Error::unsupported("recover"))
         }
 
+        /// Like [`Store::recover`], but leaves their jobs to the workers that an outage may have silenced.
+        #[doc(hidden)]
+        async fn recover_with(&self, namespace: Namespace, contact: Contact) -> Result<usize> {
+            self.recover(namespace).await
+        }
+
         /// Deletes up to `limit` finished jobs past their retention and up to `limit` expired tombstones, and returns
         /// the numbers of jobs and of freed keys. Also prunes throughput buckets and workers older than a day.
         async fn prune(&self, namespace: Namespace, limit: usize) -> Result<(usize, usize)> {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Entry, EventKind, Exception, Identity};
+use crate::model::{Entry, EventKind, Exception, Identity, Job};
 
 /// The code of the failure of an attempt that has run out of time.
 pub(crate) const TIMEOUT_CODE: &str = "timeout";
@@ -21,7 +21,7 @@ pub enum EndReason {
     Failed,
     /// The attempt passed its deadline.
     TimedOut,
-    /// The lease expired before the worker reported an outcome.
+    /// The worker died, or its lease expired, before it reported an outcome.
     WorkerLost,
     /// The job asked to wait.
     Waited,
@@ -119,7 +119,7 @@ impl Entry {
 }
 
 /// How many of a job's claims have ended without using an attempt since its last wait or restart, by reason. `failed`
-/// counts the failures that the breaker has spared it.
+/// counts the failures that the breaker has spared it. `worker-lost` outlasts a wait, because `attempts` includes it.
 // The keys are text, so that the reasons of a later release are kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Interruptions(BTreeMap<String, u32>);
@@ -135,6 +135,13 @@ impl Interruptions {
         self.0.is_empty()
     }
 
+    /// What a wait leaves of them.
+    pub(crate) fn after_wait(&self) -> Self {
+        let mut counts = self.0.clone();
+        counts.retain(|reason, _| reason == EndReason::WorkerLost.word());
+        Self(counts)
+    }
+
     pub(crate) fn with_another(&self, reason: EndReason) -> Self {
         let mut counts = self.0.clone();
         counts.insert(reason.word().into(), self.count(reason).saturating_add(1));
@@ -147,5 +154,18 @@ impl Identity {
     pub fn interruptions(&self) -> &Interruptions {
         static NONE: Interruptions = Interruptions(BTreeMap::new());
         self.attributes().interruptions.as_deref().unwrap_or(&NONE)
+    }
+}
+
+impl Job {
+    /// The attempts that count towards the maximum: all but those that one of Acta's workers has lost.
+    pub fn counted_attempts(&self) -> u32 {
+        self.standing.attempts.saturating_sub(self.identity.interruptions().count(EndReason::WorkerLost))
+    }
+
+    /// The attempts to show beside the maximum. It also leaves out the latest losses of other claimers.
+    #[doc(hidden)]
+    pub fn shown_attempts(&self) -> u32 {
+        self.counted_attempts().min(self.standing.attempts.saturating_sub(self.standing.lost_leases))
     }
 }

@@ -190,6 +190,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) wait_until: Option<Timestamp>,
     pub(crate) priority: u8,
     pub(crate) place: u64,
+    pub(crate) holder: Option<super::Holder>,
     pub(crate) reports_timeouts: bool,
     /// An interrupted run does not show that the job is harmless to its workers.
     pub(crate) keeps_losses: bool,
@@ -205,6 +206,7 @@ impl Facts<'_> {
             wait_until: None,
             priority: crate::model::DEFAULT_PRIORITY,
             place: 0,
+            holder: None,
             reports_timeouts: false,
             keeps_losses: false,
         }
@@ -369,14 +371,12 @@ impl JobState {
             Effect::StampClaim => {
                 self.claimed_by = facts.robot.cloned();
                 self.claimed_at = Some(facts.now);
-                if facts.reports_timeouts {
-                    self.leave_timeout_to_holder();
-                }
+                self.note_claim(facts.holder, facts.reports_timeouts);
             }
             // A renewal never shortens the lease.
             Effect::TakeLease => {
-                let until = self.lease_expires_at.max(facts.lease_expires_at);
-                self.lease_expires_at = until.map(|until| until.min(self.lease_limit().unwrap_or(until)));
+                let until = facts.lease_expires_at.map(|until| until.min(self.lease_limit().unwrap_or(until)));
+                self.lease_expires_at = self.lease_expires_at.max(until);
             }
             Effect::EndLease => {
                 (self.lease_expires_at, self.wait_until) = (None, None);

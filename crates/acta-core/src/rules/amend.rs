@@ -4,7 +4,7 @@ use super::operate::{check_reason, refused};
 use super::{Rows, Rules};
 use crate::interface::{Action, Amendment, Amendments, Operated, Operation, Restart};
 use crate::model::{
-    Detail, Event, EventKind, Exception, Facts, FailureKind, Handled, Identity, Job, JobState, KeyRecord,
+    Detail, Event, EventKind, Exception, Facts, FailureKind, Handled, Identity, Interruptions, Job, JobState, KeyRecord,
 };
 use crate::value::envelope::Envelope;
 use crate::value::{JobId, Json, Label, Result, State};
@@ -49,6 +49,7 @@ impl<R: Rows> Rules<'_, R> {
                 Amendment::SignalOnce { name, payload, key } => rules.signal_once(id, (name, payload), key, amendments),
                 Amendment::CollectSignal { claimant, name, until } => rules.collect_signal(id, claimant, name, *until),
                 Amendment::ReleaseUnstarted { claimant } => rules.release_unstarted(id, claimant),
+                Amendment::HolderDied { holder } => rules.take_from_dead(id, *holder),
                 Amendment::Edit { payload, fence } => rules.edit(id, payload, *fence, amendments),
                 Amendment::CancelUnclaimed => rules.cancel_unclaimed(id, amendments),
                 Amendment::Withdraw => rules.withdraw(id, amendments),
@@ -278,7 +279,7 @@ impl<R: Rows> Rules<'_, R> {
             self.rows.save_detail(row, &Detail::default())?;
             job_state.has_detail = false;
         }
-        self.forget_interruptions(row, &identity)?;
+        self.reset_interruptions(row, &identity, &Interruptions::default())?;
         if !keep_steps {
             self.rows.forget(row)?;
         }

@@ -2,6 +2,7 @@
 
 use super::limits::{Slot, rank};
 use super::load::Load;
+use super::silence::SECOND_MS;
 use super::turns::Turns;
 use super::{Rows, Rules};
 use crate::interface::{Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
@@ -40,8 +41,8 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Sets the options of the following claims. The store keeps the receipt.
     pub fn with_options(&mut self, options: &ClaimOptions) -> &mut Self {
-        self.reports_timeouts = options.reports_timeouts;
-        self
+        (self.holder, self.reports_timeouts) = (options.holder, options.reports_timeouts);
+        self.with_contact(&options.contact)
     }
 
     pub(super) fn check_claim(&mut self, claim: &Claim) -> Result<()> {
@@ -161,6 +162,7 @@ impl<R: Rows> Rules<'_, R> {
             let lease = self.lease_of(claim.lease, &identity)?;
             let facts = Facts {
                 robot: Some(&claim.robot),
+                holder: self.holder,
                 reports_timeouts: self.reports_timeouts,
                 lease_expires_at: Some(self.now.plus_ms(lease.as_millis())),
                 ..Facts::at(self.now)
@@ -254,6 +256,8 @@ impl<R: Rows> Rules<'_, R> {
         // Check the counts first, or PostgreSQL would read every scheduled job to find no lease, and vice versa.
         let has_leases = tallies.keys().any(|tally| tally.0.is_held());
         let lapse = if has_leases { self.rows.first_lapse(names.filter(|_| !is_full))? } else { None };
+        // This claim has left an expired lease alone, so asking again at once would not help.
+        let lapse = lapse.map(|lapse| if lapse <= at { at.plus_ms(SECOND_MS) } else { lapse });
         let has_timers = tallies.keys().any(|tally| matches!(tally.0, State::Scheduled | State::Waiting));
         let timer = if has_timers { self.rows.first_due(names)? } else { None };
         let due = usage.iter().filter_map(|usage| usage.next_start_at).chain(timer).min();
@@ -266,7 +270,9 @@ impl<R: Rows> Rules<'_, R> {
             // The slots are held by paused jobs, in paused lanes or in other queues.
             (None, _) if is_full => because(EmptyReason::Leased, earliest),
             // A claim handles a limited number of due jobs. Ending the remaining ones may free their lanes.
-            (None, _) if !self.rows.due(at, true, 1)?.is_empty() => because(EmptyReason::Deferred, Some(at)),
+            (None, _) if self.rows.due(at, true, 1)?.iter().any(|(_, job)| !self.awaits_server(job)) => {
+                because(EmptyReason::Deferred, Some(at))
+            }
             (None, Some(_)) => because(EmptyReason::Deferred, earliest),
             (None, None) => because(EmptyReason::Held, None),
         }

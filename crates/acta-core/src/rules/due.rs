@@ -1,7 +1,7 @@
 //! Time-driven transitions, shared by claim and recover: schedules, lease expiry and job expiry.
 
 use super::{Rows, Rules};
-use crate::model::{Event, EventKind, Facts, JobState, MAX_DUE};
+use crate::model::{EndReason, Event, EventKind, Facts, JobState, MAX_DUE};
 use crate::value::{Result, Timestamp};
 
 /// The transition that is due for a job at `now`, if any. `keeps_lease` is from [`Rules::keeps_lease`].
@@ -43,6 +43,13 @@ impl<R: Rows> Rules<'_, R> {
         Ok(changed)
     }
 
+    /// Sets what the caller knows of outages, for the following operations.
+    #[doc(hidden)]
+    pub fn with_contact(&mut self, contact: &crate::interface::Contact) -> &mut Self {
+        self.contact.clone_from(contact);
+        self
+    }
+
     /// Whether expired leases are recovered during a pause too, because other jobs need their slots.
     fn frees_paused_slots(&mut self) -> Result<bool> {
         let policy = self.policy()?;
@@ -66,13 +73,30 @@ impl<R: Rows> Rules<'_, R> {
         Ok(due)
     }
 
+    /// The first due jobs that this caller may change. Those that it may not must not hide the others.
+    fn movable_jobs(&mut self) -> Result<Vec<(u64, JobState)>> {
+        let mut limit = MAX_DUE;
+        loop {
+            let mut due = self.due_jobs(limit)?;
+            let is_all = due.len() < limit;
+            due.retain(|(_, job)| !self.awaits_server(job));
+            if is_all || due.len() >= MAX_DUE {
+                due.truncate(MAX_DUE);
+                return Ok(due);
+            }
+            limit *= 2;
+        }
+    }
+
     pub(super) fn move_due(&mut self) -> Result<Vec<u64>> {
         let mut changed = Vec::new();
-        for (row, _) in self.due_jobs(MAX_DUE)? {
+        for (row, _) in self.movable_jobs()? {
             // Reload the job: finishing an earlier one may have promoted it.
             let mut job_state = self.rows.standing(row)?;
             let keeps_lease = self.keeps_lease(&job_state)?;
-            if let Some(event) = judge(&job_state, self.now, keeps_lease, self.policy()?.lost_lease_limit()) {
+            if let Some(event) = judge(&job_state, self.now, keeps_lease, self.policy()?.lost_lease_limit())
+                && !self.count_down(row, &mut job_state)?
+            {
                 self.bring_in(row, &mut job_state, event)?;
                 changed.push(row);
             }
@@ -80,7 +104,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(changed)
     }
 
-    fn bring_in(&mut self, row: u64, job_state: &mut JobState, event: Event) -> Result<()> {
+    pub(super) fn bring_in(&mut self, row: u64, job_state: &mut JobState, event: Event) -> Result<()> {
         let lost = |entry: &mut crate::model::Entry, job_state: &JobState| {
             entry.fence = Some(job_state.fence);
             entry.actor.clone_from(&job_state.claimed_by);
@@ -114,6 +138,10 @@ impl<R: Rows> Rules<'_, R> {
             other => {
                 if other == Event::Lapse {
                     self.note(row, EventKind::LeaseLost, |entry| lost(entry, job_state))?;
+                }
+                if job_state.holder().is_some() {
+                    let counts = self.rows.outline(row)?.interruptions().with_another(EndReason::WorkerLost);
+                    self.rows.save_interruptions(row, Some(&counts))?;
                 }
                 self.advance(row, job_state, other, &Facts::at(self.now))
             }

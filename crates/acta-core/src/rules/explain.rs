@@ -1,6 +1,7 @@
 //! Explains a job's state from the same data that a claim uses.
 
 use super::due::judge;
+use super::silence::AWAITS_SERVER;
 use super::turns::tenant_of;
 use super::{Rows, Rules};
 use crate::model::{Blocker, CauseCode, Diagnosis, Event, JobState, Tally};
@@ -174,6 +175,7 @@ impl<R: Rows> Rules<'_, R> {
             let (keeps_lease, max_lost) = (self.keeps_lease(job_state)?, self.policy()?.lost_lease_limit());
             let is_paused = job_state.paused || job_state.lane_paused || self.rows.queue().paused;
             let then = match judge(job_state, self.now, keeps_lease, max_lost) {
+                Some(_) if job_state.holder().is_some_and(|holder| holder.is_behind_server) => AWAITS_SERVER,
                 Some(Event::LapseCancelled) => "the next claim marks the job as cancelled",
                 Some(_) if job_state.ends_in_timeout() => "the next claim fails the attempt, which has timed out",
                 Some(Event::LapseExhausted) => {

@@ -2,7 +2,7 @@
 
 use super::{Rows, Rules};
 use crate::interface::{Interruption, Outcome};
-use crate::model::{EndReason, Identity, JobState, Span, Unstarted, asked_delay_ms};
+use crate::model::{EndReason, Identity, Interruptions, JobState, Span, Unstarted, asked_delay_ms};
 use crate::value::{Result, Timestamp};
 
 /// The first delay of a job that needs another worker. It doubles with each claim before [`ALERT_AFTER`].
@@ -53,8 +53,20 @@ impl<R: Rows> Rules<'_, R> {
         Ok(self.now.plus_ms(asked_delay_ms(Span::from_millis(delay_ms), self.random)))
     }
 
-    /// Gives a job all its free runs again.
-    pub(super) fn forget_interruptions(&mut self, row: u64, job: &Identity) -> Result<()> {
-        if job.interruptions().is_empty() { Ok(()) } else { self.rows.save_interruptions(row, None) }
+    /// Whether a failure of the current attempt leaves another. See [`Job::counted_attempts`](crate::Job::counted_attempts).
+    pub(super) fn has_attempts_left(&mut self, row: u64, job: &JobState) -> Result<bool> {
+        if job.attempts < job.max_attempts || job.attempts <= 1 {
+            return Ok(job.attempts < job.max_attempts);
+        }
+        let lost = self.rows.outline(row)?.interruptions().count(EndReason::WorkerLost);
+        Ok(job.attempts.saturating_sub(lost) < job.max_attempts)
+    }
+
+    /// Replaces a job's counts, which gives it free runs again.
+    pub(super) fn reset_interruptions(&mut self, row: u64, job: &Identity, kept: &Interruptions) -> Result<()> {
+        if job.interruptions() == kept {
+            return Ok(());
+        }
+        self.rows.save_interruptions(row, Some(kept).filter(|counts| !counts.is_empty()))
     }
 }

@@ -41,6 +41,7 @@ pub(crate) mod rows;
 mod settle;
 mod sharing;
 mod signals;
+pub(crate) mod silence;
 mod spawn;
 mod suspects;
 pub(crate) mod timeouts;
@@ -77,7 +78,9 @@ pub struct Rules<'a, R: Rows> {
     gate: Option<Gate>,
     gate_of_all: Option<Gate>,
     is_cut_short: bool,
+    holder: Option<crate::model::Holder>,
     reports_timeouts: bool,
+    contact: crate::interface::Contact,
     places: operate::Places,
 }
 
@@ -93,7 +96,9 @@ impl<'a, R: Rows> Rules<'a, R> {
             gate: None,
             gate_of_all: None,
             is_cut_short: false,
+            holder: None,
             reports_timeouts: false,
+            contact: crate::interface::Contact::default(),
             places: operate::Places::default(),
         }
     }

@@ -97,7 +97,7 @@ impl<R: Rows> Rules<'_, R> {
             // A wait resets the counts of interruptions. A job has none to reset during its first claim.
             (None, Event::Wait | Event::WaitMet | Event::SnoozeNow | Event::SnoozeLater) if job_state.fence > 1 => {
                 let identity = self.rows.outline(row)?;
-                self.forget_interruptions(row, &identity)?;
+                self.reset_interruptions(row, &identity, &identity.interruptions().after_wait())?;
             }
             _ => {}
         }
@@ -131,7 +131,7 @@ impl<R: Rows> Rules<'_, R> {
             Outcome::Failed(failure) => {
                 let family = self.rows.queue().namespace.family();
                 let is_final = failure.kind == FailureKind::Business && family.business_is_final();
-                if is_final || !job_state.retryable || job_state.attempts >= job_state.max_attempts {
+                if is_final || !job_state.retryable || !self.has_attempts_left(row, job_state)? {
                     return Ok(Event::Fail);
                 }
                 let delay = delay_ms.map_or_else(|| self.delay_ms(row, job_state, failure.retry_after), Ok)?;

@@ -6,6 +6,7 @@
 //!
 //! That room stays unused meanwhile, and a worker that is busy with other queues comes late or never. So a queue then
 //! *rests* in proportion to the wait that it has caused: its next place in line counts only from the end of the rest.
+//! A new worker ends the rest, because it has kept nobody waiting.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -142,15 +143,26 @@ impl<R: Rows> Rules<'_, R> {
             *next_us = (place.interval_us + 1).max(*next_us);
         }
         for key in refused.iter().filter(|key| load.is_shared(key)) {
-            let place = load.own(key, TURN);
+            let mut place = load.own(key, TURN);
+            let mut rest = load.own(key, REST);
+            if let Some(earned) = rest
+                && self.has_worker_since(earned.interval_us - OFFER_US)?
+            {
+                changed.insert(tagged(key, REST), Throttle::ENDED);
+                (place, rest) = (None, None);
+            }
             if place.is_none_or(|place| place.until_us <= load.now_us + WAITING_US / 2) {
-                let end_of_rest_us = load.own(key, REST).map_or(load.now_us, |rest| rest.until_us);
+                let end_of_rest_us = rest.map_or(load.now_us, |rest| rest.until_us);
                 let next_us = end_of_rest_us.max(next_places.get(key.as_str()).copied().unwrap_or(0));
                 let since_us = place.map_or(next_us, |place| place.interval_us);
                 changed.insert(tagged(key, TURN), Throttle::new(load.now_us + WAITING_US, since_us));
             }
         }
         if changed.is_empty() { Ok(()) } else { self.rows.save_throttles(changed, load.now_us) }
+    }
+
+    fn has_worker_since(&mut self, since_us: i64) -> Result<bool> {
+        Ok(self.rows.workers(MAX_WORKERS)?.iter().any(|worker| worker.started_at.as_millis() * 1_000 > since_us))
     }
 
     /// Wakes the other queues that wait for a partition with room. Those that do not come lose their places.

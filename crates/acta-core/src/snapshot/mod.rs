@@ -303,7 +303,11 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// [`crate::Store::recover`].
     pub fn recover(&mut self, namespace: &Namespace) -> Result<usize> {
-        self.on_linked(namespace, (false, false), |rules| Ok(rules.recover()?.len()))
+        self.recover_with(namespace, &crate::interface::Contact::unbroken())
+    }
+
+    fn recover_with(&mut self, namespace: &Namespace, contact: &crate::interface::Contact) -> Result<usize> {
+        self.on_linked(namespace, (false, false), |rules| Ok(rules.with_contact(contact).recover()?.len()))
     }
 
     /// [`crate::Store::newest_by_key`].

@@ -19,7 +19,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         let key = options.receipt.as_deref();
         let has_receipt = key.is_some() && !self.records(receipt::KIND, key)?.is_empty();
         if !has_receipt {
-            self.recover_sharers(wave, claim)?;
+            self.recover_sharers(wave, claim, options)?;
         }
         let Some(mut loaded) = self.find(&wave.namespace)? else {
             return Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim)));
@@ -51,15 +51,14 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// Recovers the leases of the [sharers](Rules::sharers). Each queue is saved on its own, so the exchange is
     /// validated first: a refused one must change no queue.
-    #[expect(clippy::redundant_closure_for_method_calls, reason = "the method is not general enough in its lifetimes")]
-    fn recover_sharers(&mut self, wave: &Wave, claim: &Claim) -> Result<()> {
+    fn recover_sharers(&mut self, wave: &Wave, claim: &Claim, options: &ClaimOptions) -> Result<()> {
         let policy = self.keeper.view_common()?.policy_of(&wave.namespace)?;
         let sharers = policy.sharers();
         if !sharers.is_empty() {
             self.on(&wave.namespace, |rules| rules.check_exchange(&wave.settlements, claim))?;
         }
         for sharer in sharers {
-            match self.on_linked(sharer, (false, false), |rules| rules.recover_leases()) {
+            match self.on_linked(sharer, (false, false), |rules| rules.with_options(options).recover_leases()) {
                 Err(error) if error.is_unavailable() => return Err(error),
                 // Calls for that queue report why it cannot be read.
                 _ => {}

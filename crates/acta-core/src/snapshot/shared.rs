@@ -97,6 +97,10 @@ impl<S: Shared> Store for S {
         change(self, move |store| store.recover(&namespace)).await
     }
 
+    async fn recover_with(&self, namespace: Namespace, contact: crate::interface::Contact) -> Result<usize> {
+        change(self, move |store| store.recover_with(&namespace, &contact)).await
+    }
+
     async fn prune(&self, namespace: Namespace, limit: usize) -> Result<(usize, usize)> {
         change(self, move |store| store.prune(&namespace, limit)).await
     }

@@ -43,6 +43,9 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         for other in loaded.neighbours().filter(|other| sharers.contains(&other.contents().queue.namespace)) {
             other.lend_vitals(self.keeper.vitals(&other.contents().queue.namespace)?);
         }
+        if !sharers.is_empty() {
+            loaded.lend_vitals(self.keeper.vitals(&own)?);
+        }
         // Loading a manually edited file may have allocated row numbers to its jobs.
         loaded.common_mut().last_number = self.keeper.view_common()?.last_number;
         Ok(())

@@ -55,6 +55,9 @@ impl Format {
     /// The first format in which only its owner stores a shared limit.
     #[doc(hidden)]
     pub const OWNERS: u32 = 15;
+    /// The first format whose claims record which of Acta's workers has made them.
+    #[doc(hidden)]
+    pub const HOLDERS: u32 = 17;
     /// The format assumed for ledgers of release 0.1, which record none.
     #[doc(hidden)]
     pub const UNRECORDED: Self = Self::of(2, 1);

@@ -12,9 +12,9 @@ use crate::interface::{
 };
 use crate::model::{
     Activity, Attributes, Backoff, Blocker, Cause, CauseCode, ChildCounts, Dedup, Definition, Detail, Diagnosis, Entry,
-    Exception, FailureKind, Flow, Gate, Identity, Job, JobSpec, JobState, KeyHold, LaneNumber, LaneView, LimitUsage,
-    LinkStatus, Measures, Minute, Pause, Presence, Queue, QueueConfig, QueueSettings, Quota, Registered, Settled, Span,
-    Suspension, Tally, Trend, TrendMinute, WorkerInfo, WorkerView,
+    Exception, FailureKind, Flow, Gate, HolderId, Identity, Job, JobSpec, JobState, KeyHold, LaneNumber, LaneView,
+    LimitUsage, LinkStatus, Measures, Minute, Pause, Presence, Queue, QueueConfig, QueueSettings, Quota, Registered,
+    Settled, Span, Suspension, Tally, Trend, TrendMinute, WorkerInfo, WorkerView,
 };
 use crate::value::{
     Attachment, AttachmentId, Error, FileName, JobId, Json, Label, Name, Namespace, Result, State, Timestamp,
@@ -22,9 +22,9 @@ use crate::value::{
 };
 
 wire_by_serde! {
-    Attachment, AttachmentId, Backoff, ChildCounts, Definition, Entry, FailureKind, FileName, Flow, Gate, JobId, Label,
-    LinkStatus, Name, Namespace, QueueConfig, QueueSettings, Quota, Registered, Span, Spawned, State, Suspension,
-    Traceparent, WorkerInfo,
+    Attachment, AttachmentId, Backoff, ChildCounts, Definition, Entry, FailureKind, FileName, Flow, Gate, HolderId,
+    JobId, Label, LinkStatus, Name, Namespace, QueueConfig, QueueSettings, Quota, Registered, Span, Spawned, State,
+    Suspension, Traceparent, WorkerInfo,
 }
 
 wire_structs! {
@@ -100,7 +100,7 @@ wire_enums! {
     Amendment {
         Restart(options), SignalOnce { name, payload, key }, Handle, Reopen, Edit { payload, fence }, CancelUnclaimed,
         Erase, CheckErase, Withdraw, Reinstate, ForgetPartition, CollectSignal { claimant, name, until },
-        ReleaseUnstarted { claimant },
+        ReleaseUnstarted { claimant }, HolderDied { holder },
     }
     CauseCode {
         Next, BehindOthers, BehindHead, QueuePaused, LanePaused, Paused, Deferred, WaitingForSignal, Expired, Held,

@@ -23,6 +23,8 @@ struct ClaimParams<'c> {
     lease: Option<i64>,
     names: Option<Vec<&'c str>>,
     options: &'c ClaimOptions,
+    holder: Option<i64>,
+    contact: Vec<Option<i64>>,
     admits: bool,
     now: Option<i64>,
 }
@@ -39,6 +41,8 @@ impl<'c> ClaimParams<'c> {
             lease,
             names,
             options,
+            holder: options.holder.map(|holder| codec::packed(holder.record(options.reports_timeouts))),
+            contact: codec::contact(&options.contact),
             admits,
             now,
         }
@@ -47,7 +51,8 @@ impl<'c> ClaimParams<'c> {
     fn params(&self) -> Vec<Param<'_>> {
         params![
             self.queue => TEXT, self.robot => TEXT, self.count => INT4, self.lease => INT8, self.names => TEXT_ARRAY,
-            self.options.receipt => TEXT, self.options.reports_timeouts => BOOL, self.admits => BOOL, self.now => INT8,
+            self.options.receipt => TEXT, self.options.reports_timeouts => BOOL, self.holder => INT8,
+            self.contact => INT8_ARRAY, self.admits => BOOL, self.now => INT8,
         ]
         .to_vec()
     }
@@ -61,8 +66,8 @@ impl<'c> ClaimParams<'c> {
             }
             Some(_) => {
                 let mut jobs = codec::claimed(rows, &self.claim.robot)?;
-                for job in jobs.iter_mut().filter(|_| self.options.reports_timeouts) {
-                    job.standing.leave_timeout_to_holder();
+                for job in &mut jobs {
+                    job.standing.note_claim(self.options.holder, self.options.reports_timeouts);
                 }
                 ClaimOutcome::Claimed(codec::in_claim_order(jobs))
             }
@@ -162,7 +167,7 @@ impl PostgresStore {
         }
         let Some(wave) = wave else { return Ok((Vec::new(), self.claim_jobs(kind, claim, options).await?)) };
         let call = ClaimParams::new(claim, options, false, now);
-        let (settled, rows) = self.settle_wave(wave, &call.params()[1..7]).await?;
+        let (settled, rows) = self.settle_wave(wave, &call.params()[1..9]).await?;
         Ok((settled, call.result(&rows)?))
     }
 
@@ -223,8 +228,8 @@ fn claim_inspected(
 ) -> Result<ClaimAnswer> {
     let claim = call.claim;
     let Some((ns, _)) = session.namespace(&claim.namespace)? else { return Ok(ClaimAnswer::no_such_queue(claim)) };
-    let recovered: Vec<i64> =
-        get(&session.one(statement!("recover"), params![call.queue => TEXT, admits => BOOL, call.now => INT8])?, 0)?;
+    let recovery = params![call.queue => TEXT, admits => BOOL, call.now => INT8, call.contact => INT8_ARRAY];
+    let recovered: Vec<i64> = get(&session.one(statement!("recover"), recovery)?, 0)?;
     let recovered: Vec<u64> = recovered.into_iter().map(i64::cast_unsigned).collect();
     let recovered = with_rules(session, clock, &claim.namespace, |rules| rules.states(&recovered))?.unwrap_or_default();
     // Serialise these claims: one that will be undone must not hide the head from a claim that expects that job.
@@ -238,7 +243,10 @@ fn claim_inspected(
         if found.is_some() {
             session.command("ROLLBACK TO claim");
             // The rollback also undid the recovery of other queues, and the tidying of the gate.
-            session.all(statement!("tidy_gate"), params![call.queue => TEXT, call.now => INT8])?;
+            session.all(
+                statement!("tidy_gate"),
+                params![call.queue => TEXT, call.now => INT8, call.contact => INT8_ARRAY],
+            )?;
         }
         outcome = ClaimOutcome::Mismatch { expected, found };
     }

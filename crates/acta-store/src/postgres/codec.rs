@@ -88,6 +88,13 @@ pub(super) fn packed(settled: Settled) -> i64 {
     settled.mark << 4 | i64::from(settled.state.code())
 }
 
+/// The start and the end of each period, and the patience, as `acta._seconds_left` takes them.
+pub(super) fn contact(contact: &acta_core::store::Contact) -> Vec<Option<i64>> {
+    let periods = [&contact.direct, &contact.served].into_iter().map(Option::as_ref);
+    let ends = periods.flat_map(|period| [period.map(|period| period.start), period.map(|period| period.end)]);
+    ends.map(|end| end.map(acta_core::Timestamp::as_millis)).chain([Some(contact.patience_ms())]).collect()
+}
+
 /// Decodes the row number and mutable state from the leading columns of `acta.whole`.
 pub(super) fn row_and_state(row: &Row, from: usize) -> Result<(u64, JobState)> {
     let at = |offset: usize| from + offset;

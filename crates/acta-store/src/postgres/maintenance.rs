@@ -1,6 +1,7 @@
 //! Recovery, pruning, counters and watermarks.
 
 use acta_core::internal::STALE_STATS_MS;
+use acta_core::store::Contact;
 use acta_core::{Error, JobId, Namespace, Result};
 
 use super::PostgresStore;
@@ -13,8 +14,10 @@ const MAX_PURGED: i32 = 1_000;
 const MAX_PURGED_CHUNKS: i32 = 64;
 
 impl PostgresStore {
-    pub(super) async fn recover_queue(&self, namespace: &Namespace) -> Result<usize> {
-        let params = params![namespace.to_string() => TEXT, true => BOOL, self.given_now() => INT8];
+    pub(super) async fn recover_queue(&self, namespace: &Namespace, contact: &Contact) -> Result<usize> {
+        let contact = super::codec::contact(contact);
+        let params =
+            params![namespace.to_string() => TEXT, true => BOOL, self.given_now() => INT8, contact => INT8_ARRAY];
         let rows = self.db.all(None, statement!("recover"), params).await?;
         let changed: Vec<i64> = rows.first().map_or(Ok(Vec::new()), |row| get(row, 0))?;
         // Ledger-wide maintenance runs with each queue's recovery.

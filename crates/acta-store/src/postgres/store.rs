@@ -8,7 +8,7 @@ use acta_core::limit::LimitUsage;
 use acta_core::memory::Common;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
-    Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Define, Delivered, Enqueued, ExportChunk, FailurePage,
+    Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Contact, Define, Delivered, Enqueued, ExportChunk, FailurePage,
     FileWrite, Finding, Found, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation,
     Outlook, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, RequestKey,
     SettleAnswer, Sieve, Sifted, Wave,
@@ -74,7 +74,11 @@ impl Store for PostgresStore {
     }
 
     async fn recover(&self, namespace: Namespace) -> Result<usize> {
-        let changed = self.recover_queue(&namespace).await?;
+        self.recover_with(namespace, Contact::unbroken()).await
+    }
+
+    async fn recover_with(&self, namespace: Namespace, contact: Contact) -> Result<usize> {
+        let changed = self.recover_queue(&namespace, &contact).await?;
         if changed > 0 {
             self.notifier.notify(&namespace);
         }

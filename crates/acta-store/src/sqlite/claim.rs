@@ -54,8 +54,7 @@ fn round(session: &mut Session<'_>, wave: &Wave, claim: &Claim, options: &ClaimO
     })?;
     let done = if let Some(None) = unshared {
         for sharer in &sharers {
-            #[expect(clippy::redundant_closure_for_method_calls, reason = "the method's lifetimes are too narrow")]
-            session.rules(sharer, |rules| rules.recover_leases())?;
+            session.rules(sharer, |rules| rules.with_options(options).recover_leases())?;
         }
         session.rules(&claim.namespace, exchange)?
     } else {

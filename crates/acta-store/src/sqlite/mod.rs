@@ -43,7 +43,7 @@ use acta_core::memory::Common;
 use acta_core::random::Random;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
-    Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Define, Delivered, Enqueued, ExportChunk, FailurePage,
+    Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Contact, Define, Delivered, Enqueued, ExportChunk, FailurePage,
     FileWrite, Finding, Found, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation,
     Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, RequestKey, SettleAnswer,
     Sieve, Sifted, Wave,
@@ -213,7 +213,11 @@ impl Store for SqliteStore {
     }
 
     async fn recover(&self, namespace: Namespace) -> Result<usize> {
-        self.change(namespace, |rules| Ok(rules.recover()?.len())).await
+        self.recover_with(namespace, Contact::unbroken()).await
+    }
+
+    async fn recover_with(&self, namespace: Namespace, contact: Contact) -> Result<usize> {
+        self.change(namespace, move |rules| Ok(rules.with_contact(&contact).recover()?.len())).await
     }
 
     async fn prune(&self, namespace: Namespace, limit: usize) -> Result<(usize, usize)> {

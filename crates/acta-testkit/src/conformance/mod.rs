@@ -27,6 +27,7 @@ pub mod retaining;
 pub mod scaling;
 pub mod settling;
 pub mod sharing;
+pub mod silence;
 pub mod spawning;
 pub mod suspending;
 pub mod waking;
@@ -169,6 +170,15 @@ macro_rules! conformance {
                 a_wait_and_a_restart_reset_the_counts,
                 the_ledger_delays_a_job_that_needs_another_worker,
             ],
+            silence: [
+                a_silent_worker_loses_its_lease_on_time_if_nothing_was_down,
+                a_worker_gets_time_to_report_after_an_outage,
+                the_seconds_between_outages_add_up,
+                a_worker_behind_a_server_keeps_its_job_until_others_reach_one,
+                a_result_may_arrive_after_an_outage_that_outlasts_the_timeout,
+                a_death_ends_only_that_workers_claims,
+                a_lost_worker_uses_no_attempt,
+            ],
             extending: [
                 attributes_stay_with_a_job,
                 settings_are_compared_and_swapped_as_a_whole,
@@ -204,6 +214,7 @@ macro_rules! conformance {
                 queues_with_work_and_a_worker_take_turns,
                 a_queue_whose_worker_has_gone_loses_its_turn,
                 a_queue_that_comes_without_an_offer_does_not_rest,
+                a_new_worker_does_not_rest_for_its_predecessor,
                 a_refused_claim_leaves_the_other_queues_alone,
                 a_busy_worker_costs_the_others_a_tenth_of_the_time,
             ],

@@ -145,6 +145,28 @@ pub async fn a_queue_that_comes_without_an_offer_does_not_rest(fixture: Fixture)
     assert!(fixture.claim("a", "a", 1).await.is_empty(), "it gives way");
 }
 
+/// The first worker of `b` dies while it waits, and so misses its turn.
+pub async fn a_new_worker_does_not_rest_for_its_predecessor(fixture: Fixture) {
+    join(&fixture, "a", "b", r#""concurrency": 1"#).await;
+    fixture.add("a", vec![new_job(); 9]).await;
+    fixture.add_one("b", new_job()).await;
+    fixture.register("b", "killed").await;
+    let job = fixture.claim_one("a", "a").await;
+    assert!(fixture.claim("b", "killed", 1).await.is_empty());
+    fixture.done("a", &job).await;
+    assert!(fixture.claim("a", "a", 1).await.is_empty(), "it gives way");
+    fixture.pass(5);
+    let job = fixture.claim_one("a", "a").await;
+    assert!(fixture.claim("b", "new", 1).await.is_empty());
+    fixture.done("a", &job).await;
+    let job = fixture.claim_one("a", "a").await;
+    fixture.register("b", "new").await;
+    assert!(fixture.claim("b", "new", 1).await.is_empty());
+    fixture.done("a", &job).await;
+    assert!(fixture.claim("a", "a", 1).await.is_empty(), "it gives way again");
+    fixture.claim_one("b", "new").await;
+}
+
 /// Another queue's slot comes back only with a claim that the ledger accepts.
 pub async fn a_refused_claim_leaves_the_other_queues_alone(fixture: Fixture) {
     join(&fixture, "a", "b", r#""concurrency": 1"#).await;

@@ -45,6 +45,7 @@ pub(super) async fn amend(store: &dyn Store, path: usize, pick: Pick, number: u8
         7 => Amendment::CancelUnclaimed,
         8 if number < 64 => Amendment::ForgetPartition,
         8 => Amendment::Erase,
+        _ if number < 128 => Amendment::HolderDied { holder: super::holders::id(u64::from(number / 10)) },
         _ => Amendment::SignalOnce { name: name(0), payload, key: label("signal") },
     };
     let jobs = vec![(picked(&jobs_of(store).await, pick), amendment)];

@@ -29,8 +29,13 @@ impl Retry {
 
     /// Records a failure and returns the retry delay in milliseconds.
     pub(super) fn failed(&mut self, now_ms: u64, random: &mut dyn Random) -> u64 {
+        self.failed_within(u64::MAX, now_ms, random)
+    }
+
+    /// Like [`Retry::failed`], with a bound on the delay.
+    pub(super) fn failed_within(&mut self, most_ms: u64, now_ms: u64, random: &mut dyn Random) -> u64 {
         self.failures = self.failures.saturating_add(1);
-        let delay_ms = self.policy.delay_ms(self.failures, random).unsigned_abs();
+        let delay_ms = self.policy.delay_ms(self.failures, random).unsigned_abs().min(most_ms);
         self.next_ms = now_ms + delay_ms;
         delay_ms
     }

@@ -15,7 +15,7 @@ const MIN_POLL_MS: u64 = 10;
 pub(super) struct Pending {
     pub(super) ticket: Ticket,
     pub(super) outcome: Outcome,
-    /// The settle is retried until this lease expires.
+    /// Once it is no longer renewed, the settle is retried only until it expires.
     pub(super) lease: Lease,
 }
 
@@ -155,7 +155,8 @@ impl Worker {
         }
         owed.append(&mut self.pending);
         for pending in owed {
-            if now_ms < pending.lease.expires_at_ms() {
+            // The ledger does not count an outage, so it may accept the result however late.
+            if pending.lease.is_renewed || now_ms < pending.lease.expires_at_ms() {
                 self.pending.push(pending);
             } else {
                 self.note(pending.into_note(Err(error.clone())));

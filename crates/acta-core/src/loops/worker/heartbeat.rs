@@ -11,6 +11,9 @@ use crate::interface::Beat;
 use crate::model::Job;
 use crate::value::{Random, Result};
 
+/// The least that the delay between failed heartbeats may grow to, however short the lease.
+const MIN_RETRY_MS: u64 = 1_000;
+
 /// What a worker knows of a lease.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lease {
@@ -84,7 +87,9 @@ impl Worker {
         let answers = match answer {
             Ok(answers) => answers,
             Err(error) => {
-                let again_in_ms = self.heartbeat.retry.failed(now_ms, random);
+                // After an outage, the ledger waits for about a lease.
+                let usual_ms = self.leases().map(|(_, lease)| lease.duration_ms / 3).min().unwrap_or(u64::MAX);
+                let again_in_ms = self.heartbeat.retry.failed_within(usual_ms.max(MIN_RETRY_MS), now_ms, random);
                 return self.note(Note::Failing(error, again_in_ms));
             }
         };
@@ -130,8 +135,7 @@ impl Worker {
 
     /// The earliest time at which a heartbeat may be due.
     pub(super) fn heart_alarm_ms(&self) -> Option<u64> {
-        let is_settled = self.pending.is_empty() && self.flights.values().all(|flight| flight.settlements.is_empty());
-        let has_nothing = (self.held.is_empty() && is_settled) || self.heartbeat.none_before_ms == u64::MAX;
+        let has_nothing = !self.holds_jobs() || self.heartbeat.none_before_ms == u64::MAX;
         if has_nothing || self.heartbeat.flight.is_some() || self.phase == Phase::Ended {
             return None;
         }

@@ -293,6 +293,14 @@ impl Worker {
         self.held.len()
     }
 
+    /// Whether it holds any job, running or with a result to settle.
+    #[doc(hidden)]
+    pub fn holds_jobs(&self) -> bool {
+        !self.held.is_empty()
+            || !self.pending.is_empty()
+            || self.flights.values().any(|flight| !flight.settlements.is_empty())
+    }
+
     /// Whether the job's lease is known to last beyond `now_ms`.
     pub fn has_lease(&self, ticket: &Ticket, now_ms: u64) -> bool {
         self.held.get(ticket).is_some_and(|job| now_ms < job.lease.expires_at_ms())

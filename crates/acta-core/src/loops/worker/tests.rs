@@ -313,15 +313,19 @@ fn outage_is_retried_with_capped_backoff() {
 }
 
 #[test]
-fn result_is_retried_until_lease_expiry_then_reported_dropped() {
+fn a_result_is_kept_through_an_outage_that_outlasts_its_lease() {
     let mut harness = Harness::of(1);
     harness.begin(vec![job("a", 1)]);
     harness.on(vec![returned(&job("a", 1))]);
     harness.now_ms = LEASE_MS.unsigned_abs() - 1;
     assert_eq!(harness.on(vec![failed(2, unavailable())]), ["failing", "beat a"]);
     let again_ms = harness.worker.alarm_ms().unwrap();
-    assert_eq!(harness.at(again_ms), ["settle [a] claim 1"], "one more, though it is late");
-    assert_eq!(harness.on(vec![failed(3, unavailable())]), ["failing", "dropped a"]);
+    assert_eq!(harness.at(again_ms), ["settle [a] claim 1"]);
+    harness.now_ms *= 100;
+    assert_eq!(harness.on(vec![failed(3, unavailable())]), ["failing"]);
+    let again_ms = harness.worker.alarm_ms().unwrap();
+    assert_eq!(harness.at(again_ms), ["settle [a] claim 1"]);
+    assert_eq!(harness.on(vec![settled(4, vec![done()])]), ["recovered", "settled a"]);
 }
 
 #[test]

@@ -136,7 +136,18 @@
 -- What a held job has in `settled`. Its `settled_run_at` is its last heartbeat (acta-core: model::holder).
 \set TIMED_BY_LEDGER      (1 << 4 | {CLAIMED})
 \set TIMED_BY_HOLDER      (2 << 4 | {CLAIMED})
+\set BEHIND_SERVER        (4 << 4)
+\set COUNTDOWN_SHIFT      7
+\set COUNTDOWN            (15 << {COUNTDOWN_SHIFT})
+\set IS_TIMED_BY_HOLDER   (s.settled & (2 << 4) <> 0)
+\set HAS_KNOWN_HOLDER     (s.settled >> 11 > 0)
 \set REPORTING_MS         10000
+\set LEASE_LIMIT          (s.wait_until + CASE WHEN {IS_TIMED_BY_HOLDER} THEN {REPORTING_MS} ELSE 0 END)
+
+-- The time that a silent holder gets (acta-core: rules::silence).
+\set MIN_REPORT_MS        5000
+\set MAX_REPORT_MS        15000
+\set SERVER_PATIENCE_MS   coalesce(contact[5], 86400000)
 
 -- The delay of a job that needs another worker (acta-core: rules::interruptions).
 \set FIRST_DELAY_MS       1000

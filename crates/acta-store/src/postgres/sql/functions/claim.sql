@@ -3,9 +3,11 @@
 -- Claims jobs, as far as the byte budget allows, and returns them in no particular order.
 --
 -- A claim that took nothing because it spent its transaction on jobs in its way is cut short. It returns one row with
--- only `claimed_at`, and a repeat continues from there (acta-core: Rules::is_cut_short).
+-- only `claimed_at`, and a repeat continues from there (acta-core: Rules::is_cut_short). `holder` is what the claims of
+-- one of Acta's workers have in `settled`.
 CREATE OR REPLACE FUNCTION acta._claim(queue text, asked acta.request, now_ms bigint,
-                                       reports_timeouts boolean DEFAULT false) RETURNS SETOF acta.claimed
+                                       reports_timeouts boolean DEFAULT false, holder bigint DEFAULT NULL,
+                                       contact bigint[] DEFAULT NULL) RETURNS SETOF acta.claimed
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
     space namespaces := _open(queue, required => false);
@@ -39,9 +41,9 @@ BEGIN
     END IF;
     now_ms := _now(now_ms);
     IF is_shared THEN
-        PERFORM _recover_sharers(space.policy -> 'limits', now_ms);
+        PERFORM _recover_sharers(space.policy -> 'limits', now_ms, contact);
     END IF;
-    way := _clear_the_way(space, asked, now_ms);
+    way := _clear_the_way(space, asked, now_ms, contact);
     IF way.is_clear THEN
         picks := _pick(space, asked, numbers, way.gate, now_ms);
         way.has_more := has_arrivals_left OR picks.has_stopped;
@@ -54,7 +56,8 @@ BEGIN
         UPDATE standing s
         SET state = {CLAIMED}, attempts = s.attempts + 1, fence = s.fence + 1, flags = s.flags & ~{FRESH},
             claimed_by = asked.robot, claimed_at = now_ms, settled_run_at = NULL,
-            settled = CASE WHEN reports_timeouts AND l.deadline IS NOT NULL THEN {TIMED_BY_HOLDER} END,
+            settled = CASE WHEN holder IS NOT NULL THEN holder
+                           WHEN reports_timeouts AND l.deadline IS NOT NULL THEN {TIMED_BY_HOLDER} END,
             lease_expires_at = l.until, due_at = l.until, wait_until = l.deadline, limit_key = l.limit_key
         FROM unnest(leases) l, jobs j WHERE s.ctid = l.at AND j.ctid = l.spec_at
         RETURNING s.job, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases,
@@ -73,6 +76,7 @@ END $$;
 -- Does what must precede a claim: it recovers due jobs, follows notices, unparks jobs and tidies the gate. If the way
 -- is not clear, `has_more` says whether an immediate repeat would get further.
 CREATE OR REPLACE FUNCTION acta._clear_the_way(space acta.namespaces, asked acta.request, now_ms bigint,
+                                               contact bigint[] DEFAULT NULL,
                                                OUT is_clear boolean, OUT has_more boolean, OUT gate jsonb)
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -91,7 +95,7 @@ BEGIN
            OR EXISTS (SELECT FROM acta.records r WHERE r.kind = 'gate' AND r.key = '*')
     INTO has_due, has_notices, has_gate;
     IF has_due THEN
-        IF cardinality(acta._recover(space, space.due_from, now_ms)) = {MAX_DUE} AND asked.in_rounds THEN
+        IF cardinality(acta._recover(space, space.due_from, now_ms, contact)) = {MAX_DUE} AND asked.in_rounds THEN
             -- Expired jobs stay in the claim indexes until they are ended.
             SELECT count(*) FILTER (WHERE {IS_EXPIRED}) > {MAX_SKIPPED} INTO has_many_expired
             FROM (SELECT o.fence, o.expires_at FROM acta.standing o

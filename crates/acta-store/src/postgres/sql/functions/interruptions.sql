@@ -29,6 +29,22 @@ BEGIN
     RETURN nth;
 END $$;
 
+-- The count of the claims that Acta's workers have lost, without the other interruptions.
+CREATE OR REPLACE FUNCTION acta._lost_runs(of_job bigint) RETURNS jsonb
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT nullif(jsonb_strip_nulls(jsonb_build_object(
+                'worker-lost', acta._attributes(j.attributes) -> 'interruptions' -> 'worker-lost')), '{}')
+            FROM acta.jobs j WHERE j.job = of_job);
+END $$;
+
+-- Whether a failure of the current attempt leaves another.
+CREATE OR REPLACE FUNCTION acta._has_attempts_left(of_job bigint, attempts integer, most integer) RETURNS boolean
+LANGUAGE sql STABLE AS $$
+    SELECT attempts < most
+        OR (attempts > 1 AND attempts - coalesce((acta._lost_runs(of_job) ->> 'worker-lost')::integer, 0) < most)
+$$;
+
 -- When a job is due again after `nth` workers could not run it.
 CREATE OR REPLACE FUNCTION acta._leave_for_another(space acta.namespaces, id text, reason text, nth integer,
                                                    random_bits bigint, now_ms bigint) RETURNS bigint

@@ -21,9 +21,7 @@ BEGIN
     now_ms := _now(now_ms);
     RETURN QUERY
     WITH judged AS (
-        SELECT i.nth, s.*,
-               least({MAX_TIME}, now_ms + i.lease,
-                     s.wait_until + CASE s.settled WHEN {TIMED_BY_HOLDER} THEN {REPORTING_MS} ELSE 0 END) AS until,
+        SELECT i.nth, s.*, least({MAX_TIME}, now_ms + i.lease, {LEASE_LIMIT}) AS until,
                coalesce(_fence_fault(s.fence, s.claimed_by, i.fence, i.robot),
                         CASE WHEN NOT {IS_HELD} THEN 'lost' WHEN NOT i.is_locked THEN 'busy' END) AS fault
         FROM unnest(rows, fences, robots, locked, leases) WITH ORDINALITY i (job, fence, robot, is_locked, lease, nth)
@@ -31,7 +29,8 @@ BEGIN
     ), extended AS (
         UPDATE standing s
         SET lease_expires_at = greatest(g.until, g.lease_expires_at), due_at = greatest(g.until, g.lease_expires_at),
-            settled = coalesce(g.settled, {TIMED_BY_LEDGER}), settled_run_at = now_ms
+            settled = coalesce(g.settled & ~CASE WHEN g.until > now_ms THEN {COUNTDOWN} ELSE 0 END, {TIMED_BY_LEDGER}),
+            settled_run_at = now_ms
         FROM judged g WHERE s.ctid = g.at AND g.fault IS NULL
     )
     SELECT g.fault, g.state, g.fence, g.claimed_by, greatest(g.until, g.lease_expires_at),

@@ -103,7 +103,7 @@ BEGIN
             WHEN {INTERRUPTION} THEN acta._interrupt(space, judged[i], wave[i], randoms[draws + 1], now_ms)
             ELSE acta._judge(space.path, judged[i], wave[i], randoms[draws + 1], now_ms) END;
         IF (wave[i]).outcome IN ({WAIT}, {SNOOZE}) AND (judged[i]).refund AND (judged[i]).fence > 1 THEN
-            PERFORM acta._save_attribute((judged[i]).job, 'interruptions', NULL);
+            PERFORM acta._save_attribute((judged[i]).job, 'interruptions', acta._lost_runs((judged[i]).job));
         END IF;
         draws := draws + (judged[i]).drew::integer;
     END LOOP;
@@ -140,7 +140,8 @@ BEGIN
     ELSE
         SELECT s.attempts, s.max_attempts, (SELECT j.backoff FROM acta.jobs j WHERE j.job = m.job) INTO job
         FROM acta.standing s WHERE s.ctid = m.at;
-        m.event := CASE WHEN job.attempts < job.max_attempts THEN 'retried' ELSE 'failed' END;
+        m.event := CASE WHEN acta._has_attempts_left(m.job, job.attempts, job.max_attempts) THEN 'retried'
+                        ELSE 'failed' END;
         m.drew := m.event = 'retried' AND (given.time_ms IS NOT NULL OR job.backoff IS DISTINCT FROM '"none"');
         IF m.drew THEN
             m.due_at := acta._retry_at(now_ms, given.time_ms, job.backoff, job.attempts, random_bits);

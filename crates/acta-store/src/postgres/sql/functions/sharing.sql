@@ -47,7 +47,8 @@ BEGIN
 END $$;
 
 -- Takes back the slots of expired leases in the other queues, which may be paused or have no worker.
-CREATE OR REPLACE FUNCTION acta._recover_sharers(limits jsonb, now_ms bigint) RETURNS void
+CREATE OR REPLACE FUNCTION acta._recover_sharers(limits jsonb, now_ms bigint, contact bigint[] DEFAULT NULL)
+RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
     other acta.namespaces;
@@ -58,7 +59,7 @@ BEGIN
                ORDER BY s.due_at LIMIT 1)
         ORDER BY n.ns
     LOOP
-        IF acta._recover(acta._effective(other), other.due_from, now_ms) <> '{}' THEN
+        IF acta._recover(acta._effective(other), other.due_from, now_ms, contact) <> '{}' THEN
             PERFORM acta._wake(ARRAY[other.ns]);
         END IF;
     END LOOP;
@@ -144,6 +145,15 @@ BEGIN
           OR EXISTS (SELECT FROM acta._parked_groups(of_ns, numbers)) THEN
         refused := ARRAY[overall];
     END IF;
+    -- A new worker ends its queue's rest, and the place that counts from then.
+    WITH ended AS (
+        SELECT k.key FROM unnest(refused) k (key), acta.throttles t
+        WHERE t.ns = of_ns AND t.limit_key = acta._tagged(k.key, 'rest') AND t.until_us > now_ms * 1000
+          AND EXISTS (SELECT FROM acta.workers w
+                      WHERE w.ns = of_ns AND w.started_at * 1000 > t.interval_us - {OFFER_US})
+    )
+    DELETE FROM acta.throttles t WHERE t.ns = of_ns AND t.limit_key = ANY (ARRAY(
+        SELECT acta._tagged(e.key, tag) FROM ended e, unnest('{rest,turn}'::text[]) tag));
     PERFORM acta._save_throttle(of_ns, acta._tagged(k.key, 'turn'), now_ms * 1000 + {WAITING_US}, coalesce(
         own.interval_us,
         greatest(now_ms * 1000,

@@ -12,7 +12,7 @@ SELECT EXISTS (SELECT FROM acta._candidates($1, $2, 1, 0))
         ORDER BY s.due_at DESC LIMIT 1) IS NOT NULL
 
 -- name: recover
-SELECT acta._recover_queue($1, $2, $3)
+SELECT acta._recover_queue($1, $2, $3, $4)
 
 -- name: upcoming
 SELECT s.* FROM acta._candidates($1, $2, $4, $3) c,
@@ -20,7 +20,7 @@ SELECT s.* FROM acta._candidates($1, $2, $4, $3) c,
 ORDER BY s.priority DESC, s.place
 
 -- name: claim
-SELECT * FROM acta._claim($1, ROW($2, $3, $4, $5, $6, $8, true), $9, $7)
+SELECT * FROM acta._claim($1, ROW($2, $3, $4, $5, $6, $10, true), $11, $7, $8, $9)
 
 -- name: outlooks
 SELECT * FROM acta._outlooks($1, $2, $3, $4, $5)
@@ -66,7 +66,7 @@ SELECT acta._busy_queues($1, $2)
 SELECT acta._is_busy($1, $2, $3)
 
 -- name: tidy_gate
-SELECT acta._recover_sharers(space.policy -> 'limits', now_ms), acta._tidy_gate(space, NULL, NULL, now_ms) IS NULL
+SELECT acta._recover_sharers(space.policy -> 'limits', now_ms, $3), acta._tidy_gate(space, NULL, NULL, now_ms) IS NULL
 FROM acta._open($1) space, acta._now($2) now_ms
 
 -- name: lock_claims
@@ -89,7 +89,8 @@ SELECT {STATE} FROM acta.standing s WHERE s.ns = $1 AND s.due_at <= $2 AND {IS_H
 -- The claimed jobs, with the answers of the settle in the first row. The claim refers to `s`, so it runs second.
 SELECT c.*, CASE WHEN coalesce(c.ordinality, 1) = 1 THEN s.answers END
 FROM array_send(acta._end_claims($1, $2, $3, $4, $5)) s (answers)
-LEFT JOIN LATERAL acta._claim($1, ROW($6, $7, $8, $9, $10, s.answers IS NULL, true), $4, $11) WITH ORDINALITY c ON true
+LEFT JOIN LATERAL acta._claim($1, ROW($6, $7, $8, $9, $10, s.answers IS NULL, true), $4, $11, $12, $13)
+    WITH ORDINALITY c ON true
 
 -- name: first_due
 -- The index is ordered by the earlier of a job's expiry and its due time, so the first row gives only a bound.
