@@ -46,6 +46,7 @@ pub(crate) struct Config {
     pub(crate) processors: BTreeMap<Name, Option<(Name, Option<Family>)>>,
     pub(crate) metrics: Option<Box<dyn Fn() -> String + Send + Sync>>,
     pub(crate) shutdown: CancellationToken,
+    pub(crate) stopping: CancellationToken,
     pub(crate) test_clock: Option<Arc<TestClock>>,
 }
 

@@ -55,7 +55,7 @@ impl std::fmt::Debug for Server {
 impl Server {
     /// A server for this ledger. It never uses the encryption keys of that handle.
     pub fn new(ledger: &Ledger) -> Self {
-        Self { ledger: ledger.relaying(), config: Config::default() }
+        Self { ledger: ledger.serving(), config: Config::default() }
     }
 
     /// If the ledger has never had a token, treats requests addressed to `localhost` as an operator's.
@@ -112,6 +112,13 @@ impl Server {
     /// Ends long polls and event streams once `token` is cancelled, so that a graceful shutdown can finish.
     pub fn shutdown(mut self, token: CancellationToken) -> Self {
         self.config.shutdown = token;
+        self
+    }
+
+    /// Keeps claims from waiting long once `token` is cancelled, because the server may close at any time after that.
+    #[doc(hidden)]
+    pub fn stopping(mut self, token: CancellationToken) -> Self {
+        self.config.stopping = token;
         self
     }
 

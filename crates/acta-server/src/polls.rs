@@ -17,7 +17,7 @@ use acta_core::{Job, Label, Name, Namespace, Result, Span};
 use acta_store::internal::health::Recurring;
 use futures_util::future::{select_all, try_join_all};
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::app::{App, SECOND};
 use crate::auth::Caller;
@@ -29,6 +29,7 @@ const RECEIPT_INTERVAL: Duration = Duration::from_secs(10);
 /// The time that a claim may take to reach the ledger.
 const MARGIN: Duration = Duration::from_millis(100);
 const MAX_WAIT: Duration = Duration::from_mins(1);
+const MAX_WAIT_WHILE_STOPPING: Duration = Duration::from_secs(2);
 
 type Key = BTreeSet<(Namespace, Option<Vec<Name>>)>;
 
@@ -202,7 +203,10 @@ pub(crate) async fn claim(
     let waiters =
         shared(&app.polls.0, asked.iter().map(|(queue, claim)| (queue.clone(), claim.names.clone())).collect());
     let repeats = asked[0].1.idempotency_key.clone().map(|key| shared(&waiters.repeats, key)).unwrap_or_default();
-    let mut over = std::pin::pin!(app.config.shutdown.run_until_cancelled(sleep_until(deadline)));
+    let mut over = std::pin::pin!(app.config.shutdown.run_until_cancelled(timeout_at(deadline, async {
+        app.config.stopping.cancelled().await;
+        sleep(MAX_WAIT_WHILE_STOPPING).await;
+    })));
     let (mut turn, mut pause) = (std::pin::pin!(waiters.front.lock()), Duration::ZERO);
     let mut front = loop {
         tokio::select! {

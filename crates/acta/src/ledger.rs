@@ -18,6 +18,7 @@ use crate::enqueue::job::{Job, definition_of, namespace_of};
 use crate::enqueue::job_set::JobSet;
 use crate::enqueue::prepare::{Prepared, new_jobs};
 use crate::maintenance::admission::Admission;
+use crate::maintenance::contact::Contacts;
 use crate::middleware::{Inheritance, Middleware, Stack};
 use crate::ops::remote::{Performer, Remote};
 use crate::ops::{Author, Followers, JobAction};
@@ -31,6 +32,20 @@ pub struct Ledger {
     pub(crate) stack: Stack,
     /// Whether a run that uses a step's name twice fails, as a strict test wants.
     pub(crate) is_strict: bool,
+    holders: Holders,
+    /// Whether a server acts for its callers through this handle.
+    is_serving: bool,
+}
+
+/// What a handle knows about the workers that claim through it.
+#[derive(Clone)]
+enum Holders {
+    /// Only their names. The jumps of a test's clock would look like outages.
+    Unknown,
+    /// Their ids.
+    Known,
+    /// Their ids, and which other processes on this machine use the same ledger: those that have this place.
+    At(Arc<str>),
 }
 
 struct Inner {
@@ -41,6 +56,7 @@ struct Inner {
     /// The same store as its concrete type, if the ledger is behind a server.
     remote: Option<Arc<Remote>>,
     admission: Admission,
+    contacts: Mutex<Contacts>,
     followers: Followers,
     schemas: Schemas,
     /// Replaces the system's randomness in a simulation.
@@ -62,6 +78,7 @@ impl Inner {
             inheritance: Arc::default(),
             remote: None,
             admission: Admission::default(),
+            contacts: Mutex::default(),
             followers: Followers::default(),
             schemas: Schemas::default(),
             seed: None,
@@ -89,7 +106,7 @@ impl Ledger {
         let opened = address.opened(Arc::new(SystemClock)).await?;
         let store: Arc<dyn Store> = Arc::new(crate::Observed::over(opened.store()));
         let inner = Inner { opened: Some(opened), ..Inner::new(store, Arc::new(SystemClock)) };
-        Ok(Self::of(inner))
+        Ok(Self::of(inner).at(&address.place()))
     }
 
     /// Like [`Ledger::open`], and first upgrades a ledger of an earlier release, as `orchestrator migrate` does.
@@ -104,10 +121,13 @@ impl Ledger {
 
     /// Wraps any store, using the system clock.
     pub fn over(store: Arc<dyn Store>) -> Self {
-        Self::by_clock(store, Arc::new(SystemClock))
+        // The store has no address, so take it that a program uses the same one whenever it starts in the same way.
+        let start = (std::env::current_dir().ok(), std::env::args_os().collect::<Vec<_>>());
+        Self::by_clock(store, Arc::new(SystemClock)).at(&format!("{start:?}"))
     }
 
-    /// Wraps any store that uses this clock.
+    /// Wraps any store that uses this clock. It is for tests: a claim lasts exactly as long as its lease, even through
+    /// an outage or its worker's death.
     pub fn by_clock(store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
         Self::of(Inner::new(store, clock))
     }
@@ -115,7 +135,37 @@ impl Ledger {
     /// Like [`Ledger::by_clock`], for one simulated process that must behave alike in every run.
     #[doc(hidden)]
     pub fn seeded(store: Arc<dyn Store>, clock: Arc<dyn Clock>, seed: u64) -> Self {
-        Self::of(Inner { seed: Some(seed), ..Inner::new(store, clock) })
+        Self { holders: Holders::Known, ..Self::of(Inner { seed: Some(seed), ..Inner::new(store, clock) }) }
+    }
+
+    /// Says where the ledger is, so that the workers on one machine notice each other's deaths.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn at(self, place: &str) -> Self {
+        Self { holders: Holders::At(crate::internal::sha256(place).into()), ..self }
+    }
+
+    pub(crate) fn place(&self) -> Option<&str> {
+        if let Holders::At(place) = &self.holders { Some(place) } else { None }
+    }
+
+    pub(crate) fn knows_holders(&self) -> bool {
+        !matches!(self.holders, Holders::Unknown)
+    }
+
+    /// The handle through which a server acts for its callers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn serving(&self) -> Self {
+        Self { is_serving: true, ..self.relaying() }
+    }
+
+    pub(crate) fn is_serving(&self) -> bool {
+        self.is_serving
+    }
+
+    pub(crate) fn contacts(&self) -> &Mutex<Contacts> {
+        &self.inner.contacts
     }
 
     pub(crate) fn behind(remote: Arc<Remote>, clock: Arc<dyn Clock>) -> Self {
@@ -129,6 +179,8 @@ impl Ledger {
             inner: Arc::new(inner),
             author: Arc::default(),
             is_strict: false,
+            holders: Holders::Unknown,
+            is_serving: false,
         }
     }
 

@@ -27,6 +27,7 @@ mod records;
 mod schedule;
 mod schema;
 mod shutdown;
+mod signs;
 mod stop_signals;
 pub mod testing;
 mod worker;

@@ -62,6 +62,9 @@ impl ServerSettings {
             WARNED.call_once(|| tracing::warn!("the token goes to {} unencrypted; use https", self.url));
         }
         let agent = http::agent(&url, self.ca_file.as_deref(), self.patience)?;
+        // A token can report only its own workers.
+        let credentials = authorization.as_ref().and_then(|value| value.to_str().ok());
+        let place = format!("{} {}", self.url, credentials.unwrap_or_default());
         let connection = Connection(Arc::new(Endpoint {
             place: self.url.clone(),
             url,
@@ -69,7 +72,7 @@ impl ServerSettings {
             agent,
             has_answered: false.into(),
         }));
-        Ok(remote::connect(Box::new(connection), clock, self.patience, worker))
+        Ok(remote::connect(Box::new(connection), clock, self.patience, worker).at(&place))
     }
 
     /// Reads a route of the HTTP API.

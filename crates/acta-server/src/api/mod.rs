@@ -5,6 +5,7 @@ mod adding;
 pub(crate) mod attachments;
 mod drains;
 pub(crate) mod failures;
+mod heartbeats;
 mod imports;
 pub(crate) mod jobs;
 mod limits;
@@ -40,7 +41,7 @@ fn sections() -> [(&'static str, Vec<Route>); 15] {
     [
         ("Adding items", adding::routes()),
         ("Imports", imports::routes()),
-        ("Robots", robots::routes().into_iter().chain(reports::routes()).collect()),
+        ("Robots", robots::routes().into_iter().chain(heartbeats::routes()).chain(reports::routes()).collect()),
         ("Jobs", jobs::routes()),
         ("Job actions", actions::routes()),
         ("Workflows", workflows::routes()),

@@ -44,7 +44,7 @@ fn complete_item(schemas: &mut Value) {
     item["interruptions"] = json!({
         "type": "object",
         "additionalProperties": { "type": "integer" },
-        "description": "How many claims have ended without using an attempt since its last wait or restart, by reason.",
+        "description": "How many claims have ended without using an attempt since its last wait or restart, by reason. `worker-lost` outlasts a wait.",
     });
     item["aloneUntil"] = json!({
         "type": "string",

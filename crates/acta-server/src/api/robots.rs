@@ -1,15 +1,13 @@
-//! What robots do: claim, heartbeat and settle.
+//! What robots do: claim and settle.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use acta::internal::grants::Right;
 use acta::internal::{Obstacle, Verdict};
-use acta::ops::{self, Claims, JobView, Renewal};
+use acta::ops::{self, Claims, JobView};
 use acta_core::history::EndReason;
-use acta_core::internal::{Interruption, Plan};
+use acta_core::internal::{HolderId, Interruption, Plan};
 use acta_core::policy::MAX_PER_CALL;
-use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{Beat, ClaimOutcome, Settlement};
 use acta_core::{Error, JobId, Label, Name, Namespace, Span, Timestamp};
 use acta_ops::settlement::SettlementInput;
@@ -22,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
+use super::heartbeats::{WORKER, worker_id};
 use super::route::{Route, route};
 use crate::app::{App, AppState};
 use crate::auth::claimant;
@@ -33,16 +32,17 @@ use crate::problem::{Problem, Reply};
 pub(super) const ROBOT: Access = Access::Queue(Right::Consume);
 pub(super) const MAX_NAMES: usize = 1_000;
 const MAX_QUEUES: usize = 100;
+pub(super) const AHEAD: &str =
+    "`true` if the robot holds items that it has not started. Results then have `heldBack` or `holdsBack`.";
 
 pub(super) fn routes() -> Vec<Route> {
     const KEY: &str = "A repeated claim with the same key returns the items that the robot still holds from the first.";
     const TIMEOUTS: &str = "`true` if the robot itself fails an attempt within 10 s of its `timeoutAt`. If it dies, the job then loses its lease instead of timing out.";
-    const AHEAD: &str =
-        "`true` if the robot holds items that it has not started. Results then have `heldBack` or `holdsBack`.";
     vec![
         route("POST Q/claim claimItems", ROBOT, claim, "Claim items, optionally waiting for one")
             .header("Idempotency-Key", KEY)
             .header("Acta-Reports-Timeouts", TIMEOUTS)
+            .header("Acta-Worker", WORKER)
             .body::<ClaimRequest>()
             .returns::<Claimed>()
             .no_content("Nothing to claim, and no `explain`.")
@@ -61,25 +61,17 @@ pub(super) fn routes() -> Vec<Route> {
         )
         .header("Idempotency-Key", KEY)
         .header("Acta-Reports-Timeouts", TIMEOUTS)
+        .header("Acta-Worker", WORKER)
         .body::<QueuesClaimRequest>()
         .returns::<ClaimedFromQueue>()
         .no_content("Nothing to claim, and no `explain`."),
         route("POST Q/settle settleItems", ROBOT, settle, "Settle items in one write, and optionally claim the next")
             .header("Idempotency-Key", KEY)
             .header("Acta-Reports-Timeouts", TIMEOUTS)
+            .header("Acta-Worker", WORKER)
             .header("Acta-Claims-Ahead", AHEAD)
             .body::<SettleRequest>()
             .returns::<Settled>(),
-        route(
-            "POST Q/heartbeat renewLeases",
-            ROBOT,
-            heartbeat,
-            "Extend leases; reports cancel requests and lost leases",
-        )
-        .header("Acta-Stuck-Handlers", "How many of the worker's handlers have not stopped after losing their jobs.")
-        .header("Acta-Claims-Ahead", AHEAD)
-        .body::<HeartbeatRequest>()
-        .returns::<Renewed>(),
         route(
             "POST Q/on-failure reportFailures",
             ROBOT,
@@ -164,7 +156,9 @@ struct ClaimedItem {
 }
 
 #[derive(Deserialize, ToSchema)]
-struct Names(#[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_NAMES, _, _>")] Vec<Name>);
+pub(super) struct Names(
+    #[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_NAMES, _, _>")] pub(super) Vec<Name>,
+);
 
 /// The headers of a claim. An older server ignores an unknown header, but would refuse an unknown field.
 #[derive(Clone)]
@@ -172,9 +166,10 @@ struct ClaimHeaders {
     key: Option<Label>,
     reports_timeouts: bool,
     claims_ahead: bool,
+    worker: Option<HolderId>,
 }
 
-fn claims_ahead(headers: &HeaderMap) -> bool {
+pub(super) fn claims_ahead(headers: &HeaderMap) -> bool {
     headers.get("acta-claims-ahead").is_some_and(|value| value == "true")
 }
 
@@ -188,7 +183,12 @@ impl<S: Sync> FromRequestParts<S> for ClaimHeaders {
             Some(b"false") | None => false,
             Some(_) => return Err(Problem::invalid("Acta-Reports-Timeouts", "send `true` or `false`")),
         };
-        Ok(Self { key, reports_timeouts, claims_ahead: claims_ahead(&request.headers) })
+        Ok(Self {
+            key,
+            reports_timeouts,
+            claims_ahead: claims_ahead(&request.headers),
+            worker: worker_id(&request.headers)?,
+        })
     }
 }
 
@@ -196,7 +196,7 @@ impl ClaimRequest {
     fn into_claim(self, claims: &Claims, robot: Label, headers: ClaimHeaders) -> Result<ops::ClaimRequest, Problem> {
         let mut claim = ops::ClaimRequest::new(robot).reporting_timeouts(headers.reports_timeouts);
         (claim.count, claim.lease, claim.idempotency_key) = (self.count.unwrap_or(1), self.lease, headers.key);
-        claim.names = self.names.map(|names| names.0);
+        (claim.names, claim.holder) = (self.names.map(|names| names.0), headers.worker);
         claims.check(&claim)?;
         Ok(claim)
     }
@@ -388,6 +388,15 @@ pub(super) struct ItemResult {
 }
 
 impl ItemResult {
+    pub(super) fn renewed(beat: Beat, is_held_back: bool) -> Self {
+        Self {
+            held_back: is_held_back.then_some(true),
+            lease_expires_at: Some(beat.lease_expires_at),
+            cancel_requested: Some(beat.cancel_requested),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn of(id: &JobId, result: Result<Self, Error>) -> Self {
         let failed =
             |problem: Problem| Self { fault: Some(problem.code), detail: Some(problem.detail), ..Self::default() };
@@ -474,95 +483,4 @@ async fn settle(
         )
     });
     Ok(Json(Settled { results: results.collect(), items }))
-}
-
-#[derive(Deserialize, ToSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct HeartbeatRequest {
-    robot: Label,
-    #[serde(default, deserialize_with = "acta_core::internal::bounded::list::<MAX_PER_CALL, _, _>")]
-    #[schema(max_items = 10_000)]
-    items: Vec<Lease>,
-    /// From now. A heartbeat never shortens a lease.
-    lease: Option<Span>,
-    /// Lists the robot under `/workers`. Send it at least every 30 seconds.
-    worker: Option<WorkerInput>,
-}
-
-#[derive(Deserialize, ToSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct Lease {
-    id: JobId,
-    fence: u64,
-}
-
-#[derive(Deserialize, ToSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[schema(as = WorkerInfo)]
-struct WorkerInput {
-    host: Label,
-    pid: u32,
-    version: Label,
-    concurrency: u32,
-    /// The job names that it claims.
-    names: Option<Names>,
-    /// Removes it from the list.
-    #[serde(default)]
-    stopped: bool,
-}
-
-#[derive(Serialize, ToSchema)]
-struct Renewed {
-    results: Vec<ItemResult>,
-}
-
-impl WorkerInput {
-    fn into_presence(self, robot: Label, running: usize) -> (Option<Presence>, Option<Vec<Name>>) {
-        let Self { host, pid, version, concurrency, names, stopped } = self;
-        let names = names.map(|names| names.0);
-        // The client sends no worker id, so derive one from the fields that distinguish workers.
-        let id =
-            Label::trusted(&acta::internal::sha256(serde_json::json!([robot, host, pid, names]).to_string())[..16]);
-        let running = u32::try_from(running).unwrap_or(u32::MAX);
-        let presence = if stopped {
-            Presence::Gone(id)
-        } else {
-            Presence::Here(WorkerInfo { id, robot, host, pid, version, concurrency, running })
-        };
-        (Some(presence), names)
-    }
-}
-
-async fn heartbeat(
-    State(app): AppState,
-    caller: Caller,
-    Queue(namespace): Queue,
-    headers: HeaderMap,
-    Body(request): Body<HeartbeatRequest>,
-) -> Reply<Renewed> {
-    let robot = caller.robot(request.robot)?;
-    let beats = request.items.iter().map(|item| (item.id.clone(), claimant(&robot, item.fence))).collect();
-    let mut renewal = Renewal::new(beats, request.lease);
-    (renewal.worker, renewal.names) =
-        request.worker.map(|worker| worker.into_presence(robot, request.items.len())).unwrap_or_default();
-    // This is a header because older servers refuse unknown fields, and a refused heartbeat would lose the leases. For
-    // the same reason, ignore a bad value.
-    renewal.stuck = headers.get("acta-stuck-handlers").and_then(|count| count.to_str().ok()?.parse().ok());
-    let claims = app.ledger.queue_at(&namespace).claims();
-    let (results, mut held_back) = (claims.heartbeat(renewal).await?, HashSet::new());
-    if claims_ahead(&headers) && !request.items.is_empty() {
-        held_back.extend(claims.held_back(request.items.iter().map(|item| item.id.clone()).collect()).await?);
-    }
-    let renewed = |id: &JobId, beat: Beat| ItemResult {
-        held_back: held_back.contains(id).then_some(true),
-        lease_expires_at: Some(beat.lease_expires_at),
-        cancel_requested: Some(beat.cancel_requested),
-        ..ItemResult::default()
-    };
-    let results = request
-        .items
-        .iter()
-        .zip(results)
-        .map(|(item, result)| ItemResult::of(&item.id, result.map(|beat| renewed(&item.id, beat))));
-    Ok(Json(Renewed { results: results.collect() }))
 }

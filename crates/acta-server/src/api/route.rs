@@ -196,5 +196,8 @@ pub(crate) async fn guard(
         let caller = Caller::authenticate(&app, &parts, access).await?;
         parts.extensions.insert(caller);
     }
+    if access == super::robots::ROBOT {
+        app.ledger.note_request();
+    }
     Ok(next.run(Request::from_parts(parts, body)).await)
 }

@@ -103,7 +103,7 @@ impl JobExt for Job {
     }
 
     fn attempts(&self) -> u32 {
-        self.standing.attempts.saturating_sub(self.standing.lost_leases)
+        self.shown_attempts()
     }
 }
 

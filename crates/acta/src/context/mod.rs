@@ -293,7 +293,8 @@ impl Context {
         .await
     }
 
-    /// Retries a call while the ledger is unreachable, for at most the length of a lease.
+    /// Retries a call for as long as the ledger is unreachable. If it is only locked or full, or if the handler should
+    /// stop, that ends after the length of a lease.
     pub(crate) async fn with_retries<T, F: Future<Output = Result<T>>>(&self, call: impl Fn() -> F) -> Result<T> {
         let job_state = &self.inner.job.standing;
         let lease =
@@ -313,7 +314,8 @@ impl Context {
                 return answer;
             }
             note_wait();
-            if start.elapsed() >= patience {
+            let is_outage = !answer.as_ref().is_err_and(acta_core::Error::is_busy);
+            if start.elapsed() >= patience && (!is_outage || self.is_cancelled()) {
                 self.inner.origin.get_or_init(|| FailureOrigin::Ledger);
                 return answer;
             }

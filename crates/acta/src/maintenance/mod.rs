@@ -3,6 +3,7 @@
 
 #[doc(hidden)]
 pub mod admission;
+pub(crate) mod contact;
 pub(crate) mod pruning;
 
 use std::collections::VecDeque;
@@ -61,11 +62,11 @@ async fn pass(ledger: &Ledger, only: Option<&[Namespace]>, mut purges: bool) -> 
     loop {
         let due = match only {
             Some([queue]) => vec![Ok(queue.clone())],
-            Some(queues) => store.due_among(queues.to_vec()).await?.into_iter().map(Ok).collect(),
-            None => store.due_queues().await?,
+            Some(queues) => ledger.note_call(store.due_among(queues.to_vec()).await)?.into_iter().map(Ok).collect(),
+            None => ledger.note_call(store.due_queues().await)?,
         };
         for queue in due {
-            match async { store.recover(queue.clone()?).await.and(queue) }.await {
+            match async { ledger.recover(queue.clone()?).await.and(queue) }.await {
                 Ok(queue) if pruners.iter().any(|pruner| pruner.queue == queue) => {}
                 Ok(queue) => pruners.push_back(Pruner::new(queue)),
                 Err(error) => note(error),
@@ -127,7 +128,7 @@ impl Ledger {
     ///
     /// Workers do this for their own queue. Call it every few seconds for queues without a [`Worker`](crate::Worker).
     pub async fn maintain(&self) -> Result<()> {
-        let passed = pass(self, None, true).await;
+        let passed = self.watch_callers().await.and(pass(self, None, true).await);
         passed.and(self.follow_links().await)
     }
 }

@@ -206,6 +206,7 @@ fn verb(method: &'static str) -> &'static str {
         "config" | "policies" => "policy",
         "swap_config" => "swap_policy",
         "existing" => "queues",
+        "recover_with" => "recover",
         "record_page" => "records",
         "close_deliveries" => "deliver",
         "export_parts" => "export",

@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 
 use super::runtime::WorkerLoop;
 use super::served::Served;
+use crate::ops::ClaimRequest;
 use crate::shutdown::{Shutdown, run_with_shutdown};
 use crate::{Context, Ledger};
 
@@ -21,8 +22,8 @@ use crate::{Context, Ledger};
 #[async_trait::async_trait]
 pub trait Director: Send + Sync {
     /// Claims the next jobs, after the earlier ones were settled. Without jobs it is called again at once, so it must
-    /// pause first. An error is retried with back-off.
-    async fn claim(&self) -> Result<Vec<Job>>;
+    /// pause first. An error is retried with back-off. `request` names the robot.
+    async fn claim(&self, request: ClaimRequest) -> Result<Vec<Job>>;
 
     /// Runs the jobs of one claim, and ends that work at their timeouts. Those without an answer are released.
     async fn run(&self, jobs: &[Context], answers: &Answers);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta_core::history::EndReason;
+use acta_core::internal::HolderId;
 use acta_core::store::{
     Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, EmptyClaim, EmptyReason, Outlook, SettleAnswer, Settlement, Wave,
 };
@@ -28,6 +29,7 @@ pub(crate) struct Ask {
 pub(crate) struct Exchange {
     pub(crate) queues: Arc<[Served]>,
     pub(crate) robot: Label,
+    pub(crate) id: HolderId,
     pub(crate) settlements: ByQueue<Settlement>,
     pub(crate) asks: Vec<Ask>,
     pub(crate) is_idle: bool,
@@ -182,7 +184,8 @@ impl Exchange {
         // backlog, so that the results of running jobs do not wait.
         let wave = (!settlements.is_empty() || !self.is_idle)
             .then(|| Wave { namespace: queue.namespace.clone(), settlements });
-        queue.store.exchange_with(wave, Claim { why, ..claim }, options).await
+        let options = queue.ledger.identify(options, Some(self.id)).await?;
+        queue.ledger.note_call(queue.store.exchange_with(wave, Claim { why, ..claim }, options).await)
     }
 
     /// An outlook for each claim. After an error there are none, so that the claims themselves report the error.

@@ -9,6 +9,7 @@ pub(crate) mod presence;
 pub(crate) mod probe;
 pub(crate) mod runtime;
 pub(crate) mod served;
+pub(crate) mod siblings;
 pub(crate) mod stuck;
 
 use std::collections::BTreeMap;
@@ -299,7 +300,7 @@ impl Worker {
     /// before any job is claimed. If the ledger [stops admitting](Error::is_not_admitted) this release, the worker
     /// shuts down by itself and returns that error. Let the process exit then, so that it is replaced.
     ///
-    /// A settle is retried until the lease would expire. The result is then logged and dropped, and the job runs again.
+    /// Handlers keep running through an outage, and their results are kept until the ledger answers.
     ///
     /// It also shuts down if more than its concurrency plus 20 handlers block their threads after losing their jobs. Then
     /// call [`std::process::exit`], because dropping the runtime would wait for them.

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
+use acta_core::internal::HolderId;
 use acta_core::policy::WORKER_PAUSE;
 use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{Beat, EmptyClaim, Heartbeats};
-use acta_core::{Label, Name, Random, Result};
+use acta_core::{Label, Name, Result};
 use acta_store::internal::health::{Health, Recurring};
 use acta_store::internal::host_name as host;
 use tokio::sync::RwLock;
@@ -48,10 +49,10 @@ impl Registration {
         version: Label,
         names: &[Name],
         concurrency: usize,
-        random: &mut dyn Random,
+        id: HolderId,
     ) -> Result<Self> {
         let info = WorkerInfo {
-            id: Label::new("worker", &format!("{:016x}", random.next_u64()))?,
+            id: id.label(),
             robot,
             host: Label::new("host", &host())?,
             pid: std::process::id(),
@@ -69,12 +70,6 @@ impl Registration {
             in_flight: Arc::default(),
             start: Instant::now(),
         })
-    }
-
-    /// Uses the robot's name as the worker's id.
-    pub(crate) fn under_robot_name(mut self) -> Self {
-        self.info.id = self.info.robot.clone();
-        self
     }
 
     pub(crate) fn set_running(&self, running: usize) {

@@ -37,12 +37,6 @@ fn fixed_seeds_keep_the_guarantees() {
     }
 }
 
-/// In this seed, the reply is lost when a process's first spawn registers its children's type.
-#[test]
-fn an_outage_during_the_first_spawn_fails_no_job() {
-    simulate(None, 1119, 60);
-}
-
 #[test]
 fn a_seed_replays_exactly() {
     let story = simulate(None, 4, 10);

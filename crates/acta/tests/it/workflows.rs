@@ -12,7 +12,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::{Bench, Order, Running};
 
-on_every_store!(a_parent_of_200_children_runs_twice, a_retry_runs_only_what_did_not_succeed);
+on_every_store! {
+    a_parent_of_200_children_runs_twice,
+    a_retry_runs_only_what_did_not_succeed,
+    an_outage_during_the_first_spawn_fails_no_job,
+}
 
 #[derive(Serialize, Deserialize)]
 struct Sheet {
@@ -59,6 +63,17 @@ async fn a_parent_of_200_children_runs_twice(bench: Bench) {
         let job = bench.ledger.store().job(id).await.unwrap().job;
         assert_eq!((job.standing.fence, job.detail.output.unwrap().as_str()), (runs, sum));
     }
+}
+
+/// A process's first spawn registers its children's type.
+async fn an_outage_during_the_first_spawn_fails_no_job(bench: Bench) {
+    let (sheet, outage) = (bench.ledger.enqueue(&Sheet { rows: 1 }).await.unwrap().id, Arc::clone(&bench.outage));
+    let parents = Running::start(Worker::new(&bench.ledger, "sheets").handle(move |sheet: Sheet, context: Context| {
+        outage.fail("define", 3);
+        add_up(sheet, context)
+    }));
+    bench.until(&sheet, State::Waiting).await;
+    parents.end().await;
 }
 
 async fn a_retry_runs_only_what_did_not_succeed(bench: Bench) {

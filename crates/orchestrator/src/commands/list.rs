@@ -85,7 +85,7 @@ fn row(found: &JobView) -> Vec<String> {
         item.id.to_string(),
         item.status.into(),
         if found.handled().is_some() { "handled".into() } else { state(&item) },
-        attempts(&item),
+        attempts(found),
         or_none(item.lane),
         or_none(item.key),
         or_none(item.claimed_by),
@@ -94,8 +94,8 @@ fn row(found: &JobView) -> Vec<String> {
     ]
 }
 
-fn attempts(item: &Item) -> String {
-    let counted = super::show::counted_attempts(item);
+fn attempts(found: &JobView) -> String {
+    let (item, counted) = (&found.job.standing, super::show::counted_attempts(found));
     let lost = item.attempts - counted;
     format!("{counted}/{}{}", item.max_attempts, if lost > 0 { format!(" +{lost} lost") } else { String::new() })
 }

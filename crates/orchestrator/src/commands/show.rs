@@ -2,7 +2,7 @@
 
 use acta::internal::text::CountExt;
 use acta::internal::timeline::Timeline;
-use acta::ops::HistoryEntry;
+use acta::ops::{HistoryEntry, JobView};
 use acta_core::history::EventKind;
 use acta_core::job::Exception;
 use acta_core::{Item, Json, Label, Timestamp};
@@ -22,7 +22,7 @@ pub(crate) async fn show(settings: &Settings, printer: &mut Printer, job: &JobAr
         return Ok(Exit::Done);
     }
     let history = ledger.jobs().history(&item.id).await?;
-    for (name, value) in lines(&found.namespace.path(), &item) {
+    for (name, value) in lines(&found.namespace.path(), &item, counted_attempts(&found)) {
         printer.line(&format!("{name:<12} {value}"))?;
     }
     for file in ledger.jobs().attachments(&item.id).await? {
@@ -75,7 +75,7 @@ pub(super) async fn history(settings: &Settings, printer: &Printer, job: &JobArg
     })
 }
 
-fn lines(namespace: &str, item: &Item) -> Vec<(&'static str, String)> {
+fn lines(namespace: &str, item: &Item, counted: u32) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
     let mut add = |name, value: Option<String>| {
         if let Some(value) = value {
@@ -98,13 +98,10 @@ fn lines(namespace: &str, item: &Item) -> Vec<(&'static str, String)> {
     add("trace", item.traceparent.as_ref().map(ToString::to_string));
     add("priority", item.priority.map(|priority| priority.to_string()));
     let retry = if item.retryable { "" } else { ", not retryable" };
-    add("attempts", Some(format!("{} of {}{retry}", counted_attempts(item), item.max_attempts)));
+    add("attempts", Some(format!("{counted} of {}{retry}", item.max_attempts)));
     add("claimed by", item.claimed_by.as_ref().map(ToString::to_string));
     add("fence", item.fence.map(|fence| fence.to_string()));
-    add(
-        "lost leases",
-        Some(item.attempts - counted_attempts(item)).filter(|lost| *lost > 0).map(|lost| lost.to_string()),
-    );
+    add("lost leases", Some(item.attempts - counted).filter(|lost| *lost > 0).map(|lost| lost.to_string()));
     add("created", Some(item.created_at.to_string()));
     add("run at", when(item.run_at));
     add("expires", when(item.expires_at));
@@ -187,6 +184,6 @@ pub(crate) fn seconds(millis: i64) -> String {
 }
 
 /// The number of attempts, excluding claims whose lease was lost. With those, it could exceed `maxAttempts`.
-pub(super) fn counted_attempts(item: &Item) -> u32 {
-    item.attempts.saturating_sub(item.lost_leases.unwrap_or(0)).min(item.max_attempts)
+pub(super) fn counted_attempts(found: &JobView) -> u32 {
+    found.job.shown_attempts().min(found.job.standing.max_attempts)
 }

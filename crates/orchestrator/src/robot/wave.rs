@@ -40,7 +40,7 @@ pub(crate) async fn run_wave(work: &Work<'_>, jobs: &[Job], orders: &mut Orders<
 }
 
 fn is_last_attempt(job: &Job) -> bool {
-    job.standing.attempts >= job.standing.max_attempts
+    job.counted_attempts() >= job.standing.max_attempts
 }
 
 /// Runs one process for `jobs`. Output that is not a settlement goes to the log of the first item.

@@ -9,7 +9,7 @@ TAX_PERCENT = {"DE": 19, "NL": 21}
 queue = acta.Client(timeout=5).queue("plain/invoices")
 
 # Isolation runs each job in a child process, so that one that hangs or crashes cannot harm the others.
-# With this grace and lease, the worker stops within 30 seconds, and the jobs of a killed one run again as soon.
+# With this grace and lease, the worker stops within 30 seconds, and the jobs of a lost machine run again as soon.
 worker = acta.Worker(queue, concurrency=2, isolation=True, grace=20, lease=20)
 
 

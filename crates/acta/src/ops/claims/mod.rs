@@ -1,6 +1,7 @@
 //! Claiming, renewing and settling manually. A [`Worker`](crate::Worker) does all of this for its handlers.
 
 pub(crate) mod ahead;
+pub(crate) mod deaths;
 #[doc(hidden)]
 pub mod drains;
 #[doc(hidden)]
@@ -13,7 +14,7 @@ pub(crate) mod workers;
 use std::time::Duration;
 
 use acta_core::history::EndReason;
-use acta_core::internal::cut_short;
+use acta_core::internal::{HolderId, cut_short};
 use acta_core::rules::Refusal;
 use acta_core::stats::Presence;
 use acta_core::store::{
@@ -59,6 +60,9 @@ pub struct ClaimRequest {
     pub(crate) takes_unnamed: Option<bool>,
     /// Never false, so that older servers see no new field.
     pub(crate) reports_timeouts: Option<bool>,
+    /// The worker that claims, if it is one of Acta's.
+    #[doc(hidden)]
+    pub holder: Option<HolderId>,
 }
 
 impl ClaimRequest {
@@ -74,6 +78,7 @@ impl ClaimRequest {
             idempotency_key: None,
             takes_unnamed: None,
             reports_timeouts: None,
+            holder: None,
         }
     }
 
@@ -163,17 +168,18 @@ impl Claims {
         settlements: Vec<Settlement>,
         request: &ClaimRequest,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimOutcome)> {
-        let (store, claim) = (self.0.ledger.store(), request.on(&self.0.namespace));
+        let (ledger, claim) = (&self.0.ledger, request.on(&self.0.namespace));
         claim.check()?;
         self.0.ledger.fill_failure_queue(&self.0.namespace).await;
         let _followers = self.0.ledger.followers().take(&self.0.namespace, &settlements);
         let wave = (!settlements.is_empty()).then(|| self.wave(settlements));
         let receipt = request.idempotency_key.as_ref().map(|key| self.receipt_key(&claim.robot, key));
         let options = ClaimOptions::new(receipt.clone(), request.reports_timeouts == Some(true));
+        let options = ledger.identify(options, request.holder).await?;
         if let Some(key) = receipt {
-            return self.exchange_once(wave, &claim, &options, &key).await;
+            return ledger.note_call(self.exchange_once(wave, &claim, &options, &key).await);
         }
-        let (settled, answer) = store.exchange_with(wave, claim, options).await?;
+        let (settled, answer) = ledger.note_call(ledger.store().exchange_with(wave, claim, options).await)?;
         Ok((settled, answer.outcome))
     }
 

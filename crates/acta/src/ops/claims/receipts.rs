@@ -27,7 +27,7 @@ impl Ledger {
             let receipt = request.idempotency_key.as_ref().map(|key| claims.receipt_key(&request.robot, key));
             (request.on(&claims.0.namespace), ClaimOptions::new(receipt, false))
         };
-        self.store().outlooks(claims.iter().map(of_store).collect()).await
+        self.note_call(self.store().outlooks(claims.iter().map(of_store).collect()).await)
     }
 }
 

@@ -11,6 +11,7 @@ use acta_core::store::{Found, JobQuery, QueueFilter, RecordKind};
 use acta_core::{Job, Label, Name, Namespace, Result, State, Timestamp};
 use serde::Serialize;
 
+use super::deaths::DEATHS;
 use crate::Ledger;
 use crate::access::grants::{Right, Scope};
 use crate::ops::queue::suspensions::GATES;
@@ -48,11 +49,13 @@ fn key(queue: &Namespace, worker: &str) -> String {
     format!("{queue} {worker}")
 }
 
-/// The gates of queues and the stuck handlers of workers, by the keys of their records. Most have none.
+/// The gates of queues, and the stuck handlers and deaths of workers, by the keys of their records. Most have none.
 #[derive(Debug, Default)]
 pub(crate) struct Troubles {
     pub(crate) gates: BTreeMap<String, Gate>,
     pub(crate) stuck: BTreeMap<String, u32>,
+    /// An older server sends none.
+    pub(crate) dead: Option<Vec<String>>,
 }
 
 impl Troubles {
@@ -77,7 +80,8 @@ impl WorkerNames {
     }
 
     pub(crate) fn attach(&self, queue: &Namespace, workers: Vec<WorkerView>, troubles: &Troubles) -> Vec<WorkerStatus> {
-        let status = |view: WorkerView| {
+        let status = |mut view: WorkerView| {
+            view.lost |= troubles.dead.iter().flatten().any(|id| id == view.worker.card.id.as_str());
             let key = key(queue, view.worker.card.id.as_str());
             WorkerStatus { names: self.0.get(&key).cloned(), stuck: troubles.stuck.get(&key).copied(), view }
         };
@@ -189,6 +193,12 @@ impl CallerOps<'_> {
         Ok(Troubles {
             gates: gates.filter(|record| is_shown(&record.key)).map(shown).collect(),
             stuck: stuck.filter(|record| is_shown(&record.key)).map(|record| (record.key, record.value)).collect(),
+            dead: Some(
+                if_supported(DEATHS.first(&self.ledger, "", BATCH).await)?
+                    .into_iter()
+                    .map(|record| record.key)
+                    .collect(),
+            ),
         })
     }
 

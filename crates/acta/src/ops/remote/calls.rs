@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use acta_core::internal::HolderId;
 use acta_core::internal::wire::{Wire, malformed};
 #[allow(clippy::wildcard_imports, reason = "the calls use most types of the store's interface")]
 use acta_core::{explain::*, history::Entry, limit::LimitUsage, store::*, trend::Trend, workflow::*, *};
@@ -58,6 +59,7 @@ calls! {
         HasUnnamedRows: has_unnamed_rows(queue: Namespace, name: Name) -> bool;
         NoteJobdefFile: note_jobdef_file(queue: Namespace, name: Name, file: String) -> ();
         Troubles: troubles(only: Option<Namespace>) -> Troubles;
+        ReportDeaths: report_deaths(dead: Vec<HolderId>) -> usize;
     }
 
     // Methods of `Store`. If there is a `where` check, the server runs it and calls its own store. Otherwise `CallerOps`
@@ -141,7 +143,21 @@ impl Call {
                 | Self::Heartbeat { .. }
                 | Self::Changed { .. }
                 | Self::KeepWorkerNames { .. }
+                | Self::ReportDeaths { .. }
         )
+    }
+
+    /// How long to wait while the server may be frozen rather than slow. The next try may reach another.
+    pub(super) fn short_timeout(&self) -> Option<Duration> {
+        match self {
+            Self::Heartbeat { .. } => Some(Duration::from_secs(2)),
+            Self::Claim { .. }
+            | Self::Settle { .. }
+            | Self::Report { .. }
+            | Self::Outline { .. }
+            | Self::Steps { .. } => Some(Duration::from_secs(4)),
+            _ => None,
+        }
     }
 
     /// How long to wait for a response. A heartbeat must leave time for a retry before the lease ends.
@@ -216,9 +232,9 @@ wire_by_serde!(Import, ImportMapping, ScheduleStatus);
 
 wire_structs! {
     Author { actor, reason }
-    ClaimRequest { robot, count, lease, names, expect, explain, idempotency_key, takes_unnamed, reports_timeouts }
+    ClaimRequest { robot, count, lease, names, expect, explain, idempotency_key, takes_unnamed, reports_timeouts, holder }
     EmptyDetails { limits, namesakes, suspensions }
-    Troubles { gates, stuck }
+    Troubles { gates, stuck, dead }
     Exported { id, finished_at }
     SourceFile { name, sha256, rows }
     SheetRow { line, cells, dropped, has_exact_key }

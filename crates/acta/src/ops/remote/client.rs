@@ -1,6 +1,7 @@
 //! Sends calls, and retries them while the server is unreachable.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -17,6 +18,9 @@ use crate::ops::Author;
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 /// The extra timeout for each byte of a request, which suits a connection of 0.4 Mbit/s.
 const PER_BYTE: Duration = Duration::from_micros(20);
+
+/// After this many short tries without a response, a worker takes its server for slow rather than frozen.
+const SHORT_TRIES: u32 = 4;
 
 /// Carries messages to a server and back.
 #[async_trait]
@@ -43,6 +47,8 @@ pub enum Undelivered {
 pub(crate) struct Remote {
     transport: Box<dyn Transport>,
     patience: Duration,
+    /// How many heartbeats, and how many other calls, have timed out since their last quick response.
+    silences: [AtomicU32; 2],
     /// This process's worker name, if it is a worker.
     pub(super) worker: Option<Label>,
     /// The idempotency key of a claim whose response was lost. Its queue's next claim reuses it to get the same jobs.
@@ -58,7 +64,8 @@ pub fn connect(
     patience: Duration,
     worker: Option<Label>,
 ) -> Ledger {
-    let remote = Remote { transport, patience, worker, unanswered: Mutex::default(), seen: Mutex::default() };
+    let (silences, unanswered, seen) = Default::default();
+    let remote = Remote { transport, patience, silences, worker, unanswered, seen };
     Ledger::behind(Arc::new(remote), clock)
 }
 
@@ -83,27 +90,39 @@ impl Remote {
     async fn exchange_messages(&self, request: Request) -> Result<Vec<u8>> {
         let (is_repeatable, timeout) = (request.call.is_repeatable(), request.call.timeout());
         let is_impatient = self.worker.is_some() && request.call.is_of_worker_loop();
+        let silences = &self.silences[usize::from(matches!(request.call, Call::Heartbeat { .. }))];
+        let short = request.call.short_timeout().filter(|_| self.worker.is_some());
         let message: Arc<[u8]> = request.encode().into();
         if message.len() > MAX_REQUEST_BYTES {
             let why = format!("is more than the {} MiB that a server takes; split the input", MAX_REQUEST_BYTES >> 20);
             return Err(Error::invalid("request size", &format!("{} MiB", message.len().div_ceil(1 << 20)), why));
         }
-        let timeout = timeout + PER_BYTE * u32::try_from(message.len()).unwrap_or(u32::MAX);
+        let transfer = PER_BYTE * u32::try_from(message.len()).unwrap_or(u32::MAX);
+        let send = || async {
+            let (start, is_short) = (Instant::now(), silences.load(Relaxed) < SHORT_TRIES);
+            let limit = short.filter(|_| is_short).unwrap_or(timeout) + transfer;
+            let answer = self.transport.send(Arc::clone(&message), limit).await;
+            match short.map(|short| start.elapsed() >= short) {
+                Some(true) if answer.is_err() => _ = silences.fetch_add(1, Relaxed),
+                Some(false) if answer.is_ok() => silences.store(0, Relaxed),
+                _ => {}
+            }
+            answer
+        };
         let patience = if is_impatient { Duration::ZERO } else { self.patience };
-        self.deliver(message, timeout, patience, is_repeatable).await
+        self.deliver(send, patience, is_repeatable).await
     }
 
-    async fn deliver(
+    async fn deliver<F: Future<Output = Result<Vec<u8>, Undelivered>>>(
         &self,
-        message: Arc<[u8]>,
-        timeout: Duration,
+        send: impl Fn() -> F,
         patience: Duration,
         is_repeatable: bool,
     ) -> Result<Vec<u8>> {
         let (place, end) = (self.transport.place(), Instant::now() + patience);
         let (mut pause, mut may_have_arrived) = (PAUSES.0, false);
         loop {
-            let why = match self.transport.send(Arc::clone(&message), timeout).await {
+            let why = match send().await {
                 Ok(answer) => return Ok(answer),
                 Err(Undelivered::Refused(error)) => return Err(error),
                 Err(Undelivered::NotSent(why)) => why,

@@ -9,7 +9,7 @@ use super::calls::{Call, MAX_LANES, Request, WATCH, answer, frame};
 use crate::Ledger;
 use crate::access::grants::{Right, Scope};
 use crate::access::rights::Rights;
-use crate::internal::{random_hex, sha256};
+use crate::internal::random_hex;
 use crate::ops::{AddRequest, BATCH, CallerOps, Renewal};
 
 /// Answers the calls of remote commands.
@@ -41,6 +41,9 @@ impl Host {
         let user = user.map(|user| rights.robot(user)).transpose()?;
         let actor = user.as_ref().map_or(if rights.0.is_some() { rights.name() } else { "" }, Label::as_str);
         let ops = CallerOps::new(self.ledger.acting_as(actor, reason.as_deref())?, rights);
+        if call.is_of_worker_loop() {
+            self.ledger.note_request();
+        }
         let claims = |queue| ops.queue(Right::Consume, queue).map(|queue| queue.claims());
         match Box::pin(ops.bind(call)).await? {
             Call::Claim { ref queue, settlements, request } => {
@@ -97,11 +100,6 @@ fn keep_newer_settings(before: &mut QueueConfig, after: &mut QueueConfig, curren
 }
 
 impl CallerOps<'_> {
-    /// Scopes a worker's id to the token, so that no token can register or remove another token's worker.
-    fn worker(&self, id: &Label) -> Label {
-        Label::trusted(&sha256(format!("{} {id}", self.rights.name()))[..16])
-    }
-
     /// Binds the claimants of jobs in `queue` to the token. Binding may read the jobs, so the right is checked first.
     async fn bind_claimants(&self, queue: &Namespace, claims: Vec<(&JobId, &mut Claimant)>) -> Result<()> {
         self.rights.require(Right::Consume, Scope::Queue(queue))?;
@@ -131,15 +129,15 @@ impl CallerOps<'_> {
                     .await?;
                 match worker {
                     Some(Presence::Here(here)) => {
-                        (here.id, here.robot) = (self.worker(&here.id), self.rights.robot(here.robot.clone())?);
+                        (here.id, here.robot) = (self.hear_from(&here.id), self.rights.robot(here.robot.clone())?);
                     }
-                    Some(Presence::Gone(id)) => *id = self.worker(id),
+                    Some(Presence::Gone(id)) => *id = self.listed_id(id),
                     None => {}
                 }
             }
             Call::KeepWorkerNames { worker, names, .. } => {
                 check_size("number of names", names.len(), BATCH)?;
-                *worker = self.worker(worker);
+                *worker = self.listed_id(worker);
             }
             Call::AppendLog { id, fence: fence @ None, queue: None, .. } => {
                 *fence = Some(self.ledger.jobs().outline(id).await?.job.standing.fence);

@@ -211,11 +211,7 @@ impl Ledger {
         while start.elapsed() < FOLLOW_FOR {
             let mut changed = 0;
             for queue in if_supported(self.store().notified_queues().await)? {
-                changed += self
-                    .store()
-                    .recover(queue)
-                    .await
-                    .or_else(|error| error.is_not_found().then_some(0).ok_or(error))?;
+                changed += self.recover(queue).await.or_else(|error| error.is_not_found().then_some(0).ok_or(error))?;
             }
             if changed == 0 {
                 break;

@@ -9,13 +9,14 @@ use acta_core::worker::{Event, Exchanged, Settings, Ticket, Worker};
 
 use super::{TaskKind, TaskOutput, WorkerLoop};
 use crate::Context;
+use crate::ops::ClaimRequest;
 use crate::worker::blocking::BlockingGuard;
 use crate::worker::directed::{Answers, DirectedWorker, Director};
 use crate::worker::exchange::Tried;
 
 impl WorkerLoop {
     pub(crate) fn directed_by(self, director: Arc<dyn Director>, options: &DirectedWorker, settings: Settings) -> Self {
-        let registration = options.is_listed.then(|| self.registrations[0].clone().under_robot_name());
+        let registration = options.is_listed.then(|| self.registrations[0].clone());
         Self {
             director: Some(director),
             registrations: registration.into_iter().collect(),
@@ -28,9 +29,14 @@ impl WorkerLoop {
     }
 
     pub(super) fn claim_by(&mut self, director: Arc<dyn Director>, number: u64) {
+        let mut request = ClaimRequest::new(self.robot.clone()).reporting_timeouts(true);
+        request.holder = Some(self.id);
         self.spawn(TaskKind::Exchange(number), async move {
-            let answer =
-                director.claim().await.map(|claimed| Exchanged { settled: Vec::new(), claimed, next_in_ms: None });
+            let answer = director.claim(request).await.map(|claimed| Exchanged {
+                settled: Vec::new(),
+                claimed,
+                next_in_ms: None,
+            });
             TaskOutput::Exchanged(Event::Exchanged { number, answer }, Tried::default())
         });
     }

@@ -12,14 +12,14 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use acta_core::internal::Plan;
+use acta_core::internal::{HolderId, Plan};
 use acta_core::store::Outcome;
 use acta_core::worker::{Action, Event, Note, Settings, StopReason, Ticket, Worker};
 use acta_core::{JobId, Label, Random, Result, Span};
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::ahead::Doubts;
 use self::requests::Watch;
@@ -30,6 +30,7 @@ use super::prefetch::Prefetched;
 use super::presence::Registration;
 use super::probe::Pulse;
 use super::served::{QueueOrder, Served};
+use super::siblings::{Life, Siblings};
 use super::stuck::Stuck;
 use crate::context::stop_signal::StopSignal;
 use crate::handler::{Handler, died, panicked};
@@ -74,8 +75,16 @@ const PARALLEL_FROM_SLOTS: usize = 64;
 /// How often the loop checks for stuck handlers, and updates the health probe.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long the first claim waits for the report of a dead predecessor.
+const FIRST_LOOK: Duration = Duration::from_secs(2);
+
 /// A callback for worker events.
 pub(crate) type Listener = Arc<dyn Fn(&Note) + Send + Sync>;
+
+/// Whether these actions give up on a result.
+fn leaves_jobs(actions: &[Action]) -> bool {
+    actions.iter().any(|action| matches!(action, Action::Note(Note::Dropped(..))))
+}
 
 /// A running worker.
 pub(crate) struct WorkerLoop {
@@ -86,6 +95,7 @@ pub(crate) struct WorkerLoop {
     watches: Vec<Watch>,
     queue_order: QueueOrder,
     robot: Label,
+    id: HolderId,
     director: Option<Arc<dyn Director>>,
     /// The outcomes that a director gives while its call goes on.
     answers: (mpsc::UnboundedSender<Event>, mpsc::UnboundedReceiver<Event>),
@@ -140,9 +150,10 @@ impl WorkerLoop {
         listener: Option<Listener>,
     ) -> Result<Self> {
         let mut random: Box<dyn Random> = Box::new(ledger.random()?);
+        let id = HolderId::random(random.as_mut());
         let register = |served: &Served| {
             let queue = ledger.queue_at(&served.queue.namespace);
-            Registration::new(queue, robot.clone(), version.clone(), &served.names(), settings.slots, random.as_mut())
+            Registration::new(queue, robot.clone(), version.clone(), &served.names(), settings.slots, id)
         };
         let registrations = queues.iter().map(register).collect::<Result<_>>()?;
         let handlers = queues.iter().flat_map(|served| served.handlers.values());
@@ -163,6 +174,7 @@ impl WorkerLoop {
             queue_order: QueueOrder::new(&queues),
             queues: queues.into(),
             robot,
+            id,
             director: None,
             answers: mpsc::unbounded_channel(),
             lease: None,
@@ -203,6 +215,7 @@ impl WorkerLoop {
     pub(crate) async fn run(mut self, shutdown: impl Future<Output = ()>) -> Result<()> {
         let (mut shutdown, mut check) = (pin!(shutdown), pin!(sleep(CHECK_INTERVAL)));
         let (mut is_shutting_down, mut fault) = (false, None);
+        let mut life = self.join_siblings().await;
         self.start_background();
         let mut events = vec![Event::Tick];
         loop {
@@ -213,6 +226,7 @@ impl WorkerLoop {
             // it have joined it.
             let answered = std::mem::take(&mut self.answered);
             self.set_asked(&answered, true);
+            life.holds_jobs = self.worker.holds_jobs() || leaves_jobs(&actions);
             for action in actions {
                 if matches!(action, Action::End) {
                     self.await_director().await;
@@ -264,6 +278,15 @@ impl WorkerLoop {
                 }
             }
         }
+    }
+
+    /// A predecessor's jobs come back before the first claim, so that a worker which runs until idle finds them.
+    async fn join_siblings(&mut self) -> Life {
+        let Some((life, mut siblings)) = Siblings::join(&self.ledger, self.id) else { return Life::default() };
+        // The watch repeats a report that has taken too long.
+        let _ = timeout(FIRST_LOOK, siblings.look()).await;
+        self.background.spawn(siblings.watch());
+        life
     }
 
     fn start_background(&mut self) {

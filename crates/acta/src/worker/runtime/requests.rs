@@ -106,6 +106,7 @@ impl WorkerLoop {
             settlements: ByQueue::split(results.into_iter().map(settlement)),
             queues: Arc::clone(&self.queues),
             robot: self.robot.clone(),
+            id: self.id,
             asks: self.asks(wanted),
             is_idle: self.worker.running() == 0 && self.queues.len() == 1,
             reason_in: self.reason_in(wanted),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use acta_core::history::EndReason;
-use acta_core::internal::Interruption;
+use acta_core::internal::{HolderId, Interruption};
 use acta_core::store::{Beat, Claim, ClaimAnswer, ClaimOutcome, Heartbeats, Outcome, SettleAnswer, Settlement, Wave};
 use acta_core::{Error, Label, Namespace, Result, Store};
 use axum::Router;
@@ -18,8 +18,8 @@ pub(super) struct Client {
     pub(super) server: Router,
     /// It reads a claimed job from here, because the Rust worker needs more than the item's JSON.
     pub(super) store: Arc<dyn Store>,
-    /// The name under which it has claimed from each queue.
-    pub(super) robots: Mutex<BTreeMap<Namespace, Label>>,
+    /// The name and the id under which it has claimed from each queue.
+    pub(super) robots: Mutex<BTreeMap<Namespace, (Label, HolderId)>>,
 }
 
 fn read<T: DeserializeOwned>(value: &Value) -> T {
@@ -63,11 +63,13 @@ fn settlement(Settlement { id, claimant, outcome }: &Settlement) -> Value {
 
 impl Client {
     async fn post(&self, queue: &Namespace, route: &str, key: &str, mut body: Value) -> Value {
-        body["robot"] = json!(self.robots.lock().unwrap()[queue]);
+        let (robot, holder) = self.robots.lock().unwrap()[queue].clone();
+        body["robot"] = json!(robot);
         let request = Request::post(format!("/queues/{}/{route}", queue.path()))
             .header("host", "localhost")
             .header("content-type", "application/json")
             .header("acta-reports-timeouts", "true")
+            .header("acta-worker", holder.to_string())
             .header("idempotency-key", key);
         let response = self.server.clone().oneshot(request.body(Body::from(body.to_string())).unwrap()).await.unwrap();
         let (status, bytes) = (response.status(), to_bytes(response.into_body(), usize::MAX).await.unwrap());
@@ -78,10 +80,10 @@ impl Client {
     pub(super) async fn exchange(
         &self,
         wave: Option<Wave>,
-        claim: Claim,
+        (claim, holder): (Claim, HolderId),
         key: &str,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        self.robots.lock().unwrap().insert(claim.namespace.clone(), claim.robot);
+        self.robots.lock().unwrap().insert(claim.namespace.clone(), (claim.robot, holder));
         let next = json!({ "count": claim.count, "names": claim.names, "protocol": "3" });
         let settlements: Vec<_> = wave.iter().flat_map(|wave| &wave.settlements).map(settlement).collect();
         let (route, body) = if settlements.is_empty() {

@@ -263,7 +263,39 @@ impl World {
                 end != Some(&EndReason::WorkerLost) || has_died || had(run, None),
                 "a deploy loses no lease, in run {fence}: {about}"
             );
+            self.judge_silence(journal, run, &about);
         }
+    }
+
+    /// Checks the ledger's patience with a worker that was alive.
+    fn judge_silence(&self, journal: &Journal, run: &Run, about: &str) {
+        let (claim, fence) = (&run.job.standing, run.job.standing.fence);
+        let history = self.io.block_on(self.ledger.jobs().history(&run.job.identity.id)).unwrap();
+        let Some(ending) = history.iter().find(|entry| entry.fence == Some(fence) && entry.ended().is_some()) else {
+            return;
+        };
+        let died_at = run.process.condition().died_at;
+        let stopped_at = run.process.condition().stopped_at;
+        let is_lost = ending.ended() == Some(EndReason::WorkerLost);
+        if [died_at, stopped_at].into_iter().flatten().any(|at| at <= ending.at) {
+            let is_prompt = died_at.is_none_or(|at| ending.at <= at || !self.has(Feature::Proofs));
+            guarantee!(self, journal, is_prompt, "a proven death ends run {fence} at once: {about}");
+            return;
+        }
+        let claimed_at = claim.claimed_at.unwrap();
+        let is_repeated = is_lost || (ending.ended() == Some(EndReason::Outage) && claim.timeout_at().is_none());
+        let had_own_fault = run.process.had_own_fault(claimed_at.plus_ms(-5_000), ending.at);
+        guarantee!(
+            self,
+            journal,
+            !is_repeated || had_own_fault,
+            "an outage alone repeats no run, like {fence}: {about}"
+        );
+        // Its last heartbeat before the fault may have been a third of the lease earlier.
+        let silence_ms = claim.lease_expires_at.unwrap().since_ms(claimed_at) * 2 / 3 - 2_000;
+        let was_silent = run.process.had(None, claimed_at.plus_ms(-5_000), ending.at.plus_ms(-silence_ms));
+        let is_overdue = claim.timeout_at().is_some_and(|deadline| deadline.plus_ms(10_000) <= ending.at);
+        guarantee!(self, journal, !is_lost || was_silent || is_overdue, "run {fence} keeps its whole lease: {about}");
     }
 
     /// A run whose lease was lost may go on beside anything.

@@ -4,11 +4,12 @@
 //!
 //! Most seconds are idle, so a process without jobs is stepped only now and then, and most maintenance calls are skipped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use acta_core::internal::HolderId;
 #[allow(clippy::wildcard_imports, reason = "the generated methods use the types of every call")]
 use acta_core::{
     explain::*, history::Entry, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*, workflow::*, *,
@@ -35,6 +36,8 @@ pub(super) enum Fault {
     Silence,
     /// Calls take effect, and then fail.
     LostReplies,
+    /// Every process that takes this way to the ledger has an outage or a silence too.
+    Downtime,
 }
 
 #[derive(Debug, Default)]
@@ -46,6 +49,8 @@ pub(super) struct Condition {
     pub(super) crashed_by: Option<u64>,
     pub(super) is_killed: bool,
     pub(super) died_at: Option<Timestamp>,
+    /// The ids of its workers.
+    pub(super) holders: BTreeSet<HolderId>,
     /// A job that it has claimed from a queue without demand.
     pub(super) claimed_without_demand: Option<Box<Job>>,
     /// The claims that the ledger has granted it, with their times.
@@ -91,6 +96,13 @@ impl Connection {
             .any(|(fault, start, end)| only.is_none_or(|only| only == *fault) && *start <= to && from <= *end)
     }
 
+    /// Whether it had a fault in this period that the others did not share.
+    pub(super) fn had_own_fault(&self, from: Timestamp, to: Timestamp) -> bool {
+        let faults = &self.condition().faults;
+        let is_shared = |start, end| faults.contains(&(Fault::Downtime, start, end));
+        faults.iter().any(|(_, start, end)| !is_shared(*start, *end) && *start <= to && from <= *end)
+    }
+
     fn has(&self, fault: Fault) -> bool {
         self.had(Some(fault), self.clock.now(), self.clock.now())
     }
@@ -118,7 +130,7 @@ impl Connection {
         call: impl Future<Output = Result<T>> + Send,
     ) -> Result<T> {
         let (now, last) = (self.clock.now(), self.condition().maintained_at.get(kind).copied());
-        if last.is_some_and(|at| (1..MAINTENANCE_MS).contains(&now.since_ms(at))) {
+        if last.is_some_and(|at| (1..MAINTENANCE_MS).contains(&now.since_ms(at))) && !self.had(None, now, now) {
             return Ok(T::default());
         }
         self.condition().maintained_at.insert(kind, now);
@@ -136,8 +148,10 @@ impl Connection {
             (claim.namespace.clone(), wave.as_ref().is_some_and(|wave| !wave.settlements.is_empty()));
         let has_demand = settles || self.store.demand(vec![queue.clone()]).await? != [0];
         let key = format!("{}-{}", self.number, self.condition().answered.entry(queue.clone()).or_default());
+        let holder = options.holder.unwrap().id;
+        self.condition().holders.insert(holder);
         let (settled, answer) = match &self.client {
-            Some(client) => client.exchange(wave, claim, &key).await?,
+            Some(client) => client.exchange(wave, (claim, holder), &key).await?,
             None => self.store.exchange_with(wave, claim, options).await?,
         };
         let is_answered = !self.has(Fault::LostReplies);
@@ -195,7 +209,9 @@ macro_rules! unreliably {
             None => $this.call($this.store.$method($argument)).await,
         }
     };
-    ($this:ident.recover($queue:ident)) => { $this.now_and_then("recover", $this.store.recover($queue)).await };
+    ($this:ident.recover_with($queue:ident, $contact:ident)) => {
+        $this.now_and_then("recover", $this.store.recover_with($queue, $contact)).await
+    };
     ($this:ident.due_among($queues:ident)) => { $this.now_and_then("due", $this.store.due_among($queues)).await };
     ($this:ident.prune($queue:ident, $most:ident)) => {
         $this.now_and_then("prune", $this.store.prune($queue, $most)).await

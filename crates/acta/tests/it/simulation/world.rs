@@ -70,6 +70,8 @@ pub(super) enum Feature {
     Restarts,
     Regrouping,
     Kills,
+    /// Another process on the machine notices each death.
+    Proofs,
     Deploys,
     Faulty(Fault),
     Bad(Act),
@@ -78,7 +80,7 @@ pub(super) enum Feature {
 #[allow(clippy::enum_glob_use)]
 use Feature::*;
 
-const FEATURES: [Feature; 40] = [
+const FEATURES: [Feature; 42] = [
     Siblings,
     Http,
     FewLosses,
@@ -119,6 +121,8 @@ const FEATURES: [Feature; 40] = [
     Bad(Act::Hang),
     Bad(Act::Crash),
     Bad(Act::Terminate),
+    Proofs,
+    Faulty(Fault::Downtime),
 ];
 
 pub(super) struct World {
@@ -149,6 +153,8 @@ pub(super) struct World {
     /// The period in which the first robot is paused.
     pub(super) pause: Option<(Timestamp, Timestamp)>,
     pub(super) restarts: BTreeMap<JobId, Timestamp>,
+    /// Whether each downtime is only the proxy's, what calls do meanwhile, its start and its end.
+    downtimes: Vec<(bool, Fault, Timestamp, Timestamp)>,
 }
 
 impl World {
@@ -156,7 +162,9 @@ impl World {
         let (fixture, mut random) = (Fixture::open(provider), Seeded::new(seed));
         let features: Vec<_> = FEATURES.into_iter().filter(|_| random.next_u64() % 5 < 2).collect();
         let mut ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
-        let server = features.contains(&Http).then(|| acta_server::Server::new(&ledger).allow_anonymous(true).router());
+        let of_server = Ledger::seeded(Arc::clone(&fixture.store), fixture.clock.clone(), seed);
+        let server =
+            features.contains(&Http).then(|| acta_server::Server::new(&of_server).allow_anonymous(true).router());
         if features.contains(&Encrypted) {
             ledger = ledger.middleware(Encryption::new(KEY).unwrap().readable("/tenant").unwrap());
         }
@@ -177,6 +185,7 @@ impl World {
             has_key_arrived: false,
             pause: None,
             restarts: BTreeMap::new(),
+            downtimes: Vec::new(),
             ledger,
             fixture,
             does_io,
@@ -240,7 +249,10 @@ impl World {
             self.operate(second, faulty_s);
             for _ in 0..1_000 / STEP_MS {
                 self.fixture.clock.advance_ms(STEP_MS);
-                self.processes.retain_mut(|process| process.step(if has_work { NAPS.0 } else { NAPS.1 }));
+                let nap = if has_work { NAPS.0 } else { NAPS.1 };
+                for ended in self.processes.extract_if(.., |process| !process.step(nap)).collect::<Vec<_>>() {
+                    self.prove_death(&ended.link);
+                }
             }
             if second % 30 == 29 {
                 has_work = !self.inspect(second - faulty_s) || !self.outbox.rows.lock().unwrap().is_empty();
@@ -317,6 +329,7 @@ impl World {
             stop: tokio::sync::Notify::new(),
         });
         self.links.push(Arc::clone(&link));
+        self.downtimes.iter().for_each(|downtime| share(&link, *downtime));
         let mut ledger = Ledger::seeded(link.clone(), link.clock.clone(), self.random.next_u64());
         if self.has(Encrypted) && has_key {
             ledger = ledger.middleware(Encryption::new(KEY).unwrap());
@@ -412,7 +425,30 @@ impl World {
         }
     }
 
+    fn prove_death(&self, link: &Connection) {
+        if self.has(Proofs) && link.condition().died_at.is_some() {
+            let holders = link.condition().holders.iter().copied().collect();
+            self.io.block_on(self.ledger.report_deaths(holders)).unwrap();
+            self.wake_all();
+        }
+    }
+
+    /// Some of the lengths end just before or after the short lease.
+    fn take_down(&mut self) {
+        let (is_proxy, fault) = (self.has(Http) && self.one_in(2), self.pick(&[Fault::Outage, Fault::Silence]));
+        // A directly connected worker waits only five minutes for a proxy.
+        let seconds = self.pick(&[2, 14, 17, 19, 23, 65, 170, 200, if is_proxy { 250 } else { 700 }]);
+        self.tell(&format!("downtime of the {}: {fault:?}, {seconds} s", if is_proxy { "proxy" } else { "ledger" }));
+        let downtime = (is_proxy, fault, self.now(), self.now().plus_ms(seconds * 1_000));
+        self.processes.iter().for_each(|process| share(&process.link, downtime));
+        self.downtimes.push(downtime);
+    }
+
     fn disturb(&mut self) {
+        let has_recovered = self.downtimes.last().is_none_or(|(.., end)| end.plus_ms(6_000) < self.now());
+        if self.has(Faulty(Fault::Downtime)) && has_recovered && self.one_in(4) {
+            return self.take_down();
+        }
         let all: Vec<_> = self.processes.iter().map(|process| Arc::clone(&process.link)).collect();
         let victims = if self.one_in(3) { all } else { vec![self.pick(&all)] };
         let fault = self.pick(&[Fault::Freeze, Fault::Outage, Fault::Silence, Fault::LostReplies]);
@@ -426,5 +462,11 @@ impl World {
                 _ => link.condition().faults.push((fault, self.now(), self.now().plus_ms(seconds * 1_000))),
             }
         }
+    }
+}
+
+fn share(link: &Connection, (is_proxy, fault, start, end): (bool, Fault, Timestamp, Timestamp)) {
+    if !is_proxy || link.client.is_some() {
+        link.condition().faults.extend([(fault, start, end), (Fault::Downtime, start, end)]);
     }
 }

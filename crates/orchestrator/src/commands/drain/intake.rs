@@ -5,7 +5,7 @@ use std::time::Duration;
 use acta::ops::{ClaimRequest, JobQuery};
 use acta_core::history::EndReason;
 use acta_core::store::{ClaimOutcome, EmptyClaim, EmptyReason};
-use acta_core::{Job, Label, State};
+use acta_core::{Job, State};
 use acta_store::internal::health::Recurring;
 use anyhow::Result;
 use tokio::time::sleep;
@@ -17,8 +17,7 @@ const HORIZON_MS: i64 = 60_000;
 
 impl Robots {
     /// Returns `None` when nothing is left to try. If more jobs are expected, pauses and returns an empty list.
-    pub(super) async fn claim(&self, robot: &Label) -> acta::Result<Option<Vec<Job>>> {
-        let mut claim = ClaimRequest::new(robot.clone()).reporting_timeouts(true);
+    pub(super) async fn claim(&self, mut claim: ClaimRequest) -> acta::Result<Option<Vec<Job>>> {
         (claim.count, claim.explain) = (self.drain.wave_size.unwrap_or(1).into(), true);
         claim.lease = self.jobdef.definition().lease;
         Ok(match self.ledger.queue_at(&self.drain.queue).claims().claim(&claim).await? {

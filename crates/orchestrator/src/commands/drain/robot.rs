@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use acta::directed::{Answers, DirectedWorker, Director};
+use acta::ops::ClaimRequest;
 use acta::{Context, Note, StopReason};
 use acta_core::store::{Claimant, JobUpdate, Outcome};
 use acta_core::{Job, Label, State};
@@ -129,11 +130,11 @@ impl Robot {
 
 #[async_trait::async_trait]
 impl Director for Robot {
-    async fn claim(&self) -> acta::Result<Vec<Job>> {
+    async fn claim(&self, request: ClaimRequest) -> acta::Result<Vec<Job>> {
         if std::mem::take(&mut self.condition().must_pause) {
             self.finished.run_until_cancelled(tokio::time::sleep(SHORTAGE_PAUSE)).await;
         } else if !self.finished.is_cancelled() {
-            match self.team.claim(&self.name).await {
+            match self.team.claim(request).await {
                 Ok(Some(jobs)) => return Ok(jobs),
                 Ok(None) => self.finished.cancel(),
                 Err(error) if error.is_permanent() || !error.is_unavailable() => self.stop_drain(error.into()),

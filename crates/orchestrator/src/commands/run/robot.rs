@@ -113,10 +113,9 @@ impl Robot {
     }
 
     /// Claims the job itself, and nothing else.
-    async fn claim_own(&self) -> Result<Vec<Job>> {
+    async fn claim_own(&self, mut claim: ClaimRequest) -> Result<Vec<Job>> {
         let id = &self.id;
         Scratch::create().with_context(|| format!("{id} stays queued"))?;
-        let mut claim = ClaimRequest::new(self.name.clone()).reporting_timeouts(true);
         claim.expect = Some(id.clone());
         let found = match self.ledger.queue_at(&self.namespace).claims().claim(&claim).await? {
             ClaimOutcome::Claimed(jobs) => return Ok(jobs),
@@ -164,7 +163,7 @@ impl Robot {
 
     async fn attempt(&self, context: &Context) -> Result<Outcome> {
         let (job, scratch) = (context.job(), Scratch::create()?);
-        let (attempt, of) = (job.standing.attempts.saturating_sub(job.standing.lost_leases), job.standing.max_attempts);
+        let (attempt, of) = (job.shown_attempts(), job.standing.max_attempts);
         self.printer.complain(&format!("{}: attempt {attempt} of {of}", self.id));
         let claims = self.ledger.queue_at(&self.namespace).claims();
         claims.report(&self.id, Claimant::fence(context.fence()), JobUpdate::Started).await?;
@@ -226,7 +225,7 @@ impl Robot {
 
 #[async_trait::async_trait]
 impl Director for Robot {
-    async fn claim(&self) -> acta::Result<Vec<Job>> {
+    async fn claim(&self, request: ClaimRequest) -> acta::Result<Vec<Job>> {
         let stage = std::mem::replace(&mut self.progress().stage, Stage::Waiting(None));
         if *self.interrupts.borrow() > 0 {
             self.finish(Ok(Ending::InterruptedWait));
@@ -235,7 +234,7 @@ impl Director for Robot {
             let pause = Span::from_millis(until.since_ms(self.ledger.clock().now()).max(0) + 1);
             let _ = tokio::time::timeout(pause.to_std(), self.interrupted_more_than(0)).await;
         } else if !self.finished.is_cancelled() {
-            match self.claim_own().await {
+            match self.claim_own(request).await {
                 Ok(jobs) => return Ok(jobs),
                 Err(error) => self.finish(Err(error)),
             }

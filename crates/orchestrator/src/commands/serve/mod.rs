@@ -75,7 +75,7 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     }
     let (stop, abort, grace) = (CancellationToken::new(), CancellationToken::new(), args.grace.to_std());
     let stopped = || stop.clone().cancelled_owned();
-    let mut tasks = JoinSet::new();
+    let (mut tasks, mut services, close) = (JoinSet::new(), JoinSet::new(), CancellationToken::new());
     let role = Role::new(&ledger, "server");
     let refused = role.refused_or(stopped());
     tasks.spawn(role.run(refused).err_into());
@@ -83,7 +83,8 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
         let listener = listener::Listener::bind(&ledger, args, sign_in.is_some()).await?;
         let url = listener.url()?;
         let server = api(&ledger, &jobdefs, &outboxes, recorder).test_clock(test_clock).sign_in(sign_in);
-        tasks.spawn(listener.run(server, stop.clone(), grace));
+        let server = server.stopping(stop.clone());
+        services.spawn(listener.run(server, close.clone(), grace));
         printer.result(&serde_json::json!({ "url": url }), &format!("listening on {url}"))?;
     }
     if !args.no_scheduler {
@@ -104,7 +105,7 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
         tasks.spawn(outboxes.into_values().fold(Relay::new(&ledger), Relay::source).run(stopped()).err_into());
     }
     if !args.no_maintenance {
-        tokio::spawn(stop.clone().run_until_cancelled_owned(maintain(ledger.clone(), args.test_clock)));
+        tokio::spawn(close.clone().run_until_cancelled_owned(maintain(ledger.clone(), args.test_clock)));
     }
     jobdefs.sort_by_key(Jobdef::home);
     for of_queue in jobdefs.chunk_by(|one, other| one.home() == other.home()).filter(|_| args.robots > 0) {
@@ -121,19 +122,20 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
         tasks.spawn(Supervisor { ledger, jobdefs, runner, stop: stop.clone(), abort: abort.clone() }.run());
     }
     tracing::info!(ledger = %settings.address(), "started");
-    supervise(tasks, interrupts, &stop, &abort, grace).await
+    supervise((tasks, services), interrupts, [&stop, &abort, &close], grace).await
 }
 
-/// Waits for a signal or for a task to end, then shuts the others down.
+/// Waits for a signal or for a task to end, then shuts the others down. Other workers depend on the `services`, so
+/// those close only after the server's own work has ended.
 async fn supervise(
-    mut tasks: JoinSet<Result<()>>,
+    (mut tasks, mut services): (JoinSet<Result<()>>, JoinSet<Result<()>>),
     mut interrupts: Interrupts,
-    stop: &CancellationToken,
-    abort: &CancellationToken,
+    [stop, abort, close]: [&CancellationToken; 3],
     grace: Duration,
 ) -> Result<Exit> {
     let first = tokio::select! {
         Some(ended) = tasks.join_next() => ended,
+        Some(ended) = services.join_next() => ended,
         () = interrupts.next() => Ok(Ok(())),
     };
     tracing::info!("shutting down; running work has {} s to finish", grace.as_secs());
@@ -143,8 +145,13 @@ async fn supervise(
         abort.cancel();
         sleep(STOPPING * 2).await;
     };
+    let ended = async {
+        let own = tasks.join_all().await;
+        close.cancel();
+        own.into_iter().chain(services.join_all().await)
+    };
     tokio::select! {
-        results = tasks.join_all() => first?.and(results.into_iter().collect::<Result<()>>()).map(|()| Exit::Done),
+        results = ended => first?.and(results.collect::<Result<()>>()).map(|()| Exit::Done),
         () = interrupts.next() => Ok(Exit::Interrupted),
         () = deadline => anyhow::bail!("the shutdown timed out; unfinished jobs run again when their leases expire"),
     }

@@ -38,7 +38,7 @@ impl Runner {
             ticket: ticket.clone(),
             name: jobdef.name.clone(),
             attempt,
-            lost: job.standing.lost_leases,
+            lost: attempt - job.shown_attempts(),
             of,
         });
         let _returning = Returning { runner: self, ticket: ticket.clone() };

@@ -18,7 +18,7 @@ impl Job for AddTax {
     const QUEUE: &'static str = "plain/invoices";
     const MAX_ATTEMPTS: Option<u32> = Some(5);
     const TIMEOUT: Option<Duration> = Some(Duration::from_mins(1));
-    // If its worker is killed, the job runs again after this time.
+    // If its worker's machine is lost, the job runs again after this time.
     const LEASE: Option<Duration> = Some(Duration::from_secs(20));
 }
 

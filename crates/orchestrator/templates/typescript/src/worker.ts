@@ -5,7 +5,7 @@ const worker = createWorker(new Client(), {
   concurrency: 2,
   // Each job runs in a child process, so that one that hangs or crashes cannot harm the others.
   isolation: { module: import.meta.url },
-  // The worker stops within 30 seconds of SIGTERM. If it is killed, its jobs run again within 30 seconds.
+  // The worker stops within 30 seconds of SIGTERM. If its machine is lost, its jobs run again within 30 seconds.
   grace: "20s",
   lease: "20s",
 });

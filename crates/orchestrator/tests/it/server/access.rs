@@ -58,12 +58,13 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
             (
                 "POST",
                 "claim" | "settle" | "heartbeat" | "start" | "progress" | "steps" | "logs" | "children" | "attachments"
-                | "hold" | "waits" | "on-failure",
+                | "hold" | "waits" | "on-failure" | "deaths",
             ) => "robot",
             _ => "",
         };
         let body = match path {
             "/claim" => r#"{"robot": "r", "queues": [{"queue": "transactions/t", "names": ["other"]}]}"#,
+            "/workers/deaths" => r#"{"workers": ["0123456789abc"]}"#,
             _ if path.contains("bulk") => r#"{"filter": {"queue": "transactions/t"}}"#,
             _ => "",
         };
@@ -75,6 +76,7 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
         let answer = send(&stranger);
         let is_empty_list = answer.text.contains(r#""items":[]"#)
             || answer.text == r#"{"failed":0,"retrying":0,"handled":0,"groups":[]}"#
+            || answer.text == r#"{"count":0}"#
             || (path == "/jobs/export" && answer.text.lines().count() == 1);
         assert!(answer.status == 403 || (is_empty_list && !template.contains('{')), "{line}: {answer:?}");
         checked += 1;
@@ -229,4 +231,19 @@ fn a_revocation_ends_a_long_poll() {
         fixture.ok("buildout add --transactions t --payload 1");
         assert_eq!(poll.join().unwrap().status, 401);
     });
+}
+
+#[test]
+fn a_token_can_report_only_the_deaths_of_its_own_workers() {
+    let fixture = Fixture::new();
+    fixture.ok("buildout add --transactions t --payload 1");
+    let (one, two) = (token(&fixture, "one --role robot"), token(&fixture, "two --role robot"));
+    let server = Served::start(&fixture, &[]);
+    let claim = |id| server.send("POST Q/claim", &[("authorization", &one), ("acta-worker", id)], r#"{"robot": "r"}"#);
+    assert_eq!((claim("worker-1").status, claim("0123456789abc").status), (400, 200));
+    for (token, count) in [(&two, 0), (&one, 1)] {
+        let answer =
+            server.send("POST /workers/deaths", &[("authorization", token)], r#"{"workers": ["0123456789abc"]}"#);
+        assert_eq!(answer.json["count"], count);
+    }
 }

@@ -19,10 +19,10 @@ fn each_right_opens_only_its_routes_and_shows_no_payload() {
         ("metrics", "GET demand, GET metrics"),
         (
             "consume=transactions/t",
-            "GET demand, GET t, POST attachments, POST children, POST claim, POST claim, POST heartbeat, POST hold, POST logs, POST on-failure, POST progress, POST settle, POST start, POST steps, POST waits",
+            "GET demand, GET t, POST attachments, POST children, POST claim, POST claim, POST deaths, POST heartbeat, POST hold, POST logs, POST on-failure, POST progress, POST settle, POST start, POST steps, POST waits",
         ),
-        // The queues of `/claim` are in its body, which is empty here.
-        ("add=jobs/t --grant consume=plain/t --grant signal=transactions/other", "POST claim"),
+        // Only their bodies, which are empty here, say what these two routes concern.
+        ("add=jobs/t --grant consume=plain/t --grant signal=transactions/other", "POST claim, POST deaths"),
     ];
     for (index, (grant, expected)) in grants.into_iter().enumerate() {
         let (token, mut opened) = (token(&fixture, &format!("t{index} --grant {grant}")), Vec::new());
