@@ -19,7 +19,7 @@ from .._model.errors import (
     unknown_part,
 )
 from .._model.json import encode
-from .._model.request import MAX_PATIENCE, Request
+from .._model.request import LONG_PATIENCE, MAX_PATIENCE, Request
 from .._model.wire import FOREVER
 from .._runtime.clock import monotonic
 from .._runtime.logger import logger
@@ -32,6 +32,8 @@ REFUSED_BODY = {400, 413}
 _TRANSIENT = {408, 429, 502, 503, 504}
 _CONNECT_TIMEOUT = 5.0
 _MAX_PAUSE = 2.0
+# After this many tries without an answer, a robot takes its server for slow rather than frozen.
+_SHORT_TRIES = 4
 # A large body gets the time that it takes at this rate.
 _BYTES_PER_SECOND = 100_000
 # An internal error that a request itself causes would otherwise hold up its job for ever.
@@ -54,12 +56,14 @@ class Attempts:
         self._has_failed = False
         self._is_of_robot = False
         self._internal_errors = 0
+        self._silences = 0
 
     @classmethod
     def of_robot(cls, endpoint: Endpoint, request: Request, retry_while: Callable[[], bool]) -> "Attempts":
         """For a robot's request, which has no deadline."""
         self = cls(endpoint, request, retry_while)
         self._is_of_robot = True
+        self._max_patience = max(self._patience, LONG_PATIENCE)
         return self
 
     @classmethod
@@ -138,7 +142,9 @@ class Attempts:
         if not self._has_failed:
             self._has_failed = True
             logger.warning("%s; retrying", error)
-        if isinstance(outcome, httpx.ReadTimeout) and self._deadline != FOREVER:
+        self._silences += isinstance(outcome, httpx.ReadTimeout)
+        may_be_slow = self._silences >= _SHORT_TRIES if self._is_of_robot else self._deadline != FOREVER
+        if isinstance(outcome, httpx.ReadTimeout) and may_be_slow:
             self._patience = min(self._patience * 2, self._max_patience)
         pause = error._retry_after + random.uniform(self._pause / 2, self._pause)
         self._pause = min(self._pause * 2, _MAX_PAUSE)

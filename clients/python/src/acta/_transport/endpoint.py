@@ -4,6 +4,7 @@ import os
 import ssl
 from base64 import b64encode
 from collections.abc import Callable
+from hashlib import sha256
 from urllib.parse import unquote_to_bytes
 
 import httpx
@@ -58,6 +59,10 @@ class Endpoint:
     def host(self) -> str:
         """For messages."""
         return self._url.netloc.decode() + (f" through the proxy {self._proxy.netloc.decode()}" if self._proxy else "")
+
+    def place(self) -> str:
+        """A digest that the workers of one server and token share. A token can report only its own workers."""
+        return sha256(f"{self.url} {self.headers().get('Authorization', '')}".encode()).hexdigest()
 
     def proxy(self, trust: Callable[[], ssl.SSLContext]) -> httpx.Proxy | None:
         """The proxy, as an object whose `repr` hides the password."""

@@ -26,10 +26,11 @@ from .._transport.http import Http
 from .._version import __version__
 from .ahead import CLAIMS_AHEAD, Ahead
 from .attempt import Attempt
-from .claims import Claim, poll
+from .claims import LONG_POLL, Claim, poll
 from .facts import Observed, Origin
 from .outcome import REFUSED_CODE, RELEASE, Outcome, failure, give_back, substitutes
 from .shutdown import Shutdown, was_signalled
+from .siblings import Life
 from .stalls import stalls
 from .undecryptable import decrypt_claimed
 from .verdict import Explain, Verdict
@@ -42,7 +43,11 @@ MAX_PER_REQUEST = 10_000
 _MAX_HEARTBEAT_INTERVAL = 5.0
 # The version of the API that a worker needs. An older server refuses it, before the worker has a job.
 _PROTOCOL = "3"
+# How long the first try of a claim or a settle waits for an answer. The next may reach another server.
+_FIRST_TRY = 4.0
 _HEARTBEAT_TIMEOUT = 10.0
+# A regular heartbeat is given up sooner, until so many have timed out that the server seems slow rather than frozen.
+_SHORT_HEARTBEAT, _SHORT_HEARTBEATS = 2.0, 4
 RECOVERY_TIMEOUT = 5.0
 _MAX_REQUEST_THREADS = 64
 # A busy robot has no empty claim that shows the end of a suspension. So a suspension that was not seen for this long
@@ -69,6 +74,7 @@ class QueueWorker:
         is_loop: bool = False,
         obstacle: Callable[[Attempt], str | None] | None = None,
         grace: float = FOREVER,
+        life: Life | None = None,
     ) -> None:
         host, pid = socket.gethostname(), os.getpid()
         self.owner = Owner()
@@ -94,6 +100,7 @@ class QueueWorker:
         self._next_obstacle_warning = 0.0
         self._warned_of_other_queues = False
         self.http = http
+        self.life = life or Life(http)
         self.path = path
         self.robot = robot or f"{host}~{pid}"
         self.lease = fields({"lease": lease})
@@ -191,9 +198,12 @@ class QueueWorker:
     def post_claim(self, path: str, body: dict[str, Any], claim: Claim, **options: Any) -> httpx.Response:
         if path.endswith("/claim"):
             body = {**body, "protocol": _PROTOCOL}
+        self.life.await_first_look()
+        options.setdefault("timeout", _FIRST_TRY + (LONG_POLL if "wait" in body else 0))
+        headers = claim.headers | self.life.headers
         try:
             with Untraced():
-                return self.post(path, body, headers=claim.headers, retry_while=claim.should_retry, **options)
+                return self.post(path, body, headers=headers, retry_while=claim.should_retry, **options)
         except ApiError as error:
             explain_missing_route(error, "this worker")
             raise
@@ -261,11 +271,12 @@ class QueueWorker:
         body = {"items": leases, "worker": self._presence(), **self.lease}
         sent, stuck = monotonic(), self.stuck_handlers
         self._may_be_listed_as_stuck |= stuck > 0
-        headers = {"Acta-Stuck-Handlers": str(stuck)} if self._may_be_listed_as_stuck else {}
+        headers = self.life.headers | ({"Acta-Stuck-Handlers": str(stuck)} if self._may_be_listed_as_stuck else {})
         if self.ahead and _has_unstarted(attempts):
             headers |= CLAIMS_AHEAD
+        options.setdefault("timeout", _HEARTBEAT_TIMEOUT)
         with Untraced():
-            response = self.post(f"{self.path}/heartbeat", body, headers=headers, timeout=_HEARTBEAT_TIMEOUT, **options)
+            response = self.post(f"{self.path}/heartbeat", body, headers=headers, **options)
         if "Acta-Stuck-Handlers" in headers:
             self._may_be_listed_as_stuck = stuck > 0
         results = list(zip(attempts, response.json()["results"], strict=True))
@@ -347,6 +358,7 @@ class QueueWorker:
             self.renew([])
         except (ActaError, RuntimeError) as error:  # httpx raises RuntimeError once the client is closed.
             logger.debug("could not sign off: %s", error)
+        self.life.leave(leaves_jobs=bool(self._attempts))
         if self._attempts:
             logger.warning("%d unsettled items will run again when their leases expire", len(self._attempts))
 
@@ -365,6 +377,7 @@ class QueueWorker:
                 logger.warning("%s is left for another worker: %s", attempt.id, obstacle)
 
     def _sign_on(self) -> None:
+        self.life.join()
         self._thread = threading.Thread(target=self._send_heartbeats, name="acta-heartbeat", daemon=True)
         self._thread.start()
         atexit.register(self.close)
@@ -387,6 +400,7 @@ class QueueWorker:
             claim.headers |= headers
             reply, claimed = self._send_claim("settle", body, claim)
         else:
+            options.setdefault("timeout", _FIRST_TRY)
             with Untraced():
                 reply, claimed = self.post(f"{self.path}/settle", body, headers=headers, **options).json(), []
         for (attempt, outcome), result in zip(outcomes, reply["results"], strict=True):
@@ -428,7 +442,7 @@ class QueueWorker:
         return self._settle(attempts, 0)
 
     def _send_heartbeats(self) -> None:
-        warned = False
+        warned, silences = False, 0
         while True:
             with self._changed:
                 while not self.is_closed and (remaining := self._next_heartbeat - monotonic()) > 0:
@@ -439,13 +453,16 @@ class QueueWorker:
                 rechecks, self._rechecks = self._rechecks, []
                 late = _take_timeouts(self._timed)
                 self._next_heartbeat = _heartbeat_due(attempts, self._timed)
+            sent, timeout = monotonic(), _SHORT_HEARTBEAT if silences < _SHORT_HEARTBEATS else _HEARTBEAT_TIMEOUT
             try:
                 self._report_timeouts(late, attempts)
                 for start in range(0, len(attempts) or 1, MAX_PER_REQUEST):
-                    self.renew(attempts[start : start + MAX_PER_REQUEST], retry_while=lambda: False)
-                warned = False
+                    self.renew(attempts[start : start + MAX_PER_REQUEST], timeout=timeout, retry_while=lambda: False)
+                warned, silences = False, silences if monotonic() - sent >= _SHORT_HEARTBEAT else 0
             except Exception as error:  # The thread must survive, or every lease would expire.
-                if attempts and not warned:
+                if was_silent := monotonic() - sent >= timeout:
+                    silences, self._next_heartbeat = silences + 1, 0.0
+                if attempts and not warned and not (was_silent and silences == 1):
                     logger.warning("a heartbeat failed: %s", error)
                     warned = True
                 if self.ahead and rechecks:  # Without an answer, leave the decision to a new claim.

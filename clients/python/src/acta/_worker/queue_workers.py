@@ -18,6 +18,7 @@ from .order import Order
 from .queue_worker import RECOVERY_TIMEOUT, QueueWorker, queue_worker_of
 from .served import FAILURE_SUFFIX
 from .shutdown import join_until
+from .siblings import Life
 from .verdict import Explain, Verdict
 
 # How often an idle worker asks why its queues are empty, to warn of a misspelt queue or a suspension.
@@ -32,6 +33,7 @@ class QueueWorkers:
     ) -> None:
         self.queues: dict[QueueWorker, BaseQueue] = {}
         names, self._failure_names = handlers.names(), handlers.names(on_failure=True)
+        create = partial(create, life=Life(next(iter(weights))._http))
         for queue in weights if names != [] else ():
             self.queues[create(queue._path, names=names)] = queue
         own = {queue_worker: weights[queue] for queue_worker, queue in self.queues.items()}
