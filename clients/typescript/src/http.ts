@@ -12,6 +12,8 @@ import type { Wire } from "./wire.js";
 export interface Request extends Exchange {
   /** Decides whether to try again. By default, that is done while the server is unavailable. */
   retry?: ((error: ActaError, tries: number) => boolean) | undefined;
+  /** Replaces `tryMs`. After some tries it doubles, up to the usual time, for a server that is only slow. */
+  firstTryMs?: number;
   /** After an outage its callers try again with requests of their own. */
   hasFallback?: boolean;
   /** Hears of each failed try that the server may have applied, or may still apply. */
@@ -35,6 +37,7 @@ export const batchTryMs = (count: number): number => TRY_MS + count * 10;
 const TRANSIENT = new Set([408, 429, 502, 503, 504]);
 // A silence of this length counts as an outage, because a server that is frozen or cut off causes no error at first.
 const SILENCE_MS = 2000;
+const SHORT_TRIES = 4;
 const FIRST_PAUSE_MS = 50;
 const MAX_PAUSE_MS = 2000;
 
@@ -83,7 +86,9 @@ export class Http {
       let unsent = false;
       let retryAfterMs = 0;
       try {
-        const result = await this.#exchange(request, scope);
+        const tryMs =
+          request.firstTryMs && Math.min(request.firstTryMs * 2 ** Math.max(tries - SHORT_TRIES, 0), TRY_MS);
+        const result = await this.#exchange(tryMs ? { ...request, tryMs } : request, scope);
         if ("status" in result) {
           retryAfterMs = Number(result.headers["retry-after"]?.[0]) * 1000 || 0;
           const body = this.#read(result) as Body;

@@ -145,6 +145,9 @@ export interface components {
             wait?: components["schemas"]["Wait"];
         };
         Deadline: number | components["schemas"]["Timestamp"];
+        DeathsRequest: {
+            workers: string[];
+        };
         Diagnosis: {
             advice: string;
             blocker?: components["schemas"]["Blocker"];
@@ -582,6 +585,9 @@ export interface components {
             robot?: components["schemas"]["Label"];
             since: components["schemas"]["Timestamp"];
             trialAt?: components["schemas"]["Timestamp"];
+        };
+        TakenBack: {
+            count: number;
         };
         Timestamp: string;
         Traceparent: string;

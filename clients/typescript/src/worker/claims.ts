@@ -13,12 +13,17 @@ import type { Link } from "./link.js";
 export interface SendOptions {
   retry?: Request["retry"];
   scope?: Scope;
+  /** The wait of a long poll. */
+  heldMs?: number;
 }
 
 type Claimed = { items?: Wire<"ClaimedItem">[] | null } | undefined;
 
 /** The version of the API that a worker needs. An older server refuses it, before the worker has a job. */
 export const PROTOCOL = "3";
+
+// A frozen server gives no error, and the next try may reach another.
+const FIRST_TRY_MS = 4000;
 
 /** One logical claim, which may be sent several times. Its key makes a repeat return the items of the first. */
 export class Claim<Fields> {
@@ -39,15 +44,28 @@ export class Claims<Fields> {
     path: string,
     body: string,
     claim: Claim<Fields> | undefined,
-    { retry, scope }: SendOptions,
+    { retry, scope, heldMs }: SendOptions,
     ownHeaders?: Request["headers"],
   ): Promise<Reply<Body> & { attempts: Attempt[] }> {
-    const request: Request = { method: "POST", path, body, retry, headers: ownHeaders };
+    const request: Request = {
+      method: "POST",
+      path,
+      body,
+      retry,
+      heldMs,
+      firstTryMs: FIRST_TRY_MS,
+      headers: ownHeaders,
+    };
     if (!claim) return { ...(await this.link.sendUntraced<Body>(request, scope)), attempts: [] };
     const wasSent = this.unanswered.has(claim);
     this.unanswered.add(claim);
     try {
-      const headers = { "idempotency-key": claim.key, "acta-reports-timeouts": "true", ...ownHeaders };
+      const headers = {
+        "idempotency-key": claim.key,
+        "acta-reports-timeouts": "true",
+        "acta-worker": this.link.worker.id,
+        ...ownHeaders,
+      };
       const reply = await this.link.sendUntraced<Body>({ ...request, headers }, scope);
       reply.repeated ||= wasSent;
       this.unanswered.delete(claim);

@@ -74,9 +74,7 @@ export class InProcess implements Runner {
     };
     this.standby.watch(call);
     const start = () => this.#inFreshScope(() => void runAs(call, () => execute(call)).then(done));
-    const watched = call.leftMs === Infinity ? undefined : this.standby.starting;
-    const turn = call.first.hasTimedOutBefore ? letInterruptedGoFirst(call) : undefined;
-    if (watched ?? turn) void Promise.allSettled([watched, turn]).then(start);
+    if (call.first.hasTimedOutBefore) void letInterruptedGoFirst(call).then(start);
     else start();
   }
 

@@ -27,6 +27,9 @@ export const MAX_INTERVAL_MS = 5000;
 const MIN_INTERVAL_MS = 20;
 // A heartbeat that hangs must leave time for another before the lease ends.
 export const MIN_TRY_MS = 2000;
+// After this many heartbeats without an answer, the server is taken for slow rather than frozen.
+const SHORT_TRIES = 4;
+const MAX_TRY_MS = 16_000;
 export const MAX_PER_REQUEST = 10_000;
 
 /** The jobs that a worker holds, and the heartbeats that keep them. One timer serves all. */
@@ -41,6 +44,8 @@ export class Leases {
   #dueAtMs = Infinity;
   #beating = false;
   #warned = false;
+  /** How many heartbeats have timed out since the last quick answer. */
+  #silences = 0;
   #mayBeListedAsStuck = false;
 
   constructor(link: Link, lease: string | undefined) {
@@ -103,7 +108,11 @@ export class Leases {
       method: "POST",
       path: `/queues/${queue}/heartbeat`,
       body: JSON.stringify(body),
-      headers: { ...(tellsStuck && { "acta-stuck-handlers": String(stuckHandlers) }), ...(hasWaiting && CLAIMS_AHEAD) },
+      headers: {
+        "acta-worker": this.#link.worker.id,
+        ...(tellsStuck && { "acta-stuck-handlers": String(stuckHandlers) }),
+        ...(hasWaiting && CLAIMS_AHEAD),
+      },
       ...options,
     };
     const reply = await this.#link.sendUntraced<Wire<"Renewed">>(request, scope).catch((error: unknown) => {
@@ -128,7 +137,7 @@ export class Leases {
 
   /** Asks at once whether these jobs are held back. Without an answer they are, which leaves it to a new claim. */
   async recheck(attempts: readonly Attempt[]): Promise<void> {
-    await this.#renewOnce(attempts, intervalMs(attempts)).catch((error: unknown) => {
+    await this.#renewOnce(attempts, MAX_INTERVAL_MS).catch((error: unknown) => {
       this.#warn(error);
       this.#holdBack(attempts);
     });
@@ -162,22 +171,28 @@ export class Leases {
     this.#beating = true;
     const sentAtMs = performance.now();
     this.#dueAtMs = sentAtMs + interval;
+    const tryMs = Math.min(MIN_TRY_MS * 2 ** Math.max(this.#silences + 1 - SHORT_TRIES, 0), MAX_TRY_MS);
+    const tookAtLeast = (ms: number) => performance.now() - sentAtMs >= ms;
     try {
-      await this.#renewOnce(attempts, interval);
+      await this.#renewOnce(attempts, tryMs);
       this.#warned = false;
+      if (!tookAtLeast(MIN_TRY_MS)) this.#silences = 0;
     } catch (error) {
       for (const attempt of this.held) attempt.noteFailedHeartbeat(sentAtMs);
-      this.#warn(error);
+      // The next try may reach another server, so it follows at once.
+      const wasSilent = tookAtLeast(tryMs);
+      if (wasSilent) this.#dueAtMs = sentAtMs;
+      if (!wasSilent || this.#silences++ > 0) this.#warn(error);
     }
     this.#beating = false;
     this.#arm();
   }
 
   /** Renews any number of leases, without a retry. */
-  async #renewOnce(attempts: readonly Attempt[], interval: number): Promise<void> {
+  async #renewOnce(attempts: readonly Attempt[], tryMs: number): Promise<void> {
     const left = [...attempts];
     do {
-      await this.renew(left.splice(0, MAX_PER_REQUEST), { retry: NO_RETRY, tryMs: Math.max(interval, MIN_TRY_MS) });
+      await this.renew(left.splice(0, MAX_PER_REQUEST), { retry: NO_RETRY, tryMs });
     } while (left.length > 0);
   }
 

@@ -1,15 +1,19 @@
+import { randomBytes } from "node:crypto";
 import type { Scope } from "../bounds.js";
 import type { Cipher } from "../encryption/cipher.js";
 import { ActaError, ApiError, AttachmentError, LeaseLostError, ShutdownError, UnavailableError } from "../errors.js";
 import type { Http, Reply, Request } from "../http.js";
 import type { Logger } from "../logger.js";
 import { untraced } from "../opentelemetry.js";
+import type { Wire } from "../wire.js";
 
 // An internal error that a request itself causes would otherwise hold up its job for ever.
 const MAX_TRIES_AFTER_INTERNAL_ERROR = 8;
 
 /** What the links of one worker share. */
 interface WorkerState {
+  /** Identifies this run of the worker to the ledger. */
+  readonly id: string;
   readonly lifetime: AbortController;
   readonly graceMs: number;
   hasReachedServer: boolean;
@@ -32,7 +36,8 @@ export class Link {
 
   static open(http: Http, queue: string, robot: string, { graceMs = Infinity, hasReachedServer = false } = {}): Link {
     const lifetime = new AbortController();
-    return new Link(http, queue, robot, { lifetime, graceMs, hasReachedServer, stuckHandlers: 0 });
+    const id = randomBytes(7).toString("hex").slice(1);
+    return new Link(http, queue, robot, { id, lifetime, graceMs, hasReachedServer, stuckHandlers: 0 });
   }
 
   private constructor(
@@ -74,6 +79,13 @@ export class Link {
   /** For the worker's own requests, which belong to no job's trace and hold up no handler. */
   sendUntraced<Body>(request: Request, scope?: Scope): Promise<Reply<Body>> {
     return untraced(() => this.send<Body>({ onOutage: () => undefined, ...request }, scope));
+  }
+
+  /** Tells the ledger that these workers' processes have ended, and returns how many jobs it has taken back. */
+  async reportDeaths(workers: string[], options: Pick<Request, "retry" | "tryMs">): Promise<number> {
+    const body = JSON.stringify({ workers } satisfies Wire<"DeathsRequest">);
+    const request: Request = { method: "POST", path: "/workers/deaths", body, ...options };
+    return (await this.sendUntraced<Wire<"TakenBack">>(request)).body.count;
   }
 
   /** Hears when a call of the worker's client waits for the server. Returns a function that ends this. */

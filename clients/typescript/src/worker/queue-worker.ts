@@ -152,7 +152,10 @@ export class QueueWorker {
       protocol: PROTOCOL,
     };
     const reply = await this.#claims
-      .post<Wire<"Claimed"> | undefined>(`/queues/${this.link.queue}/claim`, JSON.stringify(body), claim, sendOptions)
+      .post<Wire<"Claimed"> | undefined>(`/queues/${this.link.queue}/claim`, JSON.stringify(body), claim, {
+        ...sendOptions,
+        heldMs: waitMs,
+      })
       .catch(explainOlderServer("this worker"));
     if (explain && reply.attempts.length === 0) this.noteVerdict(reply.body?.verdicts?.[0]);
     this.receive(reply.attempts);

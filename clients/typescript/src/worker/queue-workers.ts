@@ -83,6 +83,10 @@ export class QueueWorkers {
     }
   }
 
+  get held(): Attempt[] {
+    return this.all.flatMap(({ leases }) => [...leases.held]);
+  }
+
   /** False while the worker holds a job of another queue that is suspected of crashing workers. */
   mayClaim(queueWorker: QueueWorker): boolean {
     return this.all.every((other) => other === queueWorker || !other.leases.hasSuspect);
@@ -182,7 +186,10 @@ export class QueueWorkers {
       protocol: PROTOCOL,
     };
     const { body, attempts } = await this.#claims
-      .post<Wire<"ClaimedFromQueue"> | undefined>("/claim", JSON.stringify(fields), claim, sendOptions)
+      .post<Wire<"ClaimedFromQueue"> | undefined>("/claim", JSON.stringify(fields), claim, {
+        ...sendOptions,
+        heldMs: waitMs,
+      })
       .catch(explainOlderServer("this worker"));
     const queueWorker = this.all.find(({ link }) => link.queue === body?.queue);
     if (body && !queueWorker)

@@ -14,7 +14,7 @@ const EXIT_MS = 5000;
 // How much later than its child this process may get a signal that was sent to both.
 const SPREAD_MS = 2000;
 // The exit codes of a shell or a JVM after SIGINT and SIGTERM.
-const SIGNAL_CODES: unknown[] = [130, 143];
+export const SIGNAL_CODES: unknown[] = [130, 143];
 
 interface State {
   stops: Set<() => void>;

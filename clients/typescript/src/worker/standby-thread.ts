@@ -11,7 +11,7 @@ import { beat } from "./freezes.js";
 import { MAX_PER_REQUEST, MIN_TRY_MS } from "./leases.js";
 import { isRefusedBody, Link, NO_RETRY } from "./link.js";
 import { replacement, settlementOf } from "./outcome.js";
-import type { Change, StandbySetUp } from "./standby.js";
+import type { Change, Exit, StandbySetUp } from "./standby.js";
 import { type Block, type CalledJob, type Ending, MAX_BLOCK_MS, sharedNowMs, StandbyJobs } from "./standby-jobs.js";
 
 // For how many ticks a call must be seen blocking. After a freeze, this thread may merely be the first to wake.
@@ -27,11 +27,28 @@ const link = Link.open(new Http(transport, Infinity, logger), queue, robot);
 const jobs = new StandbyJobs();
 let dueMs = 0;
 
-parentPort?.on("message", (message: Change | CalledJob[]) => {
+parentPort?.on("message", (message: Change | CalledJob[] | Exit) => {
   if (Array.isArray(message)) return message.forEach((job) => jobs.update(job));
+  if ("done" in message) return void reportExit(message);
   for (const [id, fence] of message.removed) jobs.remove(id, fence);
   for (const job of message.added) jobs.add(job);
 });
+
+async function reportExit({ worker, settles, done }: Exit): Promise<void> {
+  const send = ([queue, body]: [string, string]) =>
+    link.send({ method: "POST", path: `/queues/${queue}/settle`, body, retry: NO_RETRY });
+  // The report takes back the jobs of a settle that fails.
+  await Promise.allSettled(settles.map(send));
+  try {
+    // The worker's last long poll may take a job that was just given back.
+    while ((await link.reportDeaths([worker], { retry: NO_RETRY })) > 0);
+    Atomics.store(done, 0, 1);
+  } catch {
+    // The main thread logs that.
+    Atomics.store(done, 0, -1);
+  }
+  Atomics.notify(done, 0);
+}
 
 async function renew(queue: string, tryMs: number): Promise<void> {
   const items = jobs.unsettled.filter((job) => job.queue === queue).map(({ id, fence }) => ({ id, fence }));

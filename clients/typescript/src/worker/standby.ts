@@ -32,28 +32,42 @@ export interface Change {
   added: HeldJob[];
 }
 
+/** Asks the thread to settle these jobs and to report the worker's end. It sets `done` to 1 once the ledger knows. */
+export interface Exit {
+  worker: string;
+  /** The body of each settle, with its queue. */
+  settles: [queue: string, body: string][];
+  done: Int32Array;
+}
+
 const TICK_MS = 100;
+const EXIT_MS = 3000;
 
 export class Standby {
   readonly #setUp: StandbySetUp;
   readonly #logger: Logger;
+  readonly #worker: string;
   #removed: Change["removed"] = [];
-  #starting: Promise<void> | undefined;
   #started: { thread: Thread | undefined; ticker: NodeJS.Timeout } | undefined;
 
-  constructor({ queue, robot, logger }: Link, address: Address, lease: string | undefined) {
+  constructor({ queue, robot, logger, worker }: Link, address: Address, lease: string | undefined) {
     this.#setUp = { address, queue, robot, lease, ticks: sharedInteger(), tickMs: TICK_MS, blame };
     this.#logger = logger;
+    this.#worker = worker.id;
   }
 
-  /** Set until the thread keeps the pulse, or has ended. Before that, nothing can tell a freeze from a block. */
-  get starting(): Promise<void> | undefined {
-    return this.#starting;
+  /** Resolves once the thread runs, or has failed. It precedes the first claim, so that no job's time is spent on it. */
+  async start(): Promise<void> {
+    const thread = this.#startThread();
+    this.#started = { thread, ticker: setInterval(() => this.#tick(), TICK_MS).unref() };
+    if (!thread) return;
+    thread.ref();
+    await new Promise((resolve) => thread.once("message", resolve).once("exit", resolve));
+    thread.unref();
   }
 
   add(queue: string, attempts: readonly Attempt[], intervalMs: number): void {
     if (attempts.length === 0) return;
-    this.#started ??= { thread: this.#startThread(), ticker: setInterval(() => this.#tick(), TICK_MS).unref() };
     const nowMs = sharedNowMs();
     const added = attempts.map((attempt): HeldJob => {
       const { id, fence, serial, raw } = attempt;
@@ -75,6 +89,15 @@ export class Standby {
     this.#removed.push([id, fence]);
   }
 
+  /** An exiting process has no event loop left, so this blocks. Returns whether the ledger has taken the jobs back. */
+  reportExit(settles: Exit["settles"]): boolean {
+    const [thread, done] = [this.#started?.thread, sharedInteger()];
+    if (!thread) return false;
+    thread.postMessage({ worker: this.#worker, settles, done } satisfies Exit);
+    Atomics.wait(done, 0, 0, EXIT_MS);
+    return Atomics.load(done, 0) === 1;
+  }
+
   close(): void {
     clearInterval(this.#started?.ticker);
     void this.#started?.thread?.terminate().then(() => endPulse(blame.pulse));
@@ -93,14 +116,10 @@ export class Standby {
 
   /** Node's permission model can forbid threads. The worker's own heartbeats do not depend on this one. */
   #startThread(): Thread | undefined {
-    const thread = startThread(STANDBY_THREAD, this.#setUp, (error) => {
+    return startThread(STANDBY_THREAD, this.#setUp, (error) => {
       endPulse(blame.pulse);
       this.#logger.warn(`leases will not be renewed while the event loop is blocked: ${messageOf(error)}`);
     });
-    if (!thread) return undefined;
-    const started = new Promise((resolve) => thread.once("message", resolve).once("exit", resolve));
-    this.#starting = started.then(() => (this.#starting = undefined));
-    return thread;
   }
 }
 

@@ -9,6 +9,7 @@ import { checkFlag, checkInteger, checkLabel } from "../names.js";
 import { program } from "../program.js";
 import type { Fixed } from "../schema.js";
 import { type Duration, limitMs, milliseconds, span } from "../time.js";
+import { guardExit } from "./exit.js";
 import { type BatchHandler, type BatchOptions, type FailureHandler, type Handler, Handlers } from "./handlers.js";
 import { checkAddress, type ProbeAddress } from "./health/address.js";
 import { Probe } from "./health/probe.js";
@@ -25,6 +26,7 @@ import { Pool, type Runner, STOP_MS } from "./pool.js";
 import { QueueWorkers } from "./queue-workers.js";
 import type { Remainder } from "./remainder.js";
 import { stopOnSignal } from "./signals.js";
+import { Siblings } from "./siblings.js";
 import { Standby } from "./standby.js";
 
 /** The options of `Client.worker`. */
@@ -216,8 +218,12 @@ export class Worker {
     link.worker.pool = pool;
     const forgetSignals = this.#handleSignals ? stopOnSignal(() => pool.stop(), this.#graceMs + STOP_MS) : undefined;
     const forgetAbort = signal && onAbort(signal, () => pool.stop());
-    const ended = this.#runPool(pool, link).finally(() => {
+    const siblings = new Siblings(link, this.#http.address());
+    const forgetExit = guardExit({ queueWorkers, intake, standby, siblings });
+    const ended = this.#runPool(pool, link, [siblings.join(), standby.start()]).finally(() => {
       this.#current = undefined;
+      forgetExit();
+      siblings.leave(queueWorkers.held.length > 0);
       forgetSignals?.();
       forgetAbort?.();
     });
@@ -268,7 +274,8 @@ export class Worker {
     return this;
   }
 
-  async #runPool(pool: Pool, link: Link): Promise<void> {
+  async #runPool(pool: Pool, link: Link, preparations: Promise<void>[]): Promise<void> {
+    await Promise.all(preparations);
     if (!this.#health) return pool.run();
     // A graceful shutdown ends in time, however many handlers are stuck.
     const probe = new Probe(this.#health, this.#concurrency, () => (pool.isLeaving ? 0 : link.worker.stuckHandlers));

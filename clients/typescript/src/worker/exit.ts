@@ -1,0 +1,73 @@
+// Gives a worker's jobs back if the process exits under it, and says why it does.
+
+import { ShutdownError } from "../errors.js";
+import { traceOf } from "../thrown.js";
+import type { Intake } from "./intake.js";
+import { stopped } from "./outcome.js";
+import type { QueueWorker } from "./queue-worker.js";
+import type { QueueWorkers } from "./queue-workers.js";
+import type { Siblings } from "./siblings.js";
+import { hasReceivedSignal, SIGNAL_CODES } from "./signals.js";
+import type { Exit, Standby } from "./standby.js";
+
+interface Running {
+  queueWorkers: QueueWorkers;
+  intake: Intake;
+  standby: Standby;
+  siblings: Siblings;
+}
+
+const MAX_NAMED = 20;
+
+/** One pair of listeners serves all workers, because Node.js warns of more than ten. */
+const running = new Set<Running>();
+
+/** Returns a function that ends this. */
+export function guardExit(worker: Running): () => void {
+  if (running.size === 0) process.on("uncaughtExceptionMonitor", logUncaught).on("exit", giveBack);
+  running.add(worker);
+  return () => {
+    running.delete(worker);
+    if (running.size === 0) process.off("uncaughtExceptionMonitor", logUncaught).off("exit", giveBack);
+  };
+}
+
+function nameAll(ids: string[]): string {
+  const more = ids.length > MAX_NAMED ? ` and ${ids.length - MAX_NAMED} more` : "";
+  return ids.slice(0, MAX_NAMED).join(", ") + more;
+}
+
+function logUncaught(error: unknown, origin: string): void {
+  const what = origin === "unhandledRejection" ? "an unhandled rejection" : "an uncaught exception";
+  for (const { queueWorkers } of running) {
+    const ids = queueWorkers.held.filter(({ stage }) => stage === "running").map(({ id }) => id);
+    if (ids.length > 0) queueWorkers.link.logger.warn(`${what} occurred while ${nameAll(ids)} ran: ${traceOf(error)}`);
+  }
+}
+
+/** The settle for the jobs that have an outcome, if there are any. */
+function lastSettle({ link, leases }: QueueWorker): Exit["settles"] {
+  const settlements = [...leases.held].filter(({ outcome }) => outcome).map((attempt) => attempt.settlement());
+  const body = `{"robot":${JSON.stringify(link.robot)},"settlements":[${settlements.join()}]}`;
+  return settlements.length > 0 ? [[link.queue, body]] : [];
+}
+
+function giveBack(code: number): void {
+  // Otherwise an open long poll would claim the jobs again.
+  for (const { queueWorkers, intake } of running) {
+    intake.close();
+    queueWorkers.link.close();
+  }
+  // Any other exit may be a job's doing, so it counts as a death, after which the ledger looks for that job.
+  const isShutdown = code === 0 || SIGNAL_CODES.includes(code) || hasReceivedSignal();
+  for (const { queueWorkers, standby, siblings } of running) {
+    const { held, all, link } = queueWorkers;
+    if (isShutdown) for (const attempt of held) attempt.conclude(stopped(new ShutdownError("the process exits")));
+    if (held.length > 0) {
+      const fate = standby.reportExit(all.flatMap(lastSettle)) ? "has given back" : "could not give back";
+      link.logger.warn(`the process exits with code ${code}, and ${fate} ${nameAll(held.map(({ id }) => id))}`);
+    }
+    // A claim may still be on its way, so the signs stay for the next worker.
+    siblings.leave(true);
+  }
+}
