@@ -6,15 +6,28 @@ import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
-const require = createRequire(new URL("../../clients/typescript/package.json", import.meta.url));
-const { BusinessError, Client, defineJob, TimeoutError } = require("acta-client");
+const require = createRequire(
+  new URL("../../clients/typescript/package.json", import.meta.url),
+);
+const {
+  BusinessError,
+  Client,
+  defineJob,
+  TimeoutError,
+} = require("acta-client");
 
 const [command, options] = [process.argv[2], JSON.parse(process.argv[3])];
 const LARGE = 2n ** 64n + 1n;
-const client = new Client({ timeout: options.timeout && options.timeout * 1000 });
+const client = new Client({
+  timeout: options.timeout && options.timeout * 1000,
+});
 const queue = client.queue(options.queue);
 const { concurrency = 4, prefetch, grace = 60 } = options;
-const worker = client.worker(queue, { concurrency, prefetch, grace: grace * 1000 });
+const worker = client.worker(queue, {
+  concurrency,
+  prefetch,
+  grace: grace * 1000,
+});
 
 const record = (event) => appendFileSync("events", `${event}\n`);
 
@@ -29,7 +42,8 @@ worker.handle("echo", ({ payload }) => ({ payload, by: "typescript" }));
 async function wait(job) {
   record("waiting");
   try {
-    while (!existsSync("go")) await sleep(20, undefined, { signal: job.signal });
+    while (!existsSync("go"))
+      await sleep(20, undefined, { signal: job.signal });
   } catch (error) {
     record("aborted");
     throw error;
@@ -47,7 +61,11 @@ worker.handle("charge", async (job) => {
   return amount;
 });
 
-worker.handle("shell", async ({ payload }) => void (await promisify(execFile)("sh", ["-c", payload])));
+worker.handle(
+  "shell",
+  async ({ payload }) =>
+    void (await promisify(execFile)("sh", ["-c", payload])),
+);
 
 worker.handle("hang", () => new Promise(() => record("hanging")));
 
@@ -59,7 +77,10 @@ worker.handle("down", () => {
 worker.handle("throttled", (job) => record("tried") ?? job.holdLimit("1h"));
 
 // As after a deploy that has added an optional member.
-const validate = (value) => (options.newer || !value.title ? { value } : { issues: [{ message: "unknown title" }] });
+const validate = (value) =>
+  options.newer || !value.title
+    ? { value }
+    : { issues: [{ message: "unknown title" }] };
 const schema = { "~standard": { version: 1, vendor: "scenarios", validate } };
 const greet = defineJob({ name: "greet", queue: options.queue, schema });
 worker.handle(greet, ({ payload }) => payload.title ?? payload.name);
@@ -85,7 +106,10 @@ worker.handle("sum", async (job) => {
   await job.sleep(50);
   const offset = await job.waitForSignal("offset");
   const squares = await outputs(children.results({ status: "succeeded" }));
-  return { sum: squares.reduce((sum, square) => sum + square, offset), failed: children.counts.failed };
+  return {
+    sum: squares.reduce((sum, square) => sum + square, offset),
+    failed: children.counts.failed,
+  };
 });
 
 worker.handle("relay", async (job) => {
@@ -94,10 +118,14 @@ worker.handle("relay", async (job) => {
   await job.sleep("1h", { step: "rest" });
   const ahead = await job.patched("ahead");
   const votes = [];
-  for (const step of ["first", "second"]) votes.push(await job.waitForSignal("vote", { step }));
+  for (const step of ["first", "second"])
+    votes.push(await job.waitForSignal("vote", { step }));
   await job.step("count", () => record("counted") ?? 0);
   await job.sleep("1h");
-  return { patched: [passed, ahead], votes: [...votes, await job.waitForSignal("vote")] };
+  return {
+    patched: [passed, ahead],
+    votes: [...votes, await job.waitForSignal("vote")],
+  };
 });
 
 worker.handle("recover", async (job) => {
@@ -114,7 +142,10 @@ worker.handle("recover", async (job) => {
 
 worker.handle("stamp", async (job) => {
   const invoice = await job.attachments.bytes("invoice.txt");
-  await job.attach({ name: "stamped.txt", data: Buffer.from(invoice.toString().toUpperCase()) });
+  await job.attach({
+    name: "stamped.txt",
+    data: Buffer.from(invoice.toString().toUpperCase()),
+  });
 });
 
 worker.handle("report", (job) => outputs(job.dependencies()));
@@ -123,11 +154,22 @@ const commands = {
   work: () => worker.run(),
   drain: async () => void (await worker.run({ untilIdle: 0 })),
   enqueue: async () => (await queue.enqueue(LARGE, { name: "echo" })).id,
-  invite: async () => (await client.enqueue(greet, { name: "Ada", title: "Dr" })).id,
+  invite: async () =>
+    (await client.enqueue(greet, { name: "Ada", title: "Dr" })).id,
   share() {
     const sibling = client.worker(client.queue("plain/other"));
     sibling.handle("crash", () => process.exit(3));
     return Promise.all([worker.run(), sibling.run()]);
+  },
+  /** The application ends under its worker. */
+  async desert() {
+    const working = worker.run();
+    while (!existsSync("desert")) await sleep(20);
+    if (options.how === "exit") process.exit(1);
+    if (options.how === "reject")
+      void Promise.reject(new Error("nobody awaits this"));
+    else process.on("SIGTERM", () => process.exit(1)).kill(process.pid);
+    await working;
   },
   async transact() {
     const connection = new (require("pg").Client)(process.env.DATABASE_URL);
@@ -140,12 +182,19 @@ const commands = {
     }
     await connection.end();
   },
-  schedule: async () => void (await queue.schedule("often", { schedule: "@every 1s", job: "echo", payload: "tick" })),
+  schedule: async () =>
+    void (await queue.schedule("often", {
+      schedule: "@every 1s",
+      job: "echo",
+      payload: "tick",
+    })),
   result: () =>
-    client.result(options.id, { timeout: options.timeout * 1000 }).catch((error) => {
-      if (error instanceof TimeoutError) return "timed out";
-      throw error;
-    }),
+    client
+      .result(options.id, { timeout: options.timeout * 1000 })
+      .catch((error) => {
+        if (error instanceof TimeoutError) return "timed out";
+        throw error;
+      }),
 };
 
 console.log(JSON.stringify((await commands[command]()) ?? null));

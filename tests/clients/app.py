@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 import threading
+import time
 from pathlib import Path
 
 import acta
@@ -40,6 +41,16 @@ async def charge(item):
     amount = await item.aio.step("pay", pay)
     await wait(item)
     return amount
+
+
+@worker.handler("fork")
+def fork(_):
+    if os.fork() == 0:
+        record("forked")
+        while not Path("go").exists():
+            time.sleep(0.02)
+        os._exit(0)
+    os.wait()
 
 
 @worker.handler("wait")
@@ -164,6 +175,14 @@ async def share():
     sibling = acta.Worker(client.queue("plain/other"))
     sibling.handler("crash")(lambda _: os._exit(3))
     await asyncio.gather(worker.run_async(), sibling.run_async())
+
+
+async def desert():
+    """The application ends while its worker runs on another thread."""
+    threading.Thread(target=worker.run, daemon=True).start()
+    while not Path("desert").exists():
+        await asyncio.sleep(0.02)
+    sys.exit(1)
 
 
 async def transact():

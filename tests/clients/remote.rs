@@ -10,7 +10,7 @@ struct Http(String);
 
 pub(crate) fn connect(url: &str, patience: Duration) -> Ledger {
     let transport = Box::new(Http(format!("{url}{}", remote::PATH)));
-    remote::connect(transport, Arc::new(acta_core::SystemClock), patience, None)
+    remote::connect(transport, Arc::new(acta_core::SystemClock), patience, None).at(&format!("{url} "))
 }
 
 /// The route that the other languages use for a call, by which the tests' proxy tells calls apart.

@@ -34,11 +34,13 @@ class Stage:
     def __init__(self, stack, folder, server):
         self.stack, self.folder, self.server = stack, folder, stack.enter_context(closing(server))
         self.client = acta.Client(server.url)
+        # Where the programs find the server, and where Rust finds the ledger.
+        self.url, self.ledger = server.url, f"sqlite:{folder / 'ledger/acta.db'}"
         self.queue = self.client.queue(QUEUE)
 
     def start(self, language, command, url=None, env=None, **options):
         """Rust opens the ledger itself, unless it is given a `url`."""
-        env = {"ACTA_LEDGER": "" if url else f"sqlite:{self.folder / 'ledger/acta.db'}"} | (env or {})
+        env = {"ACTA_LEDGER": "" if url else self.ledger} | (env or {})
         return self.spawn([*PLAYERS[language], command, json.dumps({"queue": QUEUE, **options})], url, env)
 
     def start_worker(self, language, **options):
@@ -70,7 +72,7 @@ class Stage:
         process = subprocess.Popen(
             command,
             cwd=self.folder,
-            env=os.environ | {"ACTA_URL": url or self.server.url, "ACTA_TOKEN": ""} | (env or {}),
+            env=os.environ | {"ACTA_URL": url or self.url, "ACTA_TOKEN": ""} | (env or {}),
             **{"stdout": subprocess.PIPE} | settings,
         )
         self.stack.enter_context(process)

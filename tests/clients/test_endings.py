@@ -37,7 +37,7 @@ def start_worker(stage, language):
         jobdef = {"name": name, "queue": QUEUE, "command": ["sh", "-c", script]}
         (stage.folder / f"{name}.json").write_text(json.dumps(jobdef))
     jobdefs = [f"--jobdefs={name}.json" for name in SCRIPTS]
-    return stage.spawn_logged([BINARY, "worker", *jobdefs, "--robots=1", "--server", stage.server.url])
+    return stage.spawn_logged([BINARY, "worker", *jobdefs, "--robots=1", "--server", stage.url])
 
 
 @each_worker

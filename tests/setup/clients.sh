@@ -25,6 +25,7 @@ run_typescript_script() { npm run --prefix clients/typescript --silent "$1"; }
 
 # Needs both clients, the debug binary and PostgreSQL.
 test_both_clients() {
+    require_programs nginx-light nginx
     npm run --prefix clients/typescript --silent build -- --noCheck &&
         "${python_client:?}/bin/python" -m pytest --quiet tests/clients
 }

@@ -52,11 +52,12 @@ long_part() {
         ;;
     bad-jobs)
         prepare
+        require_programs nginx-light nginx
         build_workspace --release
         npm run --prefix clients/typescript --silent build -- --noCheck
         ACTA_LONG=1 ACTA_TEST_ORCHESTRATOR=$binary "${python_client:?}/bin/python" -m pytest --quiet \
             tests/clients/test_neighbours.py tests/clients/test_bad_robots.py tests/clients/test_interruptions.py \
-            tests/clients/test_endings.py
+            tests/clients/test_endings.py tests/clients/test_recovery.py
         ;;
     client-packages)
         prepare

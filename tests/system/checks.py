@@ -121,6 +121,15 @@ def leases_last_as_promised(run):
 
 
 @check
+def an_outage_repeats_no_run(run):
+    """The handler of each of these claims has ended while the database was away for longer than the lease."""
+    endings = run.endings()
+    for claim in map(claim_of, run.all("outage")):
+        if "lease-lost" in endings[claim]:
+            yield f"{claim} lost its lease in an outage"
+
+
+@check
 def a_repeated_claim_returns_the_same_items(run):
     for answers in grouped(run.all("claimed"), lambda event: event["key"]).values():
         for first, repeat in pairwise(answers):

@@ -102,6 +102,11 @@ def take_a_lease_back_early(run):
         entry["at"] = job["createdAt"]
 
 
+@caught_by(checks.an_outage_repeats_no_run)
+def lose_a_lease_in_an_outage(run):
+    run.events.append({"event": "outage", **frozen_claim(run)})
+
+
 @caught_by(checks.a_repeated_claim_returns_the_same_items)
 def strand_repeated_claims(run):
     run.events += [{**event, "items": []} for event in run.all("claimed")]

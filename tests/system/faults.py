@@ -107,11 +107,12 @@ def disconnect(cluster, victim, _work):
     cluster.start(server)
 
 
-def crash(cluster, _victim, _work):
+def crash(cluster, _victim, work):
     if cluster.postgres:
         cluster.postgres.crash()
         cluster.release_caught()
-        time.sleep(LEASE_S / 2)
+        record(cluster.folder, "outage", **work)
+        time.sleep(LEASE_S * 1.5)
         cluster.postgres.start()
     else:
         cluster.stop(*cluster.names())

@@ -58,6 +58,7 @@ def inject(cluster, fault, probes):
 
     struck = time.monotonic()
     end_fault = fault(old)
+    record(cluster.folder, "outage", **work)
     cluster.release_caught()
     new = wait_for("a commit on another node", lambda: successor(database, old), INTERVAL_S)
     database_s = time.monotonic() - struck

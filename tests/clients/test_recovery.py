@@ -1,0 +1,161 @@
+"""A death ends a claim at once, and an outage ends none, in each of the four workers."""
+
+import json
+import signal
+import time
+from contextlib import closing
+
+import pytest
+from stage import IS_LONG, PLAYERS, QUEUE, Stage, log_of
+from test_endings import SCRIPTS, each_worker, start_worker
+
+from support import TIMEOUT, Server, eventually
+from support.nginx import Nginx
+from support.postgres import Postgres
+
+# Longer than any test, so only a proof can bring such a job back.
+LONG_LEASE = 3600
+WORKERS = [*PLAYERS, "program"]
+
+
+def start_postgres(stack, folder):
+    database = stack.enter_context(closing(Postgres(folder / "postgres.log")))
+    database.create()
+    return database
+
+
+def lost_workers(stage):
+    return sum(worker["lost"] for worker in stage.get("/workers")["items"])
+
+
+@each_worker
+def test_a_replacement_runs_a_killed_workers_job_at_no_cost(stage, language):
+    job = stage.queue.enqueue(name="wait", lease=LONG_LEASE, max_attempts=1)
+    for run in (1, 2):
+        worker = start_worker(stage, language)
+        stage.wait_for("waiting", run)
+        eventually(lambda run=run: len(stage.get("/workers")["items"]) == run)
+        worker.kill()
+        worker.wait()
+    stage.let_go()
+    start_worker(stage, language)
+    ended = stage.ended(job)
+    assert (ended.state, ended.attempts, stage.endings(job)) == ("succeeded", 3, ["worker-lost"] * 2)
+    eventually(lambda: lost_workers(stage) == 2)
+
+
+@pytest.mark.parametrize(
+    ("language", "sibling"),
+    [("python", "typescript"), ("typescript", "program"), ("program", "python"), ("rust", "rust")],
+)
+def test_a_sibling_takes_the_job_of_a_dead_worker_but_not_of_a_frozen_one(stage, language, sibling):
+    job = stage.queue.enqueue(name="wait", lease=LONG_LEASE)
+    worker = start_worker(stage, language)
+    stage.wait_for("waiting")
+    worker.send_signal(signal.SIGSTOP)
+    start_worker(stage, sibling)
+    stage.ended(stage.queue.enqueue(name="echo"))
+    time.sleep(1.5)
+    assert (stage.endings(job), lost_workers(stage)) == ([], 0)
+    worker.kill()
+    stage.wait_for("waiting", 2)
+
+
+def test_a_server_notices_a_death_on_its_machine_although_forked_children_live_on(stack, tmp_path):
+    stage = Stage(stack, tmp_path, Server(tmp_path / "ledger", maintenance=True))
+    job = stage.queue.enqueue(name="fork", lease=LONG_LEASE)
+    worker = start_worker(stage, "python")
+    stage.wait_for("forked")
+    eventually(lambda: stage.get("/workers")["items"])
+    worker.kill()
+    stack.callback(stage.let_go)
+    assert eventually(lambda: stage.endings(job)) == ["worker-lost"]
+    eventually(lambda: lost_workers(stage) == 1)
+
+
+@pytest.mark.parametrize(
+    ("language", "how", "ending"),
+    [
+        ("typescript", "reject", "worker-lost"),
+        ("typescript", "exit", "worker-lost"),
+        ("typescript", "signal", "shut-down"),
+        ("python", "exit", "shut-down"),
+    ],
+)
+def test_a_process_that_exits_under_its_worker_gives_the_jobs_back(stage, language, how, ending):
+    jobs = [stage.queue.enqueue(name="wait", lease=LONG_LEASE, max_attempts=1) for _ in range(3)]
+    process = stage.spawn_logged([*PLAYERS[language], "desert", json.dumps({"queue": QUEUE, "how": how})])
+    stage.wait_for("waiting", 3)
+    (stage.folder / "desert").touch()
+    assert process.wait(TIMEOUT) == 1
+    assert [stage.endings(job) for job in jobs] == [[ending]] * 3
+    assert all(stage.client.job(job.id).state in ("ready", "scheduled") for job in jobs)
+    if how == "reject":
+        line = next(line for line in log_of(stage).splitlines() if "an unhandled rejection" in line)
+        assert "nobody awaits this" in line
+        assert all(job.id in line for job in jobs)
+
+
+@pytest.mark.parametrize("part", ["server", "proxy", "database"])
+def test_an_outage_repeats_no_run(stack, tmp_path, part):
+    """Idle workers wait for the jobs, one of them beside the ledger. Only the job of a frozen worker runs again."""
+    lease, outages = (20, [19, 23, 65]) if IS_LONG else (3, [7])
+    database = part == "database" and start_postgres(stack, tmp_path)
+    url = database.url("postgres") if database else None
+    stage = Stage(stack, tmp_path, Server(tmp_path / "ledger", database_url=url, maintenance=True))
+    proxy = stack.enter_context(closing(Nginx(stage.server.url)))
+    stage.url, stage.ledger = proxy.url, url or stage.ledger
+    stop, start = {
+        "server": (stage.server.close, stage.server.start),
+        "proxy": (proxy.stop, proxy.start),
+        "database": (database and database.crash, database and database.start),
+    }[part]
+    jobs, workers = [], []
+    for language in [*WORKERS, "python"]:
+        jobs.append(stage.queue.enqueue(name="wait", lease=lease))
+        workers.append(start_worker(stage, language))
+        stage.wait_for("waiting", len(jobs))
+    for language in ("rust", "typescript"):
+        start_worker(stage, language)
+    eventually(lambda: len(stage.get("/workers")["items"]) == 7)
+
+    for seconds in outages:
+        stop()
+        if seconds == outages[-1]:
+            workers[-1].send_signal(signal.SIGSTOP)
+            stage.let_go()
+        time.sleep(seconds)
+        start()
+        time.sleep(lease / 2)
+    assert [stage.ended(job).raw["fence"] for job in jobs] == [1, 1, 1, 1, 2]
+    assert stage.count("aborted") == 0
+
+
+@pytest.mark.skipif(not IS_LONG, reason="runs in ./test long, because nginx chooses servers by chance")
+def test_a_worker_moves_on_from_a_frozen_server(stack, tmp_path, language):
+    """If each new request could reach that server, the jobs would take minutes."""
+    url = start_postgres(stack, tmp_path).url("postgres")
+    stage = Stage(stack, tmp_path, Server(tmp_path / "ledger", database_url=url))
+    servers = [stack.enter_context(closing(Server(tmp_path / "ledger", database_url=url))) for _ in range(2)]
+    stage.url = stack.enter_context(closing(Nginx(*(server.url for server in servers)))).url
+    start_worker(stage, language)
+    stage.ended(stage.queue.enqueue(name="echo"))
+    for frozen in servers:
+        frozen.process.send_signal(signal.SIGSTOP)
+        jobs = [stage.queue.enqueue(name="echo") for _ in range(40)]
+        assert stage.ended(jobs[-1]).state == "succeeded"
+        frozen.process.send_signal(signal.SIGCONT)
+
+
+def test_a_stopping_server_serves_other_workers_until_its_own_job_has_ended(stack, tmp_path):
+    jobdef = {"name": "own", "queue": QUEUE, "command": ["sh", "-c", SCRIPTS["wait"]]}
+    (tmp_path / "own.json").write_text(json.dumps(jobdef))
+    server = Server(tmp_path / "ledger", "--jobdefs", tmp_path / "own.json", "--robots=1", "--grace=10m")
+    stage = Stage(stack, tmp_path, server)
+    stage.queue.enqueue(name="own")
+    stage.wait_for("waiting")
+    server.process.terminate()
+    start_worker(stage, "python")
+    assert stage.ended(stage.queue.enqueue(name="echo")).state == "succeeded"
+    stage.let_go()
+    assert server.process.wait(TIMEOUT) == 0
