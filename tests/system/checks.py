@@ -49,13 +49,20 @@ def no_result_is_lost(run):
             yield f"{settled} was acknowledged, but the ledger has {stored}"
 
 
+def spared_attempts(job, fence):
+    """The earlier claims that Acta's own workers have lost. Those of the scripts on the HTTP API use attempts."""
+    losses = (entry for entry in job["history"] if entry["event"] == "lease-lost" and entry["fence"] < fence)
+    return sum("http-" not in entry["actor"] for entry in losses)
+
+
 @check
 def results_come_from_their_handlers(run):
     attempts = {claim_of(start): start["attempt"] for start in run.all("start")}
     outcomes = {claim_of(end): end["outcome"] for end in run.all("end")}
     for claim, ending in run.accepted().items():
         job, outcome = run.jobs[claim[0]], outcomes.get(claim)
-        after_failure = "retried" if attempts.get(claim, 0) < MAX_ATTEMPTS else "failed"
+        counted = attempts.get(claim, 0) - spared_attempts(job, claim[1])
+        after_failure = "retried" if counted < MAX_ATTEMPTS else "failed"
         if ending != {"succeeded": "succeeded", "business": "failed", "system": after_failure}.get(outcome):
             yield f"{claim} is {ending}, but attempt {attempts.get(claim)} reported {outcome}"
         elif ending == "succeeded" and job.get("output") != f"{claim[0]} {claim[1]}":
