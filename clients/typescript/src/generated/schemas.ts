@@ -146,7 +146,7 @@ export interface components {
         };
         Deadline: number | components["schemas"]["Timestamp"];
         DeathsRequest: {
-            workers: string[];
+            workers: components["schemas"]["WorkerId"][];
         };
         Diagnosis: {
             advice: string;
@@ -656,6 +656,7 @@ export interface components {
             within: components["schemas"]["Label"][];
         };
         When: string;
+        WorkerId: string;
         WorkerInfo: {
             concurrency: number;
             host: components["schemas"]["Label"];

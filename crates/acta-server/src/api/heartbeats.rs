@@ -11,7 +11,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
+use utoipa::{PartialSchema, ToSchema};
 
 use super::robots::{AHEAD, ItemResult, Names, ROBOT, claims_ahead};
 use super::route::{Route, route};
@@ -56,9 +57,20 @@ pub(super) fn worker_id(headers: &HeaderMap) -> Result<Option<HolderId>, Problem
 struct DeathsRequest {
     /// The `Acta-Worker` of each. Its process must have ended; a silence or a closed connection does not prove that.
     #[serde(deserialize_with = "acta_core::internal::bounded::list::<1_000, _, _>")]
-    #[schema(value_type = Vec<String>, max_items = 1_000)]
+    #[schema(value_type = Vec<WorkerId>, max_items = 1_000)]
     workers: Vec<HolderId>,
 }
+
+/// Describes a [`HolderId`].
+struct WorkerId;
+
+impl PartialSchema for WorkerId {
+    fn schema() -> RefOr<Schema> {
+        ObjectBuilder::new().schema_type(Type::String).min_length(Some(13)).max_length(Some(13)).into()
+    }
+}
+
+impl ToSchema for WorkerId {}
 
 #[derive(Serialize, ToSchema)]
 struct TakenBack {
