@@ -12,6 +12,7 @@ from test_endings import SCRIPTS, each_worker, start_worker
 from support import TIMEOUT, Server, eventually
 from support.nginx import Nginx
 from support.postgres import Postgres
+from support.proxy import Proxy
 
 # Longer than any test, so only a proof can bring such a job back.
 LONG_LEASE = 3600
@@ -145,6 +146,18 @@ def test_a_worker_moves_on_from_a_frozen_server(stack, tmp_path, language):
         jobs = [stage.queue.enqueue(name="echo") for _ in range(40)]
         assert stage.ended(jobs[-1]).state == "succeeded"
         frozen.process.send_signal(signal.SIGCONT)
+
+
+@pytest.mark.skipif(not IS_LONG, reason="runs in ./test long")
+def test_heartbeats_get_more_time_from_a_server_that_is_only_slow(stack, stage, language):
+    proxy = stack.enter_context(closing(Proxy(stage.server.url)))
+    proxy.on_request = lambda operation, _: operation == "heartbeat" and time.sleep(4.5)
+    stage.url = proxy.url
+    job = stage.queue.enqueue(name="wait")
+    start_worker(stage, language)
+    stage.wait_for("waiting")
+    stage.client.cancel(job.id)
+    stage.wait_for("aborted")
 
 
 def test_a_stopping_server_serves_other_workers_until_its_own_job_has_ended(stack, tmp_path):

@@ -107,16 +107,15 @@ mod system {
         }
     }
 
-    /// A container that Docker restarts keeps its temporary folder. One in Kubernetes keeps `/dev/shm`, as does a
-    /// service to which systemd gives a private temporary folder.
+    /// A container that Docker restarts keeps `/tmp`. One in Kubernetes keeps `/dev/shm`, as does a service to
+    /// which systemd gives a private `/tmp`. `TMPDIR` is ignored, because siblings may have different ones.
     pub(super) fn folders() -> Vec<PathBuf> {
         let user = rustix::process::geteuid().as_raw();
         let is_private = |folder: &PathBuf| {
             let _ = fs::DirBuilder::new().mode(0o700).create(folder);
             fs::symlink_metadata(folder).is_ok_and(|it| it.is_dir() && it.uid() == user && it.mode() & 0o022 == 0)
         };
-        let parents = [PathBuf::from("/dev/shm"), std::env::temp_dir()];
-        parents.iter().map(|parent| parent.join(format!("acta-{user}"))).filter(is_private).collect()
+        ["/dev/shm", "/tmp"].iter().map(|parent| format!("{parent}/acta-{user}").into()).filter(is_private).collect()
     }
 
     /// The socket gets its name only once it is ready, because until then it looks dead.

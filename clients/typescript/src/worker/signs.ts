@@ -33,7 +33,7 @@ function machine(): string {
   return (IS_WINDOWS && process.env.COMPUTERNAME) || hostname();
 }
 
-/** Docker keeps the temporary folder of a container that it restarts, and Kubernetes keeps `/dev/shm`. */
+/** Docker keeps `/tmp` when it restarts a container, and Kubernetes keeps `/dev/shm`. */
 function folders(): string[] {
   const user = process.geteuid?.();
   const isPrivate = (folder: string) => {
@@ -41,7 +41,7 @@ function folders(): string[] {
     const found = fs.lstatSync(folder);
     return found.isDirectory() && (IS_WINDOWS || (found.uid === user && (found.mode & 0o022) === 0));
   };
-  const parents = IS_LINUX ? ["/dev/shm", tmpdir()] : [tmpdir()];
+  const parents = IS_WINDOWS ? [tmpdir()] : ["/dev/shm", "/tmp"];
   const all = parents.map((parent) => join(parent, `acta-${user ?? "workers"}`));
   return all.filter((folder) => orElse(() => isPrivate(folder), false));
 }

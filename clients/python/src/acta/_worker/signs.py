@@ -9,7 +9,6 @@ import re
 import socket
 import stat
 import sys
-import tempfile
 from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
@@ -32,6 +31,7 @@ at_fork(after_in_child=_close_inherited)
 
 if sys.platform == "win32":
     import _winapi
+    import tempfile
 
     def _folders() -> list[Path]:
         folder = Path(tempfile.gettempdir(), "acta-workers")
@@ -51,11 +51,8 @@ if sys.platform == "win32":
 else:
 
     def _folders() -> list[Path]:
-        """Docker keeps the temporary folder of a container that it restarts, and Kubernetes keeps `/dev/shm`."""
-        parents = ["/dev/shm"]
-        with suppress(OSError):  # No folder may be writable.
-            parents.append(tempfile.gettempdir())
-        return list(filter(_is_private, (Path(parent, f"acta-{os.geteuid()}") for parent in parents)))
+        """Docker keeps `/tmp` when it restarts a container, and Kubernetes keeps `/dev/shm`."""
+        return list(filter(_is_private, (Path(parent, f"acta-{os.geteuid()}") for parent in ("/dev/shm", "/tmp"))))
 
     def _is_private(folder: Path) -> bool:
         with suppress(OSError):
