@@ -67,6 +67,12 @@ worker.handle(
     void (await promisify(execFile)("sh", ["-c", payload])),
 );
 
+worker.handle("forget", async (job) => {
+  await sleep(1);
+  void sleep(100).then(() => Promise.reject(new Error("nobody awaits this")));
+  if (job.payload === "running") await wait(job);
+});
+
 worker.handle("hang", () => new Promise(() => record("hanging")));
 
 worker.handle("down", () => {

@@ -3,6 +3,7 @@
 import { ShutdownError } from "../errors.js";
 import { traceOf } from "../thrown.js";
 import type { Intake } from "./intake.js";
+import { origin } from "./origin.js";
 import { stopped } from "./outcome.js";
 import type { QueueWorker } from "./queue-worker.js";
 import type { QueueWorkers } from "./queue-workers.js";
@@ -37,8 +38,15 @@ function nameAll(ids: string[]): string {
   return ids.slice(0, MAX_NAMED).join(", ") + more;
 }
 
-function logUncaught(error: unknown, origin: string): void {
-  const what = origin === "unhandledRejection" ? "an unhandled rejection" : "an uncaught exception";
+function logUncaught(error: unknown, event: string): void {
+  const what = event === "unhandledRejection" ? "an unhandled rejection" : "an uncaught exception";
+  const job = origin.getStore();
+  if (job) {
+    const loggers = new Set(Array.from(running, ({ queueWorkers }) => queueWorkers.link.logger));
+    for (const logger of loggers) logger.warn(`${what} in code that ${job} started: ${traceOf(error)}`);
+    return;
+  }
+  // A job may still be the cause, through code that the application started.
   for (const { queueWorkers } of running) {
     const ids = queueWorkers.held.filter(({ stage }) => stage === "running").map(({ id }) => id);
     if (ids.length > 0) queueWorkers.link.logger.warn(`${what} occurred while ${nameAll(ids)} ran: ${traceOf(error)}`);

@@ -6,6 +6,7 @@ import { clearTimeout, performance, setTimeout } from "../timers.js";
 import { runAs } from "./blocks.js";
 import { type Call, PATIENCE_MS } from "./call.js";
 import { execute } from "./execute.js";
+import { nameOf, origin } from "./origin.js";
 import type { Pool, Runner } from "./pool.js";
 import type { Standby } from "./standby.js";
 
@@ -73,7 +74,8 @@ export class InProcess implements Runner {
       else this.#inFreshScope(() => this.pool.finish(call));
     };
     this.standby.watch(call);
-    const start = () => this.#inFreshScope(() => void runAs(call, () => execute(call)).then(done));
+    const work = () => origin.run(nameOf(call), execute, call);
+    const start = () => this.#inFreshScope(() => void runAs(call, work).then(done));
     if (call.first.hasTimedOutBefore) void letInterruptedGoFirst(call).then(start);
     else start();
   }

@@ -1,6 +1,5 @@
 // The inside of a child process, which makes one call at a time for an isolated worker.
 
-import { AsyncLocalStorage } from "node:async_hooks";
 import { type ActaError, AttemptTimeoutError, CancelledError, LeaseLostError, ShutdownError } from "../../errors.js";
 import { summarize, traceOf } from "../../thrown.js";
 import { performance } from "../../timers.js";
@@ -11,6 +10,7 @@ import { execute } from "../execute.js";
 import { freshScopes } from "../in-process.js";
 import { Leases } from "../leases.js";
 import { Link } from "../link.js";
+import { nameOf, origin } from "../origin.js";
 import { RELEASE } from "../outcome.js";
 import type { Parts } from "../parts.js";
 import { type JobEnd, type Load, type Order, report, type Start, type Stop } from "./messages.js";
@@ -22,13 +22,9 @@ const STOP_REASONS: Partial<Record<string, new (message: string) => ActaError>> 
   ShutdownError,
 };
 
-const nameOf = ({ label, first }: Call) => `${label} (fence ${first.fence})`;
-
 export class Host {
   readonly #link: Link;
   readonly #inFreshScope = freshScopes();
-  /** The call whose code is running, even if it has ended. */
-  readonly #origin = new AsyncLocalStorage<string>();
   #current: Call | undefined;
   #isDamaged = false;
 
@@ -50,7 +46,7 @@ export class Host {
     });
   }
 
-  readonly isInJob = (): boolean => this.#origin.getStore() !== undefined;
+  readonly isInJob = (): boolean => origin.getStore() !== undefined;
 
   #start({ queue, items, nowMs }: Start): void {
     const { handlers, lease } = this.parts;
@@ -64,7 +60,7 @@ export class Host {
     // The parent gives a job back if its child dies without acknowledging it, so this must be sent before the handler
     // runs.
     report({ kind: "acknowledged" }, (error) => {
-      if (!error) this.#inFreshScope(() => void this.#origin.run(nameOf(call), () => this.#run(call)));
+      if (!error) this.#inFreshScope(() => void origin.run(nameOf(call), () => this.#run(call)));
     });
   }
 
@@ -91,7 +87,7 @@ export class Host {
 
   /** A promise that one job has forgotten to await must not fail the next. */
   #onUncaught(error: unknown): void {
-    const job = this.#origin.getStore();
+    const job = origin.getStore();
     console.error(`acta: an uncaught error${job ? ` of ${job}` : ""}: ${traceOf(error)}`);
     if (!job || (this.#current && job === nameOf(this.#current))) process.exit(1);
     this.#isDamaged = true;
