@@ -1,21 +1,25 @@
 """A death ends a claim at once, and an outage ends none, in each of the four workers."""
 
 import json
+import os
 import signal
 import time
 from contextlib import closing
 
+import httpx
 import pytest
-from stage import IS_LONG, PLAYERS, QUEUE, Stage, log_of
+from stage import IS_LONG, PLAYERS, PROGRAMS, QUEUE, Stage, log_of
 from test_endings import SCRIPTS, each_worker, start_worker
 
 from support import TIMEOUT, Server, eventually
 from support.nginx import Nginx
+from support.patroni import Patroni
 from support.postgres import Postgres
 from support.proxy import Proxy
 
 # Longer than any test, so only a proof can bring such a job back.
 LONG_LEASE = 3600
+PATRONI = os.environ.get("ACTA_TEST_PATRONI")
 WORKERS = [*PLAYERS, "program"]
 
 
@@ -97,48 +101,120 @@ def test_a_process_that_exits_under_its_worker_gives_the_jobs_back(stage, langua
         assert all(job.id in line for job in jobs)
 
 
-@pytest.mark.parametrize("part", ["server", "proxy", "database"])
-def test_an_outage_repeats_no_run(stack, tmp_path, part):
-    """Idle workers wait for the jobs, one of them beside the ledger. Only the job of a frozen worker runs again."""
-    lease, outages = (20, [19, 23, 65]) if IS_LONG else (3, [7])
-    database = part == "database" and start_postgres(stack, tmp_path)
-    url = database.url("postgres") if database else None
-    stage = Stage(stack, tmp_path, Server(tmp_path / "ledger", database_url=url, maintenance=True))
+@pytest.mark.parametrize("handler", ["running", "ended"])
+def test_an_unhandled_rejection_names_only_the_job_that_caused_it(stage, handler):
+    neighbour = stage.queue.enqueue(name="wait")
+    process = stage.spawn_logged([*PLAYERS["typescript"], "work", json.dumps({"queue": QUEUE})])
+    stage.wait_for("waiting")
+    culprit = stage.queue.enqueue(handler, name="forget")
+    assert process.wait(TIMEOUT) == 1
+    [line] = [line for line in log_of(stage).splitlines() if "an unhandled rejection" in line]
+    assert culprit.id in line
+    assert neighbour.id not in line
+
+
+def stage_behind_nginx(stack, folder, database):
+    url = database and database.url("postgres")
+    stage = Stage(stack, folder, Server(folder / "ledger", database_url=url, maintenance=True))
     proxy = stack.enter_context(closing(Nginx(stage.server.url)))
     stage.url, stage.ledger = proxy.url, url or stage.ledger
+    return stage, proxy
+
+
+def occupy_workers(stage, lease):
+    """Gives a job to each kind of worker and to a fifth worker, and returns the jobs and that worker.
+
+    Two idle workers wait for those jobs, one of them beside the ledger.
+    """
+    jobs = []
+    for language in [*WORKERS, "python"]:
+        jobs.append(stage.queue.enqueue(name="wait", lease=lease))
+        worker = start_worker(stage, language)
+        stage.wait_for("waiting", len(jobs))
+    for language in ("rust", "typescript"):
+        start_worker(stage, language)
+    eventually(lambda: len(stage.get("/workers")["items"]) == 7)
+    return jobs, worker
+
+
+def assert_only_the_last_ran_again(stage, jobs):
+    assert [stage.ended(job).raw["fence"] for job in jobs] == [1, 1, 1, 1, 2]
+    assert stage.count("aborted") == 0
+
+
+OUTAGES = [("server", "sqlite"), ("proxy", "sqlite"), ("database", "postgres")]
+LONG_OUTAGES = [*OUTAGES, ("server", "postgres"), ("proxy", "postgres")]
+
+
+@pytest.mark.parametrize(("part", "provider"), LONG_OUTAGES if IS_LONG else OUTAGES)
+def test_an_outage_repeats_no_run(stack, tmp_path, part, provider):
+    """Only the job of a frozen worker runs again."""
+    lease, outages = (20, [19, 23, 65]) if IS_LONG else (3, [7])
+    database = start_postgres(stack, tmp_path) if provider == "postgres" else None
+    stage, proxy = stage_behind_nginx(stack, tmp_path, database)
     stop, start = {
         "server": (stage.server.close, stage.server.start),
         "proxy": (proxy.stop, proxy.start),
         "database": (database and database.crash, database and database.start),
     }[part]
-    jobs, workers = [], []
-    for language in [*WORKERS, "python"]:
-        jobs.append(stage.queue.enqueue(name="wait", lease=lease))
-        workers.append(start_worker(stage, language))
-        stage.wait_for("waiting", len(jobs))
-    for language in ("rust", "typescript"):
-        start_worker(stage, language)
-    eventually(lambda: len(stage.get("/workers")["items"]) == 7)
+    jobs, last_worker = occupy_workers(stage, lease)
 
     for seconds in outages:
         stop()
         if seconds == outages[-1]:
-            workers[-1].send_signal(signal.SIGSTOP)
+            last_worker.send_signal(signal.SIGSTOP)
             stage.let_go()
         time.sleep(seconds)
         start()
         time.sleep(lease / 2)
-    assert [stage.ended(job).raw["fence"] for job in jobs] == [1, 1, 1, 1, 2]
-    assert stage.count("aborted") == 0
+    assert_only_the_last_ran_again(stage, jobs)
 
 
-@pytest.mark.skipif(not IS_LONG, reason="runs in ./test long, because nginx chooses servers by chance")
+@pytest.mark.skipif(not PATRONI, reason="runs in ./test long failover")
+@pytest.mark.parametrize("fault", ["freeze", "kill"])
+def test_a_failover_repeats_no_run(stack, tmp_path, fault):
+    """Only the job of a worker that dies meanwhile runs again."""
+    lease = 20
+    database = stack.enter_context(closing(Patroni(PATRONI, tmp_path)))
+    database.create()
+    stage, _ = stage_behind_nginx(stack, tmp_path, database)
+    jobs, last_worker = occupy_workers(stage, lease)
+
+    getattr(database.primary().machine, fault)()
+    last_worker.kill()
+    time.sleep(lease)
+    stage.wait_for("waiting", len(jobs) + 1)
+    # Any worker that is slow to find the new primary would lose its job in this time.
+    time.sleep(lease * 2)
+    stage.let_go()
+    assert_only_the_last_ran_again(stage, jobs)
+
+
+def start_two_servers(stack, stage, url=None):
+    """Puts them behind the nginx that the stage's workers use."""
+    servers = [stack.enter_context(closing(Server(stage.folder / "ledger", database_url=url))) for _ in range(2)]
+    stage.url = stack.enter_context(closing(Nginx(*(server.url for server in servers)))).url
+    return servers
+
+
+def test_nginx_sends_no_request_to_a_frozen_server(stack, stage):
+    frozen, other = start_two_servers(stack, stage)
+    stage.queue.enqueue(name="echo", lane="tenant/42")
+    frozen.process.send_signal(signal.SIGSTOP)
+    pause = f"{stage.url}/queues/{QUEUE}/lanes/tenant%2F42/pause"
+    for _ in range(10):
+        httpx.post(pause, json={}, timeout=TIMEOUT).raise_for_status()
+    other.close()
+    assert httpx.post(pause, json={}, timeout=TIMEOUT).status_code == 503
+
+
+@pytest.mark.skipif(not IS_LONG, reason="runs in ./test long")
+@pytest.mark.parametrize("language", [*PROGRAMS, "program"])
 def test_a_worker_moves_on_from_a_frozen_server(stack, tmp_path, language):
     """If each new request could reach that server, the jobs would take minutes."""
     url = start_postgres(stack, tmp_path).url("postgres")
     stage = Stage(stack, tmp_path, Server(tmp_path / "ledger", database_url=url))
-    servers = [stack.enter_context(closing(Server(tmp_path / "ledger", database_url=url))) for _ in range(2)]
-    stage.url = stack.enter_context(closing(Nginx(*(server.url for server in servers)))).url
+    servers = start_two_servers(stack, stage, url)
     start_worker(stage, language)
     stage.ended(stage.queue.enqueue(name="echo"))
     for frozen in servers:

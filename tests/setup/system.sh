@@ -19,8 +19,12 @@ ensure_patroni() {
     ensure_python_packages "$patroni" 'patroni[etcd3,psycopg3]==4.1.6'
 }
 
-# Like test_system, on a Patroni cluster that loses its primary.
+# Usage: test_failover BINARY. The whole system, and then each kind of worker, on a Patroni cluster that loses its primary.
 test_failover() {
     ensure_patroni
-    ACTA_TEST_PATRONI=$patroni test_system "$@"
+    ensure_typescript_client
+    require_programs nginx-light nginx
+    ACTA_TEST_PATRONI=$patroni test_system "$1"
+    npm run --prefix clients/typescript --silent build -- --noCheck
+    ACTA_TEST_PATRONI=$patroni ACTA_TEST_ORCHESTRATOR=$1 "$python_client/bin/python" -m pytest --quiet -n0 tests/clients -k failover
 }

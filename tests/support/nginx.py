@@ -13,23 +13,26 @@ from .waiting import wait_for
 TEMPORARY_FILES = ["client_body", "fastcgi", "proxy", "scgi", "uwsgi"]
 
 
-def manual_settings(servers):
-    """The blocks `location` and `upstream`, for the servers at these URLs."""
-    page = (Path(REPOSITORY) / "docs/operations/server.md").read_text()
-    location, upstream = re.findall(r"```nginx\n(.*?)```", page, re.DOTALL)
-    lines = "".join(f"server {url.removeprefix('http://')};" for url in servers)
-    return location.replace("127.0.0.1:7878", "acta"), re.sub(r"(\s*server .*;)+", lines, upstream)
+def manual_settings(servers, address):
+    """The contents of the block `http`, for the servers at these URLs."""
+    hosts = [url.removeprefix("http://") for url in servers]
+    if len(hosts) == 1:
+        page = (Path(REPOSITORY) / "docs/operations/server.md").read_text()
+        [location] = re.findall(r"```nginx\n(.*?)```", page, re.DOTALL)
+        return f"server {{ listen {address}; {location.replace('127.0.0.1:7878', hosts[0])} }}"
+    example = (Path(REPOSITORY) / "examples/deploy/nginx.conf").read_text()
+    example = re.sub(r"\S+:7878", lambda _: hosts.pop(0), example)
+    return re.sub(r"listen .*;", f"listen {address};", example)
 
 
 class Nginx:
     def __init__(self, *servers):
         self.folder, self.port = Path(tempfile.mkdtemp(prefix="acta-nginx-")), reserve_port(self)
         self.url = f"http://127.0.0.1:{self.port}/acta"
-        location, upstream = manual_settings(servers)
         paths = " ".join(f"{kind}_temp_path {kind};" for kind in TEMPORARY_FILES)
-        site = f"server {{ listen 127.0.0.1:{self.port}; {location} }}"
+        site = manual_settings(servers, f"127.0.0.1:{self.port}")
         settings = "daemon off; master_process off; pid pid; events {}"
-        (self.folder / "nginx.conf").write_text(f"{settings} http {{ access_log off; {paths} {upstream} {site} }}")
+        (self.folder / "nginx.conf").write_text(f"{settings} http {{ access_log off; {paths} {site} }}")
         self.start()
 
     def start(self):
