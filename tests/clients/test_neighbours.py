@@ -121,6 +121,19 @@ def test_every_healthy_job_succeeds_and_each_bad_one_has_its_cause(stage, port, 
         assert [stage.count(job.id) for job in healthy] == [1] * 200
 
 
+@pytest.mark.skipif(not IS_LONG, reason="runs in ./test long")
+def test_a_long_job_outlasts_a_neighbour_that_blocks_the_loop_in_each_attempt(stage, port, language):
+    """It has free runs for only five interruptions."""
+    stage.operate("queues", "set", "--lease=3s", "--backoff=none")
+    healthy = stage.queue.enqueue(name="linger-async", max_attempts=1)
+    stage.queue.enqueue(name="block", timeout=8)
+    deadline = time.monotonic() + 10 * TIMEOUT
+    with closing(Supervisor(starter(stage, language, f"127.0.0.1:{port}"), port, TIMEOUT)) as supervisor:
+        while (job := stage.client.job(healthy.id)).raw.get("fence", 0) < 7:
+            assert job.state != "failed" and time.monotonic() < deadline, stage.endings(healthy)
+            supervisor.watch()
+
+
 # In seconds. Both give every job a timeout of a minute.
 SETTINGS = {"readme": {}, "template": {"isolation": {}, "grace": 20, "lease": 20}}
 Deploy = namedtuple("Deploy", ["settings", "attempts", "kinds", "skips_time"])

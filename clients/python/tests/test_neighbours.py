@@ -107,6 +107,48 @@ def test_a_neighbour_that_must_not_run_twice_waits_for_the_loop(client, queue, c
     assert client.result(scene.healthy.id, 0) == 1
 
 
+def end_next_claim(client, queue, **facts):
+    """Ends a claim of the first ready job with a timeout."""
+    path = f"/queues/{queue.name}"
+    [job] = client._http.request("POST", f"{path}/claim", {"robot": "earlier", "count": 1})["items"]
+    ending = {"id": job["id"], "fence": job["fence"], "outcome": "stopped", "facts": {"stop": "timeout", **facts}}
+    client._http.request("POST", f"{path}/settle", {"robot": "earlier", "settlements": [ending]})
+
+
+def test_the_retry_of_a_timeout_lets_an_interrupted_job_finish_first(client, queue):
+    async def handle(item):
+        await asyncio.sleep(item.payload)
+        finished.append(item.id)
+
+    culprit = queue.enqueue(0, timeout=600, backoff={"initial": "1h", "max": "1h"})
+    end_next_claim(client, queue)
+    healthy = queue.enqueue(0.2)
+    end_next_claim(client, queue, blocked="10s")
+    client._http.request("POST", f"/jobs/{culprit.id}/postpone", {"runAt": "2000-01-01T00:00:00Z"})
+    finished, worker = [], acta.Worker(queue, concurrency=2)
+    worker.handler()(handle)
+    worker.run(wait=0)
+    assert finished == [healthy.id, culprit.id]
+
+
+@pytest.mark.parametrize("timeout", [None, pytest.param(3, marks=pytest.mark.full)])
+@pytest.mark.usefixtures("impatient")
+def test_a_neighbour_that_was_often_interrupted_loses_its_lease_instead(client, queue, caplog, monkeypatch, timeout):
+    async def healthy(_):
+        scene.begun.set()
+        await asyncio.Event().wait()
+
+    if timeout:
+        monkeypatch.setattr("acta._worker.stuck_loop._STUCK_AFTER", TIMEOUT)
+    scene = Scene(queue, healthy, timeout=timeout)
+    for _ in range(3):
+        end_next_claim(client, queue, blocked="10s")
+    with scene:
+        eventually(lambda: "keeps meeting a blocked event loop" in caplog.text)
+        scene.worker.stop()
+    assert (client.job(scene.healthy.id).state, endings(client, scene.healthy)) == ("claimed", ["interrupted"] * 3)
+
+
 @pytest.mark.full
 @pytest.mark.usefixtures("impatient")
 def test_a_program_whose_long_blocks_end_stops_repeating_work(client, queue):

@@ -388,6 +388,7 @@ export interface components {
             alone?: boolean;
             batchDivisor?: number;
             late?: components["schemas"]["Span"];
+            oftenInterrupted?: boolean;
             once?: boolean;
             refusal?: components["schemas"]["Exception"];
             timeout?: components["schemas"]["Span"];

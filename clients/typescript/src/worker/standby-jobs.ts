@@ -7,9 +7,6 @@ import { failed, type Outcome, TIMED_OUT, withFacts } from "./outcome.js";
 export const MAX_BLOCK_MS = 5 * 60_000;
 // How long after a timeout the loop may still go on, and deliver a result. The lease ends 10 seconds after the timeout.
 const OVERTIME_MS = 5000;
-// A job that keeps meeting a blocked loop must not use up its free runs. It is left to lose its lease instead, after
-// which the ledger runs it apart.
-const MAX_INTERRUPTIONS = 3;
 
 const BLOCKED = failed({ kind: "system", message: "the worker's event loop stayed blocked", code: "blocked" });
 
@@ -20,7 +17,6 @@ export interface HeldJob {
   /** That of its attempt, or of the call that it shares. */
   serial: number;
   plan: Wire<"Plan"> | undefined;
-  interruptions: number;
   /** By `sharedNowMs`, or `Infinity`. */
   timeoutAtMs: number;
   /** How often it needs a heartbeat. */
@@ -94,7 +90,7 @@ export class StandbyJobs {
       // The loop may yet go on, so a job that must not run twice stays for as long as it can.
       (isCulpritOverdue && !plan?.once);
     const jobs = this.unsettled.filter(
-      (job) => job.serial !== block.serial && job.interruptions < MAX_INTERRUPTIONS && isDue(job),
+      (job) => job.serial !== block.serial && !job.plan?.oftenInterrupted && isDue(job),
     );
     const blocked = `${Math.ceil(block.blockedMs)}ms`;
     return take(jobs, ({ plan }) => withFacts(BLOCKED, { plan, origin: "worker", blocked }));

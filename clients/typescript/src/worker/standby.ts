@@ -71,8 +71,8 @@ export class Standby {
     const nowMs = sharedNowMs();
     const added = attempts.map((attempt): HeldJob => {
       const { id, fence, serial, raw } = attempt;
-      const [interruptions, timeoutAtMs] = [attempt.count("interrupted"), nowMs + attempt.untilPartOfTimeoutMs(1)];
-      return { id, fence, queue, serial, plan: raw.plan, interruptions, timeoutAtMs, intervalMs };
+      const timeoutAtMs = nowMs + attempt.untilPartOfTimeoutMs(1);
+      return { id, fence, queue, serial, plan: raw.plan, timeoutAtMs, intervalMs };
     });
     this.#post(added);
   }

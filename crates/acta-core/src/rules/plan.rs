@@ -7,6 +7,9 @@ use crate::model::{APART_AFTER, EndReason, Exception, FailureKind, Job, Span};
 /// Each failed call divides the size of its jobs' batches by this.
 const SPLIT: u32 = 4;
 
+/// After this many interruptions, a job is [`Plan::often_interrupted`].
+const OFTEN: u32 = 3;
+
 /// A typed job whose payload its workers refuse waits for a newer worker until it is this old,
 const DEPLOY_MS: i64 = 3_600_000;
 /// and until it has been given back this often, which leaves several minutes for its alert.
@@ -49,6 +52,10 @@ pub struct Plan {
     /// An earlier claim has ended as `interrupted`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_interrupted: bool,
+    /// The job must not use up its free runs on a neighbour that keeps blocking the event loop. If that happens again,
+    /// let its lease expire instead of giving it back, so that it soon runs alone.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub often_interrupted: bool,
 }
 
 impl Plan {
@@ -78,6 +85,7 @@ impl Plan {
             late: late_ms.filter(|millis| *millis > 0 && state.timeout_at().is_some()).map(Span::from_millis),
             typed: job.identity.attributes().typed && may_await_deploy(job),
             was_interrupted: interruptions.count(EndReason::Interrupted) > 0,
+            often_interrupted: interruptions.count(EndReason::Interrupted) >= OFTEN,
         }
     }
 

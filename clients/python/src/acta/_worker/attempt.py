@@ -200,6 +200,14 @@ class Attempt(Job):
             self.failure_log.note(outcome, None if failed else self.reason_of_job())
             return self.end_with(outcome)
 
+    def drop(self) -> bool:
+        """Take a running job from its handler, and send no outcome for it. Returns false if it is not running."""
+        with self._lock:
+            if is_running := self.stage == "running":
+                self.note_loss()
+                self.stage, self.outcome, self.is_taken = "sent", RELEASE, True
+            return is_running
+
     def hand_over(self) -> bool:
         """Return whether the caller is the one to send the outcome."""
         with self._lock:

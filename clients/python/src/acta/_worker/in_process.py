@@ -18,7 +18,7 @@ from .culprits import place_of
 from .handlers import Handlers
 from .pool import Pool
 from .stalls import stalls
-from .stuck_loop import StuckLoop
+from .stuck_loop import StuckLoop, has_timed_out_before, let_interrupted_go_first
 
 # How long a handler keeps its slot after its job has timed out or was lost.
 _PATIENCE = 5.0
@@ -70,13 +70,15 @@ class InProcess:
                 self._ready.put(call)
         if coroutines:
             # The caller may be a job that has just ended, whose context variables the new ones must not inherit.
-            Context().run(self._coroutines.start, coroutines, self._handlers.run_async, self._finish)
+            Context().run(self._coroutines.start, coroutines, self._run_async, self._finish)
 
     def watch(self) -> None:
         blocked_for, now = self._coroutines.watch_loop(), monotonic()
         is_stuck = self._stuck_loop.is_stuck(blocked_for)
         # A blocking `result` may be waiting for a job that this worker has yet to claim.
         self._pool.is_blocked = is_stuck or (blocked_for > 0 and not loops.get().has_waits)
+        if blocked_for:
+            self._stuck_loop.drop_overdue_neighbours()
         if is_stuck:
             self._stuck_loop.give_back_neighbours(list(self._calls))
         self._give_back_late_batches()
@@ -122,6 +124,11 @@ class InProcess:
                 if call.is_shared and call.has_timed_out:
                     call.stop(AttemptTimedOut(f"{call} has timed out"))
                     self._pool.send(call.take_unsent())
+
+    async def _run_async(self, call: Call) -> None:
+        if has_timed_out_before(call):
+            await let_interrupted_go_first(call, list(self._calls))
+        await self._handlers.run_async(call)
 
     def _work(self) -> None:
         while self._run(self._ready.get()):
