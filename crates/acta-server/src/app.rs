@@ -98,8 +98,11 @@ impl App {
     }
 
     /// Checks that the ledger takes a write, at most once a second.
-    pub(crate) async fn check_writable(&self) -> Result<(), String> {
-        match timeout(PROBE_TIMEOUT, self.write_probe.get(SECOND, self.ledger.storage().check_writable())).await {
+    pub(crate) async fn check_writable(self: &Arc<Self>) -> Result<(), String> {
+        let app = Arc::clone(self);
+        let probe = async move { app.write_probe.get(SECOND, app.ledger.storage().check_writable()).await };
+        // It outlives a caller that hangs up. Otherwise the slow probe after a full disk would begin again for ever.
+        match tokio::spawn(timeout(PROBE_TIMEOUT, probe)).await.map_err(|error| error.to_string())? {
             Ok(result) => result.map(drop).map_err(|error| error.to_string()),
             Err(_) => Err(format!("a trial write took more than {} s", PROBE_TIMEOUT.as_secs())),
         }

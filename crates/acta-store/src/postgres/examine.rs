@@ -1,7 +1,6 @@
 //! Checks of the server and the schema, for `doctor`.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering::Relaxed;
 
 use acta_core::Result;
 use acta_core::store::Finding;
@@ -22,16 +21,16 @@ const PROBE_BYTES: i32 = 8 << 10;
 const LONG_TRANSACTION_SECONDS: i64 = 600;
 
 impl PostgresStore {
-    /// Tests that writes succeed. The first probe and those after a failure are large. The frequent ones must be small,
-    /// and may fit in their table's free space while other tables cannot grow, so recent failed writes count too.
+    /// Tests that writes succeed. A probe is small, and may fit in its table's free space while other tables cannot
+    /// grow. So recent failed writes count too, and only a large probe shows that a full disk has room again.
     pub(super) async fn probe_writes(&self) -> Result<()> {
-        let bytes = if self.has_room.load(Relaxed) { PROBE_BYTES } else { THOROUGH_PROBE_BYTES };
-        let result = match self.db.connector().check_recent_writes() {
-            Ok(()) => self.try_write(Call::Urgent, bytes).await,
-            full => full,
+        let connector = self.db.connector();
+        let Some(full_at) = connector.check_recent_writes()? else {
+            return self.try_write(Call::Urgent, PROBE_BYTES).await;
         };
-        self.has_room.store(result.is_ok(), Relaxed);
-        result
+        self.try_write(Call::Urgent, THOROUGH_PROBE_BYTES).await?;
+        connector.note_room_since(full_at);
+        Ok(())
     }
 
     /// Commits a write of about this size that leaves no row behind.

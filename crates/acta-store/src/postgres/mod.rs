@@ -49,7 +49,6 @@ pub(crate) mod client {
     pub(crate) use super::session::params;
 }
 
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, PoisonError};
 
 use acta_core::random::Random;
@@ -104,8 +103,6 @@ pub struct PostgresStore {
     outlooks: Arc<Batcher<(), outlook::Claims, Vec<Outlook>>>,
     lookups: Arc<lookups::Lookups>,
     shared_records: Arc<records::Shared>,
-    /// Whether the last trial write succeeded.
-    has_room: AtomicBool,
     pub(crate) log_files: LogFiles,
 }
 
@@ -125,7 +122,6 @@ impl PostgresStore {
             outlooks: Arc::default(),
             lookups: Arc::default(),
             shared_records: Arc::default(),
-            has_room: AtomicBool::new(false),
             log_files: LogFiles::default(),
         })
     }

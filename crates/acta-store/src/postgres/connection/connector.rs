@@ -86,11 +86,16 @@ impl Connector {
         (kept.hosts.clone(), kept.tls.clone())
     }
 
-    pub(crate) fn check_recent_writes(&self) -> Result<()> {
+    /// Fails if a write has just found the disk full. Otherwise returns when one did, unless it has had room since.
+    pub(crate) fn check_recent_writes(&self) -> Result<Option<Instant>> {
         match *self.full_at.lock().unwrap_or_else(PoisonError::into_inner) {
             Some(at) if at.elapsed() < FULL_FOR => Err(errors::unavailable(&self.place, "the disk is full".into())),
-            _ => Ok(()),
+            earlier => Ok(earlier),
         }
+    }
+
+    pub(crate) fn note_room_since(&self, full_at: Instant) {
+        self.full_at.lock().unwrap_or_else(PoisonError::into_inner).take_if(|latest| *latest == full_at);
     }
 
     /// Tries each host in turn. The driver's own timeout covers only TCP, so a frozen server would block it for ever.

@@ -1,6 +1,7 @@
 //! Readiness, metrics and the log tell the truth.
 
 use std::process::Command;
+use std::time::Duration;
 
 use acta_testkit::postgres::sql;
 
@@ -71,6 +72,35 @@ fn a_full_postgres_is_not_ready_and_is_not_logged_for_every_request() {
     assert!(server.send("GET /metrics", &[], "").text.contains(r#"acta_call_failures_total{verb="enqueue"} 50"#));
     admin("DROP TRIGGER no_room ON acta.jobs");
     until_ready(&server, true);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn only_the_first_probe_after_a_full_disk_is_large_even_if_its_caller_hangs_up() {
+    let fixture = Fixture::on("postgres");
+    let server = Served::start(&fixture, &[]);
+    let admin = |script| sql(&fixture.database_url().unwrap(), script).unwrap();
+    // A sequence also counts the probes that are rolled back.
+    admin(
+        "CREATE SEQUENCE public.large_probes;
+         CREATE FUNCTION slowly() RETURNS trigger LANGUAGE plpgsql
+             AS $$BEGIN PERFORM nextval('public.large_probes'), pg_sleep(0.5); RETURN NULL; END$$;
+         CREATE TRIGGER slowly BEFORE INSERT ON acta.records
+             FOR EACH ROW WHEN (octet_length(NEW.value) > 1e6) EXECUTE FUNCTION slowly();
+         CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
+         CREATE TRIGGER no_room BEFORE INSERT ON acta.jobs EXECUTE FUNCTION no_room()",
+    );
+    until_ready(&server, true);
+    assert_eq!(admin("SELECT is_called FROM large_probes"), ["f"]);
+
+    assert_eq!(server.send("POST Q/items", &[], ITEM).status, 503);
+    until_ready(&server, false);
+    let is_ready_at_once = || {
+        let request = ureq::get(format!("{}/readyz", server.url)).config().proxy(None);
+        request.timeout_global(Some(Duration::from_millis(300))).build().call().is_ok()
+    };
+    until("an impatient caller finds it ready", is_ready_at_once);
+    assert_eq!(admin("SELECT is_called FROM large_probes"), ["t"]);
 }
 
 #[test]
