@@ -132,15 +132,14 @@ impl Registration {
             if let Some(due) = self.due()
                 && due > Instant::now()
             {
+                // A job's heartbeat may have been the first to get through.
+                health.succeeded();
+                pause = FIRST_RETRY_DELAY;
                 sleep_until(due).await;
                 continue;
             }
             match self.send(&queue, presence_only(&queue, self.presence())).await {
-                Ok(_) => {
-                    health.succeeded();
-                    pause = FIRST_RETRY_DELAY;
-                    continue;
-                }
+                Ok(_) => continue,
                 // The first enqueue creates the queue.
                 Err(error) if error.is_not_found() => self.warn_of_namesakes().await,
                 Err(error) => health.failed(&error),

@@ -82,6 +82,25 @@ async fn worker_is_listed_until_shutdown(bench: Bench) {
     assert!(workers(&bench).await.is_empty());
 }
 
+#[test]
+fn a_jobs_heartbeat_ends_a_logged_failure_to_register() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let _guard =
+        tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish());
+    crate::common::memory(async |bench| {
+        let gate = Arc::new(Semaphore::new(0));
+        bench.ledger.enqueue(&Order::new(1)).await.unwrap();
+        bench.outage.fail("heartbeat", 1);
+        let (worker, _began) = gated_worker(&bench, &gate);
+        let running = Running::start(worker.heartbeat(Duration::from_millis(100)));
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        gate.add_permits(1);
+        running.end().await;
+    });
+    let text = std::fs::read_to_string(log.path()).unwrap();
+    assert!(text.lines().any(|line| line.contains("worker heartbeat") && line.contains("recovered")), "{text}");
+}
+
 fn id_of(view: &WorkerView) -> &acta_core::Label {
     &view.worker.card.id
 }
