@@ -40,17 +40,15 @@ function nameAll(ids: string[]): string {
 
 function logUncaught(error: unknown, event: string): void {
   const what = event === "unhandledRejection" ? "an unhandled rejection" : "an uncaught exception";
+  const workers = Array.from(running, ({ queueWorkers }) => queueWorkers);
+  const ids = workers.flatMap(({ held }) => held.filter(({ stage }) => stage === "running").map(({ id }) => id));
   const job = origin.getStore();
-  if (job) {
-    const loggers = new Set(Array.from(running, ({ queueWorkers }) => queueWorkers.link.logger));
-    for (const logger of loggers) logger.warn(`${what} in code that ${job} started: ${traceOf(error)}`);
-    return;
-  }
-  // A job may still be the cause, through code that the application started.
-  for (const { queueWorkers } of running) {
-    const ids = queueWorkers.held.filter(({ stage }) => stage === "running").map(({ id }) => id);
-    if (ids.length > 0) queueWorkers.link.logger.warn(`${what} occurred while ${nameAll(ids)} ran: ${traceOf(error)}`);
-  }
+  if (!job && ids.length === 0) return;
+  // The running jobs are named too, because one may have used a connection that the application or another job opened.
+  const where = job ? ` in the context of ${job}` : "";
+  const when = ids.length > 0 ? ` while ${nameAll(ids)} ran` : "";
+  const reporter = workers.find(({ held }) => held.length > 0) ?? workers[0];
+  reporter?.link.logger.warn(`${what} occurred${where}${when}: ${traceOf(error)}`);
 }
 
 /** The settle for the jobs that have an outcome, if there are any. */
