@@ -11,6 +11,7 @@ import pytest
 from stage import IS_LONG, PLAYERS, PROGRAMS, QUEUE, Stage, log_of
 from test_endings import SCRIPTS, each_worker, start_worker
 
+import acta
 from support import TIMEOUT, Server, eventually
 from support.nginx import Nginx
 from support.patroni import Patroni
@@ -102,15 +103,14 @@ def test_a_process_that_exits_under_its_worker_gives_the_jobs_back(stage, langua
 
 
 @pytest.mark.parametrize("handler", ["running", "ended"])
-def test_an_unhandled_rejection_names_only_the_job_that_caused_it(stage, handler):
+def test_an_unhandled_rejection_names_the_job_that_caused_it(stage, handler):
     neighbour = stage.queue.enqueue(name="wait")
     process = stage.spawn_logged([*PLAYERS["typescript"], "work", json.dumps({"queue": QUEUE})])
     stage.wait_for("waiting")
     culprit = stage.queue.enqueue(handler, name="forget")
     assert process.wait(TIMEOUT) == 1
     [line] = [line for line in log_of(stage).splitlines() if "an unhandled rejection" in line]
-    assert culprit.id in line
-    assert neighbour.id not in line
+    assert f"in the context of {culprit.id} (fence 1) while {neighbour.id}" in line
 
 
 def stage_behind_nginx(stack, folder, database):
@@ -206,6 +206,36 @@ def test_nginx_sends_no_request_to_a_frozen_server(stack, stage):
         httpx.post(pause, json={}, timeout=TIMEOUT).raise_for_status()
     other.close()
     assert httpx.post(pause, json={}, timeout=TIMEOUT).status_code == 503
+
+
+def test_nginx_uses_a_restarted_server_at_once(stack, stage):
+    for server in start_two_servers(stack, stage):
+        server.close()
+        for _ in range(3):
+            httpx.get(f"{stage.url}/queues", timeout=TIMEOUT).raise_for_status()
+        server.start()
+
+
+def test_nginx_prefers_a_server_that_has_its_database(stack, stage):
+    database = start_postgres(stack, stage.folder)
+    cut_off = stack.enter_context(closing(Server(stage.folder, database_url=database.url("postgres"))))
+    database.crash()
+    url = stack.enter_context(closing(Nginx(cut_off.url, stage.server.url))).url
+
+    def statuses():
+        return {httpx.get(f"{url}/queues", timeout=TIMEOUT).status_code for _ in range(6)}
+
+    # On a busy machine, the healthy server may miss a check too.
+    eventually(lambda: statuses() == {200})
+    stage.server.close()
+    httpx.get(f"{url}/healthz", timeout=TIMEOUT).raise_for_status()
+
+
+def test_a_proxy_without_a_server_is_not_taken_for_a_wrong_url(stack, stage):
+    url = stack.enter_context(closing(Nginx(stage.server.url))).url
+    stage.server.close()
+    with pytest.raises(acta.Unavailable, match=r"HTTP 502 from [\d.:]+$"):
+        acta.Client(url, retry_for=0).queue(QUEUE).enqueue(name="echo")
 
 
 @pytest.mark.skipif(not IS_LONG, reason="runs in ./test long")

@@ -21,7 +21,7 @@ def manual_settings(servers, address):
         [location] = re.findall(r"```nginx\n(.*?)```", page, re.DOTALL)
         return f"server {{ listen {address}; {location.replace('127.0.0.1:7878', hosts[0])} }}"
     example = (Path(REPOSITORY) / "examples/deploy/nginx.conf").read_text()
-    example = re.sub(r"\S+:7878", lambda _: hosts.pop(0), example)
+    example = re.sub(r"10\.0\.0\.(\d):7878", lambda match: hosts[int(match[1]) - 1], example)
     return re.sub(r"listen .*;", f"listen {address};", example)
 
 

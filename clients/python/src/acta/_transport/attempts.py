@@ -189,7 +189,8 @@ def _error_of(outcome: httpx.Response | httpx.TransportError, host: str) -> Exce
             f"HTTP 407 from {host}; check the user and password in the proxy's URL", status, "unexpected", None
         )
     problem = outcome.json() if outcome.headers.get("content-type", "").startswith("application/problem+json") else {}
-    detail = problem.get("detail", f"HTTP {status} from {host} is not an Acta response; check the URL")
+    advice = "" if status in _TRANSIENT else " is not an Acta response; check the URL"
+    detail = problem.get("detail", f"HTTP {status} from {host}{advice}")
     if problem.get("cause") == "damaged-file":
         return BadAttachment(detail)
     if problem.get("code") == "queue-full":
