@@ -56,6 +56,9 @@ pub(super) struct Condition {
     /// The claims that the ledger has granted it, with their times.
     pub(super) claims: BTreeMap<worker::Ticket, Timestamp>,
     pub(super) running_calls: usize,
+    /// How many of its requests with settlements have begun, and how many have ended.
+    settles_begun: u64,
+    settles_ended: u64,
     active_at: Option<Timestamp>,
     maintained_at: BTreeMap<&'static str, Timestamp>,
     /// How many claims of each queue were answered. A claim that was not is repeated under the same key.
@@ -137,6 +140,13 @@ impl Connection {
         self.call(call).await
     }
 
+    async fn counted<T>(&self, settles: bool, request: impl Future<Output = T>) -> T {
+        self.condition().settles_begun += u64::from(settles);
+        let answer = request.await;
+        self.condition().settles_ended += u64::from(settles);
+        answer
+    }
+
     /// Records the claims, and checks that they succeed only in a queue that had demand.
     async fn watched_exchange(
         &self,
@@ -146,14 +156,17 @@ impl Connection {
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         let (queue, settles) =
             (claim.namespace.clone(), wave.as_ref().is_some_and(|wave| !wave.settlements.is_empty()));
-        let has_demand = settles || self.store.demand(vec![queue.clone()]).await? != [0];
+        let settles_before = self.condition().settles_ended;
+        let had_demand = settles || self.store.demand(vec![queue.clone()]).await? != [0];
         let key = format!("{}-{}", self.number, self.condition().answered.entry(queue.clone()).or_default());
         let holder = options.holder.unwrap().id;
         self.condition().holders.insert(holder);
         let (settled, answer) = match &self.client {
-            Some(client) => client.exchange(wave, (claim, holder), &key).await?,
+            Some(client) => self.counted(settles, client.exchange(wave, (claim, holder), &key)).await?,
             None => self.store.exchange_with(wave, claim, options).await?,
         };
+        // Another request may have freed a limit or a lane while this one was on its way.
+        let has_demand = had_demand || self.condition().settles_begun > settles_before;
         let is_answered = !self.has(Fault::LostReplies);
         *self.condition().answered.entry(queue).or_default() += u64::from(is_answered);
         if let ClaimOutcome::Claimed(jobs) = &answer.outcome {
@@ -201,11 +214,11 @@ macro_rules! unreliably {
     ($this:ident.exchange_with($wave:ident, $claim:ident, $options:ident)) => {
         $this.call($this.watched_exchange($wave, $claim, $options)).await
     };
-    ($this:ident.settle($wave:ident)) => { unreliably!(by either way $this.settle($wave)) };
-    ($this:ident.heartbeat($beats:ident)) => { unreliably!(by either way $this.heartbeat($beats)) };
-    (by either way $this:ident.$method:ident($argument:ident)) => {
+    ($this:ident.settle($wave:ident)) => { unreliably!(by either way $this.settle($wave), true) };
+    ($this:ident.heartbeat($beats:ident)) => { unreliably!(by either way $this.heartbeat($beats), false) };
+    (by either way $this:ident.$method:ident($argument:ident), $settles:literal) => {
         match &$this.client {
-            Some(client) => $this.call(client.$method($argument)).await,
+            Some(client) => $this.call($this.counted($settles, client.$method($argument))).await,
             None => $this.call($this.store.$method($argument)).await,
         }
     };

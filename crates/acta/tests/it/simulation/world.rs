@@ -161,7 +161,7 @@ impl World {
     pub(super) fn new(provider: Provider, does_io: bool, seed: u64) -> Self {
         let (fixture, mut random) = (Fixture::open(provider), Seeded::new(seed));
         let features: Vec<_> = FEATURES.into_iter().filter(|_| random.next_u64() % 5 < 2).collect();
-        let mut ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
+        let mut ledger = Ledger::seeded(Arc::clone(&fixture.store), fixture.clock.clone(), !seed);
         let of_server = Ledger::seeded(Arc::clone(&fixture.store), fixture.clock.clone(), seed);
         let server =
             features.contains(&Http).then(|| acta_server::Server::new(&of_server).allow_anonymous(true).router());
