@@ -56,11 +56,13 @@ require_programs() {
 }
 
 # Python without any of the machine's packages: the folder of the programs becomes an empty virtual environment.
+# ACTA_BASE_PYTHON names another interpreter than the one on the PATH.
 ensure_python() {
+    local python=${ACTA_BASE_PYTHON:-python3}
     require "Python, version 3.10 or later" python3-venv \
-        python3 -c 'import ensurepip, sqlite3, sys; sys.exit(sys.version_info < (3, 10))'
+        "$python" -c 'import ensurepip, sqlite3, sys; sys.exit(sys.version_info < (3, 10))'
     [ -n "${programs:-}" ] && [ ! -e "$programs/python3" ] || return 0
-    on_machine python3 -m venv --without-pip "$programs/.."
+    on_machine "$python" -m venv --without-pip "$programs/.."
     # Debian has no `python`.
     ln -sf "$(realpath "$programs/python3")" "$programs/python3"
     rm "$programs/python"

@@ -20,10 +20,12 @@ def wait_for(what, condition, interval_s=0.05):
 
 def eventually(condition):
     """Fails with an AssertionError, which a test that expects a client's TimeoutError cannot mistake for one."""
-    deadline = time.monotonic() + TIMEOUT
+    deadline, pause = time.monotonic() + TIMEOUT, 0.02
     while not (value := condition()):
         assert time.monotonic() < deadline, "the condition never held"
-        time.sleep(0.02)
+        time.sleep(pause)
+        # Many conditions ask a server, so a long wait would otherwise slow the other tests.
+        pause = min(pause * 1.1, 0.15)
     return value
 
 

@@ -261,9 +261,12 @@ fn steady_word(word: &str) -> String {
 /// Polls until a condition holds, for at most a minute.
 pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let patience = Instant::now() + Duration::from_mins(1);
+    let mut pause = Duration::from_millis(20);
     while !holds() {
         assert!(Instant::now() < patience, "it never came to this: {what}");
-        std::thread::park_timeout(Duration::from_millis(20));
+        std::thread::park_timeout(pause);
+        // Many conditions start a process, so a long wait would otherwise take half a core from the other tests.
+        pause = pause.mul_f32(1.25).min(Duration::from_millis(250));
     }
 }
 
