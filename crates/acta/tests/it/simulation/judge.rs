@@ -83,6 +83,10 @@ impl World {
             let explained = self.io.block_on(self.ledger.jobs().explain(&job.identity.id));
             guarantee!(self, journal, explained.is_ok(), "a job says what it waits for: {explained:?}");
             let Diagnosis { reason, causes, .. } = explained.unwrap();
+            // A cancel ends a dead worker's claim even during a pause.
+            if job.standing.cancel_requested {
+                return false;
+            }
             reason == CauseCode::LaneHeld
                 || causes.iter().any(|cause| cause.code == CauseCode::QueuePaused)
                 || (reason == CauseCode::LeaseLapsed && is_elsewhere(job) && self.has(Feature::PausedQueue))
