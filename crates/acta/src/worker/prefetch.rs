@@ -41,7 +41,8 @@ impl Call {
         let timeout = self.shortest_timeout()?;
         match self.jobs.len() {
             1 if self.size == 1 && self.wait.is_zero() => Some(timeout),
-            1 => Some(timeout.saturating_sub(self.opened.elapsed())),
+            // It waits longer than a tenth only if its worker is held up, which must not fail the job.
+            1 => Some(timeout.saturating_sub(self.opened.elapsed().min(timeout / 10))),
             _ => Some((timeout * 9 / 10).saturating_sub(self.opened.elapsed())),
         }
     }

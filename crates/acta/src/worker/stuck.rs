@@ -4,9 +4,11 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use acta_core::Error;
+use acta_core::{Error, Span};
 use tokio::task::{AbortHandle, Id};
 use tokio::time::Instant;
+
+use crate::freezes::FreezeWatch;
 
 /// How long a handler keeps its slot after its timeout, or the loss of its job.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -16,7 +18,7 @@ const SPARE: usize = 20;
 #[derive(Default)]
 pub(crate) struct Stuck {
     /// The running handlers that have a timeout or have lost their jobs, and when they are given up.
-    timed: HashMap<Id, (Instant, AbortHandle)>,
+    timed: HashMap<Id, (Instant, AbortHandle, FreezeWatch)>,
     abandoned: HashSet<Id>,
     checked_at: Option<Instant>,
 }
@@ -25,13 +27,14 @@ impl Stuck {
     pub(crate) fn watch(&mut self, task: AbortHandle, timeout: Duration, jobs: usize) {
         // The jobs of a batch must be released before the ledger times them all out.
         let patience = if jobs > 1 { PATIENCE.min(timeout / 50) } else { PATIENCE };
-        self.timed.insert(task.id(), (Instant::now() + timeout + patience, task));
+        self.checked_at.get_or_insert_with(Instant::now);
+        self.timed.insert(task.id(), (Instant::now() + timeout + patience, task, FreezeWatch::start()));
     }
 
     /// Gives up on a handler that has lost its jobs, unless it ends soon.
     pub(crate) fn watch_lost(&mut self, task: &AbortHandle) {
         let end = Instant::now() + PATIENCE;
-        let (at, _) = self.timed.entry(task.id()).or_insert_with(|| (end, task.clone()));
+        let (at, ..) = self.timed.entry(task.id()).or_insert_with(|| (end, task.clone(), FreezeWatch::start()));
         *at = end.min(*at);
     }
 
@@ -40,17 +43,17 @@ impl Stuck {
         self.timed.remove(&task).is_none() && self.abandoned.remove(&task)
     }
 
-    /// Gives up on the overdue handlers, and returns their tasks.
-    pub(crate) fn abandon(&mut self) -> Vec<Id> {
+    /// Gives up on the overdue handlers, and returns each one's task and how long it was frozen.
+    pub(crate) fn abandon(&mut self) -> Vec<(Id, Span)> {
         let now = Instant::now();
         // If the whole process has stood still, its handlers have had no chance to stop.
         if self.checked_at.replace(now).is_some_and(|then| now - then > PATIENCE) {
-            self.timed.values_mut().for_each(|(at, _)| *at = (*at).max(now + PATIENCE));
+            self.timed.values_mut().for_each(|(at, ..)| *at = (*at).max(now + PATIENCE));
         }
-        let overdue = self.timed.extract_if(|_, (at, ..)| *at <= now).map(|(id, (_, task))| {
+        let overdue = self.timed.extract_if(|_, (at, ..)| *at <= now).map(|(id, (_, task, freezes))| {
             task.abort();
             self.abandoned.insert(id);
-            id
+            (id, freezes.frozen())
         });
         overdue.collect()
     }

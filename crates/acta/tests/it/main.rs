@@ -12,6 +12,7 @@ mod enqueuing;
 mod erasing;
 mod fixing;
 mod footprint;
+mod freezing;
 mod guide;
 mod imports;
 mod interruptions;

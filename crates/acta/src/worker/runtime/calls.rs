@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use acta_core::Error;
 use acta_core::internal::{Plan, StopCause, conclude, timed_out};
 use acta_core::policy::WORKER_PAUSE;
 use acta_core::store::Outcome;
 use acta_core::worker::{Event, StopReason, Ticket};
+use acta_core::{Error, Span};
 use tokio::time::Instant;
 
 use super::{TaskKind, TaskOutput, WorkerLoop};
@@ -62,18 +62,19 @@ impl WorkerLoop {
         }
     }
 
-    /// Ends a call that has panicked, or that has not reacted to `stop`.
+    /// Ends a call that has panicked, or that has not reacted to its timeout. Only the latter has `frozen`.
     pub(super) fn fail_call(
         &mut self,
         jobs: Vec<(Ticket, Plan)>,
         failure: &Outcome,
-        stop: Option<StopCause>,
+        frozen: Option<Span>,
         events: &mut Vec<Event>,
     ) {
         log_failure(jobs.len(), failure);
         let outcome = |(ticket, plan): &(Ticket, Plan)| {
             let mut facts = self.stop_signal.entry(ticket.clone()).or_default().facts(plan.clone());
-            (facts.stop, facts.batch) = (stop.or(facts.stop), Some(jobs.len()));
+            facts.stop = frozen.map(|_| StopCause::Timeout).or(facts.stop);
+            (facts.frozen, facts.batch) = (frozen, Some(jobs.len()));
             conclude(failure.clone(), &facts)
         };
         let outcomes = jobs.iter().map(outcome).collect();
@@ -122,7 +123,7 @@ impl WorkerLoop {
     }
 
     fn abandon_overdue_calls(&mut self, events: &mut Vec<Event>) {
-        for task in self.stuck.abandon() {
+        for (task, frozen) in self.stuck.abandon() {
             let Some((TaskKind::Handler { jobs, .. }, _)) = self.task_kinds.remove(&task) else { continue };
             let (namespace, job) = (&self.queues[self.queue_order.home(&jobs[0].0)].queue.namespace, &jobs[0].0.id);
             tracing::error!(%namespace, %job, "the handler has not stopped, so its slot goes to other jobs");
@@ -134,7 +135,7 @@ impl WorkerLoop {
             for (ticket, _) in &jobs {
                 self.stop_signal.get(ticket).inspect(|signal| signal.tell(StopReason::Lost));
             }
-            self.fail_call(jobs, &timed_out(), Some(StopCause::Timeout), events);
+            self.fail_call(jobs, &timed_out(), Some(frozen), events);
         }
     }
 }
