@@ -115,12 +115,13 @@ def end_next_claim(client, queue, **facts):
     client._http.request("POST", f"{path}/settle", {"robot": "earlier", "settlements": [ending]})
 
 
-def test_the_retry_of_a_timeout_lets_an_interrupted_job_finish_first(client, queue):
+@pytest.mark.parametrize("is_last", [False, True])
+def test_the_retry_of_a_timeout_lets_an_interrupted_job_finish_first_unless_it_is_the_last(client, queue, is_last):
     async def handle(item):
         await asyncio.sleep(item.payload)
         finished.append(item.id)
 
-    culprit = queue.enqueue(0, timeout=600, backoff={"initial": "1h", "max": "1h"})
+    culprit = queue.enqueue(0, timeout=600, max_attempts=2 if is_last else 3, backoff={"initial": "1h", "max": "1h"})
     end_next_claim(client, queue)
     healthy = queue.enqueue(0.2)
     end_next_claim(client, queue, blocked="10s")
@@ -128,7 +129,7 @@ def test_the_retry_of_a_timeout_lets_an_interrupted_job_finish_first(client, que
     finished, worker = [], acta.Worker(queue, concurrency=2)
     worker.handler()(handle)
     worker.run(wait=0)
-    assert finished == [healthy.id, culprit.id]
+    assert finished == ([culprit.id, healthy.id] if is_last else [healthy.id, culprit.id])
 
 
 @pytest.mark.parametrize("timeout", [None, pytest.param(3, marks=pytest.mark.full)])
@@ -139,7 +140,7 @@ def test_a_neighbour_that_was_often_interrupted_loses_its_lease_instead(client, 
         await asyncio.Event().wait()
 
     if timeout:
-        monkeypatch.setattr("acta._worker.stuck_loop._STUCK_AFTER", TIMEOUT)
+        monkeypatch.setattr("acta._worker.coroutines._LONG_BLOCK", TIMEOUT)
     scene = Scene(queue, healthy, timeout=timeout)
     for _ in range(3):
         end_next_claim(client, queue, blocked="10s")

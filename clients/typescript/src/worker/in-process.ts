@@ -76,7 +76,9 @@ export class InProcess implements Runner {
     this.standby.watch(call);
     const work = () => origin.run(nameOf(call), execute, call);
     const start = () => this.#inFreshScope(() => void runAs(call, work).then(done));
-    if (call.first.hasTimedOutBefore) void letInterruptedGoFirst(call).then(start);
+    // A last attempt may need all its time.
+    const { hasTimedOutBefore, raw } = call.first;
+    if (hasTimedOutBefore && raw.attempts < raw.maxAttempts) void letInterruptedGoFirst(call).then(start);
     else start();
   }
 

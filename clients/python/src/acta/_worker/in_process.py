@@ -77,8 +77,6 @@ class InProcess:
         is_stuck = self._stuck_loop.is_stuck(blocked_for)
         # A blocking `result` may be waiting for a job that this worker has yet to claim.
         self._pool.is_blocked = is_stuck or (blocked_for > 0 and not loops.get().has_waits)
-        if blocked_for:
-            self._stuck_loop.drop_overdue_neighbours()
         if is_stuck:
             self._stuck_loop.give_back_neighbours(list(self._calls))
         self._give_back_late_batches()
@@ -127,7 +125,7 @@ class InProcess:
 
     async def _run_async(self, call: Call) -> None:
         if has_timed_out_before(call):
-            await let_interrupted_go_first(call, list(self._calls))
+            await let_interrupted_go_first(call, list(self._calls), self._pool.shutdown)
         await self._handlers.run_async(call)
 
     def _work(self) -> None:

@@ -305,6 +305,14 @@ class QueueWorker:
         attempt.note_loss()
         self.forget([attempt])
 
+    def drop_often_interrupted(self, blocked: list[Attempt]) -> bool:
+        """Let the leases expire of those jobs whose plan asks for that. Returns whether there were any."""
+        dropped = [each for each in blocked if "oftenInterrupted" in each.plan and each.drop()]
+        for attempt in dropped:
+            logger.warning("%s keeps meeting a blocked event loop, so it is left to lose its lease", attempt.id)
+        self.forget(dropped)
+        return bool(dropped)
+
     def observe(self, attempt: Attempt, origin: Origin | None) -> Observed:
         after_signal = was_signalled()
         if not after_signal and origin == "signal" and self.shutdown:
@@ -449,9 +457,9 @@ class QueueWorker:
                     self._changed.wait(remaining)
                 if self.is_closed:
                     return
+                late = self._take_timeouts()
                 attempts = list(self._attempts)
                 rechecks, self._rechecks = self._rechecks, []
-                late = _take_timeouts(self._timed)
                 self._next_heartbeat = _heartbeat_due(attempts, self._timed)
             sent, timeout = monotonic(), _SHORT_HEARTBEAT if silences < _SHORT_HEARTBEATS else _HEARTBEAT_TIMEOUT
             try:
@@ -470,6 +478,15 @@ class QueueWorker:
             if self.ahead:
                 self.ahead.end(rechecks)
             del attempts, late
+
+    def _take_timeouts(self) -> list[Attempt]:
+        """Take the items that have just run out of time from their handlers, which may hang, and return them."""
+        now = monotonic()
+        late = [attempt for attempt in self._timed if now >= _timeout_due(attempt)]
+        for attempt in late:
+            attempt.ask_to_stop("timeout")
+        self.drop_often_interrupted([attempt for attempt in late if attempt.blocked and "once" not in attempt.plan])
+        return [attempt for attempt in late if attempt.take()]
 
     def _report_timeouts(self, late: list[Attempt], attempts: list[Attempt]) -> None:
         """Report on another thread, so that a slow settle cannot delay the heartbeats. Each heartbeat retries."""
@@ -499,15 +516,6 @@ def _has_unstarted(attempts: Iterable[Attempt]) -> bool:
 
 def _was_passed_over(attempt: Attempt) -> bool:
     return attempt.times_given_back("missing-key") + attempt.times_given_back("not-started") > 0
-
-
-def _take_timeouts(timed: Iterable[Attempt]) -> list[Attempt]:
-    """Take the items that have just run out of time from their handlers, which may hang, and return them."""
-    now = monotonic()
-    late = [attempt for attempt in timed if now >= _timeout_due(attempt)]
-    for attempt in late:
-        attempt.ask_to_stop("timeout")
-    return [attempt for attempt in late if attempt.take()]
 
 
 def _timeout_due(attempt: Attempt) -> float:

@@ -11,6 +11,7 @@ from .call import Call
 from .coroutines import Watcher
 from .culprits import jobs_on_pool_threads
 from .outcome import failure
+from .shutdown import Shutdown
 
 # Working programs block their loops for a few seconds, and giving a job back repeats its work.
 _STUCK_AFTER = 10.0
@@ -47,23 +48,11 @@ class StuckLoop:
         # Work on a thread goes on, and would overlap the job's next run.
         working = jobs_on_pool_threads() if begun else set()
         for call in [*unstarted, *(call for call in begun if call.attempts[0].id not in working)]:
-            self._drop_often_interrupted(call)
+            if call.queue_worker.drop_often_interrupted(call.attempts):
+                self._watcher.cancel_first()
             if taken := [attempt for attempt in call.attempts if attempt.take(_HELD_UP)]:
                 self._watcher.cancel_first()
                 self._send([attempt for attempt in taken if attempt.hand_over()])
-
-    def drop_overdue_neighbours(self) -> None:
-        """While the loop is blocked. The report of such a timeout would count as an interruption too."""
-        for call in self._watcher.bystanders():
-            if call.has_timed_out and not _must_not_repeat(call):
-                self._drop_often_interrupted(call)
-
-    def _drop_often_interrupted(self, call: Call) -> None:
-        for attempt in call.attempts:
-            if "oftenInterrupted" in attempt.plan and attempt.drop():
-                logger.warning("%s keeps meeting a blocked event loop, so it is left to lose its lease", attempt.id)
-                call.queue_worker.forget([attempt])
-                self._watcher.cancel_first()
 
     def drop_repeated_culprit(self, calls: list[Call]) -> None:
         """At a shutdown: let the blocking job's lease expire, if an earlier shutdown has already given it back.
@@ -81,16 +70,19 @@ def has_timed_out_before(call: Call) -> bool:
     return first.attempts > 1 and first.raw.get("exception", {}).get("code") == "timeout"
 
 
-async def let_interrupted_go_first(call: Call, calls: list[Call]) -> None:
+async def let_interrupted_go_first(call: Call, calls: list[Call], shutdown: Shutdown) -> None:
     """For a job that has timed out, and so may have blocked the loop.
 
     The jobs that were given back for that are often claimed together with its retry, which would interrupt them again.
     """
-    end = monotonic() + min((call.attempts[0].deadline - monotonic()) * _HEAD_START_PART, _HEAD_START)
+    first = call.attempts[0]
+    if first.attempts >= first.raw["maxAttempts"]:
+        return  # A last attempt may need all its time.
+    end = monotonic() + min((first.deadline - monotonic()) * _HEAD_START_PART, _HEAD_START)
     others = [other for other in calls if other.is_async and not has_timed_out_before(other)]
     # A job that had not begun was only released, so this takes any whose earlier claim used no attempt.
     interrupted = [attempt for other in others for attempt in other.attempts if attempt.fence > attempt.attempts]
-    while monotonic() < end and not all(attempt.outcome for attempt in interrupted):
+    while monotonic() < end and not shutdown.requested and not all(attempt.outcome for attempt in interrupted):
         await asyncio.sleep(0.01)
 
 
