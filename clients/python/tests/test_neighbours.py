@@ -111,6 +111,7 @@ def end_next_claim(client, queue, **facts):
     """Ends a claim of the first ready job with a timeout."""
     path = f"/queues/{queue.name}"
     [job] = client._http.request("POST", f"{path}/claim", {"robot": "earlier", "count": 1})["items"]
+    assert "oftenInterrupted" not in job.get("plan", {})
     ending = {"id": job["id"], "fence": job["fence"], "outcome": "stopped", "facts": {"stop": "timeout", **facts}}
     client._http.request("POST", f"{path}/settle", {"robot": "earlier", "settlements": [ending]})
 

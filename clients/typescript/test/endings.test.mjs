@@ -84,23 +84,32 @@ test("a batch is abandoned once all its jobs are lost, although they were asked 
   await run;
 });
 
-test("an interrupted job finishes before the retry of a job that has timed out begins", async () => {
+/** The state of an interrupted job when the first retry of a job that has timed out begins beside it. */
+async function stateOfInterruptedNeighbour(maxAttempts, workMs) {
   const { queue, drain, read } = fixture(server);
-  const added = await queue.enqueueMany(numbered(2, { maxAttempts: 2, backoff: "none", attemptTimeout: "1h" }));
+  const added = await queue.enqueueMany(numbered(2, { maxAttempts, backoff: "none", attemptTimeout: "1h" }));
   await api(server, "POST", `/queues/${queue.name}/claim`, { robot: "r", count: 2 });
   const settlements = [
     { id: added[0].id, fence: 1, outcome: "stopped", facts: { stop: "timeout" } },
     { id: added[1].id, fence: 1, outcome: "failed", facts: { origin: "worker" } },
   ];
   await api(server, "POST", `/queues/${queue.name}/settle`, { robot: "r", settlements });
-  await drain(async ({ payload }) => (payload ? delay(100) : (await read(added))[1].state), { concurrency: 2 });
-  assert.equal((await read(added))[0].output, "succeeded");
+  await drain(async ({ payload }) => (payload ? delay(workMs) : (await read(added))[1].state), { concurrency: 2 });
+  return (await read(added))[0].output;
+}
+
+test("an interrupted job finishes before the retry of a job that has timed out begins", async () => {
+  assert.equal(await stateOfInterruptedNeighbour(3, 100), "succeeded");
+});
+
+test("a last attempt gives none of its time to an interrupted job", async () => {
+  assert.equal(await stateOfInterruptedNeighbour(2, 4000), "claimed");
 });
 
 test("without timeouts, a blocked loop gives back in the end all but its culprit and jobs that often meet it", () => {
   const jobs = new StandbyJobs();
-  for (const [serial, [id, interruptions]] of Object.entries({ culprit: 0, neighbour: 2, unlucky: 3 }).entries())
-    jobs.add({ id, fence: 1, serial: serial + 1, interruptions, timeoutAtMs: Infinity });
+  for (const [serial, id] of ["culprit", "neighbour", "unlucky"].entries())
+    jobs.add({ id, fence: 1, serial: serial + 1, plan: { oftenInterrupted: id === "unlucky" }, timeoutAtMs: Infinity });
   const givenBack = (blockedMs) => jobs.takeNeighbours({ serial: 1, blockedMs }, 0).map(({ job }) => job.id);
   assert.deepEqual([MAX_BLOCK_MS - 1, MAX_BLOCK_MS, MAX_BLOCK_MS].map(givenBack), [[], ["neighbour"], []]);
 });
