@@ -157,7 +157,7 @@ impl Connection {
         let (queue, settles) =
             (claim.namespace.clone(), wave.as_ref().is_some_and(|wave| !wave.settlements.is_empty()));
         let settles_before = self.condition().settles_ended;
-        let had_demand = settles || self.store.demand(vec![queue.clone()]).await? != [0];
+        let saw_work = settles || self.store.demand(vec![queue.clone()]).await? != [0];
         let key = format!("{}-{}", self.number, self.condition().answered.entry(queue.clone()).or_default());
         let holder = options.holder.unwrap().id;
         self.condition().holders.insert(holder);
@@ -166,7 +166,7 @@ impl Connection {
             None => self.store.exchange_with(wave, claim, options).await?,
         };
         // Another request may have freed a limit or a lane while this one was on its way.
-        let has_demand = had_demand || self.condition().settles_begun > settles_before;
+        let has_demand = saw_work || self.condition().settles_begun > settles_before;
         let is_answered = !self.has(Fault::LostReplies);
         *self.condition().answered.entry(queue).or_default() += u64::from(is_answered);
         if let ClaimOutcome::Claimed(jobs) = &answer.outcome {
