@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import sqlite3
 import time
 from contextlib import closing
 
@@ -28,6 +29,14 @@ def start_postgres(stack, folder):
     database = stack.enter_context(closing(Postgres(folder / "postgres.log")))
     database.create()
     return database
+
+
+def freeze_between_writes(stage, worker):
+    """Rust opens the ledger itself. If it were frozen with SQLite's write lock, nobody else could write."""
+    with closing(sqlite3.connect(stage.folder / "ledger/acta.db", timeout=TIMEOUT)) as ledger:
+        ledger.execute("BEGIN IMMEDIATE")
+        worker.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, worker.pid, os.WSTOPPED)
 
 
 def lost_workers(stage):
@@ -58,7 +67,7 @@ def test_a_sibling_takes_the_job_of_a_dead_worker_but_not_of_a_frozen_one(stage,
     job = stage.queue.enqueue(name="wait", lease=LONG_LEASE)
     worker = start_worker(stage, language)
     stage.wait_for("waiting")
-    worker.send_signal(signal.SIGSTOP)
+    freeze_between_writes(stage, worker)
     start_worker(stage, sibling)
     stage.ended(stage.queue.enqueue(name="echo"))
     time.sleep(1.5)
