@@ -9,6 +9,8 @@ import pytest
 import acta
 import acta.testing
 import robots
+from acta._transport.endpoint import Endpoint
+from acta._worker.signs import Signs
 from deploys import App
 from support import BINARY, TIMEOUT, Server, restore_signals
 from support.proxy import Proxy
@@ -112,6 +114,10 @@ def plain(client):
 @pytest.fixture
 def proxy(server):
     with closing(Proxy(server.url)) as proxy:
+        # An earlier test may have killed a worker that used this port. A report of that would be a request too many.
+        signs = Signs(Endpoint(proxy.url, None).place())
+        for worker in signs.dead():
+            signs.take_down(worker)
         yield proxy
 
 
