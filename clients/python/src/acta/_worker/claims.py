@@ -16,7 +16,7 @@ from .verdict import Explain
 
 T = TypeVar("T")
 
-# Windows cannot interrupt a blocked read, so the length of a long poll bounds the time that a shutdown takes.
+# Windows cannot interrupt a blocked read, so the length of a long poll bounds the time that a loop takes to stop.
 LONG_POLL = 2.0
 # Once its wait is over, a run gives up on a queue after skipping one job this often without finding any to run.
 _MAX_PASSES = 20

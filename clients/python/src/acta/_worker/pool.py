@@ -94,6 +94,7 @@ class Pool:
             self.spawn("poller", lambda: self._poll(intake))
             self._wait_for(lambda: self._stopping() or not self._polling, FOREVER)
             self.shutdown.deadline = monotonic() + grace + STOP_TIMEOUT
+            self.queue_workers.end_poll()
             self._dispatch()
             if not (has_drained := self._wait_for(self._drained, grace)):
                 self.queue_workers.abort()

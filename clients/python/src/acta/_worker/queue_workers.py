@@ -6,6 +6,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from .._hooks.tracing import Untraced
 from .._model.errors import ActaError, ApiError, Unavailable, explain_missing_route
 from .._model.wire import FOREVER, fields
 from .._producing.producer import BaseQueue
@@ -47,6 +48,7 @@ class QueueWorkers:
         self.owner, self.robot = self._first.owner, self._first.robot
         self._unanswered: dict[Claim, list[QueueWorker]] = {}
         self._explain_at = 0.0
+        self._is_polling = False
 
     @property
     def stuck_handlers(self) -> int:
@@ -83,7 +85,25 @@ class QueueWorkers:
     def claim(self, count: int, wait: float, stopped: Stopped, explain: Explain | None = None) -> list[Attempt]:
         """Like `QueueWorker.claim`, from the first queue that has jobs."""
         first = self._first
-        return poll(self._claim, count, wait, first.http.retry_for, partial(first.has_ended, stopped), explain)
+        # Set before `stopped` is asked, so that a stop either prevents the poll or finds it.
+        self._is_polling = wait > 0
+        try:
+            return poll(self._claim, count, wait, first.http.retry_for, partial(first.has_ended, stopped), explain)
+        finally:
+            self._is_polling = False
+
+    def end_poll(self) -> None:
+        """At a stop, have the server answer a long poll now. Hanging up instead could lose the jobs of that answer."""
+        if self._is_polling:
+            with suppress(RuntimeError):  # The process may have no room for a thread.
+                threading.Thread(target=self._announce_stop, name="acta-stopping", daemon=True).start()
+
+    def _announce_stop(self) -> None:
+        try:
+            with Untraced():
+                self._first.http.send("POST", "/workers/stopping", {}, headers=self._first.life.headers)
+        except (ActaError, RuntimeError) as error:  # Servers of 0.4 lack the route. The poll then ends by itself.
+            logger.debug("could not end the long poll: %s", error)
 
     def claim_more(self, queue_worker: QueueWorker, name: str, count: int, stopped: Stopped) -> list[Attempt]:
         """Claim more jobs for a batch. This waits out an outage, but does not wait for jobs to arrive."""
