@@ -26,6 +26,8 @@ from .supervisor import FAILED, MISCONFIGURED, supervise
 
 _TICK = 0.05
 _EXIT_TIME = 0.4
+# Under `grace="none"`, how long exit handlers and the processes that handlers have started may delay the exit.
+_CLEAN_UP_TIME = 1.0
 INTERRUPTED = 130
 
 Load = Callable[[], list[Worker]]
@@ -163,6 +165,7 @@ def work(load: Load, arguments: argparse.Namespace, is_dismissed: Callable[[], b
         return load_failure
     configure_logging(arguments.log_level)
     statuses = []
+    stops_at_once = all(worker._stops_at_once for worker in workers)
 
     def run(worker: Worker) -> None:
         worker._shared_probe = probe
@@ -185,13 +188,16 @@ def work(load: Load, arguments: argparse.Namespace, is_dismissed: Callable[[], b
             is_running = any(thread.is_alive() for thread in threads)
             if not is_stopping and (shutdown.requested or statuses or is_dismissed()):
                 is_stopping = True
-                longest = max(worker._grace for worker in workers) + STOP_TIMEOUT + _EXIT_TIME
+                longest = max(worker._grace_at_stop or 0 for worker in workers) + STOP_TIMEOUT + _EXIT_TIME
                 if arguments.owns_process and longest != FOREVER:
                     exit_within(longest, lambda: max(statuses, default=0))
                 if is_running:
                     for worker in workers:
                         worker.stop()
-                    logger.info("shutting down; running jobs get their grace period")
+                    fate = "are given back" if stops_at_once else "get their grace period"
+                    logger.info("shutting down; running jobs %s", fate)
             if not is_running:
+                if is_stopping and stops_at_once and arguments.owns_process:
+                    exit_within(_CLEAN_UP_TIME, lambda: max(statuses, default=0))
                 return max(statuses, default=0)
             time.sleep(_TICK)

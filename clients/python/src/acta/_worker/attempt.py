@@ -66,6 +66,7 @@ class Holder(Protocol):
     is_loop: bool
     is_of_worker: bool
     aborting: bool
+    leaves_handlers: bool
     is_closed: bool
 
     def get(self, path: str, params: dict[str, Any] | None = None) -> Any: ...
@@ -195,7 +196,8 @@ class Attempt(Job):
             elif failed:
                 outcome = self.with_facts(failed, "worker", is_shared=True, is_still_running=True)
             else:
-                outcome = self.with_facts(STOPPED, is_shared=True, is_still_running=True)
+                # The ledger would delay the job of a running handler, and fail it if it is not retryable.
+                outcome = self.with_facts(STOPPED, is_shared=True, is_still_running=not self.holder.leaves_handlers)
             self.is_taken = True
             self.failure_log.note(outcome, None if failed else self.reason_of_job())
             return self.end_with(outcome)

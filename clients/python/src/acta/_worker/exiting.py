@@ -1,13 +1,20 @@
 """Lets a process end although handlers, whose jobs have been given back, have left work running."""
 
+import asyncio
 import concurrent.futures.thread
 import multiprocessing
 import os
 import threading
 from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextvars import copy_context
 from functools import partial
+from typing import Any, TypeVar
 
 from .._runtime.logger import logger
+from .._runtime.loops import jobs_of
+
+T = TypeVar("T")
 
 _LOG_TIME = 0.1
 
@@ -22,6 +29,48 @@ def disown_pool_threads() -> None:
     for thread in threading.enumerate():
         if thread.daemon:
             awaited.pop(thread, None)
+
+
+def keep_handler_threads_apart(loop: asyncio.AbstractEventLoop) -> None:
+    """On an application's loop, run the `asyncio.to_thread` calls of handlers on daemon threads.
+
+    Otherwise both `asyncio.run` and the interpreter would wait for that work.
+    """
+    # There is no public way to read it, and uvloop has none at all.
+    current = getattr(loop, "_default_executor", None)
+    if not isinstance(current, _SplitExecutor):
+        loop.set_default_executor(_SplitExecutor(current or ThreadPoolExecutor(thread_name_prefix="asyncio")))
+
+
+class _SplitExecutor(ThreadPoolExecutor):
+    """Runs the work of handlers on its own threads, and passes on the application's."""
+
+    def __init__(self, of_application: ThreadPoolExecutor) -> None:
+        super().__init__(getattr(of_application, "_max_workers", None), "acta-handler-work")
+        self._of_application = of_application
+
+    def submit(self, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+        if not jobs_of(copy_context()):
+            return self._of_application.submit(function, *args, **kwargs)
+        return _call_as_daemon(partial(super().submit, function, *args, **kwargs))
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        super().shutdown(wait=False, cancel_futures=True)
+        self._of_application.shutdown(wait, cancel_futures=cancel_futures)
+
+
+def _call_as_daemon(function: Callable[[], T]) -> T:
+    """A pool's new thread is a daemon only if the thread that submits work is one."""
+    result: Future[T] = Future()
+
+    def call() -> None:
+        try:
+            result.set_result(function())
+        except BaseException as error:
+            result.set_exception(error)
+
+    threading.Thread(target=call, daemon=True).start()
+    return result.result()
 
 
 def exit_within(seconds: float, status: Callable[[], int]) -> None:

@@ -80,6 +80,7 @@ class InProcess:
         if is_stuck:
             self._stuck_loop.give_back_neighbours(list(self._calls))
         self._give_back_late_batches()
+        self._give_back_left_calls()
         if now < self._next_watch:
             return
         self._next_watch = now + _WATCH_INTERVAL
@@ -122,6 +123,13 @@ class InProcess:
                 if call.is_shared and call.has_timed_out:
                     call.stop(AttemptTimedOut(f"{call} has timed out"))
                     self._pool.send(call.take_unsent())
+
+    def _give_back_left_calls(self) -> None:
+        for call in list(self._calls):
+            if call.queue_worker.leaves_handlers:
+                for attempt in call.attempts:
+                    attempt.take()
+                self._pool.send(call.take_unsent())
 
     async def _run_async(self, call: Call) -> None:
         if has_timed_out_before(call):

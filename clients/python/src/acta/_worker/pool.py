@@ -87,20 +87,20 @@ class Pool:
             for queue_worker in queue_workers.queues:
                 queue_worker.ahead = self._ahead
 
-    def run(self, runner: Runner, intake: Intake, grace: float) -> None:
+    def run(self, runner: Runner, intake: Intake, grace: float | None) -> None:
+        """Without a `grace`, a shutdown does not wait for handlers at all."""
         self._runner = runner
         try:
             self.spawn("settler", self._settle)
             self.spawn("poller", lambda: self._poll(intake))
             self._wait_for(lambda: self._stopping() or not self._polling, FOREVER)
-            self.shutdown.deadline = monotonic() + grace + STOP_TIMEOUT
+            self.shutdown.deadline = monotonic() + (grace or 0) + STOP_TIMEOUT
             self.queue_workers.end_poll()
             self._dispatch()
-            if not (has_drained := self._wait_for(self._drained, grace)):
-                self.queue_workers.abort()
-                self._wait_for(self._drained, _ABORT_TIMEOUT)
-            if was_signalled() and (not has_drained or self.queue_workers.stuck_handlers):
-                disown_pool_threads()
+            if grace is None:
+                self._leave_handlers()
+            else:
+                self._drain(grace)
         finally:
             self.shutdown.requested = True
             self.queue_workers.abort()
@@ -152,6 +152,20 @@ class Pool:
         with self._changed:
             self._running -= 1
         self._refill(1, [])
+
+    def _drain(self, grace: float) -> None:
+        if not (has_drained := self._wait_for(self._drained, grace)):
+            self.queue_workers.abort()
+            self._wait_for(self._drained, _ABORT_TIMEOUT)
+        if was_signalled() and (not has_drained or self.queue_workers.stuck_handlers):
+            disown_pool_threads()
+
+    def _leave_handlers(self) -> None:
+        """The runner takes the jobs from their handlers, so this waits only for the server."""
+        self.queue_workers.leave_handlers()
+        self._runner.watch()
+        self._wait_for(lambda: not self._polling and not self.queue_workers.hold_jobs, _ABORT_TIMEOUT)
+        disown_pool_threads()
 
     def _guard(self, work: Callable[[], None]) -> None:
         try:

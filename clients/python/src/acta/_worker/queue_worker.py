@@ -85,6 +85,8 @@ class QueueWorker:
         self.is_loop = is_loop
         self.is_of_worker = shutdown is not None and not is_loop
         self.aborting = False
+        # Set at a shutdown under `grace="none"`.
+        self.leaves_handlers = False
         # Set by a pool that has prefetch or batches.
         self.ahead: Ahead | None = None
         # The handlers that the worker has abandoned, and that have not returned.
@@ -127,6 +129,10 @@ class QueueWorker:
         self._reporter: threading.Thread | None = None
         stalls.get().begin()
         self._sign_on()
+
+    @property
+    def holds_jobs(self) -> bool:
+        return bool(self._attempts)
 
     @property
     def holds_suspect(self) -> bool:

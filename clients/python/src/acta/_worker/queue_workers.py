@@ -54,9 +54,19 @@ class QueueWorkers:
     def stuck_handlers(self) -> int:
         return sum(queue_worker.stuck_handlers for queue_worker in self.queues)
 
+    @property
+    def hold_jobs(self) -> bool:
+        return any(queue_worker.holds_jobs for queue_worker in self.queues)
+
     def abort(self) -> None:
         for queue_worker in self.queues:
             queue_worker.abort()
+
+    def leave_handlers(self) -> None:
+        """Ask every handler to stop, and have its job given back without waiting for that."""
+        self.abort()
+        for queue_worker in self.queues:
+            queue_worker.leaves_handlers = True
 
     def close(self, deadline: float = FOREVER) -> None:
         """Close the queue workers in parallel, on other threads, because each may have to wait for a silent server."""

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, ExitStack
 from functools import partial
-from typing import Any, Generic, ParamSpec, TypeVar, overload
+from typing import Any, Generic, Literal, ParamSpec, TypeVar, overload
 
 from typing_extensions import Self, Unpack
 
@@ -22,6 +22,7 @@ from .._transport.http import Http
 from . import django_hooks
 from .batches.collector import Batches
 from .call import Registration
+from .exiting import keep_handler_threads_apart
 from .handlers import BatchHandler, Handler, Handlers
 from .health.check import Health
 from .health.server import Probe, parse_address
@@ -45,6 +46,7 @@ W = TypeVar("W", bound="Worker")
 
 _MAX_CLAIMED = 10_000
 _MAX_BATCH = 1_000
+_USUAL_GRACE = 25
 
 
 class Worker:
@@ -59,6 +61,10 @@ class Worker:
     One request settles all finished jobs and claims their replacements, so `prefetch` is for very short jobs. `grace`
     is the time that running jobs get after `stop`. `lease` and `robot` are as in `Queue.items`. An IPv6 address for
     `health` is written like `"[::]:8080"`.
+
+    `grace="none"` is for development, as under `uvicorn --reload`. A stopping worker then gives its jobs back at once
+    and kills its child processes. Without `isolation`, a handler may go on beside its job's next run until the process
+    exits, even if the job is not retryable. A job uses no attempt for its first 20 shutdowns.
     """
 
     def __init__(
@@ -68,7 +74,7 @@ class Worker:
         concurrency: int = 1,
         prefetch: int = 0,
         lease: Duration | None = None,
-        grace: Duration = 25,
+        grace: Duration | Literal["none"] = _USUAL_GRACE,
         robot: str | None = None,
         isolation: bool | Isolation = False,
         health: str | None = None,
@@ -79,7 +85,9 @@ class Worker:
         self._set_size(concurrency, prefetch)
         self._served = Served(queue)
         self._lease = lease
-        self._grace = seconds("grace", grace)
+        self._stops_at_once = grace == "none"
+        # This is also how long a handler may clean up after a wait, which development should not change.
+        self._grace = _USUAL_GRACE if self._stops_at_once else _checked_grace(grace)
         self._robot = robot
         self._isolation = Isolation() if isolation is True else isolation or None
         self._health_address = None if health is None else parse_address(health)
@@ -243,6 +251,10 @@ class Worker:
         """
         self._shutdown.get().requested = True
 
+    @property
+    def _grace_at_stop(self) -> float | None:
+        return None if self._stops_at_once else self._grace
+
     def _serving(self, served: Served) -> Self:
         """A copy for other queues. Tasks that are imported later can still name any of this worker's."""
         worker = copy.copy(self)
@@ -268,6 +280,8 @@ class Worker:
         """Claims, heartbeats and settles stay on threads, so that a busy loop loses no lease."""
         loop = asyncio.get_running_loop()
         done: Future[None] = Future()
+        if self._stops_at_once and not self._isolation:
+            keep_handler_threads_apart(loop)
 
         def work() -> None:
             try:
@@ -293,7 +307,7 @@ class Worker:
                 batches = Batches(self._handlers, queue_workers)
                 pool = Pool(queue_workers, batches, shutdown, self._concurrency, self._prefetch, health)
                 intake = Intake(queue_workers.queues, queue_workers.claim, wait, wait_for_limits)
-                pool.run(self._runner(pool, loop), intake, self._grace)
+                pool.run(self._runner(pool, loop), intake, self._grace_at_stop)
             finally:
                 shutdown.remove_worker()
                 self._shutdown.set(Shutdown())
@@ -336,6 +350,13 @@ class Worker:
             reports_memory=self._isolation.max_memory is not None,
         )
         return Isolated(pool, self._isolation, set_up)
+
+
+def _checked_grace(grace: Duration) -> float:
+    try:
+        return seconds("grace", grace)
+    except ValueError as error:
+        raise ValueError(f'{error}; to give jobs back at once, write grace="none"') from None
 
 
 class _Running(Generic[W]):

@@ -95,7 +95,12 @@ class Isolated:
         self._pool.queue_workers.abort()
         for _ in self._threads:
             self._ready.put(None)
+        if any(queue_worker.leaves_handlers for queue_worker in self._pool.queue_workers.queues):
+            self._kill_children()
         join_until(min(self._pool.shutdown.deadline - _SIGN_OFF_TIME, monotonic() + 2 * _NOTICE), self._threads)
+        self._kill_children()
+
+    def _kill_children(self) -> None:
         for child in self._children.copy():
             child.send_kill()
 
@@ -339,7 +344,7 @@ class _Watch:
                 self.reason, self._kill_at = reason, min(self._kill_at, now + _NOTICE)
             if not isinstance(reason, AttemptTimedOut):  # The child knows its deadline.
                 self._tell_changes()
-        return 0 if self._is_closed() else self._kill_at - now
+        return 0 if self._is_closed() or call.queue_worker.leaves_handlers else self._kill_at - now
 
     def _tell_changes(self) -> None:
         lost = tuple(index for index, attempt in enumerate(self._call.attempts) if attempt.is_gone)
