@@ -14,6 +14,8 @@ import { encode, type Stored, withMember } from "./json.js";
 import { guard, type Logger } from "./logger.js";
 import { type Hooks, hooksOf, type Middleware } from "./middleware.js";
 import { checkFlag, idOf, jobPath, keyHeader } from "./names.js";
+import { PrivateTransport } from "./private-server/transport.js";
+import { isDatabaseUrl } from "./private-server/url.js";
 import { Producer } from "./producer.js";
 import { Queue } from "./queue.js";
 import { deleteSchedule, putSchedule, type Schedule, type ScheduleOptions, toSchedule } from "./schedules.js";
@@ -28,7 +30,18 @@ import { Worker, type WorkerOptions } from "./worker/worker.js";
 
 /** The options of `new Client`. */
 export interface ClientOptions {
-  /** The server; by default `ACTA_URL`, or `http://127.0.0.1:7878`. The URL may have a path, but no credentials. */
+  /**
+   * A database or a server; by default `ACTA_URL`, or `http://127.0.0.1:7878`.
+   *
+   * With `sqlite:FILE`, `file:FOLDER` or `postgres://…`, the first request starts a private server. That is an
+   * `orchestrator` process which only this process can use, and which ends with it. It creates or migrates the ledger,
+   * and is replaced if it dies. All clients of one ledger share it, and it needs no `token` or `ca`. A relative path
+   * starts at the working directory in which the client was created.
+   *
+   * The binary is `ACTA_ORCHESTRATOR`, that of the package `acta-orchestrator`, or `orchestrator` on the PATH.
+   *
+   * A server's URL may have a path, but no credentials.
+   */
   url?: string | URL | undefined;
   /**
    * By default `ACTA_TOKEN`.
@@ -56,7 +69,10 @@ export interface ClientOptions {
    * at a time.
    */
   wake?: boolean | undefined;
-  /** Takes the warnings and the final failures of jobs, instead of `console`. */
+  /**
+   * Takes the warnings and the final failures of jobs, instead of `console`. A private server's warnings go to the client
+   * that has used it last.
+   */
   logger?: Logger | undefined;
   /**
    * Hooks around its enqueues and the handlers of its workers, and `encryption`. The first is outermost.
@@ -79,7 +95,7 @@ export interface ActionOptions extends CallOptions {
 
 type Of<Input, Result = unknown> = JobDefinition<Input, Result, unknown>;
 
-/** A connection to `orchestrator serve`. Make one and share it. It does not keep an idle process alive. */
+/** A connection to a ledger. Make one and share it. It does not keep an idle process alive. */
 export class Client {
   readonly #http: Http;
   readonly #producer: Producer;
@@ -90,12 +106,14 @@ export class Client {
     if (process.env.ACTA_TEST_LEDGERS) joinTest();
     const { url = defaultUrl(), token = process.env.ACTA_TOKEN ?? "" } = options;
     const { ca, timeout = "30s", outbox, wake = false, logger } = options;
-    const pems = ca === undefined ? ca : [ca].flat().map((pem) => Buffer.from(pem));
+    const pems = ca === undefined ? ca : [ca].flat().map((pem) => Buffer.from(pem).toString());
     const guarded = guard(logger);
-    const transport = new Transport(url, token, pems, guarded);
+    const channel = isDatabaseUrl(String(url))
+      ? new PrivateTransport(String(url), guarded)
+      : new Transport({ url: String(url), token, ca: pems }, guarded);
     this.#hooks = hooksOf("the client's middleware", options.middleware);
     const cipher = this.#hooks.cipher ?? new Cipher([], [], options.middleware?.length === 0 ? undefined : guarded);
-    this.#http = new Http(transport, limitMs("timeout", timeout), guarded, cipher);
+    this.#http = new Http(channel, limitMs("timeout", timeout), guarded, cipher);
     this.#producer = new Producer(
       this.#http,
       outbox === undefined ? outbox : checkTable(outbox),
@@ -303,9 +321,9 @@ export class Client {
     return this.#read(`${jobPath(job)}/graph`, options);
   }
 
-  /** Closes the idle connections, for tools that look for open handles. The client stays usable. */
+  /** Closes the idle connections, for tools that look for open handles. The client stays usable, and a private server keeps running. */
   close(): void {
-    this.#http.closeIdle();
+    this.#http.channel.closeIdle();
   }
 
   #read<Body>(path: string, options: CallOptions): Promise<Body> {

@@ -19,6 +19,8 @@ export interface EnqueueOptions extends CallOptions {
  * COMMITTED. In any other database, or if the client has the option `outbox`, the job goes into the outbox table. The
  * result is then {@link Staged}, and a relay must be running.
  *
+ * It starts no private server, except to create the ledger in a PostgreSQL database that has neither that nor an outbox.
+ *
  * - Errors of the driver pass through. Roll back after any error, because a `timeout` does not cancel a statement that
  *   has been sent.
  * - What a relay would quarantine as malformed is refused at once. An outbox takes no `ref`, and cannot check that the

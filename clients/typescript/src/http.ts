@@ -6,7 +6,7 @@ import { ActaError, ApiError, AttachmentError, LeaseLostError, QueueFullError, U
 import { decode } from "./json.js";
 import type { Logger } from "./logger.js";
 import { startTimer } from "./time.js";
-import { type Address, type Exchange, type RawResponse, type Transport, TRY_MS } from "./transport.js";
+import { type Channel, type Exchange, type RawResponse, TRY_MS } from "./transport.js";
 import type { Wire } from "./wire.js";
 
 export interface Request extends Exchange {
@@ -44,18 +44,15 @@ const MAX_PAUSE_MS = 2000;
 export class Http {
   /** Called at each outage that a request without an `onOutage` meets. */
   readonly outageListeners = new Set<(waitedMs: number) => void>();
-  readonly #transport: Transport;
   /** The request whose failure was logged. Others are not, until it ends or any request succeeds. */
   #reported: Request | undefined;
 
   constructor(
-    transport: Transport,
+    readonly channel: Channel,
     readonly timeoutMs: number,
     readonly logger: Logger,
     readonly cipher = new Cipher(),
-  ) {
-    this.#transport = transport;
-  }
+  ) {}
 
   /** One request as a whole call. */
   call<Body>(request: Request, options: CallOptions): Promise<Body> {
@@ -69,14 +66,6 @@ export class Http {
     } finally {
       if (this.#reported === request) this.#reported = undefined;
     }
-  }
-
-  address(): Address {
-    return this.#transport.address();
-  }
-
-  closeIdle(): void {
-    this.#transport.closeIdle();
   }
 
   async #sendWithRetries<Body>(request: Request, scope: Scope): Promise<Reply<Body>> {
@@ -119,14 +108,14 @@ export class Http {
     }
   }
 
-  #exchange(request: Request, scope: Scope): ReturnType<Transport["exchange"]> {
+  #exchange(request: Request, scope: Scope): ReturnType<Channel["exchange"]> {
     let lookup: string | undefined;
-    const answer = this.#transport.exchange(request, scope.signal, (pending) => (scope.lookup = lookup = pending));
+    const answer = this.channel.exchange(request, scope.signal, (pending) => (scope.lookup = lookup = pending));
     // A file or a large batch takes its time.
     if (request.upload || request.receive) return answer;
     const expectedMs = (request.heldMs ?? 0) + Math.max((request.tryMs ?? 0) - TRY_MS, 0);
     const cancel = startTimer(expectedMs + SILENCE_MS, () => {
-      const error = new UnavailableError(lookup ?? `${this.#transport.host} does not answer`);
+      const error = new UnavailableError(lookup ?? `${this.channel.host} does not answer`);
       this.#noteOutage(request, scope, error, SILENCE_MS);
     });
     return answer.finally(cancel);
@@ -154,8 +143,8 @@ export class Http {
     if (succeeded && body) return body;
 
     const problem: Partial<Record<keyof Wire<"Problem">, unknown>> = body ?? {};
-    const said = (value: unknown) => (typeof value === "string" ? this.#transport.redact(value) : undefined);
-    const heading = `HTTP ${status} from ${this.#transport.host}`;
+    const said = (value: unknown) => (typeof value === "string" ? this.channel.redact(value) : undefined);
+    const heading = `HTTP ${status} from ${this.channel.host}`;
     if (problem.code === "queue-full") throw new QueueFullError(said(problem.detail) ?? heading);
     if (TRANSIENT.has(status)) throw new UnavailableError(said(problem.detail) ?? heading);
     const advice =

@@ -7,10 +7,11 @@ import { bounded, CALL_OPTIONS, checkSignal } from "./bounds.js";
 import { writeThrough, writeThroughAtOnce } from "./enqueue-hooks.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 import { ActaError, explainOlderServer, refuseUnknown, ValidationError } from "./errors.js";
-import { batchTryMs, type Http, type Request } from "./http.js";
+import { batchTryMs, get, type Http, type Request } from "./http.js";
 import { type CheckedItem, formatItems, hasMark, JOB_OPTIONS, type NamedItem } from "./items.js";
 import type { Hooks } from "./middleware.js";
 import { checkFlag, keyHeader } from "./names.js";
+import { isPostgresUrl } from "./private-server/url.js";
 import { program } from "./program.js";
 import type { Post } from "./sharing/caller.js";
 import { Lines } from "./sharing/lines.js";
@@ -79,7 +80,11 @@ export class Producer {
           return this.#lines.add(queue, items, options.idempotencyKey, scope, (...all) => this.#post(queue, ...all));
         const enqueue = { queue, items, outbox: this.outbox, wake };
         if (database.dialect !== "postgres") return writerOf(this.http).toOutbox(database, enqueue);
-        return writerOf(this.http).toPostgres(database, enqueue, scope.signal);
+        // A private server creates its ledger at the first request.
+        const createLedger = isPostgresUrl(this.http.channel.url())
+          ? () => this.http.send(get("/healthz"), scope)
+          : undefined;
+        return writerOf(this.http).toPostgres(database, { createLedger, ...enqueue }, scope.signal);
       });
     });
   }

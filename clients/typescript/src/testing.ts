@@ -10,6 +10,8 @@ import { ActaError, refuseUnknown, ValidationError } from "./errors.js";
 import type { Job, JobRef } from "./job.js";
 import type { Middleware } from "./middleware.js";
 import { jobPath } from "./names.js";
+import { findBinary } from "./private-server/binary.js";
+import { Launched } from "./private-server/launcher.js";
 import type { Queue } from "./queue.js";
 import type { Fixed } from "./schema.js";
 import { Clock } from "./testing/clock.js";
@@ -17,7 +19,6 @@ import { Driver, type TestRun, type TestRunOptions, type Workers } from "./testi
 import { assertEnqueued, type Expected } from "./testing/enqueued.js";
 import { install } from "./testing/interception.js";
 import { ledgerAt, OTHER_SERVERS, TestLedger } from "./testing/ledger.js";
-import { defaultBinary, serve, type ServerProcess } from "./testing/process.js";
 import { type Duration, milliseconds } from "./time.js";
 
 export type { TestRun, TestRunOptions };
@@ -34,7 +35,7 @@ export interface TestServerOptions extends CallOptions {
    */
   database?: string | undefined;
   /**
-   * What happens when a client writes to a server that `startServer` has not started. That may be your real one, or one
+   * What happens when a client writes to a database, or to a server that `startServer` has not started. That may be your real one, or one
    * that the test has set up itself, so the default for a new SQLite ledger is `"warn"`. Prefer `"refuse"`.
    */
   otherServers?: "warn" | "refuse" | "allow" | undefined;
@@ -80,6 +81,13 @@ export interface TestServer {
 }
 
 const START_MS = 60_000;
+// The application's environment must not point a test at a real ledger.
+const OWN_LEDGER = {
+  TS_QUEUE_PROVIDER: "sqlite",
+  ACTA_URL: undefined,
+  DATABASE_URL: undefined,
+  ORCHESTRATOR_SERVER: undefined,
+};
 
 /**
  * Starts `orchestrator serve` on a SQLite ledger of its own, without tokens.
@@ -92,18 +100,19 @@ const START_MS = 60_000;
  * delivers, and `stop` deletes them.
  *
  * Until `stop`, a new SQLite ledger takes the transactions of every client in this process and its children. Those
- * clients also refuse to write to the server that `ACTA_URL` named at the start, or else to the default one.
- * `otherServers` covers the rest.
+ * clients also refuse to write to the server or database that `ACTA_URL` named at the start, or else to the default
+ * server. `otherServers` covers the rest.
  */
 export async function startServer(options: TestServerOptions = {}): Promise<TestServer> {
   refuseUnknown(options, ["binary", "args", "database", "otherServers", "root", "port", "middleware", ...CALL_OPTIONS]);
-  const { binary = defaultBinary(), args = [], port = 0, otherServers } = options;
+  const { args = [], port = 0, otherServers } = options;
+  const binary = findBinary(options.binary);
   if (otherServers !== undefined && !OTHER_SERVERS.includes(otherServers))
     throw new ValidationError('otherServers must be "warn", "refuse" or "allow"');
   const root = options.root === undefined ? mkdtempSync(join(tmpdir(), "acta-")) : resolve(options.root);
   mkdirSync(root, { recursive: true });
 
-  let child: ServerProcess | undefined;
+  let child: Launched | undefined;
   let ledger: TestLedger | undefined;
   const stopping = new AbortController();
   const remove = () => {
@@ -124,7 +133,9 @@ export async function startServer(options: TestServerOptions = {}): Promise<Test
 
   const launch = (...more: string[]) => {
     stopping.signal.throwIfAborted();
-    child = serve(binary, root, ["--listen", `127.0.0.1:${port}`, ...more, ...args]);
+    const all = ["--root", root, "--json", "serve", "--listen", `127.0.0.1:${port}`, ...more, ...args];
+    // In the application's folder it would read `orchestrator.toml`.
+    child = new Launched(binary, all, { cwd: root, env: OWN_LEDGER });
     return child.started;
   };
   try {
@@ -132,7 +143,7 @@ export async function startServer(options: TestServerOptions = {}): Promise<Test
       // A ledger that exists, PostgreSQL and an older binary refuse the clock, and serve without it.
       const first = await launch("--test-clock");
       const started = "url" in first ? first : await launch();
-      if ("why" in started) throw new ActaError(`${binary} did not start: ${started.why}`);
+      if ("why" in started) throw new ActaError(`${binary.path} did not start: ${started.why}`);
       const refusal = "why" in first ? first.why : undefined;
       const { url } = started;
       stopping.signal.throwIfAborted();

@@ -40,7 +40,8 @@ export interface RawResponse {
 
 /** A try without a response. */
 export interface NoResponse {
-  error: UnavailableError;
+  /** An `UnavailableError`, unless another try cannot help. */
+  error: ActaError;
   /** `unsent`: there was no connection. `stale`: the server had closed a kept-alive one. */
   why: "unsent" | "stale" | "unknown";
 }
@@ -54,15 +55,45 @@ const CONNECT_MS = 5000;
 const IDLE_MS = 55_000;
 const TLS_FAULT = /CERT|^UNABLE_TO_|^ERR_TLS_|^ERR_SSL_|^EPROTO$/;
 
-/** What another thread needs to reach the same server. */
+/** Its port would tell the user nothing. */
+export const PRIVATE_HOST = "the private server";
+
+/** What any thread needs to reach a server. */
 export interface Address {
   url: string;
   token: string;
-  ca: string[] | undefined;
+  ca?: string[] | undefined;
+  isPrivate?: boolean;
 }
 
-export class Transport {
+/** A client's way to its ledger. What may hold a secret is a method, so that printing a client cannot show it. */
+export interface Channel {
+  /** Names the server in messages. */
   readonly host: string;
+  /** The client's URL. That of a database may hold a password. */
+  url(): string;
+  /** The same text in all processes whose workers can report each other's deaths. */
+  place(): string;
+  /**
+   * Tells the address now, and whenever it changes. A private server has none while it is not running. Returns a
+   * function that ends this.
+   */
+  followAddress(listener: (address: Address | undefined) => void): () => void;
+  /** Removes the token from text that a server or proxy has written. */
+  redact(text: string): string;
+  closeIdle(): void;
+  /** `onLookup` gets a description when a name's lookup begins, and `undefined` when it has ended. */
+  exchange(
+    exchange: Exchange,
+    signal: Signal,
+    onLookup: (pending: string | undefined) => void,
+  ): Promise<RawResponse | NoResponse>;
+}
+
+export class Transport implements Channel {
+  readonly host: string;
+  /** Whether it serves a `PrivateTransport`. */
+  readonly isPrivate: boolean;
   readonly #address: Address;
   readonly #token: string;
   readonly #prefix: string;
@@ -72,8 +103,9 @@ export class Transport {
   readonly #pooled: http.Agent;
   readonly #fresh: http.Agent;
 
-  constructor(address: string | URL, token: string, ca: Buffer[] | undefined, logger: Logger) {
-    const url = parseUrl(String(address));
+  constructor(address: Address, logger: Logger) {
+    const { token, ca, isPrivate = false } = address;
+    const url = parseUrl(address.url);
     if (typeof token !== "string" || !/^[\x21-\x7e]*$/.test(token.trim())) {
       throw new ValidationError("the token has invalid characters; use one from `orchestrator tokens create`");
     }
@@ -85,8 +117,10 @@ export class Transport {
     const isSecure = url.protocol === "https:";
     // A proxy forwards plain HTTP itself, and gives HTTPS a tunnel.
     const forwarder = isSecure ? undefined : proxy;
-    this.host = proxy ? `${url.host} through the proxy ${proxy.host}` : url.host;
-    this.#address = { url: url.href, token, ca: ca?.map(String) };
+    const host = proxy ? `${url.host} through the proxy ${proxy.host}` : url.host;
+    this.host = isPrivate ? PRIVATE_HOST : host;
+    this.isPrivate = isPrivate;
+    this.#address = { ...address, url: url.href };
     this.#token = token.trim();
     this.#prefix = (forwarder ? url.origin : "") + url.pathname.replace(/\/+$/, "");
     this.#module = isSecure || forwarder?.isSecure ? https : http;
@@ -102,12 +136,20 @@ export class Transport {
     if (proxy && isSecure) for (const agent of [this.#pooled, this.#fresh]) tunnel(agent, url, proxy, proxyTrust);
   }
 
-  /** A method, so that printing a client cannot show the token. */
-  address(): Address {
-    return this.#address;
+  url(): string {
+    return this.#address.url;
   }
 
-  /** Removes the token from text that a server or proxy has written. */
+  /** A token can report only its own workers. */
+  place(): string {
+    return `${this.url().replace(/\/+$/, "")} ${this.#headers.authorization ?? ""}`;
+  }
+
+  followAddress(listener: (address: Address) => void): () => void {
+    listener(this.#address);
+    return () => undefined;
+  }
+
   redact(text: string): string {
     return this.#token ? text.replaceAll(this.#token, "[token]") : text;
   }
@@ -116,12 +158,7 @@ export class Transport {
     for (const socket of Object.values(this.#pooled.freeSockets).flat()) socket?.destroy();
   }
 
-  /** `onLookup` gets a description when a name's lookup begins, and `undefined` when it has ended. */
-  exchange(
-    exchange: Exchange,
-    signal: Signal,
-    onLookup: (pending: string | undefined) => void,
-  ): Promise<RawResponse | NoResponse> {
+  exchange(...[exchange, signal, onLookup]: Parameters<Channel["exchange"]>): ReturnType<Channel["exchange"]> {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
       const { upload, receive, heldMs = 0 } = exchange;
@@ -156,9 +193,8 @@ export class Transport {
             ),
           );
         }
-        const error = new UnavailableError(
-          lookup ?? `no response from \`orchestrator serve\` at ${this.host} (${code})`,
-        );
+        const server = this.isPrivate ? this.host : `\`orchestrator serve\` at ${this.host}`;
+        const error = new UnavailableError(lookup ?? `no response from ${server} (${code})`);
         resolve({ error, why: stale ? "stale" : connected ? "unknown" : "unsent" });
       };
       const abort = (reason: Error) => {
@@ -233,7 +269,10 @@ export class Transport {
 /** No message quotes the URL, because a mistaken one may hold the token. */
 function parseUrl(text: string): URL {
   if (!/^https?:\/\//i.test(text) || !URL.canParse(text)) {
-    throw new ValidationError("the server's URL must be valid, and start with http:// or https://");
+    throw new ValidationError(
+      "the server's URL must be valid, and start with http:// or https://; " +
+        "a database's starts with sqlite:, file: or postgres://",
+    );
   }
   const url = new URL(text);
   if (url.username || url.password || url.search || url.hash) {

@@ -12,7 +12,7 @@ const FILE_VARIABLES = ["CURL_CA_BUNDLE", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"
 const HASHED = /^[\da-f]{8}\.\d+$/;
 
 /** Trusts `ca` alone, or else Node's authorities and those that the environment names. */
-export function createTrust(ca: Buffer[] | undefined, logger: Logger): SecureContext {
+export function createTrust(ca: string[] | undefined, logger: Logger): SecureContext {
   // As in curl, any trusted certificate may end a chain. Node.js before 20.18 ignores this.
   const trust = createSecureContext({ ca, allowPartialTrustChain: true });
   if (ca) return trust;

@@ -5,6 +5,7 @@ import { ActaError, refuseUnknown, Suspension, ValidationError } from "../errors
 import { get, type Http } from "../http.js";
 import { isFinished, toJob } from "../job.js";
 import { checkFlag } from "../names.js";
+import { describeUrl } from "../private-server/url.js";
 import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "../worker/attempt.js";
@@ -218,11 +219,11 @@ function partsOf(worker: Worker, server: Http) {
   if (!(worker instanceof Worker))
     throw new ValidationError("expected a worker from client.worker(), or a list of them");
   const { http, weights, handlers, graceMs } = worker.parts();
-  const [its, ours] = [http.address().url, server.address().url];
+  const [its, ours] = [http.channel.url(), server.channel.url()];
   // Its handlers probably use the same client, and would add jobs to a real ledger.
   if (its !== ours) {
     throw new ValidationError(
-      `the worker of ${worker.queue} is connected to ${its}, not to this test server; make it from the server's client, ` +
+      `the worker of ${worker.queue} is connected to ${describeUrl(its)}, not to this test server; make it from the server's client, ` +
         `or set ACTA_URL to the server's url before your application makes its own`,
     );
   }

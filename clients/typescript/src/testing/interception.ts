@@ -2,13 +2,15 @@
 // Only a test installs it, so that clients pay nothing for it in production.
 
 import { ActaError } from "../errors.js";
+import { PrivateTransport } from "../private-server/transport.js";
+import { describeUrl } from "../private-server/url.js";
 import { writers } from "../transaction/writer.js";
-import { Transport } from "../transport.js";
+import { type Channel, Transport } from "../transport.js";
 import { isSameServer, ledgerAt, type OtherServers, running, type TestLedger } from "./ledger.js";
 import { writerFor } from "./staging.js";
 
-type Arguments = Parameters<Transport["exchange"]>;
-type Send = (...all: Arguments) => ReturnType<Transport["exchange"]>;
+type Arguments = Parameters<Channel["exchange"]>;
+type Send = (...all: Arguments) => ReturnType<Channel["exchange"]>;
 
 const FIX = "use the test server's client, or give your application its url before that makes its own, as in ACTA_URL";
 
@@ -24,28 +26,36 @@ export function install(): void {
     return ledger && writerFor(ledger);
   };
 
-  // eslint-disable-next-line @typescript-eslint/unbound-method -- it is bound below
-  const { exchange } = Transport.prototype;
-  Transport.prototype.exchange = function (...all) {
-    const { url } = this.address();
-    const [send, ledger] = [exchange.bind(this), ledgerAt(url)];
-    if (running.some(({ transport }) => transport === this)) return send(...all);
-    if (ledger) return withTestLedger(ledger, send, ...all);
-    if (all[0].method === "GET") return send(...all);
-    const rules = running.map((each) => ruleOf(each, url));
-    if (rules.includes("refuse"))
-      return Promise.reject(
-        new ActaError(`this client would write to the real ledger at ${url} during a test; ${FIX}`),
-      );
-    if (rules.includes("warn") && !warnedOf.has(url)) {
-      warnedOf.add(url);
-      console.warn(
-        `acta: a client writes to ${url} during a test, which is not a test server; ${FIX}. ` +
-          'Pass otherServers: "refuse" to startServer to prevent such writes, or "allow" if they are intended',
-      );
-    }
-    return send(...all);
-  };
+  for (const prototype of [Transport.prototype, PrivateTransport.prototype] as Channel[]) {
+    // eslint-disable-next-line @typescript-eslint/unbound-method -- it is bound below
+    const { exchange } = prototype;
+    prototype.exchange = function (...all) {
+      return intercept(this, exchange.bind(this), ...all);
+    };
+  }
+}
+
+function intercept(channel: Channel, send: Send, ...all: Arguments): ReturnType<Send> {
+  // A request to a private server was checked before that could start.
+  if (channel instanceof Transport && channel.isPrivate) return send(...all);
+  if (running.some(({ transport }) => transport === channel)) return send(...all);
+  const url = channel.url();
+  const ledger = ledgerAt(url);
+  if (ledger) return withTestLedger(ledger, send, ...all);
+  if (all[0].method === "GET") return send(...all);
+  const rules = running.map((each) => ruleOf(each, url));
+  if (rules.includes("refuse"))
+    return Promise.reject(
+      new ActaError(`this client would write to the real ledger at ${describeUrl(url)} during a test; ${FIX}`),
+    );
+  if (rules.includes("warn") && !warnedOf.has(url)) {
+    warnedOf.add(url);
+    console.warn(
+      `acta: a client writes to ${describeUrl(url)} during a test, which is not a test server; ${FIX}. ` +
+        'Pass otherServers: "refuse" to startServer to prevent such writes, or "allow" if they are intended',
+    );
+  }
+  return send(...all);
 }
 
 /** What a test says about a write to a server that the kit has not started. */

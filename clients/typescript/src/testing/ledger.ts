@@ -21,7 +21,7 @@ interface Listed {
   folder: string;
   /** Whether it also takes the transactions of clients that are not its own. */
   isExclusive: boolean;
-  /** The developer's own server, to which no client may write meanwhile. */
+  /** The developer's own server or database, to which no client may write meanwhile. */
   realUrl?: string | undefined;
   /** The option of `startServer`. */
   otherServers?: OtherServers | undefined;
@@ -54,7 +54,7 @@ export class TestLedger {
   #poller: NodeJS.Timeout | undefined;
 
   constructor(readonly listed: Listed) {
-    this.transport = new Transport(listed.url, "", undefined, SILENT);
+    this.transport = new Transport({ url: listed.url, token: "" }, SILENT);
     this.http = new Http(this.transport, TIMEOUT_MS, SILENT);
     this.journal = new Journal(join(listed.folder, "transactions"));
   }
@@ -93,7 +93,7 @@ export class TestLedger {
     await this.#turn;
     this.journal.refresh();
     await removeHeldRows(this.journal.entries.splice(0));
-    this.http.closeIdle();
+    this.transport.closeIdle();
     this.removeFolder();
   }
 

@@ -5,6 +5,7 @@ import { randomBytes } from "node:crypto";
 import type { Added, Staged } from "../enqueued.js";
 import { ActaError } from "../errors.js";
 import { formatItems } from "../items.js";
+import { MissingPackage } from "../packages.js";
 import { messageOf } from "../thrown.js";
 import { type Database, findCause } from "../transaction/connection.js";
 import { quoteTable, stage } from "../transaction/outbox.js";
@@ -13,7 +14,6 @@ import type { Writer } from "../transaction/writer.js";
 import { asSqlite, dialectOf, query, urlOf } from "./databases.js";
 import type { Entry } from "./journal.js";
 import type { TestLedger } from "./ledger.js";
-import { MissingPackage } from "./packages.js";
 import { predict } from "./results.js";
 
 // The message gives the innermost savepoint an id without writing to any table. PostgreSQL has no function that returns

@@ -16,6 +16,8 @@ export interface Enqueue {
   /** A table that takes the jobs even if there is a ledger. */
   outbox: string | undefined;
   wake: boolean;
+  /** Set if the client can create a ledger, which may be in the connection's database. */
+  createLedger?: (() => Promise<unknown>) | undefined;
 }
 
 // Trying the function would abort the caller's transaction where it is missing, and `to_regprocedure` fails without USAGE
@@ -60,7 +62,7 @@ export async function enqueueOnPostgres(
   let nowMs;
   let ledger = identity && withLedger.get(identity);
   if (outbox || !ledger || items.some(hasRelativeTime) || (!ledger.knowsTyped && items.some(hasMark))) {
-    const found = await probe(query, outbox);
+    const found = await probe(query, outbox, enqueue.createLedger);
     nowMs = found.nowMs;
     if (found.usesOutbox) return stage(database, outbox, queue, items, nowMs);
     ledger = found;
@@ -93,12 +95,19 @@ export function queryOn(database: Database, signal: Signal): Query {
 }
 
 /** Finds out where the jobs go, and the database's time. */
-export async function probe(query: Query, outbox: string | undefined): Promise<Findings> {
+export async function probe(
+  query: Query,
+  outbox: string | undefined,
+  createLedger?: Enqueue["createLedger"],
+): Promise<Findings> {
   const [found] = await query(PROBE, [quoteTable("postgres", outbox)]);
   if (!found?.now) throw unreadable();
   const usesOutbox = outbox !== undefined || found.ledger !== "true";
-  if (usesOutbox && found.outbox !== "true") throw missingOutbox("postgres", outbox);
-  return { usesOutbox, knowsTyped: found.typed === "true", nowMs: Number(found.now) };
+  if (!usesOutbox || found.outbox === "true")
+    return { usesOutbox, knowsTyped: found.typed === "true", nowMs: Number(found.now) };
+  if (outbox !== undefined || !createLedger) throw missingOutbox("postgres", outbox);
+  await createLedger();
+  return probe(query, outbox);
 }
 
 function rowsOf(result: unknown): Partial<Record<string, string>>[] {

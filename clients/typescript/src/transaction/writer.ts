@@ -24,5 +24,5 @@ export const writers: { ofTest?: (url: string) => Writer | undefined } = {};
 
 /** @internal */
 export function writerOf(http: Http): Writer {
-  return writers.ofTest?.(http.address().url) ?? USUAL;
+  return writers.ofTest?.(http.channel.url()) ?? USUAL;
 }

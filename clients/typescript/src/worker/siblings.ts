@@ -2,7 +2,6 @@
 
 import { messageOf } from "../thrown.js";
 import { clearTimeout, performance, setTimeout } from "../timers.js";
-import type { Address } from "../transport.js";
 import { type Link, NO_RETRY } from "./link.js";
 import { Signs } from "./signs.js";
 
@@ -23,9 +22,9 @@ export class Siblings {
 
   constructor(
     private readonly link: Link,
-    address: Address,
+    place: string,
   ) {
-    this.#signs = new Signs(address, link.worker.id);
+    this.#signs = new Signs(place, link.worker.id);
   }
 
   /** It must precede the first claim, and never rejects. */

@@ -8,7 +8,6 @@ import fs from "node:fs";
 import net from "node:net";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Address } from "../transport.js";
 
 const IS_LINUX = process.platform === "linux";
 const IS_WINDOWS = process.platform === "win32";
@@ -72,19 +71,18 @@ async function isDead(path: string): Promise<boolean> {
   return refused.finally(() => probe.destroy());
 }
 
-/** The signs of the workers that use one server and token. A token can report only its own workers. */
+/** The signs of the workers whose channels have the same `place`. */
 export class Signs {
   #folders: string[] = [];
   #prefix = "";
   readonly #held: (() => void)[] = [];
 
   constructor(
-    { url, token }: Address,
+    place: string,
     private readonly own: string,
   ) {
-    const place = sha256(`${url.replace(/\/+$/, "")} ${token.trim() && `Bearer ${token.trim()}`}`);
     orElse(() => {
-      this.#prefix = `${sha256(`${machine()} ${place}`).slice(0, 16)}-`;
+      this.#prefix = `${sha256(`${machine()} ${sha256(place)}`).slice(0, 16)}-`;
       this.#folders = folders();
     }, undefined);
   }

@@ -3,45 +3,56 @@
 import { writeSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import { parentPort, workerData } from "node:worker_threads";
+import { UnavailableError } from "../errors.js";
 import { Http } from "../http.js";
 import { messageOf } from "../thrown.js";
 import { performance } from "../timers.js";
-import { Transport } from "../transport.js";
+import { type Address, Transport } from "../transport.js";
 import { beat } from "./freezes.js";
 import { MAX_PER_REQUEST, MIN_TRY_MS } from "./leases.js";
 import { isRefusedBody, Link, NO_RETRY } from "./link.js";
 import { replacement, settlementOf } from "./outcome.js";
-import type { Change, Exit, StandbySetUp } from "./standby.js";
+import type { Change, Exit, Move, StandbySetUp } from "./standby.js";
 import { type Block, type CalledJob, type Ending, MAX_BLOCK_MS, sharedNowMs, StandbyJobs } from "./standby-jobs.js";
 
 // For how many ticks a call must be seen blocking. After a freeze, this thread may merely be the first to wake.
 const WITNESS_TICKS = 3;
 
-const { address, queue, robot, lease, ticks, tickMs, blame } = workerData as StandbySetUp;
+const { queue, robot, lease, ticks, tickMs, blame } = workerData as StandbySetUp;
 // `console` and the application's logger need the blocked thread.
 const logger = { warn: (message: string) => void writeSync(2, `acta: ${message}\n`) };
-const pems = address.ca?.map((pem) => Buffer.from(pem));
-// The worker has given the same warnings about its settings.
-const transport = new Transport(address.url, address.token, pems, { warn: () => undefined });
-const link = Link.open(new Http(transport, Infinity, logger), queue, robot);
 const jobs = new StandbyJobs();
+let current: Link | undefined;
 let dueMs = 0;
 
-parentPort?.on("message", (message: Change | CalledJob[] | Exit) => {
+parentPort?.on("message", (message: Change | CalledJob[] | Move | Exit) => {
   if (Array.isArray(message)) return message.forEach((job) => jobs.update(job));
+  if ("address" in message) return moveTo(message.address);
   if ("done" in message) return void reportExit(message);
   for (const [id, fence] of message.removed) jobs.remove(id, fence);
   for (const job of message.added) jobs.add(job);
 });
 
+function moveTo(address: Address | undefined): void {
+  current?.close();
+  // The worker has given the same warnings about its settings.
+  const transport = address && new Transport(address, { warn: () => undefined });
+  current = transport && Link.open(new Http(transport, Infinity, logger), queue, robot);
+}
+
+function link(): Link {
+  if (!current) throw new UnavailableError("the private server is not running");
+  return current;
+}
+
 async function reportExit({ worker, settles, done }: Exit): Promise<void> {
-  const send = ([queue, body]: [string, string]) =>
-    link.send({ method: "POST", path: `/queues/${queue}/settle`, body, retry: NO_RETRY });
+  const send = async ([queue, body]: [string, string]) =>
+    link().send({ method: "POST", path: `/queues/${queue}/settle`, body, retry: NO_RETRY });
   // The report takes back the jobs of a settle that fails.
   await Promise.allSettled(settles.map(send));
   try {
     // The worker's last long poll may take a job that was just given back.
-    while ((await link.reportDeaths([worker], { retry: NO_RETRY })) > 0);
+    while ((await link().reportDeaths([worker], { retry: NO_RETRY })) > 0);
     Atomics.store(done, 0, 1);
   } catch {
     // The main thread logs that.
@@ -54,7 +65,7 @@ async function renew(queue: string, tryMs: number): Promise<void> {
   const items = jobs.unsettled.filter((job) => job.queue === queue).map(({ id, fence }) => ({ id, fence }));
   while (items.length > 0) {
     const body = JSON.stringify({ robot, lease, items: items.splice(0, MAX_PER_REQUEST) });
-    await link.send({ method: "POST", path: `/queues/${queue}/heartbeat`, body, retry: NO_RETRY, tryMs });
+    await link().send({ method: "POST", path: `/queues/${queue}/heartbeat`, body, retry: NO_RETRY, tryMs });
   }
 }
 
@@ -97,7 +108,7 @@ async function settle(queue: string, endings: Ending[]): Promise<void> {
   const settlements = endings.map(({ job, outcome }) => settlementOf(job, outcome));
   const body = `{"robot":${JSON.stringify(robot)},"settlements":[${settlements.join()}]}`;
   try {
-    await link.send({ method: "POST", path: `/queues/${queue}/settle`, body });
+    await link().send({ method: "POST", path: `/queues/${queue}/settle`, body });
   } catch (error) {
     if (!isRefusedBody(error) || !endings.some(({ outcome }) => outcome.facts)) throw error;
     const why = messageOf(error);

@@ -4,7 +4,7 @@ import type { Worker as Thread } from "node:worker_threads";
 import type { Logger } from "../logger.js";
 import { messageOf } from "../thrown.js";
 import { clearInterval, setInterval } from "../timers.js";
-import type { Address } from "../transport.js";
+import type { Address, Channel } from "../transport.js";
 import type { Attempt } from "./attempt.js";
 import { type Blame, blame, noteProgress, sharedInteger } from "./blocks.js";
 import type { Call } from "./call.js";
@@ -16,7 +16,6 @@ import { type CalledJob, type HeldJob, sharedNowMs } from "./standby-jobs.js";
 import { startThread } from "./threads.js";
 
 export interface StandbySetUp {
-  address: Address;
   queue: string;
   robot: string;
   lease: string | undefined;
@@ -30,6 +29,11 @@ export interface StandbySetUp {
 export interface Change {
   removed: [id: string, fence: number][];
   added: HeldJob[];
+}
+
+/** Where the server is. The thread never starts a private server, so it has no address while that is not running. */
+export interface Move {
+  address: Address | undefined;
 }
 
 /** Asks the thread to settle these jobs and to report the worker's end. It sets `done` to 1 once the ledger knows. */
@@ -47,13 +51,16 @@ export class Standby {
   readonly #setUp: StandbySetUp;
   readonly #logger: Logger;
   readonly #worker: string;
+  readonly #channel: Channel;
+  #unfollow: (() => void) | undefined;
   #removed: Change["removed"] = [];
   #started: { thread: Thread | undefined; ticker: NodeJS.Timeout } | undefined;
 
-  constructor({ queue, robot, logger, worker }: Link, address: Address, lease: string | undefined) {
-    this.#setUp = { address, queue, robot, lease, ticks: sharedInteger(), tickMs: TICK_MS, blame };
+  constructor({ queue, robot, logger, worker }: Link, channel: Channel, lease: string | undefined) {
+    this.#setUp = { queue, robot, lease, ticks: sharedInteger(), tickMs: TICK_MS, blame };
     this.#logger = logger;
     this.#worker = worker.id;
+    this.#channel = channel;
   }
 
   /** Resolves once the thread runs, or has failed. It precedes the first claim, so that no job's time is spent on it. */
@@ -61,6 +68,7 @@ export class Standby {
     const thread = this.#startThread();
     this.#started = { thread, ticker: setInterval(() => this.#tick(), TICK_MS).unref() };
     if (!thread) return;
+    this.#unfollow = this.#channel.followAddress((address) => thread.postMessage({ address } satisfies Move));
     thread.ref();
     await new Promise((resolve) => thread.once("message", resolve).once("exit", resolve));
     thread.unref();
@@ -99,6 +107,7 @@ export class Standby {
   }
 
   close(): void {
+    this.#unfollow?.();
     clearInterval(this.#started?.ticker);
     void this.#started?.thread?.terminate().then(() => endPulse(blame.pulse));
   }

@@ -205,7 +205,7 @@ export class Worker {
 
     const concurrency = this.#concurrency;
     const link = Link.open(this.#http, this.queue, this.#robot, { graceMs: this.#graceMs });
-    const standby = new Standby(link, this.#http.address(), this.#lease);
+    const standby = new Standby(link, this.#http.channel, this.#lease);
     const queueWorkers = new QueueWorkers(link, { ...this.parts(), concurrency, standby });
     const intake = new Intake(queueWorkers, idleMs, this.#http.timeoutMs, waitForLimits);
     const pool = new Pool(queueWorkers, intake, {
@@ -218,7 +218,7 @@ export class Worker {
     link.worker.pool = pool;
     const forgetSignals = this.#handleSignals ? stopOnSignal(() => pool.stop(), this.#graceMs + STOP_MS) : undefined;
     const forgetAbort = signal && onAbort(signal, () => pool.stop());
-    const siblings = new Siblings(link, this.#http.address());
+    const siblings = new Siblings(link, this.#http.channel.place());
     const forgetExit = guardExit({ queueWorkers, intake, standby, siblings });
     const ended = this.#runPool(pool, link, [siblings.join(), standby.start()]).finally(() => {
       this.#current = undefined;

@@ -1,0 +1,160 @@
+// Runs `orchestrator` as a child that ends with this process, for a private server and for the test kit.
+
+import { AsyncResource } from "node:async_hooks";
+import { type ChildProcess, spawn } from "node:child_process";
+import { createInterface } from "node:readline";
+import { messageOf } from "../thrown.js";
+import type { Binary } from "./binary.js";
+
+export interface LaunchOptions {
+  cwd?: string;
+  /** Changes to this process's variables. */
+  env?: NodeJS.ProcessEnv;
+  /** A line for its standard input, which other processes cannot read, unlike its arguments. */
+  input?: string;
+  /** Gets the warnings and errors of a private server, and any other output once it is ready. */
+  onWarning?: (message: string) => void;
+  /** Hears at once that it has ended, after it was ready. */
+  onDeath?: (cause: string) => void;
+}
+
+export interface Ready {
+  url: string;
+  token?: string;
+}
+
+/** It has ended, or could not be started. */
+export interface Ended {
+  /** What it printed, or else how it ended. */
+  why: string;
+  /** `missing`: there is no binary that can run. `usage`: it does not know an argument. */
+  kind: "missing" | "usage" | "other";
+}
+
+interface Handle {
+  ref(): void;
+  unref(): void;
+}
+
+const KEPT_CHARACTERS = 4000;
+const USAGE_CODE = 2;
+// The command of the npm package exits with this code if the binary is not installed.
+const MISSING_CODE = 127;
+const MISSING_ERRORS: unknown[] = ["ENOENT", "ENOTDIR", "EACCES", "ENOEXEC", "EINVAL", "ERR_ACCESS_DENIED"];
+
+// The child outlives the call that starts it, and must not keep that call's `AsyncLocalStorage` values in memory.
+const outsideCalls = new AsyncResource("acta.launcher");
+
+/** Nothing of it keeps this process alive, so a caller that waits for `started` needs a timer of its own. */
+export class Launched {
+  readonly started: Promise<Ready | Ended>;
+  readonly #options: LaunchOptions;
+  readonly #ended: Promise<Ended>;
+  #process: ChildProcess | undefined;
+  #onReady: ((ready: Ready) => void) | undefined;
+  #isReady = false;
+  #hasExited = false;
+  #output = "";
+
+  constructor(binary: Binary, args: readonly string[], options: LaunchOptions) {
+    this.#options = options;
+    const ready = new Promise<Ready>((resolve) => (this.#onReady = resolve));
+    this.#ended = outsideCalls
+      .runInAsyncScope(() => this.#run(binary.path, args))
+      .catch((error: NodeJS.ErrnoException): Ended => {
+        if (!MISSING_ERRORS.includes(error.code)) return { kind: "other", why: messageOf(error) };
+        return { kind: "missing", why: `${messageOf(error)}; ${binary.advice}` };
+      });
+    this.started = Promise.race([ready, this.#ended]);
+  }
+
+  /** Closes its standard input. It then reports the deaths of the workers that it has served, and exits. */
+  release(): void {
+    this.#process?.stdin?.destroy();
+  }
+
+  kill(): void {
+    if (this.#process?.pid !== undefined) this.#process.kill("SIGKILL");
+  }
+
+  /** Kills it, and waits for its end. */
+  async stop(): Promise<void> {
+    for (const handle of this.#handles()) handle.ref();
+    this.kill();
+    await this.#ended;
+  }
+
+  /** Rejects if there is no process. */
+  #run(path: string, args: readonly string[]): Promise<Ended> {
+    const { cwd, env, input, onDeath } = this.#options;
+    return new Promise((resolve, reject) => {
+      const child = spawn(path, args, {
+        cwd,
+        env: { ...process.env, ...env, ACTA_PARENT_PID: String(process.pid) },
+        // Ctrl+C must not reach it, because a stopping worker still has jobs to settle.
+        detached: true,
+        windowsHide: true,
+      });
+      this.#process = child.on("error", reject);
+      if (child.pid === undefined) return;
+      for (const handle of this.#handles()) handle.unref();
+      // A write fails only if the child has ended, which its exit reports.
+      child.stdin.on("error", () => undefined);
+      if (input !== undefined) child.stdin.write(`${input}\n`);
+      createInterface(child.stdout).on("line", (line) => this.#read(line));
+      createInterface(child.stderr).on("line", (line) => this.#keep(line));
+      child.on("exit", (code, signal) => {
+        this.#hasExited = true;
+        if (this.#isReady) onDeath?.(describe(code, signal));
+      });
+      child.on("close", (code, signal) => {
+        const kind = code === USAGE_CODE ? "usage" : code === MISSING_CODE ? "missing" : "other";
+        resolve({ kind, why: this.#output.trim() || describe(code, signal) });
+      });
+    });
+  }
+
+  #read(line: string): void {
+    const { url, token, level, message } = stringsIn(line);
+    if (url !== undefined) {
+      this.#becomeReady({ url, token });
+    } else if (level === undefined || message === undefined) {
+      this.#keep(line);
+    } else if (level === "warn" || level === "error") {
+      this.#options.onWarning?.(message);
+    }
+  }
+
+  #becomeReady(ready: Ready): void {
+    // The address can be read after the child's exit, when another process may have its port.
+    if (this.#isReady || this.#hasExited) return;
+    this.#isReady = true;
+    this.#onReady?.(ready);
+    for (const line of this.#output.split("\n")) this.#keep(line);
+  }
+
+  /** For a line that is neither its address nor a log event, such as a panic or a usage error. */
+  #keep(line: string): void {
+    if (!this.#isReady) this.#output = `${this.#output}${line}\n`.slice(-KEPT_CHARACTERS);
+    else if (line.trim()) this.#options.onWarning?.(line);
+  }
+
+  #handles(): Handle[] {
+    const child = this.#process;
+    return child?.pid === undefined ? [] : ([child, child.stdin, child.stdout, child.stderr] as unknown as Handle[]);
+  }
+}
+
+function describe(code: number | null, signal: NodeJS.Signals | null): string {
+  return signal ? `killed by ${signal}` : `exit code ${code}`;
+}
+
+/** The members of a JSON object that are strings. Any other line has none. */
+function stringsIn(line: string): Partial<Record<string, string>> {
+  try {
+    const members = Object.entries(JSON.parse(line) as Record<string, unknown>);
+    return Object.fromEntries(members.filter((member): member is [string, string] => typeof member[1] === "string"));
+  } catch {
+    return {};
+  }
+}

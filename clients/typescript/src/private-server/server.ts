@@ -1,0 +1,119 @@
+// The process's private server for one ledger. All clients of that ledger share it, and it replaces a child that dies.
+
+import { shared } from "../copies.js";
+import type { Logger } from "../logger.js";
+import type { Address } from "../transport.js";
+import { VERSION } from "../version.js";
+import { type Binary, findBinary } from "./binary.js";
+import { type Ended, Launched, type LaunchOptions } from "./launcher.js";
+import { isFileUrl } from "./url.js";
+
+/** Why there is no child. It is plain data, because the client may belong to another copy of the package. */
+export interface StartFailure {
+  message: string;
+  isLasting: boolean;
+}
+
+interface Registry {
+  /** Only clients keep a server in memory. */
+  servers: Map<string, WeakRef<PrivateServer>>;
+  /** Lets go of the child of a server that no client uses any more. */
+  unused: FinalizationRegistry<Launched>;
+  /** It is kept, so that a client for each web request does not start a child each time. */
+  lastUsed?: PrivateServer;
+}
+
+const registry = shared<Registry>("privateServers", () => ({
+  servers: new Map(),
+  unused: new FinalizationRegistry((child) => child.release()),
+}));
+
+export class PrivateServer {
+  /** Each hears of every change of the address. */
+  readonly listeners = new Set<(address: Address | undefined) => void>();
+  readonly #url: string;
+  readonly #folder: string;
+  /** That of the client which has used it last. */
+  #logger: Logger | undefined;
+  #address: Address | undefined;
+  #starting: Promise<StartFailure | undefined> | undefined;
+
+  static of(url: string): PrivateServer {
+    const folder = process.cwd();
+    const key = keyOf(url, folder);
+    const known = registry.servers.get(key)?.deref();
+    if (known) return known;
+    for (const [each, server] of registry.servers) if (!server.deref()) registry.servers.delete(each);
+    const server = new PrivateServer(url, folder);
+    registry.servers.set(key, new WeakRef(server));
+    return server;
+  }
+
+  private constructor(url: string, folder: string) {
+    this.#url = url;
+    this.#folder = folder;
+  }
+
+  /** Names its ledger in every process. It may hold a password. */
+  key(): string {
+    return keyOf(this.#url, this.#folder);
+  }
+
+  /** That of the child, unless none is running. */
+  address(): Address | undefined {
+    return this.#address;
+  }
+
+  noteUse(logger: Logger): void {
+    registry.lastUsed = this;
+    this.#logger = logger;
+  }
+
+  /** Starts a child, unless one is starting. Call it only while there is no address. */
+  start(): Promise<StartFailure | undefined> {
+    return (this.#starting ??= this.#start().finally(() => (this.#starting = undefined)));
+  }
+
+  async #start(): Promise<StartFailure | undefined> {
+    const binary = findBinary();
+    const input = JSON.stringify({ url: this.#url, folder: this.#folder, release: VERSION });
+    const child = new Launched(binary, ["private-server"], { input, ...PrivateServer.#listen(new WeakRef(this)) });
+    registry.unused.unregister(this);
+    registry.unused.register(this, child, this);
+    const started = await child.started;
+    if ("why" in started) return explain(binary, started);
+    this.#moveTo({ url: started.url, token: started.token ?? "", ca: undefined, isPrivate: true });
+    return undefined;
+  }
+
+  /** It is static, so that the child's callbacks do not keep the server in memory. */
+  static #listen(weak: WeakRef<PrivateServer>): LaunchOptions {
+    const warn = (message: string) => {
+      const server = weak.deref();
+      if (server) server.#logger?.warn(message);
+    };
+    return {
+      onWarning: warn,
+      onDeath(cause) {
+        const server = weak.deref();
+        if (server) server.#moveTo(undefined);
+        warn(`the private server has died (${cause}); the next request starts another`);
+      },
+    };
+  }
+
+  #moveTo(address: Address | undefined): void {
+    this.#address = address;
+    for (const listener of this.listeners) listener(address);
+  }
+}
+
+/** A file's path may be relative. */
+function keyOf(url: string, folder: string): string {
+  return isFileUrl(url) ? `${url} ${folder}` : url;
+}
+
+function explain({ path, advice }: Binary, { kind, why }: Ended): StartFailure {
+  const reason = kind === "usage" ? `${path} is of an earlier release than this client; ${advice}` : why;
+  return { message: `the private server did not start: ${reason}`, isLasting: kind !== "other" };
+}

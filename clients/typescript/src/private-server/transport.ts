@@ -1,0 +1,88 @@
+// Sends a client's requests to its private server, which the first request starts.
+
+import { onAbort, type Signal } from "../bounds.js";
+import { ActaError, UnavailableError } from "../errors.js";
+import type { Logger } from "../logger.js";
+import { startTimer } from "../time.js";
+import { type Address, type Channel, type NoResponse, PRIVATE_HOST, Transport, TRY_MS } from "../transport.js";
+import { PrivateServer, type StartFailure } from "./server.js";
+
+const TOO_SLOW: StartFailure = { message: "the private server is still starting", isLasting: false };
+
+export class PrivateTransport implements Channel {
+  readonly host = PRIVATE_HOST;
+  readonly #url: string;
+  readonly #logger: Logger;
+  readonly #server: PrivateServer;
+  /** The way to the child that it has used last. */
+  #current: { address: Address; transport: Transport } | undefined;
+
+  constructor(url: string, logger: Logger) {
+    this.#url = url;
+    this.#logger = logger;
+    this.#server = PrivateServer.of(url);
+  }
+
+  url(): string {
+    return this.#url;
+  }
+
+  place(): string {
+    return this.#server.key();
+  }
+
+  followAddress(listener: (address: Address | undefined) => void): () => void {
+    this.#server.listeners.add(listener);
+    listener(this.#server.address());
+    return () => void this.#server.listeners.delete(listener);
+  }
+
+  redact(text: string): string {
+    return this.#current?.transport.redact(text) ?? text;
+  }
+
+  closeIdle(): void {
+    this.#current?.transport.closeIdle();
+  }
+
+  exchange(...all: Parameters<Channel["exchange"]>): ReturnType<Channel["exchange"]> {
+    this.#server.noteUse(this.#logger);
+    return this.#send(...all);
+  }
+
+  #send(...[exchange, signal, onLookup]: Parameters<Channel["exchange"]>): ReturnType<Channel["exchange"]> {
+    const address = this.#server.address();
+    if (!address) {
+      return this.#awaitStart(signal, exchange.tryMs ?? TRY_MS).then((failure) =>
+        failure ? toNoResponse(failure) : this.#send(exchange, signal, onLookup),
+      );
+    }
+    if (this.#current?.address !== address)
+      this.#current = { address, transport: new Transport(address, this.#logger) };
+    return this.#current.transport.exchange(exchange, signal, onLookup);
+  }
+
+  /** The child does not keep the process alive. This wait's timer does. */
+  #awaitStart(signal: Signal, limitMs: number): Promise<StartFailure | undefined> {
+    return new Promise((resolve, reject) => {
+      signal.throwIfAborted();
+      const finish = () => {
+        cancel();
+        forget();
+      };
+      const cancel = startTimer(limitMs, () => {
+        finish();
+        resolve(TOO_SLOW);
+      });
+      const forget = onAbort(signal, () => {
+        finish();
+        reject(signal.reason as Error);
+      });
+      this.#server.start().finally(finish).then(resolve, reject);
+    });
+  }
+}
+
+function toNoResponse({ message, isLasting }: StartFailure): NoResponse {
+  return { error: isLasting ? new ActaError(message) : new UnavailableError(message), why: "unsent" };
+}

@@ -1,0 +1,19 @@
+// Recognises the URLs of databases. Only the binary parses them.
+
+export function isFileUrl(url: string): boolean {
+  return /^(sqlite|file):/.test(url);
+}
+
+/** SQLAlchemy's URLs also name a driver. */
+export function isPostgresUrl(url: string): boolean {
+  return /^postgres(ql)?(\+\w+)?:/.test(url);
+}
+
+export function isDatabaseUrl(url: string): boolean {
+  return isFileUrl(url) || isPostgresUrl(url);
+}
+
+/** Names a client's ledger in a message. A database's URL may hold a password. */
+export function describeUrl(url: string): string {
+  return isDatabaseUrl(url) ? `a ${url.slice(0, url.indexOf(":") + 1)} URL` : url;
+}
