@@ -12,7 +12,8 @@ import type { Delivery, QueueWorkers } from "./queue-workers.js";
 import { addUp, describe, type Remainder, remainderOf } from "./remainder.js";
 import { Undecryptable } from "./undecryptable.js";
 
-// A stopping worker lets its poll return, because the server may be claiming for it just then. So polls are short.
+// A stopping worker lets its poll return, because the server may be claiming for it just then. Servers of release 0.4
+// cannot end a poll early, so polls are short.
 const LONG_POLL_MS = 2000;
 const POLL_OVERDUE_MS = LONG_POLL_MS + 3000;
 // A server that is shutting down answers polls at once.
@@ -31,6 +32,7 @@ export class Intake {
   readonly #scope: Scope = { signal: this.#controller.signal };
   readonly #undecryptable = new Undecryptable();
   #stopped = false;
+  #openPolls = 0;
   #overdue: NodeJS.Timeout | undefined;
   #warnedOfLimit = false;
 
@@ -57,6 +59,7 @@ export class Intake {
   stop(): void {
     this.#stopped = true;
     this.#overdue ??= setTimeout(() => this.#controller.abort(), POLL_OVERDUE_MS);
+    if (this.#openPolls > 0) this.#queueWorkers.link.endPolls(this.#scope);
   }
 
   close(): void {
@@ -144,15 +147,18 @@ export class Intake {
     claim: (pollMs: number, sendOptions: SendOptions) => Promise<Delivery | undefined>,
   ): Promise<Delivery | undefined> {
     const earliestEndMs = performance.now() + Math.min(waitMs, MIN_POLL_MS);
+    this.#openPolls++;
     try {
       const pollMs = Math.min(waitMs, LONG_POLL_MS);
       const delivery = this.isFutile ? undefined : await claim(pollMs, this.#retryFor(waitMs + outageMs));
       if (delivery) return delivery;
       const earlyMs = earliestEndMs - performance.now();
-      if (earlyMs > 0) await pause(earlyMs, this.#scope.signal);
+      if (earlyMs > 0 && !this.#stopped) await pause(earlyMs, this.#scope.signal);
     } catch (error) {
       // An unanswered claim is repeated when the worker signs off, and reported if that fails too.
       if (!this.#stopped) throw error;
+    } finally {
+      this.#openPolls--;
     }
     return undefined;
   }

@@ -88,6 +88,13 @@ export class Link {
     return (await this.sendUntraced<Wire<"TakenBack">>(request)).body.count;
   }
 
+  /** Asks the server to answer this worker's long polls now. If that fails, they only take their usual time. */
+  endPolls(scope: Scope): void {
+    const headers = { "acta-worker": this.worker.id };
+    const request: Request = { method: "POST", path: "/workers/stopping", body: "{}", headers, retry: NO_RETRY };
+    this.sendUntraced(request, scope).catch(() => undefined);
+  }
+
   /** Hears when a call of the worker's client waits for the server. Returns a function that ends this. */
   onClientOutage(listener: (waitedMs: number) => void): () => void {
     this.#http.outageListeners.add(listener);

@@ -17,6 +17,7 @@ import { HELD_BACK, stopped } from "./outcome.js";
 import type { QueueWorker } from "./queue-worker.js";
 import type { Delivery, QueueWorkers } from "./queue-workers.js";
 import { Settler } from "./settler.js";
+import type { JobsAtStop } from "./signals.js";
 
 // How long prefetched jobs follow each other before the event loop gets a turn.
 const SLICE_MS = 20;
@@ -27,13 +28,15 @@ export const STOP_MS = 7750;
 // How often a worker that ends when idle checks whether it is.
 const IDLE_CHECK_MS = 250;
 
+const shutdown = () => new ShutdownError("the worker is shutting down");
+
 type Work = Pick<Group, "queueWorker" | "route" | "attempts">;
 
 export interface PoolOptions {
   concurrency: number;
   prefetch: number;
   hasBatches: boolean;
-  graceMs: number;
+  graceMs: number | "none";
   runner: (pool: Pool) => Runner;
 }
 
@@ -42,10 +45,13 @@ export interface Runner {
   execute(call: Call): void;
   /** Called first, before any claim. */
   open?(): void;
+  /** It may be called again. */
   close?(): Promise<void>;
 }
 
 export class Pool {
+  /** Final once `run` has ended. */
+  jobsAtStop: JobsAtStop = "none";
   readonly #queueWorkers: QueueWorkers;
   readonly #intake: Intake;
   readonly #options: PoolOptions;
@@ -107,11 +113,8 @@ export class Pool {
     this.#runner.open?.();
     void this.#poll();
     await this.#until(() => this.#stopping, Infinity);
-    const isDrained = () => !this.#polling && this.#occupied === this.#withheld && !this.#hasSlotlessWork;
-    if (!(await this.#until(isDrained, this.#options.graceMs))) {
-      for (const call of this.#running) call.stop(new ShutdownError("the worker is shutting down"));
-      await this.#until(isDrained, ABORT_MS);
-    }
+    const { graceMs } = this.#options;
+    await (graceMs === "none" ? this.#dropRunning() : this.#awaitRunning(graceMs));
     for (const settler of this.#settlers.values()) settler.close();
     this.#intake.close();
     this.#giveBackRunning();
@@ -173,6 +176,28 @@ export class Pool {
 
   get #hasSlotlessWork(): boolean {
     return this.#collector.isBusy || [...this.#settlers.values()].some(({ isIdle }) => !isIdle);
+  }
+
+  async #awaitRunning(graceMs: number): Promise<void> {
+    if (this.#running.size > 0 || this.#hasSlotlessWork) this.jobsAtStop = "awaited";
+    const isDrained = () => !this.#polling && this.#occupied === this.#withheld && !this.#hasSlotlessWork;
+    if (await this.#until(isDrained, graceMs)) return;
+    for (const call of this.#running) call.stop(shutdown());
+    await this.#until(isDrained, ABORT_MS);
+  }
+
+  /** Gives the jobs back as if their handlers had stopped, so that they are due at once. */
+  async #dropRunning(): Promise<void> {
+    this.jobsAtStop = "dropped";
+    const calls = [...this.#running].filter((call) => !this.#settled.has(call));
+    for (const call of calls) call.stop(shutdown());
+    // Child processes are killed before another worker can get their jobs.
+    void this.#runner.close?.();
+    for (const call of calls) {
+      call.end(stopped(call.stopReason));
+      this.settleEarly(call);
+    }
+    await this.#until(() => !this.#polling && !this.#hasSlotlessWork, ABORT_MS);
   }
 
   /** Gives back the jobs whose handlers have not stopped. Those end only with the process. */

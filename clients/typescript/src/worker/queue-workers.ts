@@ -141,7 +141,7 @@ export class QueueWorkers {
   abandon(): void {
     this.link.close();
     for (const { leases } of this.all) leases.stop();
-    this.#options.standby?.close();
+    void this.#options.standby?.close();
   }
 
   /** Tries once to send what is pending. */

@@ -3,6 +3,7 @@
 import { constants } from "node:os";
 import { shared } from "../copies.js";
 import { performance, setImmediate, setTimeout } from "../timers.js";
+import { isIdleServer, watchReaction, watchResponses } from "./lingering.js";
 
 const SIGNALS: NodeJS.Signals[] =
   process.platform === "win32" ? ["SIGINT", "SIGTERM", "SIGBREAK"] : ["SIGINT", "SIGTERM"];
@@ -10,16 +11,31 @@ const SIGNALS: NodeJS.Signals[] =
 const ECHO_MS = 500;
 // How long a program gets for its own clean-up after its workers have stopped.
 const EXIT_MS = 5000;
+// The last connections of a worker close meanwhile, so that a program which has nothing else open ends with code 0.
+const EXIT_CHECK_MS = 50;
 
 // How much later than its child this process may get a signal that was sent to both.
 const SPREAD_MS = 2000;
 // The exit codes of a shell or a JVM after SIGINT and SIGTERM.
 export const SIGNAL_CODES: unknown[] = [130, 143];
 
+/** What a stopping worker has done with its running jobs. With `grace: "none"` it drops them, even if there are none. */
+export type JobsAtStop = "none" | "awaited" | "dropped";
+
+interface Received {
+  signal: NodeJS.Signals;
+  atMs: number;
+  isOursAlone: boolean;
+  /** Whether the program may still be working after its workers have stopped. */
+  needsTime?: boolean;
+  /** Whether handlers and web requests need not finish. */
+  isHurried?: boolean;
+}
+
 interface State {
   stops: Set<() => void>;
   onSignal: typeof onSignal;
-  received?: { signal: NodeJS.Signals; atMs: number; isOursAlone: boolean } | undefined;
+  received?: Received | undefined;
 }
 
 // Copies of the package share one listener. Otherwise each would take the other's listener for the program's own, and
@@ -28,26 +44,44 @@ const state = shared<State>("signals", () => ({ stops: new Set(), onSignal }));
 const { stops } = state;
 
 /**
- * Calls `stop` at a signal, after which the process has `limitMs` to end. Returns a function to call when the worker has
- * stopped.
+ * Calls `stop` at a signal, after which the process has `limitMs` to end. Returns a function that the worker's `run`
+ * must await last of all.
  */
-export function stopOnSignal(stop: () => void, limitMs: number): () => void {
+export function stopOnSignal(stop: () => void, limitMs: number): (jobs: JobsAtStop) => Promise<void> {
   // First in line, to count the program's listeners before those added with `once` are gone.
   if (stops.size === 0) for (const signal of SIGNALS) process.prependListener(signal, state.onSignal);
   stops.add(stop);
+  watchResponses();
   if (state.received) stop();
-  return () => {
+  return async (jobs) => {
+    const { received } = state;
     stops.delete(stop);
-    if (stops.size > 0) return;
-    unlisten();
-    // Listening has kept the signal from ending the process. If something else keeps that alive, such as a web server, and
-    // the program has no listener of its own, the signal must still end it.
-    if (state.received?.isOursAlone) {
-      const leftMs = Math.max(state.received.atMs + limitMs - performance.now(), 0);
-      setTimeout(raise, Math.min(EXIT_MS, leftMs), state.received.signal).unref();
+    const isLast = stops.size === 0;
+    if (isLast) {
+      unlisten();
+      state.received = undefined;
     }
-    state.received = undefined;
+    if (!received?.isOursAlone) return;
+    // A handler may have left work behind, such as a request that it has not awaited.
+    received.needsTime ||= jobs === "awaited";
+    received.isHurried ||= jobs === "dropped";
+    if (isLast) raiseWhenDone(received, Math.min(performance.now() + EXIT_MS, received.atMs + limitMs));
+    await watchReaction(() => (received.needsTime = true));
   };
+}
+
+/**
+ * Listening has kept the signal from ending the process. If something else keeps that alive, such as a web server, and
+ * the program has no listener of its own, the signal must still end it.
+ */
+function raiseWhenDone(received: Received, endMs: number): void {
+  const check = () => {
+    const isDone = !received.needsTime && (received.isHurried || isIdleServer());
+    if (isDone || performance.now() >= endMs) raise(received.signal);
+    else raiseWhenDone(received, endMs);
+  };
+  // The immediate follows that of `watchReaction`, even if the timer is due before it.
+  setTimeout(() => setImmediate(check), EXIT_CHECK_MS).unref();
 }
 
 /** Whether this is the error of a program that a termination signal has ended. */

@@ -53,6 +53,7 @@ export class Standby {
   readonly #worker: string;
   readonly #channel: Channel;
   #unfollow: (() => void) | undefined;
+  #closed: Promise<void> | undefined;
   #removed: Change["removed"] = [];
   #started: { thread: Thread | undefined; ticker: NodeJS.Timeout } | undefined;
 
@@ -106,10 +107,11 @@ export class Standby {
     return Atomics.load(done, 0) === 1;
   }
 
-  close(): void {
+  /** Resolves once the thread has ended. Until then it keeps the process alive. */
+  close(): Promise<void> | undefined {
     this.#unfollow?.();
     clearInterval(this.#started?.ticker);
-    void this.#started?.thread?.terminate().then(() => endPulse(blame.pulse));
+    return (this.#closed ??= this.#started?.thread?.terminate().then(() => endPulse(blame.pulse)));
   }
 
   #tick(): void {

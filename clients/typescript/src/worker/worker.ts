@@ -40,7 +40,13 @@ export interface WorkerOptions {
    * third of it, and at least every 5 seconds.
    */
   lease?: Duration | undefined;
-  /** How long running jobs get to finish after a stop; 25 seconds by default. */
+  /**
+   * How long running jobs get to finish after a stop; 25 seconds by default.
+   *
+   * `"none"` is for development, where each saved file restarts the process. The worker aborts its handlers' signals,
+   * kills its child processes, and gives the jobs back at once. They use no attempt and have no delay. Without
+   * `isolation`, a handler may go on until the process exits, while another worker already runs its job.
+   */
   grace?: Duration | undefined;
   /**
    * The worker's name in the ledger; `HOST~PID` by default. Pauses and the breaker apply to the part before the last `~`,
@@ -52,6 +58,10 @@ export interface WorkerOptions {
    *
    * If your program has no listener of its own for the signal, a second one ends the process at once. So does the
    * first, if the process is still alive 5 seconds after its workers have stopped, or 8 seconds after `grace`.
+   *
+   * The process does not get those 5 seconds if it has no use for them. That is so if the program begins no asynchronous
+   * work when `run` resolves, and either `grace` is `"none"`, or no job was running and the process only listens on a port
+   * with no HTTP request open.
    *
    * The signal may also end a program that a job runs, as under systemd. So a retryable job that fails after the signal
    * is given back, unless it throws a `BusinessError`.
@@ -80,6 +90,7 @@ export interface WorkerRunOptions {
   signal?: AbortSignal | undefined;
 }
 
+const GRACE_MS = 25_000;
 const MAX_CLAIMED = 10_000;
 const MAX_BATCH_SIZE = 1000;
 
@@ -94,7 +105,9 @@ export class Worker {
   readonly #concurrency: number;
   readonly #prefetch: number;
   readonly #lease: string | undefined;
+  /** It also bounds a handler's clean-up after a wait, which `"none"` does not shorten. */
   readonly #graceMs: number;
+  readonly #dropsJobs: boolean;
   readonly #robot: string;
   readonly #handleSignals: boolean;
   readonly #isolation: CheckedIsolation | undefined;
@@ -119,7 +132,7 @@ export class Worker {
       concurrency = 1,
       prefetch = 0,
       lease,
-      grace = "25s",
+      grace = GRACE_MS,
       robot = `${hostname()}~${process.pid}`,
       handleSignals = true,
       isolation,
@@ -135,7 +148,8 @@ export class Worker {
     this.#concurrency = checkInteger("concurrency", concurrency, 1, MAX_CLAIMED);
     this.#prefetch = checkInteger("prefetch", prefetch, 0, MAX_CLAIMED - concurrency);
     this.#lease = lease === undefined ? lease : span("lease", lease, 1);
-    this.#graceMs = limitMs("grace", grace);
+    this.#dropsJobs = grace === "none";
+    this.#graceMs = this.#dropsJobs ? GRACE_MS : limitMs("grace", grace);
     this.#robot = checkLabel("robot", robot);
     this.#handleSignals = checkFlag("handleSignals", handleSignals);
     this.#isolation = isolation === undefined ? isolation : checkIsolation(isolation);
@@ -212,7 +226,7 @@ export class Worker {
       concurrency,
       prefetch: this.#prefetch,
       hasBatches: this.#handlers.firstBatch !== undefined,
-      graceMs: this.#graceMs,
+      graceMs: this.#dropsJobs ? "none" : this.#graceMs,
       runner: (pool) => this.#runner(pool, standby),
     });
     link.worker.pool = pool;
@@ -220,12 +234,14 @@ export class Worker {
     const forgetAbort = signal && onAbort(signal, () => pool.stop());
     const siblings = new Siblings(link, this.#http.channel.place());
     const forgetExit = guardExit({ queueWorkers, intake, standby, siblings });
-    const ended = this.#runPool(pool, link, [siblings.join(), standby.start()]).finally(() => {
+    const ended = this.#runPool(pool, link, [siblings.join(), standby.start()]).finally(async () => {
+      // A signal is then raised at once, but must not end a program that only this thread keeps alive.
+      if (this.#dropsJobs) await standby.close();
       this.#current = undefined;
       forgetExit();
       siblings.leave(queueWorkers.held.length > 0);
-      forgetSignals?.();
       forgetAbort?.();
+      return forgetSignals?.(pool.jobsAtStop);
     });
     this.#current = { pool, ended };
     await ended;
@@ -240,8 +256,8 @@ export class Worker {
    * resolves at most 8 seconds later. The jobs of handlers that are still running are given back, and are due 5 seconds
    * after that, so end the process by then.
    *
-   * An idle worker waits for its long poll of 2 seconds. If that has no answer, it repeats the claim once and releases
-   * the jobs.
+   * An idle worker asks the server to end its long poll, and waits for the answer. If there is none, it repeats the claim
+   * once and releases the jobs.
    */
   async stop(): Promise<void> {
     const current = this.#current;

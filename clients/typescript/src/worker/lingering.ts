@@ -1,0 +1,50 @@
+// Tells whether a process that outlives its workers still has anything to do.
+
+import { createHook } from "node:async_hooks";
+import { subscribe } from "node:diagnostics_channel";
+import type { ServerResponse } from "node:http";
+import type { Socket } from "node:net";
+import { shared } from "../copies.js";
+import { setImmediate } from "../timers.js";
+
+// These run at once, and so does whatever they begin. `console.log` queues one.
+const IMMEDIATE_TYPES = ["TickObject", "Microtask"];
+
+/** Resolves, and then tells `onBegun` if the code that has awaited this begins any asynchronous work. */
+export function watchReaction(onBegun: () => void): Promise<void> {
+  const unfinished = new Set<number>();
+  const hook = createHook({
+    init: (id, type) => void (IMMEDIATE_TYPES.includes(type) || unfinished.add(id)),
+    promiseResolve: (id) => void unfinished.delete(id),
+  });
+  // Between two adjacent immediates, nothing runs but the ticks and microtasks that the first has caused.
+  return new Promise((resolve) => {
+    setImmediate(() => {
+      hook.enable();
+      resolve();
+    });
+    setImmediate(() => {
+      hook.disable();
+      if (unfinished.size > 0) onBegun();
+    });
+  });
+}
+
+/** The latest response on each connection to the program's HTTP servers. The first call begins to record them. */
+export function watchResponses(): Map<Socket, ServerResponse> {
+  return shared("responses", () => {
+    const responses = new Map<Socket, ServerResponse>();
+    subscribe("http.server.request.start", (message) => {
+      const { socket, response } = message as { socket: Socket; response: ServerResponse };
+      if (!responses.has(socket)) socket.once("close", () => responses.delete(socket));
+      responses.set(socket, response);
+    });
+    return responses;
+  });
+}
+
+/** Whether the process listens on a port, so that it cannot end by itself, and is answering no request. */
+export function isIdleServer(): boolean {
+  const isListening = process.getActiveResourcesInfo().includes("TCPServerWrap");
+  return isListening && [...watchResponses().values()].every(({ writableFinished }) => writableFinished);
+}
