@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from acta._command.python_files import PythonFiles
 from databases import database
 from endings import endings
 from support import BINARY, REPOSITORY, TIMEOUT, eventually, run
@@ -324,3 +325,46 @@ def test_work_that_a_handler_leaves_running_does_not_delay_the_exit(client, queu
         process.terminate()
         assert process.wait(TIMEOUT) == 0
     assert endings(client, job) == ["shut-down"]
+
+
+@pytest.mark.parametrize("isolation", [False, pytest.param(True, marks=pytest.mark.full)])
+def test_a_reload_gives_a_running_job_the_new_code_even_after_a_syntax_error(client, queue, isolation):
+    app = APP.replace("grace=60", f"grace=600, isolation={isolation}")
+    Path("app.py").write_text(app)
+    job = queue.enqueue(name="hold", max_attempts=1)
+    with started("app", "--reload") as process:
+        pids(1)
+        Path("app.py").write_text("def")
+        logged("starts again when the code changes")
+        assert "SyntaxError" in Path("log").read_text()
+        Path("app.py").write_text(app.replace("    while not", "    return 0\n    while not"))
+        assert client.result(job.id, TIMEOUT) == 0
+        process.terminate()
+        assert process.wait(TIMEOUT) == 0
+    assert endings(client, job) == ["shut-down"]
+
+
+def test_only_the_projects_python_files_cause_a_reload(tmp_path):
+    # The project's own place does not matter.
+    root = tmp_path / ".hidden" / "project"
+    others = [".orchestrator/acta.db", "acta.db-wal", ".venv/a.py", "env/bin/a.py", "lib/site-packages/a.py", ".#a.py"]
+    for name in [*others, "env/pyvenv.cfg", "shop/tasks.py"]:
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).touch()
+    files = PythonFiles(root).from_now()
+    for name in others:
+        (root / name).write_text("changed")
+    assert not any(files.have_changed() for _ in range(3))
+    (root / "shop/tasks.py").write_text("changed")
+    eventually(files.have_changed)
+
+
+@pytest.mark.parametrize(
+    ("options", "advice"), [(["--until-idle"], "leave out --until-idle"), ([], "pip install watchfiles")]
+)
+@pytest.mark.full
+def test_a_reload_that_cannot_work_is_explained(options, advice):
+    Path("watchfiles.py").write_text("raise ImportError")
+    with started("-m", "acta", "app", "--reload", *options, program=sys.executable) as process:
+        assert process.wait(TIMEOUT) == 2
+    assert advice in Path("log").read_text()

@@ -10,6 +10,7 @@ import traceback
 from collections.abc import Callable
 from contextlib import nullcontext
 from functools import partial
+from pathlib import Path
 
 from .._model.errors import ActaError, ApiError, Unavailable
 from .._model.wire import FOREVER
@@ -22,6 +23,8 @@ from .._worker.pool import STOP_TIMEOUT
 from .._worker.shutdown import Shutdown
 from .._worker.signals import SignalWatch
 from .._worker.worker import Worker
+from .python_files import PythonFiles
+from .reloading import Sources, supervise_with_reloads
 from .supervisor import FAILED, MISCONFIGURED, supervise
 
 _TICK = 0.05
@@ -29,13 +32,24 @@ _EXIT_TIME = 0.4
 # Under `grace="none"`, how long exit handlers and the processes that handlers have started may delay the exit.
 _CLEAN_UP_TIME = 1.0
 INTERRUPTED = 130
+RELOAD_UNTIL_IDLE = "--reload keeps the worker running, so leave out --until-idle"
 
 Load = Callable[[], list[Worker]]
 
 
 def main() -> int:
-    arguments = _parser().parse_args(namespace=argparse.Namespace(owns_process=True))
-    return run_workers(partial(_load_all, arguments.workers), arguments)
+    parser = _parser()
+    arguments = parser.parse_args(namespace=argparse.Namespace(owns_process=True))
+    if not arguments.reload:
+        return run_workers(partial(_load_all, arguments.workers), arguments)
+    if arguments.until_idle:
+        parser.error(RELOAD_UNTIL_IDLE)
+    try:
+        files = PythonFiles(Path.cwd())
+        return run_with_reloads(partial(_load_without_grace, arguments.workers), arguments, files.from_now)
+    except ActaError as error:
+        print(f"acta-worker: error: {error}", file=sys.stderr)
+        return MISCONFIGURED
 
 
 def run_workers(load: Load, arguments: argparse.Namespace) -> int:
@@ -49,10 +63,19 @@ def run_workers(load: Load, arguments: argparse.Namespace) -> int:
         configure_logging(arguments.log_level)
         return supervise(partial(work, load, arguments), arguments.processes, arguments.until_idle)
     except KeyboardInterrupt:
-        return interrupted()
+        return _interrupted()
 
 
-def interrupted() -> int:
+def run_with_reloads(load: Load, arguments: argparse.Namespace, watch: Callable[[], Sources]) -> int:
+    """Like `run_workers`, and start the workers again whenever the sources that `watch` returns have changed."""
+    configure_logging(arguments.log_level)
+    try:
+        return supervise_with_reloads(partial(work, load, arguments), arguments.processes, watch)
+    except KeyboardInterrupt:
+        return _interrupted()
+
+
+def _interrupted() -> int:
     """The exit status after a second stop signal, or after Ctrl+C while the workers are loading."""
     explain_exit("interrupted; exiting without waiting for any running jobs")
     return INTERRUPTED
@@ -61,7 +84,8 @@ def interrupted() -> int:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="acta-worker",
-        description="Run workers until Ctrl+C or SIGTERM. ACTA_URL and ACTA_TOKEN name the server.",
+        description="Run workers until Ctrl+C or SIGTERM. "
+        "ACTA_URL names the database or the server, and ACTA_TOKEN is for a server.",
         epilog="Exit status: 0 after a shutdown, 1 after an error, 2 if the workers cannot be loaded or are refused.",
     )
     parser.add_argument(
@@ -69,6 +93,12 @@ def _parser() -> argparse.ArgumentParser:
         nargs="+",
         metavar="MODULE[:NAME]",
         help="an acta.Worker, or a function that returns one; NAME is `worker` by default",
+    )
+    parser.add_argument(
+        "--reload",
+        action="store_true",
+        help="for development: restart when a Python file under this folder changes, and give running jobs back at "
+        "once; needs the package watchfiles",
     )
     add_options(parser)
     parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
@@ -122,6 +152,13 @@ def _open_probe(arguments: argparse.Namespace, workers: list[Worker]) -> Probe |
 
 def _load_all(targets: list[str]) -> list[Worker]:
     return list(dict.fromkeys(map(_load, targets)))
+
+
+def _load_without_grace(targets: list[str]) -> list[Worker]:
+    workers = _load_all(targets)
+    for worker in workers:
+        worker._stops_at_once = True
+    return workers
 
 
 def _load(target: str) -> Worker:

@@ -1,9 +1,8 @@
-"""Restarts a development worker when the code changes.
+"""Tells a development worker when the code of a Django project has changed.
 
 Django's own reloader would cut running jobs off, and outside `runserver` it exits at the first mistake in a model.
 """
 
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -12,33 +11,12 @@ from django.apps import apps
 from django.template.autoreload import get_template_directories
 from django.utils.autoreload import iter_all_python_module_files
 
-from .._command.supervisor import Work, supervise
 from .._runtime.clock import monotonic
-from .._runtime.logger import logger
-from .._worker.shutdown import Shutdown
 
 _SCAN_INTERVAL = 1.0
-_TICK = 0.05
 
 
-def supervise_with_reloads(work: Work, processes: int) -> int:
-    def should_stop() -> bool:
-        return shutdown.requested or sources.have_changed()
-
-    with Shutdown() as shutdown:
-        while True:
-            sources = _Sources()
-            status = supervise(work, processes, False, should_stop)
-            if not should_stop():
-                logger.error("the worker has stopped, and starts again when the code changes")
-            while not should_stop():
-                time.sleep(_TICK)
-            if shutdown.requested:
-                return status
-            logger.info("the code has changed; reloading")
-
-
-class _Sources:
+class ProjectFiles:
     def __init__(self) -> None:
         self._modules = set(filter(_is_own, iter_all_python_module_files()))
         self._times = self._scan()

@@ -15,12 +15,11 @@ from django.utils.module_loading import autodiscover_modules
 from ...._command import command
 from ...._command.supervisor import MISCONFIGURED
 from ...._runtime.logger import logger
-from ...._runtime.logging import configure_logging
 from ...._worker.served import Served
 from ...._worker.worker import Worker
 from ..._backend import Backend, queue, worker
 from ..._framework import task_backends
-from ..._reloading import supervise_with_reloads
+from ..._reloading import ProjectFiles
 
 
 class Command(BaseCommand):
@@ -48,7 +47,7 @@ class Command(BaseCommand):
         try:
             _choose_queues(backend, queues)
             if reload and arguments.until_idle:
-                raise ValueError("--reload keeps the worker running, so leave out --until-idle")
+                raise ValueError(command.RELOAD_UNTIL_IDLE)
         except (ImproperlyConfigured, ValueError) as error:
             raise CommandError(error, returncode=MISCONFIGURED) from error
         if reload is None:
@@ -61,11 +60,7 @@ class Command(BaseCommand):
 def _run_with_reloads(load: command.Load, arguments: argparse.Namespace) -> int:
     with suppress(Exception):  # This only finds the modules to watch. The worker reports their errors.
         load()
-    configure_logging(arguments.log_level)
-    try:
-        return supervise_with_reloads(partial(command.work, load, arguments), arguments.processes)
-    except KeyboardInterrupt:
-        return command.interrupted()
+    return command.run_with_reloads(load, arguments, ProjectFiles)
 
 
 def _load(alias: str, queues: list[str]) -> list[Worker]:
