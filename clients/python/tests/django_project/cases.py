@@ -129,6 +129,16 @@ def test_a_deferred_task_waits(acta_server, has_zones):
         assert result.finished_at > tasks.echo.get_result(result.id).task.run_after - timedelta(seconds=1)
 
 
+def test_the_worker_stores_its_schedules_and_takes_the_development_grace(acta_server):
+    with configured(WORKER={"grace": "none"}):
+        item, mail = {"name": tasks.echo.module_path}, acta.django.queue("mail")
+        acta.django.worker().schedule("digest", "@every 1h", item, queue=mail)
+        work("default")
+        acta_server.driver().skip(timedelta(hours=1))
+        work()
+        assert {job.state for job in mail.find()} == {"succeeded"}
+
+
 def test_errors_retries_and_signals(acta_server):
     def record(task_result, **_):
         connection.ensure_connection()

@@ -89,8 +89,9 @@ class Queue(BaseQueue):
     ) -> Schedule:
         """Have the server enqueue `item` on a timetable, until `unschedule`. The job is named `name` by default.
 
-        Call it at each start of your application. The schedule stays even after the call is gone from your code. `item`
-        comes from `Task.item`, or is a dict such as `{"name": "report", "payload": 1}`.
+        The schedule stays even after the call is gone from your code. `item` comes from `Task.item`, or is a dict such
+        as `{"name": "report", "payload": 1}`. At an application's start, use `Worker.schedule`, which does not wait for
+        the ledger.
         """
         return self._http.run(_schedule.store(self._cipher, self._path, name, expression, item, options))
 

@@ -1,4 +1,4 @@
-"""Schedules that the ledger stores, and that the server fires."""
+"""Schedules that the ledger stores, and that a server fires."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -9,6 +9,7 @@ from .._encryption.cipher import Cipher
 from .._items.new_items import copy_items, encode_items
 from .._items.options import NewItem
 from .._items.typed import as_typed, has_marks, take_acceptance, unmarked, with_mark
+from .._model.json import snapshot
 from .._model.request import Operation, Request
 from .._model.wire import parse_time, segment
 
@@ -71,24 +72,27 @@ class Schedule:
         )
 
 
+class Declaration:
+    """A schedule that the client has checked and encoded, so that later changes to its item do not reach it."""
+
+    def __init__(
+        self, cipher: Cipher, path: str, name: str, expression: str, item: NewItem | None, options: ScheduleOptions
+    ) -> None:
+        self.name = name
+        self._body = snapshot({"schedule": expression, **_encode_item(cipher, item), **_encode_options(options)})
+        self.path = _path(path, name)
+
+    def store(self) -> Operation[Schedule]:
+        request = Request("PUT", self.path, as_typed(self._body))
+        if has_marks([self._body]):
+            request.unmarked_body = lambda: unmarked(self._body)
+        return Schedule._parse((yield request))
+
+
 def store(
     cipher: Cipher, path: str, name: str, expression: str, item: NewItem | None, options: ScheduleOptions
 ) -> Operation[Schedule]:
-    (item,) = copy_items([item or {}], {})
-    is_accepted = take_acceptance(item)
-    (job,) = encode_items(cipher.encrypt_items([with_mark(item) if is_accepted else item]))
-    if others := {option for option, value in item.items() if value is not None}.difference(_ITEM_OPTIONS):
-        raise TypeError(f"a scheduled item cannot have {min(others)!r}; its options are {', '.join(_ITEM_OPTIONS)}")
-    body = {"schedule": expression, "job": job.pop("name", None), **job, **options}
-    # A server without calendars refuses these fields even if they are empty.
-    if holidays := _encode_holidays(body.pop("holidays", None)):
-        body["holidays"] = holidays
-    if (business_day := body.pop("business_day", None)) is not None:
-        body["businessDay"] = business_day
-    request = Request("PUT", _path(path, name), as_typed(body))
-    if has_marks([body]):
-        request.unmarked_body = lambda: unmarked(body)
-    return Schedule._parse((yield request))
+    return Declaration(cipher, path, name, expression, item, options).store()
 
 
 def remove(path: str, name: str) -> Operation[None]:
@@ -97,6 +101,25 @@ def remove(path: str, name: str) -> Operation[None]:
 
 def read_all() -> Operation[list[Schedule]]:
     return [Schedule._parse(raw) for raw in (yield Request("GET", "/schedules"))["items"]]
+
+
+def _encode_item(cipher: Cipher, item: NewItem | None) -> dict[str, Any]:
+    (item,) = copy_items([item or {}], {})
+    is_accepted = take_acceptance(item)
+    (job,) = encode_items(cipher.encrypt_items([with_mark(item) if is_accepted else item]))
+    if others := {option for option, value in item.items() if value is not None}.difference(_ITEM_OPTIONS):
+        raise TypeError(f"a scheduled item cannot have {min(others)!r}; its options are {', '.join(_ITEM_OPTIONS)}")
+    return {"job": job.pop("name", None), **job}
+
+
+def _encode_options(options: ScheduleOptions) -> dict[str, Any]:
+    encoded: dict[str, Any] = {**options}
+    # A server without calendars refuses these fields even if they are empty.
+    if holidays := _encode_holidays(encoded.pop("holidays", None)):
+        encoded["holidays"] = holidays
+    if (business_day := encoded.pop("business_day", None)) is not None:
+        encoded["businessDay"] = business_day
+    return encoded
 
 
 def _encode_holidays(days: Iterable[date | str] | None) -> list[str]:

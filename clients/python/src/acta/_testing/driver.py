@@ -37,7 +37,7 @@ _Plan = Callable[[_Robots], _Runs]
 class Driver:
     """From `Server.driver`. It runs one call at a time. In an async test, use the methods that end in `_async`.
 
-    Handlers run without isolation, and in an async test on the test's loop.
+    Handlers run without isolation, and in an async test on the test's loop. The workers' schedules are stored first.
 
     Time is skipped between runs. So a run ends if it can only wait for an `Event` or a `Queue` that is a variable of
     a waiting task. A handler that goes on beside a pending wait for 5 seconds outside steps, as by polling `done()`,
@@ -159,8 +159,8 @@ class Driver:
                 worker._check_run(0)
                 # Not through the worker's own client, which may belong to a real ledger.
                 queue_workers = stack.enter_context(closing(worker._open(self._client._http, 1, None)))
-                # Register before another worker or the clock can fail a job.
-                queue_workers.register_failures(lambda: False)
+                # Register before another worker or the clock can fail a job or pass a schedule's tick.
+                queue_workers.register(lambda: False)
                 robots.append((worker._handlers, queue_workers))
             yield from plan(robots)
 

@@ -10,6 +10,7 @@ from .._hooks.tracing import Untraced
 from .._model.errors import ActaError, ApiError, Unavailable, explain_missing_route
 from .._model.wire import FOREVER, fields
 from .._producing.producer import BaseQueue
+from .._producing.schedule import Declaration
 from .._runtime.clock import monotonic
 from .._runtime.logger import logger
 from .attempt import Attempt
@@ -30,8 +31,14 @@ Stopped = Callable[[], bool]
 
 class QueueWorkers:
     def __init__(
-        self, weights: Mapping[BaseQueue, int | None], handlers: Handlers, create: Callable[..., QueueWorker]
+        self,
+        weights: Mapping[BaseQueue, int | None],
+        handlers: Handlers,
+        schedules: Mapping[str, Declaration],
+        create: Callable[..., QueueWorker],
     ) -> None:
+        self._schedules = schedules
+        self._stored: set[Declaration] = set()
         self.queues: dict[QueueWorker, BaseQueue] = {}
         names, self._failure_names = handlers.names(), handlers.names(on_failure=True)
         create = partial(create, life=Life(next(iter(weights))._http))
@@ -81,7 +88,22 @@ class QueueWorkers:
             for claim, order in self._unanswered.copy().items():
                 self._claim_first(order, claim, {}, timeout=RECOVERY_TIMEOUT)
 
-    def register_failures(self, retry_while: Callable[[], bool]) -> None:
+    def register(self, retry_while: Callable[[], bool]) -> None:
+        """Tell the ledger what the worker has declared. It makes no request once that is done."""
+        self._register_failures(retry_while)
+        for schedule in list(self._schedules.values()):
+            if schedule not in self._stored:
+                self._store(schedule, retry_while)
+
+    def _store(self, schedule: Declaration, retry_while: Callable[[], bool]) -> None:
+        try:
+            self._first.http.run(schedule.store(), retry_while)
+        except ApiError as error:
+            error.args = (f"the schedule {schedule.name!r} could not be stored: {error}",)
+            raise
+        self._stored.add(schedule)
+
+    def _register_failures(self, retry_while: Callable[[], bool]) -> None:
         """Have the ledger keep final failures for the on-failure handlers."""
         while self._unregistered:
             path, body = f"{self._unregistered[-1]._path}/on-failure", fields({"names": self._failure_names})
@@ -154,7 +176,7 @@ class QueueWorkers:
         return attempts
 
     def _claim(self, claim: Claim, wait: float) -> list[Attempt]:
-        self.register_failures(claim.retry_while)
+        self.register(claim.retry_while)
         if len(order := self._allowed()) == 1:
             return self._count(order[0].poll_once(claim, wait))
         explain = claim.explain or ("reasons" if wait and monotonic() >= self._explain_at else None)

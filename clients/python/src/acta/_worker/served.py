@@ -3,6 +3,8 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from .._items.new_items import TASK_QUEUE
+from .._model.wire import queue_path
 from .._producing.producer import BaseQueue
 
 FAILURE_SUFFIX = ".on-failure"
@@ -40,6 +42,19 @@ class Served:
         if not isinstance(queue, BaseQueue) or queue.name not in self._names:
             raise ValueError(f"a task needs one of its worker's queues ({self}): @worker.task(queue=client.queue(...))")
         return queue
+
+    def path_of_schedule(self, queue: BaseQueue | None, item: object) -> str:
+        """Any queue of the worker's client will do, because a Django worker may not know all its own yet."""
+        if queue is None and isinstance(item, dict) and TASK_QUEUE in item:
+            return queue_path(item[TASK_QUEUE])
+        if queue is None and len(self.weights) == 1:
+            return self.first._path
+        if isinstance(queue, BaseQueue) and (queue._http is self.first._http or queue.name in self._names):
+            return queue._path
+        raise ValueError(
+            f"a schedule needs a task's item, or one of its worker's queues ({self}): "
+            "worker.schedule(..., queue=client.queue(...))"
+        )
 
     def check_failure_queues(self) -> None:
         if len(self.weights) > _MAX_QUEUES // 2:

@@ -12,9 +12,10 @@ from typing import Any, Generic, Literal, ParamSpec, TypeVar, overload
 from typing_extensions import Self, Unpack
 
 from .._hooks.middleware import Middleware
-from .._items.options import ItemOptions
+from .._items.options import ItemOptions, NewItem
 from .._model.wire import FOREVER, NAME_RULE, Duration, is_name, seconds
 from .._producing.producer import BaseQueue
+from .._producing.schedule import Declaration, ScheduleOptions
 from .._runtime.logger import logger
 from .._runtime.loops import loops
 from .._runtime.process import PerProcess
@@ -96,6 +97,8 @@ class Worker:
         # The log level of `acta-worker`, which isolated child processes use too.
         self._log_level: str | None = None
         self._handlers = Handlers(self._served.first._middleware.around(middleware))
+        # By their paths.
+        self._schedules: dict[str, Declaration] = {}
         self._shutdown = PerProcess(Shutdown)
 
     @overload
@@ -197,6 +200,33 @@ class Worker:
         if isinstance(function, str):
             raise TypeError(f"write @worker.task(name={function!r})")
         return register if function is None else register(function)
+
+    def schedule(
+        self,
+        name: str,
+        expression: str,
+        item: NewItem | None = None,
+        *,
+        queue: BaseQueue | None = None,
+        **options: Unpack[ScheduleOptions],
+    ) -> None:
+        """Declare a schedule as `Queue.schedule` does, but without a request, so that it is safe at import.
+
+        The worker stores its schedules before its first claim, and waits out an outage for that. If one is refused,
+        as for an invalid expression or a token without the right `add`, the worker stops with an `ApiError`.
+
+        The jobs go to `queue`, or else to the queue of a task's item, or else to the worker's only queue.
+        """
+        if not isinstance(expression, str):
+            raise TypeError(f'the schedule {name!r} needs an expression such as "0 6 * * *", not {expression!r}')
+        if unknown := options.keys() - ScheduleOptions.__optional_keys__:
+            known = ", ".join(ScheduleOptions.__annotations__)
+            raise TypeError(f"the schedule {name!r} has the unknown option {min(unknown)!r}; use queue, {known}")
+        cipher = self._handlers.middleware.cipher
+        if isinstance(queue, BaseQueue):
+            cipher.require_key_of(queue._cipher, "the schedule's queue")
+        declaration = Declaration(cipher, self._served.path_of_schedule(queue, item), name, expression, item, options)
+        self._schedules[declaration.path] = declaration
 
     def run(self, *, wait: Duration = FOREVER, wait_for_limits: bool = True) -> None:
         """Work until Ctrl+C, SIGTERM or `stop`, or until there has been nothing to do for `wait`.
@@ -324,7 +354,7 @@ class Worker:
             middleware=self._handlers.middleware,
             **options,
         )
-        return QueueWorkers(self._served.at_start().weights, self._handlers, create)
+        return QueueWorkers(self._served.at_start().weights, self._handlers, self._schedules, create)
 
     def _start_health(self, stack: ExitStack, loop: asyncio.AbstractEventLoop | None) -> Health | None:
         probe = self._shared_probe or (self._health_address and stack.enter_context(Probe(self._health_address)))
