@@ -13,9 +13,10 @@ from .._items.options import ItemOptions, NewItem
 from .._model.job import Added, Job, Staged
 from .._model.wire import FOREVER, Duration
 from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
-from .._producing import operations
+from .._producing import keys, operations
 from .._producing import schedule as _schedule
 from .._producing.following import Follower
+from .._producing.keys import Target
 from .._producing.producer import BaseQueue
 from .._producing.schedule import Schedule, ScheduleOptions
 from .client import BaseClient
@@ -92,9 +93,12 @@ class AsyncClient(BaseClient):
         """Read a job."""
         return await self._http.run_async(operations.job(self._cipher, job_id))
 
-    async def result(self, job_id: str, timeout: Duration = FOREVER) -> Any:
-        """Wait for a job and return its output. Raises JobFailed, or TimeoutError even if the server is silent."""
-        return await self._http.run_async(Follower(self._cipher, job_id, timeout, self._http.timeout).result())
+    async def result(self, job_id: str, timeout: Duration = FOREVER, *, queue: str | BaseQueue | None = None) -> Any:
+        """Wait for a job and return its output. Raises JobFailed, or TimeoutError even if the server is silent.
+
+        `job_id` may be the job's key, as in `Client.result`.
+        """
+        return await keys.result(self._cipher, Target(job_id, queue), timeout, self._http.timeout).run_async(self._http)
 
     async def follow(self, job_id: str, timeout: Duration = FOREVER) -> AsyncIterator[Job]:
         """Yield a job now and whenever its state, attempts or progress change, until it has finished in any way."""
@@ -122,20 +126,33 @@ class AsyncClient(BaseClient):
         """Read a whole file into memory. A name stands for the newest file that has it."""
         return await self._http.run_async(Downloads(job_id).read(file))
 
-    async def cancel(self, job_id: str, *, force: bool = False, reason: str | None = None) -> None:
-        """Cancel a job. A running one is asked to stop, or with `force` is taken from its robot."""
-        await self._http.run_async(operations.cancel(job_id, force, reason))
+    async def cancel(
+        self, job_id: str, *, force: bool = False, reason: str | None = None, queue: str | BaseQueue | None = None
+    ) -> None:
+        """Cancel a job. A running one is asked to stop, or with `force` is taken from its robot.
+
+        `job_id` may be the job's key, as in `Client.result`.
+        """
+        await keys.cancel(Target(job_id, queue), force, reason).run_async(self._http)
 
     async def restart(self, job_id: str, *, keep_steps: bool = False, reason: str | None = None) -> None:
         """Run a failed or cancelled job again. With `keep_steps`, it resumes at the step that failed."""
         await self._http.run_async(operations.restart(job_id, keep_steps, reason))
 
-    async def signal(self, job_id: str, name: str, payload: Any = None, *, idempotency_key: str | None = None) -> None:
+    async def signal(
+        self,
+        job_id: str,
+        name: str,
+        payload: Any = None,
+        *,
+        idempotency_key: str | None = None,
+        queue: str | BaseQueue | None = None,
+    ) -> None:
         """Send a signal for `Item.wait_signal`. A job gets at most one signal for each `idempotency_key`.
 
-        The request is retried only if it has such a key.
+        The request is retried only if it has such a key. `job_id` may be the job's key, as in `Client.result`.
         """
-        await self._http.run_async(operations.signal(self._cipher, job_id, name, payload, idempotency_key))
+        await keys.signal(self._cipher, Target(job_id, queue), name, payload, idempotency_key).run_async(self._http)
 
     def children(self, job_id: str, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
         """List the children that a job awaits, in the order in which it spawned them."""

@@ -1,4 +1,4 @@
-"""The connection to a server, and operations on single jobs."""
+"""The connection to a ledger, and operations on single jobs."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -13,9 +13,11 @@ from .._hooks.middleware import Chain, Middleware
 from .._model.job import Job
 from .._model.wire import FOREVER, Duration, seconds
 from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
-from .._producing import operations
+from .._producing import keys, operations
 from .._producing import schedule as _schedule
 from .._producing.following import Follower
+from .._producing.keys import Target
+from .._producing.producer import BaseQueue
 from .._producing.schedule import Schedule
 from .._transaction.staging import Staging
 from .._transport.endpoint import Endpoint
@@ -80,7 +82,7 @@ class BaseClient:
 
 
 class Client(BaseClient):
-    """A connection to `orchestrator serve`, which threads and forked children may share.
+    """A connection to a ledger, through its database or a server, which threads and forked children may share.
 
     `AsyncClient` has the same arguments and methods, as coroutines and async iterators.
     """
@@ -103,8 +105,11 @@ class Client(BaseClient):
         """Read a job."""
         return self._http.run(operations.job(self._cipher, job_id))
 
-    def result(self, job_id: str, timeout: Duration = FOREVER) -> Any:
+    def result(self, job_id: str, timeout: Duration = FOREVER, *, queue: str | BaseQueue | None = None) -> Any:
         """Wait for a job and return its output. Raises JobFailed, or TimeoutError even if the server is silent.
+
+        `job_id` may be the job's key, which is looked up if no job has that id. If several jobs have the key, an
+        `ApiError` with the status 409 lists them. `queue` narrows the search.
 
         With `timeout=0` it looks once; otherwise a silent server gets at least a second. It waits out an outage,
         unless the client has a `timeout`. It waits on the server, but polls at least once a second on a server of
@@ -116,7 +121,7 @@ class Client(BaseClient):
         them then blocks on a `threading.Lock` that the caller holds, the loop stops for good. Cancelling the handler
         raises CancelledError here. On either loop, a call without `timeout` that would wait for ever raises ActaError.
         """
-        return self._http.run(Follower(self._cipher, job_id, timeout, self._http.timeout).result())
+        return keys.result(self._cipher, Target(job_id, queue), timeout, self._http.timeout).run(self._http)
 
     def follow(self, job_id: str, timeout: Duration = FOREVER) -> Iterator[Job]:
         """Yield a job now and whenever its state, attempts or progress change, until it has finished in any way.
@@ -151,20 +156,33 @@ class Client(BaseClient):
         """Read a whole file into memory. A name stands for the newest file that has it."""
         return self._http.run(Downloads(job_id).read(file))
 
-    def cancel(self, job_id: str, *, force: bool = False, reason: str | None = None) -> None:
-        """Cancel a job. A running one is asked to stop, or with `force` is taken from its robot."""
-        self._http.run(operations.cancel(job_id, force, reason))
+    def cancel(
+        self, job_id: str, *, force: bool = False, reason: str | None = None, queue: str | BaseQueue | None = None
+    ) -> None:
+        """Cancel a job. A running one is asked to stop, or with `force` is taken from its robot.
+
+        `job_id` may be the job's key, as in `result`.
+        """
+        keys.cancel(Target(job_id, queue), force, reason).run(self._http)
 
     def restart(self, job_id: str, *, keep_steps: bool = False, reason: str | None = None) -> None:
         """Run a failed or cancelled job again. With `keep_steps`, it resumes at the step that failed."""
         self._http.run(operations.restart(job_id, keep_steps, reason))
 
-    def signal(self, job_id: str, name: str, payload: Any = None, *, idempotency_key: str | None = None) -> None:
+    def signal(
+        self,
+        job_id: str,
+        name: str,
+        payload: Any = None,
+        *,
+        idempotency_key: str | None = None,
+        queue: str | BaseQueue | None = None,
+    ) -> None:
         """Send a signal for `Item.wait_signal`. A job gets at most one signal for each `idempotency_key`.
 
-        The request is retried only if it has such a key.
+        The request is retried only if it has such a key. `job_id` may be the job's key, as in `result`.
         """
-        self._http.run(operations.signal(self._cipher, job_id, name, payload, idempotency_key))
+        keys.signal(self._cipher, Target(job_id, queue), name, payload, idempotency_key).run(self._http)
 
     def children(self, job_id: str, status: LinkStatus | None = None) -> Iterator[JobResult]:
         """List the children that a job awaits, in the order in which it spawned them."""

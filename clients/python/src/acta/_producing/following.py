@@ -26,15 +26,31 @@ def has_finished(job: Job) -> bool:
     return job.state in ("succeeded", "failed", "cancelled")
 
 
-class Follower:
-    """`request_timeout` is the client's bound on each request."""
+def within_wait(request: Request, started: float, limit: float) -> Request:
+    """Repeat a request for as long as its caller waits for a job."""
+    if limit == 0:
+        request.is_repeatable = False
+    else:
+        request.deadline = started + max(limit + (_HOLD_GRACE if request.hold else 0), _MIN_READ)
+    return request
 
-    def __init__(self, cipher: Cipher, job_id: str, timeout: Duration, request_timeout: float | None) -> None:
+
+class Follower:
+    """`request_timeout` is the client's bound on each request. `timeout` counts from `started`, or from now."""
+
+    def __init__(
+        self,
+        cipher: Cipher,
+        job_id: str,
+        timeout: Duration,
+        request_timeout: float | None,
+        started: float | None = None,
+    ) -> None:
         self._cipher = cipher
         self._id = job_id
         self._path = job_path(job_id)
         self._limit = seconds("timeout", timeout)
-        self._start = monotonic()
+        self._start = monotonic() if started is None else started
         self._max_hold = min(_HOLD, (request_timeout or FOREVER) / 2)
         self._job: Job | None = None
         # None from a server that holds no requests.
@@ -74,13 +90,10 @@ class Follower:
         raise TimeoutError(f"{self._id} is still {job.status}")
 
     def _read(self, hold: float = 0, seen: str | None = None) -> Operation[Job]:
-        deadline = self._start + max(self._limit + (_HOLD_GRACE if hold else 0), _MIN_READ)
-        request = Request("GET", self._path, deadline=deadline, hold=hold, needs_headers=True)
+        request = Request("GET", self._path, hold=hold, needs_headers=True)
         if hold:
             request.params = {"wait": duration("wait", hold), **({"seen": seen} if seen else {})}
-        if self._limit == 0:
-            request.deadline, request.is_repeatable = None, False
-        response = yield request
+        response = yield within_wait(request, self._start, self._limit)
         self._job, self._version = Job(self._cipher.decrypt_job(response.json())), response.headers.get("acta-version")
         return self._job
 

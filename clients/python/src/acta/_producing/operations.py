@@ -55,19 +55,19 @@ def logs(job_id: str) -> Operation[str]:
     return "".join(parts)
 
 
-def cancel(job_id: str, force: bool, reason: str | None) -> Operation[None]:
-    yield _action(job_id, "cancel", force=force, reason=reason)
+def cancel_request(job_id: str, force: bool, reason: str | None) -> Request:
+    return _action(job_id, "cancel", force=force, reason=reason)
 
 
 def restart(job_id: str, keep_steps: bool, reason: str | None) -> Operation[None]:
     yield _action(job_id, "restart", reason=reason, **({"keepSteps": True} if keep_steps else {}))
 
 
-def signal(cipher: Cipher, job_id: str, name: str, payload: Any, idempotency_key: str | None) -> Operation[None]:
+def signal_request(cipher: Cipher, job_id: str, name: str, payload: Any, idempotency_key: str | None) -> Request:
     request = _action(job_id, "signal", name=name, payload=cipher.encrypt(payload, job_id))
     if idempotency_key is not None:
         request.headers, request.is_repeatable = {"Idempotency-Key": segment("key", idempotency_key)}, True
-    yield request
+    return request
 
 
 def related(cipher: Cipher, job_id: str, route: str, status: LinkStatus | None) -> Listing[JobResult]:
