@@ -1,12 +1,16 @@
 """The jobs and their worker. Run it with `acta-worker jobs`."""
 
+import os
+
 import acta
 
 TAX_PERCENT = {"DE": 19, "NL": 21}
 
-# The client uses the server in ACTA_URL, or else the one that `orchestrator serve` starts on this machine.
-# If the server is down, an enqueue fails after 5 seconds, so that a web request does not hang. The worker keeps trying.
-queue = acta.Client(timeout=5).queue("plain/invoices")
+# ACTA_URL may name a PostgreSQL database or a server. Without it, `orchestrator` uses this file too.
+URL = os.environ.get("ACTA_URL") or "sqlite:.orchestrator/acta.db"
+
+# If the ledger is down, an enqueue fails after 5 seconds, so that a web request does not hang. The worker keeps trying.
+queue = acta.Client(URL, timeout=5).queue("plain/invoices")
 
 # Isolation runs each job in a child process, so that one that hangs or crashes cannot harm the others.
 # With this grace and lease, the worker stops within 30 seconds, and the jobs of a lost machine run again as soon.

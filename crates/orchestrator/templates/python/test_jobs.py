@@ -1,4 +1,4 @@
-"""The fixture `acta_server` gives each test a server with an empty ledger."""
+"""The fixture `acta_server` gives each test an empty ledger."""
 
 import pytest
 
