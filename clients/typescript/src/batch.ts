@@ -1,6 +1,6 @@
 // Turns what a caller passes into checked items, for an enqueue or a spawn.
 
-import type { JobDefinition } from "./definition.js";
+import { checkDefinition, type JobDefinition } from "./definition.js";
 import type { Cipher } from "./encryption/cipher.js";
 import { refuseUnknown, ValidationError } from "./errors.js";
 import { type CheckedItem, checkItem, JOB_OPTIONS, type NamedItem } from "./items.js";
@@ -12,6 +12,10 @@ import { isThenable, validate } from "./schema.js";
 export interface Target {
   queue: string;
   definition?: JobDefinition | undefined;
+}
+
+export function targetOf(definition: JobDefinition): Target {
+  return { queue: checkDefinition(definition).queue, definition };
 }
 
 export interface Batch {

@@ -1,8 +1,8 @@
 import { randomUUID } from "node:crypto";
 import { Attachments } from "./attachments/attachments.js";
-import type { Target } from "./batch.js";
+import { targetOf } from "./batch.js";
 import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
-import { checkDefinition, type JobDefinition } from "./definition.js";
+import type { JobDefinition } from "./definition.js";
 import { Cipher } from "./encryption/cipher.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 import { refuseUnknown } from "./errors.js";
@@ -183,9 +183,11 @@ export class Client {
   /**
    * Creates or replaces a schedule, which fires until it is removed.
    *
-   * The ledger stores the schedule, and any `orchestrator serve` fires it. Declaring it again is harmless, so do that
-   * at start-up. Deleting the code does not remove it; call `unschedule`. Its jobs take their {@link RunOptions} from
-   * this call, or else from the definition's defaults.
+   * The ledger stores the schedule. Any `orchestrator serve` fires it, and so does the private server of a process that
+   * runs a worker. Declaring it again is harmless. At start-up use `Worker.schedule`, which does not wait for the ledger.
+   *
+   * Deleting the code does not remove it; call `unschedule`. Its jobs take their {@link RunOptions} from this call, or
+   * else from the definition's defaults.
    */
   async schedule<Input>(
     job: Of<Input>,
@@ -364,8 +366,4 @@ export function defaultUrl(): string {
 function joinTest(): void {
   // eslint-disable-next-line @typescript-eslint/no-require-imports, import-x/no-restricted-paths -- only in a test
   (require("./testing/interception.js") as { install(): void }).install();
-}
-
-function targetOf(definition: JobDefinition): Target {
-  return { queue: checkDefinition(definition).queue, definition };
 }

@@ -1,9 +1,10 @@
-// Schedules that are declared from code. The ledger stores them, and any `orchestrator serve` fires them.
+// Schedules that are declared from code. The ledger stores them, and any server fires them.
 
-import { type Target, validateStored } from "./batch.js";
+import { handled, type Target, validateStored } from "./batch.js";
 import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
+import type { Cipher } from "./encryption/cipher.js";
 import { explainOlderServer, refuseUnknown, ValidationError } from "./errors.js";
-import type { Http } from "./http.js";
+import type { Http, Reply, Request } from "./http.js";
 import { checkOptions, RUN_OPTIONS, type RunOptions } from "./items.js";
 import { encode, withMember } from "./json.js";
 import { mergeMetadata } from "./metadata.js";
@@ -47,22 +48,45 @@ export interface Schedule {
   overdue: boolean;
 }
 
+type Options = ScheduleOptions & { job?: string | undefined; payload?: unknown };
+
 const TIMING_OPTIONS = ["schedule", "timezone", "missed", "overlap", "holidays", "businessDay"];
-const OPTIONS = [...TIMING_OPTIONS, "payload", ...RUN_OPTIONS, ...CALL_OPTIONS];
+const OPTIONS = [...TIMING_OPTIONS, "payload", ...RUN_OPTIONS];
+
+/**
+ * A schedule that the client has checked.
+ * @internal
+ */
+export interface Declaration {
+  name: string;
+  path: string;
+  /** Waits for an asynchronous validator, and stores the schedule. */
+  store(send: (request: Request) => Promise<Reply<Wire<"ScheduleView">>>): Promise<Schedule>;
+}
 
 /** @internal */
-export async function putSchedule(
-  http: Http,
+export async function putSchedule(http: Http, target: Target, name: string, options: Options): Promise<Schedule> {
+  const declaration = declareSchedule(http.cipher, target, name, options, CALL_OPTIONS);
+  return bounded(options, http.timeoutMs, (scope) => declaration.store((request) => http.send(request, scope)));
+}
+
+/**
+ * `others` names the options that are the caller's.
+ * @internal
+ */
+export function declareSchedule(
+  cipher: Cipher,
   { queue, definition }: Target,
   name: string,
-  options: ScheduleOptions & { job?: string | undefined; payload?: unknown },
-): Promise<Schedule> {
+  options: Options,
+  others: readonly string[],
+): Declaration {
   if ((options as { attachments?: unknown } | null)?.attachments !== undefined) {
     throw new ValidationError(
       "a schedule takes no attachments, because a file belongs to one job; put its address in the payload",
     );
   }
-  refuseUnknown(options, definition ? OPTIONS : ["job", ...OPTIONS]);
+  refuseUnknown(options, [...(definition ? [] : ["job"]), ...OPTIONS, ...others]);
   const path = pathOf(queue, name);
   const { schedule, timezone, missed, overlap, businessDay, job = definition?.name } = options;
   const { typed, ...run } = checkOptions(queue, "", RUN_OPTIONS, options, definition?.defaults);
@@ -73,19 +97,21 @@ export async function putSchedule(
   const payload = encode("payload", options.payload);
   // A definition's handler must get the payload that was validated, and not the server's default.
   // An absent one is encrypted too, or a worker without the key would run the jobs and store plain results.
-  const hasPayload = definition !== undefined || http.cipher.hasKeys || options.payload !== undefined;
-  const stored = hasPayload ? http.cipher.encryptPayload("payload", payload) : undefined;
+  const hasPayload = definition !== undefined || cipher.hasKeys || options.payload !== undefined;
+  const stored = hasPayload ? cipher.encryptPayload("payload", payload) : undefined;
   const format = (withMark: boolean) => {
     const all = { ...fields, typed: typed || withMark ? true : undefined };
     return stored === undefined ? JSON.stringify(all) : withMember(all, "payload", stored);
   };
-  return bounded(options, http.timeoutMs, async (scope) => {
-    await validateStored(http.cipher, definition, "payload", payload);
+  const validated = handled(Promise.resolve(validateStored(cipher, definition, "payload", payload)));
+  const store: Declaration["store"] = async (send) => {
+    await validated;
     const reply = await sendMarked(definition?.schema !== undefined && typed === undefined, (withMark) =>
-      http.send<Wire<"ScheduleView">>({ method: "PUT", path, body: format(withMark) }, scope),
+      send({ method: "PUT", path, body: format(withMark) }),
     ).catch(explainOlderServer("this schedule"));
     return toSchedule(reply.body);
-  });
+  };
+  return { name, path, store };
 }
 
 /** @internal */

@@ -93,9 +93,9 @@ export class Driver {
     this.#recordsFailures = checkFlag("recordFailures", options.recordFailures ?? false);
     // All are checked before any begins its heartbeats.
     const checked = [workers].flat().map((worker) => partsOf(worker, bench.http));
-    this.#workers = checked.map(({ http, queue, weights, handlers, graceMs }) => {
+    this.#workers = checked.map(({ http, queue, weights, handlers, schedules, graceMs }) => {
       // Without an interval, the order of the runs does not depend on how long they take.
-      const options = { weights, handlers, lease: LEASE, concurrency: 1, failureIntervalMs: 0 };
+      const options = { weights, handlers, schedules, lease: LEASE, concurrency: 1, failureIntervalMs: 0 };
       return new QueueWorkers(Link.open(http, queue, ROBOT, { graceMs }), options);
     });
   }
@@ -218,7 +218,7 @@ async function collect(queueWorkers: QueueWorkers, { queueWorker, attempts }: De
 function partsOf(worker: Worker, server: Http) {
   if (!(worker instanceof Worker))
     throw new ValidationError("expected a worker from client.worker(), or a list of them");
-  const { http, weights, handlers, graceMs } = worker.parts();
+  const { http, weights, handlers, schedules, graceMs } = worker.parts();
   const [its, ours] = [http.channel.url(), server.channel.url()];
   // Its handlers probably use the same client, and would add jobs to a real ledger.
   if (its !== ours) {
@@ -228,7 +228,7 @@ function partsOf(worker: Worker, server: Http) {
     );
   }
   handlers.check();
-  return { http, weights, handlers, graceMs, queue: worker.queue };
+  return { http, weights, handlers, schedules, graceMs, queue: worker.queue };
 }
 
 function nextAtMs({ verdict }: QueueWorker): number {

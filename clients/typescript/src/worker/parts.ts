@@ -1,4 +1,5 @@
 import type { Http } from "../http.js";
+import type { Declaration } from "../schedules.js";
 import type { Handlers } from "./handlers.js";
 import type { Weights } from "./order.js";
 
@@ -10,6 +11,7 @@ export interface Parts {
   http: Http;
   weights: Weights;
   handlers: Handlers;
+  schedules: Declaration[];
   lease: string | undefined;
   graceMs: number;
 }

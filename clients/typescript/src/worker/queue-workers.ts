@@ -1,7 +1,8 @@
 // A running worker's parts, one for each queue, and the claims that choose between them.
 
 import { bounded } from "../bounds.js";
-import { ActaError, explainOlderServer } from "../errors.js";
+import { ActaError, ApiError, explainOlderServer, ValidationError } from "../errors.js";
+import type { Declaration } from "../schedules.js";
 import { messageOf } from "../thrown.js";
 import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
@@ -22,6 +23,7 @@ export interface Delivery {
 export interface QueueWorkersOptions {
   weights: Weights;
   handlers: Handlers;
+  schedules: Declaration[];
   lease: string | undefined;
   concurrency: number;
   standby?: Standby;
@@ -46,12 +48,21 @@ function isStillUnreadable(attempt: Attempt): boolean {
   return Boolean(outcome?.missingKey) && attempt.count("missing-key") > 0;
 }
 
+/** A refusal comes long after the declaration, so it must say which schedule it is about. */
+function explainRefusal({ name }: Declaration, error: unknown): never {
+  const explain = ({ message }: Error) => `the schedule ${name} could not be stored: ${message}`;
+  if (error instanceof ValidationError) throw new ValidationError(explain(error), error.issues);
+  if (error instanceof ApiError) throw new ApiError(explain(error), error.status, error.code);
+  throw error;
+}
+
 export class QueueWorkers {
   readonly all: QueueWorker[] = [];
   readonly #options: QueueWorkersOptions;
   readonly #order: Order<QueueWorker>;
   readonly #claims: Claims<Entries>;
   readonly #unregistered: Set<string>;
+  readonly #unstored: Set<Declaration>;
   #reasonsDueAtMs = 0;
 
   constructor(
@@ -63,6 +74,7 @@ export class QueueWorkers {
     this.#order = new Order(failureIntervalMs);
     this.#claims = new Claims(link);
     this.#unregistered = new Set(handlers.watched);
+    this.#unstored = new Set(options.schedules);
     for (const queue of new Set([...weights.keys(), ...handlers.byQueue.keys()])) {
       if (!handlers.byQueue.has(queue)) continue;
       const terms = { lease, concurrency, names: handlers.names(queue) };
@@ -72,7 +84,10 @@ export class QueueWorkers {
     }
   }
 
-  /** Asks the ledger for the failures that the worker has handlers for, unless that is done. It must precede any claim. */
+  /**
+   * Asks the ledger for the failures that the worker has handlers for, and stores its schedules, unless that is done. It
+   * must precede any claim.
+   */
   async register({ retry, scope }: SendOptions): Promise<void> {
     for (const queue of this.#unregistered) {
       const body = JSON.stringify({ names: this.#options.handlers.names(queue + FAILURE_SUFFIX) });
@@ -80,6 +95,12 @@ export class QueueWorkers {
         .sendUntraced({ method: "POST", path: `/queues/${queue}/on-failure`, body, retry }, scope)
         .catch(explainOlderServer("onFailure"));
       this.#unregistered.delete(queue);
+    }
+    for (const schedule of this.#unstored) {
+      await schedule
+        .store((request) => this.link.sendUntraced({ ...request, retry }, scope))
+        .catch((error: unknown) => explainRefusal(schedule, error));
+      this.#unstored.delete(schedule);
     }
   }
 

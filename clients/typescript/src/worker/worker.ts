@@ -1,12 +1,15 @@
 import { hostname } from "node:os";
-import { checkSignal, onAbort } from "../bounds.js";
+import { targetOf } from "../batch.js";
+import { type CallOptions, checkSignal, onAbort } from "../bounds.js";
 import { brand } from "../copies.js";
 import type { JobDefinition } from "../definition.js";
-import { ActaError, refuseUnknown, ValidationError } from "../errors.js";
+import { ActaError, checkObject, refuseUnknown, ValidationError } from "../errors.js";
 import type { Http } from "../http.js";
+import type { WithPayload } from "../items.js";
 import { type Hooks, hooksOf, type Middleware } from "../middleware.js";
-import { checkFlag, checkInteger, checkLabel } from "../names.js";
+import { checkFlag, checkInteger, checkLabel, qualify } from "../names.js";
 import { program } from "../program.js";
+import { type Declaration, declareSchedule, type ScheduleOptions } from "../schedules.js";
 import type { Fixed } from "../schema.js";
 import { type Duration, limitMs, milliseconds, span } from "../time.js";
 import { guardExit } from "./exit.js";
@@ -90,6 +93,10 @@ export interface WorkerRunOptions {
   signal?: AbortSignal | undefined;
 }
 
+/** A declaration makes no request, so it has no `timeout` or `signal`. */
+type Timetable = Omit<ScheduleOptions, keyof CallOptions>;
+type NamedSchedule = Timetable & { queue?: string | undefined; job?: string | undefined; payload?: unknown };
+
 const GRACE_MS = 25_000;
 const MAX_CLAIMED = 10_000;
 const MAX_BATCH_SIZE = 1000;
@@ -113,6 +120,8 @@ export class Worker {
   readonly #isolation: CheckedIsolation | undefined;
   readonly #health: ProbeAddress | undefined;
   readonly #handlers: Handlers;
+  /** By their paths. */
+  readonly #schedules = new Map<string, Declaration>();
   #current: { pool: Pool; ended: Promise<unknown> } | undefined;
 
   /** @internal */
@@ -198,6 +207,30 @@ export class Worker {
   }
 
   /**
+   * Declares a schedule as `Client.schedule` does, but makes no request, so that an application starts even while the
+   * ledger is away.
+   *
+   * The worker stores its schedules before its first claim, through any outage. If one is refused, as for an invalid
+   * expression or a token without the right `add`, `run` rejects with an error that names it.
+   */
+  schedule<Input>(
+    job: JobDefinition<Input, unknown, unknown>,
+    name: string,
+    options: Timetable & WithPayload<Fixed<Input>>,
+  ): this;
+  /** The same for `Queue.schedule`. A worker of several queues needs the option `queue`. */
+  schedule(name: string, options: NamedSchedule): this;
+  schedule(subject: JobDefinition | string, second: string | NamedSchedule, third?: Timetable): this {
+    if (this.#current) throw new ActaError("the worker is running; declare schedules before run()");
+    const declaration =
+      typeof subject === "string"
+        ? this.#declareNamed(subject, second as NamedSchedule)
+        : declareSchedule(this.#http.cipher, targetOf(subject), second as string, third as Timetable, []);
+    this.#schedules.set(declaration.path, declaration);
+    return this;
+  }
+
+  /**
    * Works until it is stopped, through any outage. With `untilIdle`, it returns what it has left in the queue. It
    * rejects if the server refuses the worker, as for a revoked token.
    *
@@ -271,6 +304,7 @@ export class Worker {
       http: this.#http,
       weights: this.#weights,
       handlers: this.#handlers,
+      schedules: [...this.#schedules.values()],
       lease: this.#lease,
       graceMs: this.#graceMs,
     };
@@ -288,6 +322,14 @@ export class Worker {
     if (this.#current) throw new ActaError("the worker is running; add handlers before run()");
     this.#handlers.add(...handler);
     return this;
+  }
+
+  #declareNamed(name: string, options: NamedSchedule): Declaration {
+    checkObject(options, "the options of schedule(name, options)");
+    if (options.queue === undefined && this.queues.length > 1)
+      throw new ValidationError(`the worker has several queues, so give the schedule ${name} the option queue`);
+    const queue = qualify(options.queue ?? this.queue);
+    return declareSchedule(this.#http.cipher, { queue }, name, options, ["queue"]);
   }
 
   async #runPool(pool: Pool, link: Link, preparations: Promise<void>[]): Promise<void> {
