@@ -21,9 +21,7 @@ function supervise(binary, args) {
   // from the terminal and from us, so it has a group of its own. The handlers run only after `spawn` has returned.
   const handlers = isWindows ? consoleHandlers() : forwardingHandlers((signal) => child.kill(signal));
   for (const [signal, handler] of handlers) process.on(signal, handler);
-  // A client that finds this command on the PATH names itself as the parent, without which the binary ends.
-  const env = process.env.ACTA_PARENT_PID ? { ...process.env, ACTA_PARENT_PID: String(process.pid) } : process.env;
-  const child = spawn(binary, args, { stdio: "inherit", detached: !isWindows, env });
+  const child = spawn(binary, args, { stdio: "inherit", detached: !isWindows });
   child.on("error", fail);
   child.on("exit", (code, signal) => {
     for (const [name, handler] of handlers) process.off(name, handler);
