@@ -194,7 +194,7 @@ impl FromStr for Address {
             return Err(wrong("is not a URL like sqlite:FILE, file:FOLDER or postgres://HOST/DATABASE"));
         };
         #[cfg(feature = "postgres")]
-        if matches!(scheme, "postgres" | "postgresql") {
+        if crate::postgres::is_scheme(scheme) {
             return Ok(Self::Postgres(Box::new(url.parse()?)));
         }
         // Also accept `sqlite://dir/x` and `sqlite:///x`.

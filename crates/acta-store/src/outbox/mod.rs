@@ -48,7 +48,7 @@ pub fn open(address: &str, table: &TableName) -> Result<Arc<dyn Source>> {
         return Ok(Arc::new(SqliteOutbox::new(path.into(), table)));
     }
     #[cfg(feature = "postgres")]
-    if address.starts_with("postgres://") || address.starts_with("postgresql://") {
+    if address.split_once("://").is_some_and(|(scheme, _)| crate::postgres::is_scheme(scheme)) {
         return Ok(Arc::new(PostgresOutbox::new(address, table)?));
     }
     #[cfg(feature = "mysql")]

@@ -50,6 +50,21 @@ const KEYWORDS: [(&str, &str); 29] = [
 /// Variables that ask for a security check that is not implemented. Ignoring them would weaken the connection.
 const UNSUPPORTED: [&str; 4] = ["PGSSLCRL", "PGSSLCRLDIR", "PGREQUIREAUTH", "PGREQUIREPEER"];
 
+/// Options that Prisma and SQLAlchemy's asyncpg dialect put into a URL for their own tables, pools and caches.
+const OF_APPLICATIONS: [&str; 6] = [
+    "schema",
+    "connection_limit",
+    "pool_timeout",
+    "pgbouncer",
+    "statement_cache_size",
+    "prepared_statement_cache_size",
+];
+
+/// Whether a URL with this scheme is PostgreSQL's. It may name a driver, as SQLAlchemy's `postgresql+psycopg` does.
+pub(crate) fn is_scheme(scheme: &str) -> bool {
+    matches!(scheme.split('+').next(), Some("postgres" | "postgresql"))
+}
+
 /// Settings by keyword.
 #[derive(Default)]
 pub(crate) struct Conninfo {
@@ -65,9 +80,9 @@ impl Conninfo {
         let variable = |name: &str| environment(name).filter(|value| !value.is_empty());
         let mut settings = Self { home: variable("HOME").map(PathBuf::from), ..Self::default() };
         match text.split_once("://") {
-            Some(("postgres" | "postgresql", rest)) => settings.read_url(rest)?,
+            Some((scheme, rest)) if is_scheme(scheme) => settings.read_url(rest)?,
             Some((scheme, _)) if !scheme.contains('=') => {
-                return Err("it must start with postgres:// or postgresql://, without a driver name".into());
+                return Err("it must start with postgres:// or postgresql://".into());
             }
             _ => settings.read_keywords(text)?,
         }
@@ -121,6 +136,11 @@ impl Conninfo {
     fn set(&mut self, keyword: &str, value: String) -> Parsed<()> {
         if matches!((keyword, value.as_str()), ("ssl", "true") | ("requiressl", "1")) {
             return self.set("sslmode", "require".into());
+        } else if keyword == "ssl" {
+            // That is asyncpg's name.
+            return self.set("sslmode", value);
+        } else if OF_APPLICATIONS.contains(&keyword) {
+            return Ok(());
         }
         let Some((known, _)) = KEYWORDS.iter().find(|(known, _)| *known == keyword) else {
             let is_name = keyword.bytes().all(|byte| byte.is_ascii_alphabetic() || b"_-".contains(&byte));

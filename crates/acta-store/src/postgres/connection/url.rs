@@ -224,6 +224,18 @@ mod tests {
     }
 
     #[test]
+    fn the_urls_of_application_frameworks_are_accepted() {
+        let parse = |text: &str| Url::parse(text, &|_| None).unwrap();
+        for (theirs, ours) in [
+            ("postgresql+psycopg://u:p@h/d", "postgres://u:p@h/d"),
+            ("postgresql+asyncpg://h/d?ssl=require&prepared_statement_cache_size=0", "postgres://h/d?sslmode=require"),
+            ("postgresql://h/d?schema=public&connection_limit=1&pgbouncer=true", "postgres://h/d"),
+        ] {
+            assert_eq!(parse(theirs), parse(ours));
+        }
+    }
+
+    #[test]
     fn passwords_may_contain_special_characters() {
         for (text, password) in [
             ("postgres://u:a?b@h/d", "a?b"),
