@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use acta::Ledger;
 use acta::internal::grants::{Right, Scope};
+use acta::internal::private::PrivateLedger;
 use acta::internal::remote::Host;
 use acta::internal::test_clock::TestClock;
 use acta::ops::{Alert, QueueList, QueueSummary, RecentAttempts, SummaryOptions, Trend};
@@ -48,6 +49,8 @@ pub(crate) struct Config {
     pub(crate) shutdown: CancellationToken,
     pub(crate) stopping: CancellationToken,
     pub(crate) test_clock: Option<Arc<TestClock>>,
+    /// Set in a private server, which has checked each request's secret.
+    pub(crate) private: Option<Arc<PrivateLedger>>,
 }
 
 pub(crate) struct App {

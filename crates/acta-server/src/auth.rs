@@ -101,7 +101,7 @@ impl Tokens {
 /// Who makes a request, on a route that requires `access`.
 #[derive(Clone)]
 pub(crate) struct Caller {
-    /// `None` on a server that allows anonymous requests.
+    /// `None` on a private server, and on one that allows anonymous requests.
     pub(crate) token: Option<Token>,
     /// The secret of a person who has signed in. `token` then has their name and grants.
     session: Option<String>,
@@ -111,6 +111,10 @@ pub(crate) struct Caller {
 impl Caller {
     /// Checks what can be checked without knowing the queue.
     pub(crate) async fn authenticate(app: &App, request: &Parts, access: Access) -> Result<Self, Problem> {
+        // Whoever has the database's URL has all rights, whatever tokens the ledger holds.
+        if app.config.private.is_some() {
+            return Ok(Self { token: None, session: None, access });
+        }
         let bearer = header(&request.headers, "authorization").and_then(|value| value.split_once(' '));
         let bearer =
             bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, secret)| secret.trim());
@@ -157,7 +161,9 @@ impl Caller {
 
     /// Refuses a token or a session that has ended, or a missing one if it is required. Requests that wait repeat this.
     pub(crate) async fn check_current(&self, app: &App) -> Result<(), Problem> {
-        if let Some(secret) = &self.session {
+        if app.config.private.is_some() {
+            return Ok(());
+        } else if let Some(secret) = &self.session {
             return signed_in(app, secret).await.map(drop);
         }
         let tokens = Tokens::load(app, SECOND).await?;
@@ -241,7 +247,8 @@ impl Caller {
 
     /// The ledger, with the caller as the author of its actions.
     pub(crate) fn acting(&self, app: &App, reason: Option<&str>) -> Result<Ledger, Problem> {
-        Ok(app.ledger.acting_as(self.name(), reason)?)
+        let actor = if app.config.private.is_some() { "application" } else { self.name() };
+        Ok(app.ledger.acting_as(actor, reason)?)
     }
 
     /// The operations that check the caller's rights themselves.

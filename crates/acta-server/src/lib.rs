@@ -13,6 +13,8 @@ mod app;
 mod auth;
 mod extract;
 mod polls;
+#[doc(hidden)]
+pub mod private;
 mod problem;
 mod remote;
 #[doc(hidden)]
@@ -139,25 +141,28 @@ impl Server {
     /// The router, to serve or to nest under a path.
     pub fn router<S: Clone + Send + Sync + 'static>(self) -> Router<S> {
         let app = Arc::new(App::new(self.ledger, self.config));
-        let set = |name, value| SetResponseHeaderLayer::if_not_present(name, HeaderValue::from_static(value));
-        api::router(&app)
-            .merge(ui::router(&app))
-            .merge(remote::router(&app))
-            .fallback(unknown_route)
-            .method_not_allowed_fallback(async || {
-                Problem::new(StatusCode::METHOD_NOT_ALLOWED, "use a method from the Allow header")
-            })
-            .layer((
-                set(header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
-                set(header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-                set(header::CACHE_CONTROL, "no-store"),
-                CatchPanicLayer::custom(|_| Problem::internal("a handler panicked").into_response()),
-                map_request(unread::discard_rest),
-                from_fn(enforce_limits),
-                DefaultBodyLimit::max(MAX_BODY_BYTES),
-            ))
-            .with_state(app)
+        finish(api::router(&app).merge(ui::router(&app)).merge(remote::router(&app)), app)
     }
+}
+
+/// Adds what all routes share.
+fn finish<S: Clone + Send + Sync + 'static>(routes: Router<Arc<App>>, app: Arc<App>) -> Router<S> {
+    let set = |name, value| SetResponseHeaderLayer::if_not_present(name, HeaderValue::from_static(value));
+    routes
+        .fallback(unknown_route)
+        .method_not_allowed_fallback(async || {
+            Problem::new(StatusCode::METHOD_NOT_ALLOWED, "use a method from the Allow header")
+        })
+        .layer((
+            set(header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
+            set(header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+            set(header::CACHE_CONTROL, "no-store"),
+            CatchPanicLayer::custom(|_| Problem::internal("a handler panicked").into_response()),
+            map_request(unread::discard_rest),
+            from_fn(enforce_limits),
+            DefaultBodyLimit::max(MAX_BODY_BYTES),
+        ))
+        .with_state(app)
 }
 
 async fn unknown_route(uri: Uri) -> Problem {

@@ -12,12 +12,14 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use acta::ops::{ClaimRequest, Claims, JobView};
+use acta_core::internal::HolderId;
 use acta_core::store::{ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Outcome, Outlook, SettleAnswer, Settlement};
 use acta_core::{Job, Label, Name, Namespace, Result, Span};
 use acta_store::internal::health::Recurring;
 use futures_util::future::{select_all, try_join_all};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, RwLock, RwLockWriteGuard, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use crate::app::{App, SECOND};
 use crate::auth::Caller;
@@ -30,11 +32,40 @@ const RECEIPT_INTERVAL: Duration = Duration::from_secs(10);
 const MARGIN: Duration = Duration::from_millis(100);
 const MAX_WAIT: Duration = Duration::from_mins(1);
 const MAX_WAIT_WHILE_STOPPING: Duration = Duration::from_secs(2);
+/// How long a worker's stop also ends the polls that were still on their way.
+const STOP_MEMORY: Duration = Duration::from_secs(5);
 
 type Key = BTreeSet<(Namespace, Option<Vec<Name>>)>;
 
 #[derive(Default)]
-pub(crate) struct Polls(Mutex<HashMap<Key, Weak<Waiters>>>);
+pub(crate) struct Polls {
+    lines: Mutex<HashMap<Key, Weak<Waiters>>>,
+    /// Ends the polls of a worker, by its caller's name and its id.
+    stops: Mutex<HashMap<(String, Label), Weak<CancellationToken>>>,
+    /// Each claim holds it for reading while it is in the ledger.
+    claiming: Arc<RwLock<()>>,
+}
+
+impl Polls {
+    fn stop_of(&self, caller: &Caller, worker: HolderId) -> Arc<CancellationToken> {
+        shared(&self.stops, (caller.name().to_owned(), worker.label()))
+    }
+
+    /// Makes the worker's polls return.
+    pub(crate) fn end(&self, caller: &Caller, worker: HolderId) {
+        let stop = self.stop_of(caller, worker);
+        stop.cancel();
+        tokio::spawn(async move {
+            sleep(STOP_MEMORY).await;
+            drop(stop);
+        });
+    }
+
+    /// Waits for the claims in progress. No other is made until the result is dropped.
+    pub(crate) async fn after_last_claim(&self) -> RwLockWriteGuard<'_, ()> {
+        self.claiming.write().await
+    }
+}
 
 #[derive(Default)]
 struct Waiters {
@@ -148,7 +179,7 @@ impl<'a> Poll<'a> {
         for index in repeated.into_iter().chain((0..outlooks.len()).filter(|index| !outlooks[*index].is_idle)) {
             let (claims, mut claim) = (self.claims[index].0.clone(), self.claims[index].1.clone());
             claim.explain = explains;
-            match exchange(claims, Vec::new(), claim).await? {
+            match exchange(self.app, claims, Vec::new(), claim).await? {
                 Ok((_, ClaimOutcome::Nothing(reason))) => empties[index] = Empty::Claimed(reason),
                 Ok((_, outcome)) => {
                     fault.inspect(|error| tracing::warn!(%error, "a claim has passed over a queue"));
@@ -201,12 +232,16 @@ pub(crate) async fn claim(
     }
     let (_permit, deadline) = (app.admit_waiting()?, Instant::now() + wait);
     let waiters =
-        shared(&app.polls.0, asked.iter().map(|(queue, claim)| (queue.clone(), claim.names.clone())).collect());
+        shared(&app.polls.lines, asked.iter().map(|(queue, claim)| (queue.clone(), claim.names.clone())).collect());
     let repeats = asked[0].1.idempotency_key.clone().map(|key| shared(&waiters.repeats, key)).unwrap_or_default();
-    let mut over = std::pin::pin!(app.config.shutdown.run_until_cancelled(timeout_at(deadline, async {
-        app.config.stopping.cancelled().await;
-        sleep(MAX_WAIT_WHILE_STOPPING).await;
-    })));
+    let stop = asked[0].1.holder.map(|worker| app.polls.stop_of(caller, worker)).unwrap_or_default();
+    let mut over = std::pin::pin!(app.config.shutdown.run_until_cancelled(stop.run_until_cancelled(timeout_at(
+        deadline,
+        async {
+            app.config.stopping.cancelled().await;
+            sleep(MAX_WAIT_WHILE_STOPPING).await;
+        }
+    ))));
     let (mut turn, mut pause) = (std::pin::pin!(waiters.front.lock()), Duration::ZERO);
     let mut front = loop {
         tokio::select! {
@@ -303,22 +338,25 @@ type Exchanged = (Vec<Result<SettleAnswer>>, ClaimOutcome);
 /// Settles and claims in one write. If the client disconnects meanwhile, the claimed jobs are released, unless the
 /// request has an idempotency key: a repeated request may be receiving them at that moment.
 pub(crate) async fn settle_and_claim(
+    app: &App,
     claims: Claims,
     settlements: Vec<Settlement>,
     claim: ClaimRequest,
 ) -> Result<Exchanged, Problem> {
-    Ok(exchange(claims, settlements, claim).await??)
+    Ok(exchange(app, claims, settlements, claim).await??)
 }
 
 /// The inner error is the ledger's.
 async fn exchange(
+    app: &App,
     claims: Claims,
     settlements: Vec<Settlement>,
     claim: ClaimRequest,
 ) -> Result<Result<Exchanged>, Problem> {
-    let (sender, receiver) = oneshot::channel();
+    let ((sender, receiver), claiming) = (oneshot::channel(), Arc::clone(&app.polls.claiming).read_owned().await);
     tokio::spawn(async move {
         let result = claims.settle_and_claim(settlements, &claim).await;
+        drop(claiming);
         if let (Err(Ok((_, ClaimOutcome::Claimed(jobs)))), None) = (sender.send(result), claim.idempotency_key) {
             release(&claims, jobs).await;
         }

@@ -61,6 +61,12 @@ impl Problem {
         Self::new(StatusCode::FORBIDDEN, detail)
     }
 
+    /// For a private server that cannot use its ledger. Its client must not retry.
+    pub(crate) fn misconfigured(error: &Error) -> Self {
+        let hint = error.hint().map(|hint| format!("; {hint}")).unwrap_or_default();
+        Self { code: "misconfigured", ..Self::new(StatusCode::FAILED_DEPENDENCY, format!("{error}{hint}")) }
+    }
+
     pub(crate) fn too_large() -> Self {
         Self::new(
             StatusCode::PAYLOAD_TOO_LARGE,

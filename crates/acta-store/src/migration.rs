@@ -23,6 +23,8 @@ pub struct Pending {
 #[derive(Clone, Debug, Default)]
 pub struct MigrateOptions {
     force: bool,
+    /// Refuses a migration that would stop the ledger's current release, which also finalizes it.
+    pub(crate) only_online: bool,
 }
 
 impl MigrateOptions {
@@ -31,6 +33,19 @@ impl MigrateOptions {
     pub fn force(mut self, force: bool) -> Self {
         self.force = force;
         self
+    }
+
+    /// Applies `only_online` to a ledger of this format.
+    #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
+    pub(crate) fn check_format(&self, format: acta_core::Format) -> acta_core::Result<()> {
+        if !self.only_online || format.can_run_beside(acta_core::Format::RELEASE) {
+            return Ok(());
+        }
+        Err(acta_core::Error::conflict(format!(
+            "the ledger has format {}, whose release cannot run beside this one; stop its processes, and run \
+             `orchestrator migrate`",
+            format.version
+        )))
     }
 
     /// Refuses a migration that would stop admitting any of the processes with these records.

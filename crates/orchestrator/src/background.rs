@@ -64,12 +64,12 @@ pub(crate) fn finish() {
 
 /// Takes the log's events, each of which arrives in one write. Unless the output is behind, an event is printed before
 /// the process goes on, so that a kill does not lose it.
-pub(crate) struct Log;
+pub(crate) struct Log(pub(crate) Stream);
 
 impl Write for Log {
     fn write(&mut self, event: &[u8]) -> std::io::Result<usize> {
         let (is_behind, (printed, wait)) = (QUEUED.load(SeqCst) > 0, channel());
-        enqueue((Stream::Err, String::from_utf8_lossy(event).trim_end_matches('\n').into(), Some(printed)));
+        enqueue((self.0, String::from_utf8_lossy(event).trim_end_matches('\n').into(), Some(printed)));
         if !is_behind {
             let _ = wait.recv_timeout(LOG_WAIT);
         }

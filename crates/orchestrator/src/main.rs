@@ -9,6 +9,7 @@ mod files;
 mod http;
 mod jobdef;
 mod logging;
+mod parent;
 mod platform;
 mod printer;
 mod remote;

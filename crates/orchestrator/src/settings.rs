@@ -1,9 +1,9 @@
 //! Resolves settings from flags, the environment and the settings file.
 
+mod ledger;
 mod recipients;
 mod security;
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,13 +13,12 @@ use acta_store::Address;
 use acta_store::internal::memory_store;
 use anyhow::Result;
 use clap::ArgMatches;
-use clap::parser::ValueSource;
 use serde::Deserialize;
 
 use crate::args::{Args, Command, QueueArgs};
 use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
-use crate::remote::{self, ServerSettings};
+use crate::remote::ServerSettings;
 pub(crate) use recipients::{EmailSettings, MailSecurity, WebhookFormat, WebhookSettings};
 pub(crate) use security::SignInSettings;
 
@@ -107,6 +106,10 @@ pub(crate) fn with_home(path: &Path) -> PathBuf {
 impl Settings {
     /// Resolves the global options.
     pub(crate) fn of(args: &Args, matches: &ArgMatches, printer: &Printer) -> Result<Self> {
+        if matches!(args.command, Command::PrivateServer) {
+            // Its client alone says which ledger it serves.
+            return Ok(Self::temporary(PathBuf::new()));
+        }
         let mut file = read_file(Path::new(FILE))?;
         let encryption = security::encryption(file.encryption.take())?;
         let jobdef_paths = file.jobdefs.iter().map(|path| with_home(path)).collect();
@@ -119,71 +122,13 @@ impl Settings {
     }
 
     fn without_keys(file: SettingsFile, args: &Args, matches: &ArgMatches, printer: &Printer) -> Result<Self> {
-        let given = |name| match matches.value_source(name) {
-            Some(ValueSource::EnvVariable) => Origin::Environment,
-            _ => Origin::Flag,
-        };
-        let (root, root_from) = match (&args.root, &file.root) {
-            (Some(root), _) => (with_home(root), given("root")),
-            (None, Some(root)) => (with_home(root), Origin::File),
-            (None, None) => (PathBuf::from(".orchestrator"), Origin::Default),
-        };
-        let explicit = args.provider.as_ref().filter(|provider| !provider.is_empty());
-        let (provider, provider_from) = match (explicit, &file.provider) {
-            (Some(provider), _) => (provider.clone(), given("provider")),
-            (None, Some(provider)) => (provider.clone(), Origin::File),
-            (None, None) => ("sqlite".to_owned(), Origin::Default),
-        };
-        if let Some((server, from)) = server_of(args, &file, given, provider_from)? {
-            let origins = vec![("root", root.display().to_string(), root_from), ("server", server.url.clone(), from)];
-            return Ok(Self { server: Some(server), origins, ..Self::temporary(root) });
-        }
-        let explicit = args.database_url.as_ref().filter(|url| !url.is_empty());
-        let (database, database_from) = match (explicit, &file.database_url) {
-            (Some(url), _) => (Some(url), given("database_url")),
-            (None, Some(url)) => (Some(url), Origin::File),
-            (None, None) => (None, Origin::Default),
-        };
-        let (address, ledger_from) = match (provider.as_str(), database) {
-            ("sqlite", _) => (Address::Sqlite(root.join("acta.db")), Origin::Default),
-            ("file", _) => (Address::File(root.clone()), Origin::Default),
-            ("postgres", Some(url)) => (Address::Postgres(Box::new(url.parse()?)), database_from),
-            ("postgres", None) => {
-                let hint = "set DATABASE_URL=postgres://USER:PASSWORD@HOST/DATABASE";
-                return Err(CliError::new(Exit::Usage, "the postgres provider requires a database URL")
-                    .hint(hint)
-                    .into());
-            }
-            (other, _) => {
-                let message = format!("unknown provider {:?}", acta_store::redacted(other));
-                return Err(CliError::new(Exit::Usage, message).hint("use sqlite, file or postgres").into());
+        let ledger::Choice { root, place, origins } = ledger::choose(&file, args, matches, printer)?;
+        let address = match place {
+            ledger::Place::Ledger(address) => address,
+            ledger::Place::Server(server) => {
+                return Ok(Self { server: Some(server), origins, ..Self::temporary(root) });
             }
         };
-        // An explicit provider overrides a URL from the environment or the file without a warning.
-        if database.is_some()
-            && provider != "postgres"
-            && (provider_from == Origin::Default || database_from == Origin::Flag)
-        {
-            printer.complain(&format!(
-                "warning: ignoring the database URL ({}) and using {address}; add --provider postgres to use the URL",
-                database_from.word()
-            ));
-        }
-        if root_from == Origin::Default
-            && provider != "postgres"
-            && !matches!(args.command, Command::Init(_) | Command::Demo(_) | Command::Completions { .. })
-            && let Some(project) = enclosing_project(&root)
-        {
-            printer.complain(&format!(
-                "warning: this folder does not share the ledger of {}; run the command there to use that one",
-                project.display()
-            ));
-        }
-        let origins = vec![
-            ("root", root.display().to_string(), root_from),
-            ("provider", provider, provider_from),
-            ("ledger", address.to_string(), ledger_from),
-        ];
         Ok(Self {
             address,
             origins,
@@ -319,52 +264,6 @@ impl Settings {
     pub(crate) fn jobdefs(&self) -> PathBuf {
         self.root.join("jobdefs")
     }
-}
-
-/// The nearest folder with a data folder or a settings file, if that is above the working directory.
-fn enclosing_project(root: &Path) -> Option<PathBuf> {
-    let here = std::env::current_dir().ok()?;
-    let nearest = here.ancestors().find(|folder| folder.join(root).exists() || folder.join(FILE).exists())?;
-    (nearest != here).then(|| nearest.to_owned())
-}
-
-/// The server and its origin, unless the provider's origin takes precedence. An empty value counts as unset.
-fn server_of(
-    args: &Args,
-    file: &SettingsFile,
-    given: impl Fn(&'static str) -> Origin,
-    provider_from: Origin,
-) -> Result<Option<(ServerSettings, Origin)>> {
-    let (url, from) = match (args.server.as_ref().filter(|url| !url.is_empty()), &file.server) {
-        (Some(url), _) => (url, given("server")),
-        (None, Some(url)) => (url, Origin::File),
-        (None, None) => return Ok(None),
-    };
-    if provider_from < from {
-        return Ok(None);
-    }
-    // A worker may pass `--root` with a server, because it finds its jobdefs there.
-    let local = [
-        ("--provider", provider_from == Origin::Flag),
-        ("--database-url", args.database_url.is_some() && given("database_url") == Origin::Flag),
-        ("--root", args.root.is_some() && given("root") == Origin::Flag && !matches!(args.command, Command::Worker(_))),
-    ];
-    if let Some((flag, _)) = local.into_iter().find(|(_, is_given)| *is_given) {
-        let message = format!("the server ({}) and {flag} name two ledgers", from.word());
-        let hint = "remove one; --provider overrides a server from the environment or the settings file";
-        return Err(CliError::new(Exit::Usage, message).hint(hint).into());
-    }
-    let path = |flag: &Option<OsString>, in_file: &Option<PathBuf>| {
-        flag.as_ref().filter(|path| !path.is_empty()).map(Path::new).or(in_file.as_deref()).map(with_home)
-    };
-    let wait = args.server_wait.as_deref().filter(|wait| !wait.is_empty()).unwrap_or("30s");
-    let server = ServerSettings {
-        url: remote::base_url(url)?,
-        token_file: path(&args.token_file, &file.token_file),
-        ca_file: path(&args.ca_file, &file.ca_file),
-        patience: wait.parse::<acta_core::Span>()?.to_std(),
-    };
-    Ok(Some((server, from)))
 }
 
 fn read_file(path: &Path) -> Result<SettingsFile> {

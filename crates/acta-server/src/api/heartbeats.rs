@@ -1,4 +1,4 @@
-//! What tells the ledger whether a robot lives: its heartbeats, and reports of its death.
+//! What tells the ledger whether a robot lives: its heartbeats, its stop, and reports of its death.
 
 use std::collections::HashSet;
 
@@ -9,7 +9,7 @@ use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::{JobId, Label, Name, Span};
 use axum::Json;
 use axum::extract::State;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
 use utoipa::{PartialSchema, ToSchema};
@@ -36,6 +36,9 @@ pub(super) fn routes() -> Vec<Route> {
         .header("Acta-Claims-Ahead", AHEAD)
         .body::<HeartbeatRequest>()
         .returns::<Renewed>(),
+        route("POST /workers/stopping endPolls", ROBOT, stopping, "End a stopping worker's long polls on this server")
+            .header("Acta-Worker", "That of the polls. Without it, nothing happens.")
+            .no_content("Its polls return at once, each with its usual answer."),
         route(
             "POST /workers/deaths reportDeaths",
             ROBOT,
@@ -50,6 +53,13 @@ pub(super) fn routes() -> Vec<Route> {
 pub(super) fn worker_id(headers: &HeaderMap) -> Result<Option<HolderId>, Problem> {
     let id = extract::header(headers, "acta-worker").map(str::parse).transpose();
     id.map_err(|_| Problem::invalid("Acta-Worker", "send 13 random hexadecimal digits"))
+}
+
+async fn stopping(State(app): AppState, caller: Caller, headers: HeaderMap) -> Result<StatusCode, Problem> {
+    if let Some(worker) = worker_id(&headers)? {
+        app.polls.end(&caller, worker);
+    }
+    Ok(StatusCode::NO_CONTENT)
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -151,7 +161,14 @@ async fn heartbeat(
     let beats = request.items.iter().map(|item| (item.id.clone(), claimant(&robot, item.fence))).collect();
     let mut renewal = Renewal::new(beats, request.lease);
     let ops = caller.ops(&app, None)?;
-    let id = worker_id(&headers)?.map(|id| ops.hear_from(&id.label()));
+    let id = worker_id(&headers)?;
+    match (&app.config.private, id, &request.worker) {
+        (Some(private), Some(id), Some(worker)) if worker.stopped => private.forget(id),
+        (Some(private), Some(id), Some(_)) => private.hear_from(id),
+        // An isolated handler's process sends no `worker`.
+        _ => {}
+    }
+    let id = id.map(|id| ops.hear_from(&id.label()));
     (renewal.worker, renewal.names) =
         request.worker.map(|worker| worker.into_presence(id, robot, request.items.len())).unwrap_or_default();
     // This is a header because older servers refuse unknown fields, and a refused heartbeat would lose the leases. For

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use acta::ops::{Diagnosis, HistoryEntry, JobView, ScanProgress};
 use acta_core::internal::KnownWait;
-use acta_core::{Item, Span};
+use acta_core::{Item, JobId, Name, Namespace, Span};
 use acta_ops::filter::Filter;
 use acta_ops::import::Format;
 use acta_store::internal::health::Recurring;
@@ -32,6 +32,9 @@ pub(super) fn routes() -> Vec<Route> {
             .query::<Filter>()
             .query::<ExportParams>()
             .produces(&["text/csv", XLSX, JSONL]),
+        route("GET /lookup lookUpKey", Access::AnyToken, look_up, "Get the id of the one job that has a key")
+            .query::<Lookup>()
+            .returns::<LookedUp>(),
         route("GET /jobs/{id} getJob", Access::Follow, show, "Get a job, optionally waiting for its end or a change")
             .query::<Waiting>()
             .returns::<Item>(),
@@ -104,6 +107,28 @@ pub(crate) struct ItemPage {
     /// How far the search got, if it had to check jobs one by one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) scanned: Option<ScanProgress>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Lookup {
+    /// If several jobs that the caller may read, follow or signal have it, the answer is 409 and lists them.
+    key: String,
+    /// Only in this queue, such as `plain/orders`.
+    #[schema(value_type = Option<String>)]
+    queue: Option<Namespace>,
+    /// Only jobs of this name.
+    name: Option<Name>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct LookedUp {
+    id: JobId,
+}
+
+async fn look_up(State(app): AppState, caller: Caller, params: Params) -> Reply<LookedUp> {
+    let Lookup { key, queue, name } = params.parse()?;
+    Ok(Json(LookedUp { id: caller.ops(&app, None)?.id_of_key(&key, queue.as_ref(), name.as_ref()).await? }))
 }
 
 async fn page(app: &App, caller: &Caller, queue: Option<String>, mut params: Params) -> Reply<ItemPage> {

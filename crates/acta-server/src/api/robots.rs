@@ -1,5 +1,6 @@
 //! What robots do: claim and settle.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use acta::internal::grants::Right;
@@ -173,22 +174,21 @@ pub(super) fn claims_ahead(headers: &HeaderMap) -> bool {
     headers.get("acta-claims-ahead").is_some_and(|value| value == "true")
 }
 
-impl<S: Sync> FromRequestParts<S> for ClaimHeaders {
+impl FromRequestParts<Arc<App>> for ClaimHeaders {
     type Rejection = Problem;
 
-    async fn from_request_parts(request: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let IdempotencyKey(key) = IdempotencyKey::from_request_parts(request, state).await?;
+    async fn from_request_parts(request: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
+        let IdempotencyKey(key) = IdempotencyKey::from_request_parts(request, app).await?;
         let reports_timeouts = match request.headers.get("acta-reports-timeouts").map(HeaderValue::as_bytes) {
             Some(b"true") => true,
             Some(b"false") | None => false,
             Some(_) => return Err(Problem::invalid("Acta-Reports-Timeouts", "send `true` or `false`")),
         };
-        Ok(Self {
-            key,
-            reports_timeouts,
-            claims_ahead: claims_ahead(&request.headers),
-            worker: worker_id(&request.headers)?,
-        })
+        let worker = worker_id(&request.headers)?;
+        if let Some((private, worker)) = app.config.private.as_ref().zip(worker) {
+            private.before_claim(worker).await.map_err(|refusal| Problem::misconfigured(&refusal))?;
+        }
+        Ok(Self { key, reports_timeouts, claims_ahead: claims_ahead(&request.headers), worker })
     }
 }
 
@@ -460,7 +460,8 @@ async fn settle(
         Some(mut next) => {
             let robot = next.robot.take().map_or(Ok(robot), |robot| caller.robot(robot))?;
             let (results, outcome) =
-                polls::settle_and_claim(claims.clone(), settlements, next.into_claim(&claims, robot, headers)?).await?;
+                polls::settle_and_claim(&app, claims.clone(), settlements, next.into_claim(&claims, robot, headers)?)
+                    .await?;
             (results, Some(items(&queue, outcome)))
         }
         None => (claims.settle(settlements).await?, None),

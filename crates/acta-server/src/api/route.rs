@@ -196,7 +196,8 @@ pub(crate) async fn guard(
         let caller = Caller::authenticate(&app, &parts, access).await?;
         parts.extensions.insert(caller);
     }
-    if access == super::robots::ROBOT {
+    // A request to a private server does not show that workers can reach the other servers.
+    if access == super::robots::ROBOT && app.config.private.is_none() {
         app.ledger.note_request();
     }
     Ok(next.run(Request::from_parts(parts, body)).await)

@@ -102,6 +102,7 @@ impl FileStore {
         if after == before {
             return Ok(());
         }
+        options.check_format(before)?;
         let processes = self.records(RecordKind::Process.name().into(), None).await?;
         options.check_processes(&processes, after.oldest)?;
         if before == Format::UNRECORDED {

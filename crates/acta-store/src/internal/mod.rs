@@ -2,6 +2,8 @@
 
 pub mod batcher;
 pub mod health;
+#[cfg(all(feature = "sqlite", feature = "file", feature = "postgres"))]
+pub mod private;
 
 use std::sync::Arc;
 

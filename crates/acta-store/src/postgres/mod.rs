@@ -64,6 +64,7 @@ use connection::Connections;
 use notify::Notifier;
 use random::{RandomBuffer, RandomValues};
 
+pub(crate) use connection::conninfo::is_scheme;
 pub use connection::url::Url;
 pub use migrate::pending;
 
@@ -161,6 +162,17 @@ impl PostgresStore {
     /// the notification is sent. Errors are ignored, because workers also poll.
     pub async fn wake(&self, namespace: &Namespace) {
         self.notifier.notify_now(namespace).await;
+    }
+
+    /// Raises the connection limit to the default.
+    pub(crate) fn allow_all_connections(&self) {
+        self.db.grow(CONNECTIONS - 1);
+    }
+
+    pub(crate) fn close_idle_connections(&self, idle: std::time::Duration) {
+        if !self.db.close_idle(idle) {
+            self.notifier.stop_listening();
+        }
     }
 
     /// The current time, if a clock is injected.

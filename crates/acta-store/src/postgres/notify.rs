@@ -143,6 +143,11 @@ impl Notifier {
         watch.after(seen).await
     }
 
+    /// Stops the listener until the next wait for a change, unless one is in progress.
+    pub(super) fn stop_listening(&self) {
+        lock(&self.listener).take_if(|_| !self.changes.is_awaited());
+    }
+
     /// Starts the listener, unless it is already running.
     fn listen(self: &Arc<Self>) {
         let mut listener = lock(&self.listener);

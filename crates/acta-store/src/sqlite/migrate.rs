@@ -75,6 +75,7 @@ fn migrate_at_once(db: &Db, options: &MigrateOptions) -> Result<Vec<&'static Mig
 
 /// Looks for the processes that the migration would stop admitting.
 fn check_processes(db: &Db, format: Format, options: &MigrateOptions) -> Result<()> {
+    options.check_format(format)?;
     let (now, oldest) = (SystemClock.now(), format.migrated_by(Format::RELEASE).oldest);
     if format != Format::UNRECORDED && oldest > format.oldest {
         options.check_processes(&records::list(db, RecordKind::Process.name(), None, now)?, oldest)?;

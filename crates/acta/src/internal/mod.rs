@@ -11,6 +11,8 @@ pub use crate::access::tokens;
 pub use crate::encryption::{misfit, undecrypted};
 pub use crate::freezes::FreezeWatch;
 pub use crate::maintenance::admission;
+#[cfg(all(feature = "sqlite", feature = "file", feature = "postgres"))]
+pub use crate::maintenance::private;
 pub use crate::ops::alerts::notifications;
 pub use crate::ops::caller_ops::CallerOps;
 pub use crate::ops::claims::ahead::Obstacle;

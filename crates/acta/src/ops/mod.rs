@@ -69,4 +69,4 @@ use crate::Ledger;
 pub use crate::schedule::ScheduleHandle;
 
 /// Jobs per read or write in an operation on many, and the largest page.
-const BATCH: usize = 1_000;
+pub(crate) const BATCH: usize = 1_000;

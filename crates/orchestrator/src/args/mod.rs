@@ -44,6 +44,8 @@ pub(crate) use worker::WorkerArgs;
 /// Jobs are stored in a ledger: a SQLite file, a PostgreSQL database or a folder of JSON files. An item is a job in a
 /// queue, a robot is a process that claims and runs items, and a jobdef is a JSON file that defines a job's command.
 ///
+/// A database URL in `ACTA_URL` names the ledger, as it does for the clients, unless an option names another.
+///
 /// Exit codes: 0 success, 1 the job failed or `doctor` found a problem, 2 invalid usage or input, 3 claim failure, 4
 /// nothing to claim, 5 not allowed in the current state or for the token, 6 not found, 7 ledger unavailable or unreadable, or queue full, 130
 /// interrupted.
@@ -141,6 +143,9 @@ pub(crate) enum Command {
     #[command(after_help = "Example:
   orchestrator serve --jobdefs jobdefs --robots 2")]
     Serve(ServeArgs),
+    /// Serve the Python or TypeScript client that has started this process
+    #[command(hide = true)]
+    PrivateServer,
     /// Try the dashboard on a temporary ledger with a sample workload
     Demo(DemoArgs),
     /// Process a queue's items, including retries, then exit
@@ -305,6 +310,7 @@ impl Command {
             Self::Schedules(SchedulesCommand::Reencrypt) => "schedules reencrypt",
             Self::Outbox(OutboxCommand::Ddl(_) | OutboxCommand::Status(_))
             | Self::Init(_)
+            | Self::PrivateServer
             | Self::Alerts
             | Self::Worker(_)
             | Self::Workers { .. }

@@ -71,6 +71,7 @@ async fn dispatch(settings: &Settings, command: Command, printer: &mut Printer) 
         Command::Run(args) => run::run(settings, printer, &args).await,
         Command::Worker(args) => worker::worker(settings, printer, &args).await,
         Command::Serve(args) => serve::serve(settings, printer, &args).await,
+        Command::PrivateServer => serve::private_server().await,
         Command::Demo(args) => Box::pin(demo::demo(printer, &args)).await,
         Command::Drain(args) => drain::drain(settings, printer, &args).await,
         Command::Drains { command } => drains::drains(settings, printer, command).await,

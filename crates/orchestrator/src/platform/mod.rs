@@ -11,7 +11,8 @@ use std::sync::LazyLock;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use system::{
-    Group, INHERITED_VARIABLES, Interrupts, full_path, raise_open_file_limit, shares_interrupt, signal_of, spawn,
+    Group, INHERITED_VARIABLES, Interrupts, full_path, ignore_interrupts, parent_id, raise_open_file_limit,
+    shares_interrupt, signal_of, spawn,
 };
 
 /// Cancelled once this process has been told to stop.

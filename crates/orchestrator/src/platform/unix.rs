@@ -75,6 +75,18 @@ impl Interrupts {
     }
 }
 
+/// Tokio never removes a handler. Unlike a signal that is really ignored, no child inherits it.
+pub(crate) fn ignore_interrupts() -> Result<()> {
+    let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::quit(), SignalKind::hangup()];
+    kinds.into_iter().try_for_each(|kind| signal(kind).map(drop))
+}
+
+/// It changes when the parent ends.
+#[expect(clippy::unnecessary_wraps, reason = "Windows has none")]
+pub(crate) fn parent_id() -> Option<u32> {
+    Some(std::os::unix::process::parent_id())
+}
+
 /// How much later than its child this process may get a signal that was sent to both.
 const SIGNAL_SPREAD: Duration = Duration::from_secs(2);
 

@@ -83,6 +83,17 @@ impl Interrupts {
     }
 }
 
+/// Does nothing, because a client starts its server without the console from which they come.
+#[expect(clippy::unnecessary_wraps, reason = "it can fail on Unix")]
+pub(crate) fn ignore_interrupts() -> Result<()> {
+    Ok(())
+}
+
+/// Windows keeps the id of a parent that has ended, so it tells nothing.
+pub(crate) fn parent_id() -> Option<u32> {
+    None
+}
+
 /// Always false, because a job's process group does not get the console's Ctrl+C.
 pub(crate) fn shares_interrupt(_status: ExitStatus) -> impl Future<Output = bool> {
     std::future::ready(false)

@@ -64,10 +64,16 @@ pub(crate) struct Capacity {
 
 impl Capacity {
     pub(crate) fn new(size: usize) -> Self {
-        let reserved = usize::from(size >= RESERVE_FROM);
-        let [shared, reserved, long_waits] =
-            [size - reserved, reserved, size - reserved - 1].map(|permits| Arc::new(Semaphore::new(permits)));
+        let [shared, reserved, long_waits] = permits(size).map(|permits| Arc::new(Semaphore::new(permits)));
         Self { line: Mutex::default(), shared, reserved, long_waits, blocked: Arc::default() }
+    }
+
+    /// Follows a pool that has grown.
+    pub(crate) fn grow(&self, from: usize, to: usize) {
+        let added = permits(to).into_iter().zip(permits(from)).map(|(after, before)| after.saturating_sub(before));
+        for (semaphore, added) in [&self.shared, &self.reserved, &self.long_waits].into_iter().zip(added) {
+            semaphore.add_permits(added);
+        }
     }
 
     /// Waits for a permit to use a connection.
@@ -98,6 +104,12 @@ impl Capacity {
         let deadline = Instant::now() + limit;
         LockBudget { capacity: self, call, deadline, pause: BRIEF_WAIT / 2, long_wait: None, blocked: None }
     }
+}
+
+/// The numbers of shared connections, reserved connections and long waits in a pool of this size.
+fn permits(size: usize) -> [usize; 3] {
+    let reserved = usize::from(size >= RESERVE_FROM);
+    [size - reserved, reserved, size - reserved - 1]
 }
 
 async fn acquire(semaphore: &Arc<Semaphore>) -> OwnedSemaphorePermit {

@@ -11,7 +11,7 @@ pub(super) mod url;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use acta_core::{Error, Family, Result};
 use deadpool::managed::{Object, Pool, PoolError, QueueMode};
@@ -110,6 +110,21 @@ impl Connections {
         let pool = Pool::builder(Connector::new(url)?).max_size(size.max(1)).queue_mode(QueueMode::Lifo).build();
         let pool = pool.map_err(|error| errors::unavailable(&place, error.to_string()))?;
         Ok(Self { pool, capacity: Capacity::new(size.max(1)), place, keeps_sessions: AtomicBool::new(false) })
+    }
+
+    /// Lets the pool have this many connections, if that is more than before.
+    pub(super) fn grow(&self, size: usize) {
+        let before = self.pool.status().max_size;
+        if size > before {
+            self.pool.resize(size);
+            self.capacity.grow(before, size);
+        }
+    }
+
+    /// Closes the connections that no call has taken for this long. Returns whether any is left.
+    pub(super) fn close_idle(&self, idle: Duration) -> bool {
+        self.pool.retain(|_, metrics| metrics.last_used() < idle);
+        self.pool.status().size > 0
     }
 
     /// The database's URL, without credentials.

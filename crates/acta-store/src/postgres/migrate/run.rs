@@ -95,6 +95,7 @@ async fn take_turn(db: &Connections, guard: &Link, release: &'static Release, pr
 /// Looks for the processes that the migration would stop admitting.
 async fn check_processes(link: &Link, plan: &Plan, options: &MigrateOptions) -> Result<()> {
     let Some(found) = &plan.found else { return Ok(()) };
+    options.check_format(found.format)?;
     if found.format != Format::UNRECORDED && plan.format.oldest > found.format.oldest {
         let rows = link.all(statement!("live_processes"), params![RecordKind::Process.name() => TEXT]).await?;
         options.check_processes(&rows.iter().map(records::decode).collect::<Result<Vec<_>>>()?, plan.format.oldest)?;

@@ -2,49 +2,83 @@
 
 use acta_core::internal::failure_queue;
 use acta_core::store::JobQuery;
-use acta_core::{Error, Label, Namespace, Result};
+use acta_core::{Error, JobId, Label, Name, Namespace, Result};
 
-use crate::ops::{JobView, Jobs};
+use crate::access::grants::{Right, Scope};
+use crate::ops::{CallerOps, JobView, Jobs};
 
 /// How many of the jobs with a key are read.
 const MAX_MATCHES: usize = 100;
 const MAX_LISTED: usize = 5;
+/// The rights that give access to some jobs.
+const KNOWING: [Right; 4] = [Right::Read, Right::Follow, Right::Signal, Right::Consume];
 
 impl Jobs {
     /// Like [`Jobs::find_outline`], or else the one job that has `text` as its business key. If several have it, the
     /// error lists them. Without `queue` it looks everywhere, except among the jobs of on-failure handlers.
     pub async fn find_by_id_or_key(&self, text: &str, queue: Option<&Namespace>) -> Result<JobView> {
-        // A job's key may be the id of a pruned job, for which it must not stand in.
-        let may_be_key = Label::new("key", text).is_ok() && !looks_generated(text);
         let missing = match (self.find_outline(text).await, queue) {
             (Ok(job), Some(queue)) if job.namespace != *queue => {
                 return Err(Error::invalid("job", text, format!("is in {:#}, not in {queue:#}", job.namespace)));
             }
-            (Err(error), _) if may_be_key && (error.is_not_found() || error.is_invalid()) => error,
+            (Err(error), _) if may_be_key(text) && (error.is_not_found() || error.is_invalid()) => error,
             (found, _) => return found,
         };
-        let query = queue.into_iter().fold(JobQuery::new(), JobQuery::queue).key(text);
-        let mut page = match self.list(query.without_payloads().limit(MAX_MATCHES)).await {
-            Err(error) if error.is_forbidden() => return Err(missing),
-            page => page?,
-        };
-        page.unreadable.pop().map_or(Ok(()), Err)?;
-        page.jobs.retain(|job| queue.is_some() || failure_queue::source(&job.namespace).is_none());
-        match (&page.jobs[..], page.next) {
-            ([], None) if missing.is_invalid() => {
-                Err(Error::invalid("job", text, "is neither an id nor any job's key"))
-            }
-            ([], None) => Err(missing),
-            ([only], None) => Ok(only.clone()),
-            (several, _) => {
-                let describe = |job: &JobView| format!("{} ({} in {:#})", job.id(), job.state(), job.namespace);
-                let newest = several.iter().take(MAX_LISTED).map(describe).collect::<Vec<_>>().join(", ");
-                Err(Error::conflict(format!(
-                    "several jobs have the key {text:?}, so give an id or a queue; the newest: {newest}"
-                )))
-            }
+        match self.only_with_key(text, queue.into_iter().fold(JobQuery::new(), JobQuery::queue), |_| true).await {
+            Ok(Some(job)) => Ok(job),
+            Ok(None) if missing.is_invalid() => Err(Error::invalid("job", text, "is neither an id nor any job's key")),
+            Ok(None) => Err(missing),
+            Err(error) => Err(if error.is_forbidden() { missing } else { error }),
         }
     }
+
+    /// The one visible job of `query` that has this key.
+    async fn only_with_key(
+        &self,
+        key: &str,
+        query: JobQuery,
+        is_visible: impl Fn(&JobView) -> bool,
+    ) -> Result<Option<JobView>> {
+        let has_queue = query.filter.namespace.is_some();
+        let mut page = self.list(query.key(key).without_payloads().limit(MAX_MATCHES)).await?;
+        page.unreadable.pop().map_or(Ok(()), Err)?;
+        page.jobs.retain(|job| is_visible(job) && (has_queue || failure_queue::source(&job.namespace).is_none()));
+        if page.jobs.len() <= 1 && page.next.is_none() {
+            return Ok(page.jobs.pop());
+        }
+        let describe = |job: &JobView| format!("{} ({} in {:#})", job.id(), job.state(), job.namespace);
+        let newest = page.jobs.iter().take(MAX_LISTED).map(describe).collect::<Vec<_>>().join(", ");
+        Err(Error::conflict(format!(
+            "several jobs have the key {key:?}, so give an id or a queue; the newest: {newest}"
+        )))
+    }
+}
+
+impl CallerOps<'_> {
+    /// The id of the one job with this key that the caller may read, follow or signal.
+    pub async fn id_of_key(&self, key: &str, queue: Option<&Namespace>, name: Option<&Name>) -> Result<JobId> {
+        let rights = self.rights;
+        let may_know = |scope| KNOWING.iter().any(|right| rights.may(*right, scope));
+        let scope = queue.map_or(Scope::SomeQueue, Scope::Queue);
+        if !may_know(scope) {
+            rights.require(Right::Read, scope)?;
+        }
+        let query = queue.into_iter().fold(JobQuery::new(), JobQuery::queue);
+        let query = name.map(Name::as_str).into_iter().fold(query, JobQuery::name);
+        let is_visible = |job: &JobView| {
+            rights.may(Right::Signal, Scope::Queue(&job.namespace))
+                || rights.follows(job)
+                || rights.require_read_job(job).is_ok()
+        };
+        let jobs = self.ledger.jobs();
+        let found = if may_be_key(key) { jobs.only_with_key(key, query, is_visible).await? } else { None };
+        found.map(|job| job.id().clone()).ok_or_else(|| Error::not_found("job", key))
+    }
+}
+
+/// A job's key may be the id of a pruned job, for which it must not stand in.
+fn may_be_key(text: &str) -> bool {
+    Label::new("key", text).is_ok() && !looks_generated(text)
 }
 
 /// Whether the text has the form `QUEUE-item-TIME-RANDOM` or `job-QUEUE-TIME-RANDOM`.

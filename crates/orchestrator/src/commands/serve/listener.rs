@@ -8,6 +8,7 @@ use acta::internal::tokens;
 use acta_server::Server;
 use acta_store::internal::health::Recurring;
 use anyhow::Result;
+use axum::Router;
 use axum_server::tls_rustls::RustlsAcceptor;
 use hyper_util::rt::TokioTimer;
 use tokio_util::sync::CancellationToken;
@@ -93,37 +94,47 @@ impl Listener {
 
     /// Serves until `stop`, then gives open requests `grace` to finish.
     pub(super) async fn run(self, server: Server, stop: CancellationToken, grace: Duration) -> Result<()> {
-        static REFUSED: Recurring = Recurring::new("cannot accept connections");
         let server = server.allow_anonymous(self.allows_anonymous).reopen_after_revocation(self.has_had_tokens);
-        let service = server.shutdown(stop.clone()).router::<()>().into_make_service();
-        let handle = axum_server::Handle::new();
-        let mut http = axum_server::from_tcp(self.socket)?
-            .handle(handle.clone())
-            .first_request_timeout(HEADER_TIMEOUT)
-            .accept_error_handler(|client, error| {
-                // An error with a client address affects only that client, such as a failed handshake.
-                if client.is_none() {
-                    REFUSED.warn(error);
-                }
-            });
-        http.http_builder().http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-        // HTTP/2 flow control stalls a response before the socket fills up, so detect dead clients with pings.
-        http.http_builder()
-            .http2()
-            .timer(TokioTimer::new())
-            .keep_alive_interval(STALL_TIMEOUT)
-            .keep_alive_timeout(STALL_TIMEOUT);
-        tokio::spawn(async move {
-            stop.cancelled().await;
-            handle.graceful_shutdown(Some(grace));
-        });
-        Ok(match self.tls {
-            Some(tls) => {
-                let acceptor = RustlsAcceptor::new(tls.config.clone()).acceptor(Acceptor);
-                tokio::spawn(tls.keep_current());
-                http.acceptor(acceptor).serve(service).await
-            }
-            None => http.acceptor(Acceptor).serve(service).await,
-        }?)
+        serve(self.socket, self.tls, server.shutdown(stop.clone()).router(), stop, grace).await
     }
+}
+
+pub(super) async fn serve(
+    socket: TcpListener,
+    tls: Option<Certificates>,
+    router: Router,
+    stop: CancellationToken,
+    grace: Duration,
+) -> Result<()> {
+    static REFUSED: Recurring = Recurring::new("cannot accept connections");
+    let service = router.into_make_service();
+    let handle = axum_server::Handle::new();
+    let mut http = axum_server::from_tcp(socket)?
+        .handle(handle.clone())
+        .first_request_timeout(HEADER_TIMEOUT)
+        .accept_error_handler(|client, error| {
+            // An error with a client address affects only that client, such as a failed handshake.
+            if client.is_none() {
+                REFUSED.warn(error);
+            }
+        });
+    http.http_builder().http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
+    // HTTP/2 flow control stalls a response before the socket fills up, so detect dead clients with pings.
+    http.http_builder()
+        .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(STALL_TIMEOUT)
+        .keep_alive_timeout(STALL_TIMEOUT);
+    tokio::spawn(async move {
+        stop.cancelled().await;
+        handle.graceful_shutdown(Some(grace));
+    });
+    Ok(match tls {
+        Some(tls) => {
+            let acceptor = RustlsAcceptor::new(tls.config.clone()).acceptor(Acceptor);
+            tokio::spawn(tls.keep_current());
+            http.acceptor(acceptor).serve(service).await
+        }
+        None => http.acceptor(Acceptor).serve(service).await,
+    }?)
 }

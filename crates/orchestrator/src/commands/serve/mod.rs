@@ -25,6 +25,7 @@ use super::worker::{self, jobdefs};
 use crate::args::ServeArgs;
 use crate::exit::{CliError, Exit};
 use crate::jobdef::Jobdef;
+use crate::parent::Parent;
 use crate::platform::Interrupts;
 use crate::printer::Printer;
 use crate::robot::{STOPPING, robot_name};
@@ -36,10 +37,13 @@ mod certificates;
 mod email;
 mod listener;
 mod openid;
+mod private;
 mod recipient;
 mod smtp;
 mod stalls;
 mod webhook;
+
+pub(crate) use private::private_server;
 
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 const LATENCY_BUCKETS: [f64; 8] = [0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 5.0, 30.0];
@@ -50,7 +54,7 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     let files = if has_jobdefs { jobdefs::all(settings, &args.jobdefs)? } else { Vec::new() };
     let recipients = recipient::Recipient::all(settings)?;
     let sign_in = settings.sign_in.as_ref().filter(|_| !args.no_api).map(openid::sign_in).transpose()?;
-    let (outboxes, mut interrupts) = (outboxes(settings, &args.outbox)?, Interrupts::listen()?);
+    let (outboxes, mut interrupts) = (outboxes(settings, &args.outbox)?, Stops::listen()?);
     if args.migrate {
         tokio::select! {
             applied = settings.address().migrate() => drop(applied?),
@@ -125,11 +129,34 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     supervise((tasks, services), interrupts, [&stop, &abort, &close], grace).await
 }
 
+/// What asks a server to stop. The second request ends it at once.
+enum Stops {
+    Signals(Interrupts),
+    /// The end of the test that has started it, which counts as any number of requests.
+    Parent(CancellationToken),
+}
+
+impl Stops {
+    fn listen() -> Result<Self> {
+        Ok(match Parent::adopt()? {
+            Some(parent) => Self::Parent(parent.watch()?),
+            None => Self::Signals(Interrupts::listen()?),
+        })
+    }
+
+    async fn next(&mut self) {
+        match self {
+            Self::Signals(signals) => signals.next().await,
+            Self::Parent(ended) => ended.cancelled().await,
+        }
+    }
+}
+
 /// Waits for a signal or for a task to end, then shuts the others down. Other workers depend on the `services`, so
 /// those close only after the server's own work has ended.
 async fn supervise(
     (mut tasks, mut services): (JoinSet<Result<()>>, JoinSet<Result<()>>),
-    mut interrupts: Interrupts,
+    mut interrupts: Stops,
     [stop, abort, close]: [&CancellationToken; 3],
     grace: Duration,
 ) -> Result<Exit> {

@@ -113,6 +113,7 @@ impl Fixture {
             .env("DATABASE_URL", self.database.as_ref().map(Database::url).unwrap_or_default())
             .env_remove("ACTA_FAILPOINT")
             .env_remove("ORCHESTRATOR_SERVER")
+            .env_remove("ACTA_URL")
             .env_remove("ACTA_TOKEN")
             .stdin(Stdio::null());
         if let Some(server) = self.server.as_ref().filter(|_| Self::is_remote(arguments)) {

@@ -22,6 +22,7 @@ pub(super) fn routes(fixture: &Fixture, server: &Served, id: &str) -> Vec<(Strin
         ("{schedule}", "s"),
         ("{attachment}", "0123456789abcdef0123456789abcdef"),
         ("{action}", "pause"),
+        ("/lookup", "/lookup?key=k&queue=transactions/t"),
     ];
     let mut routes = Vec::new();
     for (path, methods) in server.ok("GET /openapi.json", "")["paths"].as_object().unwrap() {
@@ -58,7 +59,7 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
             (
                 "POST",
                 "claim" | "settle" | "heartbeat" | "start" | "progress" | "steps" | "logs" | "children" | "attachments"
-                | "hold" | "waits" | "on-failure" | "deaths",
+                | "hold" | "waits" | "on-failure" | "stopping" | "deaths",
             ) => "robot",
             _ => "",
         };
@@ -77,6 +78,7 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
         let is_empty_list = answer.text.contains(r#""items":[]"#)
             || answer.text == r#"{"failed":0,"retrying":0,"handled":0,"groups":[]}"#
             || answer.text == r#"{"count":0}"#
+            || path == "/workers/stopping"
             || (path == "/jobs/export" && answer.text.lines().count() == 1);
         assert!(answer.status == 403 || (is_empty_list && !template.contains('{')), "{line}: {answer:?}");
         checked += 1;

@@ -1,0 +1,157 @@
+//! The store of a private server, of which an application has one in each of its processes.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use acta_core::{Error, Format, Result, Store, SystemClock};
+
+use crate::postgres::Options;
+use crate::{Address, MigrateOptions, Opened, PostgresStore};
+
+/// How long a connection stays open without a call.
+const IDLE: Duration = Duration::from_secs(10);
+
+/// Parses an application's database URL. A relative path starts in `folder`.
+pub fn address(url: &str, folder: &Path) -> Result<Address> {
+    let wrong = |why: String| Err(Error::invalid("ledger", url, why));
+    match url.parse()? {
+        Address::Sqlite(path) if path.ends_with(":memory:") => {
+            wrong("would not outlast its process; name a file, as in sqlite:acta.db".into())
+        }
+        Address::Sqlite(path) => match url.strip_prefix("sqlite:///") {
+            // Such a URL has an absolute path here, but a relative one in SQLAlchemy.
+            Some(rest) if !rest.starts_with('/') && !path.parent().is_some_and(is_folder_below_root) => wrong(format!(
+                "is ambiguous; write sqlite:{rest} for a relative path, or sqlite:/{rest} for an absolute one"
+            )),
+            _ => Ok(Address::Sqlite(folder.join(path))),
+        },
+        Address::File(root) => Ok(Address::File(folder.join(root))),
+        postgres @ Address::Postgres(_) => Ok(postgres),
+    }
+}
+
+fn is_folder_below_root(path: &Path) -> bool {
+    path.parent().is_some() && path.is_dir()
+}
+
+/// A store that begins with one connection.
+#[derive(Debug)]
+pub struct PrivateStore {
+    opened: Opened,
+    /// A SQLite ledger's path, and the file that was there when it was opened.
+    file: Option<(PathBuf, Option<FileId>)>,
+}
+
+impl PrivateStore {
+    /// If it `may_migrate`, it creates a missing ledger, and upgrades one whose release can go on working meanwhile.
+    pub async fn open(address: &Address, may_migrate: bool) -> Result<Self> {
+        if !may_migrate && !address.exists().await? {
+            let why = "there is no ledger, and ACTA_MIGRATE is false; run `orchestrator migrate`";
+            return Err(Error::misconfigured(address.to_string(), why));
+        }
+        // Opening comes first, because a migration takes a connection of its own, even to find nothing to do.
+        let opened = Self::open_as_it_is(address).await;
+        let is_behind = match &opened {
+            Ok(opened) => opened.store().format().await?.version < Format::CURRENT,
+            Err(error) => matches!(error, Error::Unreadable { .. }),
+        };
+        if !(may_migrate && is_behind) {
+            return opened;
+        }
+        let mut options = MigrateOptions::default();
+        options.only_online = true;
+        match (address.migrate_with(&options).await, opened) {
+            (Ok(_), _) => Self::open_as_it_is(address).await,
+            (Err(error), Ok(opened)) => {
+                tracing::warn!("{address} works without this release's features: {error}");
+                Ok(opened)
+            }
+            (Err(Error::Misconfigured { place, why, .. }), Err(_)) => Err(Error::misconfigured(
+                place,
+                format!("the ledger needs an upgrade, which failed: {why}; run `orchestrator migrate` as its owner"),
+            )),
+            (Err(error), Err(_)) => Err(error),
+        }
+    }
+
+    async fn open_as_it_is(address: &Address) -> Result<Self> {
+        let opened = if let Address::Postgres(url) = address {
+            // The second one only listens, and only for a worker.
+            let store = PostgresStore::new(url, Options { connections: 2, ..Options::default() })?;
+            store.create_or_accept().await?;
+            Opened::Postgres(Arc::new(store))
+        } else {
+            address.opened(Arc::new(SystemClock)).await?
+        };
+        let file = if let Address::Sqlite(path) = address { Some((path.clone(), file_id(path))) } else { None };
+        Ok(Self { opened, file })
+    }
+
+    pub fn store(&self) -> Arc<dyn Store> {
+        self.opened.store()
+    }
+
+    /// A worker needs several, so that no slow call holds up its heartbeats.
+    pub fn allow_all_connections(&self) {
+        if let Opened::Postgres(store) = &self.opened {
+            store.allow_all_connections();
+        }
+    }
+
+    pub fn close_idle_connections(&self) {
+        if let Opened::Postgres(store) = &self.opened {
+            store.close_idle_connections(IDLE);
+        }
+    }
+
+    /// Fails if the ledger's file has been deleted or replaced. Jobs would then go where nobody else can find them.
+    pub fn check_file(&self) -> Result<()> {
+        match &self.file {
+            Some((path, opened)) if file_id(path) != *opened => Err(Error::Unavailable {
+                place: format!("sqlite:{}", path.display()),
+                why: "the file was deleted or replaced while it was open".into(),
+            }),
+            _ => Ok(()),
+        }
+    }
+}
+
+type FileId = (u64, u64);
+
+#[cfg(unix)]
+fn file_id(path: &Path) -> Option<FileId> {
+    use std::os::unix::fs::MetadataExt;
+    path.metadata().ok().map(|file| (file.dev(), file.ino()))
+}
+
+/// Windows does not delete a file that SQLite has open.
+#[cfg(not(unix))]
+fn file_id(_path: &Path) -> Option<FileId> {
+    None
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_starts_in_the_folder_and_an_ambiguous_one_is_refused() {
+        let read = |url| address(url, Path::new("/srv/shop")).map(|address| address.to_string());
+        for (url, meant) in [
+            ("sqlite:acta.db", "sqlite:/srv/shop/acta.db"),
+            ("sqlite:/acta.db", "sqlite:/acta.db"),
+            ("sqlite:///tmp/acta.db", "sqlite:/tmp/acta.db"),
+            ("sqlite:////new/acta.db", "sqlite://new/acta.db"),
+            ("file:ledger", "file:/srv/shop/ledger"),
+        ] {
+            assert_eq!(read(url).as_deref(), Ok(meant));
+        }
+        for url in ["sqlite:///acta.db", "sqlite:///./acta.db", "sqlite:///no-such-folder/acta.db"] {
+            assert!(read(url).unwrap_err().to_string().contains("is ambiguous"), "{url}");
+        }
+        for url in ["sqlite::memory:", "sqlite:///:memory:"] {
+            assert!(read(url).unwrap_err().to_string().contains("name a file"), "{url}");
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! The ledger of a private server, which serves one process of an application and ends with it.
+//!
+//! It does background work only while that process has a worker, so that an idle web process costs the database nothing.
+
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use acta_core::internal::HolderId;
+use acta_core::{Error, Result, SystemClock};
+use acta_store::Address;
+use acta_store::internal::health::Health;
+use acta_store::internal::private::PrivateStore;
+use futures_util::FutureExt;
+use futures_util::future::select;
+use tokio::sync::{Notify, OnceCell};
+use tokio::time::{sleep, timeout};
+
+use super::admission::Role;
+use crate::ops::BATCH;
+use crate::{Ledger, Scheduler};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How long the background work goes on without a request from a worker. Each sends a heartbeat every 5 seconds.
+const LINGER: Duration = Duration::from_secs(20);
+
+#[derive(Debug)]
+pub struct PrivateLedger {
+    ledger: Ledger,
+    store: PrivateStore,
+    /// The workers that have not signed off.
+    workers: Mutex<BTreeSet<HolderId>>,
+    heard: Notify,
+    first_tick: OnceCell<()>,
+    /// Set once the ledger no longer admits this release.
+    refusal: OnceLock<Error>,
+}
+
+impl PrivateLedger {
+    pub async fn open(address: &Address, may_migrate: bool) -> Result<Self> {
+        let store = PrivateStore::open(address, may_migrate).await?;
+        Ok(Self {
+            ledger: Ledger::by_clock(store.store(), Arc::new(SystemClock)).at(&address.place()),
+            store,
+            workers: Mutex::default(),
+            heard: Notify::new(),
+            first_tick: OnceCell::new(),
+            refusal: OnceLock::new(),
+        })
+    }
+
+    /// It is not a [serving](Ledger::serving) handle. No proxy or network lies before a private server, so its workers
+    /// count as directly connected.
+    pub fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
+    fn workers(&self) -> MutexGuard<'_, BTreeSet<HolderId>> {
+        self.workers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn hear_from(&self, worker: HolderId) {
+        self.workers().insert(worker);
+        self.heard.notify_one();
+    }
+
+    pub fn forget(&self, worker: HolderId) {
+        self.workers().remove(&worker);
+    }
+
+    /// Precedes each claim of a worker. It fails once the ledger no longer admits this release.
+    pub async fn before_claim(&self, worker: HolderId) -> Result<()> {
+        self.hear_from(worker);
+        // A run until idle must find the jobs of the ticks that are due. The scheduler's loop logs any error.
+        self.first_tick.get_or_init(async || drop(self.scheduler().tick().await)).await;
+        self.refusal.get().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Fails if the ledger has to be opened again.
+    pub fn check(&self) -> Result<()> {
+        self.store.check_file()
+    }
+
+    /// Does the background work until `stop`, or until [`PrivateLedger::check`] fails.
+    pub async fn run(&self, stop: impl Future<Output = ()>) -> Result<()> {
+        let stop = stop.shared();
+        let duties = async {
+            while self.refusal.get().is_none() {
+                tokio::select! {
+                    biased;
+                    () = stop.clone() => return,
+                    () = self.heard.notified() => {}
+                }
+                let end = select(stop.clone(), Box::pin(self.workers_gone())).map(drop);
+                if let Err(refusal) = self.serve_workers(end).await {
+                    self.refusal.get_or_init(|| refusal);
+                }
+            }
+            stop.await;
+        };
+        tokio::select! {
+            () = duties => Ok(()),
+            error = self.tend_store() => Err(error),
+        }
+    }
+
+    async fn workers_gone(&self) {
+        while timeout(LINGER, self.heard.notified()).await.is_ok() {}
+    }
+
+    async fn tend_store(&self) -> Error {
+        loop {
+            sleep(INTERVAL).await;
+            self.store.close_idle_connections();
+            if let Err(error) = self.check() {
+                return error;
+            }
+        }
+    }
+
+    fn scheduler(&self) -> Scheduler {
+        Scheduler::new(&self.ledger).with_stored()
+    }
+
+    /// Maintains the ledger and fires its schedules until `end`, or until it refuses this release.
+    async fn serve_workers(&self, end: impl Future<Output = ()>) -> Result<()> {
+        self.store.allow_all_connections();
+        let maintenance = async {
+            let mut health = Health::new("maintenance");
+            loop {
+                health.observe(self.ledger.maintain().await);
+                sleep(INTERVAL).await;
+            }
+        };
+        let role = Role::new(&self.ledger, "private server");
+        let end = role.refused_or(end);
+        let work = async {
+            tokio::select! {
+                () = end => {}
+                _ = self.scheduler().run(pending()) => {}
+                () = maintenance => {}
+            }
+        };
+        role.run(work).await
+    }
+
+    /// Takes back the jobs of the workers that have not signed off. Call it once their process has ended.
+    pub async fn report_deaths(&self) -> Result<()> {
+        let dead = Vec::from_iter(std::mem::take(&mut *self.workers()));
+        for part in dead.chunks(BATCH) {
+            self.ledger.report_deaths(part.to_vec()).await?;
+        }
+        Ok(())
+    }
+}
