@@ -16,7 +16,7 @@ def acta_database_url() -> str | None:
 
 @pytest.fixture
 def acta_server(monkeypatch: pytest.MonkeyPatch, acta_database_url: str | None) -> Iterator[Server]:
-    """A real server with an empty ledger. ACTA_URL names it, and every client without a URL of its own uses it."""
+    """A real server with an empty ledger, which ACTA_URL names. Every client with a database URL or none uses it."""
     with Server(database_url=acta_database_url) as server:
         monkeypatch.setenv("ACTA_URL", server.url)
         monkeypatch.delenv("ACTA_TOKEN", raising=False)

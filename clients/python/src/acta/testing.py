@@ -1,12 +1,8 @@
 """A real server for tests, whose clock they can move. With pytest, use the fixtures `acta_server` and `acta_client`."""
 
-import importlib.metadata
-import json
 import os
 import re
-import shutil
 import subprocess
-import sysconfig
 import tempfile
 from contextlib import ExitStack
 from pathlib import Path
@@ -26,13 +22,14 @@ from ._transaction.outbox import USUAL_TABLE
 from ._transport import http as _http
 from ._transport.connections import Connections
 from ._transport.endpoint import Endpoint
+from ._transport.launcher import ServerProcess, find_binary
 from ._worker.task import Task
 from ._worker.worker import Worker
 
 __all__ = ["Driver", "Server"]
 
 # Environment variables with these prefixes are withheld, because they could point the server at a real ledger.
-_SETTINGS = ("ORCHESTRATOR_", "TS_QUEUE_", "DATABASE_URL")
+_SETTINGS = ("ORCHESTRATOR_", "TS_QUEUE_", "DATABASE_URL", "ACTA_URL")
 
 
 class Server:
@@ -44,7 +41,7 @@ class Server:
 
     Without pytest, use it in a `with` block. With pytest, there are three fixtures:
 
-    - `acta_server` is a server with an empty ledger. During the test, every client without a `url` of its own uses it,
+    - `acta_server` is a server with an empty ledger. During the test, every client with a database URL or none uses it,
       even one that was created on import or in a child process. A client of a real server raises `ActaError` instead
       of writing to it, until you `attach` it.
     - `acta_client` is a client of that server. Both read with the encryption keys of all clients in the process.
@@ -59,7 +56,10 @@ class Server:
     """
 
     def __init__(self, *arguments: str, database_url: str | None = None) -> None:
-        binary = _find_binary()
+        try:
+            binary = find_binary()
+        except FileNotFoundError as error:
+            raise ActaError(str(error)) from None
         with ExitStack() as stack:
             self._folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="acta-")))
             provider = "postgres" if database_url else "sqlite"
@@ -157,15 +157,11 @@ class Server:
         """Return the server's URL. If it does not start, the log says why."""
         command = [*self._command, "serve", "--listen", "127.0.0.1:0", *arguments]
         with (self._folder / "log").open("wb") as log:
-            process = subprocess.Popen(
-                command, cwd=self._folder, env=self._environment, stdout=subprocess.PIPE, stderr=log
-            )
-            stack.enter_context(process)
+            process = ServerProcess(command, environment=self._environment, folder=self._folder, log=log)
             stack.callback(process.kill)
-            line = process.stdout.readline() if process.stdout else b""
-            if b'"url"' in line:
-                return str(json.loads(line)["url"])
-            log.write(line)
+            if address := process.started.result():
+                return address.url
+            log.write("\n".join(process.output).encode())
         return None
 
     def _run(self, command: list[str], *arguments: str) -> str:
@@ -194,20 +190,3 @@ class Server:
 def _without_driver(url: str) -> str:
     """SQLAlchemy's URLs name a driver, as in `postgresql+psycopg://`."""
     return re.sub(r"^mariadb://", "mysql://", re.sub(r"^(\w+)\+\w+://", r"\1://", url))
-
-
-def _find_binary() -> str:
-    name = os.environ.get("ACTA_ORCHESTRATOR") or _packaged_binary() or "orchestrator"
-    if binary := shutil.which(name, path=sysconfig.get_path("scripts")) or shutil.which(name):
-        return os.path.abspath(binary)
-    raise ActaError(f"{name} was not found; put the orchestrator binary on the PATH, or set ACTA_ORCHESTRATOR to it")
-
-
-def _packaged_binary() -> str | None:
-    """The wheel's record has the path, which is not in this environment's scripts after `pip install --user`."""
-    try:
-        files = importlib.metadata.files("acta-orchestrator") or []
-    except importlib.metadata.PackageNotFoundError:
-        return None
-    paths = (os.path.abspath(file.locate()) for file in files if file.stem == "orchestrator")
-    return next(filter(os.path.isfile, paths), None)

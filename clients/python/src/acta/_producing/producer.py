@@ -1,7 +1,6 @@
 """What all queue objects share: the name, and the ways of adding items."""
 
 from collections.abc import Iterable
-from functools import partial
 from typing import Any
 
 from .._encryption.cipher import Cipher
@@ -10,10 +9,11 @@ from .._items.new_items import encode_items
 from .._items.options import NewItem
 from .._model.job import Added, Staged
 from .._model.remainder import Remainder
+from .._model.request import Operation, Request
 from .._model.wire import queue_path, split_queue
 from .._runtime.process import PerProcess
 from .._transaction.connection import stage, stage_async
-from .._transaction.staging import Staging
+from .._transaction.staging import NoLedger, Staging
 from .._transport.http import Http
 from . import operations
 
@@ -63,9 +63,26 @@ class BaseQueue:
         return await self._middleware.enqueue_async(self.name, items, send)
 
     def _stage(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
-        send = partial(stage, connection, self._staging, self.name)
+        def send(items: list[NewItem]) -> list[Staged]:
+            try:
+                return stage(connection, self._staging, self.name, items)
+            except NoLedger:
+                self._http.run(self._create_ledger())
+            return stage(connection, self._staging, self.name, items)
+
         return self._middleware.enqueue(self.name, items, send)
 
     async def _stage_async(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
-        send = partial(stage_async, connection, self._staging, self.name)
+        async def send(items: list[NewItem]) -> list[Staged]:
+            try:
+                return await stage_async(connection, self._staging, self.name, items)
+            except NoLedger:
+                await self._http.run_async(self._create_ledger())
+            return await stage_async(connection, self._staging, self.name, items)
+
         return await self._middleware.enqueue_async(self.name, items, send)
+
+    def _create_ledger(self) -> Operation[None]:
+        """A private server creates its ledger at its first request, whatever that is."""
+        if (private := self._http.endpoint.private) and private.is_postgres:
+            yield Request("GET", "/schedules")

@@ -18,6 +18,7 @@ from .._transaction.connection import stage, stage_async
 from .._transaction.staging import Staging
 from .._transport import http as _http
 from .._transport.connections import Connections
+from .._transport.private import PRIVATE_URL
 from .._worker.attempt import Attempt
 from .._worker.queue_worker import QueueWorker
 from .django_callbacks import send_due_tasks
@@ -96,7 +97,9 @@ def _exchange(connections: Connections, options: dict[str, Any]) -> _Exchange:
         return (yield from _with_test_ledger(ledger, options))
     if not (ledger := exclusive_ledger()):
         return (yield options)
-    if connections not in _indirect:
+    if options["url"].startswith(PRIVATE_URL):
+        options = {**options, "url": ledger.url + options["url"].removeprefix(PRIVATE_URL)}
+    elif connections not in _indirect:
         if options["method"] == "GET":
             return (yield options)
         # Only a throw-away ledger has a test clock. Reading it changes nothing.

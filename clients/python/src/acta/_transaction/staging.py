@@ -47,6 +47,10 @@ _WAKE = "SELECT CAST(acta.wake(CAST(? AS text)) AS text)"
 _MYSQL_NO_SUCH_TABLE = 1146
 
 
+class NoLedger(ActaError):
+    """A PostgreSQL database has neither a ledger nor an outbox. The transaction is unharmed."""
+
+
 class Staging:
     def __init__(self, outbox: str | None, wake: bool) -> None:
         if outbox is not None and not re.fullmatch(r"([a-z_][a-z0-9_]*\.)?[a-z_][a-z0-9_]*", outbox):
@@ -89,8 +93,9 @@ class Staging:
 
     def missing_table(self, dialect: Dialect) -> ActaError:
         option = "" if self.table == USUAL_TABLE else f" --table {self.table}"
-        nor_ledger = " and no ledger" if dialect == "postgresql" and not self._forces_outbox else ""
-        return ActaError(
+        may_have_ledger = dialect == "postgresql" and not self._forces_outbox
+        nor_ledger = " and no ledger" if may_have_ledger else ""
+        return (NoLedger if may_have_ledger else ActaError)(
             f"this database has no table {self.table}{nor_ledger}; create the table with the output of "
             f"`orchestrator outbox ddl --for {dialect.replace('postgresql', 'postgres')}{option}`, and run a relay"
         )

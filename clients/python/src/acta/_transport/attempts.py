@@ -26,6 +26,7 @@ from .._runtime.logger import logger
 from .connections import UntrustedServer
 from .delays import LocalTimeout, is_unsent
 from .endpoint import Endpoint
+from .private import UnusableBinary
 from .transfers import is_file
 
 REFUSED_BODY = {400, 413}
@@ -119,7 +120,7 @@ class Attempts:
         if isinstance(outcome, httpx.Response) and (is_file(outcome) if self._request.sink else _is_success(outcome)):
             self._endpoint.has_answered = True
             return outcome
-        error = _error_of(outcome, self._endpoint.host)
+        error = _error_of(outcome, self._endpoint)
         if self._request.unmarked_body and refuses_typed(error):
             self._content, self._request.unmarked_body = encode(self._request.unmarked_body()), None
             return 0.0
@@ -160,7 +161,7 @@ class Attempts:
         if not (self._is_of_robot and self._endpoint.has_answered):
             return False
         if not isinstance(error, ApiError):
-            return type(error) is ActaError  # An untrusted certificate.
+            return type(error) is ActaError  # An untrusted certificate, or a binary that is being replaced.
         if error.code == "internal":
             self._internal_errors += 1
             # A claim or an on-failure registration holds up no job, so it is retried without a limit.
@@ -175,15 +176,19 @@ def _is_success(response: httpx.Response) -> bool:
     return response.status_code == 204 or (response.is_success and is_json)
 
 
-def _error_of(outcome: httpx.Response | httpx.TransportError, host: str) -> Exception:
+def _error_of(outcome: httpx.Response | httpx.TransportError, endpoint: Endpoint) -> Exception:
+    host = endpoint.host
     if isinstance(outcome, httpx.LocalProtocolError):
         return ValueError(f"invalid request: {outcome}")
     if isinstance(outcome, UntrustedServer):
         return ActaError(f"{host} is not trusted ({outcome}); set SSL_CERT_FILE to its CA")
+    if isinstance(outcome, UnusableBinary):
+        return ActaError(str(outcome))
     if isinstance(outcome, LocalTimeout):
         return Unavailable(str(outcome))
     if isinstance(outcome, httpx.TransportError):
-        return Unavailable(f"no response from `orchestrator serve` at {host}: {outcome!r}")
+        server = host if endpoint.private else f"`orchestrator serve` at {host}"
+        return Unavailable(f"no response from {server}: {outcome!r}")
     if (status := outcome.status_code) == 407:
         return ApiError(
             f"HTTP 407 from {host}; check the user and password in the proxy's URL", status, "unexpected", None

@@ -21,6 +21,8 @@ from .._runtime.process import PerProcess, at_fork
 from .async_transport import AsyncTransport
 from .delays import Delays, LoopWatch, local_work
 from .endpoint import Endpoint
+from .launcher import Address
+from .private import PRIVATE_URL, PrivateServer
 from .transfers import exchange, exchange_async
 from .trust import Verify, create_context
 
@@ -40,6 +42,7 @@ _request = threading.local()
 
 class Connections:
     def __init__(self, endpoint: Endpoint, verify: Verify) -> None:
+        self._endpoint = endpoint
         # Without TLS the environment's certificates are not needed, and may be missing.
         context = create_context(endpoint.url.startswith("https:") if verify is True else verify)
         proxy = endpoint.proxy(lambda: create_context(True))
@@ -56,6 +59,8 @@ class Connections:
     def request(self, deadline: float, **options: Any) -> httpx.Response:
         _request.deadline = deadline
         try:
+            if private := self._private_for(options):
+                options = _sent_to(private.address(min(options["timeout"].read, deadline - monotonic())), options)
             return exchange(self._clients.get(), extensions={"trace": _watch_stream}, **options)
         except BaseException as error:
             raise _without_frames(error) from None
@@ -63,6 +68,9 @@ class Connections:
     async def request_async(self, deadline: float, is_held: bool, **options: Any) -> httpx.Response:
         async def send() -> httpx.Response:
             async with nullcontext() if is_held else pool.turn():
+                if private := self._private_for(options):
+                    address = await private.address_async(options["timeout"].read)
+                    return await exchange_async(pool.client, **_sent_to(address, options))
                 return await exchange_async(pool.client, **options)
 
         pool = self._pool_of_loop()
@@ -82,6 +90,10 @@ class Connections:
     async def close_async(self) -> None:
         if pool := self._of_loops.get().pop(asyncio.get_running_loop(), None):
             await pool.client.aclose()
+
+    def _private_for(self, options: dict[str, Any]) -> PrivateServer | None:
+        """The test kit may have sent the request elsewhere."""
+        return self._endpoint.private if options["url"].startswith(PRIVATE_URL) else None
 
     def _pool_of_loop(self) -> "_LoopPool":
         """A connection works only on the loop that opened it."""
@@ -124,6 +136,11 @@ class _LoopPool:
         if len(self._slow_requests) < _MAX_SLOW_REQUESTS:
             self._slow_requests.add(request)
             self._turns.release()
+
+
+def _sent_to(address: Address, options: dict[str, Any]) -> dict[str, Any]:
+    headers = httpx.Headers({**options["headers"], "Authorization": f"Bearer {address.token}"})
+    return {**options, "url": address.url + options["url"].removeprefix(PRIVATE_URL), "headers": headers}
 
 
 def _without_frames(error: BaseException) -> BaseException:

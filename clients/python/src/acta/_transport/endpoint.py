@@ -4,6 +4,7 @@ import os
 import ssl
 from base64 import b64encode
 from collections.abc import Callable
+from functools import partial
 from hashlib import sha256
 from urllib.parse import unquote_to_bytes
 
@@ -11,6 +12,7 @@ import httpx
 
 from .._runtime.logger import logger
 from .._version import __version__
+from .private import PRIVATE_URL, PrivateServer, is_database_url, private_server
 from .proxies import find_proxy
 
 DEFAULT_URL = "http://127.0.0.1:7878"
@@ -24,10 +26,24 @@ class Endpoint:
         self.has_answered = False
         self._token = token or os.environ.get("ACTA_TOKEN") or ""
         self._proxy: httpx.URL | None = None
-        self._fault = self._read(url or os.environ.get("ACTA_URL") or DEFAULT_URL)
+        self._find_private: Callable[[], PrivateServer] | None = None
+        url = url or os.environ.get("ACTA_URL") or DEFAULT_URL
+        if is_database_url(url):
+            self.use_private(partial(_same, private_server(url)))
+        else:
+            self._fault = self._read(url)
 
     def __repr__(self) -> str:
         return "<Endpoint>"
+
+    def use_private(self, find: Callable[[], PrivateServer]) -> None:
+        """Send each request to the private server that `find` returns then."""
+        self._find_private, self._fault, self._token, self._proxy = find, None, "", None
+        self.url, self._url = PRIVATE_URL, httpx.URL(PRIVATE_URL)
+
+    @property
+    def private(self) -> PrivateServer | None:
+        return self._find_private() if self._find_private else None
 
     def check(self) -> None:
         if self._fault:
@@ -43,7 +59,10 @@ class Endpoint:
         except (httpx.InvalidURL, TypeError):
             self._url = httpx.URL()
         if self._url.scheme not in ("http", "https") or not self._url.raw_host:
-            return f"{source} must start with http:// or https:// and name a host, as in {DEFAULT_URL}"
+            return (
+                f"{source} must start with http:// or https:// and name a host, as in {DEFAULT_URL}, "
+                "or name a database, as in sqlite:acta.db or postgres://HOST/DATABASE"
+            )
         if "?" in str(url) or "#" in str(url):
             return f"{source} must have no query or fragment; percent-encode a ? or # in a password"
         if not (isinstance(self._token, str) and self._token.isascii() and self._token.strip().isprintable()):
@@ -58,10 +77,14 @@ class Endpoint:
     @property
     def host(self) -> str:
         """For messages."""
+        if self._find_private:
+            return "the private server"
         return self._url.netloc.decode() + (f" through the proxy {self._proxy.netloc.decode()}" if self._proxy else "")
 
     def place(self) -> str:
         """A digest that the workers of one server and token share. A token can report only its own workers."""
+        if private := self.private:
+            return private.place
         return sha256(f"{self.url} {self.headers().get('Authorization', '')}".encode()).hexdigest()
 
     def proxy(self, trust: Callable[[], ssl.SSLContext]) -> httpx.Proxy | None:
@@ -79,3 +102,8 @@ class Endpoint:
         elif self._token.strip():
             headers["Authorization"] = f"Bearer {self._token.strip()}"
         return headers
+
+
+def _same(server: PrivateServer) -> PrivateServer:
+    """Not a lambda, because an isolated handler's process gets the endpoint as a pickle."""
+    return server

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from typing import Any
 
 from django.conf import settings
@@ -18,9 +19,10 @@ from .._runtime.logger import logger
 from .._worker.worker import Worker
 from ._any_queue import DeclaredQueues, queues_known_to_every_worker, queues_of_imported_tasks
 from ._jobs import check_task_options
+from ._ledger import check_ledger, server_of
 from ._running import TaskHandler
 
-_OPTIONS = ("CLIENT", "DATABASE", "JOB", "MIDDLEWARE", "QUEUE_PREFIX", "WORKER")
+_OPTIONS = ("CLIENT", "DATABASE", "JOB", "LEDGER", "MIDDLEWARE", "QUEUE_PREFIX", "WORKER")
 # A web request must not hang for the client's usual minute.
 _TIMEOUT = 10
 
@@ -32,8 +34,13 @@ class Settings:
         with self._reading("OPTIONS"):
             if unknown := options.keys() - _OPTIONS:
                 raise ValueError(f"{min(unknown)!r} is not one of {', '.join(_OPTIONS)}")
+        with self._reading("LEDGER"):
+            ledger: str | None = options.get("LEDGER")
+            is_in_database = ledger is not None and check_ledger(ledger)
+            if ledger is not None and options.get("CLIENT", {}).get("url"):
+                raise ValueError("CLIENT has a url too; remove one of them")
         with self._reading("DATABASE"):
-            self.database: str | None = options.get("DATABASE")
+            self.database: str | None = options.get("DATABASE", ledger if is_in_database else None)
             if self.database is not None and self.database not in settings.DATABASES:
                 raise ValueError(f"{self.database!r} is not in DATABASES")
         with self._reading("JOB"):
@@ -44,7 +51,12 @@ class Settings:
             if "MIDDLEWARE" in options:
                 middleware = [import_string(path)() for path in _as_list(options["MIDDLEWARE"])]
         with self._reading("CLIENT or MIDDLEWARE"):
-            self.client = Client(**{"timeout": _TIMEOUT, **options.get("CLIENT", {})}, middleware=middleware)
+            arguments = {"timeout": _TIMEOUT, **options.get("CLIENT", {})}
+            if ledger is not None:
+                arguments["url"] = "postgres:"  # Any database URL, so that the client does not read ACTA_URL.
+            self.client = Client(**arguments, middleware=middleware)
+            if ledger is not None:
+                self.client._http.endpoint.use_private(partial(server_of, ledger))
         self._prefix = options.get("QUEUE_PREFIX", "")
         with self._reading("QUEUES"):
             queues = [self.queue(name) for name in _as_list(entry.get("QUEUES") or ["default"])]

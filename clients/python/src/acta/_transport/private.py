@@ -1,0 +1,132 @@
+"""The private server that stands behind a database URL. Each process has one for each ledger."""
+
+import asyncio
+import concurrent.futures
+import errno
+import json
+import os
+import re
+import threading
+import weakref
+from hashlib import sha256
+from typing import Any, NoReturn
+
+import httpx
+
+from .._runtime.logger import logger
+from .._runtime.process import PerProcess
+from .._version import __version__
+from .launcher import HOW_TO_INSTALL, Address, ServerProcess, find_binary
+
+# Stands for the server in a request's URL, until the request is sent.
+PRIVATE_URL = "http://private-server.invalid"
+
+# These pass, unlike the other reasons why a program does not start.
+_SHORTAGES = {errno.EAGAIN, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ETXTBSY}
+_USAGE_ERROR = 2
+
+_servers: "weakref.WeakValueDictionary[tuple[str, str], PrivateServer]" = weakref.WeakValueDictionary()
+_lock = PerProcess(threading.RLock)
+# It outlives its clients, so that a client for each web request does not start a server each time.
+_last_used: "PrivateServer | None" = None
+
+
+class UnusableBinary(httpx.ConnectError):
+    """There is no binary that can be a private server."""
+
+
+def is_database_url(url: object) -> bool:
+    return isinstance(url, str) and bool(re.match(r"(sqlite|file|postgres(ql)?(\+\w+)?):", url))
+
+
+def private_server(url: str, folder: str | None = None) -> "PrivateServer":
+    """A relative path starts in `folder`, or else in the working directory. This starts nothing."""
+    if url.startswith("postgres"):
+        folder = ""
+    key = url, os.getcwd() if folder is None else folder
+    with _lock.get():
+        return _servers.get(key) or _servers.setdefault(key, PrivateServer(*key))
+
+
+class PrivateServer:
+    """It starts its process at the first request, and again after that has ended."""
+
+    def __init__(self, url: str, folder: str) -> None:
+        self._url, self._folder = url, folder
+        self.is_postgres = url.startswith("postgres")
+        # The same in all processes that use the ledger in this way.
+        self.place = sha256(json.dumps([url, folder]).encode()).hexdigest()
+        self._process: PerProcess[ServerProcess | None] = PerProcess(lambda: None)
+        # Not at exit, when workers still have jobs to give back.
+        weakref.finalize(self, _let_go, self._process).atexit = False
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return private_server, (self._url, self._folder)
+
+    def address(self, timeout: float) -> Address:
+        process = self._live_process()
+        try:
+            return process.started.result(timeout) or _refuse(process)
+        except concurrent.futures.TimeoutError:
+            raise httpx.ConnectTimeout("it is still starting") from None
+
+    async def address_async(self, timeout: float) -> Address:
+        process = self._live_process()
+        if not process.started.done():
+            await asyncio.wait([asyncio.wrap_future(process.started)], timeout=timeout)
+        if not process.started.done():
+            raise httpx.ConnectTimeout("it is still starting")
+        return process.started.result() or _refuse(process)
+
+    def stop(self) -> None:
+        """The next request starts it again."""
+        if process := self._process.get():
+            process.kill()
+
+    def _live_process(self) -> ServerProcess:
+        global _last_used
+        _last_used = self
+        with _lock.get():
+            process = self._process.get()
+            # Any program may have taken the port of one that has ended.
+            if process is None or process.has_ended:
+                self._process.set(process := _start())
+                process.send(self._request())
+            return process
+
+    def _request(self) -> bytes:
+        return json.dumps({"url": self._url, "folder": self._folder, "release": __version__}).encode() + b"\n"
+
+
+def _start() -> ServerProcess:
+    try:
+        binary = find_binary()
+    except FileNotFoundError as error:
+        raise UnusableBinary(str(error)) from None
+    try:
+        return ServerProcess([binary, "private-server"], on_death=_log_death)
+    except OSError as error:
+        if isinstance(error, BlockingIOError) or error.errno in _SHORTAGES:
+            raise httpx.ConnectError(f"it could not be started: {error}") from None
+        raise UnusableBinary(f"{binary} cannot run here ({error.strerror}); {HOW_TO_INSTALL}") from None
+
+
+def _refuse(process: ServerProcess) -> NoReturn:
+    """For a process that has ended without an address."""
+    if process.status == _USAGE_ERROR:
+        raise UnusableBinary(
+            f"{process.program} cannot be a private server, so it is of an earlier release than this client "
+            f"({__version__}); {HOW_TO_INSTALL}"
+        )
+    if process.status and process.status > 0:
+        raise UnusableBinary(f"{process.program} {process.ending}: {' '.join(process.output)}")
+    raise httpx.ConnectError(f"it {process.ending} as it started")
+
+
+def _log_death(how: str) -> None:
+    logger.warning("the private server %s; the next request starts another", how)
+
+
+def _let_go(of_each_process: PerProcess[ServerProcess | None]) -> None:
+    if process := of_each_process.get():
+        process.let_go()

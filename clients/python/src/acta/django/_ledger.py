@@ -1,0 +1,79 @@
+"""The ledger of the option `LEDGER`, which names an entry of `DATABASES`."""
+
+import os
+import tempfile
+from functools import cache, wraps
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, urlencode
+
+from django.db import connections
+from django.db.backends.base.creation import BaseDatabaseCreation
+
+from .._transport.private import PrivateServer, private_server
+
+# The `OPTIONS` of a database that are Django's or the driver's own. The others are settings of the connection.
+_NOT_FOR_CONNECTIONS = {
+    "assume_role",
+    "autocommit",
+    "context",
+    "cursor_factory",
+    "isolation_level",
+    "pool",
+    "prepare_threshold",
+    "row_factory",
+    "server_side_binding",
+}
+
+_in_use: dict[str, PrivateServer] = {}
+
+
+def check_ledger(alias: str) -> bool:
+    """Returns whether the ledger is in that database itself."""
+    if alias not in connections:
+        raise ValueError(f"{alias!r} is not in DATABASES")
+    if (vendor := connections[alias].vendor) not in ("postgresql", "sqlite"):
+        raise ValueError(
+            f"{vendor} cannot hold a ledger; give CLIENT the url of a PostgreSQL database or a SQLite file"
+        )
+    return bool(vendor == "postgresql")
+
+
+def server_of(alias: str) -> PrivateServer:
+    """Asked at each request, because Django's test runner changes the settings after it has imported the project."""
+    _stop_before_tests_end()
+    server = _in_use[alias] = private_server(_url_of(connections[alias]))
+    return server
+
+
+def _url_of(connection: Any) -> str:
+    settings = connection.settings_dict
+    if connection.vendor == "sqlite":
+        if connection.is_in_memory_db():
+            return f"sqlite:{Path(_temporary_folder().name, 'acta.db')}"
+        # In a file of its own, because SQLite has one write lock, which any `atomic()` may hold.
+        return f"sqlite:{Path(settings['NAME']).absolute().with_suffix('.acta.db')}"
+    given = {name.lower(): settings[name] for name in ("HOST", "PORT", "USER", "PASSWORD") if settings[name]}
+    given |= {name: value for name, value in settings["OPTIONS"].items() if name not in _NOT_FOR_CONNECTIONS}
+    if role := settings["OPTIONS"].get("assume_role"):
+        given["options"] = f"{given.get('options', '')} -c role={role}"
+    return f"postgresql:///{quote(os.fspath(settings['NAME']), safe='')}?{urlencode(given, quote_via=quote)}"
+
+
+@cache
+def _temporary_folder() -> tempfile.TemporaryDirectory[str]:
+    return tempfile.TemporaryDirectory(prefix="acta-", ignore_cleanup_errors=True)
+
+
+@cache
+def _stop_before_tests_end() -> None:
+    """PostgreSQL does not drop a test's database while a private server is connected. Django has no signal for that."""
+    destroy = BaseDatabaseCreation.destroy_test_db
+
+    @wraps(destroy)
+    def stop_and_destroy(creation: Any, *arguments: Any, **options: Any) -> Any:
+        for server in _in_use.values():
+            server.stop()
+        return destroy(creation, *arguments, **options)
+
+    BaseDatabaseCreation.destroy_test_db = stop_and_destroy
