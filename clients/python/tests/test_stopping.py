@@ -30,21 +30,23 @@ def run_in_a_lifespan(worker, is_polling):
 
 @pytest.mark.parametrize(("work", "queues"), [(run, 1), (run_in_a_lifespan, 2)])
 def test_a_stopping_worker_ends_its_long_poll(proxy, queue, monkeypatch, work, queues):
-    monkeypatch.setattr("acta._worker.claims.LONG_POLL", 2 * TIMEOUT)
-    monkeypatch.setattr("acta._worker.queue_worker.LONG_POLL", 2 * TIMEOUT)
+    # The worker would give up on such a poll, and repeat it.
+    for module in ("claims", "queue_worker"):
+        monkeypatch.setattr(f"acta._worker.{module}.LONG_POLL", 60)
     with acta.Client(proxy.url) as client:
-        worker = acta.Worker([client.queue(f"{queue.name}-{number}") for number in range(queues)])
+        worker = acta.Worker([client.queue(f"{queue.name}-{number}") for number in range(queues)], grace=10)
         worker.handler(lambda item: None)
         work(worker, lambda: "claim" in proxy.operations)
     # The worker does not await this answer.
     [stopping] = eventually(lambda: proxy.seen("stopping"))
     assert stopping.response.status_code == 204
-    assert [claim.response.is_success for claim in proxy.seen("claim")] == [True]
+    assert (proxy.operations.count("claim"), len(proxy.seen("claim"))) == (1, 1)
 
 
 @pytest.mark.full
 def test_a_server_that_cannot_end_a_poll_causes_no_warning(proxy, proxied, caplog):
     proxy.blocked, proxy.blocked_status = {"stopping"}, 404
+    proxy.on_request = lambda operation, _: operation != "claim" or eventually(lambda: "stopping" in proxy.operations)
     worker = acta.Worker(proxied)
     worker.handler(lambda item: None)
     run(worker, lambda: "claim" in proxy.operations)
