@@ -1,19 +1,20 @@
 import { randomUUID } from "node:crypto";
 import { Attachments } from "./attachments/attachments.js";
 import { targetOf } from "./batch.js";
-import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
+import { bounded, CALL_OPTIONS, type CallOptions, type Scope } from "./bounds.js";
 import type { JobDefinition } from "./definition.js";
 import { Cipher } from "./encryption/cipher.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 import { refuseUnknown } from "./errors.js";
-import { get, Http, type Page, paged } from "./http.js";
+import { get, Http, type Page, paged, type Request } from "./http.js";
 import type { Item, JobOptions, WithPayload } from "./items.js";
 import type { ChildCounts, Graph, Job, JobRef, LinkedJob, LinkStatus, Retried } from "./job.js";
 import { isFinished, JobFailedError, toChildCounts, toJob, toLinkedJob } from "./job.js";
 import { encode, type Stored, withMember } from "./json.js";
 import { guard, type Logger } from "./logger.js";
+import { KEY_OPTIONS, type KeyOptions, withJobId } from "./lookup.js";
 import { type Hooks, hooksOf, type Middleware } from "./middleware.js";
-import { checkFlag, idOf, jobPath, keyHeader } from "./names.js";
+import { checkFlag, jobPath, keyHeader } from "./names.js";
 import { PrivateTransport } from "./private-server/transport.js";
 import { isDatabaseUrl } from "./private-server/url.js";
 import { Producer } from "./producer.js";
@@ -213,16 +214,16 @@ export class Client {
   }
 
   /**
-   * Waits on the server for a job, and returns its output. {@link JobDefinition.ref} gives a stored id the result's
-   * type.
+   * Waits on the server for a job, given by its id or {@link KeyOptions | key}, and returns its output.
+   * {@link JobDefinition.ref} gives either the result's type.
    *
    * It rejects with `JobFailedError` if the job failed or was cancelled, with `DecryptionError` if it cannot decrypt
    * the output, and with `TimeoutError` after the call's or the client's `timeout`.
    */
-  async result<Result = unknown>(job: string | JobRef<Result>, options: CallOptions = {}): Promise<Stored<Result>> {
-    refuseUnknown(options, CALL_OPTIONS);
-    const watch = new Watch(this.#http, jobPath(job));
-    return bounded(options, this.#http.timeoutMs, async (scope) => {
+  async result<Result = unknown>(job: string | JobRef<Result>, options: KeyOptions = {}): Promise<Stored<Result>> {
+    refuseUnknown(options, KEY_OPTIONS);
+    return this.#withId(job, options, async (id, scope) => {
+      const watch = new Watch(this.#http, jobPath(id));
       for (;;) {
         const found = await watch.next(scope);
         if (found.state === "succeeded")
@@ -267,9 +268,16 @@ export class Client {
     return new Attachments({ jobPath: jobPath(job), send: http.send.bind(http), defaultTimeoutMs: http.timeoutMs });
   }
 
-  /** Cancels a job. A running one is asked to stop, or with `force` is taken from its worker. */
-  async cancel(job: string | JobRef, options: ActionOptions & { force?: boolean | undefined } = {}): Promise<void> {
-    await this.#act(job, "cancel", options, "force");
+  /**
+   * Cancels a job, given by its id or {@link KeyOptions | key}. A running one is asked to stop, or with `force` is taken
+   * from its worker.
+   */
+  async cancel(
+    job: string | JobRef,
+    options: ActionOptions & KeyOptions & { force?: boolean | undefined } = {},
+  ): Promise<void> {
+    refuseUnknown(options, ["reason", "force", ...KEY_OPTIONS]);
+    await this.#withId(job, options, (id, scope) => this.#http.send(action(id, "cancel", options, "force"), scope));
   }
 
   /** Runs a failed or cancelled job again. With `keepSteps`, it resumes at the step that failed. */
@@ -287,20 +295,22 @@ export class Client {
   }
 
   /**
-   * Sends a signal for `waitForSignal`. A job gets at most one signal for each `idempotencyKey`, which is random by
-   * default.
+   * Sends a signal for `waitForSignal` to a job, given by its id or {@link KeyOptions | key}. A job gets at most one
+   * signal for each `idempotencyKey`, which is random by default.
    */
   async signal(
     job: string | JobRef,
     name: string,
     payload?: unknown,
-    options: CallOptions & { idempotencyKey?: string | undefined } = {},
+    options: KeyOptions & { idempotencyKey?: string | undefined } = {},
   ): Promise<void> {
-    refuseUnknown(options, ["idempotencyKey", ...CALL_OPTIONS]);
+    refuseUnknown(options, ["idempotencyKey", ...KEY_OPTIONS]);
     const headers = { "idempotency-key": keyHeader(options.idempotencyKey ?? randomUUID()) };
-    const json = this.#http.cipher.encrypt("payload", encode("payload", payload), idOf(job));
-    const body = withMember({ name }, "payload", json);
-    await this.#http.call({ method: "POST", path: `${jobPath(job)}/signal`, headers, body }, options);
+    const json = encode("payload", payload);
+    await this.#withId(job, options, (id, scope) => {
+      const body = withMember({ name }, "payload", this.#http.cipher.encrypt("payload", json, id));
+      return this.#http.send({ method: "POST", path: `${jobPath(id)}/signal`, headers, body }, scope);
+    });
   }
 
   /** Lists the children that a job awaits, in the order in which it spawned them. */
@@ -343,18 +353,24 @@ export class Client {
     );
   }
 
-  /**
-   * An action is not safe to repeat: it takes no idempotency key, and a repeat could act on a job that has been
-   * restarted or has failed again.
-   */
-  #act<Body>(job: string | JobRef, action: string, options: ActionOptions, ...flags: string[]): Promise<Body> {
-    refuseUnknown(options, ["reason", ...flags, ...CALL_OPTIONS]);
-    const body = JSON.stringify(options, ["reason", ...flags]);
-    return this.#http.call(
-      { method: "POST", path: `${jobPath(job)}/${action}`, body, unrepeatable: true, tryMs: MAX_TRY_MS },
-      options,
-    );
+  #withId<T>(job: string | JobRef, options: KeyOptions, send: (id: string, scope: Scope) => Promise<T>): Promise<T> {
+    const http = this.#http;
+    return bounded(options, http.timeoutMs, (scope) => withJobId(http, job, options, scope, (id) => send(id, scope)));
   }
+
+  #act<Body>(job: string | JobRef, name: string, options: ActionOptions, ...flags: string[]): Promise<Body> {
+    refuseUnknown(options, ["reason", ...flags, ...CALL_OPTIONS]);
+    return this.#http.call(action(job, name, options, ...flags), options);
+  }
+}
+
+/**
+ * An action is not safe to repeat: it takes no idempotency key, and a repeat could act on a job that has been restarted
+ * or has failed again.
+ */
+function action(job: string | JobRef, name: string, options: ActionOptions, ...flags: string[]): Request {
+  const body = JSON.stringify(options, ["reason", ...flags]);
+  return { method: "POST", path: `${jobPath(job)}/${name}`, body, unrepeatable: true, tryMs: MAX_TRY_MS };
 }
 
 /** @internal */

@@ -2,7 +2,7 @@ import { brand } from "./copies.js";
 import { refuseUnknown, ValidationError } from "./errors.js";
 import { checkOptions, DEFAULTS, type JobDefaults } from "./items.js";
 import type { JobRef } from "./job.js";
-import { checkId, checkName, qualify } from "./names.js";
+import { checkLabel, checkName, qualify } from "./names.js";
 import type { Schema } from "./schema.js";
 
 /** The argument of {@link defineJob}. */
@@ -24,6 +24,8 @@ export interface JobSpecification<Input, Payload> {
 }
 
 declare const TYPES: unique symbol;
+// The client may belong to another copy of the package.
+const DEFINITION = Symbol.for("acta-client.definitionOfRef");
 
 /** A kind of job, from `defineJob`. Producers pass an `Input`, and the handler turns a `Payload` into a `Result`. */
 export class JobDefinition<Input = unknown, Result = unknown, Payload = Input> {
@@ -55,9 +57,14 @@ export class JobDefinition<Input = unknown, Result = unknown, Payload = Input> {
     return this as unknown as JobDefinition<Input, NewResult, Payload>;
   }
 
-  /** Gives an id that you have stored the type of this definition's result, for `Client.result`. */
-  ref(id: string): JobRef<Result> {
-    return { id: checkId("id", id) };
+  /**
+   * Gives a job's id the type of this definition's result, for `Client.result`.
+   *
+   * For `result`, `signal` and `cancel`, it also takes a job's `key`, which they look for only among this definition's
+   * jobs: `client.signal(checkout.ref("order-7"), "paid")`.
+   */
+  ref(idOrKey: string): JobRef<Result> {
+    return Object.defineProperty({ id: checkLabel("a job's id or key", idOrKey) }, DEFINITION, { value: this });
   }
 }
 
@@ -75,6 +82,11 @@ brand({ definition: JobDefinition });
 
 export function isDefinition(value: unknown): value is JobDefinition {
   return value instanceof JobDefinition;
+}
+
+/** The definition whose `ref` has made this, if any. */
+export function definitionOf(job: unknown): JobDefinition | undefined {
+  return (Object(job) as { [DEFINITION]?: JobDefinition })[DEFINITION];
 }
 
 export function checkDefinition(definition: JobDefinition): JobDefinition {

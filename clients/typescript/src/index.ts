@@ -39,6 +39,7 @@ export type {
 export { JobFailedError } from "./job.js";
 export type { Stored } from "./json.js";
 export type { Logger } from "./logger.js";
+export type { KeyOptions } from "./lookup.js";
 export type { Metadata } from "./metadata.js";
 export { encryption, type EncryptionOptions, type Enqueue, type Middleware } from "./middleware.js";
 export type { FindOptions, Queue } from "./queue.js";

@@ -5,6 +5,9 @@ import { ValidationError } from "./errors.js";
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,99}$/;
 const ID = /^[A-Za-z0-9_-][A-Za-z0-9._-]{0,199}$/;
 const CONTROL = /\p{Cc}/u;
+const MAX_LABEL_BYTES = 512;
+// As ids, these would select other routes.
+const ROUTES = ["bulk", "export"];
 const KINDS = new Map([
   ["jobs", "jobs"],
   ["queues", "jobs"],
@@ -19,17 +22,23 @@ export function checkName(what: string, value: unknown): string {
   );
 }
 
-export function checkLabel(what: string, value: unknown, mostBytes = 512): string {
-  if (
+export function isLabel(value: unknown, mostBytes = MAX_LABEL_BYTES): value is string {
+  return (
     typeof value === "string" &&
-    value &&
+    value !== "" &&
     Buffer.byteLength(value) <= mostBytes &&
     !CONTROL.test(value) &&
     value.isWellFormed()
-  ) {
-    return value;
-  }
+  );
+}
+
+export function checkLabel(what: string, value: unknown, mostBytes = MAX_LABEL_BYTES): string {
+  if (isLabel(value, mostBytes)) return value;
   throw new ValidationError(`${what} must be a string of 1 to ${mostBytes} bytes without control characters`);
+}
+
+export function isId(text: string): boolean {
+  return ID.test(text) && !ROUTES.includes(text);
 }
 
 export function checkId(what: string, value: unknown): string {
@@ -72,8 +81,7 @@ export function idOf(job: string | { readonly id: string }): string {
 
 export function jobPath(job: string | { readonly id: string }): string {
   const id = idOf(job);
-  // These would select other routes.
-  if (id === "bulk" || id === "export") throw new ValidationError(`${id} is not a job's id`);
+  if (ROUTES.includes(id)) throw new ValidationError(`${id} is not a job's id`);
   return `/jobs/${id}`;
 }
 

@@ -335,6 +335,9 @@ export interface components {
             next: number;
             text: string;
         };
+        LookedUp: {
+            id: components["schemas"]["JobId"];
+        };
         Minute: components["schemas"]["Flow"] & {
             at: components["schemas"]["Timestamp"];
         };
