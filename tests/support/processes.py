@@ -5,6 +5,7 @@ import shutil
 import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -48,3 +49,14 @@ def restore_signals():
     for number, handler in handlers.items():
         signal.signal(number, handler)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, handlers)
+
+
+def servers_of(parent):
+    """The ids of the live servers that the process `parent` has started through a client, also after its own end."""
+    found = []
+    for folder in Path("/proc").glob("[0-9]*"):
+        # A zombie has no environment.
+        with suppress(OSError):
+            if f"ACTA_PARENT_PID={parent}".encode() in (folder / "environ").read_bytes().split(b"\0"):
+                found.append(int(folder.name))
+    return found

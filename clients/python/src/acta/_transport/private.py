@@ -8,6 +8,7 @@ import os
 import re
 import threading
 import weakref
+from collections.abc import Callable
 from hashlib import sha256
 from typing import Any, NoReturn
 
@@ -15,6 +16,7 @@ import httpx
 
 from .._runtime.logger import logger
 from .._runtime.process import PerProcess
+from .._runtime.threads import connection_threads
 from .._version import __version__
 from .launcher import HOW_TO_INSTALL, Address, ServerProcess, find_binary
 
@@ -57,6 +59,8 @@ class PrivateServer:
         # The same in all processes that use the ledger in this way.
         self.place = sha256(json.dumps([url, folder]).encode()).hexdigest()
         self._process: PerProcess[ServerProcess | None] = PerProcess(lambda: None)
+        # Set in a process that gets the address from its parent.
+        self.lender: PerProcess[Callable[[float], Address] | None] = PerProcess(lambda: None)
         # Not at exit, when workers still have jobs to give back.
         weakref.finalize(self, _let_go, self._process).atexit = False
 
@@ -64,6 +68,8 @@ class PrivateServer:
         return private_server, (self._url, self._folder)
 
     def address(self, timeout: float) -> Address:
+        if lender := self.lender.get():
+            return lender(timeout)
         process = self._live_process()
         try:
             return process.started.result(timeout) or _refuse(process)
@@ -71,6 +77,8 @@ class PrivateServer:
             raise httpx.ConnectTimeout("it is still starting") from None
 
     async def address_async(self, timeout: float) -> Address:
+        if lender := self.lender.get():
+            return await connection_threads.run(lambda: lender(timeout))
         process = self._live_process()
         if not process.started.done():
             await asyncio.wait([asyncio.wrap_future(process.started)], timeout=timeout)

@@ -21,6 +21,8 @@ from ..._runtime.logging import configure_logging
 from ..._runtime.process import exit_child
 from ..._transport.endpoint import Endpoint
 from ..._transport.http import Http
+from ..._transport.lending import borrow
+from ..._transport.private import PrivateServer
 from ..._transport.trust import Verify
 from ..attempt import Attempt, join_batch
 from ..call import Call
@@ -130,9 +132,13 @@ def refuse_while_loading() -> None:
         )
 
 
-def main(pipe: Connection, lifeline: Connection, set_up: SetUp, marker: str) -> None:
+def main(
+    pipe: Connection, lifeline: Connection, set_up: SetUp, marker: str, loan: tuple[PrivateServer, Connection] | None
+) -> None:
     """Run jobs until the parent sends None."""
     process_group.lead(marker, lifeline)
+    if loan:
+        borrow(*loan)
     with _LeftToParent() as shutdown:
         queue_worker = _ChildQueueWorker(pipe, set_up)
         threading.Thread(target=queue_worker.listen, args=[marker], name="acta-parent", daemon=True).start()

@@ -5,7 +5,7 @@ import multiprocessing
 import ssl
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from queue import SimpleQueue
@@ -15,6 +15,7 @@ from ..._model.errors import ActaError, AttemptTimedOut, ProcessDied
 from ..._model.wire import FOREVER, parse_time
 from ..._runtime.clock import monotonic
 from ..._runtime.logger import logger
+from ..._transport.lending import lend
 from ..._transport.trust import Verify
 from ..ahead import Ahead
 from ..attempt import Attempt
@@ -167,8 +168,9 @@ class _Child:
         self._marker = process_group.new_marker()
         self._pipe, theirs = _CONTEXT.Pipe()
         watched, self._lifeline = _CONTEXT.Pipe(duplex=False)
-        with theirs, watched:
-            arguments = (theirs, watched, set_up, self._marker)
+        private = set_up.endpoint.private
+        with theirs, watched, lend(private) if private else nullcontext() as lent:
+            arguments = (theirs, watched, set_up, self._marker, private and (private, lent))
             # Not a daemon, which could not start processes of its own.
             self._process = _CONTEXT.Process(target=main, args=arguments, name=NAME, daemon=False)
             self._process.start()
