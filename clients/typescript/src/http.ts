@@ -14,6 +14,8 @@ export interface Request extends Exchange {
   retry?: ((error: ActaError, tries: number) => boolean) | undefined;
   /** Replaces `tryMs`. After some tries it doubles, up to the usual time, for a server that is only slow. */
   firstTryMs?: number;
+  /** The body of a success is not JSON, and is ignored. */
+  answersInText?: boolean;
   /** After an outage its callers try again with requests of their own. */
   hasFallback?: boolean;
   /** Hears of each failed try that the server may have applied, or may still apply. */
@@ -80,7 +82,7 @@ export class Http {
         const result = await this.#exchange(tryMs ? { ...request, tryMs } : request, scope);
         if ("status" in result) {
           retryAfterMs = Number(result.headers["retry-after"]?.[0]) * 1000 || 0;
-          const body = this.#read(result) as Body;
+          const body = (request.answersInText && result.status === 200 ? undefined : this.#read(result)) as Body;
           this.#reported = undefined;
           scope.outage = undefined;
           return { body, headers: result.headers, repeated };

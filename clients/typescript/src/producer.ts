@@ -7,7 +7,7 @@ import { bounded, CALL_OPTIONS, checkSignal } from "./bounds.js";
 import { writeThrough, writeThroughAtOnce } from "./enqueue-hooks.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 import { ActaError, explainOlderServer, refuseUnknown, ValidationError } from "./errors.js";
-import { batchTryMs, get, type Http, type Request } from "./http.js";
+import { batchTryMs, type Http, type Request } from "./http.js";
 import { type CheckedItem, formatItems, hasMark, JOB_OPTIONS, type NamedItem } from "./items.js";
 import type { Hooks } from "./middleware.js";
 import { checkFlag, keyHeader } from "./names.js";
@@ -28,6 +28,8 @@ const MAX_ITEMS = 250_000;
 const OPTIONS = [...CALL_OPTIONS, "idempotencyKey", "connection", "wake"];
 const SINGLE_OPTIONS = [...JOB_OPTIONS, ...OPTIONS];
 const NAMED_SINGLE_OPTIONS = ["name", ...SINGLE_OPTIONS];
+// A private server opens or creates its ledger at the first request.
+const OPEN: Request = { method: "GET", path: "/healthz", answersInText: true };
 
 export class Producer {
   readonly #lines = new Lines();
@@ -80,10 +82,7 @@ export class Producer {
           return this.#lines.add(queue, items, options.idempotencyKey, scope, (...all) => this.#post(queue, ...all));
         const enqueue = { queue, items, outbox: this.outbox, wake };
         if (database.dialect !== "postgres") return writerOf(this.http).toOutbox(database, enqueue);
-        // A private server creates its ledger at the first request.
-        const createLedger = isPostgresUrl(this.http.channel.url())
-          ? () => this.http.send(get("/healthz"), scope)
-          : undefined;
+        const createLedger = isPostgresUrl(this.http.channel.url()) ? () => this.http.send(OPEN, scope) : undefined;
         return writerOf(this.http).toPostgres(database, { createLedger, ...enqueue }, scope.signal);
       });
     });

@@ -1,7 +1,7 @@
 // The package as bundlers and monorepos load it.
 
 import assert from "node:assert/strict";
-import { cpSync, mkdirSync, symlinkSync } from "node:fs";
+import { cpSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -9,6 +9,7 @@ import * as ours from "acta-client";
 import { build } from "esbuild";
 import webpack from "webpack";
 import { reservePort } from "../../../tests/support/ports.mjs";
+import { application } from "./private.mjs";
 import { BINARY, fixture, node, PACKAGE, program, sharedServer, temporaryFolder, test } from "./support.mjs";
 
 const server = await sharedServer();
@@ -84,6 +85,25 @@ for (const [layout, make] of Object.entries(LAYOUTS)) {
     },
   );
 }
+
+test("a bundle finds the packaged binary beside it, and its copies share one private server", async (context) => {
+  const { start, folder, servers } = application(context);
+  // It stands for the package, which only ./package builds.
+  const packaged = join(folder, "node_modules/acta-orchestrator");
+  mkdirSync(packaged, { recursive: true });
+  writeFileSync(join(packaged, "index.js"), `exports.binaryPath = () => ${JSON.stringify(BINARY)};`);
+  const contents = `
+    import { Client } from "acta-client";
+    import { Client as Copy } from ${JSON.stringify(join(copyPackage(join(folder, "copy")), "dist/index.mjs"))};
+    await Promise.all([new Client(), new Copy()].map((client) => client.queue("plain/work").enqueue()));
+    console.log("added");
+    process.stdin.resume();`;
+  const outfile = join(folder, "app.mjs");
+  await build({ stdin: { contents, resolveDir: PACKAGE }, outfile, bundle: true, platform: "node", format: "esm" });
+  const running = start([outfile], { ACTA_ORCHESTRATOR: undefined });
+  await running.prints("added");
+  assert.deepEqual([servers().length, running.stderr], [1, ""]);
+});
 
 test("two copies share their classes, encryption and a job's metadata", async (context) => {
   const theirs = createRequire(import.meta.url)(copyPackage(temporaryFolder(context)));

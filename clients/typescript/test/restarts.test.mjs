@@ -58,7 +58,7 @@ describe("the end of a process after a signal", { concurrency: true }, () => {
     assert.match(worker.stdout, /stopped/);
   });
 
-  test("a web server first answers an open request", async (context) => {
+  test("a web server first answers an open request", { full: true }, async (context) => {
     const worker = await startIdleWorker(context, { prelude: NEVER_LATE + WEB_SERVER });
     const response = fetch(`http://127.0.0.1:${/port (\d+)/.exec(worker.stdout)[1]}`);
     await eventually(() => worker.stdout.includes("asked"));
@@ -71,7 +71,7 @@ describe("the end of a process after a signal", { concurrency: true }, () => {
     ["begins work", "", 'once(process.stdin.resume(), "end")'],
     ["awaits earlier work", 'const earlier = once(process.stdin.resume(), "end");', "earlier"],
   ]) {
-    test(`a web server that ${how} after its worker keeps its time`, async (context) => {
+    test(`a web server that ${how} after its worker keeps its time`, { full: prelude !== "" }, async (context) => {
       const ending = `await ${work}; web.close();`;
       const worker = await startIdleWorker(context, { prelude: NEVER_LATE + WEB_SERVER + prelude, ending });
       await stopAndLinger(worker);
@@ -80,31 +80,39 @@ describe("the end of a process after a signal", { concurrency: true }, () => {
   }
 
   for (const grace of ["1s", "none"]) {
-    test(`a program with nothing else open ends with code 0, with a grace of ${grace}`, async (context) => {
-      const worker = await startIdleWorker(context, { options: { grace } });
-      worker.child.kill("SIGTERM");
-      assert.deepEqual([await worker.ended, worker.stderr], [[0, null], ""]);
-    });
+    test(
+      `a program with nothing else open ends with code 0, with a grace of ${grace}`,
+      { full: true },
+      async (context) => {
+        const worker = await startIdleWorker(context, { options: { grace } });
+        worker.child.kill("SIGTERM");
+        assert.deepEqual([await worker.ended, worker.stderr], [[0, null], ""]);
+      },
+    );
   }
 
-  test("a program whose earlier work ends by itself ends with code 0", async (context) => {
+  test("a program whose earlier work ends by itself ends with code 0", { full: true }, async (context) => {
     const worker = await startIdleWorker(context, { prelude: `${NEVER_LATE} process.stdin.resume();` });
     await stopAndLinger(worker);
     assert.deepEqual(await worker.ended, [0, null]);
   });
 
   for (const isolation of [false, true]) {
-    test(`grace: "none" gives a job back at once, ${isolation ? "with" : "without"} isolation`, async (context) => {
-      const { client, queue } = fixture(server);
-      const job = await queue.enqueue();
-      const env = { ACTA_URL: server.url, QUEUE: queue.name, ISOLATED: isolation ? "1" : "" };
-      const worker = node(context, ["test/programs/endless.mjs"], env);
-      await eventually(() => worker.stdout.includes("started"));
-      worker.child.kill("SIGTERM");
-      assert.deepEqual([await worker.ended, worker.stderr], [isolation ? [0, null] : [null, "SIGTERM"], ""]);
-      const { state, attempts, raw } = await client.job(job);
-      assert.deepEqual([state, attempts, raw.interruptions], ["ready", 0, { "shut-down": 1 }]);
-    });
+    test(
+      `grace: "none" gives a job back at once, ${isolation ? "with" : "without"} isolation`,
+      { full: isolation },
+      async (context) => {
+        const { client, queue } = fixture(server);
+        const job = await queue.enqueue();
+        const env = { ACTA_URL: server.url, QUEUE: queue.name, ISOLATED: isolation ? "1" : "" };
+        const worker = node(context, ["test/programs/endless.mjs"], env);
+        await eventually(() => worker.stdout.includes("started"));
+        worker.child.kill("SIGTERM");
+        assert.deepEqual([await worker.ended, worker.stderr], [isolation ? [0, null] : [null, "SIGTERM"], ""]);
+        const { state, attempts, raw } = await client.job(job);
+        assert.deepEqual([state, attempts, raw.interruptions], ["ready", 0, { "shut-down": 1 }]);
+      },
+    );
   }
 });
 

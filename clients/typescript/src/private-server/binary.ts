@@ -13,7 +13,11 @@ export interface Binary {
 }
 
 const INSTALL = `install acta-orchestrator ${VERSION} and its package for this platform`;
-const OTHERWISE = "put orchestrator on the PATH, or set ACTA_ORCHESTRATOR";
+const OTHERWISE = "otherwise put orchestrator on the PATH, or set ACTA_ORCHESTRATOR";
+// A standalone build has only the files that Next.js has seen imported.
+const IN_NEXT =
+  'for a standalone build of Next.js, add outputFileTracingIncludes: { "/*": ["./node_modules/acta-orchestrator*/**"] } ' +
+  "to next.config";
 
 /** The one that is given, or else `ACTA_ORCHESTRATOR`, the packaged one, or `orchestrator` on the PATH. */
 export function findBinary(given = process.env.ACTA_ORCHESTRATOR): Binary {
@@ -26,7 +30,8 @@ export function findBinary(given = process.env.ACTA_ORCHESTRATOR): Binary {
     const packaged = load("acta-orchestrator", [...ownFolders(), process.cwd()]) as { binaryPath(): string };
     return { path: packaged.binaryPath(), advice: INSTALL };
   } catch (error) {
-    const advice = error instanceof MissingPackage ? INSTALL : messageOf(error);
-    return { path: "orchestrator", advice: `${advice}; otherwise ${OTHERWISE}` };
+    const advice = [error instanceof MissingPackage ? INSTALL : messageOf(error), OTHERWISE];
+    if (process.env.NEXT_RUNTIME) advice.push(IN_NEXT);
+    return { path: "orchestrator", advice: advice.join("; ") };
   }
 }
