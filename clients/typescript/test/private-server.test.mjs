@@ -152,7 +152,7 @@ test("an isolated handler saves its steps, and its process serves the next job t
   const { run, start, jobs, isOver } = application(context);
   await run("await queue.enqueueMany([{}, {}]);").ended;
   const worker = start(["test/programs/private-steps.mjs"]);
-  assert.deepEqual([await worker.ended, worker.stderr], [[0, null], ""]);
+  assert.deepEqual([await worker.ended, worker.stdout, worker.stderr], [[0, null], "children: []\n", ""]);
   const [one, other] = (await jobs()).map(({ output }) => output);
   assert.ok(one > 0 && one === other && one !== worker.child.pid);
   await isOver();

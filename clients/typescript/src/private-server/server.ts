@@ -35,6 +35,7 @@ export class PrivateServer {
   readonly #folder: string;
   /** That of the client which has used it last. */
   #logger: Logger | undefined;
+  #child: Launched | undefined;
   #address: Address | undefined;
   #starting: Promise<StartFailure | undefined> | undefined;
 
@@ -74,10 +75,17 @@ export class PrivateServer {
     return (this.#starting ??= this.#start().finally(() => (this.#starting = undefined)));
   }
 
+  /** Kills the child, and waits for its end. */
+  async stop(): Promise<void> {
+    this.#moveTo(undefined);
+    await this.#child?.stop();
+  }
+
   async #start(): Promise<StartFailure | undefined> {
     const binary = findBinary();
     const input = JSON.stringify({ url: this.#url, folder: this.#folder, release: VERSION });
     const child = new Launched(binary, ["private-server"], { input, ...PrivateServer.#listen(new WeakRef(this)) });
+    this.#child = child;
     registry.unused.unregister(this);
     registry.unused.register(this, child, this);
     const started = await child.started;
@@ -106,6 +114,14 @@ export class PrivateServer {
     this.#address = address;
     for (const listener of this.listeners) listener(address);
   }
+}
+
+/**
+ * For a process that is about to exit and holds no job. Its children would otherwise pass to the container's first
+ * process, and stay as zombies if that is Node.js.
+ */
+export async function stopPrivateServers(): Promise<void> {
+  for (const server of registry.servers.values()) await server.deref()?.stop();
 }
 
 /** A file's path may be relative. */
