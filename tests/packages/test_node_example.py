@@ -6,7 +6,7 @@ import shutil
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 
-from support import REPOSITORY, TIMEOUT, Server, eventually, run
+from support import REPOSITORY, TIMEOUT, eventually
 from support.postgres import Postgres
 
 from .machine import DIST, package
@@ -17,7 +17,6 @@ INSTALLED = TOOLS / "package-typescript/clients/typescript/node_modules"
 
 
 def install(machine, registry):
-    """Returns the path of the packaged binary."""
     machine.npm("install", *DIST.glob("*.tgz"), registry=registry)
     ignore = shutil.ignore_patterns("node_modules", "dist")
     shutil.copytree(REPOSITORY / "examples/typescript", machine.folder, ignore=ignore, dirs_exist_ok=True)
@@ -29,20 +28,19 @@ def install(machine, registry):
         link.parent.mkdir(exist_ok=True)
         link.symlink_to(INSTALLED / name)
     machine.run("node", "node_modules/typescript/bin/tsc")
-    return machine.run("node", "--print", "require('acta-orchestrator').binaryPath()").stdout.strip()
 
 
 def test_the_shop_takes_fulfils_declines_and_mails_orders(machine, registry):
-    binary = install(machine, registry)
+    install(machine, registry)
     machine.run("node", "--test", "dist/trial.test.js")
     with ExitStack() as stack:
         postgres = stack.enter_context(closing(Postgres(machine.folder / "postgres.log")))
         postgres.create()
         url = postgres.url("postgres")
-        run(binary, "--provider", "postgres", "--database-url", url, "migrate", cwd=machine.folder)
-        server = Server(machine.folder / "ledger", binary=binary, database_url=url, maintenance=True)
-        stack.callback(server.close)
-        machine.env |= {"ACTA_URL": server.url, "DATABASE_URL": url, "PORT": "0"}
+        machine.env |= {"ACTA_URL": url, "DATABASE_URL": url, "PORT": "0"}
+        for line in (machine.folder / "README.md").read_text().splitlines():
+            if line.startswith("orchestrator "):
+                machine.run("node_modules/.bin/orchestrator", *line.replace("10000", "2").split()[1:])
         web = stack.enter_context(machine.start("node", "dist/web.js"))
         address = web.stdout.readline().strip().removeprefix("listening on http://")
 
@@ -55,10 +53,6 @@ def test_the_shop_takes_fulfils_declines_and_mails_orders(machine, registry):
         def order(cents):
             return ask("POST", "/orders", {"customer": "north", "cents": cents})[0]
 
-        readme = (machine.folder / "README.md").read_text().splitlines()
-        for line in readme:
-            if line.startswith(("orchestrator queues", "orchestrator limits")):
-                run(*server.command, *line.replace("10000", "2").split()[1:])
         assert [order(200_000), order(1250)] == [201, 201]
         # The cap on the backlog is approximate.
         eventually(lambda: order(1) == 503)

@@ -16,6 +16,13 @@ const server = await startServer({ binary: process.argv[2] });
 console.log(server.url);
 await server.stop();
 """
+HELLO = """
+import { Client } from "acta-client";
+const client = new Client({ url: "sqlite:acta.db" });
+const job = await client.queue("plain/hello").enqueue("world");
+await client.worker("plain/hello").handle(({ payload }) => `hello, ${payload}`).run({ untilIdle: true });
+console.log(await client.result(job));
+"""
 
 
 @pytest.fixture
@@ -36,6 +43,23 @@ def add_empty_platform_packages(registry, version):
     for platform in PLATFORMS:
         os, cpu = platform.split("-")
         registry.add_empty({"name": f"acta-orchestrator-{platform}", "version": version, "os": [os], "cpu": [cpu]})
+
+
+def test_a_program_needs_only_the_packages_and_a_database_url(machine, registry):
+    machine.npm("install", *DIST.glob("*.tgz"), registry=registry)
+    done = machine.run("node", machine.script("hello.mjs", HELLO))
+    assert (done.stdout, done.stderr) == ("hello, world\n", "")
+    job = json.loads(machine.run(LAUNCHER, "--json", "jobs", "list", ACTA_URL="sqlite:acta.db").stdout)
+    assert job["output"] == "hello, world"
+
+
+def test_a_client_without_the_packaged_binary_takes_the_command_from_the_path(machine, registry):
+    machine.npm("install", package("acta-client-*.tgz"), registry=registry)
+    hello = machine.script("hello.mjs", HELLO)
+    assert "install acta-orchestrator" in machine.run("node", hello, status=1).stderr
+    machine.npm("install", "--global", "--prefix", "global", package("acta-orchestrator-[0-9]*.tgz"), registry=registry)
+    path = f"{machine.folder / 'global/bin'}:{machine.env['PATH']}"
+    assert machine.run("node", hello, PATH=path).stdout == "hello, world\n"
 
 
 def test_the_packages_run_the_example_the_demo_and_the_test_server(machine, registry):
@@ -63,6 +87,7 @@ def test_a_missing_platform_package_is_named(machine, registry):
     advice = f"hint: install the file {package('acta-orchestrator-linux-*.tgz').name}"
     assert advice in machine.run(LAUNCHER, status=127).stderr
     assert advice in machine.run("node", machine.script("start.mjs", START_SERVER), status=1).stderr
+    assert advice in machine.run("node", machine.script("hello.mjs", HELLO), status=1).stderr
 
 
 def test_the_binary_is_for_one_platform_and_nothing_runs_at_install():

@@ -15,5 +15,5 @@ const requestIds: Middleware = {
   handleBatch: (_jobs, next) => next(),
 };
 
-// The short timeout keeps a web request from hanging. It does not end the worker, which waits for the server.
+// The short timeout keeps a web request from hanging. It does not end the worker, which waits for the ledger.
 export const acta = new Client({ timeout: "5s", wake: true, middleware: [requestIds] });

@@ -40,7 +40,7 @@ worker.handle(report, async () => {
   return rows[0];
 });
 
-// The server may still be starting, so this call gets more time than a web request.
-await acta.schedule(report, "shop-report", { schedule: "30 6 * * MON-FRI", timezone: "Europe/Berlin", timeout: "1m" });
+worker.schedule(report, "shop-report", { schedule: "30 6 * * MON-FRI", timezone: "Europe/Berlin" });
+
 await worker.run();
 await pool.end();

@@ -1,11 +1,10 @@
 // Adds two jobs, as your application would.
 import { Client } from "acta-client";
-import { addTax } from "./jobs.js";
+import { addTax, url } from "./jobs.js";
 
-// The client uses the server in ACTA_URL, or else the one that `orchestrator serve` starts on this machine.
-// If the server is down, a call fails after 5 seconds, so that a web request does not hang.
+// If the ledger is away, a call fails after 5 seconds, so that a web request does not hang.
 // To wait longer for a job, give `client.result` a `timeout` of its own.
-const client = new Client({ timeout: "5s" });
+const client = new Client({ url, timeout: "5s" });
 
 const invoices = [
   { key: "INV-1", country: "DE" },

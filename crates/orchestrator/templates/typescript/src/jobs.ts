@@ -1,5 +1,8 @@
 import { BusinessError, type Client, defineJob, type WorkerOptions } from "acta-client";
 
+/** A database or a server. The `orchestrator` command has the same default. */
+export const url = process.env.ACTA_URL || "sqlite:.orchestrator/acta.db";
+
 const taxPercent: Record<string, number> = { DE: 19, NL: 21 };
 
 /** Returns an invoice's total in cents. */
