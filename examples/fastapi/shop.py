@@ -1,8 +1,6 @@
 """A shop that saves each order together with the job that ships it."""
 
 import os
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from decimal import Decimal
 from uuid import UUID, uuid4
 
@@ -13,7 +11,8 @@ from pydantic import BaseModel, Field
 
 import acta
 
-DATABASE_URL = os.environ["DATABASE_URL"]
+# The shop's tables are in the same database as the ledger.
+DATABASE_URL = os.environ["ACTA_URL"]
 
 client = acta.AsyncClient(timeout=5, wake=True)
 queue = client.queue("plain/shop")
@@ -51,14 +50,9 @@ async def count_unshipped() -> int:
     return int(row[0]) if row else 0
 
 
-@asynccontextmanager
-async def lifespan(_: FastAPI) -> AsyncIterator[None]:
-    async with client:
-        await queue.schedule("unshipped-orders", "0 6 * * *", count_unshipped.item(), timezone="Europe/Berlin")
-        yield
+worker.schedule("unshipped-orders", "0 6 * * *", count_unshipped.item(), timezone="Europe/Berlin")
 
-
-app = FastAPI(lifespan=lifespan)
+app = FastAPI()
 
 
 @app.post("/orders", status_code=201)

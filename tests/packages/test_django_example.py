@@ -14,7 +14,7 @@ from .machine import DIST
 
 
 def test_the_django_example_charges_orders(machine):
-    leftovers = shutil.ignore_patterns(".*", "shop.db*")
+    leftovers = shutil.ignore_patterns(".*", "shop.*db*")
     shutil.copytree(REPOSITORY / "examples/django", machine.folder, ignore=leftovers, dirs_exist_ok=True)
     machine.env["PATH"] += f":{machine.virtual_environment()}"
     # Not on the machine, which lacks the settings of the real index.
@@ -22,8 +22,6 @@ def test_the_django_example_charges_orders(machine):
     run(*install, *DIST.glob("*.whl"), cwd=machine.folder)
     machine.run("sh", "set-up.sh")
     with ExitStack() as stack:
-        serve = ["orchestrator", "--json", "serve", "--listen", "127.0.0.1:0", "--outbox", "sqlite:shop.db"]
-        url = machine.env["ACTA_URL"] = json.loads(stack.enter_context(machine.start(*serve)).stdout.readline())["url"]
         shop = start_shop(machine, stack)
         for card, language in [("good", "de"), ("busy", "en"), ("stolen", "en")]:
             shop.post("/orders", data={"card": card}, headers={"Accept-Language": language}).raise_for_status()
@@ -33,6 +31,10 @@ def test_the_django_example_charges_orders(machine):
         eventually(lambda: shop.get("/orders/2").json()["receipt"] == "EUR 19.90")
         eventually(lambda: shop.get("/orders/3").json()["status"] == "the card was declined")
         eventually(lambda: shop.get("/orders/1").json()["views"] > 0)
+
+        machine.env["ACTA_URL"] = "sqlite:shop.acta.db"
+        server = stack.enter_context(machine.start("orchestrator", "--json", "serve", "--listen", "127.0.0.1:0"))
+        url = json.loads(server.stdout.readline())["url"]
         _, held, _ = shop.get(f"{url}/queues/plain/payments/items").json()["items"]
         assert (held["fence"], held["attempts"], held["cost"]) == (2, 1, 2)
 

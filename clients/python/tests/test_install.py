@@ -4,15 +4,15 @@ import socket
 import subprocess
 import sys
 import zipfile
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 
 import httpx
 import pytest
 
 import acta
-from databases import PostgresServer, database, execute
+from databases import database, execute
 from guide import check_guide
-from support import REPOSITORY, TIMEOUT, eventually, run
+from support import BINARY, REPOSITORY, TIMEOUT, eventually, run
 
 pytestmark = pytest.mark.long
 
@@ -47,21 +47,21 @@ def test_an_install_from_git_runs_the_guide(own_server, tmp_path):
     check_guide(install(tmp_path / "venv", f"git+{source.as_uri()}#subdirectory=clients/python"), own_server.url)
 
 
-def test_the_fastapi_example_ships_an_order(wheel, tmp_path):
+def test_the_fastapi_example_ships_an_order(wheel, tmp_path, monkeypatch):
+    monkeypatch.setenv("ACTA_ORCHESTRATOR", BINARY)
     example = shutil.copytree(REPOSITORY / "examples/fastapi", tmp_path / "example")
     scripts = install(tmp_path / "venv", wheel, "-r", example / "requirements.txt").parent
     run(sys.executable, "-m", "mypy", "--strict", "--python-executable", scripts / "python", "shop.py", cwd=example)
     with ExitStack() as stack:
         url = stack.enter_context(database("postgres", None))
         execute(url, (example / "schema.sql").read_text())
-        server = stack.enter_context(closing(PostgresServer(tmp_path / "root", url)))
         listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
         commands = [
             ["uvicorn", "shop:app", "--fd", str(listener.fileno())],
             ["acta-worker", "shop", "--processes", "2"],
         ]
         for name, *arguments in commands:
-            environment = os.environ | {"DATABASE_URL": url, "ACTA_URL": server.url}
+            environment = os.environ | {"ACTA_URL": url}
             process = subprocess.Popen(
                 [scripts / name, *arguments], cwd=example, env=environment, pass_fds=[listener.fileno()]
             )
@@ -71,7 +71,7 @@ def test_the_fastapi_example_ships_an_order(wheel, tmp_path):
         assert shop.post("/orders", json={"customer": "north", "amount": "0"}).status_code == 422
         order = shop.post("/orders", json={"customer": "north", "amount": "19.90"}).json()
         eventually(lambda: shop.get(f"/orders/{order['id']}").json()["shipped"])
-        client = acta.Client(server.url)
+        client = acta.Client(url)
         (job,) = client.queue("plain/shop").find(name="ship")
         assert client.result(job.id, TIMEOUT) == f"receipt for 19.90 on {order['id']}"
         assert [schedule.job for schedule in client.schedules()] == ["count_unshipped"]

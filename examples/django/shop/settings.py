@@ -11,9 +11,10 @@ TASKS = {
         "BACKEND": "acta.django.Backend",
         "QUEUES": ["default", "payments", "views"],
         "OPTIONS": {
-            # If the server is down, a view that needs it fails after 5 seconds. The worker keeps trying.
+            # If the ledger is unavailable, a view that needs it fails after 5 seconds. The worker keeps trying.
             "CLIENT": {"timeout": 5},
-            "DATABASE": "default",
+            # On SQLite, the ledger is the file shop.acta.db. On PostgreSQL, it is in the database itself.
+            "LEDGER": "default",
             "MIDDLEWARE": ["shop.middleware.Language"],
             "WORKER": {"concurrency": 4},
         },
