@@ -78,7 +78,11 @@ def test_an_unknown_key_raises_what_an_unknown_id_does(client, plain, key):
             client.job(text)
         with pytest.raises(acta.ApiError) as raised:
             client.result(text)
-        assert (raised.value.status, str(raised.value)) == (expected.value.status, str(expected.value))
+        assert (raised.value.status, raised.value.code, raised.value.field) == (
+            expected.value.status,
+            expected.value.code,
+            expected.value.field,
+        )
     for call, text in ((client.result, "export"), (client.cancel, "bulk")):
         with pytest.raises(acta.ApiError) as raised:
             call(text, queue=plain)

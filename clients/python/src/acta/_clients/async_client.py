@@ -98,7 +98,7 @@ class AsyncClient(BaseClient):
 
         `job_id` may be the job's key, as in `Client.result`.
         """
-        return await keys.result(self._cipher, Target(job_id, queue), timeout, self._http.timeout).run_async(self._http)
+        return await self._http.run_async(keys.result(self._cipher, Target(job_id, queue), timeout, self._http.timeout))
 
     async def follow(self, job_id: str, timeout: Duration = FOREVER) -> AsyncIterator[Job]:
         """Yield a job now and whenever its state, attempts or progress change, until it has finished in any way."""
@@ -133,7 +133,7 @@ class AsyncClient(BaseClient):
 
         `job_id` may be the job's key, as in `Client.result`.
         """
-        await keys.cancel(Target(job_id, queue), force, reason).run_async(self._http)
+        await self._http.run_async(keys.cancel(Target(job_id, queue), force, reason))
 
     async def restart(self, job_id: str, *, keep_steps: bool = False, reason: str | None = None) -> None:
         """Run a failed or cancelled job again. With `keep_steps`, it resumes at the step that failed."""
@@ -152,7 +152,7 @@ class AsyncClient(BaseClient):
 
         The request is retried only if it has such a key. `job_id` may be the job's key, as in `Client.result`.
         """
-        await keys.signal(self._cipher, Target(job_id, queue), name, payload, idempotency_key).run_async(self._http)
+        await self._http.run_async(keys.signal(self._cipher, Target(job_id, queue), name, payload, idempotency_key))
 
     def children(self, job_id: str, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
         """List the children that a job awaits, in the order in which it spawned them."""

@@ -41,9 +41,11 @@ class BaseClient:
     ) -> None:
         """Create a client. It connects at its first request.
 
-        - `url` is the server: by default `ACTA_URL`, or else `http://127.0.0.1:7878`. It may have a path. A
-          percent-encoded user and password in it are sent in place of the token, for a reverse proxy.
-        - `token` is `ACTA_TOKEN` by default.
+        - `url` is by default `ACTA_URL`, or else the server at `http://127.0.0.1:7878`. With a database's URL, such as
+          `sqlite:acta.db` or `postgres://HOST/DATABASE`, the first request starts a private server, which ends with
+          this process. A server's URL may have a path. A percent-encoded user and password in it are sent in place of
+          the token, for a reverse proxy.
+        - `token` is for a server, and `ACTA_TOKEN` by default.
         - `retry_for` is how long network errors and 503 responses are retried before `Unavailable` is raised.
         - `timeout` is the longest that a request takes with its retries, after which it raises `CallTimedOut`. The
           default is `retry_for`, but at least 10 seconds, and up to 130 for a large batch. It bounds neither a name
@@ -121,7 +123,7 @@ class Client(BaseClient):
         them then blocks on a `threading.Lock` that the caller holds, the loop stops for good. Cancelling the handler
         raises CancelledError here. On either loop, a call without `timeout` that would wait for ever raises ActaError.
         """
-        return keys.result(self._cipher, Target(job_id, queue), timeout, self._http.timeout).run(self._http)
+        return self._http.run(keys.result(self._cipher, Target(job_id, queue), timeout, self._http.timeout))
 
     def follow(self, job_id: str, timeout: Duration = FOREVER) -> Iterator[Job]:
         """Yield a job now and whenever its state, attempts or progress change, until it has finished in any way.
@@ -163,7 +165,7 @@ class Client(BaseClient):
 
         `job_id` may be the job's key, as in `result`.
         """
-        keys.cancel(Target(job_id, queue), force, reason).run(self._http)
+        self._http.run(keys.cancel(Target(job_id, queue), force, reason))
 
     def restart(self, job_id: str, *, keep_steps: bool = False, reason: str | None = None) -> None:
         """Run a failed or cancelled job again. With `keep_steps`, it resumes at the step that failed."""
@@ -182,7 +184,7 @@ class Client(BaseClient):
 
         The request is retried only if it has such a key. `job_id` may be the job's key, as in `result`.
         """
-        keys.signal(self._cipher, Target(job_id, queue), name, payload, idempotency_key).run(self._http)
+        self._http.run(keys.signal(self._cipher, Target(job_id, queue), name, payload, idempotency_key))
 
     def children(self, job_id: str, status: LinkStatus | None = None) -> Iterator[JobResult]:
         """List the children that a job awaits, in the order in which it spawned them."""

@@ -80,8 +80,9 @@ class Local:
 
 
 Operation = Generator[Request | Pause | Local, Any, T]
-"""A request is answered with the response's JSON, or with the response if it needs headers. Local work is answered
-with its result, and a pause with whether the caller can afford a request that the server holds back.
+"""A request is answered with the response's JSON, or with the response if it needs headers, or else raises the server's
+`ApiError`. Local work is answered with its result, and a pause with whether the caller can afford a request that the
+server holds back.
 """
 
 

@@ -1,17 +1,16 @@
 """The calls that take a job's id or its key."""
 
 import re
-from collections.abc import Callable, Generator
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, TypeVar
 
 from .._encryption.cipher import Cipher
 from .._model.errors import ApiError
 from .._model.request import Operation, Request
 from .._model.wire import Duration, fields, seconds, split_queue
 from .._runtime.clock import monotonic
-from .._transport.http import Http
 from . import operations
 from .following import Follower, within_wait
 from .producer import BaseQueue
@@ -37,91 +36,55 @@ class Target:
         return fields({"key": self.text, "queue": qualified, "name": self.name})
 
 
-@dataclass
-class JobCall(Generic[T]):
-    """An operation on the job that a target names. An id is tried first, and so costs nothing more."""
+def _on_job(
+    target: Target, operation: Callable[[str], Operation[T]], reserved: str, limit: Callable[[Request], Request]
+) -> Operation[T]:
+    """An id is tried first, and so costs nothing more.
 
-    target: Target
-    # Takes an id.
-    operation: Callable[[str], Operation[T]]
-    # With this text as its id, the operation would reach another route.
-    reserved: str
-    # Limits the lookup to what is left of the call's time.
-    limit: Callable[[Request], Request]
-
-    def run(self, http: Http) -> T:
-        plan = self._plan()
+    With `reserved` as its id, the operation would reach another route. `limit` bounds the lookup by what is left of the
+    call's time.
+    """
+    text, selection = target.text, target.selection()
+    if not isinstance(text, str) or not text:
+        raise ValueError(f"{text!r} is not a job id or key")
+    if _ID.fullmatch(text) and text != reserved:
         try:
-            operation = next(plan)
-            while True:
-                try:
-                    answer = http.run(operation)
-                except ApiError as error:
-                    operation = plan.throw(error)
-                else:
-                    operation = plan.send(answer)
-        except StopIteration as end:
-            return cast(T, end.value)
-
-    async def run_async(self, http: Http) -> T:
-        plan = self._plan()
-        try:
-            operation = next(plan)
-            while True:
-                try:
-                    answer = await http.run_async(operation)
-                except ApiError as error:
-                    operation = plan.throw(error)
-                else:
-                    operation = plan.send(answer)
-        except StopIteration as end:
-            return cast(T, end.value)
-
-    def _plan(self) -> Generator[Operation[Any], Any, Any]:
-        """Yields operations, and gets the result or the `ApiError` of each. An operation cannot catch that itself."""
-        text, selection = self.target.text, self.target.selection()
-        if not isinstance(text, str) or not text:
-            raise ValueError(f"{text!r} is not a job id or key")
-        unknown_id = None
-        if _ID.fullmatch(text) and text != self.reserved:
-            try:
-                return (yield self.operation(text))
-            except ApiError as error:
-                if error.code != "not-found":
-                    raise
-                unknown_id = error
-        try:
-            job_id = yield self._look_up(selection)
+            return (yield from operation(text))
         except ApiError as error:
-            if error.status != 404 or text == self.reserved:
+            if error.code != "not-found":
                 raise
-            # As in release 0.4, the error is the one for this text as an id.
-            if unknown_id:
-                raise unknown_id from None
-            job_id = text
-        return (yield self.operation(job_id))
+            unknown = error
+    elif text == reserved:
+        unknown = ApiError(f"no job has the key {text!r}", 404, "not-found", None)
+    else:
+        # The status and code are those that release 0.4 gave for an invalid id.
+        unknown = ApiError(f"{text!r} is neither an id nor any job's key", 400, "invalid", "id")
+    try:
+        found = yield limit(Request("GET", "/lookup", params=selection))
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        raise unknown from None
+    return (yield from operation(found["id"]))
 
-    def _look_up(self, selection: dict[str, Any]) -> Operation[str]:
-        return str((yield self.limit(Request("GET", "/lookup", params=selection)))["id"])
 
-
-def result(cipher: Cipher, target: Target, timeout: Duration, request_timeout: float | None) -> JobCall[Any]:
+def result(cipher: Cipher, target: Target, timeout: Duration, request_timeout: float | None) -> Operation[Any]:
     started = monotonic()
     limit = partial(within_wait, started=started, limit=seconds("timeout", timeout))
-    return JobCall(
+    return _on_job(
         target, lambda job_id: Follower(cipher, job_id, timeout, request_timeout, started).result(), "export", limit
     )
 
 
-def cancel(target: Target, force: bool, reason: str | None) -> JobCall[None]:
+def cancel(target: Target, force: bool, reason: str | None) -> Operation[None]:
     return _action(target, lambda job_id: operations.cancel_request(job_id, force, reason))
 
 
-def signal(cipher: Cipher, target: Target, name: str, payload: Any, idempotency_key: str | None) -> JobCall[None]:
+def signal(cipher: Cipher, target: Target, name: str, payload: Any, idempotency_key: str | None) -> Operation[None]:
     return _action(target, lambda job_id: operations.signal_request(cipher, job_id, name, payload, idempotency_key))
 
 
-def _action(target: Target, request_for: Callable[[str], Request]) -> JobCall[None]:
+def _action(target: Target, request_for: Callable[[str], Request]) -> Operation[None]:
     started = monotonic()
 
     def limit(request: Request) -> Request:
@@ -131,4 +94,4 @@ def _action(target: Target, request_for: Callable[[str], Request]) -> JobCall[No
     def act(job_id: str) -> Operation[None]:
         yield limit(request_for(job_id))
 
-    return JobCall(target, act, "bulk", limit)
+    return _on_job(target, act, "bulk", limit)

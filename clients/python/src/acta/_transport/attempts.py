@@ -164,10 +164,9 @@ class Attempts:
             return type(error) is ActaError  # An untrusted certificate, or a binary that is being replaced.
         if error.code == "internal":
             self._internal_errors += 1
-            # A claim or an on-failure registration holds up no job, so it is retried without a limit.
-            return self._internal_errors < _MAX_INTERNAL_ERRORS or self._request.path.endswith(
-                ("/claim", "/on-failure")
-            )
+            # A claim, or a declaration before it, holds up no job, so it is retried without a limit.
+            holds_up_no_job = self._request.path.endswith(("/claim", "/on-failure")) or self._request.method == "PUT"
+            return holds_up_no_job or self._internal_errors < _MAX_INTERNAL_ERRORS
         return error.status >= 500 or (error.code == "unexpected" and error.status not in REFUSED_BODY)
 
 

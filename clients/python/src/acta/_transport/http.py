@@ -8,6 +8,7 @@ from weakref import WeakSet
 
 import httpx
 
+from .._model.errors import ApiError
 from .._model.request import LONG_PATIENCE, Listing, Local, Operation, Pause, Request
 from .._runtime.contact import expecting_answer
 from .._runtime.loops import loops
@@ -52,7 +53,7 @@ class Http:
         try:
             while True:
                 try:
-                    step = operation.send(reply)
+                    step = operation.throw(reply) if isinstance(reply, ApiError) else operation.send(reply)
                 except StopIteration as end:
                     return cast(T, end.value)
                 if isinstance(step, Pause):
@@ -63,18 +64,22 @@ class Http:
                 elif isinstance(step, Local):
                     reply = step.work()
                 else:
-                    reply = _reply(step, self._perform(self._attempts(step, retry_while)))
+                    try:
+                        reply = _reply(step, self._perform(self._attempts(step, retry_while)))
+                    except ApiError as error:
+                        reply = error
         finally:
             if wait:
                 waits.end_wait(wait)
             operation.close()
+            del reply  # An error's traceback holds this frame.
 
     async def run_async(self, operation: Operation[T]) -> T:
         reply: Any = None
         try:
             while True:
                 try:
-                    step = operation.send(reply)
+                    step = operation.throw(reply) if isinstance(reply, ApiError) else operation.send(reply)
                 except StopIteration as end:
                     return cast(T, end.value)
                 if isinstance(step, Pause):
@@ -85,10 +90,14 @@ class Http:
                 elif isinstance(step, Local):
                     reply = await file_threads.run(step.work)
                 else:
-                    reply = _reply(step, await self._perform_async(self._attempts(step)))
+                    try:
+                        reply = _reply(step, await self._perform_async(self._attempts(step)))
+                    except ApiError as error:
+                        reply = error
         finally:
             self._holding.discard(operation)
             operation.close()
+            del reply  # An error's traceback holds this frame.
 
     def call(self, request: Request) -> Any:
         """Make one request of an application, and return the response's JSON."""

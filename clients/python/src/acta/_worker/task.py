@@ -18,6 +18,7 @@ from .._items.new_items import TASK_QUEUE, encode_items
 from .._items.options import ItemOptions, NewItem
 from .._items.typed import accepted
 from .._model.job import Added, Staged
+from .._model.request import Operation
 from .._model.wire import FOREVER, NAME_RULE, Duration, is_name
 from .._producing import keys
 from .._producing.producer import BaseQueue
@@ -101,7 +102,7 @@ class Task(Generic[P, R]):
 
         A key is looked up among this task's jobs only.
         """
-        return self._signature.to_result(self._output_of(job_id, timeout).run(self._queue._http))
+        return self._signature.to_result(self._queue._http.run(self._output_of(job_id, timeout)))
 
     @overload
     async def result_async(self: Task[P, Coroutine[Any, Any, T]], job_id: str, timeout: Duration = FOREVER) -> T: ...
@@ -109,9 +110,9 @@ class Task(Generic[P, R]):
     async def result_async(self, job_id: str, timeout: Duration = FOREVER) -> R: ...
     async def result_async(self, job_id: str, timeout: Duration = FOREVER) -> Any:
         """Like `result`, as a coroutine. Use this one in an async handler."""
-        return self._signature.to_result(await self._output_of(job_id, timeout).run_async(self._queue._http))
+        return self._signature.to_result(await self._queue._http.run_async(self._output_of(job_id, timeout)))
 
-    def _output_of(self, job_id: str, timeout: Duration) -> keys.JobCall[Any]:
+    def _output_of(self, job_id: str, timeout: Duration) -> Operation[Any]:
         target = keys.Target(job_id, self._queue, self._options.get("name"))
         return keys.result(self._queue._cipher, target, timeout, self._queue._http.timeout)
 
