@@ -19,6 +19,7 @@ class Cluster:
         self.servers, self.commands, self.processes = {}, {}, {}
         self.logs, self.starts, self.server_logs = {}, itertools.count(), ExitStack()
         self.environment = {**ENVIRONMENT, "TS_QUEUE_PROVIDER": provider, "PYTHONPATH": str(Path(__file__).parents[1])}
+        self.environment["ACTA_ORCHESTRATOR"] = binary
         # Killed workers leave their temporary files behind.
         self.environment["TMPDIR"] = str(folder / "scratch")
         for name in "logs", "caught", "scratch":
@@ -91,7 +92,7 @@ class Cluster:
 
     def is_up(self, name):
         assert self.processes[name].poll() is None, f"{name} exited: {self.logs[name].read_text()}"
-        if name in self.named("library"):
+        if name in self.named("library", "client"):
             return any(worker["pid"] == self.processes[name].pid for worker in self.api.call("/workers")["items"])
         return name not in self.named("relay") or "relaying" in self.logs[name].read_text()
 

@@ -1,21 +1,23 @@
 """The fault plan, and how each fault finds a victim with work in flight."""
 
+import os
 import random
 import signal
 import time
 
-from support import wait_for
+from support import servers_of, wait_for
 from support.postgres import sql
 
 from .history import read, record
 from .workload import LEASE_S
 
-WORKERS = "http", "library", "server", "remote"
+WORKERS = "http", "library", "server", "remote", "client"
 FAULTS = [
-    *(("kill", role) for role in (*WORKERS, "relay", "producer", "sender", "flow", "spender")),
+    *(("kill", role) for role in (*WORKERS, "relay", "producer", "sender", "enqueuer", "flow", "spender")),
     *(("freeze", role) for role in (*WORKERS, "relay")),
     ("crash", "library"),
     ("disconnect", "remote"),
+    *(("kill-server", role) for role in ("client", "enqueuer")),
 ]
 RELAY_HOLD_S = 1
 DRAIN_TAKEOVER_S = 5
@@ -31,7 +33,8 @@ def inject(cluster, kind, role, delay_s):
     find = find_relay if role == "relay" else trap
     victim, work = wait_for(f"work in flight in the role {role}", lambda: find(cluster, role, delay_s))
     record(cluster.folder, "fault", kind=kind, role=role, victim=victim, at_ms=time.time() * 1000, **work)
-    {"kill": kill, "freeze": freeze, "crash": crash, "disconnect": disconnect}[kind](cluster, victim, work)
+    strikes = {"kill": kill, "freeze": freeze, "crash": crash, "disconnect": disconnect, "kill-server": kill_server}
+    strikes[kind](cluster, victim, work)
     cluster.release_caught()
 
 
@@ -44,7 +47,7 @@ def trap(cluster, role, delay_s):
     time.sleep(delay_s)
     victim, work = cluster.name_of(pid), {"id": job, "fence": int(fence)}
     # The trap may have caught a zombie of an earlier fault.
-    return victim and (role in ("producer", "sender") or is_held(cluster, work)) and (victim, work)
+    return victim and (role in ("producer", "sender", "enqueuer") or is_held(cluster, work)) and (victim, work)
 
 
 def find_relay(cluster, _role, delay_s):
@@ -64,6 +67,12 @@ def is_held(cluster, work):
 def kill(cluster, victim, _work):
     cluster.stop(victim)
     cluster.start(victim)
+
+
+def kill_server(cluster, victim, _work):
+    """Kills a client's private server, which the client has to replace."""
+    for server in wait_for("a private server", lambda: servers_of(cluster.processes[victim].pid)):
+        os.kill(server, signal.SIGKILL)
 
 
 def freeze(cluster, victim, work):
@@ -90,7 +99,7 @@ def overtake(cluster, work):
 def outlast_lease(cluster, victim, work):
     role = victim.split("-")[0]
     # A frozen worker's programs run on.
-    if role != "http":
+    if role not in ("http", "client"):
         cluster.release_caught()
     time.sleep((DRAIN_TAKEOVER_S if role == "server" else LEASE_S) + 0.7)
     # On SQLite, a frozen process may have the write lock, and then nobody can take its job.

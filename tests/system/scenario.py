@@ -50,7 +50,7 @@ def work(cluster, plan, last_faults, anchor, drain_path):
     after = stop_schedules(cluster)
     (cluster.folder / STOP).touch()
     cluster.join(*cluster.named("producer", "sender", "application", "repeater", "corrector", "controller", "planner"))
-    cluster.join(*cluster.named("spender"))
+    cluster.join(*cluster.named("spender", "enqueuer"))
     add_last_items(cluster)
     complete(cluster, anchor)
     try:
@@ -113,6 +113,8 @@ def define_processes(cluster, seed):
     for queue in workload.FED:
         actor("producer", queue, "add", "read")
     actor("sender", SCANS, "add", "read", module="files.actors")
+    actor("client", MIXED, module="clients")
+    actor("enqueuer", MIXED, "read", module="clients")
     actor("application", MIXED)
     actor("repeater", PRUNED, "add", "consume", "read")
     actor("corrector", CORRECTED, "operate")
@@ -194,7 +196,7 @@ def with_history(cluster, queue):
 
 
 def collect(cluster, **facts):
-    cluster.stop(*cluster.named("library", "remote", "relay"), how=signal.SIGTERM)
+    cluster.stop(*cluster.named("library", "remote", "relay", "client"), how=signal.SIGTERM)
     cluster.stop(*cluster.named("http", "flow"))
     jobs = {job["id"]: job for queue in QUEUES for job in with_history(cluster, queue)}
     bad = {job: jobs.pop(job) for job in list(jobs) if jobs[job].get("name") in bad_jobs.KINDS}
