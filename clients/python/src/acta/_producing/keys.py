@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 from .._encryption.cipher import Cipher
 from .._model.errors import ApiError
 from .._model.request import Operation, Request
-from .._model.wire import Duration, fields, seconds, split_queue
+from .._model.wire import Duration, fields, job_path, seconds, split_queue
 from .._runtime.clock import monotonic
 from . import operations
 from .following import Follower, within_wait
@@ -47,24 +47,22 @@ def _on_job(
     text, selection = target.text, target.selection()
     if not isinstance(text, str) or not text:
         raise ValueError(f"{text!r} is not a job id or key")
+    unknown_id = None
     if _ID.fullmatch(text) and text != reserved:
         try:
             return (yield from operation(text))
         except ApiError as error:
             if error.code != "not-found":
                 raise
-            unknown = error
-    elif text == reserved:
-        unknown = ApiError(f"no job has the key {text!r}", 404, "not-found", None)
-    else:
-        # The status and code are those that release 0.4 gave for an invalid id.
-        unknown = ApiError(f"{text!r} is neither an id nor any job's key", 400, "invalid", "id")
+            unknown_id = error
     try:
         found = yield limit(Request("GET", "/lookup", params=selection))
     except ApiError as error:
-        if error.status != 404:
+        if error.status != 404 or text == reserved:
             raise
-        raise unknown from None
+        # The error is of the kind that release 0.4 gave for this text as an id.
+        job_path(text)
+        raise unknown_id or ApiError(f"{text!r} is neither an id nor any job's key", 400, "invalid", "id") from None
     return (yield from operation(found["id"]))
 
 
