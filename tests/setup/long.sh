@@ -4,7 +4,7 @@
 model_shares=10
 long_parts="build build-tests features soaks $(seq -s ' ' -f 'model-%g' $model_shares) simulation-1 simulation-2 store library"
 long_parts+=" orchestrator other-crates ignored silence system failover bad-jobs client-packages templates upgrade"
-long_parts+=" previous-clients newest-postgres"
+long_parts+=" frameworks previous-clients newest-postgres"
 
 # Filters for nextest. Every Rust test is in `soaks`, a share of the model or the simulation,
 # `silence`, `ignored` or its package's part.
@@ -70,6 +70,11 @@ long_part() {
         ./package --out "$target/tmp/dist" --binary "$binary"
         ACTA_LONG=1 ACTA_TEST_DIST=$target/tmp/dist ACTA_TEST_PREBUILT=1 "$python_client/bin/python" -m pytest --quiet \
             -o faulthandler_timeout=1800 tests/packages/test_templates.py
+        ;;
+    frameworks)
+        ensure_frameworks long
+        build_workspace
+        test_frameworks long
         ;;
     upgrade)
         ensure_postgres

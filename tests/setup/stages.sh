@@ -4,7 +4,7 @@
 # These need the debug binary, PostgreSQL and the clients.
 quick_stages="rust-plain rust python typescript"
 # These need all tools and both database servers.
-rest_stages="rust-rest robots python-rest typescript-rest browser scenarios manual packages system office"
+rest_stages="rust-rest robots python-rest typescript-rest browser scenarios manual frameworks packages system office"
 # shellcheck disable=SC2034 # ./test lists them.
 all_stages="build quick-tools $quick_stages format lints tools dependencies scripts docs $rest_stages"
 
@@ -60,6 +60,7 @@ stage() {
         ;;
     scenarios) test_both_clients ;;
     manual) test_manual ;;
+    frameworks) test_frameworks full ;;
     packages) test_packages "${target:?}/debug/orchestrator" ;;
     system) test_system "$target/debug/orchestrator" ;;
     office) test_office "$target/debug/orchestrator" ;;
@@ -90,9 +91,9 @@ run_rest_stages() {
     local checks=$!
     # Alone, because both fill the cores, and the system's actors have leases of two seconds.
     run_in_turn stage rust-rest system
-    # `typescript-rest`, `scenarios` and `manual` all rebuild the client's dist/.
+    # `typescript-rest`, `scenarios`, `manual` and `frameworks` all rebuild the client's dist/.
     # With a third list, tests pass their time limits on a slow machine.
-    run_side_by_side stage "typescript-rest scenarios office manual" "python-rest browser packages"
+    run_side_by_side stage "typescript-rest scenarios office manual frameworks" "python-rest browser packages"
     wait $checks
 }
 
