@@ -34,6 +34,8 @@ await client.enqueueMany(tick, [{}]);
 await client.schedule(tick, "hourly", { schedule: "@hourly" });
 await client.schedule(ship, "daily", { schedule: "@daily", payload: order });
 await client.unschedule(ship, "daily");
+const declaring = client.worker("plain/orders").schedule(tick, "hourly", { schedule: "@hourly" });
+declaring.schedule(ship, "daily", { schedule: "@daily", payload: order }).schedule("clean", { schedule: "@daily" });
 
 // @ts-expect-error: a field has the wrong type
 await client.enqueue(ship, { ...order, order: "1" });
@@ -49,6 +51,8 @@ await client.enqueueMany(count, [{ payload: [1] }]);
 await client.enqueueMany(ship, [{ key: "k" }]);
 // @ts-expect-error: an unknown option
 await client.enqueue(ship, order, { delay: 5 });
+// @ts-expect-error: a worker's schedule needs the payload
+declaring.schedule(ship, "daily", { schedule: "@daily" });
 // @ts-expect-error: a schedule needs the payload
 await client.schedule(ship, "daily", { schedule: "@daily" });
 // @ts-expect-error: and checks it
