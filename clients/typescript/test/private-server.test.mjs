@@ -148,13 +148,15 @@ test("the child's warnings reach the logger", { full }, async (context) => {
   assert.match(script.stderr, /^logged: .*0\.0\.1/);
 });
 
-test("an isolated handler saves its steps, and its process serves the next job too", { full }, async (context) => {
+test("an isolated handler uses its worker's server, and that server's replacement", { full }, async (context) => {
   const { run, start, jobs, isOver } = application(context);
   await run("await queue.enqueueMany([{}, {}]);").ended;
   const worker = start(["test/programs/private-steps.mjs"]);
-  assert.deepEqual([await worker.ended, worker.stdout, worker.stderr], [[0, null], "children: []\n", ""]);
+  assert.deepEqual(await worker.ended, [0, null]);
+  assert.equal(worker.stderr.match(/the private server has died/g).length, 2);
   const [one, other] = (await jobs()).map(({ output }) => output);
-  assert.ok(one > 0 && one === other && one !== worker.child.pid);
+  assert.deepEqual([one, other], Array(2).fill({ pid: one.pid, children: [] }));
+  assert.notEqual(one.pid, worker.child.pid);
   await isOver();
 });
 

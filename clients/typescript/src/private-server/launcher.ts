@@ -14,7 +14,7 @@ export interface LaunchOptions {
   input?: string;
   /** Gets the warnings and errors of a private server, and any other output once it is ready. */
   onWarning?: (message: string) => void;
-  /** Hears at once that it has ended after it was ready, unless this process has killed it. */
+  /** Hears at once that it has ended after it was ready. */
   onDeath?: (cause: string) => void;
 }
 
@@ -105,7 +105,7 @@ export class Launched {
       createInterface(child.stderr).on("line", (line) => this.#keep(line));
       child.on("exit", (code, signal) => {
         this.#hasExited = true;
-        if (this.#isReady && !child.killed) onDeath?.(describe(code, signal));
+        if (this.#isReady) onDeath?.(describe(code, signal));
       });
       child.on("close", (code, signal) => {
         const kind = code === USAGE_CODE ? "usage" : code === MISSING_CODE ? "missing" : "other";

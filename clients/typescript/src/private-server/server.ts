@@ -6,7 +6,8 @@ import type { Address } from "../transport.js";
 import { VERSION } from "../version.js";
 import { type Binary, findBinary } from "./binary.js";
 import { type Ended, Launched, type LaunchOptions } from "./launcher.js";
-import { isFileUrl } from "./url.js";
+import { type Lender, lenders } from "./loan.js";
+import { keyOf } from "./url.js";
 
 /** Why there is no child. It is plain data, because the client may belong to another copy of the package. */
 export interface StartFailure {
@@ -35,7 +36,7 @@ export class PrivateServer {
   readonly #folder: string;
   /** That of the client which has used it last. */
   #logger: Logger | undefined;
-  #child: Launched | undefined;
+  readonly #lender: Lender | undefined;
   #address: Address | undefined;
   #starting: Promise<StartFailure | undefined> | undefined;
 
@@ -53,6 +54,8 @@ export class PrivateServer {
   private constructor(url: string, folder: string) {
     this.#url = url;
     this.#folder = folder;
+    this.#lender = lenders.get(this.key());
+    this.#lender?.follow((address) => this.#moveTo(address));
   }
 
   /** Names its ledger in every process. It may hold a password. */
@@ -70,22 +73,17 @@ export class PrivateServer {
     this.#logger = logger;
   }
 
-  /** Starts a child, unless one is starting. Call it only while there is no address. */
+  /** Starts a child, unless one is running or starting. */
   start(): Promise<StartFailure | undefined> {
     return (this.#starting ??= this.#start().finally(() => (this.#starting = undefined)));
   }
 
-  /** Kills the child, and waits for its end. */
-  async stop(): Promise<void> {
-    this.#moveTo(undefined);
-    await this.#child?.stop();
-  }
-
   async #start(): Promise<StartFailure | undefined> {
+    if (this.#address) return undefined;
+    if (this.#lender) return this.#lender.start();
     const binary = findBinary();
     const input = JSON.stringify({ url: this.#url, folder: this.#folder, release: VERSION });
     const child = new Launched(binary, ["private-server"], { input, ...PrivateServer.#listen(new WeakRef(this)) });
-    this.#child = child;
     registry.unused.unregister(this);
     registry.unused.register(this, child, this);
     const started = await child.started;
@@ -114,19 +112,6 @@ export class PrivateServer {
     this.#address = address;
     for (const listener of this.listeners) listener(address);
   }
-}
-
-/**
- * For a process that is about to exit and holds no job. Its children would otherwise pass to the container's first
- * process, and stay as zombies if that is Node.js.
- */
-export async function stopPrivateServers(): Promise<void> {
-  for (const server of registry.servers.values()) await server.deref()?.stop();
-}
-
-/** A file's path may be relative. */
-function keyOf(url: string, folder: string): string {
-  return isFileUrl(url) ? `${url} ${folder}` : url;
 }
 
 function explain({ path, advice }: Binary, { kind, why }: Ended): StartFailure {

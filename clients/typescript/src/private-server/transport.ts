@@ -37,6 +37,10 @@ export class PrivateTransport implements Channel {
     return () => void this.#server.listeners.delete(listener);
   }
 
+  start(): Promise<StartFailure | undefined> {
+    return this.#server.start();
+  }
+
   redact(text: string): string {
     return this.#current?.transport.redact(text) ?? text;
   }
@@ -78,7 +82,7 @@ export class PrivateTransport implements Channel {
         finish();
         reject(signal.reason as Error);
       });
-      this.#server.start().finally(finish).then(resolve, reject);
+      this.start().finally(finish).then(resolve, reject);
     });
   }
 }

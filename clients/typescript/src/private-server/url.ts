@@ -1,6 +1,6 @@
 // Recognises the URLs of databases. Only the binary parses them.
 
-export function isFileUrl(url: string): boolean {
+function isFileUrl(url: string): boolean {
   return /^(sqlite|file):/.test(url);
 }
 
@@ -16,4 +16,9 @@ export function isDatabaseUrl(url: string): boolean {
 /** Names a client's ledger in a message. A database's URL may hold a password. */
 export function describeUrl(url: string): string {
   return isDatabaseUrl(url) ? `a ${url.slice(0, url.indexOf(":") + 1)} URL` : url;
+}
+
+/** Names a ledger in every process. A file's path may be relative. */
+export function keyOf(url: string, folder: string): string {
+  return isFileUrl(url) ? `${url} ${folder}` : url;
 }

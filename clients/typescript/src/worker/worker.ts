@@ -354,7 +354,7 @@ export class Worker {
       handlers: this.#handlers.describe(),
       reportsMemory: isolation.maxMemory !== Infinity,
     };
-    return new Isolated(pool, isolation, load, this.#concurrency, this.#http.logger);
+    return new Isolated(pool, isolation, load, this.#concurrency, this.#http.logger, this.#http.channel);
   }
 }
 

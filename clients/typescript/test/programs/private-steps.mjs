@@ -1,13 +1,15 @@
-// An isolated worker whose handlers make requests of their own, and return the ids of their processes.
+// An isolated worker whose handlers make requests of their own, before and after the private server's death.
 
 import { readFileSync } from "node:fs";
 import { Client } from "acta-client";
 
-// Only a handler's process has a channel. Nothing may reap what it leaves, as in a container.
-if (process.send) {
-  const children = `/proc/self/task/${process.pid}/children`;
-  process.on("exit", () => console.log(`children: [${readFileSync(children, "utf8")}]`));
-}
+const childrenOf = (pid) => readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").split(" ").filter(Boolean);
 
 const worker = new Client().worker("plain/work", { isolation: { module: import.meta.url } });
-await worker.handle((job) => job.step("save", () => process.pid)).run({ untilIdle: true });
+worker.handle(async (job) => {
+  const pid = await job.step("before", () => process.pid);
+  const server = childrenOf(process.ppid).find((each) => Number(each) !== pid);
+  await job.step("after", () => process.kill(Number(server), "SIGKILL"));
+  return { pid, children: childrenOf(pid) };
+});
+await worker.run({ untilIdle: true });

@@ -3,6 +3,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { ActaError } from "../../errors.js";
+import type { PrivateTransport } from "../../private-server/transport.js";
 import { messageOf, revive } from "../../thrown.js";
 import { startTimer } from "../../time.js";
 import { performance, setImmediate } from "../../timers.js";
@@ -34,6 +35,8 @@ export class Child {
   readonly exited: Promise<string>;
   readonly #process: ChildProcess;
   readonly #isolation: CheckedIsolation;
+  /** The way to the worker's private server, which the child uses too. */
+  readonly #lent: PrivateTransport | undefined;
   /** Each child has a variable of its own, so that the children of a nested worker keep this one too. */
   readonly #marker = `ACTA_CHILD_${randomBytes(8).toString("hex")}`;
   #jobs = 0;
@@ -44,8 +47,9 @@ export class Child {
   #cause: string | undefined;
   #onReport: ((report: Report | undefined) => void) | undefined;
 
-  constructor(isolation: CheckedIsolation) {
+  constructor(isolation: CheckedIsolation, lent: PrivateTransport | undefined) {
     this.#isolation = isolation;
+    this.#lent = lent;
     const options = [...process.execArgv.filter(isForChildren), "--eval", CHILD_PROCESS];
     // Node's own path stands in for the script's: it exists, and no module will conclude that it is the main script.
     this.#process = spawn(process.execPath, [...options, process.execPath, ...process.argv.slice(2)], {
@@ -59,6 +63,7 @@ export class Child {
       if (report?.acta?.kind === "acknowledged") this.#call?.attempts.forEach((attempt) => attempt.begin());
       else if (report?.acta?.kind === "outage") this.#call?.noteOutage(report.acta.waitedMs);
       else if (report?.acta?.kind === "frozen") this.#noteFreeze(report.acta.frozenMs);
+      else if (report?.acta?.kind === "needsServer") void this.#startServer();
       else if (report?.acta) this.#onReport?.(report.acta);
     });
     this.exited = new Promise((resolve) => {
@@ -84,11 +89,18 @@ export class Child {
       why = "it took too long";
       this.kill();
     });
-    const report = await this.#ask(order).finally(cancel);
+    const lent = this.#lent;
+    const answer = this.#ask({ ...order, loan: lent && { url: lent.url(), key: lent.place() } });
+    void this.exited.then(lent?.followAddress((address) => this.#send({ kind: "serverMoved", address })));
+    const report = await answer.finally(cancel);
     if (report?.kind === "ready") return;
     this.kill();
     why ??= report?.kind === "refused" ? report.why : await this.exited;
     throw new ActaError(`a child process could not load ${order.module}: ${why}`);
+  }
+
+  async #startServer(): Promise<void> {
+    this.#send({ kind: "serverStarted", failure: await this.#lent?.start() });
   }
 
   /** Gives each job of the call its outcome. If the call was asked to stop, nothing of the child is left afterwards. */

@@ -1,7 +1,6 @@
 // The inside of a child process, which makes one call at a time for an isolated worker.
 
 import { type ActaError, AttemptTimeoutError, CancelledError, LeaseLostError, ShutdownError } from "../../errors.js";
-import { stopPrivateServers } from "../../private-server/server.js";
 import { summarize, traceOf } from "../../thrown.js";
 import { performance } from "../../timers.js";
 import { flushSpans } from "../../tracing.js";
@@ -43,8 +42,7 @@ export class Host {
     process.on("message", (order: Order) => {
       if (order.kind === "start") this.#start(order);
       else if (order.kind === "stop") this.#stop(order);
-      else if (order.kind === "exit")
-        void Promise.allSettled([flushSpans(), stopPrivateServers()]).then(() => process.exit(0));
+      else if (order.kind === "exit") void flushSpans().finally(() => process.exit(0));
     });
   }
 

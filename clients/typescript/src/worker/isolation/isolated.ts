@@ -2,7 +2,9 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { Logger } from "../../logger.js";
+import { PrivateTransport } from "../../private-server/transport.js";
 import { messageOf } from "../../thrown.js";
+import type { Channel } from "../../transport.js";
 import type { Call } from "../call.js";
 import { RELEASE } from "../outcome.js";
 import type { Pool, Runner } from "../pool.js";
@@ -26,6 +28,7 @@ export class Isolated implements Runner {
     private readonly load: Load,
     private readonly concurrency: number,
     private readonly logger: Logger,
+    private readonly channel: Channel,
   ) {}
 
   open(): void {
@@ -68,7 +71,7 @@ export class Isolated implements Runner {
   }
 
   async #loadChild(): Promise<Child> {
-    const child = new Child(this.isolation);
+    const child = new Child(this.isolation, this.channel instanceof PrivateTransport ? this.channel : undefined);
     this.#children.add(child);
     void child.exited.then((cause) => this.#forget(child, cause));
     await child.load(this.load);

@@ -6,6 +6,7 @@ import { messageOf, traceOf } from "../../thrown.js";
 import { ignoreSignals } from "../signals.js";
 import { startThread } from "../threads.js";
 import type { Worker } from "../worker.js";
+import { borrow } from "./borrow.js";
 import { IS_DETACHED, killFamily } from "./group.js";
 import { type Load, LOADING_VARIABLE, report } from "./messages.js";
 
@@ -60,6 +61,7 @@ function findWorker(order: Load): Promise<Worker> {
 }
 
 async function load(order: Load): Promise<void> {
+  if (order.loan) borrow(order.loan);
   // A program that ends without running its worker must be noticed.
   if (order.isProgram) process.channel?.unref();
   const worker = await findWorker(order).finally(() => process.channel?.ref());

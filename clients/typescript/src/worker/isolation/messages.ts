@@ -1,6 +1,8 @@
 // What a worker and its child processes tell each other.
 
+import type { StartFailure } from "../../private-server/server.js";
 import type { Summary } from "../../thrown.js";
+import type { Address } from "../../transport.js";
 import type { Wire } from "../../wire.js";
 import type { Outcome } from "../outcome.js";
 
@@ -17,6 +19,13 @@ export interface Load {
   /** The names of the worker's handlers, as `Handlers` describes them. */
   handlers: string;
   reportsMemory: boolean;
+  loan?: Loan;
+}
+
+/** The ledger of the worker's private server. */
+export interface Loan {
+  url: string;
+  key: string;
 }
 
 export interface Start {
@@ -49,12 +58,19 @@ export interface Ended {
   isDamaged: boolean;
 }
 
-export type Order = Load | Start | Stop | { kind: "exit" };
+export type Order =
+  | Load
+  | Start
+  | Stop
+  | { kind: "serverMoved"; address: Address | undefined }
+  | { kind: "serverStarted"; failure: StartFailure | undefined }
+  | { kind: "exit" };
 
 export type Report =
   | { kind: "ready" }
   | { kind: "refused"; why: string }
   | { kind: "acknowledged" }
+  | { kind: "needsServer" }
   | { kind: "outage"; waitedMs: number }
   | { kind: "frozen"; frozenMs: number }
   | Ended;

@@ -1,0 +1,16 @@
+// Lets an isolated handler's process use its worker's private server. Each would otherwise need a process and a
+// connection of its own.
+
+import { shared } from "../copies.js";
+import type { Address } from "../transport.js";
+import type { StartFailure } from "./server.js";
+
+export interface Lender {
+  /** Has the worker start its server. */
+  start(): Promise<StartFailure | undefined>;
+  /** Tells the server's address now, and whenever it changes. */
+  follow(listener: (address: Address | undefined) => void): void;
+}
+
+/** By the key of the ledger. */
+export const lenders = shared("privateServerLenders", () => new Map<string, Lender>());
