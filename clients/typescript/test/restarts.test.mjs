@@ -67,6 +67,22 @@ describe("the end of a process after a signal", { concurrency: true }, () => {
     assert.deepEqual(await worker.ended, [null, "SIGTERM"]);
   });
 
+  for (const [what, work] of [
+    ["a timer", "const timer = setInterval(() => {}, 1000); const finish = () => clearInterval(timer);"],
+    ["a connection", "const socket = connect(web.address().port, '127.0.0.1'); const finish = () => socket.destroy();"],
+  ]) {
+    test(`a web server with ${what} keeps its time`, async (context) => {
+      const prelude = `${NEVER_LATE} ${WEB_SERVER}
+        import { connect } from "node:net";
+        ${work}
+        process.stdin.resume().on("end", () => (console.log("finished"), finish()));`;
+      const worker = await startIdleWorker(context, { prelude });
+      await stopAndLinger(worker);
+      assert.deepEqual(await worker.ended, [null, "SIGTERM"]);
+      assert.match(worker.stdout, /finished/);
+    });
+  }
+
   for (const [how, prelude, work] of [
     ["begins work", "", 'once(process.stdin.resume(), "end")'],
     ["awaits earlier work", 'const earlier = once(process.stdin.resume(), "end");', "earlier"],

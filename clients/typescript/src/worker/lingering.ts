@@ -3,7 +3,7 @@
 import { createHook } from "node:async_hooks";
 import { subscribe } from "node:diagnostics_channel";
 import type { ServerResponse } from "node:http";
-import type { Socket } from "node:net";
+import { Socket } from "node:net";
 import { shared } from "../copies.js";
 import { setImmediate } from "../timers.js";
 
@@ -43,8 +43,19 @@ export function watchResponses(): Map<Socket, ServerResponse> {
   });
 }
 
-/** Whether the process listens on a port, so that it cannot end by itself, and is answering no request. */
+/**
+ * Whether the process listens on a port, so that it cannot end by itself, and nothing else keeps it alive. Any timer or
+ * other connection may belong to work in progress.
+ */
 export function isIdleServer(): boolean {
-  const isListening = process.getActiveResourcesInfo().includes("TCPServerWrap");
-  return isListening && [...watchResponses().values()].every(({ writableFinished }) => writableFinished);
+  const pipes = [process.stdin, process.stdout, process.stderr].filter((each) => each instanceof Socket && !each.isTTY);
+  const answered = [...watchResponses().values()].filter(({ writableFinished }) => writableFinished);
+  const resources = process.getActiveResourcesInfo();
+  const count = (type: string) => resources.filter((each) => each === type).length;
+  return (
+    count("TCPServerWrap") > 0 &&
+    count("TCPSocketWrap") <= answered.length &&
+    count("PipeWrap") <= pipes.length &&
+    resources.every((type) => ["TCPServerWrap", "TCPSocketWrap", "PipeWrap", "TTYWrap"].includes(type))
+  );
 }
