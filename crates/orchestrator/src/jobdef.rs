@@ -146,7 +146,8 @@ impl Jobdef {
 
     /// The environment variables from `env`, then those that `pass_env` takes from this process, which override them.
     pub(crate) fn variables(&self) -> impl Iterator<Item = (String, std::ffi::OsString)> {
-        let passed = self.pass_env.iter().filter_map(|name| Some((name.0.clone(), std::env::var_os(&name.0)?)));
+        let passed =
+            self.pass_env.iter().filter_map(|name| Some((name.0.clone(), crate::settings::passed_on(&name.0)?)));
         self.env.iter().map(|(name, value)| (name.0.clone(), value.0.clone().into())).chain(passed)
     }
 

@@ -19,6 +19,7 @@ use crate::args::{Args, Command, QueueArgs};
 use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
 use crate::remote::ServerSettings;
+pub(crate) use ledger::passed_on;
 pub(crate) use recipients::{EmailSettings, MailSecurity, WebhookFormat, WebhookSettings};
 pub(crate) use security::SignInSettings;
 
@@ -209,6 +210,8 @@ impl Settings {
             "; use --provider sqlite to open the ledger in this folder"
         } else if self.root.join("queues").exists() {
             "; use --provider file to open the ledger in this folder"
+        } else if Path::new("acta.db").exists() {
+            "; set ACTA_URL=sqlite:acta.db to open the ledger in this folder"
         } else {
             ""
         };

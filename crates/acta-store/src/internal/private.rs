@@ -15,24 +15,27 @@ const IDLE: Duration = Duration::from_secs(10);
 /// Parses an application's database URL. A relative path starts in `folder`.
 pub fn address(url: &str, folder: &Path) -> Result<Address> {
     let wrong = |why: String| Err(Error::invalid("ledger", url, why));
-    match url.parse()? {
-        Address::Sqlite(path) if path.ends_with(":memory:") => {
+    match (url.parse()?, url.strip_prefix("sqlite:///")) {
+        (Address::Sqlite(path), _) if path.ends_with(":memory:") => {
             wrong("would not outlast its process; name a file, as in sqlite:acta.db".into())
         }
-        Address::Sqlite(path) => match url.strip_prefix("sqlite:///") {
-            // Such a URL has an absolute path here, but a relative one in SQLAlchemy.
-            Some(rest) if !rest.starts_with('/') && !path.parent().is_some_and(is_folder_below_root) => wrong(format!(
-                "is ambiguous; write sqlite:{rest} for a relative path, or sqlite:/{rest} for an absolute one"
-            )),
-            _ => Ok(Address::Sqlite(folder.join(path))),
-        },
-        Address::File(root) => Ok(Address::File(folder.join(root))),
-        postgres @ Address::Postgres(_) => Ok(postgres),
+        (Address::Sqlite(_), _) if url.contains('?') => wrong("takes no options; remove all from the `?` on".into()),
+        // Such a URL has an absolute path in Rust, but a relative one in SQLAlchemy.
+        (Address::Sqlite(_), Some(rest)) if !rest.starts_with('/') => wrong(format!(
+            "is ambiguous; write sqlite:{rest} for a relative path, or sqlite:/{rest} for an absolute one"
+        )),
+        (Address::Sqlite(path), _) => Ok(Address::Sqlite(folder.join(path))),
+        // That is how Prisma names a SQLite file.
+        (Address::File(root), _) if is_named_like_sqlite(&root) && !folder.join(&root).is_dir() => {
+            wrong("names a folder of JSON files; for SQLite, write sqlite:acta.db".into())
+        }
+        (Address::File(root), _) => Ok(Address::File(folder.join(root))),
+        (postgres @ Address::Postgres(_), _) => Ok(postgres),
     }
 }
 
-fn is_folder_below_root(path: &Path) -> bool {
-    path.parent().is_some() && path.is_dir()
+fn is_named_like_sqlite(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| ["db", "sqlite", "sqlite3"].iter().any(|known| extension == *known))
 }
 
 /// A store that begins with one connection.
@@ -49,6 +52,10 @@ impl PrivateStore {
         if !may_migrate && !address.exists().await? {
             let why = "there is no ledger, and ACTA_MIGRATE is false; run `orchestrator migrate`";
             return Err(Error::misconfigured(address.to_string(), why));
+        }
+        if matches!(address, Address::Sqlite(path) | Address::File(path) if !path.exists()) {
+            // A program that starts in another folder would otherwise get an empty ledger without a word.
+            tracing::info!("creating the ledger {address}");
         }
         // Opening comes first, because a migration takes a connection of its own, even to find nothing to do.
         let opened = Self::open_as_it_is(address).await;
@@ -82,7 +89,7 @@ impl PrivateStore {
             store.create_or_accept().await?;
             Opened::Postgres(Arc::new(store))
         } else {
-            address.opened(Arc::new(SystemClock)).await?
+            address.opened(Arc::new(SystemClock)).await.map_err(|error| lasting_if_missing(address, error))?
         };
         let file = if let Address::Sqlite(path) = address { Some((path.clone(), file_id(path))) } else { None };
         Ok(Self { opened, file })
@@ -117,6 +124,16 @@ impl PrivateStore {
     }
 }
 
+/// If a local ledger cannot even be created, waiting does not help.
+fn lasting_if_missing(address: &Address, error: Error) -> Error {
+    let is_missing = match address {
+        Address::Sqlite(path) => !path.is_file(),
+        Address::File(root) => !root.is_dir(),
+        Address::Postgres(_) => false,
+    };
+    if is_missing { Error::misconfigured(address.to_string(), format!("cannot be created: {error}")) } else { error }
+}
+
 type FileId = (u64, u64);
 
 #[cfg(unix)]
@@ -141,17 +158,20 @@ mod tests {
         for (url, meant) in [
             ("sqlite:acta.db", "sqlite:/srv/shop/acta.db"),
             ("sqlite:/acta.db", "sqlite:/acta.db"),
-            ("sqlite:///tmp/acta.db", "sqlite:/tmp/acta.db"),
             ("sqlite:////new/acta.db", "sqlite://new/acta.db"),
             ("file:ledger", "file:/srv/shop/ledger"),
         ] {
             assert_eq!(read(url).as_deref(), Ok(meant));
         }
-        for url in ["sqlite:///acta.db", "sqlite:///./acta.db", "sqlite:///no-such-folder/acta.db"] {
-            assert!(read(url).unwrap_err().to_string().contains("is ambiguous"), "{url}");
-        }
-        for url in ["sqlite::memory:", "sqlite:///:memory:"] {
-            assert!(read(url).unwrap_err().to_string().contains("name a file"), "{url}");
+        for (url, why) in [
+            ("sqlite:///acta.db", "is ambiguous"),
+            ("sqlite:///tmp/acta.db", "is ambiguous"),
+            ("sqlite::memory:", "name a file"),
+            ("sqlite:///:memory:", "name a file"),
+            ("sqlite:acta.db?mode=rwc", "takes no options"),
+            ("file:./dev.db", "for SQLite, write"),
+        ] {
+            assert!(read(url).unwrap_err().to_string().contains(why), "{url}");
         }
     }
 }

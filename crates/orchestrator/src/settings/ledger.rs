@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use acta_store::Address;
+use acta_store::internal::private;
 use anyhow::Result;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -106,6 +107,9 @@ fn of_application(args: &Args, given: impl Fn(&'static str) -> Origin, printer: 
     let url = std::env::var("ACTA_URL").unwrap_or_default();
     let scheme = url.split_once(':').and_then(|(scheme, _)| scheme.split('+').next());
     if !matches!(scheme, Some("sqlite" | "file" | "postgres" | "postgresql")) {
+        if !url.is_empty() && !matches!(scheme, Some("http" | "https")) {
+            printer.complain("warning: ignoring ACTA_URL, which does not start with sqlite:, file: or postgres://");
+        }
         return Ok(None);
     }
     let is_set = |value: &Option<String>| value.as_ref().is_some_and(|value| !value.is_empty());
@@ -124,8 +128,20 @@ fn of_application(args: &Args, given: impl Fn(&'static str) -> Origin, printer: 
         printer.complain(&format!("warning: ignoring ACTA_URL, because {variable} is set too; unset one of them"));
         return Ok(None);
     }
-    let address = acta_store::internal::private::address(&url, Path::new(""));
+    let address = private::address(&url, Path::new(""));
     Ok(Some(address.map_err(|error| CliError::new(Exit::Usage, format!("ACTA_URL: {error}")))?))
+}
+
+/// A variable's value for a job's program. That runs in another folder, where a relative path names another ledger.
+pub(crate) fn passed_on(name: &str) -> Option<OsString> {
+    let value = std::env::var_os(name)?;
+    let url = value.to_str().filter(|_| name == "ACTA_URL");
+    let absolute = match url.and_then(|url| private::address(url, Path::new("")).ok()) {
+        Some(Address::Sqlite(path)) if path.is_relative() => std::path::absolute(path).map(Address::Sqlite),
+        Some(Address::File(root)) if root.is_relative() => std::path::absolute(root).map(Address::File),
+        _ => return Some(value),
+    };
+    Some(absolute.map_or(value, |address| address.to_string().into()))
 }
 
 /// The nearest folder with a data folder or a settings file, if that is above the working directory.

@@ -92,3 +92,43 @@ fn an_ignored_database_url_gets_a_warning() {
     assert!(fixture.path().join("root/acta.db").exists());
     assert_eq!(run(&["migrate", "--provider", "sqlite"]).err, "");
 }
+
+#[test]
+fn a_database_url_of_the_clients_names_the_ledger_unless_a_flag_or_a_variable_names_another() {
+    let fixture = Fixture::on("sqlite");
+    fixture.write("orchestrator.toml", "provider = 'file'");
+    let show = |url: &str, flags: &[&str], variables: &[(&str, &str)]| {
+        let mut command = fixture.command(&[&["config", "show"], flags].concat());
+        command.env_remove("TS_QUEUE_PROVIDER").env_remove("ORCHESTRATOR_ROOT").env("DATABASE_URL", "postgres://h/own");
+        ended(command.env("ACTA_URL", url).envs(variables.iter().copied()).output().unwrap())
+    };
+    for (url, ledger) in [
+        ("sqlite:shop.db", "sqlite:shop.db"),
+        ("postgresql+psycopg://u:zq@h/shop", "postgres://h:5432/shop"),
+        ("http://127.0.0.1:7878", "file:.orchestrator"),
+    ] {
+        let ended = show(url, &[], &[]);
+        assert!(ended.out.contains(ledger) && !ended.out.contains("zq") && ended.err.is_empty(), "{ended:?}");
+    }
+    let by_flag = show("sqlite:shop.db", &["--root", "other"], &[]);
+    assert!(by_flag.out.contains("file:other") && by_flag.err.is_empty(), "{by_flag:?}");
+    let by_variable = show("sqlite:shop.db", &[], &[("ORCHESTRATOR_ROOT", "other")]);
+    assert!(by_variable.out.contains("file:other") && by_variable.err.contains("ignoring ACTA_URL"), "{by_variable:?}");
+    let misspelt = show("postgress://u:zq@h/shop", &[], &[]);
+    assert!(misspelt.err.contains("ignoring ACTA_URL") && !misspelt.err.contains("zq"), "{misspelt:?}");
+    let wrong = show("sqlite:///shop.db", &[], &[]);
+    assert!(wrong.code == Some(2) && wrong.err.contains("ACTA_URL"), "{wrong:?}");
+}
+
+#[test]
+fn a_program_in_another_folder_gets_the_same_ledger_in_acta_url() {
+    let fixture = Fixture::new();
+    let command = r#"["sh", "-c", "echo $ACTA_URL"]"#;
+    fixture.write("robot/job.json", &format!(r#"{{"name": "t", "command": {command}, "passEnv": ["ACTA_URL"]}}"#));
+    let mut run = fixture.command(&["run", "robot/job.json"]);
+    run.env_remove("TS_QUEUE_PROVIDER").env_remove("ORCHESTRATOR_ROOT").env("ACTA_URL", "sqlite:shop.db");
+    let ended = ended(run.output().unwrap());
+    let printed = format!("{}{}", ended.out, ended.err);
+    let path = printed.split_whitespace().find_map(|word| word.strip_prefix("sqlite:/")).expect(&printed);
+    assert!(path.ends_with("/shop.db") && std::path::Path::new("/").join(path).is_file(), "{ended:?}");
+}

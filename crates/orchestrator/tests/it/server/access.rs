@@ -22,7 +22,7 @@ pub(super) fn routes(fixture: &Fixture, server: &Served, id: &str) -> Vec<(Strin
         ("{schedule}", "s"),
         ("{attachment}", "0123456789abcdef0123456789abcdef"),
         ("{action}", "pause"),
-        ("/lookup", "/lookup?key=k&queue=transactions/t"),
+        ("/lookup", "/lookup?key=k&queue=transactions%2Ft"),
     ];
     let mut routes = Vec::new();
     for (path, methods) in server.ok("GET /openapi.json", "")["paths"].as_object().unwrap() {

@@ -1,4 +1,4 @@
-//! Waiting for one job over HTTP.
+//! Finding a job by its key, and waiting over HTTP.
 
 use serde_json::json;
 
@@ -55,4 +55,51 @@ fn a_token_follows_only_the_jobs_that_it_has_added() {
         assert_eq!(send(&format!("Bearer {}", desk.token), &format!("GET /jobs/{}", id.trim()), "").status, 200);
         assert_eq!(send(&tokens[2], "POST Q/items", r#"{"items": [{"follower": "one"}]}"#).status, 400);
     }
+}
+
+#[test]
+fn a_key_names_only_a_job_that_the_token_may_know() {
+    let fixture = Fixture::new();
+    let follows = "--grant add=transactions/t --grant follow=transactions/t";
+    let [one, two, signaller, adder, admin] = [
+        &format!("one {follows}"),
+        &format!("two {follows}"),
+        "signaller --grant signal=plain/other",
+        "adder --grant add",
+        "admin --role operator",
+    ]
+    .map(|line| token(&fixture, line));
+    let server = Served::start(&fixture, &[]);
+    let add = |token: &str, queue: &str, name: &str| {
+        let body = json!({"items": [{"key": "a/b c", "name": name}]}).to_string();
+        server.send(&format!("POST {queue}/items"), &[("authorization", token)], &body).json["items"][0]["id"].clone()
+    };
+    let look_up = |token: &str, more: &str| {
+        let answer = server.send(&format!("GET /lookup?key=a%2Fb+c{more}"), &[("authorization", token)], "");
+        if answer.status == 200 { answer.json["id"].clone() } else { json!(answer.status) }
+    };
+    let (first, other) = (add(&one, "Q", "charge"), add(&admin, "/queues/plain/other", "ship"));
+    assert_eq!(
+        [&one, &two, &signaller, &adder].map(|token| look_up(token, "")),
+        [first.clone(), json!(404), other.clone(), json!(403)]
+    );
+    assert_eq!(
+        ["", "&queue=plain/other", "&name=charge", "&name=none"].map(|more| look_up(&admin, more)),
+        [json!(409), other, first, json!(404)]
+    );
+}
+
+#[test]
+fn a_stopping_worker_ends_only_its_own_polls() {
+    let fixture = Fixture::new();
+    let server = Served::start(&fixture, &[]);
+    let (stopping, staying) = ([("acta-worker", "0123456789abc")], [("acta-worker", "0123456789abd")]);
+    let poll = |worker| server.send("POST Q/claim", worker, r#"{"robot": "r", "wait": "60s"}"#).status;
+    std::thread::scope(|scope| {
+        let (ended, kept) = (scope.spawn(|| poll(&stopping)), scope.spawn(|| poll(&staying)));
+        assert_eq!(server.send("POST /workers/stopping", &stopping, "").status, 204);
+        assert_eq!(ended.join().unwrap(), 204);
+        server.add();
+        assert_eq!(kept.join().unwrap(), 200);
+    });
 }

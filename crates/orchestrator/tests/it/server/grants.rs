@@ -15,20 +15,23 @@ fn each_right_opens_only_its_routes_and_shows_no_payload() {
     let grants = [
         ("add=transactions/t", "DELETE s, GET mapping, POST items, POST preview, POST uploads, PUT s"),
         ("add", "DELETE s, GET mapping, POST items, POST preview, POST uploads, PUT s"),
-        ("signal=transactions/t", "POST signal"),
+        ("signal=transactions/t", "GET lookup, POST signal"),
         ("metrics", "GET demand, GET metrics"),
         (
             "consume=transactions/t",
-            "GET demand, GET t, POST attachments, POST children, POST claim, POST claim, POST deaths, POST heartbeat, POST hold, POST logs, POST on-failure, POST progress, POST settle, POST start, POST steps, POST waits",
+            "GET demand, GET lookup, GET t, POST attachments, POST children, POST claim, POST claim, POST deaths, POST heartbeat, POST hold, POST logs, POST on-failure, POST progress, POST settle, POST start, POST steps, POST stopping, POST waits",
         ),
-        // Only their bodies, which are empty here, say what these two routes concern.
-        ("add=jobs/t --grant consume=plain/t --grant signal=transactions/other", "POST claim, POST deaths"),
+        // Only their bodies, which are empty here, say what these routes concern.
+        (
+            "add=jobs/t --grant consume=plain/t --grant signal=transactions/other",
+            "POST claim, POST deaths, POST stopping",
+        ),
     ];
     for (index, (grant, expected)) in grants.into_iter().enumerate() {
         let (token, mut opened) = (token(&fixture, &format!("t{index} --grant {grant}")), Vec::new());
         for line in &lines {
-            let (answer, last) =
-                (server.send(line, &[("authorization", &token)], ""), line.rsplit('/').next().unwrap());
+            let answer = server.send(line, &[("authorization", &token)], "");
+            let last = line.rsplit('/').next().unwrap().split('?').next().unwrap();
             assert!(answer.status != 401 && !answer.text.contains("confidential"), "{grant}: {line}");
             if answer.status != 403 && !["healthz", "readyz", "openapi.json"].contains(&last) {
                 opened.push(format!("{} {last}", line.split(' ').next().unwrap()));
