@@ -244,13 +244,15 @@ def test_a_producer_has_one_connection_and_none_when_idle(postgres):
 
 def test_a_run_until_idle_finds_the_job_of_a_missed_tick(sqlite):
     client = acta.Client(sqlite)
+    run_job(client)  # After this worker, the server fires no tick by itself.
     client.queue("plain/q").schedule("often", "@every 1s", {"name": "tick"}, missed="once")
     (tick,) = client.schedules()[0].next[:1]
     eventually(lambda: tick.now(tick.tzinfo) > tick)
+    assert client.schedules()[0].last_job is None
     worker = acta.Worker(client.queue("plain/q"))
     worker.handler("tick")(lambda _: worker.stop())
     worker.run(wait=0)
-    assert "succeeded" in [job.state for job in client.queue("plain/q").find()]
+    assert "succeeded" in [job.state for job in client.queue("plain/q").find() if job.name == "tick"]
 
 
 def restore(request, release, provider, folder):

@@ -2,7 +2,7 @@
 //!
 //! It does background work only while that process has a worker, so that an idle web process costs the database nothing.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -25,14 +25,17 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// How long the background work goes on without a request from a worker. Each sends a heartbeat every 5 seconds.
 const LINGER: Duration = Duration::from_secs(20);
 
+/// Set once the schedules that were due at a worker's start have fired.
+type FirstTick = Arc<OnceCell<()>>;
+
 #[derive(Debug)]
 pub struct PrivateLedger {
     ledger: Ledger,
     store: PrivateStore,
     /// The workers that have not signed off.
-    workers: Mutex<BTreeSet<HolderId>>,
+    workers: Mutex<BTreeMap<HolderId, FirstTick>>,
+    /// Notified at each request of a worker, including its last.
     heard: Notify,
-    first_tick: OnceCell<()>,
     /// Set once the ledger no longer admits this release.
     refusal: OnceLock<Error>,
 }
@@ -45,7 +48,6 @@ impl PrivateLedger {
             store,
             workers: Mutex::default(),
             heard: Notify::new(),
-            first_tick: OnceCell::new(),
             refusal: OnceLock::new(),
         })
     }
@@ -56,24 +58,30 @@ impl PrivateLedger {
         &self.ledger
     }
 
-    fn workers(&self) -> MutexGuard<'_, BTreeSet<HolderId>> {
+    fn workers(&self) -> MutexGuard<'_, BTreeMap<HolderId, FirstTick>> {
         self.workers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn has_workers(&self) -> bool {
+        !self.workers().is_empty()
+    }
+
     pub fn hear_from(&self, worker: HolderId) {
-        self.workers().insert(worker);
+        self.workers().entry(worker).or_default();
         self.heard.notify_one();
     }
 
     pub fn forget(&self, worker: HolderId) {
         self.workers().remove(&worker);
+        self.heard.notify_one();
     }
 
     /// Precedes each claim of a worker. It fails once the ledger no longer admits this release.
     pub async fn before_claim(&self, worker: HolderId) -> Result<()> {
         self.hear_from(worker);
         // A run until idle must find the jobs of the ticks that are due. The scheduler's loop logs any error.
-        self.first_tick.get_or_init(async || drop(self.scheduler().tick().await)).await;
+        let first_tick = Arc::clone(self.workers().entry(worker).or_default());
+        first_tick.get_or_init(async || drop(self.scheduler().tick().await)).await;
         self.refusal.get().cloned().map_or(Ok(()), Err)
     }
 
@@ -92,6 +100,9 @@ impl PrivateLedger {
                     () = stop.clone() => return,
                     () = self.heard.notified() => {}
                 }
+                if !self.has_workers() {
+                    continue;
+                }
                 let end = select(stop.clone(), Box::pin(self.workers_gone())).map(drop);
                 if let Err(refusal) = self.serve_workers(end).await {
                     self.refusal.get_or_init(|| refusal);
@@ -106,7 +117,7 @@ impl PrivateLedger {
     }
 
     async fn workers_gone(&self) {
-        while timeout(LINGER, self.heard.notified()).await.is_ok() {}
+        while self.has_workers() && timeout(LINGER, self.heard.notified()).await.is_ok() {}
     }
 
     async fn tend_store(&self) -> Error {
@@ -147,7 +158,7 @@ impl PrivateLedger {
 
     /// Takes back the jobs of the workers that have not signed off. Call it once their process has ended.
     pub async fn report_deaths(&self) -> Result<()> {
-        let dead = Vec::from_iter(std::mem::take(&mut *self.workers()));
+        let dead = Vec::from_iter(std::mem::take(&mut *self.workers()).into_keys());
         for part in dead.chunks(BATCH) {
             self.ledger.report_deaths(part.to_vec()).await?;
         }
