@@ -3,6 +3,6 @@
 set -eu
 python manage.py migrate --run-syncdb
 python -c 'import sqlite3; sqlite3.connect("shop.db").execute("PRAGMA journal_mode = wal")'
-export ACTA_URL=sqlite:shop.acta.db
+export ACTA_URL=sqlite:shop.db.acta
 orchestrator limits set bank --queue plain/payments --window 10/1s --window 10000/1d
 orchestrator queues set plain/views --max-backlog 10000

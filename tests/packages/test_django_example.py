@@ -32,7 +32,7 @@ def test_the_django_example_charges_orders(machine):
         eventually(lambda: shop.get("/orders/3").json()["status"] == "the card was declined")
         eventually(lambda: shop.get("/orders/1").json()["views"] > 0)
 
-        machine.env["ACTA_URL"] = "sqlite:shop.acta.db"
+        machine.env["ACTA_URL"] = "sqlite:shop.db.acta"
         server = stack.enter_context(machine.start("orchestrator", "--json", "serve", "--listen", "127.0.0.1:0"))
         url = json.loads(server.stdout.readline())["url"]
         _, held, _ = shop.get(f"{url}/queues/plain/payments/items").json()["items"]

@@ -67,7 +67,7 @@ def test_the_ledger_follows_the_projects_database(tmp_path, provider):
     (project / "ledger_test.py").write_text(LEDGER_TEST)
     with database(provider, project) as url:
         parts = urlsplit(url)
-        settings = {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}
+        settings = {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db", "TEST": {"NAME": "shop.test"}}
         if provider == "postgres":
             settings = {"ENGINE": "django.db.backends.postgresql", "NAME": parts.path[1:], "USER": parts.username}
             settings |= {"HOST": parts.hostname, "PORT": parts.port, "OPTIONS": {"server_side_binding": True}}
@@ -79,7 +79,8 @@ def test_the_ledger_follows_the_projects_database(tmp_path, provider):
         manage = partial(run, sys.executable, "-m", "django", cwd=project, **variables)
 
         manage("test", "ledger_test")
-        ledger = url if provider == "postgres" else f"sqlite:{project / 'shop.acta.db'}"
+        assert not (project / "shop.test.acta").exists()
+        ledger = url if provider == "postgres" else f"sqlite:{project / 'shop.db.acta'}"
         assert run(BINARY, "jobs", "list", ACTA_URL=ledger) == ""
         manage("shell", "-c", "from chores.tasks import echo; echo.enqueue(3)")
         manage("acta_worker", "--until-idle")

@@ -13,7 +13,7 @@ TASKS = {
         "OPTIONS": {
             # If the ledger is unavailable, a view that needs it fails after 5 seconds. The worker keeps trying.
             "CLIENT": {"timeout": 5},
-            # On SQLite, the ledger is the file shop.acta.db. On PostgreSQL, it is in the database itself.
+            # On SQLite, the ledger is the file shop.db.acta. On PostgreSQL, it is in the database itself.
             "LEDGER": "default",
             "MIDDLEWARE": ["shop.middleware.Language"],
             "WORKER": {"concurrency": 4},

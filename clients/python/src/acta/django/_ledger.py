@@ -24,6 +24,7 @@ _NOT_FOR_CONNECTIONS = {
     "row_factory",
     "server_side_binding",
 }
+_SUFFIX = ".acta"
 
 _in_use: dict[str, PrivateServer] = {}
 
@@ -41,7 +42,7 @@ def check_ledger(alias: str) -> bool:
 
 def server_of(alias: str) -> PrivateServer:
     """Asked at each request, because Django's test runner changes the settings after it has imported the project."""
-    _stop_before_tests_end()
+    _end_with_test_databases()
     server = _in_use[alias] = private_server(_url_of(connections[alias]))
     return server
 
@@ -52,7 +53,7 @@ def _url_of(connection: Any) -> str:
         if connection.is_in_memory_db():
             return f"sqlite:{Path(_temporary_folder().name, 'acta.db')}"
         # In a file of its own, because SQLite has one write lock, which any `atomic()` may hold.
-        return f"sqlite:{Path(settings['NAME']).absolute().with_suffix('.acta.db')}"
+        return f"sqlite:{Path(settings['NAME']).absolute()}{_SUFFIX}"
     given = {name.lower(): settings[name] for name in ("HOST", "PORT", "USER", "PASSWORD") if settings[name]}
     given |= {name: value for name, value in settings["OPTIONS"].items() if name not in _NOT_FOR_CONNECTIONS}
     if role := settings["OPTIONS"].get("assume_role"):
@@ -66,14 +67,20 @@ def _temporary_folder() -> tempfile.TemporaryDirectory[str]:
 
 
 @cache
-def _stop_before_tests_end() -> None:
+def _end_with_test_databases() -> None:
     """PostgreSQL does not drop a test's database while a private server is connected. Django has no signal for that."""
     destroy = BaseDatabaseCreation.destroy_test_db
 
     @wraps(destroy)
-    def stop_and_destroy(creation: Any, *arguments: Any, **options: Any) -> Any:
+    def stop_and_destroy(creation: Any, *arguments: Any, **options: Any) -> None:
         for server in _in_use.values():
             server.stop()
-        return destroy(creation, *arguments, **options)
+        connection, name = creation.connection, creation.connection.settings_dict["NAME"]
+        is_file = connection.vendor == "sqlite" and not connection.is_in_memory_db()
+        destroy(creation, *arguments, **options)
+        # With `--keepdb`, both stay.
+        if is_file and not Path(name).exists():
+            for ending in ("", "-wal", "-shm"):
+                Path(f"{name}{_SUFFIX}{ending}").unlink(missing_ok=True)
 
     BaseDatabaseCreation.destroy_test_db = stop_and_destroy
