@@ -167,3 +167,12 @@ def test_an_isolated_handler_uses_its_workers_server_and_follows_its_replacement
     eventually(lambda: '"output":2' in job())
     assert '"fence":1' in job()
     assert (len(servers_of(app.pid)), servers_of(handler)) == (1, [])
+
+
+@pytest.mark.full
+def test_an_isolated_handler_has_its_workers_ledger_after_a_change_of_folder(start, tmp_path):
+    (tmp_path / "elsewhere").mkdir()
+    source = WORKER.replace("Client()", "Client('sqlite:acta.db')").replace('"holding"', "queue.enqueue().id")
+    app = start(source.replace("    worker.run()", "    import os; os.chdir('elsewhere'); worker.run()"), "isolation")
+    assert app.stdout.readline().strip() in run(BINARY, "jobs", "list", "--json")
+    assert list((tmp_path / "elsewhere").iterdir()) == []

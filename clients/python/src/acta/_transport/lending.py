@@ -43,4 +43,4 @@ def borrow(server: PrivateServer, pipe: Connection) -> None:
         return answer
 
     turn = threading.Lock()
-    server.lender.set(ask)
+    server.borrow(ask)

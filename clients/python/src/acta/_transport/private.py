@@ -31,6 +31,7 @@ _servers: "weakref.WeakValueDictionary[tuple[str, str], PrivateServer]" = weakre
 _lock = PerProcess(threading.RLock)
 # It outlives its clients, so that a client for each web request does not start a server each time.
 _last_used: "PrivateServer | None" = None
+_borrowed: "list[PrivateServer]" = []
 
 
 class UnusableBinary(httpx.ConnectError):
@@ -60,7 +61,7 @@ class PrivateServer:
         self.place = sha256(json.dumps([url, folder]).encode()).hexdigest()
         self._process: PerProcess[ServerProcess | None] = PerProcess(lambda: None)
         # Set in a process that gets the address from its parent.
-        self.lender: PerProcess[Callable[[float], Address] | None] = PerProcess(lambda: None)
+        self._lender: PerProcess[Callable[[float], Address] | None] = PerProcess(lambda: None)
         # Not at exit, when workers still have jobs to give back.
         weakref.finalize(self, _let_go, self._process).atexit = False
 
@@ -68,7 +69,7 @@ class PrivateServer:
         return private_server, (self._url, self._folder)
 
     def address(self, timeout: float) -> Address:
-        if lender := self.lender.get():
+        if lender := self._lender.get():
             return lender(timeout)
         process = self._live_process()
         try:
@@ -77,7 +78,7 @@ class PrivateServer:
             raise httpx.ConnectTimeout("it is still starting") from None
 
     async def address_async(self, timeout: float) -> Address:
-        if lender := self.lender.get():
+        if lender := self._lender.get():
             return await connection_threads.run(lambda: lender(timeout))
         process = self._live_process()
         if not process.started.done():
@@ -85,6 +86,14 @@ class PrivateServer:
         if not process.started.done():
             raise httpx.ConnectTimeout("it is still starting")
         return process.started.result() or _refuse(process)
+
+    def borrow(self, lender: Callable[[float], Address]) -> None:
+        """In a child process: get the address from the parent, for as long as the child lives."""
+        # The parent may have changed its folder since it made its client. The child makes its own in the new folder.
+        for server in self, private_server(self._url):
+            server._folder, server.place = self._folder, self.place
+            server._lender.set(lender)
+            _borrowed.append(server)
 
     def stop(self) -> None:
         """The next request starts it again."""
