@@ -65,22 +65,26 @@ class BaseQueue:
     def _stage(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
         def send(items: list[NewItem]) -> list[Staged]:
             try:
-                return stage(connection, self._staging, self.name, items)
+                return stage(connection, self._staging_for(connection), self.name, items)
             except NoLedger:
                 self._http.run(self._create_ledger())
-            return stage(connection, self._staging, self.name, items)
+            return stage(connection, self._staging_for(connection), self.name, items)
 
         return self._middleware.enqueue(self.name, items, send)
 
     async def _stage_async(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
         async def send(items: list[NewItem]) -> list[Staged]:
             try:
-                return await stage_async(connection, self._staging, self.name, items)
+                return await stage_async(connection, self._staging_for(connection), self.name, items)
             except NoLedger:
                 await self._http.run_async(self._create_ledger())
-            return await stage_async(connection, self._staging, self.name, items)
+            return await stage_async(connection, self._staging_for(connection), self.name, items)
 
         return await self._middleware.enqueue_async(self.name, items, send)
+
+    def _staging_for(self, connection: Any) -> Staging:
+        """The test kit replaces it."""
+        return self._staging
 
     def _create_ledger(self) -> Operation[None]:
         """A private server creates its ledger at its first request, whatever that is."""

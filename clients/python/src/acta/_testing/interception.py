@@ -3,18 +3,15 @@
 It replaces a few methods when the first test server starts, so that clients pay nothing for it in production.
 """
 
-from collections.abc import Generator, Iterable
-from functools import cache, partial
+from collections.abc import Generator
+from functools import cache
 from typing import Any, cast
 from weakref import WeakSet
 
 import httpx
 
-from .._items.options import NewItem
 from .._model.errors import ActaError
-from .._model.job import Staged
 from .._producing.producer import BaseQueue
-from .._transaction.connection import stage, stage_async
 from .._transaction.staging import Staging
 from .._transport import http as _http
 from .._transport.connections import Connections
@@ -41,24 +38,13 @@ def install() -> None:
     for kind, name, method in (
         (Connections, "request", _intercept),
         (Connections, "request_async", _intercept_async),
-        (BaseQueue, "_stage", _stage),
-        (BaseQueue, "_stage_async", _stage_async),
+        (BaseQueue, "_staging_for", _staging_for),
         (QueueWorker, "_screen", _screen_without_deploys),
     ):
         setattr(kind, name, method)
 
 
-def _stage(queue: BaseQueue, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
-    send = partial(stage, connection, _staging_of(queue, connection), queue.name)
-    return queue._middleware.enqueue(queue.name, items, send)
-
-
-async def _stage_async(queue: BaseQueue, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
-    send = partial(stage_async, connection, _staging_of(queue, connection), queue.name)
-    return await queue._middleware.enqueue_async(queue.name, items, send)
-
-
-def _staging_of(queue: BaseQueue, connection: Any) -> Staging:
+def _staging_for(queue: BaseQueue, connection: Any) -> Staging:
     ledger = ledger_at(queue._http.endpoint.url) or exclusive_ledger()
     return TestStaging(queue._staging, ledger, connection) if ledger else queue._staging
 
