@@ -16,7 +16,7 @@ const INSTALL = `install acta-orchestrator ${VERSION} and its package for this p
 const OTHERWISE = "otherwise put orchestrator on the PATH, or set ACTA_ORCHESTRATOR";
 // A standalone build has only the files that Next.js has seen imported.
 const IN_NEXT =
-  'for a standalone build of Next.js, add outputFileTracingIncludes: { "/*": ["./node_modules/acta-orchestrator*/**"] } ' +
+  'for a standalone build of Next.js, add outputFileTracingIncludes: { "/**": ["node_modules/acta-orchestrator*/**"] } ' +
   "to next.config";
 
 /** The one that is given, or else `ACTA_ORCHESTRATOR`, the packaged one, or `orchestrator` on the PATH. */
