@@ -42,6 +42,7 @@ FIGURES = [
     read("/jobs", "/jobs?q=key-3", case="text search"),
     read("/jobs", "/jobs?finishedSince=1h", case="search by time"),
     read("/jobs/export", "/jobs/export?queue=jobs/workflow&format=csv"),
+    read("/lookup", "/lookup?key=key-3&queue=jobs/q0"),
     read(QUEUE),
     *(read(f"{QUEUE}/{name}") for name in OF_A_QUEUE.split()),
     read(f"{QUEUE}/drains/{{id}}", "/queues/transactions/orders/drains/{drain}"),

@@ -192,6 +192,7 @@ FIGURES = [
     write("POST /claim", claim_of_queues),
     write(f"POST {QUEUE}/heartbeat", heartbeat),
     write(f"POST {QUEUE}/settle", settle),
+    write("POST /workers/stopping", after()),
     write("POST /workers/deaths", after(Queue.running, body={"workers": ["0123456789abc"]})),
     by_robot("start"),
     by_robot("progress", text="half"),
