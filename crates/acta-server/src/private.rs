@@ -79,7 +79,7 @@ impl PrivateServer {
                 tracing::warn!(%error, "could not take back the jobs of the process that has ended");
             }
         };
-        self.is_stale.run_until_cancelled(ledger.run(reported)).await.unwrap_or_else(|| ledger.check())
+        self.is_stale.run_until_cancelled(Box::pin(ledger.run(reported))).await.unwrap_or_else(|| ledger.check())
     }
 
     async fn opened(self: &Arc<Self>) -> Result<&Open, Problem> {

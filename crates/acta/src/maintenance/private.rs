@@ -158,7 +158,7 @@ impl PrivateLedger {
 
     /// Takes back the jobs of the workers that have not signed off. Call it once their process has ended.
     pub async fn report_deaths(&self) -> Result<()> {
-        let dead = Vec::from_iter(std::mem::take(&mut *self.workers()).into_keys());
+        let dead: Vec<_> = std::mem::take(&mut *self.workers()).into_keys().collect();
         for part in dead.chunks(BATCH) {
             self.ledger.report_deaths(part.to_vec()).await?;
         }
