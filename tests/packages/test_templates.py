@@ -73,7 +73,6 @@ class Project:
 
         # The default port may belong to another server.
         address = f"127.0.0.1:{reserve_port(self)}"
-        self.machine.env["ACTA_URL"] = f"http://{address}"
         output = self.shell(script.replace("orchestrator serve", f"orchestrator serve --listen {address}") + "wait")
 
         failure = json.loads((self.machine.folder / "failed.json").read_text())["exception"]

@@ -3,11 +3,13 @@
 import subprocess
 import sys
 import zipfile
+from pathlib import Path
 
 import pytest
 
 from .machine import DIST, LEGAL, package
 
+README = (Path(__file__).parents[2] / "README.md").read_text()
 START_SERVER = "from acta.testing import Server\nwith Server() as server: print(server.url)"
 
 
@@ -21,7 +23,7 @@ def dependencies(tmp_path_factory):
     return folder
 
 
-def test_the_wheels_run_the_example_the_demo_and_the_test_server(machine, registry, dependencies):
+def test_the_wheels_run_the_readme_the_example_the_demo_and_the_test_server(machine, registry, dependencies):
     programs = machine.virtual_environment()
     machine.pip_install("--index-url", registry, "--find-links", dependencies, *DIST.glob("*.whl"))
     machine.check_example(programs / "orchestrator")
@@ -29,6 +31,9 @@ def test_the_wheels_run_the_example_the_demo_and_the_test_server(machine, regist
 
     # The environment is not activated, and the PATH offers another program of that name.
     other = machine.script("programs/orchestrator", "#!/bin/sh\necho the other one")
+    (machine.folder / "hello.py").write_text(README.split("```python\n")[1].split("```")[0])
+    assert machine.run(programs / "python", "hello.py").stdout == "parcel-17\n"
+    assert "succeeded" in machine.run(programs / "orchestrator", "jobs", "list", ACTA_URL="sqlite:acta.db").stdout
     assert machine.run(programs / "python", "-c", START_SERVER).stdout.startswith("http://127.0.0.1:")
     chosen = machine.run(programs / "python", "-c", START_SERVER, ACTA_ORCHESTRATOR=other, status=1)
     assert "the other one" in chosen.stderr
