@@ -25,7 +25,7 @@ class Api:
             for path, methods in self.document["paths"].items()
             for method, operation in methods.items()
         }
-        self.values = {"family": "plain", "name": "q", "lane": "a", "limit": "l", "schedule": "s"}
+        self.values = {"family": "plain", "name": "q", "lane": "a", "limit": "l", "schedule": "s", "key": "k"}
         self.values["attachment"] = "0" * 32
 
     def faults(self, schema, value):
@@ -37,7 +37,10 @@ class Api:
 
     def send(self, name, /, body=None, **values):
         method, path, operation = self.operations[name]
-        response = self.http.request(method, path.format(**self.values | values), json=body)
+        values = self.values | values
+        required = [each for each in operation.get("parameters", []) if each["in"] == "query" and each.get("required")]
+        query = {each["name"]: values[each["name"]] for each in required}
+        response = self.http.request(method, path.format(**values), params=query, json=body)
         described = operation["responses"].get(str(response.status_code), operation["responses"]["default"])
         media_type = response.headers.get("content-type", "")
         if schema := described.get("content", {}).get(media_type, {}).get("schema"):
