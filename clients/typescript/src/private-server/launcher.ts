@@ -31,6 +31,12 @@ export interface Ended {
   kind: "missing" | "usage" | "other";
 }
 
+/** Why there is no child. It is plain data, because the client may belong to another copy of the package. */
+export interface StartFailure {
+  message: string;
+  isLasting: boolean;
+}
+
 interface Handle {
   ref(): void;
   unref(): void;

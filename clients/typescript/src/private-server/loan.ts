@@ -3,7 +3,7 @@
 
 import { shared } from "../copies.js";
 import type { Address } from "../transport.js";
-import type { StartFailure } from "./server.js";
+import type { StartFailure } from "./launcher.js";
 
 export interface Lender {
   /** Has the worker start its server. */

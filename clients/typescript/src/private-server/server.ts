@@ -5,15 +5,9 @@ import type { Logger } from "../logger.js";
 import type { Address } from "../transport.js";
 import { VERSION } from "../version.js";
 import { type Binary, findBinary } from "./binary.js";
-import { type Ended, Launched, type LaunchOptions } from "./launcher.js";
+import { type Ended, Launched, type LaunchOptions, type StartFailure } from "./launcher.js";
 import { type Lender, lenders } from "./loan.js";
 import { keyOf } from "./url.js";
-
-/** Why there is no child. It is plain data, because the client may belong to another copy of the package. */
-export interface StartFailure {
-  message: string;
-  isLasting: boolean;
-}
 
 interface Registry {
   /** Only clients keep a server in memory. */

@@ -5,7 +5,8 @@ import { ActaError, UnavailableError } from "../errors.js";
 import type { Logger } from "../logger.js";
 import { startTimer } from "../time.js";
 import { type Address, type Channel, type NoResponse, PRIVATE_HOST, Transport, TRY_MS } from "../transport.js";
-import { PrivateServer, type StartFailure } from "./server.js";
+import type { StartFailure } from "./launcher.js";
+import { PrivateServer } from "./server.js";
 
 const TOO_SLOW: StartFailure = { message: "the private server is still starting", isLasting: false };
 

@@ -1,7 +1,7 @@
 // In a child process: makes its clients use the worker's private server.
 
+import type { StartFailure } from "../../private-server/launcher.js";
 import { type Lender, lenders } from "../../private-server/loan.js";
-import type { StartFailure } from "../../private-server/server.js";
 import { keyOf } from "../../private-server/url.js";
 import type { Address } from "../../transport.js";
 import { type Loan, type Order, report } from "./messages.js";

@@ -1,6 +1,6 @@
 // What a worker and its child processes tell each other.
 
-import type { StartFailure } from "../../private-server/server.js";
+import type { StartFailure } from "../../private-server/launcher.js";
 import type { Summary } from "../../thrown.js";
 import type { Address } from "../../transport.js";
 import type { Wire } from "../../wire.js";
