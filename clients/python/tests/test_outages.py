@@ -1,3 +1,5 @@
+import subprocess
+import sys
 import threading
 
 import pytest
@@ -76,6 +78,19 @@ def test_a_proxy_error_stops_a_worker_only_at_its_start(client, queue, proxy, pr
     assert client.result(job.id, TIMEOUT) is None
     worker.stop()
     running.result(TIMEOUT)
+
+
+def test_a_proxy_error_stops_a_worker_that_has_reported_a_death_at_its_start(proxy, proxied):
+    source = f"import acta; w = acta.Worker(acta.Client({proxy.url!r}).queue('q')); w.handler(print); w.run()"
+    with subprocess.Popen([sys.executable, "-c", source]) as earlier:
+        eventually(lambda: "claim" in proxy.operations)
+        earlier.kill()
+    proxy.blocked, proxy.blocked_status = {"claim", "heartbeat"}, 521
+    worker = acta.Worker(proxied)
+    worker.handler(print)
+    with pytest.raises(acta.ApiError, match="check the URL"):
+        background(worker.run).result(TIMEOUT)
+    assert "deaths" in proxy.operations
 
 
 def test_a_robot_keeps_a_job_longer_than_its_lease(client, queue):
