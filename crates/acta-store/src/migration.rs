@@ -24,6 +24,7 @@ pub struct Pending {
 pub struct MigrateOptions {
     force: bool,
     /// Refuses a migration that would stop the ledger's current release, which also finalizes it.
+    #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
     pub(crate) only_online: bool,
 }
 

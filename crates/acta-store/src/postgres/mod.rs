@@ -165,10 +165,12 @@ impl PostgresStore {
     }
 
     /// Raises the connection limit to the default.
+    #[cfg_attr(not(all(feature = "sqlite", feature = "file")), allow(dead_code, reason = "for private servers"))]
     pub(crate) fn allow_all_connections(&self) {
         self.db.grow(CONNECTIONS - 1);
     }
 
+    #[cfg_attr(not(all(feature = "sqlite", feature = "file")), allow(dead_code, reason = "for private servers"))]
     pub(crate) fn close_idle_connections(&self, idle: std::time::Duration) {
         if !self.db.close_idle(idle) {
             self.notifier.stop_listening();
