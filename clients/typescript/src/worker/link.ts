@@ -72,7 +72,7 @@ export class Link {
 
   async send<Body>(request: Request, scope = this.#scope): Promise<Reply<Body>> {
     const reply = await this.#http.send<Body>({ ...request, retry: request.retry ?? this.#retry }, scope);
-    // Whether a starting worker has a death to report is chance, and must not decide whether it stops at a fault.
+    // A starting worker may have a death to report. That must not decide whether it stops at a fault.
     this.worker.hasReachedServer ||= request.path !== "/workers/deaths";
     return reply;
   }

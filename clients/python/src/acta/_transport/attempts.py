@@ -118,7 +118,7 @@ class Attempts:
     def judge(self, outcome: httpx.Response | httpx.TransportError) -> httpx.Response | float:
         """Return a successful response, or the seconds to wait before the next attempt."""
         if isinstance(outcome, httpx.Response) and (is_file(outcome) if self._request.sink else _is_success(outcome)):
-            # Whether a starting worker has a death to report is chance, and must not decide whether it stops at a fault.
+            # A starting worker may have a death to report. That must not decide whether it stops at a fault.
             self._endpoint.has_answered |= self._request.path != "/workers/deaths"
             return outcome
         error = _error_of(outcome, self._endpoint)
