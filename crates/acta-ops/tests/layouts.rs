@@ -64,6 +64,23 @@ fn neither_a_shifted_row_nor_a_drawn_line_is_taken_for_the_header() {
 }
 
 #[test]
+fn a_row_of_words_with_a_note_beside_it_is_an_item() {
+    for (header_row, file) in [
+        (1, "key,amount,\nINV-1,10,\nINV-2,20,\nINV-3,open,ask Bob\nINV-4,40,\nINV-5,50,"),
+        (1, "Customer,Amount,\nAlder,10,\nBirch,n/a,call back\nCedar,40,paid\nDune,50,paid"),
+        (1, "Customer,Amount,\nAlder,open,\nBirch,open,call back\nCedar,40,\nDune,50,"),
+        (1, "key,amount,\nINV-1,10,\n,,\nINV-3,open,ask Bob\nINV-4,40,\nINV-5,50,"),
+        (3, "Open items,,\n,,\nCustomer,Amount,\nAlder,10,\nBirch,open,call back\nCedar,40,\nDune,50,"),
+    ] {
+        let given = Options { header_row: Some(header_row), ..Options::default() };
+        assert!(read(file, &given).is_ok(), "{file}");
+        assert_eq!(outcome(file, &Options::default()), outcome(file, &given), "{file}");
+    }
+    let two_notes = "Customer,Amount,,\nAlder,open,call back,urgent\nBirch,20,,\nCedar,40,,";
+    assert!(outcome(two_notes, &Options::default()).starts_with("line 2: cell 3 has no heading"));
+}
+
+#[test]
 fn a_footer_is_left_out_only_on_request() {
     let file = format!("{TABLE}\n\nDownloaded on 2027-03-31\nBalance,92.50");
     assert!(outcome(&file, &Options::default()).ends_with("set --last-row 3"));

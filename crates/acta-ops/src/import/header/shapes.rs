@@ -33,9 +33,28 @@ pub(super) fn header_index(rows: &[Row]) -> Option<usize> {
         // The first row may be a header with one heading left out.
         let lacks_heading = (widths[0] > 1 && heads(rows)) || rows[0].indent() > rows[1].indent();
         let is_first_item = *index == 1 && widths[0] + 1 == widths[1] && lacks_heading;
-        widths[..*index].iter().all(|width| *width < widths[*index]) && !is_first_item && heads(&rows[*index..])
+        let is_widest = widths[..*index].iter().all(|width| *width < widths[*index]);
+        is_widest && !is_first_item && heads(&rows[*index..]) && !is_inside_table(rows, *index)
     };
     (1..rows.len()).rfind(is_header).filter(|index| !may_be_table(&rows[..*index]))
+}
+
+/// Whether the table above the row at `index` goes on below it. That row is then an item with a note beside it.
+fn is_inside_table(rows: &[Row], index: usize) -> bool {
+    let (previous, below) = (&rows[index - 1], &rows[index + 1..rows.len().min(index + 1 + COMPARED)]);
+    let has_cell = |row: &Row, column: usize| !row.cell(column).trim().is_empty();
+    let is_under =
+        |header: &Row, row: &Row| (0..row.cells.len()).all(|column| has_cell(header, column) || !has_cell(row, column));
+    let is_like_previous = |row: &Row| {
+        let mut columns = (0..previous.cells.len()).filter(|column| has_cell(previous, *column));
+        columns.all(|column| is_value(previous.cell(column).trim()) == is_value(row.cell(column).trim()))
+    };
+    let follows_item = rows[index].line == previous.line + 1 && has_value(previous);
+    let continues = |header: &Row| {
+        let is_item = |row: &&Row| is_under(header, row) || (follows_item && is_like_previous(row));
+        2 * below.iter().filter(is_item).count() >= below.len()
+    };
+    rows[..index].iter().any(|header| is_words(header) && continues(header))
 }
 
 /// Whether these rows have too many values for an account block, so that leaving them out could lose items.
