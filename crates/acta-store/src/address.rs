@@ -143,6 +143,18 @@ impl Address {
         }
     }
 
+    /// Backs up a SQLite ledger that cannot be opened until it is migrated, and returns whether it was one. The backup
+    /// keeps the old schema, so the release that wrote the ledger can open it.
+    #[cfg(feature = "sqlite")]
+    pub async fn backup_if_unmigrated(&self, to: PathBuf) -> Result<bool> {
+        match self {
+            Self::Sqlite(path) if path.exists() && !self.pending().await?.migrations.is_empty() => {
+                crate::SqliteStore::backup_aside(path.clone(), to).await.map(|()| true)
+            }
+            _ => Ok(false),
+        }
+    }
+
     /// The pending migrations as a complete script, with the transactions and locks that [`Address::migrate`] uses.
     /// `None` if the ledger is current.
     pub async fn migration_script(&self) -> Result<Option<String>> {

@@ -152,6 +152,11 @@ impl SqliteStore {
         on_own_thread("migration", path, move |path| Self::migrate_with(path, &options)).await
     }
 
+    /// Copies the ledger at `from`, whatever the version of its schema.
+    pub(crate) async fn backup_aside(from: PathBuf, to: PathBuf) -> Result<()> {
+        on_own_thread("backup", from, move |from| transfer::backup(from, &to)).await
+    }
+
     fn migrate_with(path: &Path, options: &MigrateOptions) -> Result<Vec<&'static Migration>> {
         filesystem::make_parents(path)?;
         filesystem::refuse_network(path)?;
@@ -305,7 +310,7 @@ impl Store for SqliteStore {
     }
 
     async fn backup(&self, path: PathBuf) -> Result<()> {
-        on_own_thread("backup", self.path.clone(), move |from| transfer::backup(from, &path)).await
+        Self::backup_aside(self.path.clone(), path).await
     }
 
     async fn examine(&self) -> Result<Vec<Finding>> {

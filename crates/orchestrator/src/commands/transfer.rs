@@ -1,6 +1,6 @@
 //! `copy` and `backup`: the whole ledger at once.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use acta::internal::tokens;
 use acta_core::Error;
@@ -60,13 +60,32 @@ pub(crate) async fn backup(settings: &Settings, printer: &Printer, path: &Path) 
         let why = "already exists; choose a new folder for the backup";
         return Err(Error::invalid("path", &path.display().to_string(), why).into());
     }
-    let ledger = settings.open(printer).await?;
     // A backup is a data folder that `--root` can open.
     let file = match settings.address() {
         Address::Sqlite(_) => path.join("acta.db"),
         // The PostgreSQL store refuses, and explains how to back up the database.
         Address::File(_) | Address::Postgres(_) => path.to_owned(),
     };
+    let unreadable = if settings.address().backup_if_unmigrated(file.clone()).await? {
+        Vec::new()
+    } else {
+        backup_and_mark(settings, printer, file).await?
+    };
+    if printer.is_json() {
+        printer.json(&serde_json::json!({ "path": path.display().to_string() }))?;
+    } else {
+        printer.line(&format!(
+            "backed up {} to {}; open the backup with --root",
+            settings.address(),
+            path.display()
+        ))?;
+    }
+    Ok(super::unreadable(printer, &unreadable))
+}
+
+/// Marks the backup of a ledger with tokens, so that a restore warns of those that were revoked since.
+async fn backup_and_mark(settings: &Settings, printer: &Printer, file: PathBuf) -> Result<Vec<Error>> {
+    let ledger = settings.open(printer).await?;
     let (taken_at, unreadable) = (settings.now(), ledger.storage().backup(&file).await?);
     if tokens::were_revoked(&ledger).await.unwrap_or(false)
         || !tokens::list(&ledger).await.unwrap_or_default().is_empty()
@@ -78,14 +97,5 @@ pub(crate) async fn backup(settings: &Settings, printer: &Printer, path: &Path) 
             printer.complain(&format!("warning: a restore will not remind you of the tokens revoked since: {error}"));
         }
     }
-    if printer.is_json() {
-        printer.json(&serde_json::json!({ "path": path.display().to_string() }))?;
-    } else {
-        printer.line(&format!(
-            "backed up {} to {}; open the backup with --root",
-            settings.address(),
-            path.display()
-        ))?;
-    }
-    Ok(super::unreadable(printer, &unreadable))
+    Ok(unreadable)
 }

@@ -73,6 +73,21 @@ fn released_ledgers_open_unchanged_and_their_jobs_finish() {
 }
 
 #[test]
+fn a_released_ledger_is_backed_up_before_its_migration() {
+    for release in RELEASES {
+        let fixture = ledger_of(release, "sqlite");
+        assert!(fixture.run(&["doctor"]).out.contains("fix: back up the ledger, and run `orchestrator migrate`"));
+        let pending = fixture.ok("migrate --dry-run");
+        fixture.ok("backup saved");
+        assert_eq!(fixture.ok("migrate --dry-run"), pending);
+        assert_eq!(fixture.ok("migrate --dry-run --root saved"), pending, "the old release can open the backup");
+        fixture.ok("migrate --root saved");
+        let expected = std::fs::read_to_string(repository(&format!("{release}/sqlite.expected.jsonl"))).unwrap();
+        assert_eq!(fixture.ok("jobs list --json --root saved"), expected);
+    }
+}
+
+#[test]
 #[ignore = "needs PostgreSQL"]
 fn released_tokens_schedules_logs_and_limits_are_kept() {
     for (release, provider) in RELEASES[1..].iter().flat_map(|release| PROVIDERS.map(|provider| (release, provider))) {
