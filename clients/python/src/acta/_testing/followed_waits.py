@@ -14,8 +14,9 @@ from .._worker.branches import AsyncCalls
 from .._worker.call import Call
 from .._worker.handler_task import HandlerTask, awaited_by
 
-# For how many seconds a handler may go on beside a pending wait, outside steps. Polling looks like any other work.
-PATIENCE = 5.0
+# For how many seconds a handler may go on beside a pending wait, outside steps. Polling looks like any other work,
+# so this must be longer than a test's slowest real work.
+PATIENCE = 60.0
 _TICK = 0.05
 
 _Task = asyncio.Task[Any]
