@@ -70,6 +70,8 @@ fn a_row_of_words_with_a_note_beside_it_is_an_item() {
         (1, "Customer,Amount,\nAlder,10,\nBirch,n/a,call back\nCedar,40,paid\nDune,50,paid"),
         (1, "Customer,Amount,\nAlder,open,\nBirch,open,call back\nCedar,40,\nDune,50,"),
         (1, "key,amount,\nINV-1,10,\n,,\nINV-3,open,ask Bob\nINV-4,40,\nINV-5,50,"),
+        (1, "Customer,2026,\nAlder,n/a,call back\nBirch,5,paid\nCedar,7,paid"),
+        (1, "Amount,key,\n,,\nopen,INV-1,call back\n20,INV-2,paid\n40,INV-3,paid"),
         (3, "Open items,,\n,,\nCustomer,Amount,\nAlder,10,\nBirch,open,call back\nCedar,40,\nDune,50,"),
     ] {
         let given = Options { header_row: Some(header_row), ..Options::default() };

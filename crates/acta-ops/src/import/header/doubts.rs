@@ -21,7 +21,7 @@ fn shape(cell: &str) -> Vec<char> {
 }
 
 /// Whether a heading is a number, an address, or a code of the same shape as the one below it.
-fn looks_like_data(header: &Row, body: &[Row]) -> bool {
+pub(super) fn looks_like_data(header: &Row, body: &[Row]) -> bool {
     header.cells.iter().enumerate().any(|(column, cell)| {
         let (own, below) = (shape(cell), body.iter().take(5).filter_map(|row| row.cells.get(column)));
         cell.trim().replace(',', ".").parse().is_ok_and(f64::is_finite)

@@ -2,6 +2,7 @@
 
 use acta::internal::spelling::is_value;
 
+use super::doubts::looks_like_data;
 use crate::import::reading::Row;
 
 /// How many of the rows below a header show its columns.
@@ -11,8 +12,12 @@ fn has_value(row: &Row) -> bool {
     row.filled().any(is_value)
 }
 
+fn width(row: &Row) -> usize {
+    if row.is_rule() { 0 } else { row.filled().count() }
+}
+
 fn is_words(row: &Row) -> bool {
-    row.filled().count() > 1 && !has_value(row) && !row.is_rule()
+    width(row) > 1 && !has_value(row)
 }
 
 /// Whether the first of these rows could be the header of the others.
@@ -28,7 +33,7 @@ pub(super) fn heads(rows: &[Row]) -> bool {
 
 /// The index of a header that has more cells than any line of the notes or the account block above it.
 pub(super) fn header_index(rows: &[Row]) -> Option<usize> {
-    let widths: Vec<_> = rows.iter().map(|row| if row.is_rule() { 0 } else { row.filled().count() }).collect();
+    let widths: Vec<_> = rows.iter().map(width).collect();
     let is_header = |index: &usize| {
         // The first row may be a header with one heading left out.
         let lacks_heading = (widths[0] > 1 && heads(rows)) || rows[0].indent() > rows[1].indent();
@@ -54,7 +59,7 @@ fn is_inside_table(rows: &[Row], index: usize) -> bool {
         let is_item = |row: &&Row| is_under(header, row) || (follows_item && is_like_previous(row));
         2 * below.iter().filter(is_item).count() >= below.len()
     };
-    rows[..index].iter().any(|header| is_words(header) && continues(header))
+    looks_like_data(&rows[index], below) || rows[..index].iter().any(|row| width(row) > 1 && continues(row))
 }
 
 /// Whether these rows have too many values for an account block, so that leaving them out could lose items.
