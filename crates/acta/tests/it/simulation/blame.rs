@@ -11,7 +11,8 @@ use super::world::World;
 
 const FREE_SHUTDOWNS: usize = 20;
 
-/// The time for which a process may have held a job.
+/// The time for which a process may have held a job. It begins with the request, which a fault can delay until the
+/// process is about to end.
 struct Tenure<'a> {
     process: &'a Connection,
     from: Timestamp,
@@ -41,12 +42,12 @@ impl World {
         for process in &self.links {
             let condition = process.condition();
             let own = condition.claims.iter().filter(|(ticket, _)| ticket.id == job.identity.id);
-            claims.extend(own.map(|(ticket, at)| (ticket.fence, (&**process, *at))));
+            claims.extend(own.map(|(ticket, times)| (ticket.fence, (&**process, *times))));
         }
-        let tenure = |(fence, &(process, from))| {
+        let tenure = |(fence, &(process, (from, _)))| {
             let is_own = |own: &Job| own.identity.id == job.identity.id && own.standing.fence == fence;
             let returned = journal.runs.iter().find(|run| is_own(&run.job)).and_then(|run| run.ended_at);
-            let next = claims.get(&(fence + 1)).map(|(_, at)| *at).or(job.standing.finished_at);
+            let next = claims.get(&(fence + 1)).map(|(_, (_, granted_at))| *granted_at).or(job.standing.finished_at);
             // A result takes a moment to reach the ledger.
             Tenure { process, from, until: returned.map(|at| at.plus_ms(5_000)).or(next).unwrap() }
         };

@@ -54,8 +54,8 @@ pub(super) struct Condition {
     pub(super) holders: BTreeSet<HolderId>,
     /// A job that it has claimed from a queue without demand.
     pub(super) claimed_without_demand: Option<Box<Job>>,
-    /// The claims that the ledger has granted it, with their times.
-    pub(super) claims: BTreeMap<worker::Ticket, Timestamp>,
+    /// The claims that the ledger has granted it, with the times at which they were requested and granted.
+    pub(super) claims: BTreeMap<worker::Ticket, (Timestamp, Timestamp)>,
     pub(super) running_calls: usize,
     /// How many of its requests with settlements have begun, and how many have ended.
     settles_begun: u64,
@@ -151,6 +151,7 @@ impl Connection {
     /// Records the claims, and checks that they succeed only in a queue that had demand.
     async fn watched_exchange(
         &self,
+        requested_at: Timestamp,
         wave: Option<Wave>,
         claim: Claim,
         options: ClaimOptions,
@@ -173,7 +174,9 @@ impl Connection {
         if let ClaimOutcome::Claimed(jobs) = &answer.outcome {
             self.wake();
             for job in jobs {
-                let earlier = self.condition().claims.insert(worker::Ticket::of(job), job.standing.claimed_at.unwrap());
+                let claimed_at = job.standing.claimed_at.unwrap();
+                let times = (requested_at.min(claimed_at), claimed_at);
+                let earlier = self.condition().claims.insert(worker::Ticket::of(job), times);
                 if earlier.is_none() && !has_demand && !self.needs_no_demand(job).await? {
                     self.condition().claimed_without_demand = Some(Box::new(job.clone()));
                 }
@@ -213,7 +216,7 @@ impl Connection {
 
 macro_rules! unreliably {
     ($this:ident.exchange_with($wave:ident, $claim:ident, $options:ident)) => {
-        $this.call($this.watched_exchange($wave, $claim, $options)).await
+        $this.call($this.watched_exchange($this.clock.now(), $wave, $claim, $options)).await
     };
     ($this:ident.settle($wave:ident)) => { unreliably!(by either way $this.settle($wave), true) };
     ($this:ident.heartbeat($beats:ident)) => { unreliably!(by either way $this.heartbeat($beats), false) };
