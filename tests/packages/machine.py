@@ -22,6 +22,10 @@ def package(pattern):
     return path
 
 
+def readme_program(language):
+    return (REPOSITORY / "README.md").read_text().split(f"```{language}\n")[1].split("```")[0]
+
+
 class Machine:
     def __init__(self, folder):
         self.folder = folder

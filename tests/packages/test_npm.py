@@ -5,7 +5,9 @@ import tarfile
 
 import pytest
 
-from .machine import DIST, package
+from support import REPOSITORY, tool
+
+from .machine import DIST, package, readme_program
 from .npm_registry import Registry
 
 PLATFORMS = ["linux-x64", "linux-arm64", "darwin-x64", "darwin-arm64", "win32-x64"]
@@ -51,6 +53,16 @@ def test_a_program_needs_only_the_packages_and_a_database_url(machine, registry)
     assert (done.stdout, done.stderr) == ("hello, world\n", "")
     job = json.loads(machine.run(LAUNCHER, "--json", "jobs", "list", ACTA_URL="sqlite:acta.db").stdout)
     assert job["output"] == "hello, world"
+
+
+def test_the_packages_run_the_readme(machine, registry):
+    machine.npm("install", *DIST.glob("*.tgz"), registry=registry)
+    # The manual's tests check the program's types.
+    compiler = tool(REPOSITORY / "node_modules/.bin/tsc")
+    source = machine.script("ship.mts", readme_program("ts"))
+    machine.run(compiler, "--noCheck", "--module", "nodenext", "--target", "es2022", source)
+    done = machine.run("node", "ship.mjs")
+    assert (done.stdout, done.stderr) == ("parcel-17\n", "")
 
 
 def test_a_client_without_the_packaged_binary_takes_the_command_from_the_path(machine, registry):

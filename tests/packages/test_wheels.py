@@ -3,13 +3,11 @@
 import subprocess
 import sys
 import zipfile
-from pathlib import Path
 
 import pytest
 
-from .machine import DIST, LEGAL, package
+from .machine import DIST, LEGAL, package, readme_program
 
-README = (Path(__file__).parents[2] / "README.md").read_text()
 START_SERVER = "from acta.testing import Server\nwith Server() as server: print(server.url)"
 
 
@@ -31,7 +29,7 @@ def test_the_wheels_run_the_readme_the_example_the_demo_and_the_test_server(mach
 
     # The environment is not activated, and the PATH offers another program of that name.
     other = machine.script("programs/orchestrator", "#!/bin/sh\necho the other one")
-    (machine.folder / "hello.py").write_text(README.split("```python\n")[1].split("```")[0])
+    (machine.folder / "hello.py").write_text(readme_program("python"))
     assert machine.run(programs / "python", "hello.py").stdout == "parcel-17\n"
     assert "succeeded" in machine.run(programs / "orchestrator", "jobs", "list", ACTA_URL="sqlite:acta.db").stdout
     assert machine.run(programs / "python", "-c", START_SERVER).stdout.startswith("http://127.0.0.1:")
