@@ -48,6 +48,7 @@ export interface BatchOptions {
   wait?: Duration | undefined;
 }
 
+/** @internal */
 export interface Route {
   handler: (...parameters: never[]) => unknown;
   hooks: Hooks;
@@ -55,12 +56,16 @@ export interface Route {
   batch?: { name: string; size: number; waitMs: number };
 }
 
-/** The routes of one queue. The key `undefined` is for all other jobs. */
+/**
+ * The routes of one queue. The key `undefined` is for all other jobs.
+ * @internal
+ */
 export type Routes = Map<string | undefined, Route>;
 
 export const FAILURE_SUFFIX = ".on-failure";
 const MAX_QUEUES = 100;
 
+/** @internal */
 export class Handlers {
   /** Has the failure queues too, and no queue without a handler. */
   readonly byQueue = new Map<string, Routes>();
