@@ -284,14 +284,21 @@ async fn claim_as_foreseen(store: &dyn Store, claim: Claim) -> acta_core::Result
     }
 }
 
-/// Claims, and fails if the claim promises more rest than the outlook after it does.
+/// Claims, and fails if the claim promises another rest than the outlook after it does. A rest may end early only when
+/// one of the claimed jobs would have expired.
 async fn claim_and_look_ahead(store: &dyn Store, claim: Claim) -> acta_core::Result<ClaimAnswer> {
     let (next, mut options) = (NextOutlook::new(Span::from_millis(60_000)), ClaimOptions::default());
     (options.horizon, options.next_outlook) = (Some(next.horizon), Some(next.clone()));
     let (_, answer) = store.exchange_with(None, claim.clone(), options.clone()).await?;
     if let Some(promised) = next.get() {
         let found = store.outlooks(vec![(claim, options)]).await?[0];
-        if !found.is_idle || promised.next_in != found.next_in.or(Some(next.horizon)) {
+        let rest = found.next_in.or(Some(next.horizon));
+        let would_expire = |job: &acta_core::Job| {
+            let times = job.standing.expires_at.zip(job.standing.claimed_at);
+            times.map(|(expiry, now)| expiry.since_ms(now)) == promised.next_in.map(Span::as_millis)
+        };
+        let ends_at_expiry = matches!(&answer.outcome, ClaimOutcome::Claimed(jobs) if jobs.iter().any(would_expire));
+        if !found.is_idle || !(promised.next_in == rest || (promised.next_in < rest && ends_at_expiry)) {
             return Err(Error::conflict(format!("the claim has promised {promised:?}, but the outlook is {found:?}")));
         }
     }
