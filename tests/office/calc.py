@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import subprocess
+from functools import partial
 from pathlib import Path
 from xml.sax.saxutils import escape
 
@@ -34,7 +35,8 @@ class Calc:
         subprocess.run([*command, "--terminate_after_init"], env=env, check=True, timeout=DEADLINE_S)
         macro = Path(__file__).with_suffix(".bas").read_text()
         (folder / "user/basic/Standard/Module1.xba").write_text(MODULE.format(escape(macro)))
-        self.process = spawn([*command, "macro:///Standard.Module1.Main"], env=env, start_new_session=True)
+        self._start = partial(spawn, [*command, "macro:///Standard.Module1.Main"], env=env, start_new_session=True)
+        self.process = self._start()
 
     def close(self):
         if self.process.poll() is None:
@@ -57,6 +59,10 @@ class Calc:
         draft.write_text("\t".join(fields) + "\n", encoding="utf-8")
         draft.rename(self.folder / "request")
         wait_for("LibreOffice", lambda: answer.exists() or self.process.poll() is not None)
+        if not answer.exists() and (self.folder / "request").exists():
+            # On a new machine, LibreOffice can exit before it has run the macro.
+            self.process = self._start()
+            wait_for("LibreOffice", lambda: answer.exists() or self.process.poll() is not None)
         assert answer.exists(), f"LibreOffice ended with {self.process.returncode}"
         assert answer.read_text().strip() == "saved", answer.read_text()
         return target
