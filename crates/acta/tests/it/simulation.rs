@@ -10,6 +10,7 @@ mod judge;
 mod operator;
 mod outbox;
 mod process;
+mod slots;
 mod world;
 
 use std::panic::{catch_unwind, resume_unwind};

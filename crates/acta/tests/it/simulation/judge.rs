@@ -67,7 +67,10 @@ impl World {
         let unfinished: Vec<_> = jobs.iter().filter(|job| !job.standing.state.is_final()).collect();
         if !unfinished.is_empty() {
             self.check_missing_key(&journal, &unfinished);
-            self.check_free_slots(&journal, &unfinished);
+            let neglected = self.neglected_job(&journal, &unfinished);
+            let why =
+                neglected.map(|(name, job)| (name, self.io.block_on(self.ledger.jobs().explain(&job.identity.id))));
+            guarantee!(self, journal, why.is_none(), "a worker uses its slots: {why:?}");
         }
         for job in unfinished.iter().filter(|job| job.standing.fence > 20) {
             let endings = self.endings(job);
@@ -124,34 +127,6 @@ impl World {
             is_raised || longest < 7 || self.has_key_arrived || has_lost_some || is_interrupted,
             "a missing key raises its alert"
         );
-    }
-
-    /// Two lost leases must not keep jobs from a worker that has room for them.
-    fn check_free_slots(&self, journal: &Journal, unfinished: &[&Job]) {
-        use Feature::{Breaker, Concurrency, FewLosses, PausedRobot, Rate, SecondQueue};
-        let since = self.now().plus_ms(-120_000);
-        let has_waited = |job: &&Job| job.standing.ready_since().is_some_and(|at| at < since);
-        let mut recent = journal.runs.iter().filter(|run| run.ended_at.is_none_or(|at| at >= since));
-        if [Breaker, Concurrency, FewLosses, PausedRobot, Rate, SecondQueue]
-            .into_iter()
-            .any(|feature| self.has(feature))
-            || !unfinished.iter().any(has_waited)
-            || unfinished.iter().any(|job| job.standing.lost_leases > 2)
-        {
-            return;
-        }
-        if let (Some(only), None) = (recent.next(), recent.next()) {
-            let is_well = only.process.has_key && !only.process.had(None, only.started_at, self.now());
-            let why = || {
-                self.io.block_on(
-                    self.ledger.jobs().explain(&unfinished.iter().find(|job| has_waited(job)).unwrap().identity.id),
-                )
-            };
-            // A job forgets its losses when it makes progress, but its probation goes on.
-            let is_suspect = only.job.standing.lost_leases > 2;
-            let is_used = only.started_at >= since || only.ended_at.is_some() || !is_well || is_suspect;
-            guarantee!(self, journal, is_used, "a worker uses its slots: {:?}", why());
-        }
     }
 
     pub(super) fn judge(&self) {
@@ -372,7 +347,7 @@ fn is_batched(job: &Job) -> bool {
     job.identity.name.as_ref().is_some_and(|name| name.as_str() == Batched::NAME)
 }
 
-fn is_elsewhere(job: &Job) -> bool {
+pub(super) fn is_elsewhere(job: &Job) -> bool {
     job.identity.name.as_ref().is_some_and(|name| name.as_str() == Elsewhere::NAME)
 }
 
