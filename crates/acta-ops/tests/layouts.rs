@@ -56,6 +56,15 @@ fn a_header_in_doubt_is_named_with_its_option() {
 }
 
 #[test]
+fn a_file_is_refused_if_either_of_two_lines_could_be_its_header() {
+    for between in ["", "Transactions\n"] {
+        let file = format!("Holder,Alder\nAccount,0012345\nSorted,By date,Rising\n{between}{TABLE}");
+        let found = outcome(&file, &Options::default());
+        assert!(found.contains("set --header-row"), "{file}: {found}");
+    }
+}
+
+#[test]
 fn neither_a_shifted_row_nor_a_drawn_line_is_taken_for_the_header() {
     let shifted = "Invoice,Vendor,Amount\nA,Alder,10.00\nB,Birch, Inc,open\nC,Dune,1,030.00\nD,Elm,2,040.00";
     assert!(outcome(shifted, &Options::default()).starts_with("line 3: cell 4 has no heading"));
@@ -80,6 +89,52 @@ fn a_row_of_words_with_a_note_beside_it_is_an_item() {
     }
     let two_notes = "Customer,Amount,,\nAlder,open,call back,urgent\nBirch,20,,\nCedar,40,,";
     assert!(outcome(two_notes, &Options::default()).starts_with("line 2: cell 3 has no heading"));
+}
+
+/// Each sequence of up to four of these rows.
+fn bodies(rows: &[&str]) -> Vec<String> {
+    let mut all = vec![String::new()];
+    let mut longest = all.clone();
+    for _ in 0..4 {
+        longest = longest.iter().flat_map(|body| rows.iter().map(move |row| format!("{body}\n{row}"))).collect();
+        all.extend_from_slice(&longest);
+    }
+    all
+}
+
+#[test]
+fn notes_in_a_column_without_a_heading_never_move_the_header() {
+    let rows = ["Alder,10,", "Birch,open,", "Cedar,20,paid", "Dune,open,call back"];
+    for (header, rows) in [
+        ("Customer,Amount,", &rows[..]),
+        ("Customer,2026,", &rows),
+        ("lane,Amount,", &[&rows[..], &[",,"]].concat()),
+        ("lane,", &["1001,", "open,", "1002,paid", "open,call back"]),
+    ] {
+        for file in bodies(rows).iter().map(|body| format!("{header}{body}")) {
+            let given = Options { header_row: Some(1), ..Options::default() };
+            assert_eq!(outcome(&file, &Options::default()), outcome(&file, &given), "{file}");
+        }
+    }
+}
+
+#[test]
+fn a_table_that_fits_under_the_first_line_keeps_it_unless_an_unnamed_column_has_values() {
+    let block = "Holder,Alder Works,\nBank,Birch Savings,\n";
+    assert_eq!(outcome(format!("{block}{TABLE}"), &Options::default()), outcome(TABLE, &Options::default()));
+    let in_doubt = read(format!("{block}Payee,Amount,Note\nCedar,40,paid\nDune,50,paid"), &Options::default()).unwrap();
+    assert_eq!(in_doubt.jobs.len(), 4);
+    assert_eq!(
+        in_doubt.warnings,
+        ["line 3: is read as an item but looks like a header; if it is one, set --header-row 3"]
+    );
+}
+
+#[test]
+fn a_line_of_words_in_the_title_does_not_replace_a_header_with_years() {
+    let table = "Region,2025,2026,2027\nNorth,1,2,3\nSouth,4,5,6";
+    let file = format!("Report,Sales\nOwner,Alder\nSorted,By region,Rising\n\n{table}");
+    assert_eq!(outcome(file, &Options::default()), outcome(table, &Options::default()));
 }
 
 #[test]

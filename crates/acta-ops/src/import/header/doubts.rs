@@ -46,11 +46,17 @@ fn later_header(header: &Row, body: &[Row]) -> Option<u64> {
 }
 
 /// Refuses or warns about a header that may be a title or a row of data.
-pub(super) fn check_header(header: &Row, body: &[Row], options: &Options, warnings: &mut Vec<String>) -> Result<()> {
+pub(super) fn check_header(
+    header: &Row,
+    body: &[Row],
+    passed_over: Option<u64>,
+    options: &Options,
+    warnings: &mut Vec<String>,
+) -> Result<()> {
     if is_given(options) {
         return Ok(());
     }
-    if let Some(line) = later_header(header, body) {
+    if let Some(line) = passed_over.or_else(|| later_header(header, body)) {
         let option = options.syntax.with(HEADER_ROW, &line.to_string());
         warn(warnings, at(line, format!("is read as an item but looks like a header; if it is one, set {option}")));
     }

@@ -26,6 +26,8 @@ pub(crate) struct Table<'r> {
     has_title: bool,
     /// The line of a later row that could be the header.
     rival: Option<u64>,
+    /// The line of a later row that has the shape of the header, but also fits into the table.
+    passed_over: Option<u64>,
 }
 
 impl Table<'_> {
@@ -40,7 +42,7 @@ impl Table<'_> {
 
     /// Refuses or warns about a header that may be a title or a row of data.
     pub(crate) fn check_header(&self, options: &Options, warnings: &mut Vec<String>) -> Result<()> {
-        doubts::check_header(&self.header, &self.sample, options, warnings)
+        doubts::check_header(&self.header, &self.sample, self.passed_over, options, warnings)
     }
 
     /// Advice for a table that is refused.
@@ -67,7 +69,8 @@ fn header_index(rows: &[Row], options: &Options) -> usize {
     if is_given(options) {
         return 0;
     }
-    shapes::header_index(rows).unwrap_or_else(|| titles::header_index(&rows[..rows.len().min(SAMPLED + 1)], options))
+    let plain = titles::header_index(&rows[..rows.len().min(SAMPLED + 1)], options);
+    shapes::header_index(rows).filter(|shaped| !shapes::is_whole_table(rows, plain, *shaped)).unwrap_or(plain)
 }
 
 /// A row below the header that has other headings, and follows a blank line or a row of another width.
@@ -98,6 +101,7 @@ pub(crate) fn find<'r>(rows: Rows<'r>, options: &'r Options, outline: &mut Outli
         first.extend(Some(row).filter(|row| is_relevant(row, options)));
     }
     let titles = header_index(&first, options);
+    let passed_over = shapes::header_index(&first).filter(|index| *index > titles).map(|index| first[index].line);
     let mut first = first.split_off(titles).into_iter();
     let given =
         (!options.columns.is_empty()).then(|| Row { line: 1, cells: options.columns.clone(), ..Row::default() });
@@ -106,5 +110,5 @@ pub(crate) fn find<'r>(rows: Rows<'r>, options: &'r Options, outline: &mut Outli
     outline.columns = header.cells.iter().filter(|cell| !cell.trim().is_empty()).cloned().collect();
     let (rival, sample) = (rival(&header, first.as_slice()), first.by_ref().take(SAMPLED).collect());
     let rest = first.map(Ok).chain(rows.filter(|row| row.as_ref().map_or(true, |row| is_relevant(row, options))));
-    Ok(Some(Table { header, sample, rest: Box::new(rest), has_title: titles > 0, rival }))
+    Ok(Some(Table { header, sample, rest: Box::new(rest), has_title: titles > 0, rival, passed_over }))
 }

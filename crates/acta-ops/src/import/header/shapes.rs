@@ -12,6 +12,10 @@ fn has_value(row: &Row) -> bool {
     row.filled().any(is_value)
 }
 
+fn has_cell(row: &Row, column: usize) -> bool {
+    !row.cell(column).trim().is_empty()
+}
+
 fn width(row: &Row) -> usize {
     if row.is_rule() { 0 } else { row.filled().count() }
 }
@@ -26,7 +30,7 @@ pub(super) fn heads(rows: &[Row]) -> bool {
     let below = &below[..below.len().min(COMPARED)];
     let is_above_values = |column: &usize| {
         let values = below.iter().filter(|row| is_value(row.cell(*column).trim())).count();
-        !row.cell(*column).trim().is_empty() && values > 0 && 2 * values >= below.len()
+        has_cell(row, *column) && values > 0 && 2 * values >= below.len()
     };
     is_words(row) && (0..row.cells.len()).any(|column| is_above_values(&column))
 }
@@ -41,13 +45,32 @@ pub(super) fn header_index(rows: &[Row]) -> Option<usize> {
         let is_widest = widths[..*index].iter().all(|width| *width < widths[*index]);
         is_widest && !is_first_item && heads(&rows[*index..]) && !is_inside_table(rows, *index)
     };
-    (1..rows.len()).rfind(is_header).filter(|index| !may_be_table(&rows[..*index]))
+    (1..rows.len()).rfind(is_header).filter(|index| !may_be_table(&rows[..*index]) && starts_items(&rows[index + 1..]))
+}
+
+/// Whether the first of these rows is an item. If it has only words, it could be a title or the header itself.
+fn starts_items(rows: &[Row]) -> bool {
+    rows.iter().find(|row| !row.is_rule()).is_some_and(has_value)
+}
+
+/// Whether all rows fit under the header at `plain`, so that choosing the row at `rival` instead could lose items.
+///
+/// One column may lack a heading, as a column of notes often does. But if that has only numbers or dates below the
+/// rival, it is the rival's column.
+pub(super) fn is_whole_table(rows: &[Row], plain: usize, rival: usize) -> bool {
+    let (header, body) = (&rows[plain], &rows[plain + 1..]);
+    let unnamed: Vec<_> = (0..header.cells.len()).filter(|column| !has_cell(header, *column)).collect();
+    let notes = if let [column] = unnamed[..] { Some(column) } else { None };
+    let fits = |row: &Row| {
+        (0..row.cells.len()).all(|column| !has_cell(row, column) || has_cell(header, column) || notes == Some(column))
+    };
+    let has_values = |column| rows[rival + 1..].iter().take(COMPARED).all(|row| is_value(row.cell(column).trim()));
+    body.iter().all(fits) && !(rival > plain && notes.is_some_and(has_values))
 }
 
 /// Whether the table above the row at `index` goes on below it. That row is then an item with a note beside it.
 fn is_inside_table(rows: &[Row], index: usize) -> bool {
     let (previous, below) = (&rows[index - 1], &rows[index + 1..rows.len().min(index + 1 + COMPARED)]);
-    let has_cell = |row: &Row, column: usize| !row.cell(column).trim().is_empty();
     let is_under =
         |header: &Row, row: &Row| (0..row.cells.len()).all(|column| has_cell(header, column) || !has_cell(row, column));
     let is_like_previous = |row: &Row| {
