@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use super::http::Client;
+use super::slots::probation_end;
 
 pub(super) const STEP_MS: i64 = 500;
 /// How long a process is stepped after it has had something to do. This covers a poll, and a retry's back-off.
@@ -56,6 +57,8 @@ pub(super) struct Condition {
     pub(super) claimed_without_demand: Option<Box<Job>>,
     /// The claims that the ledger has granted it, with the times at which they were requested and granted.
     pub(super) claims: BTreeMap<worker::Ticket, (Timestamp, Timestamp)>,
+    /// When the probations of those claims are over, even if their replies were lost.
+    pub(super) probation_ends_at: Option<Timestamp>,
     pub(super) running_calls: usize,
     /// How many of its requests with settlements have begun, and how many have ended.
     settles_begun: u64,
@@ -173,6 +176,8 @@ impl Connection {
         *self.condition().answered.entry(queue).or_default() += u64::from(is_answered);
         if let ClaimOutcome::Claimed(jobs) = &answer.outcome {
             self.wake();
+            let earlier_end = self.condition().probation_ends_at;
+            self.condition().probation_ends_at = jobs.iter().filter_map(probation_end).chain(earlier_end).max();
             for job in jobs {
                 let claimed_at = job.standing.claimed_at.unwrap();
                 let times = (requested_at.min(claimed_at), claimed_at);

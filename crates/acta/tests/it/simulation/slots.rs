@@ -12,8 +12,14 @@ use super::world::{CONCURRENCY, Feature, World};
 
 /// How long nothing must have been claimed. It outlasts the wait before a probation, and the period of the rate limit.
 const STANDSTILL_MS: i64 = 90_000;
-/// The probation of a job, by the number of leases that it has lost.
-const PROBATIONS_MS: [i64; 5] = [0, 0, 5_000, 30_000, 180_000];
+/// The probations after two, three and four lost leases.
+const PROBATIONS_MS: [i64; 3] = [5_000, 30_000, 180_000];
+
+/// When the probation of a claimed job ends. `None` if it has none, or runs alone until it ends.
+pub(super) fn probation_end(job: &Job) -> Option<Timestamp> {
+    let length = PROBATIONS_MS.get(job.standing.lost_leases.checked_sub(2)? as usize)?;
+    Some(job.standing.claimed_at?.plus_ms(*length))
+}
 
 impl World {
     /// The name of a worker that has long had room for a ready job, and that job.
@@ -28,7 +34,8 @@ impl World {
             let link = &*process.link;
             let is_recent = |run: &&Run| run.process.number == link.number && run.ended_at.is_none_or(|at| at >= since);
             let runs: Vec<_> = journal.runs.iter().filter(is_recent).collect();
-            let has_room = runs.len() < self.slots && runs.iter().all(|run| self.allows_others(run, since));
+            let is_last_run = |run: &&Run| run.job.standing.lost_leases as usize >= self.lost_leases();
+            let has_room = runs.len() < self.slots && !runs.iter().any(is_last_run) && self.could_claim(link, since);
             let is_served = |job: &Job| runs.iter().any(|run| is_elsewhere(&run.job) == is_elsewhere(job));
             let job = waiting().find(|job| has_room && is_served(job) && !self.is_paused_for(link, job, since))?;
             Some((link.name.as_str(), *job))
@@ -36,12 +43,11 @@ impl World {
         neglected.filter(|_| !self.may_have_held_back(since))
     }
 
-    /// Whether a run's process is well, and has been free to start other jobs beside it since that time.
-    fn allows_others(&self, run: &Run, since: Timestamp) -> bool {
-        let (process, losses) = (&run.process, run.job.standing.lost_leases as usize);
+    /// Whether a process has been well and out of probation since that time.
+    fn could_claim(&self, process: &Connection, since: Timestamp) -> bool {
         let is_stopping = process.condition().stopped_at.is_some();
-        let is_well = process.has_key && !is_stopping && !process.had(None, since, self.now());
-        is_well && losses < self.lost_leases() && run.started_at.plus_ms(PROBATIONS_MS[losses]) < since
+        let is_apart = process.condition().probation_ends_at >= Some(since);
+        process.has_key && !is_stopping && !is_apart && !process.had(None, since, self.now())
     }
 
     fn is_paused_for(&self, process: &Connection, job: &Job, since: Timestamp) -> bool {
