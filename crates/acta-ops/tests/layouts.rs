@@ -109,6 +109,7 @@ fn notes_in_a_column_without_a_heading_never_move_the_header() {
         ("Customer,Amount,", &rows[..]),
         ("Customer,2026,", &rows),
         ("lane,Amount,", &[&rows[..], &[",,"]].concat()),
+        ("Customer,Status,", &["Alder,open,", "Birch,open,call back", "Cedar,paid,2027-01-05"]),
         ("lane,", &["1001,", "open,", "1002,paid", "open,call back"]),
     ] {
         for file in bodies(rows).iter().map(|body| format!("{header}{body}")) {
@@ -119,15 +120,26 @@ fn notes_in_a_column_without_a_heading_never_move_the_header() {
 }
 
 #[test]
-fn a_table_that_fits_under_the_first_line_keeps_it_unless_an_unnamed_column_has_values() {
-    let block = "Holder,Alder Works,\nBank,Birch Savings,\n";
-    assert_eq!(outcome(format!("{block}{TABLE}"), &Options::default()), outcome(TABLE, &Options::default()));
-    let in_doubt = read(format!("{block}Payee,Amount,Note\nCedar,40,paid\nDune,50,paid"), &Options::default()).unwrap();
-    assert_eq!(in_doubt.jobs.len(), 4);
-    assert_eq!(
-        in_doubt.warnings,
-        ["line 3: is read as an item but looks like a header; if it is one, set --header-row 3"]
-    );
+fn a_padded_account_block_is_left_out_or_else_the_likely_header_is_named() {
+    let (block, options) = ("Holder,Alder Works,\nBank,Birch Savings,\n", Options::default());
+    let invoices = "Invoice,Vendor,Amount\nA-1,Cedar,40\nA-2,Dune,50";
+    let carried_over = TABLE.replacen('\n', "\n,Balance brought forward,\n", 1);
+    for (block, table) in [(block, TABLE), (block, &carried_over), ("Account,0012345,\nBank,Birch,\n", invoices)] {
+        assert_eq!(outcome(format!("{block}{table}"), &options), outcome(table, &options), "{table}");
+    }
+    let with_units = TABLE.replacen('\n', "\nday,,euros\n", 1);
+    for table in ["Payee,Amount,Note\nCedar,40,paid\nDune,50,paid", invoices, &with_units] {
+        let in_doubt = read(format!("{block}{table}"), &options).unwrap();
+        assert_eq!(in_doubt.jobs.len(), 1 + table.lines().count(), "no row is left out");
+        let warning = "line 3: is read as an item but looks like a header; if it is one, set --header-row 3";
+        assert_eq!(in_doubt.warnings, [warning]);
+    }
+}
+
+#[test]
+fn a_wider_last_line_is_not_taken_for_the_header() {
+    let found = outcome(format!("Holder,Alder\nBank,Birch\n{TABLE}\nTotal,2,92.50,EUR"), &Options::default());
+    assert!(found.starts_with("line 7:"), "{found}");
 }
 
 #[test]

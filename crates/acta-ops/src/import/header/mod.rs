@@ -26,7 +26,7 @@ pub(crate) struct Table<'r> {
     has_title: bool,
     /// The line of a later row that could be the header.
     rival: Option<u64>,
-    /// The line of a later row that has the shape of the header, but also fits into the table.
+    /// The line of a later row that has the shape of a header, but is not certain to be one.
     passed_over: Option<u64>,
 }
 
@@ -69,8 +69,11 @@ fn header_index(rows: &[Row], options: &Options) -> usize {
     if is_given(options) {
         return 0;
     }
-    let plain = titles::header_index(&rows[..rows.len().min(SAMPLED + 1)], options);
-    shapes::header_index(rows).filter(|shaped| !shapes::is_whole_table(rows, plain, *shaped)).unwrap_or(plain)
+    let below_titles = titles::header_index(&rows[..rows.len().min(SAMPLED + 1)], options);
+    let is_certain = |shaped: &usize| {
+        shapes::starts_with_item(&rows[shaped + 1..]) && !shapes::is_whole_table(rows, below_titles, *shaped)
+    };
+    shapes::header_index(rows).filter(is_certain).unwrap_or(below_titles)
 }
 
 /// A row below the header that has other headings, and follows a blank line or a row of another width.

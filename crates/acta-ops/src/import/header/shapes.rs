@@ -45,27 +45,34 @@ pub(super) fn header_index(rows: &[Row]) -> Option<usize> {
         let is_widest = widths[..*index].iter().all(|width| *width < widths[*index]);
         is_widest && !is_first_item && heads(&rows[*index..]) && !is_inside_table(rows, *index)
     };
-    (1..rows.len()).rfind(is_header).filter(|index| !may_be_table(&rows[..*index]) && starts_items(&rows[index + 1..]))
+    (1..rows.len()).rfind(is_header).filter(|index| !may_be_table(&rows[..*index]))
 }
 
-/// Whether the first of these rows is an item. If it has only words, it could be a title or the header itself.
-fn starts_items(rows: &[Row]) -> bool {
-    rows.iter().find(|row| !row.is_rule()).is_some_and(has_value)
+/// Whether these rows begin with an item. A first row of several words could be the header itself.
+pub(super) fn starts_with_item(rows: &[Row]) -> bool {
+    rows.iter().find(|row| width(row) > 1).is_some_and(has_value)
 }
 
-/// Whether all rows fit under the header at `plain`, so that choosing the row at `rival` instead could lose items.
+/// Whether the rows below `first_choice` fit under it, so that taking `shaped` for the header instead could lose items.
 ///
-/// One column may lack a heading, as a column of notes often does. But if that has only numbers or dates below the
-/// rival, it is the rival's column.
-pub(super) fn is_whole_table(rows: &[Row], plain: usize, rival: usize) -> bool {
-    let (header, body) = (&rows[plain], &rows[plain + 1..]);
-    let unnamed: Vec<_> = (0..header.cells.len()).filter(|column| !has_cell(header, *column)).collect();
+/// One column may lack a heading, as a column of notes often does. So does the last column of a table below an account
+/// block that a spreadsheet has padded. That column has only values, and the block is unlike the table's other columns.
+pub(super) fn is_whole_table(rows: &[Row], first_choice: usize, shaped: usize) -> bool {
+    let (header, body) = (&rows[first_choice], &rows[first_choice + 1..]);
+    let (named, unnamed): (Vec<_>, Vec<_>) = (0..header.cells.len()).partition(|column| has_cell(header, *column));
     let notes = if let [column] = unnamed[..] { Some(column) } else { None };
     let fits = |row: &Row| {
         (0..row.cells.len()).all(|column| !has_cell(row, column) || has_cell(header, column) || notes == Some(column))
     };
-    let has_values = |column| rows[rival + 1..].iter().take(COMPARED).all(|row| is_value(row.cell(column).trim()));
-    body.iter().all(fits) && !(rival > plain && notes.is_some_and(has_values))
+    let turns_to_values = |column: usize| {
+        let has_one = |row: &Row| is_value(row.cell(column).trim());
+        let mut items = rows[shaped + 1..].iter().filter(|row| width(row) > 1).take(COMPARED);
+        !rows[first_choice..shaped].iter().any(has_one) && items.all(has_one)
+    };
+    let is_account_block = shaped > first_choice
+        && notes.is_some_and(turns_to_values)
+        && (has_value(header) || named.into_iter().any(turns_to_values));
+    !body.is_empty() && body.iter().all(fits) && !is_account_block
 }
 
 /// Whether the table above the row at `index` goes on below it. That row is then an item with a note beside it.
