@@ -69,11 +69,18 @@ fn signal() -> Outcome {
     Outcome::Wait { until: None, signal: Some(Name::new("signal", "paid").unwrap()) }
 }
 
+/// The public SQL functions use the database's clock. It is an hour behind this time, so no job becomes due for them
+/// during the test.
+fn filled_at() -> Timestamp {
+    static FILLED_AT: OnceLock<Timestamp> = OnceLock::new();
+    *FILLED_AT.get_or_init(|| SystemClock.now().plus_ms(3_600_000))
+}
+
 /// A template database with a populated ledger.
 fn filled() -> &'static Database {
     static FILLED: OnceLock<Database> = OnceLock::new();
     FILLED.get_or_init(|| {
-        let stage = Stage::over(ledger());
+        let stage = Stage::over(ledger(), filled_at());
         acta_testkit::block_on(stage.fill());
         stage.database
     })
@@ -97,18 +104,17 @@ impl Stage {
         for setting in capture::SETTINGS {
             sql(&url, &format!("ALTER DATABASE {name} SET {setting}")).unwrap();
         }
-        Self::over(database)
+        // By then the template's retries are due, and its leases have not expired.
+        Self::over(database, filled_at().plus_ms(10_000))
     }
 
-    fn over(database: Database) -> Self {
+    fn over(database: Database, now: Timestamp) -> Self {
         let url = database.url();
         // Only the tests update planner statistics.
         let still = "SELECT format('ALTER TABLE %s SET (autovacuum_enabled = off)', c.oid::regclass) FROM pg_class c
                      WHERE c.relnamespace = 'acta'::regnamespace AND c.relkind = 'r'";
         sql(&url, &sql(&url, still).unwrap().join(";")).unwrap();
-        // The public SQL functions use the database's clock. It is an hour behind this one, so no job becomes due for
-        // them during the test.
-        let clock = Arc::new(ManualClock::new(SystemClock.now().plus_ms(3_600_000)));
+        let clock = Arc::new(ManualClock::new(now));
         let options = postgres::Options {
             clock: Some(Arc::clone(&clock) as _),
             random: Some(Box::new(Seeded::new(1))),
