@@ -137,6 +137,18 @@ fn a_padded_account_block_is_left_out_or_else_the_likely_header_is_named() {
 }
 
 #[test]
+fn a_header_directly_below_a_summary_of_its_own_width_is_named() {
+    let warnings = |file: String| read(file, &Options::default()).unwrap().warnings;
+    assert_eq!(
+        warnings(format!("Account,Holder,Balance\n0012345,Alder,92.50\n{TABLE}")),
+        ["line 3: is read as an item but looks like a header; if it is one, set --header-row 3"]
+    );
+    for item in ["n/a,Cedar,n/a", "2027-03-04,Cedar,open", ",Cedar,open"] {
+        assert_eq!(warnings(TABLE.replacen("12.50\n", &format!("12.50\n{item}\n"), 1)), [""; 0], "{item}");
+    }
+}
+
+#[test]
 fn a_wider_last_line_is_not_taken_for_the_header() {
     let found = outcome(format!("Holder,Alder\nBank,Birch\n{TABLE}\nTotal,2,92.50,EUR"), &Options::default());
     assert!(found.starts_with("line 7:"), "{found}");

@@ -76,6 +76,15 @@ fn header_index(rows: &[Row], options: &Options) -> usize {
     shapes::header_index(rows).filter(is_certain).unwrap_or(below_titles)
 }
 
+/// The index of a likely header below the chosen one: a wider row, or the row after a summary of one line.
+fn passed_over(rows: &[Row], chosen: usize) -> Option<usize> {
+    let follows_summary = |index: &usize| {
+        rows.get(*index).is_some_and(|row| !row.filled().eq(rows[chosen].filled()))
+            && shapes::names_values(&rows[*index..])
+    };
+    shapes::header_index(rows).filter(|index| *index > chosen).or(Some(chosen + 2).filter(follows_summary))
+}
+
 /// A row below the header that has other headings, and follows a blank line or a row of another width.
 fn rival(header: &Row, below: &[Row]) -> Option<u64> {
     let is_rival = |index: &usize| {
@@ -104,7 +113,7 @@ pub(crate) fn find<'r>(rows: Rows<'r>, options: &'r Options, outline: &mut Outli
         first.extend(Some(row).filter(|row| is_relevant(row, options)));
     }
     let titles = header_index(&first, options);
-    let passed_over = shapes::header_index(&first).filter(|index| *index > titles).map(|index| first[index].line);
+    let passed_over = passed_over(&first, titles).map(|index| first[index].line);
     let mut first = first.split_off(titles).into_iter();
     let given =
         (!options.columns.is_empty()).then(|| Row { line: 1, cells: options.columns.clone(), ..Row::default() });

@@ -1,5 +1,7 @@
 //! Finding a header by the shape of the rows below it: its cells are words, and one stands above numbers or dates.
 
+use std::collections::HashSet;
+
 use acta::internal::spelling::is_value;
 
 use super::doubts::looks_like_data;
@@ -46,6 +48,14 @@ pub(super) fn header_index(rows: &[Row]) -> Option<usize> {
         is_widest && !is_first_item && heads(&rows[*index..]) && !is_inside_table(rows, *index)
     };
     (1..rows.len()).rfind(is_header).filter(|index| !may_be_table(&rows[..*index]))
+}
+
+/// Whether the first of these rows has different words above two or more columns that hold only values.
+pub(super) fn names_values(rows: &[Row]) -> bool {
+    let Some((row, below)) = rows.split_first().filter(|_| heads(rows)) else { return false };
+    let has_only_values = |column: &usize| below.iter().take(COMPARED).all(|row| is_value(row.cell(*column).trim()));
+    let columns = (0..row.cells.len()).filter(|column| has_cell(row, *column)).filter(has_only_values);
+    columns.map(|column| row.cell(column).trim()).collect::<HashSet<_>>().len() > 1
 }
 
 /// Whether these rows begin with an item. A first row of several words could be the header itself.
