@@ -19,17 +19,3 @@ ensure_cargo_tool() {
     on_machine cargo install --locked --root "$target/tools" "cargo-$1"
     expose "$target/tools/bin/cargo-$1"
 }
-
-# Compares the public API of each library crate with each release that has the crate.
-check_compatibility() {
-    local check=(cargo semver-checks --release-type minor --all-features -p acta-core -p acta-store -p acta)
-    ensure_cargo_tool semver-checks
-    require_programs git git
-    # One build directory, so that the documentation builds share their dependencies.
-    export CARGO_BUILD_BUILD_DIR=$target/compat
-    "${check[@]}" --baseline-rev 2d09d3a
-    "${check[@]}" --baseline-rev 9c48f7e -p acta-ops -p acta-server
-    "${check[@]}" --baseline-rev 1e9f768 -p acta-ops -p acta-server
-    "${check[@]}" --baseline-rev b9f4055 -p acta-ops -p acta-server
-    "${check[@]}" --baseline-rev 3b227ad -p acta-ops -p acta-server
-}

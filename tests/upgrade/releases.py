@@ -7,7 +7,7 @@ from pathlib import Path
 
 from support import REPOSITORY, run
 
-RELEASE_0_2, RELEASE_0_3 = "1e9f768", "b9f4055"
+RELEASE_0_3 = "b9f4055"
 UPGRADES = ["PREVIOUS CURRENT", "CURRENT NEXT"]
 
 

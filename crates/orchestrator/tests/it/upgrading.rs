@@ -10,12 +10,13 @@ use serde_json::Value;
 use crate::common::{Fixture, PROVIDERS, repository, until, wait};
 use crate::server::Served;
 
-const RELEASES: [&str; 5] = [
+const RELEASES: [&str; 6] = [
     "tests/releases/2d09d3a",
     "tests/releases/9c48f7e",
     "tests/releases/1e9f768",
     "tests/releases/b9f4055",
     "tests/releases/3b227ad",
+    "tests/releases/b250861",
 ];
 
 /// A copy of the first release's ledger.
