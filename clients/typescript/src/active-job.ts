@@ -5,7 +5,7 @@ import type { Attachments } from "./attachments/attachments.js";
 import type { NewAttachment } from "./attachments/source.js";
 import type { CallOptions } from "./bounds.js";
 import type { JobDefinition } from "./definition.js";
-import type { Item, NamedItem } from "./items.js";
+import type { Item, NamedItem, RunOptions } from "./items.js";
 import type { ChildCounts, FinalFailure, LinkedJob, LinkStatus } from "./job.js";
 import type { Stored } from "./json.js";
 import type { Metadata } from "./metadata.js";
@@ -13,7 +13,37 @@ import type { Fixed } from "./schema.js";
 import type { Duration, Time } from "./time.js";
 import type { Connection } from "./transaction/connection.js";
 
+/** What a step's function gets. */
+export interface StepContext {
+  /** Aborted at the step's `timeout`, and whenever the job's own signal is. */
+  readonly signal: AbortSignal;
+}
+
 export interface StepOptions {
+  /**
+   * How many tries the function gets, including the first. The count survives a crash. A short delay passes in place,
+   * and a long one gives the job back, like a sleep. A `BusinessError` is not retried, and the `retryAfter` of a
+   * `SystemError` replaces the back-off.
+   *
+   * The handler gets the error of the last try. If it does not catch that, the job fails without a retry.
+   */
+  maxAttempts?: number | undefined;
+  /** The delay between tries, as for a job. It needs `maxAttempts`. */
+  backoff?: RunOptions["backoff"];
+  /**
+   * How long each try may take. The try then fails with a `StepTimeoutError`, its signal is aborted, and a later result
+   * is discarded. With a `connection`, the function has to end before the step does.
+   */
+  timeout?: Duration | undefined;
+  /**
+   * Your own and your libraries' classes of errors that the function may throw, each by its exact class. A later run
+   * needs them to throw a saved failure again, because JavaScript cannot find a class by its name.
+   *
+   * An error of another class comes back with its message and data. If the handler then tests it with `instanceof`,
+   * even against `Error`, or uses a part that could not be saved, the job fails with the code `unknown-error-class`.
+   * Built-in errors, those of this package and thrown values need no entry.
+   */
+  errors?: readonly (abstract new (...parameters: never[]) => unknown)[] | undefined;
   /**
    * Your open transaction, in the PostgreSQL database that holds the ledger. The step is saved when that commits, so
    * what `work` writes through it is applied exactly once. If the job's claim is lost by then, the commit fails.
@@ -22,9 +52,12 @@ export interface StepOptions {
    * await db.transaction((tx) => job.step("charge", () => charge(tx, order), { connection: tx }));
    * ```
    *
-   * The transaction must be READ COMMITTED, and `work` must not end it. A step that fails is rolled back to a
-   * savepoint, so the transaction can go on. After a rollback, the handler may call the step again. Steps can nest on
-   * one connection, but cannot run on it at once. If the transaction ends while `work` runs, as it can around
+   * Any isolation level works, and `work` must not end the transaction. A step that fails is rolled back to a
+   * savepoint, so the transaction can go on. A step that was rolled back does not count as a call, so the handler may
+   * repeat its transaction. If it does not, a serialization failure, a deadlock or a lost connection retries the job
+   * without using an attempt.
+   *
+   * Steps can nest on one connection, but cannot run on it at once. If the transaction ends while `work` runs, as around
    * `Promise.all`, later writes may commit without the step. The job then fails for good, with the code
    * `transaction-ended`.
    *
@@ -42,12 +75,14 @@ export interface HoldOptions {
 
 export interface WaitOptions {
   /** The wait's name, by which later runs recognise it even if the handler has changed. */
-  step?: string | undefined;
+  step: string;
 }
 
 export interface SpawnOptions {
   /** Detached children are not awaited, and not cancelled with their parent. */
   detached?: boolean | undefined;
+  /** As for a step, the classes of errors that `items` or an enqueue hook may throw. */
+  errors?: StepOptions["errors"];
 }
 
 export interface Spawned {
@@ -60,7 +95,12 @@ export interface Spawned {
   children: number;
 }
 
-/** The children that a wait has covered, all of which have finished. */
+/**
+ * The children that a wait has covered, all of which have finished.
+ *
+ * If one has not succeeded, a handler that reads `counts` or calls `results` decides for itself. One that returns
+ * without doing so fails with the code `child-failed`.
+ */
 export interface Children {
   readonly counts: ChildCounts;
   /** Lists them in the order in which they were spawned, a page at a time. `Result` is not checked. */
@@ -98,9 +138,10 @@ export interface ActiveJob<Payload = unknown> {
    * reject with its reason.
    *
    * A handler that ignores it may still succeed, but after a timeout only for half a second. If the handler throws any
-   * error instead, the reason decides:
+   * error instead, or the signal has ended a step or a wait, the reason decides:
    *
-   * - After a `CancelledError`, the job is cancelled. The worker notices a cancellation at its next heartbeat.
+   * - After a `CancelledError`, the job is cancelled. The worker notices a cancellation at its next heartbeat,
+   *   or when it saves a step.
    * - After an `AttemptTimeoutError`, the job has a system failure with the code `timeout`. If it has lost its time
    *   to an outage of the server or to a blocked event loop, it runs again without using an attempt, unless it is
    *   not retryable.
@@ -124,10 +165,10 @@ export interface ActiveJob<Payload = unknown> {
   /** Shows the job as running instead of claimed. The worker does not do this itself, which saves a request. */
   start(): Promise<void>;
 
-  /** Calls `check`, then sets the progress text, cut to 4 KiB. */
+  /** Calls `check`, then sets the progress text, cut to 4 KiB. A replay sets none until it has passed its last saved step. */
   progress(text: string): Promise<void>;
 
-  /** Appends a line to the job's log. */
+  /** Appends a line to the job's log. A replay appends none until it has passed its last saved step. */
   log(text: string): Promise<void>;
 
   /**
@@ -139,29 +180,39 @@ export interface ActiveJob<Payload = unknown> {
   attach(file: NewAttachment, options?: CallOptions): Promise<Attachment>;
 
   /**
-   * Calls `work` and saves its value as JSON, or returns the value that an earlier run saved under `name`.
+   * Calls `work` and saves its value as JSON, or returns the value that an earlier run has saved for this call.
+   *
+   * Each call is a new step, so a loop can use one name. Parallel branches cannot: the job then fails with the code
+   * `step-name-clash`.
+   *
+   * An error that the handler does not catch retries the job. If the handler goes on to another step or a wait, the
+   * failure is saved first, and later runs get the same error; see {@link StepOptions.errors}. Throwing a saved failure
+   * on fails the job without a retry, so give a step that may pass on another try its own `maxAttempts`.
    *
    * A rollback of your own transaction does not undo a saved step, and no later run repeats its writes. So commit
    * inside `work`, or pass the transaction as {@link StepOptions.connection}.
    *
-   * The name may not start with `sleep:`, `wait:`, `acta.wait:`, `acta.patch:`, `acta.spawn:`, `acta.children:` or
-   * `acta.await:`.
+   * The name may not start with `sleep:`, `wait:`, `acta.wait:`, `acta.patch:`, `acta.spawn:`, `acta.children:`,
+   * `acta.await:` or `acta.again:`.
    *
    * Steps and waits are stored as by Rust and Python, so a worker in any of the three can resume the job. Python saves
    * a value that JSON lacks, such as a `Decimal`, as `{"acta.type": …, "value": …}`, and a step here returns that
    * object.
    */
-  step<Value>(name: string, work: () => Value | PromiseLike<Value>, options?: StepOptions): Promise<Stored<Value>>;
+  step<Value>(
+    name: string,
+    work: (context: StepContext) => Value | PromiseLike<Value>,
+    options?: StepOptions,
+  ): Promise<Stored<Value>>;
 
   /**
    * Gives the job back for a duration, or until a time. The handler then runs again from the top, and passes this call.
    *
    * Like every wait, it uses no attempt, and leaves the handler by throwing `Suspension`. Put every side effect in a
-   * step, and name the wait with the option `step`, so that it survives a change of the handler. Waits without a name
-   * are deprecated.
+   * step. The option `step` names the wait, so that it survives a change of the handler.
    *
    * In a `Promise.all`, each wait keeps its own deadline. The job is given back as soon as no branch has a call on it
-   * in progress, so put a branch's other asynchronous work in steps. A named wait throws `ValidationError` while the
+   * in progress, so put a branch's other asynchronous work in steps. A wait throws `ValidationError` while the
    * same wait is open in another branch.
    *
    * While a step keeps the job running, a wait ends in the process; a signal can take 10 seconds to be noticed. A
@@ -170,7 +221,7 @@ export interface ActiveJob<Payload = unknown> {
    *
    * A wait cannot lose a `Promise.race`; give `waitForSignal` a `timeout` instead. A wait inside a step is refused.
    */
-  sleep(until: Time, options?: WaitOptions): Promise<void>;
+  sleep(until: Time, options: WaitOptions): Promise<void>;
 
   /**
    * Starts no job under this one's limit, or its partition, for a duration or until a time, on any worker. This job is
@@ -179,7 +230,7 @@ export interface ActiveJob<Payload = unknown> {
   holdLimit(until: Time, options?: HoldOptions): Promise<never>;
 
   /** Like `sleep`, until a signal arrives. Returns its payload, whose type is not checked. */
-  waitForSignal<Signal = unknown>(signal: string, options?: WaitOptions & { timeout?: undefined }): Promise<Signal>;
+  waitForSignal<Signal = unknown>(signal: string, options: WaitOptions & { timeout?: undefined }): Promise<Signal>;
   /** Returns `undefined` if the signal has not arrived after `timeout`. */
   waitForSignal<Signal = unknown>(
     signal: string,
@@ -193,7 +244,7 @@ export interface ActiveJob<Payload = unknown> {
    */
   patched(name: string): Promise<boolean>;
 
-  /** Adds up to 5,000 children, all or none. A later run gets the ids saved under `step`, without reading `items`. */
+  /** Adds up to 5,000 children, all or none. A later run gets the ids saved for this call, without reading `items`. */
   spawn<Input>(
     step: string,
     job: JobDefinition<Input, unknown, unknown>,
@@ -208,7 +259,7 @@ export interface ActiveJob<Payload = unknown> {
   ): Promise<Spawned>;
 
   /** Like `sleep`, until all children spawned so far have finished in any way. Returns at once if they have. */
-  waitForChildren(options?: WaitOptions): Promise<Children>;
+  waitForChildren(options: WaitOptions): Promise<Children>;
 
   /** Lists the jobs that this one ran after, with their outputs, in the order of its `after`. `Result` is not checked. */
   dependencies<Result = unknown>(options?: {

@@ -276,12 +276,17 @@ export class Client {
     await this.#withId(job, options, (id, scope) => this.#http.send(action(id, "cancel", options, "force"), scope));
   }
 
-  /** Runs a failed or cancelled job again. With `keepSteps`, it resumes at the step that failed. */
+  /**
+   * Runs a failed or cancelled job again, and returns the names of the saved steps that will run again. By default it
+   * keeps its steps, and so resumes where it ended. With `keepSteps: false` it starts over, and with `fromStep` it runs
+   * again from the step or wait of that name.
+   */
   async restart(
     job: string | JobRef,
-    options: ActionOptions & { keepSteps?: boolean | undefined } = {},
-  ): Promise<void> {
-    await this.#act(job, "restart", options, "keepSteps");
+    options: ActionOptions & { keepSteps?: boolean | undefined; fromStep?: string | undefined } = {},
+  ): Promise<string[]> {
+    const { repeats } = await this.#act<{ repeats?: string[] }>(job, "restart", options, "keepSteps", "fromStep");
+    return repeats ?? [];
   }
 
   /** Restarts the failed jobs of a job's workflow, and those that they cancelled. They keep their steps. */

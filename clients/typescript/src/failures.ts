@@ -46,4 +46,13 @@ export class SystemError extends Error {
   }
 }
 
-brand({ BusinessError, SystemError });
+/** A try of a step did not finish within the step's `timeout`. Its code is `step-timeout`. */
+export class StepTimeoutError extends SystemError {
+  override name = "StepTimeoutError";
+
+  constructor(message: string) {
+    super(message, { code: "step-timeout" });
+  }
+}
+
+brand({ BusinessError, StepTimeoutError, SystemError });

@@ -4,6 +4,7 @@ export type {
   HoldOptions,
   Spawned,
   SpawnOptions,
+  StepContext,
   StepOptions,
   WaitOptions,
 } from "./active-job.js";
@@ -30,7 +31,7 @@ export {
   UnavailableError,
   ValidationError,
 } from "./errors.js";
-export { BusinessError, type FailureOptions, SystemError } from "./failures.js";
+export { BusinessError, type FailureOptions, StepTimeoutError, SystemError } from "./failures.js";
 export type { Item, JobDefaults, JobOptions, NamedItem, RunOptions } from "./items.js";
 export type {
   ChildCounts,

@@ -26,10 +26,12 @@ export interface Failure {
   message: string;
   code: string | undefined;
   details: unknown;
+  /** The step that failed or was interrupted: `"pay"`, or `"pay#2"` for the second call of that name. */
+  step: string | undefined;
 }
 
 /** The failure that an on-failure handler runs for. */
-export interface FinalFailure extends Omit<Failure, "details"> {
+export interface FinalFailure extends Omit<Failure, "details" | "step"> {
   /** The id of the job that has failed. */
   id: string;
   attempts: number;
@@ -154,7 +156,9 @@ function queueOf(raw: Wire<"Item">): string {
 }
 
 function toFailure(raw: Wire<"Exception"> | null | undefined): Failure | undefined {
-  return raw ? { kind: raw.kind, message: raw.message, code: raw.code ?? undefined, details: raw.details } : undefined;
+  if (!raw) return undefined;
+  const { kind, message, code, details, step } = raw;
+  return { kind, message, code: code ?? undefined, details, step: step ?? undefined };
 }
 
 export function toLinkedJob(raw: Wire<"JobResult">, decrypt: (stored: unknown) => unknown): LinkedJob {

@@ -3,19 +3,36 @@
 const MAX_CAUSES = 5;
 export const CAUSED_BY = "\ncaused by ";
 
+let peeks = 0;
+
+/** Marks this package's own look at an error, which must not halt a run as the handler's look at a stand-in does. */
+export function peek<T>(look: () => T): T {
+  peeks++;
+  try {
+    return look();
+  } finally {
+    peeks--;
+  }
+}
+
+export function isPeeking(): boolean {
+  return peeks > 0;
+}
+
 /** The message of whatever was thrown. */
 export function messageOf(error: unknown): string {
   try {
-    const message = (error as { message?: unknown } | null | undefined)?.message;
+    const message = peek(() => (error as { message?: unknown } | null | undefined)?.message);
     if (typeof message === "string") return message;
-    return typeof error === "string" ? error : (JSON.stringify(error) ?? String(error));
+    return typeof error === "string" ? error : peek(() => JSON.stringify(error) ?? String(error));
   } catch {
     return "an error that cannot be printed";
   }
 }
 
 export function nameOf(error: unknown): string {
-  const { name, constructor } = Object(error) as { name?: unknown; constructor?: { name: string } };
+  const given = Object(error) as { name?: unknown; constructor?: { name: string } };
+  const [name, constructor] = peek(() => [given.name, given.constructor] as const);
   if (typeof name !== "string" || !name) return "Error";
   // A subclass that sets no name inherits this one.
   return name === "Error" ? constructor?.name || name : name;
@@ -23,23 +40,36 @@ export function nameOf(error: unknown): string {
 
 /** The stacks of an error and its causes. Other properties are left out: those of HTTP clients hold credentials. */
 export function traceOf(error: unknown): string {
-  const stacks = [];
+  const stackOf = (cause: unknown) => {
+    try {
+      const stack = peek(() => (Object(cause) as { stack?: unknown }).stack);
+      return typeof stack === "string" ? stack : messageOf(cause);
+    } catch {
+      return messageOf(cause);
+    }
+  };
+  return causesOf(error).map(stackOf).join(CAUSED_BY);
+}
+
+/** The error, followed by its causes. */
+export function causesOf(error: unknown): unknown[] {
+  const causes = [error];
   try {
-    for (let cause = error; stacks.length === 0 || (cause !== undefined && stacks.length < MAX_CAUSES);) {
-      const link = Object(cause) as { stack?: unknown; cause?: unknown };
-      stacks.push(typeof link.stack === "string" ? link.stack : messageOf(cause));
-      cause = link.cause;
+    while (causes.length < MAX_CAUSES) {
+      const cause = peek(() => (causes.at(-1) as Error | null | undefined)?.cause);
+      if (cause === undefined) break;
+      causes.push(cause);
     }
   } catch {
-    stacks.push(messageOf(error));
+    // Anything can be thrown, including an object whose getters throw.
   }
-  return stacks.join(CAUSED_BY);
+  return causes;
 }
 
 /** Whether the error or one of its causes matches. */
-export function hasCause(error: unknown, matches: (cause: unknown) => boolean, depth = MAX_CAUSES): boolean {
+export function hasCause(error: unknown, matches: (cause: unknown) => boolean): boolean {
   try {
-    return matches(error) || (depth > 1 && hasCause((error as Error | undefined)?.cause, matches, depth - 1));
+    return causesOf(error).some(matches);
   } catch {
     return false;
   }

@@ -143,7 +143,7 @@ test("a spawn uploads its files once", async (context) => {
     if (job.name) return String(await job.attachments.bytes("page.txt"));
     await job.spawn("pages", child, [{ attachments: [path] }]);
     rmSync(path, { force: true });
-    const [{ output }] = await all((await job.waitForChildren()).results());
+    const [{ output }] = await all((await job.waitForChildren({ step: "all" })).results());
     return [output, job.fence];
   });
   assert.deepEqual([await client.result(added), proxy.sent("uploads").length], [["page", 2], 1]);

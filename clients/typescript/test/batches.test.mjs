@@ -196,7 +196,12 @@ test("a hold applies to every job of the call, and a wait only to its own", asyn
   await held.worker.run(IDLE);
   assert.deepEqual([held.calls.length, summary(await held.jobs())], [1, ["scheduled 0", "scheduled 0"]]);
 
-  const slept = await batches(2, { size: 2 }, ([job]) => (job.payload ? undefined : job.sleep("1h")), { settings });
+  const slept = await batches(
+    2,
+    { size: 2 },
+    ([job]) => (job.payload ? undefined : job.sleep("1h", { step: "rest" })),
+    { settings },
+  );
   await slept.worker.run(IDLE);
   assert.deepEqual(summary(await slept.jobs()), ["scheduled 0", "succeeded 1"]);
 });

@@ -185,7 +185,7 @@ test("large integers survive payloads, steps, signals and outputs", async () => 
   await drain(async (job) => [
     job.payload,
     await job.step("next", () => job.payload + 2n),
-    await job.waitForSignal("go"),
+    await job.waitForSignal("go", { step: "go" }),
   ]);
   assert.deepEqual(await client.result(foreign), [9007199254740993n, 9007199254740995n, -(2n ** 70n)]);
   const own = await queue.enqueue({ id: 2n ** 63n });

@@ -1,10 +1,16 @@
 // Disposable databases on the servers that the repository's test script starts.
 
 import assert from "node:assert/strict";
+import { chownSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { after } from "node:test";
 import mysql from "mysql2/promise";
 import pg from "pg";
+import { reservePort } from "../../../tests/support/ports.mjs";
 import { BINARY, execute, unique } from "./support.mjs";
+
+const NOBODY = 65_534;
 
 /** A missing server fails the test, because a skip would go unnoticed. */
 function serverUrl(variable) {
@@ -50,4 +56,19 @@ export async function mysqlDatabase(context) {
   await connection.query(`CREATE DATABASE ${name}; USE ${name}`);
   context.after(() => connection.query(`DROP DATABASE ${name}`).finally(() => connection.end()));
   return { connection, url: new URL(name, server).href };
+}
+
+/** A PostgreSQL server for one test, which may restart it. */
+export async function ownPostgres(context) {
+  const [folder, port] = [mkdtempSync(join(tmpdir(), "acta-postgres-")), await reservePort()];
+  // PostgreSQL refuses to run as root.
+  const uid = process.getuid() === 0 ? NOBODY : process.getuid();
+  chownSync(folder, uid, -1);
+  const run = (name, ...args) => execute(name, ["-D", "data", ...args], { cwd: folder, uid });
+  const settings = `-p ${port} -k ${folder} -c listen_addresses=127.0.0.1 -c fsync=off`;
+  const control = (action, mode) => run("pg_ctl", "-l", "log", "-o", settings, "-m", mode, "-w", action);
+  await run("initdb", "--auth=trust", "--username=postgres", "--encoding=UTF8", "--locale=C", "--no-sync");
+  context.after(() => control("stop", "immediate").finally(() => rmSync(folder, { recursive: true })));
+  await control("start", "fast");
+  return { url: `postgres://postgres@127.0.0.1:${port}/postgres`, restart: () => control("restart", "fast") };
 }

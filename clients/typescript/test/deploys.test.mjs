@@ -42,7 +42,7 @@ class Program {
   }
 
   #newAction() {
-    const kind = this.pick(["step", "sleep", "sleep", "unnamed sleep", "signal", "signal", "timed signal"]);
+    const kind = this.pick(["step", "sleep", "sleep", "signal", "signal", "timed signal"]);
     return { kind, name: `${kind} ${this.#actions++}`, ms: (1 + this.below(12)) * HOUR_MS, signal: this.pick(SIGNALS) };
   }
 
@@ -76,7 +76,6 @@ class Witness {
     const nowMs = Date.parse(job.raw.claimedAt);
     if (!this.#reachedAtMs.has(name)) this.#reachedAtMs.set(name, nowMs);
     if (kind === "step") return job.step(name, () => job.fence);
-    if (kind === "unnamed sleep") return job.sleep(ms);
     const result = await (kind === "sleep"
       ? job.sleep(ms, { step: name })
       : job.waitForSignal(signal, { step: name, timeout: kind === "signal" ? undefined : ms }));

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import { encryption } from "acta-client";
-import { startProxy, startServerWithout } from "./proxy.mjs";
+import { startProxy } from "./proxy.mjs";
 import { api, eventually, fixture, gate, numbered, sharedServer, test } from "./support.mjs";
 import { oneJob } from "./waiting.mjs";
 
@@ -56,19 +56,19 @@ test("a signal that came first wins its race against a sleep while a step runs",
 
 test("a step gets an encrypted signal although a reply is lost", async (context) => {
   const proxy = await startProxy(context, server, ({ route }) => {
-    return route === "waits" && proxy.sent("waits").length === 2 ? "lose" : undefined;
+    return route === "waits" && proxy.sent("waits").length === 1 ? "lose" : undefined;
   });
   const middleware = [encryption({ keys: Buffer.alloc(32, "k").toString("base64") })];
   const { client, queue, drain } = fixture(proxy, { middleware });
   const added = await queue.enqueue(null, ONCE);
   await client.signal(added, "go", "secret");
   await drain(async (job) => {
-    const signal = job.waitForSignal("go");
+    const signal = job.waitForSignal("go", { step: "go" });
     return [await job.step("follow", () => signal), job.fence];
   });
   assert.deepEqual(await client.result(added), ["secret", 1]);
   const collects = proxy.sent("waits").map(({ body }) => body.collect);
-  assert.deepEqual(collects, [undefined, true, true]);
+  assert.deepEqual(collects, [true, true]);
 });
 
 for (const winner of ["signal", "sleep"]) {
@@ -78,7 +78,7 @@ for (const winner of ["signal", "sleep"]) {
       const added = await queue.enqueue(null, ONCE);
       if (winner === "signal") await client.signal(added, "go");
       const winners = [];
-      await drain(async (job) => {
+      const handler = async (job) => {
         const signal = () => job.waitForSignal("go", { step: "go" }).then(() => "signal");
         const sleep = () => job.sleep(50, { step: "deadline" }).then(() => "sleep");
         const waits = first === "signal" ? [signal(), sleep()] : [sleep(), signal()];
@@ -88,8 +88,9 @@ for (const winner of ["signal", "sleep"]) {
           await Promise.all(waits);
         });
         winners.push(await race);
-        await job.waitForSignal("never", { step: "new run", timeout: 0 });
-      });
+        if (job.fence === 1) await job.step("acted", () => job.holdLimit(1));
+      };
+      await eventually(() => drain(handler).then(() => winners.length === 2));
       assert.deepEqual(winners, [winner, winner]);
     });
   }
@@ -99,13 +100,12 @@ for (const kind of ["signal", "sleep", "wait for children"]) {
   test(`a job goes on although its handler follows a ${kind} through an event`, async () => {
     const { client, queue, worker, warnings } = fixture(server);
     const added = await queue.enqueue("parent", ONCE);
-    await client.signal(added, "go", "payload");
     const handler = async (job) => {
       if (job.payload === "child") return delay(200);
       const events = new EventEmitter();
       (kind === "signal" ? job.waitForSignal("go", { step: "go" }) : WAITS[kind](job)).then(
         (payload) => events.emit("go", payload),
-        () => undefined,
+        () => client.signal(added, "go", "payload"),
       );
       return [(await once(events, "go"))[0] ?? null, job.fence];
     };
@@ -158,28 +158,6 @@ test("a job goes on although its handler follows a wait that a hold has ended", 
   };
   await drain(handler, { grace: 100 });
   assert.equal(await client.result(added), 2);
-});
-
-test("a server that cannot collect hands over the signal after the run", async (context) => {
-  const { client, queue, drain, warnings } = fixture(await startServerWithout(context, server, "collect"));
-  const added = await queue.enqueue(null, ONCE);
-  await client.signal(added, "go", "payload");
-  await drain(async (job) => {
-    const work = () => eventually(() => warnings.length > 0).then(() => delay(300));
-    const [payload] = await Promise.all([job.waitForSignal("go", { step: "go" }), job.step("work", work)]);
-    return [payload, job.fence];
-  });
-  assert.deepEqual(await client.result(added), ["payload", 2]);
-  assert.equal(warnings.length, 1);
-  assert.match(warnings[0], /upgrade `orchestrator serve`/);
-});
-
-test("a server that cannot collect does not leave a followed signal hanging", async (context) => {
-  const { client, queue, drain } = fixture(await startServerWithout(context, server, "collect"));
-  const added = await queue.enqueue(null, ONCE);
-  await client.signal(added, "go", "payload");
-  await drain((job) => follow(job.waitForSignal("go", { step: "go" })), { grace: 100 });
-  assert.equal(await client.result(added), "payload");
 });
 
 /** Two jobs with the payloads 0 and 1, and a worker that begins with both in one batch. */

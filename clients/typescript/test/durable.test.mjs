@@ -9,7 +9,7 @@ const server = await sharedServer();
 const stepsOf = async (job) => (await api(server, "GET", `/jobs/${job.id}/steps`)).items;
 
 test("a step runs once, and returns its value as it was saved", async () => {
-  const { client, queue, drain, warnings } = fixture(server);
+  const { client, queue, drain } = fixture(server);
   const added = await queue.enqueue(null, { backoff: "none" });
   const seen = [];
   let calls = 0;
@@ -21,11 +21,10 @@ test("a step runs once, and returns its value as it was saved", async () => {
       /reserved/,
     );
     await assert.rejects(job.step("flaky", () => assert.fail()));
-    return Promise.all([job.step("flaky", () => 1), job.step("flaky", () => 2)]);
+    return [await job.step("flaky", () => 1), await job.step("flaky", () => 2)];
   });
   assert.deepEqual([calls, seen], [2, ["1970-01-01T00:00:00.000Z", null, "1970-01-01T00:00:00.000Z", null]]);
-  assert.deepEqual(await client.result(added), [1, 1]);
-  assert.match(warnings.join(), /"flaky" twice/);
+  assert.deepEqual(await client.result(added), [1, 2]);
 });
 
 test("a step that Python saved as awaited is not run again", async () => {
@@ -64,34 +63,31 @@ test("sleeps and waits use the steps of the other clients, and no attempts", asy
   const { client, queue, worker, reaches } = fixture(server);
   const added = await queue.enqueue();
   const working = worker(async (job) => {
-    await Promise.all([job.sleep(HOUR_MS), job.sleep("2h")]);
-    const late = await job.waitForSignal("late", { timeout: HOUR_MS });
+    await Promise.all([job.sleep(HOUR_MS, { step: "short" }), job.sleep("2h", { step: "long" })]);
+    const late = await job.waitForSignal("late", { step: "late", timeout: HOUR_MS });
     await job.spawn("none", [{ name: "child" }], { queue: unique(), detached: true });
-    await job.waitForChildren();
-    return [late === undefined, await job.waitForSignal("paid"), job.attempts];
+    await job.waitForChildren({ step: "all" });
+    return [late === undefined, await job.waitForSignal("paid", { step: "paid" }), job.attempts];
   });
   const run = working.run();
   for (const state of ["scheduled", "waiting"]) {
     await reaches(added, state);
     await api(server, "POST", "/test/clock", { to: await inHours(server, 3) });
   }
-  await eventually(async () => (await stepsOf(added)).some(({ name }) => name === "acta.wait:until:1:paid:"));
+  await eventually(async () => (await stepsOf(added)).some(({ name }) => name === "acta.wait:until:1:paid:paid"));
   await reaches(added, "waiting");
   await client.signal(added, "paid", { cents: 5 });
   assert.deepEqual(await client.result(added), [true, { cents: 5 }, 1]);
   const names = (await stepsOf(added)).map(({ name }) => name).sort();
   assert.deepEqual(names, [
-    "acta.children:1",
     "acta.spawn:none",
-    "acta.wait:end:1:late:",
-    "acta.wait:end:1:paid:",
-    "acta.wait:next:1:late:",
-    "acta.wait:slot:1:0",
-    "acta.wait:slot:2:0",
-    "acta.wait:until:1:late:",
-    "acta.wait:until:1:paid:",
-    "sleep:1",
-    "sleep:2",
+    "acta.wait:children:1:all",
+    "acta.wait:end:1:late:late",
+    "acta.wait:end:1:paid:paid",
+    "acta.wait:sleep:1:long",
+    "acta.wait:sleep:1:short",
+    "acta.wait:until:1:late:late",
+    "acta.wait:until:1:paid:paid",
     "wait:1",
     "wait:2",
   ]);
@@ -113,14 +109,17 @@ test("a job resumes from steps that another client has saved", async () => {
     robot: "python",
     settlements: [{ id: added.id, fence: 1, outcome: "release" }],
   });
-  await drain((job) => job.sleep("1h").then(() => job.step("total", () => 0)));
+  await drain((job) => job.sleep("1h", { step: "rest" }).then(() => job.step("total", () => 0)));
   assert.equal(await client.result(added), 7);
 });
 
 const WAITS = {
-  sleep: [(job) => job.sleep("1h"), "scheduled"],
-  waitForSignal: [(job) => job.waitForSignal("go"), "waiting"],
-  waitForChildren: [(job) => job.spawn("all", [{}], { queue: unique() }).then(() => job.waitForChildren()), "waiting"],
+  sleep: [(job) => job.sleep("1h", { step: "rest" }), "scheduled"],
+  waitForSignal: [(job) => job.waitForSignal("go", { step: "go" }), "waiting"],
+  waitForChildren: [
+    (job) => job.spawn("all", [{}], { queue: unique() }).then(() => job.waitForChildren({ step: "all" })),
+    "waiting",
+  ],
 };
 
 for (const [name, [wait, state]] of Object.entries(WAITS)) {
@@ -132,7 +131,7 @@ for (const [name, [wait, state]] of Object.entries(WAITS)) {
       (job) => wait(job).catch(() => Promise.reject(new BusinessError("wrapped"))),
       (job) => wait(job).catch(() => job.step("refund", () => effects.push("refund"))),
       async (job) => {
-        for (;;) await wait(job).catch(() => job.sleep(1));
+        for (;;) await wait(job).catch(() => job.sleep(1, { step: "rest" }));
       },
     ];
     await queue.enqueueMany(handlers.map((_, payload) => ({ payload })));
@@ -147,8 +146,11 @@ test("a step that starts together with a wait runs first, and a forgotten await 
   const { queue, drain } = fixture(server);
   await queue.enqueueMany([{ key: "together" }, {}]);
   let asked = 0;
-  const together = (job) => Promise.all([job.waitForSignal("approved"), job.step("ask", () => ++asked)]);
-  const { states } = await drain((job) => (job.key ? together(job) : void job.waitForSignal("approved")));
+  const together = (job) =>
+    Promise.all([job.waitForSignal("approved", { step: "approved" }), job.step("ask", () => ++asked)]);
+  const { states } = await drain((job) =>
+    job.key ? together(job) : void job.waitForSignal("approved", { step: "approved" }),
+  );
   assert.deepEqual([states.waiting, asked], [2, 1]);
 });
 
@@ -160,12 +162,12 @@ test("the steps of other branches run before a wait, and their failure is not lo
       await job.step("draft", () => client.job(job));
       await job.step("send", () => (job.key ? Promise.reject(new BusinessError("no address")) : "sent"));
     };
-    return Promise.all([job.waitForSignal("approved"), ask()]);
+    return Promise.all([job.waitForSignal("approved", { step: "approved" }), ask()]);
   });
   const names = (await stepsOf(good)).map(({ name }) => name).sort();
   assert.deepEqual(
     [(await client.job(good)).state, names],
-    ["waiting", ["acta.wait:until:1:approved:", "draft", "send"]],
+    ["waiting", ["acta.wait:lost:signal:1:approved:approved", "acta.wait:until:1:approved:approved", "draft", "send"]],
   );
   await assert.rejects(client.result(bad), /no address/);
 });
@@ -173,7 +175,7 @@ test("the steps of other branches run before a wait, and their failure is not lo
 test("a wait inside a step is refused", async () => {
   const { client, queue, drain } = fixture(server);
   const added = await queue.enqueue(null, { maxAttempts: 1 });
-  await drain((job) => job.step("outer", () => client.job(job).then(() => job.sleep("1h"))));
+  await drain((job) => job.step("outer", () => client.job(job).then(() => job.sleep("1h", { step: "rest" }))));
   await assert.rejects(client.result(added), /cannot be inside a step/);
 });
 
@@ -186,9 +188,9 @@ test("a parent spawns typed children, and each wait covers those before it", asy
   worker.handle("sum", async (job) => {
     await assert.rejects(job.spawn("invalid", square, [{ payload: "1" }]), { name: "ValidationError" });
     await Promise.all([job.spawn("one", square, [{ payload: 2 }, { payload: -1 }]), job.spawn("two", square, [])]);
-    const early = await job.waitForChildren();
+    const early = await job.waitForChildren({ step: "all" });
     void job.spawn("three", [{ name: "square", payload: 3 }]);
-    const late = await job.waitForChildren();
+    const late = await job.waitForChildren({ step: "all" });
     const outputs = async (children) =>
       (await all(children.results({ status: "succeeded" }))).map(({ output }) => output);
     return [early.counts.total, await outputs(early), late.counts.failed, await outputs(late)];

@@ -100,10 +100,10 @@ test("a workflow and its middleware see plain values, and the ledger has none", 
   worker.handle(flow, async (job) => {
     const step = await job.step("copy", () => job.payload);
     await job.spawn("child", [{ name: "echo", payload }]);
-    const [child] = await all((await job.waitForChildren()).results());
+    const [child] = await all((await job.waitForChildren({ step: "all" })).results());
     const [dependency] = await all(job.dependencies());
-    await job.sleep("1m");
-    return [step, child.payload, child.output, dependency.output, await job.waitForSignal("go")];
+    await job.sleep("1m", { step: "rest" });
+    return [step, child.payload, child.output, dependency.output, await job.waitForSignal("go", { step: "go" })];
   });
   const after = await queue.enqueueMany([{ name: "echo", payload }]);
   const added = await client.enqueue(flow, payload, { after });
@@ -128,7 +128,7 @@ test("outputs, steps and signals have the scopes that other clients use", async 
   const { client, queue, drain } = keyed();
   const { id } = await queue.enqueue();
   await client.signal(id, "go", 1);
-  await drain((job) => job.step("one", () => 1).then(() => job.waitForSignal("go")));
+  await drain((job) => job.step("one", () => 1).then(() => job.waitForSignal("go", { step: "go" })));
   const { items } = await api(server, "GET", `/jobs/${id}/steps`);
   const steps = Object.fromEntries(items.map(({ name, value }) => [name, value]));
   const sealed = (scope) => decode(encryption({ keys: KEY }).cipher.encrypt("it", "1", scope));
@@ -314,7 +314,7 @@ const ENCOUNTERS = {
       await keyless.signal(added, "go", value);
       return added;
     },
-    read: (job) => job.waitForSignal("go"),
+    read: (job) => job.waitForSignal("go", { step: "go" }),
   },
   dependency: {
     async add(queue, value) {

@@ -16,7 +16,7 @@ for (const prefix of ["order-", "order/é "]) {
     const [, cancelled] = await queue.enqueueMany([{ key: paid }, { key: unpaid }]);
     await client.signal(paid, "paid", { cents: 5 });
     await client.cancel(unpaid, { reason: "too late" });
-    await drain((job) => job.waitForSignal("paid"));
+    await drain((job) => job.waitForSignal("paid", { step: "paid" }));
     assert.deepEqual(await client.result(paid), { cents: 5 });
     assert.equal((await client.job(cancelled)).state, "cancelled");
   });

@@ -124,11 +124,17 @@ for (const [place, open] of Object.entries(SHOPS)) {
           );
         });
         await job.sleep("14d", { step: "trial" });
-        return [await until("COMMIT", () => step(job, "ship")), await until("COMMIT", () => step(job, "ship"))];
+        const shipped = await until("COMMIT", async () => [await step(job, "ship"), await step(job, "ship")]);
+        return [...shipped, await until("COMMIT", () => step(job, "ship"))];
       });
       await server.skipUntilFinished(added, worker);
-      assert.deepEqual(await server.client.result(added), ["ship", "ship"]);
-      assert.equal(calls.join(), "reserve,reserve,nested,failing,undone,failing,undone,ship");
+      assert.deepEqual(await server.client.result(added), ["ship", "ship", "ship"]);
+      assert.equal(calls.join(), "reserve,reserve,nested,failing,undone,ship,ship,ship");
+
+      await server.client.enqueue(charge, null);
+      const cancel = (job) =>
+        until("COMMIT", () => step(job, "cancel", () => server.client.cancel(job)).catch(Boolean));
+      assert.equal((await server.runDue(workerOf(cancel)))[0].outcome, "cancelled");
 
       const assertFails = async (handler, error) => {
         await server.client.enqueue(charge, null, { maxAttempts: 1 });

@@ -197,16 +197,3 @@ test("they also ignore those of vitest", { full: true }, async (context) => {
   assert.deepEqual(await vitest.ended, [0, null], vitest.stdout + vitest.stderr);
   assert.match(vitest.stdout, /Tests +2 passed/);
 });
-
-test("a strict run rejects if a loop reuses the name of a step", async (context) => {
-  const server = await start();
-  context.after(server.stop);
-  const queue = server.client.queue("plain/bills");
-  const worker = server.client.worker(queue).handle(async (job) => {
-    for (let month = 0; month < 2; month++) await job.step("charge", () => month);
-  });
-  await queue.enqueue();
-  await server.runDue(worker);
-  await queue.enqueue();
-  await assert.rejects(server.runDue(worker, { strict: true }), /the step name "charge" twice/);
-});

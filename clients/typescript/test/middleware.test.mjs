@@ -124,9 +124,9 @@ for (const [what, handle, handler, expected] of [
 test("a wait is no failure to a hook, even if the handler wraps its error or goes on waiting", async () => {
   const { queue, drain } = fixture(server);
   const handlers = [
-    (job) => job.sleep("1h"),
-    (job) => job.waitForSignal("go").catch(fail),
-    (job) => job.sleep("1h").catch(() => job.sleep("2h")),
+    (job) => job.sleep("1h", { step: "rest" }),
+    (job) => job.waitForSignal("go", { step: "go" }).catch(fail),
+    (job) => job.sleep("1h", { step: "rest" }).catch(() => job.sleep("2h", { step: "rest" })),
     (job) => job.step("call", () => job.holdLimit("1h")),
   ];
   await queue.enqueueMany(handlers.map((_, payload) => ({ payload, maxAttempts: 1 })));

@@ -1,9 +1,8 @@
 import assert from "node:assert/strict";
 import { sharedServer, test, unique } from "./support.mjs";
-import { oneJob } from "./waiting.mjs";
+import { oneJob, rest } from "./waiting.mjs";
 
 const server = await sharedServer();
-const rest = (job, step = "rest") => job.sleep("1h", { step });
 
 test("a new job gets true, in every run and at every call", async () => {
   const { finish } = await oneJob(server);
@@ -17,8 +16,7 @@ test("a new job gets true, in every run and at every call", async () => {
 
 for (const [what, place] of Object.entries({
   "a step": (job) => job.step("pay", () => 1),
-  "a named sleep": (job) => job.sleep(0, { step: "none" }),
-  "an unnamed sleep": (job) => job.sleep(0),
+  "a sleep": (job) => job.sleep(0, { step: "none" }),
   "a signal wait": (job) => job.waitForSignal("go", { step: "start", timeout: 0 }),
   "a spawn": (job) => job.spawn("one", [{}], { queue: unique(), detached: true }),
   "a wait for children": (job) => job.waitForChildren({ step: "all" }),
@@ -32,9 +30,9 @@ for (const [what, place] of Object.entries({
         await place(job);
         isDeployed = true;
         // The deploy moves this wait to the top, so that only the place lies ahead.
-        return job.waitForSignal("deployed", { step: "deploy", timeout: 0 });
+        return job.sleep("5m", { step: "deploy" });
       }
-      await job.waitForSignal("deployed", { step: "deploy", timeout: 0 });
+      await job.sleep("5m", { step: "deploy" });
       const before = await job.patched("before");
       await place(job);
       return [before, await job.patched("after"), await job.patched("before")];
@@ -50,7 +48,7 @@ test("a job of the released client gets false before the signal that it has take
   const handler = async (job) => {
     await job.step("ask", () => assert.fail());
     const before = await job.patched("before");
-    await job.waitForSignal("go");
+    await job.waitForSignal("go", { step: "go" });
     return [before, await job.patched("after")];
   };
   assert.deepEqual(await finish(handler), [[false, true], 0]);
@@ -78,19 +76,10 @@ test("a job that has saved a step inside an unfinished one gets false before it"
   assert.deepEqual(await finish((job) => job.patched("before")), [false, 0]);
 });
 
-for (const rethrows of [true, false]) {
-  test(`a step after a failure that the handler ${rethrows ? "rethrows leaves a job new" : "ignores makes a job old"}`, async () => {
-    const { run, finish } = await oneJob(server);
-    const handler = async (job) => {
-      try {
-        await job.step("charge", () => assert.notEqual(job.fence, 1));
-      } catch (error) {
-        await Promise.all(["release", "notify"].map((name) => job.step(name, () => null)));
-        throw new Error("the run has failed", rethrows ? { cause: error } : {});
-      }
-      return job.patched("v2");
-    };
-    await run(handler).catch(() => undefined);
-    assert.equal((await finish(handler))[0], rethrows);
-  });
-}
+test("a job gets false before a failure that it has acted on, and true after it", async () => {
+  const { run, finish } = await oneJob(server);
+  const charge = (job) => job.step("charge", assert.fail).catch(() => job.step("invoice", () => "invoiced"));
+  await run((job) => charge(job).then(() => job.holdLimit("1h")));
+  const handler = async (job) => [await job.patched("before"), await charge(job), await job.patched("after")];
+  assert.deepEqual(await finish(handler), [[false, "invoiced", true], 1]);
+});

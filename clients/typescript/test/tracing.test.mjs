@@ -97,14 +97,14 @@ test("a wait has one span, in the run that first reaches it", async () => {
   const spans = await spansOf(async (job) => {
     if (job.name === "child") return;
     await job.sleep(until, { step: "turn 1" });
-    await job.waitForSignal("paid", { timeout: "1h" });
+    await job.waitForSignal("paid", { step: "paid", timeout: "1h" });
     await job.spawn("parts", [{ name: "child" }]);
     await job.waitForChildren({ step: "parts" });
   });
   const inner = spans.filter(({ kind }) => kind === SpanKind.INTERNAL);
   assert.deepEqual(
     inner.map((span) => [span.name, parentOf(span, spans).name]),
-    ["sleep turn *", "wait", "wait parts"].map((name) => [name, "process job"]),
+    ["sleep turn *", "wait paid", "wait parts"].map((name) => [name, "process job"]),
   );
   const [sleep, { "acta.wait.until": timeout, ...signal }, children] = inner.map(({ attributes }) => attributes);
   assert.deepEqual(
@@ -113,7 +113,7 @@ test("a wait has one span, in the run that first reaches it", async () => {
   );
   assert.deepEqual(
     [signal, new Date(timeout) > until],
-    [{ "acta.wait.kind": "signal", "acta.wait.signal": "paid" }, true],
+    [{ "acta.wait.kind": "signal", "acta.wait.name": "paid", "acta.wait.signal": "paid" }, true],
   );
   assert.deepEqual(children, { "acta.wait.kind": "children", "acta.wait.name": "parts" });
 });

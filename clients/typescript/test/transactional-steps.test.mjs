@@ -8,7 +8,7 @@ import pg from "pg";
 import { connect, migrate, postgresDatabase } from "./databases.mjs";
 import { frequentHeartbeats } from "./heartbeats.mjs";
 import { application } from "./private.mjs";
-import { startProxy, startServerWithout } from "./proxy.mjs";
+import { startProxy } from "./proxy.mjs";
 import { aborted, api, eventually, fixture, gate, node, sharedServer, test, unique } from "./support.mjs";
 import { queryFunction, TRANSACTIONS } from "./transactions.mjs";
 
@@ -37,6 +37,7 @@ async function openShop(context, { disturb, ...options } = {}) {
     proxy,
     client,
     queue,
+    drain,
     warnings,
     write,
     read,
@@ -101,37 +102,13 @@ for (const [driver, transaction] of Object.entries(TRANSACTIONS)) {
     assert.deepEqual(job.steps.map(({ name }) => name).sort(), job.writes);
   });
 
-  test(`with ${driver}, another database or isolation level is refused before the function runs`, async (context) => {
-    const { database, run, step } = await openShop(context);
+  test(`with ${driver}, another database is refused before the function runs`, async (context) => {
+    const { run, step } = await openShop(context);
     const other = await connect(context, new URL("postgres", url).href);
     const elsewhere = (job) => transaction(other, (connection) => step(job, "charge", connection));
     assertFailed(await run(elsewhere), /"charge" cannot join your transaction.*has no Acta ledger/);
-    await database.query("SET default_transaction_isolation = 'repeatable read'");
-    const strict = (job) => transaction(database, (connection) => step(job, "charge", connection));
-    assertFailed(await run(strict), /requires a READ COMMITTED/);
   });
 }
-
-test("a later run sends no SQL for a saved step", async (context) => {
-  const { database, run, step } = await openShop(context);
-  const job = await run(async (job) => {
-    if (job.attempts === 2) return step(job, "charge", { dialect: "postgres", query: assert.fail });
-    await transaction(database, () => step(job, "charge"));
-    throw new Error("again");
-  }, RETRIED);
-  assert.deepEqual([job.output, job.writes], ["charge", ["charge"]]);
-});
-
-test("a name that is used again after its step was saved gives the first result, with a warning", async (context) => {
-  const { database, run, step, warnings } = await openShop(context);
-  const job = await run(async (job) => {
-    const twice = await transaction(database, async () => [await step(job, "charge"), await step(job, "charge")]);
-    return [...twice, await transaction(database, () => step(job, "charge")), await job.step("charge", assert.fail)];
-  });
-  assertSucceeded(job, ["charge"]);
-  assert.deepEqual(job.output, Array(4).fill("charge"));
-  assert.equal(warnings.filter((line) => line.includes('"charge" twice')).length, 3);
-});
 
 test("a function that ends the transaction applies nothing", async (context) => {
   const { database, run, write } = await openShop(context);
@@ -177,22 +154,20 @@ for (const [driver, transaction] of Object.entries(TRANSACTIONS)) {
   });
 
   test(`with ${driver}, an aborted transaction or a lost connection is retried, and shows no value`, async (context) => {
-    const { run } = await openShop(context);
-    for (const [sql, message] of [
-      ["SELECT 1 / 0", /transaction is aborted/],
-      ["SELECT pg_terminate_backend(pg_backend_pid())", /connection/i],
+    const { drain, read, run } = await openShop(context);
+    for (const [sql, message, state] of [
+      ["SELECT 1 / 0", /transaction is aborted/, "failed"],
+      ["SELECT pg_terminate_backend(pg_backend_pid())", /connection/i, "succeeded"],
     ]) {
       const database = (await connect(context, url)).on("error", Boolean);
       const charge = () => database.query(sql).catch(() => "confidential");
-      let thrown;
-      const job = await run((job) =>
-        transaction(database, (connection) =>
-          job.step("charge", charge, { connection }).catch((error) => (thrown = error)),
-        ).finally(() => Promise.reject(thrown)),
-      );
-      assertFailed(job, message);
-      assert.equal(job.failure.kind, "system");
-      assert.doesNotMatch(JSON.stringify(job.failure), /confidential/);
+      const added = await run(async (job) => {
+        if (job.fence === 1) await transaction(database, (connection) => job.step("charge", charge, { connection }));
+      });
+      await eventually(async () => (await drain(() => undefined), (await read(added)).state === state));
+      const history = JSON.stringify(await api(server, "GET", `/jobs/${added.id}/history`));
+      assert.match(history, message);
+      assert.doesNotMatch(history, /confidential/);
     }
   });
 }
@@ -205,18 +180,6 @@ test("a failed transaction can be handled around a plain step", async (context) 
   });
   assertSucceeded(job, []);
   assert.equal(job.output, "declined");
-});
-
-test("a step inside a step of the same name is refused", async (context) => {
-  const { database, run, step } = await openShop(context);
-  for (const inner of [
-    (job) => job.step("charge", assert.fail),
-    (job) => transaction(database, () => step(job, "charge")),
-  ])
-    assertFailed(
-      await run((job) => job.step("charge", () => inner(job))),
-      /"charge" is inside a step of the same name/,
-    );
 });
 
 test("a connection without a transaction is refused before the function runs", async (context) => {
@@ -300,15 +263,6 @@ test("a job waits after its commit, or beside a branch that has yet to commit", 
   const beside = await run((job) => Promise.all([step(job, "charge"), sleep(job)]));
   await assert.rejects(database.query("COMMIT"), { code: "ACTA3" });
   assert.deepEqual([beside.state, beside.failure], ["scheduled", undefined]);
-});
-
-test("a server that cannot confirm a commit postpones the job", async (context) => {
-  const { database, read, step } = await openShop(context);
-  const { queue, drain, warnings } = fixture(await startServerWithout(context, server, "committed"));
-  const added = await queue.enqueue(null, { maxAttempts: 1 });
-  await drain((job) => transaction(database, () => step(job, "charge")));
-  assert.equal((await read(added)).state, "scheduled");
-  assert.match(warnings.join(), /need a newer server/);
 });
 
 test("a hold inside a step rolls it back, and is no failure", async (context) => {

@@ -4,6 +4,8 @@ import { api, fixture, orchestrator, unique } from "./support.mjs";
 
 export const HOUR_MS = 3_600_000;
 
+export const rest = (job) => job.sleep("1h", { step: "rest" });
+
 export async function oneJob(server, options) {
   const { client, queue, worker } = fixture(server);
   const added = await queue.enqueue(null, options);
@@ -22,6 +24,11 @@ export async function oneJob(server, options) {
       await server.skipUntilFinished(added, worker(handler));
       const { output, finishedAt } = await read();
       return [output, Math.round((finishedAt - start) / HOUR_MS)];
+    },
+    /** Returns the job once it has finished in any way. */
+    async outcomeOf(handler) {
+      await server.skipUntilFinished(added, worker(handler), { recordFailures: true });
+      return read();
     },
     state: async () => (await read()).state,
     signal: (name, payload) => client.signal(added, name, payload),

@@ -28,7 +28,7 @@ test("named waits save the steps that the other clients read", async () => {
   assert.deepEqual(others, {
     "acta.wait:until:1:paid:payment": null,
     "wait:1": { signal: "paid", payload: 5 },
-    "acta.wait:end:1:paid:payment": { step: "wait:1", after: null },
+    "acta.wait:end:1:paid:payment": { step: "wait:1" },
     "acta.wait:children:1:family": 0,
     "acta.wait:inner:inner": "inner",
     "acta.wait:outer:inner": ["outer"],
@@ -46,10 +46,14 @@ test("names and options are checked", async () => {
       [() => job.sleep(1, "rest"), /must be an object/],
       [() => job.waitForChildren({ name: "all" }), /unknown option "name".*step/],
       [() => job.waitForSignal("go", { step: "x".repeat(201) }), /1 to 200 bytes/],
-      [() => job.waitForSignal("acta.signals"), /reserved/],
-      [() => job.waitForSignal("acta.children.signals"), /reserved/],
+      [() => job.waitForSignal("acta.signals", { step: "any" }), /reserved/],
+      [() => job.waitForSignal("acta.children.signals", { step: "any" }), /reserved/],
       [() => job.step("acta.wait:mine", () => 1), /reserved/],
       [() => job.step("acta.patch:mine", () => 1), /reserved/],
+      [() => job.step("acta.again:2:mine", () => 1), /reserved/],
+      [() => job.sleep(1), /needs a name, as in job.sleep\("1h", \{ step: "pause" \}\); jobs in flight keep/],
+      [() => job.waitForSignal("go", { timeout: 1 }), /needs a name, as in job.waitForSignal/],
+      [() => job.waitForChildren(), /needs a name, as in job.waitForChildren/],
       [() => job.patched(), /a patch's name/],
     ]) {
       await assert.rejects(call, { name: "ValidationError", message });
@@ -175,17 +179,15 @@ test("a signal that came in time counts, although the job runs after the timeout
 });
 
 test("the timeout of a wait that was removed ends no other", async () => {
-  for (const step of ["second", undefined]) {
-    const { run, signal, state, finish } = await oneJob(server);
-    await run((job) => job.waitForSignal("go", { step: "first", timeout: "1h" }));
-    const handler = (job) => job.waitForSignal("go", { step, timeout: "5h" });
-    await server.skip("2h", []);
-    await run(handler);
-    assert.equal(await state(), "waiting");
-    await signal("go", "in time");
-    await server.skip("6h", []);
-    assert.deepEqual(await finish(handler), ["in time", 0]);
-  }
+  const { run, signal, state, finish } = await oneJob(server);
+  await run((job) => job.waitForSignal("go", { step: "first", timeout: "1h" }));
+  const handler = (job) => job.waitForSignal("go", { step: "second", timeout: "5h" });
+  await server.skip("2h", []);
+  await run(handler);
+  assert.equal(await state(), "waiting");
+  await signal("go", "in time");
+  await server.skip("6h", []);
+  assert.deepEqual(await finish(handler), ["in time", 0]);
 });
 
 for (const [what, other, signal] of [
@@ -221,25 +223,23 @@ test("a wait for children covers a spawn that a deploy has put before it", async
   assert.deepEqual(await finish(handler), [2, 3]);
 });
 
-for (const step of ["long", undefined]) {
-  test(`run-now ends ${step ? "a named" : "an unnamed"} sleep, and no later one with the same deadline`, async () => {
-    const { run, runNow, state, steps } = await oneJob(server);
-    const until = await inHours(server, 720);
-    const handler = async (job) => {
-      await job.sleep(until, { step });
-      await job.step("between", () => "done");
-      await job.sleep(await inHours(server, 1), { step: "later" });
-    };
-    await run(handler);
-    await runNow();
-    await run(handler);
-    assert.deepEqual([(await steps()).between, await state()], ["done", "scheduled"]);
+test("run-now ends a sleep, and no later one with the same deadline", async () => {
+  const { run, runNow, state, steps } = await oneJob(server);
+  const until = await inHours(server, 720);
+  const handler = async (job) => {
+    await job.sleep(until, { step: "long" });
+    await job.step("between", () => "done");
+    await job.sleep(await inHours(server, 1), { step: "later" });
+  };
+  await run(handler);
+  await runNow();
+  await run(handler);
+  assert.deepEqual([(await steps()).between, await state()], ["done", "scheduled"]);
 
-    const twice = await oneJob(server);
-    const sameTwice = (job) => job.sleep(until, { step }).then(() => job.sleep(until, { step }));
-    await twice.run(sameTwice);
-    await twice.runNow();
-    await twice.run(sameTwice);
-    assert.equal(await twice.state(), "scheduled");
-  });
-}
+  const twice = await oneJob(server);
+  const sameTwice = (job) => job.sleep(until, { step: "long" }).then(() => job.sleep(until, { step: "long" }));
+  await twice.run(sameTwice);
+  await twice.runNow();
+  await twice.run(sameTwice);
+  assert.equal(await twice.state(), "scheduled");
+});

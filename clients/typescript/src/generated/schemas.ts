@@ -173,12 +173,13 @@ export interface components {
             inFile: string;
             inJob: string;
         };
-        EndReason: "failed" | "timed-out" | "worker-lost" | "waited" | "released" | "cancelled" | "shut-down" | "outage" | "interrupted" | "batch-failed" | "held" | "missing-key" | "not-started";
+        EndReason: "failed" | "timed-out" | "worker-lost" | "waited" | "released" | "cancelled" | "shut-down" | "outage" | "interrupted" | "batch-failed" | "held" | "missing-key" | "not-started" | "conflict";
         Exception: {
             code?: string;
             details?: components["schemas"]["Json"];
             kind: components["schemas"]["FailureKind"];
             message: string;
+            step?: string;
         };
         Explain: "reasons" | "remainder";
         FailedJob: {
@@ -188,8 +189,17 @@ export interface components {
             kind: components["schemas"]["FailureKind"];
             message: string;
         };
+        FailedTry: {
+            backoff?: components["schemas"]["Backoff"] | null;
+            business?: boolean;
+            maxAttempts: number;
+            message?: string | null;
+            retryAfter?: components["schemas"]["Span"] | null;
+            step: components["schemas"]["Label"];
+            tries: number;
+        };
         FailureKind: "business" | "system";
-        FailureOrigin: "ledger" | "signal" | "worker" | "payload";
+        FailureOrigin: "ledger" | "signal" | "worker" | "payload" | "saved-step" | "conflict";
         FileName: string;
         Flow: {
             added: number;
@@ -354,7 +364,6 @@ export interface components {
         KnownWait: {
             answer: components["schemas"]["WaitAnswer"];
             needs: string[];
-            place?: components["schemas"]["WaitPlace"];
         };
         Label: string;
         Lease: {
@@ -447,7 +456,7 @@ export interface components {
             status: number;
             title: string;
         };
-        Protocol: "2" | "3";
+        Protocol: "2" | "3" | "4";
         QueueActivity: {
             at: components["schemas"]["Timestamp"];
             minutes: components["schemas"]["Minute"][];
@@ -521,6 +530,11 @@ export interface components {
         Renewed: {
             results: components["schemas"]["ItemResult"][];
         };
+        Replay: {
+            around: string[];
+            calls: components["schemas"]["SavedCall"][];
+            last: string | null;
+        };
         ResultPage: {
             items: components["schemas"]["JobResult"][];
             next: string | null;
@@ -535,14 +549,24 @@ export interface components {
             batch?: number | null;
             blocked?: components["schemas"]["Span"] | null;
             endedAt?: components["schemas"]["Timestamp"] | null;
+            final?: boolean;
             frozen?: components["schemas"]["Span"] | null;
             leaseLapsed?: boolean;
             origin?: components["schemas"]["FailureOrigin"] | null;
             plan?: Record<string, unknown>;
+            step?: string | null;
             stillRunning?: components["schemas"]["Unstopped"] | null;
             stop?: components["schemas"]["StopCause"] | null;
             unstarted?: boolean;
             waited?: components["schemas"]["Span"] | null;
+        };
+        SavedCall: {
+            id: string;
+            name: string;
+            number: number;
+            position: number | null;
+            tries: number;
+            within: string | null;
         };
         ScheduleRequest: {
             backoff?: components["schemas"]["Backoff"] | null;
@@ -625,6 +649,7 @@ export interface components {
             known: {
                 [key: string]: components["schemas"]["KnownWait"];
             };
+            replay: components["schemas"]["Replay"];
             waitsForAny: boolean;
         };
         StopCause: "timeout" | "cancel" | "shutdown" | "lost" | "held-back";
@@ -659,29 +684,22 @@ export interface components {
             until?: components["schemas"]["Timestamp"];
         };
         WaitAnswer: {
-            changed?: string;
             children?: components["schemas"]["ChildCounts"];
             entry?: string;
             entryValue?: components["schemas"]["Json"];
             isNew?: boolean;
-            nextNote?: string;
             patched?: boolean;
+            pauseMs?: number;
             pending?: components["schemas"]["PendingWait"];
             reached: string[];
+            spent?: boolean;
             uncommitted?: string;
+            unseen?: string;
         };
         WaitCall: {
-            after?: components["schemas"]["Label"] | null;
             count: number;
             name?: components["schemas"]["Label"] | null;
-            outside?: number;
             within?: components["schemas"]["Label"][];
-        };
-        WaitPlace: {
-            after?: string;
-            before?: string;
-            ms?: number;
-            until?: components["schemas"]["Timestamp"];
         };
         WaitQuestion: {
             call: components["schemas"]["WaitCall"];
@@ -690,7 +708,6 @@ export interface components {
         } | {
             call: components["schemas"]["WaitCall"];
             kind: "signal";
-            passed?: components["schemas"]["Label"][];
             signal: components["schemas"]["Name"];
             until?: components["schemas"]["Deadline"] | null;
         } | {
@@ -702,6 +719,12 @@ export interface components {
             kind: "patch";
             last: boolean;
             name: components["schemas"]["Label"];
+        } | (components["schemas"]["FailedTry"] & {
+            kind: "retry";
+        }) | {
+            children: number;
+            kind: "unseen";
+            seen: number;
         } | {
             kind: "inside";
             steps: components["schemas"]["Label"][];

@@ -24,8 +24,6 @@ export type Workers = Worker | readonly Worker[];
 export interface TestRunOptions {
   /** Go on after a handler has failed, so that the job is retried. By default the call rejects with the handler's error. */
   recordFailures?: boolean | undefined;
-  /** Reject if a run uses a step's name twice, as in a loop. A worker only logs a warning for that. */
-  strict?: boolean | undefined;
 }
 
 /** One run of a handler. A batch has one for each job. */
@@ -61,7 +59,6 @@ const ONE_TRY = { retry: NO_RETRY };
 export class Driver {
   readonly #bench: Bench;
   readonly #recordsFailures: boolean;
-  readonly #isStrict: boolean;
   readonly #workers: QueueWorkers[];
   readonly #runs: TestRun[] = [];
 
@@ -87,8 +84,7 @@ export class Driver {
   }
 
   private constructor(bench: Bench, workers: Workers, options: TestRunOptions) {
-    refuseUnknown(options, ["recordFailures", "strict"]);
-    this.#isStrict = checkFlag("strict", options.strict ?? false);
+    refuseUnknown(options, ["recordFailures"]);
     this.#bench = bench;
     this.#recordsFailures = checkFlag("recordFailures", options.recordFailures ?? false);
     // All are checked before any begins its heartbeats.
@@ -169,7 +165,6 @@ export class Driver {
     await queueWorker.settle(attempts, 0, ONE_TRY);
     const runs = attempts.map(toTestRun);
     this.#runs.push(...runs);
-    for (const { reuse } of attempts) if (reuse && this.#isStrict) throw new ActaError(reuse);
     const failed = runs.find(({ error }) => error !== undefined);
     if (failed && !this.#recordsFailures) throw failed.error;
   }

@@ -75,7 +75,7 @@ async function divert(ledger: TestLedger, database: Database, enqueue: Enqueue, 
   return results;
 }
 
-export async function isolationOf(run: Query): Promise<string> {
+async function isolationOf(run: Query): Promise<string> {
   return (await run(ISOLATION, []))[0]?.level ?? "unknown";
 }
 
@@ -92,12 +92,37 @@ export async function observable(ledger: TestLedger, database: Database): Promis
 }
 
 /** MySQL and SQLite have no id of a transaction to ask about, so a held row in the outbox stands for the step. */
-export async function holdStep(ledger: TestLedger, database: Database, entry: Entry, outbox?: string): Promise<void> {
+export async function holdStep(
+  ledger: TestLedger,
+  database: Database,
+  entry: Entry,
+  outbox: string | undefined,
+  { isDelivered = true } = {},
+): Promise<void> {
   const item = { given: {}, payload: "null", fields: {} };
   await stage(database, outbox, entry.queue, [item], Date.now(), heldAs(entry));
   const sqlite = asSqlite(database);
   if (!entry.database && sqlite) ledger.commits.watch(entry.name, sqlite);
   ledger.journal.add({ ...entry, table: await qualify(database, quoteTable(database.dialect, outbox)) });
+  if (!isDelivered) ledger.journal.end(entry, []);
+}
+
+/** Whether this connection sees the held row. A query function need not return rows, but the table refuses this status. */
+export async function isHeld(database: Database, name: string, outbox: string | undefined): Promise<boolean> {
+  try {
+    await database.query(`UPDATE ${quoteTable(database.dialect, outbox)} SET status = -1 WHERE message = ?`, [name]);
+    return false;
+  } catch (error) {
+    if (isCheckViolation(error)) return true;
+    throw error;
+  }
+}
+
+/** SQLite's drivers have no code in common. */
+function isCheckViolation(error: unknown): boolean {
+  const isRefused = ({ code, errno, message }: Record<string, unknown>) =>
+    CHECK_VIOLATIONS.includes(errno ?? code) || /CHECK constraint failed/.test(String(message));
+  return findCause(error, isRefused) !== undefined;
 }
 
 /** The session may have chosen another MySQL database than the one that it connected to. */
@@ -142,10 +167,7 @@ function stageUnread(ledger: TestLedger, database: Database, enqueue: Enqueue, n
   const isServed = `relay IS NOT NULL OR since_ms < ${ledger.startedAtMs}`;
   const status = `(SELECT CASE WHEN ${isServed} THEN -1 ELSE 0 END FROM ${source})`;
   const explain = (error: unknown): never => {
-    // SQLite's drivers have no code in common.
-    const isRefused = ({ code, errno, message }: Record<string, unknown>) =>
-      CHECK_VIOLATIONS.includes(errno ?? code) || /CHECK constraint failed/.test(String(message));
-    if (!findCause(error, isRefused)) throw error;
+    if (!isCheckViolation(error)) throw error;
     throw new ActaError(`a real relay would deliver this test's jobs from this database; ${FIX}`, { cause: error });
   };
   ledger.hasUnreadRows = true;

@@ -1,12 +1,14 @@
 // What a step with a connection does during a test: it is saved in the test's ledger once its transaction commits.
 // A real ledger in the connection's database gets nothing.
 
+import { CancelledError } from "../errors.js";
 import { get, type Http } from "../http.js";
 import { encode } from "../json.js";
 import { type Database, refusalOf } from "../transaction/connection.js";
 import { queryOn } from "../transaction/postgres.js";
 import {
   type ClaimedStep,
+  marksOn,
   newSavepoint,
   recordInLedger,
   refusal,
@@ -16,7 +18,7 @@ import {
 import type { Wire } from "../wire.js";
 import { asSqlite } from "./databases.js";
 import type { TestLedger } from "./ledger.js";
-import { holdStep, isolationOf, isTheTestsDatabase, newEntry, observable, transactionOf } from "./staging.js";
+import { holdStep, isHeld, isTheTestsDatabase, newEntry, observable, transactionOf } from "./staging.js";
 
 const ABORTED_TRANSACTION = "25P02";
 
@@ -27,26 +29,37 @@ export async function recordInTest(
   step: ClaimedStep,
 ): Promise<StepRecord> {
   const [isPostgres, query] = [database.dialect === "postgres", queryOn(database)];
-  const session = isPostgres ? await sessionOf(database) : (database.driver ?? database);
   if (isPostgres && (await isTheTestsDatabase(ledger, query))) return recordInLedger(database, step);
   const sqlite = asSqlite(database);
   // SQLite's savepoint would begin a transaction.
   if (sqlite?.inTransaction === false) throw refusal(step.name, "25P01");
   const url = sqlite?.memory ? undefined : await observable(ledger, database);
   const watch = new TransactionWatch(database, step.name);
+  const marksInOutbox = {
+    async mark() {
+      const entry = newEntry({ queue: step.queue, items: [] }, url);
+      await holdStep(ledger, database, entry, outbox, { isDelivered: false });
+      return entry.name;
+    },
+    hasAborted: async (mark: string) => !(await isHeld(database, mark, outbox)),
+  };
   return {
-    session,
+    ...(isPostgres ? marksOn(database) : marksInOutbox),
+    session: () => (isPostgres ? sessionOf(database) : Promise.resolve(database.driver ?? database)),
+    exists: async () => (await savedValue(ledger, database, step, outbox)) !== undefined,
     async begin() {
-      if (isPostgres && (await isolationOf(query)) !== "READ COMMITTED") throw refusal(step.name, "ACTA6");
       // MySQL takes a savepoint outside a transaction, and forgets it at once.
       await watch.start();
       await watch.confirm("25P01");
-      const saved = await savedValue(ledger, database, step);
-      if (saved === undefined) await watch.start();
-      return saved;
+      const saved = await savedValue(ledger, database, step, outbox);
+      if (saved !== undefined) return saved;
+      await refuseIfCancelled(ledger, step);
+      await watch.start();
+      return undefined;
     },
     async save(value) {
       await watch.confirm("ACTA4");
+      await refuseIfCancelled(ledger, step);
       const entry = { ...newEntry({ queue: step.queue, items: [] }, url), step: { ...step, value } };
       if (isPostgres) ledger.journal.add({ ...entry, transaction: await transactionOf(query) });
       else await holdStep(ledger, database, entry, outbox);
@@ -57,7 +70,7 @@ export async function recordInTest(
 /** Tells whether one transaction has stayed open, which in production the ledger's SQL functions do. */
 class TransactionWatch {
   // Steps can nest, and MySQL keeps only one savepoint of a name.
-  readonly #savepoint = newSavepoint();
+  readonly #savepoint = `SAVEPOINT ${newSavepoint()}`;
 
   constructor(
     private readonly database: Database,
@@ -78,16 +91,26 @@ class TransactionWatch {
   }
 }
 
+async function refuseIfCancelled({ http, journal }: TestLedger, { id }: ClaimedStep): Promise<void> {
+  const { cancelRequested } = await http.call<Wire<"Item">>(get(`/jobs/${journal.withLedgerIds(id)}`), {});
+  if (cancelRequested) throw new CancelledError(`${id} was cancelled`);
+}
+
 /** The value that this claim has saved under the step's name, unless that was rolled back. */
-async function savedValue(ledger: TestLedger, database: Database, step: ClaimedStep): Promise<string | undefined> {
+async function savedValue(
+  ledger: TestLedger,
+  database: Database,
+  step: ClaimedStep,
+  outbox?: string,
+): Promise<string | undefined> {
   const { journal, http } = ledger;
   const isSame = ({ step: other }: { step?: ClaimedStep }) =>
     other?.id === step.id && other.fence === step.fence && other.name === step.name;
   await ledger.deliver();
   if (!journal.entries.some(isSame)) return undefined;
-  // Only PostgreSQL tells an open transaction from one that was rolled back.
-  const open = database.dialect === "postgres" ? [...journal.pending.values()].find(isSame) : undefined;
-  if (open) return open.step?.value;
+  // Only PostgreSQL tells another connection whether a transaction is open or was rolled back.
+  for (const { name, step: open } of [...journal.pending.values()].filter(isSame))
+    if (database.dialect === "postgres" || (await isHeld(database, name, outbox))) return open?.value;
   const { items } = await http.call<Wire<"Steps">>(get(`/jobs/${journal.withLedgerIds(step.id)}/steps`), {});
   const saved = items.find(({ name }) => name === step.name);
   return saved && journal.withStandIns(encode("the step", saved.value));

@@ -43,6 +43,16 @@ export interface Database extends QueryFunction {
   identity?: object;
   /** The driver's own connection, if there is one. The test kit reads the database's address from it. */
   driver?: unknown;
+  /** Runs `work` in a nested transaction of the driver, if that would not notice the rollback of a plain SAVEPOINT. */
+  nest?: Nest | undefined;
+}
+
+/** @internal */
+export type Nest = <T>(name: string, work: () => Promise<T>) => Promise<T>;
+
+/** The session of a Drizzle transaction. Only the clients of postgres.js and Bun have `savepoint`. */
+interface DrizzleSession {
+  client?: { savepoint?<T>(name: string, work: (nested: DrizzleSession["client"]) => Promise<T>): Promise<T> };
 }
 
 const DRIZZLE_KIND = Symbol.for("drizzle:entityKind");
@@ -93,16 +103,36 @@ function drizzleDialect(given: object): Dialect | undefined {
 
 function adaptDrizzle(given: Record<string, unknown>, dialect: Dialect): Database {
   const database = given as Record<"run" | "execute", (statement: object) => unknown>;
+  const session = (given.session ?? {}) as DrizzleSession;
   return {
     dialect,
     maybeSynchronous: dialect === "sqlite" && given.resultKind !== "async",
-    driver: (given.session as { client?: unknown } | undefined)?.client,
+    driver: session.client,
+    nest: nestOf(session),
     query(sql, params) {
       // All that Drizzle asks of a statement. Its own `sql` tag would have to be loaded from the application's copy.
       const statement = { getSQL: () => statement, toQuery: () => ({ sql, params }) };
       return dialect === "sqlite" ? database.run(statement) : database.execute(statement);
     },
   };
+}
+
+/**
+ * postgres.js rolls a transaction back if any statement on its handle has failed, so a step needs a nested handle. The
+ * step's function has the outer `tx` in its closure, so that `tx` gets the nested handle until the function has ended.
+ *
+ * On other drivers, Drizzle names savepoints by their depth and keeps one that it has rolled back to. Of two nested
+ * steps that fail on one `tx`, the outer would keep its earlier writes. They therefore get a plain SAVEPOINT.
+ */
+function nestOf(session: DrizzleSession): Nest | undefined {
+  const outer = session.client;
+  const savepoint = outer?.savepoint?.bind(outer);
+  if (!savepoint) return undefined;
+  return (name, work) =>
+    savepoint(name, (nested) => {
+      session.client = nested;
+      return work().finally(() => (session.client = outer));
+    });
 }
 
 /**

@@ -32,6 +32,6 @@ export function writerOf(http: Http): Writer {
 }
 
 /** @internal */
-export function stepRecordOf(http: Http, database: Database, step: ClaimedStep): Promise<StepRecord> {
+export async function stepRecordOf(http: Http, database: Database, step: ClaimedStep): Promise<StepRecord> {
   return writers.stepOfTest?.(http, database, step) ?? recordInLedger(database, step);
 }

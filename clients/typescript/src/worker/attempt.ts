@@ -1,4 +1,4 @@
-import { type ActaError, AttemptTimeoutError, LeaseLostError } from "../errors.js";
+import { type ActaError, AttemptTimeoutError, CancelledError, LeaseLostError } from "../errors.js";
 import { formatMoment } from "../time.js";
 import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
@@ -42,8 +42,8 @@ export class Attempt {
   batch: { label: string; isLogged: boolean } | undefined;
   /** On the monotonic clock. */
   renewedAtMs: number;
-  /** The warning, if its handler has used a step's name twice. */
-  reuse: string | undefined;
+  /** The id of the step whose function is running, or was when the attempt was asked to stop. */
+  step: string | undefined;
   /** Hears every reason to stop, also those after the first. */
   onStop: ((reason: ActaError) => void) | undefined;
   readonly #delaysMs = { frozen: 0, blocked: 0, waited: 0 };
@@ -183,7 +183,9 @@ export class Attempt {
     const outcome = reached.name === "stopped" && this.#stopReason ? stopped(this.#stopReason) : reached;
     const hasFacts = outcome.name === "failed" || outcome.name === "stopped";
     // They are fixed now, because a settle that is repeated must be identical.
-    this.outcome = hasFacts ? { ...outcome, facts: this.facts(reached.facts) } : outcome;
+    const facts =
+      reached.name === "stopped" ? { ...reached.facts, step: reached.facts?.step ?? this.step } : reached.facts;
+    this.outcome = hasFacts ? { ...outcome, facts: this.facts(facts) } : outcome;
     this.error = error;
     this.stage = "concluded";
   }
@@ -225,6 +227,10 @@ export class Attempt {
 
   timeOut(): void {
     this.askToStop(new AttemptTimeoutError(`${this.id} has timed out`));
+  }
+
+  cancel(): void {
+    this.askToStop(new CancelledError(`${this.id} was cancelled`));
   }
 
   lose(detail: string): void {

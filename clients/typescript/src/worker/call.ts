@@ -9,6 +9,7 @@ import type { Leases } from "./leases.js";
 import type { Link } from "./link.js";
 import { fromError, type Outcome, shortened, stopped, withFacts } from "./outcome.js";
 import { hearSignals, stopsSoon } from "./signals.js";
+import type { Branches } from "./waits/branches.js";
 
 // The fractions of the earliest timeout at which a shared call is stopped and given up.
 const STOP_AT = 0.9;
@@ -36,8 +37,10 @@ export class Call {
   testGraceMs: number | undefined;
   /** Ends the innermost `leavable` work with this error. */
   leave: ((error: Error) => void) | undefined;
-  /** The steps that the jobs of a shared call have in progress. */
-  readonly sharedSteps: Set<Promise<unknown>> | undefined;
+  /** Hears that another step of a job is running, or none. */
+  onStep: ((attempt: Attempt) => void) | undefined;
+  /** The branches of those jobs of a shared call that have begun an operation. */
+  readonly sharedBranches: Branches[] | undefined;
   readonly #controller: AbortController | undefined;
   #cancelTimeout: (() => void) | undefined;
   #waitingJobs = 0;
@@ -49,7 +52,7 @@ export class Call {
     readonly attempts: readonly Attempt[],
   ) {
     this.isShared = attempts.length > 1;
-    this.sharedSteps = this.isShared ? new Set() : undefined;
+    this.sharedBranches = this.isShared ? [] : undefined;
     this.#controller = this.isShared ? new AbortController() : undefined;
     const batch = this.isShared ? { label: this.label, isLogged: false } : undefined;
     for (const attempt of attempts) {
@@ -103,6 +106,12 @@ export class Call {
   noteWaitingJob(): void {
     this.#waitingJobs++;
     this.#lastWaitAtMs = performance.now();
+  }
+
+  noteStep(attempt: Attempt, step: string | undefined): void {
+    if (attempt.stopReason) return;
+    attempt.step = step;
+    this.onStep?.(attempt);
   }
 
   /** Notes that the handler has to wait for the server. */

@@ -22,7 +22,7 @@ export interface SendOptions {
 type Claimed = { items?: Wire<"ClaimedItem">[] | null } | undefined;
 
 /** The version of the API that a worker needs. An older server refuses it, before the worker has a job. */
-export const PROTOCOL = "3";
+export const PROTOCOL = "4";
 
 // A frozen server gives no error, and the next try may reach another.
 const FIRST_TRY_MS = 4000;

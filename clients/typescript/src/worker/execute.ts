@@ -28,7 +28,12 @@ async function executeOne(call: Call): Promise<void> {
   const work = () =>
     call.leavable(async () => {
       if (schema) await run.validate(schema);
-      return (handler as Handler)(run.job);
+      try {
+        return await (handler as Handler)(run.job);
+      } catch (error) {
+        run.raised = { error };
+        throw error;
+      }
     });
   const chain = { work, replace: (returned: unknown) => returned, recover: hideWaits(run) };
   let output;

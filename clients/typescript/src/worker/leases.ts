@@ -1,6 +1,6 @@
 import { hostname } from "node:os";
 import type { Scope } from "../bounds.js";
-import { ApiError, CancelledError } from "../errors.js";
+import { ApiError } from "../errors.js";
 import type { Request } from "../http.js";
 import { messageOf } from "../thrown.js";
 import { clearTimeout, performance, setTimeout } from "../timers.js";
@@ -126,7 +126,7 @@ export class Leases {
       if (!result) return;
       if (!result.fault) {
         attempt.renewedAtMs = sentAtMs;
-        if (result.cancelRequested) attempt.askToStop(new CancelledError(`${attempt.id} was cancelled`));
+        if (result.cancelRequested) attempt.cancel();
       } else if (!attempt.outcome) {
         // With an outcome, its own settle may have overtaken this heartbeat.
         this.lose(attempt, result.detail ?? result.fault);

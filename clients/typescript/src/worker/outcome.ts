@@ -12,7 +12,7 @@ import {
 } from "../errors.js";
 import { BusinessError, SystemError } from "../failures.js";
 import { clip, encode, withMember } from "../json.js";
-import { hasCause, messageOf, nameOf, traceOf } from "../thrown.js";
+import { hasCause, messageOf, nameOf, peek, traceOf } from "../thrown.js";
 import { formatMoment } from "../time.js";
 import type { Wire } from "../wire.js";
 import { isTermination } from "./signals.js";
@@ -165,10 +165,10 @@ function encodeDetails(details: unknown): string {
 }
 
 export function fromError(error: unknown): Outcome {
-  const outcome = failureOf(error);
+  const outcome = peek(() => failureOf(error));
   if (outcome.failure?.kind !== "system") return outcome;
   if (hasCause(error, (cause) => cause instanceof UnavailableError)) return withFacts(outcome, { origin: "ledger" });
-  return isTermination(error) ? withFacts(outcome, { origin: "signal" }) : outcome;
+  return peek(() => isTermination(error)) ? withFacts(outcome, { origin: "signal" }) : outcome;
 }
 
 function failureOf(error: unknown): Outcome {

@@ -11,9 +11,9 @@ import { messageOf, nameOf } from "../thrown.js";
 import { setImmediate } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Call } from "./call.js";
-import { fromError, type Outcome, stopped, succeeded, withFacts, withoutKey } from "./outcome.js";
+import { type Facts, fromError, type Outcome, stopped, succeeded, withFacts, withoutKey } from "./outcome.js";
 import { Branches } from "./waits/branches.js";
-import { isInStepOf } from "./waits/step-context.js";
+import { stepsOf } from "./waits/step-context.js";
 
 /** An outcome that stands whatever the handler does next, and the error that tells it so. */
 interface Verdict {
@@ -26,6 +26,14 @@ export interface Wait extends Verdict {
   hold?: { until: string; limit: string | undefined; isGranted: boolean } | undefined;
 }
 
+/** What a run with steps or waits does at its end. */
+export interface Ending {
+  /** Runs before the job succeeds or waits. If it rejects, the job does neither. */
+  prepare(outcome: "succeeded" | "wait"): Promise<void>;
+  /** Adds what the run's steps know about the error to a failure. */
+  explain(failed: Outcome, error: unknown): Outcome;
+}
+
 const fromRefusal = (error: unknown) => withFacts(fromError(error), { origin: "payload" });
 
 export class Run {
@@ -33,10 +41,9 @@ export class Run {
   readonly job: ActiveJob;
   /** Hears that the job has its outcome, with the failure if it or its batch has failed. */
   onEnd: Parameters<ActiveJob["onEnd"]>[0] | undefined;
-  /** Runs before the handler's error becomes the job's outcome. It never rejects. */
-  beforeFailure: ((error: unknown) => Promise<void>) | undefined;
-  /** Runs before the job succeeds or waits. If it rejects, the job does neither. */
-  beforeSuccessOrWait: ((outcome: "succeeded" | "wait") => Promise<void>) | undefined;
+  ending: Ending | undefined;
+  /** Set once the handler has thrown, although its middleware may still be running. */
+  raised: { error: unknown } | undefined;
   #branches: Branches | undefined;
   #streams: Set<Readable> | undefined;
   #suspension: Wait | undefined;
@@ -61,7 +68,20 @@ export class Run {
 
   /** Made on first use, because most handlers begin no operation. */
   get branches(): Branches {
-    return (this.#branches ??= new Branches());
+    if (!this.#branches) {
+      this.#branches = new Branches();
+      this.call.sharedBranches?.push(this.#branches);
+    }
+    return this.#branches;
+  }
+
+  get hasEnded(): boolean {
+    return this.#ended;
+  }
+
+  /** Whether the run waits, has been stopped or must fail. An error of a step's function is then no failure of the step. */
+  get isInterrupted(): boolean {
+    return Boolean(this.#failure ?? this.#suspension ?? this.attempt.noticedReason);
   }
 
   /** Throws if work should stop. It makes no request, unless heartbeats have failed for a whole lease. */
@@ -89,7 +109,9 @@ export class Run {
         return value;
       },
       (error: unknown) => {
-        if (this.#ended && !(error instanceof Suspension) && error !== this.attempt.noticedReason) {
+        const isKnown =
+          error instanceof Suspension || error === this.attempt.noticedReason || error === this.raised?.error;
+        if (this.#ended && !isKnown) {
           this.queueWorker.link.logger.warn(
             `an operation of ${this.attempt.id} failed after its handler had ended: ${messageOf(error)}`,
           );
@@ -97,13 +119,13 @@ export class Run {
         return refuse(error as Error).finally(() => branches.delete(promise));
       },
     );
-    branches.add(promise);
+    branches.add(promise, stepsOf(this.attempt).length);
     return handled(promise);
   }
 
   /** Like `track`. A handler that has caught one wait and begins another may be looping, so it is left there for good. */
   trackWait<T>(operation: () => Promise<T>): Promise<T> {
-    if (isInStepOf(this)) {
+    if (stepsOf(this.attempt).length > 0) {
       // A wait lets every step finish first, but this step cannot finish before the wait does.
       return this.track(() =>
         Promise.reject(new ValidationError("a wait cannot be inside a step; put it between two")),
@@ -132,8 +154,8 @@ export class Run {
   }
 
   /** Fails the job, because a step has run and its value cannot be saved. */
-  abandon(message: string): never {
-    return this.#fail(new BusinessError(message, { code: "invalid-outcome" }));
+  abandon(message: string, step: string): never {
+    return this.#fail(new BusinessError(message, { code: "invalid-outcome" }), { step });
   }
 
   /** Fails the job in place of any earlier verdict, because another run could apply a step's writes twice. */
@@ -147,9 +169,23 @@ export class Run {
     return this.#fail(new SystemError(message, { code }));
   }
 
-  #fail(error: Error): never {
-    this.#failure ??= { outcome: fromError(error), error };
+  /** The same, without a retry. */
+  failForGood(code: string, message: string, step?: string): never {
+    return this.#fail(new SystemError(message, { code }), { final: true, ...(step && { step }) });
+  }
+
+  #fail(error: Error, facts: Facts = {}): never {
+    this.#failure ??= { outcome: withFacts(fromError(error), facts), error };
     throw this.#failure.error;
+  }
+
+  /** Makes an error the outcome whatever the handler does next, unless it has postponed the job. */
+  veto(error: unknown, facts: Facts = {}): void {
+    if (error instanceof Suspension) return;
+    const { attempt, call } = this;
+    const { stopReason } = attempt;
+    const outcome = stopReason ? call.shareOf(attempt, stopped(stopReason)) : withFacts(fromError(error), facts);
+    this.#failure ??= { outcome, error: (stopReason ?? error) as Error };
   }
 
   /** A damaged value fails the job, and a missing key leaves it for another worker, even if the handler catches that. */
@@ -196,12 +232,12 @@ export class Run {
     return this.end(succeeded(output, this.queueWorker.link.cipher, this.attempt.id));
   }
 
-  async fail(error: unknown): Promise<void> {
+  fail(error: unknown): Promise<void> {
+    this.raised ??= { error };
     const { attempt } = this;
     const toOutcome = this.#refusal ? fromRefusal : fromError;
     // Libraries wrap or replace an abort's reason, so any error counts as that reason once the handler can have seen it.
     const outcome = attempt.noticedReason ? stopped(attempt.noticedReason) : toOutcome(error);
-    if (outcome.failure && outcome.facts?.origin !== "ledger" && this.beforeFailure) await this.beforeFailure(error);
     return this.end(outcome, error);
   }
 
@@ -212,12 +248,13 @@ export class Run {
     if (this.#branches?.operations.size) await Promise.allSettled(this.#branches.operations);
     this.#streams?.forEach((stream) => stream.destroy());
     const { attempt, call, queueWorker } = this;
-    if (this.beforeSuccessOrWait && !attempt.lost) {
+    const { ending } = this;
+    if (ending && !attempt.lost) {
       const { name } = this.#choose(reached, thrown, isOfCall).outcome;
-      if (name === "succeeded" || name === "wait")
-        await this.beforeSuccessOrWait(name).catch((error) => this.#veto(error));
+      if (name === "succeeded" || name === "wait") await ending.prepare(name).catch((error) => this.veto(error));
     }
-    const { outcome, error } = this.#choose(reached, thrown, isOfCall);
+    const { outcome: chosen, error } = this.#choose(reached, thrown, isOfCall);
+    const outcome = ending && chosen.name === "failed" ? ending.explain(chosen, error) : chosen;
     attempt.conclude(outcome.name === "failed" ? await call.withSignal(outcome) : outcome, error);
     try {
       const failure = outcome.failure ?? reached.failure;
@@ -233,12 +270,5 @@ export class Run {
     // The handler never got a refused job, so the end of its call does not concern it.
     const refused = isOfCall ? this.#refusal : undefined;
     return this.#failure ?? waited ?? refused ?? { outcome: share, error: thrown };
-  }
-
-  /** Makes an error after the handler's end the outcome, unless it has postponed the job. */
-  #veto(error: unknown): void {
-    if (error instanceof Suspension) return;
-    const { stopReason } = this.attempt;
-    this.#failure ??= { outcome: stopReason ? stopped(stopReason) : fromError(error), error: error as Error };
   }
 }

@@ -4,6 +4,7 @@ import type {
   HoldOptions,
   Spawned,
   SpawnOptions,
+  StepContext,
   StepOptions,
   WaitOptions,
 } from "../active-job.js";
@@ -26,13 +27,11 @@ import { attachmentsOf, Results } from "./files.js";
 import { FAILURE_SUFFIX } from "./handlers.js";
 import { holdLimit } from "./hold.js";
 import { Run } from "./run.js";
-import { Family } from "./waits/family.js";
+import { Durable } from "./waits/durable.js";
 import { Journal } from "./waits/journal.js";
-import type { Place } from "./waits/run-progress.js";
-import { isInStep, isInStepOf } from "./waits/step-context.js";
-import { checkStepName, SPAWN_PREFIX } from "./waits/step-names.js";
-import { Steps } from "./waits/steps.js";
-import { Waits } from "./waits/waits.js";
+import { checkErrorClasses } from "./waits/saved-error.js";
+import { checkStepName } from "./waits/step-names.js";
+import { policyOf } from "./waits/tries.js";
 
 const MAX_PROGRESS_BYTES = 4096;
 
@@ -59,10 +58,8 @@ class RunningJob implements ActiveJob {
   readonly #run: Run;
   // Made on first use, because most handlers need none of them.
   #madeJournal: Journal | undefined;
-  #madeSteps: Steps | undefined;
-  #madeFamily: Family | undefined;
+  #madeDurable: Durable | undefined;
   #madeResults: Results | undefined;
-  #madeWaits: Waits | undefined;
 
   constructor(run: Run) {
     const { raw, fence } = run.attempt;
@@ -106,39 +103,42 @@ class RunningJob implements ActiveJob {
   progress(text: string): Promise<void> {
     return this.#run.track(async () => {
       const fields = { text: clip(checkText(text), MAX_PROGRESS_BYTES) };
+      const isSilent = await this.#isSilent();
       await this.#run.check();
-      await this.#journal.report("progress", fields);
+      if (!isSilent) await this.#journal.report("progress", fields);
     });
   }
 
   log(text: string): Promise<void> {
-    return this.#run.track(async () =>
-      this.#journal.report("logs", { text: checkText(text).toWellFormed().replace(/\n?$/, "\n") }),
-    );
+    return this.#run.track(async () => {
+      const fields = { text: checkText(text).toWellFormed().replace(/\n?$/, "\n") };
+      if (!(await this.#isSilent())) await this.#journal.report("logs", fields);
+    });
   }
 
   attach(file: NewAttachment, options: CallOptions = {}): Promise<Attachment> {
     return this.#run.track(() => (this.#madeResults ??= new Results(this.#journal)).attach(file, options));
   }
 
-  step<Value>(name: string, work: () => Value | PromiseLike<Value>, options: StepOptions = {}): Promise<Stored<Value>> {
-    return this.#step(name, async () => {
+  step<Value>(
+    name: string,
+    work: (context: StepContext) => Value | PromiseLike<Value>,
+    options: StepOptions = {},
+  ): Promise<Stored<Value>> {
+    return this.#step(async () => {
       checkStepName(name);
-      refuseUnknown(options, ["connection"]);
-      if (isInStep(this.#run, name))
-        throw new ValidationError(
-          `the step ${JSON.stringify(name)} is inside a step of the same name; give each its own name`,
-        );
+      refuseUnknown(options, ["connection", "maxAttempts", "backoff", "timeout", "errors"]);
+      const [{ steps }, policy] = [this.#durable, policyOf(options)];
       // A connection that is undefined by mistake must not make a plain step.
-      if (!("connection" in options)) return this.#steps.plain(name, work);
-      return this.#steps.transactional(name, work, adapt(options.connection));
+      if (!("connection" in options)) return steps.plain(name, work, policy);
+      return steps.transactional(name, work, policy, adapt(options.connection));
     }) as Promise<Stored<Value>>;
   }
 
-  sleep(until: Time, options: WaitOptions = {}): Promise<void> {
-    return this.#wait(async (place) => {
+  sleep(until: Time, options: Partial<WaitOptions> = {}): Promise<void> {
+    return this.#wait(async () => {
       refuseUnknown(options, ["step"]);
-      return this.#waits.sleep(moment("a sleep", until), options.step, place);
+      return this.#durable.waits.sleep(moment("a sleep", until), options.step);
     });
   }
 
@@ -146,40 +146,53 @@ class RunningJob implements ActiveJob {
     return this.#run.track(() => holdLimit(this.#journal, until, options));
   }
 
-  waitForSignal(signal: string, options: WaitOptions & { timeout?: Duration | undefined } = {}): Promise<unknown> {
-    return this.#wait(async (place) => {
+  waitForSignal(
+    signal: string,
+    options: Partial<WaitOptions> & { timeout?: Duration | undefined } = {},
+  ): Promise<unknown> {
+    return this.#wait(async () => {
       refuseUnknown(options, ["timeout", "step"]);
-      return this.#waits.signal(signal, limitMs("timeout", options.timeout ?? Infinity), options.step, place);
+      return this.#durable.waits.signal(signal, limitMs("timeout", options.timeout ?? Infinity), options.step);
     });
   }
 
   patched(name: string): Promise<boolean> {
-    const ask = () => this.#run.track(() => this.#waits.patched(name));
-    return isInStepOf(this.#run) ? ask() : this.#journal.runProgress.overWait(ask);
+    return this.#run.track(() => this.#durable.waits.patched(name));
   }
 
   spawn(step: string, ...rest: unknown[]): Promise<Spawned> {
-    return this.#step(SPAWN_PREFIX + step, async () => {
+    return this.#step(async () => {
       const definition = isDefinition(rest[0]) ? (rest.shift() as JobDefinition) : undefined;
       const [items, options = {}] = rest as [Iterable<NamedItem>, (SpawnOptions & { queue?: string })?];
-      refuseUnknown(options, definition ? ["detached"] : ["detached", "queue"]);
+      refuseUnknown(options, ["detached", "errors", ...(definition ? [] : ["queue"])]);
       const own = this.failure ? this.queue.slice(0, -FAILURE_SUFFIX.length) : this.queue;
-      const queue = definition?.queue ?? qualify(options.queue ?? own);
-      return this.#family.spawn(step, { queue, definition }, items, checkFlag("detached", options.detached ?? false));
+      return this.#durable.family.spawn(step, {
+        target: { queue: definition?.queue ?? qualify(options.queue ?? own), definition },
+        items,
+        detached: checkFlag("detached", options.detached ?? false),
+        errors: checkErrorClasses(options.errors),
+      });
     });
   }
 
-  waitForChildren(options: WaitOptions = {}): Promise<Children> {
-    return this.#wait(async (place) => {
+  waitForChildren(options: Partial<WaitOptions> = {}): Promise<Children> {
+    return this.#wait(async () => {
       refuseUnknown(options, ["step"]);
-      const family = this.#family;
-      const counts = await this.#waits.children(family, options.step, place);
+      const { family, waits } = this.#durable;
+      const counts = await waits.children(family, options.step);
+      const look = family.cover(counts);
+      async function* list(options: { status?: LinkStatus | undefined }) {
+        refuseUnknown(options, ["status"]);
+        if (counts.total > 0) yield* family.linked("children", { first: counts.total, ...options });
+      }
       return {
-        counts,
-        async *results<Result>(options: { status?: LinkStatus | undefined } = {}) {
-          refuseUnknown(options, ["status"]);
-          if (counts.total > 0)
-            yield* family.linked("children", { first: counts.total, ...options }) as AsyncGenerator<LinkedJob<Result>>;
+        get counts() {
+          look();
+          return counts;
+        },
+        results<Result>(options = {}) {
+          look();
+          return list(options) as AsyncGenerator<LinkedJob<Result>, void>;
         },
       };
     });
@@ -189,43 +202,35 @@ class RunningJob implements ActiveJob {
     options: { status?: LinkStatus | undefined } = {},
   ): AsyncGenerator<LinkedJob<Result>, void> {
     refuseUnknown(options, ["status"]);
-    yield* this.#family.linked("dependencies", options) as AsyncGenerator<LinkedJob<Result>>;
+    yield* this.#durable.family.linked("dependencies", options) as AsyncGenerator<LinkedJob<Result>>;
   }
 
   onEnd(listener: Run["onEnd"]): void {
     this.#run.onEnd = listener;
   }
 
-  #step<T>(name: string, operation: () => Promise<T>): Promise<T> {
-    const { sharedSteps } = this.#run.call;
+  #step<T>(operation: () => Promise<T>): Promise<T> {
     const ended = this.#run.track(operation);
-    if (sharedSteps) {
-      const forget = () => sharedSteps.delete(ended);
-      sharedSteps.add(ended);
-      ended.then(forget, forget);
-    }
-    return isInStepOf(this.#run) ? ended : this.#journal.runProgress.overStep(name, ended);
+    if (this.#run.call.isShared) this.#run.branches.countStep(ended);
+    return ended;
   }
 
-  #wait<T>(operation: (place: Place) => Promise<T>): Promise<T> {
-    this.#madeSteps?.noteWait();
-    return this.#journal.runProgress.overWait((place) => this.#run.trackWait(() => operation(place)));
+  #wait<T>(operation: () => Promise<T>): Promise<T> {
+    this.#durable.transactions.noteWait();
+    return this.#run.trackWait(operation);
   }
 
-  get #waits(): Waits {
-    return (this.#madeWaits ??= new Waits(this.#journal));
+  async #isSilent(): Promise<boolean> {
+    await this.#journal.load();
+    return this.#journal.isSilent;
   }
 
   get #journal(): Journal {
     return (this.#madeJournal ??= new Journal(this.#run));
   }
 
-  get #family(): Family {
-    return (this.#madeFamily ??= new Family(this.#journal, this.#steps));
-  }
-
-  get #steps(): Steps {
-    return (this.#madeSteps ??= new Steps(this.#journal));
+  get #durable(): Durable {
+    return (this.#run.ending = this.#madeDurable ??= new Durable(this.#journal));
   }
 }
 

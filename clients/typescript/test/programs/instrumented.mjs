@@ -35,7 +35,7 @@ export async function consume(middleware) {
   const worker = new Client({ middleware, logger: { warn() {} } }).worker(QUEUE, { concurrency: 2 });
   worker.handle("fail", () => Promise.reject(new Error("single")));
   worker.handle("copy", async (job) => assert.ok(data.equals(await job.attachments.bytes("in"))));
-  worker.handle("sleep", (job) => job.sleep("1h"));
+  worker.handle("sleep", (job) => job.sleep("1h", { step: "rest" }));
   worker.handle("hold", (job) => job.holdLimit("1h"));
   worker.handleBatch("row", { size: 2, wait: "1m" }, () => [1, new Error("in a batch")]);
   const { states } = await worker.run({ untilIdle: true });

@@ -45,7 +45,7 @@ worker.handle("neighbour", async (job) => {
 });
 
 worker.handle("sleeper", async (job) => {
-  for (let count = 0; count < 6; count++) await job.sleep("1h");
+  for (let count = 0; count < 6; count++) await job.sleep("1h", { step: "rest" });
   const running = promisify(execFile)("sleep", ["600"]);
   announce(running.child.pid);
   await running;

@@ -63,7 +63,19 @@ worker.handle(ship, async (job) => {
   typeOf(job.payload).is<{ order: number; note: string; due: Date }>(true);
   typeOf(await job.step("date", async () => ({ at: new Date(), ids: [1] }))).is<{ at: string; ids: number[] }>(true);
   typeOf(await job.step("nothing", () => {})).is<null>(true);
-  typeOf(await job.waitForSignal<number>("paid", { timeout: "1d" })).is<number | undefined>(true);
+  const options = {
+    maxAttempts: 3,
+    backoff: "none",
+    timeout: "1m",
+    errors: [RangeError, class extends Error {}],
+  } as const;
+  typeOf(await job.step("call", ({ signal }) => signal.aborted, options)).is<boolean>(true);
+  // @ts-expect-error A wait needs a name.
+  await job.waitForSignal<number>("paid", { timeout: "1d" });
+  // @ts-expect-error A wait needs a name.
+  await job.sleep("1h");
+  // @ts-expect-error A wait needs a name.
+  await job.waitForChildren();
   typeOf(await job.waitForSignal<number>("paid", { step: "payment" })).is<number>(true);
   typeOf(await job.waitForSignal<number>("paid", { step: "payment", timeout: 5 })).is<number | undefined>(true);
   await job.spawn("counts", count, [{ payload: ["a"] }]);

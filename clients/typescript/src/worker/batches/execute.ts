@@ -1,5 +1,6 @@
 // Calls a batch handler inside its middleware, and gives each job its outcome.
 
+import { handled } from "../../batch.js";
 import { ActaError } from "../../errors.js";
 import { around } from "../../middleware.js";
 import { withTracing } from "../../tracing.js";
@@ -88,7 +89,10 @@ async function callHandler(call: Call, runs: Run[], cutShort: Map<Run, Wait>): P
         return call.signal;
       },
     };
-    const returned = await (handler as BatchHandler)(jobsOf(valid), batch);
+    const returned = await noteRaised(valid, () => (handler as BatchHandler)(jobsOf(valid), batch));
+    // A job whose own promise has rejected is settled only with the rest of the batch.
+    for (const [index, entry] of Array.isArray(returned) ? returned.entries() : [])
+      if (entry instanceof Promise) void handled(noteRaised(valid.slice(index, index + 1), () => entry));
     const entries = await readResults("the batch handler", returned, valid.length);
     const waits = valid.flatMap(({ wait }) => wait ?? []);
     for (const [index, run] of valid.entries()) {
@@ -99,6 +103,15 @@ async function callHandler(call: Call, runs: Run[], cutShort: Map<Run, Wait>): P
     }
   }
   return runs.map((run) => results.get(run));
+}
+
+async function noteRaised(runs: Run[], work: () => unknown): Promise<unknown> {
+  try {
+    return await work();
+  } catch (error) {
+    for (const run of runs) run.raised = { error };
+    throw error;
+  }
 }
 
 /** A hook that maps every entry, as to compress it, must not turn a failure into an output. */

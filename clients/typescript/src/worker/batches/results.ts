@@ -3,11 +3,11 @@
 import { types } from "node:util";
 import { ActaError } from "../../errors.js";
 import { isThenable } from "../../schema.js";
-import { messageOf } from "../../thrown.js";
+import { messageOf, peek } from "../../thrown.js";
 
 /** A test runner may have several `Error` classes, and a `DOMException` is not a native error. */
 export function isError(value: unknown): value is Error {
-  return types.isNativeError(value) || value instanceof Error;
+  return types.isNativeError(value) || peek(() => value instanceof Error);
 }
 
 export function toError(thrown: unknown): Error {

@@ -62,6 +62,7 @@ export class Child {
     this.#process.on("message", (report: { acta?: Report } | null) => {
       if (report?.acta?.kind === "acknowledged") this.#call?.attempts.forEach((attempt) => attempt.begin());
       else if (report?.acta?.kind === "outage") this.#call?.noteOutage(report.acta.waitedMs);
+      else if (report?.acta?.kind === "step") this.#noteStep(report.acta);
       else if (report?.acta?.kind === "frozen") this.#noteFreeze(report.acta.frozenMs);
       else if (report?.acta?.kind === "needsServer") void this.#startServer();
       else if (report?.acta) this.#onReport?.(report.acta);
@@ -112,7 +113,8 @@ export class Child {
     if (stopReason) return call.end(stopped(stopReason));
     if (call.first.stage === "claimed") call.queueWorker.link.logger.warn(`an idle child process has died (${cause})`);
     const message = `the handler's process has died (${cause})`;
-    const death = failed({ kind: "system", message, code: cause.replaceAll(" ", "-") });
+    const step = call.isShared ? undefined : call.first.step;
+    const death = withFacts(failed({ kind: "system", message, code: cause.replaceAll(" ", "-") }), { step });
     const { exitCode: code, signalCode: signal } = this.#process;
     call.end(await call.withSignal(isTermination({ code, signal }) ? withFacts(death, { origin: "signal" }) : death));
   }
@@ -153,6 +155,11 @@ export class Child {
       attempt.conclude(await call.withSignal(outcome), thrown && revive(thrown));
     });
     await Promise.all(ends);
+  }
+
+  #noteStep({ id, step }: Extract<Report, { kind: "step" }>): void {
+    const attempt = this.#call?.attempts.find((each) => each.id === id);
+    if (attempt) this.#call?.noteStep(attempt, step);
   }
 
   /** This process may have been frozen with the child. That time must count only once. */

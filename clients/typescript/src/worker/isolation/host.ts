@@ -57,6 +57,10 @@ export class Host {
     call.onOutage = (waitedMs) => {
       if (call === this.#current) report({ kind: "outage", waitedMs });
     };
+    // The parent names the step if it has to kill this process, or finds it dead.
+    call.onStep = ({ id, step }) => {
+      if (call === this.#current) report({ kind: "step", id, step });
+    };
     // The parent gives a job back if its child dies without acknowledging it, so this must be sent before the handler
     // runs.
     report({ kind: "acknowledged" }, (error) => {

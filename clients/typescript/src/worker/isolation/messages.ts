@@ -72,6 +72,7 @@ export type Report =
   | { kind: "acknowledged" }
   | { kind: "needsServer" }
   | { kind: "outage"; waitedMs: number }
+  | { kind: "step"; id: string; step: string | undefined }
   | { kind: "frozen"; frozenMs: number }
   | Ended;
 

@@ -1,6 +1,6 @@
 // Watches the pending waits of a handler that is still running, and ends each in the process when it is due.
 
-import { AttemptTimeoutError, isFromOlderServer } from "../../errors.js";
+import { AttemptTimeoutError } from "../../errors.js";
 import { untraced } from "../../opentelemetry.js";
 import { setTimeout } from "../../timers.js";
 import type { Wire } from "../../wire.js";
@@ -14,8 +14,6 @@ const MAX_POLL_MS = 10_000;
 export interface PendingCall {
   kind: "sleep" | "signal" | "children";
   pending: Wire<"PendingWait">;
-  /** The name of the note that it has lost a race. */
-  lossNote: string;
   poll: () => Promise<Wire<"WaitAnswer">>;
 }
 
@@ -32,7 +30,6 @@ export class DueWaits {
   readonly #waits = new Set<Watched>();
   #isWatching = false;
   #hasNewWait = false;
-  #canCollect = true;
   /** Set once these waits have thrown. */
   #suspension: Wait | undefined;
 
@@ -62,10 +59,11 @@ export class DueWaits {
     const { run } = this.#journal;
     for (;;) {
       const answer = await run.branches.exhaust(ended);
-      const steps = run.call.sharedSteps;
-      if (answer || run.wait || !steps?.size) return answer;
-      const first = await Promise.race([ended, Promise.allSettled(steps)]);
-      if (!Array.isArray(first)) return first;
+      if (answer || run.wait) return answer;
+      const busy = run.call.sharedBranches?.find(({ hasBusyStep }) => hasBusyStep);
+      if (!busy) return undefined;
+      const first = await Promise.race([ended, busy.stepChanged()]);
+      if (first) return first;
     }
   }
 
@@ -96,13 +94,13 @@ export class DueWaits {
 
   async #endDueWaits(): Promise<void> {
     const { attempt, call } = this.#journal.run;
-    const chosen = this.#canCollect ? this.#choose() : [];
+    const chosen = this.#choose();
     for (const { beganAtMs } of this.#waits) call.onHeldWait?.(attempt, this.#journal.nowMs() - beganAtMs);
     if (chosen.length === 0) return;
     const signals = [...this.#waits].filter(({ kind }) => kind === "signal");
     const others = chosen.filter(({ kind }) => kind !== "signal");
     // A signal that has arrived must win a race, so the others then wait for a tick.
-    if (!(await this.#endEach(others.length > 0 ? signals : chosen)) && this.#canCollect) await this.#endEach(others);
+    if (!(await this.#endEach(others.length > 0 ? signals : chosen))) await this.#endEach(others);
   }
 
   /** Returns whether any of these waits has ended. */
@@ -113,8 +111,6 @@ export class DueWaits {
         await this.#journal.ready();
         const answer = await this.#poll(wait);
         if (!answer) continue;
-        // A later run may find that both waits of a race have ended. It then lets the winner go on first again.
-        for (const { kind, lossNote } of this.#waits) if (kind !== wait.kind) await this.#journal.note(lossNote);
         wait.resolve(answer);
       } catch (error) {
         wait.reject(error);
@@ -153,8 +149,6 @@ export class DueWaits {
       // A poll that has failed may have taken the signal too.
       if (await this.#poll(wait).catch(() => true)) return true;
       suspension.outcome = this.#outcome();
-      // An older server does not say whether the signal has come.
-      if (!this.#canCollect) return true;
       if (!this.#isNeeded) break;
     }
     return false;
@@ -174,20 +168,8 @@ export class DueWaits {
 
   /** Returns the answer if the wait is over. */
   async #poll(wait: Watched): Promise<Wire<"WaitAnswer"> | undefined> {
-    if (!this.#canCollect) return undefined;
-    try {
-      const answer = await wait.poll();
-      wait.askedAtMs = this.#journal.nowMs();
-      return answer.pending ? undefined : answer;
-    } catch (error) {
-      if (!isFromOlderServer(error)) throw error;
-      // Release 0.4.0 does not know `collect`.
-      this.#canCollect = false;
-      const { attempt, queueWorker } = this.#journal.run;
-      queueWorker.link.logger.warn(
-        `the waits of ${attempt.id} cannot end while its handler runs; upgrade \`orchestrator serve\``,
-      );
-      return undefined;
-    }
+    const answer = await wait.poll();
+    wait.askedAtMs = this.#journal.nowMs();
+    return answer.pending ? undefined : answer;
   }
 }

@@ -4,47 +4,63 @@ import { uploadInputs } from "../../attachments/upload.js";
 import { prepare, type Target } from "../../batch.js";
 import { bounded } from "../../bounds.js";
 import { writeThrough } from "../../enqueue-hooks.js";
+import { ApiError, UnavailableError } from "../../errors.js";
 import { batchTryMs, paged, type Query } from "../../http.js";
 import { type CheckedItem, formatItems, hasMark, type NamedItem } from "../../items.js";
-import { type LinkedJob, toLinkedJob } from "../../job.js";
+import { type ChildCounts, type LinkedJob, toLinkedJob } from "../../job.js";
 import { traceHeaders } from "../../tracing.js";
 import { sendMarked } from "../../typed.js";
 import type { Wire } from "../../wire.js";
+import { CallError, type Calls, type StepCall } from "./calls.js";
 import type { Journal } from "./journal.js";
-import { checkStepName, SPAWN_PREFIX } from "./step-names.js";
-import type { Steps } from "./steps.js";
+import type { ErrorClass } from "./saved-error.js";
+import { checkStepName, SEEN_PREFIX, SPAWN_PREFIX } from "./step-names.js";
 
 const MAX_SPAWNED = 5000;
 
+export interface Spawn {
+  target: Target;
+  items: Iterable<NamedItem>;
+  detached: boolean;
+  errors: readonly ErrorClass[];
+}
+
 export class Family {
   readonly #journal: Journal;
-  readonly #steps: Steps;
+  readonly #calls: Calls;
   readonly #spawns: Promise<Wire<"Spawned">>[] = [];
+  /** The most children that a wait has covered of which some have not succeeded, and the most that were looked at. */
+  #troubled = 0;
+  #seen = 0;
 
-  constructor(journal: Journal, steps: Steps) {
+  constructor(journal: Journal, calls: Calls) {
     this.#journal = journal;
-    this.#steps = steps;
+    this.#calls = calls;
   }
 
-  /** The server saves the children and the step together, so a repeat is harmless. */
-  spawn(step: string, target: Target, given: Iterable<NamedItem>, detached: boolean): Promise<Wire<"Spawned">> {
-    const journal = this.#journal;
-    const spawned = this.#steps.perform(SPAWN_PREFIX + checkStepName(step), async () => {
-      let saved: Wire<"Spawned"> | undefined;
-      const batch = prepare(journal.run.queueWorker.link.cipher, target, given, MAX_SPAWNED);
-      await writeThrough(journal.run.call.route.hooks.enqueue, batch, async (items) => {
-        if (items.some(({ files }) => files)) await this.#upload(target.queue, items);
-        const options = { headers: traceHeaders(), tryMs: batchTryMs(items.length) };
-        const fields = { step, queue: target.queue, detached };
-        saved = await sendMarked(items.some(hasMark), (withMarks) =>
-          journal.post<Wire<"Spawned">>("children", fields, ["items", formatItems(items, withMarks)], options),
-        );
-        return saved.ids.map((id) => ({ id }));
-      });
-      return saved;
-    }) as Promise<Wire<"Spawned">>;
+  spawn(step: string, spawn: Spawn): Promise<Wire<"Spawned">> {
+    const performer = { errors: spawn.errors, perform: (call: StepCall) => this.#add(call, spawn) };
+    const spawned = this.#calls.make(SPAWN_PREFIX + checkStepName(step), performer) as Promise<Wire<"Spawned">>;
     this.#spawns.push(spawned);
     return spawned;
+  }
+
+  /** Notes the end of a wait for children. Returns a function that notes that the handler has looked at them. */
+  cover({ total, succeeded }: ChildCounts): () => void {
+    if (succeeded === total) return () => undefined;
+    this.#troubled = Math.max(this.#troubled, total);
+    return () => {
+      this.#seen = Math.max(this.#seen, total);
+      // A later run skips a look inside a step.
+      this.#journal.queueNote(SEEN_PREFIX + total);
+    };
+  }
+
+  /** Fails the job if a child has not succeeded, and the handler has not looked. */
+  async confirmSeen(): Promise<void> {
+    if (this.#troubled <= this.#seen) return;
+    const { unseen } = await this.#journal.ask(() => ({ kind: "unseen", children: this.#troubled, seen: this.#seen }));
+    if (unseen) this.#journal.run.failForGood("child-failed", unseen);
   }
 
   /** How many children the spawns of this run await, including the spawns that the handler has not awaited. */
@@ -62,6 +78,32 @@ export class Family {
     };
     const { run } = this.#journal;
     return paged(read, (raw) => toLinkedJob(raw, (stored) => run.decrypt(`the related job ${raw.id}`, stored)));
+  }
+
+  /** The server saves the children and the step together, so a repeat is harmless. */
+  async #add({ id }: StepCall, { target, items: given, detached }: Spawn): Promise<Wire<"Spawned"> | undefined> {
+    const journal = this.#journal;
+    let saved: Wire<"Spawned"> | undefined;
+    journal.begin(id);
+    try {
+      const batch = prepare(journal.run.queueWorker.link.cipher, target, given, MAX_SPAWNED);
+      await writeThrough(journal.run.call.route.hooks.enqueue, batch, async (items) => {
+        if (items.some(({ files }) => files)) await this.#upload(target.queue, items);
+        const options = { headers: traceHeaders(), tryMs: batchTryMs(items.length) };
+        const fields = { step: id.slice(SPAWN_PREFIX.length), queue: target.queue, detached };
+        const send = (withMarks: boolean) =>
+          journal.post<Wire<"Spawned">>("children", fields, ["items", formatItems(items, withMarks)], options);
+        saved = await journal.inTurn(() => sendMarked(items.some(hasMark), send));
+        return saved.ids.map((id) => ({ id }));
+      });
+    } catch (error) {
+      // If the spawn may be saved, a later run would not get this error.
+      const mayBeSaved =
+        saved || error instanceof UnavailableError || (error instanceof ApiError && error.status >= 500);
+      throw mayBeSaved || journal.run.isInterrupted ? error : new CallError(error);
+    }
+    journal.keep(id, saved);
+    return saved;
   }
 
   #upload(queue: string, items: readonly CheckedItem[]): Promise<void> {

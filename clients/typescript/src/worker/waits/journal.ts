@@ -1,59 +1,81 @@
 // What a running job reads from the ledger and writes to it: steps, progress and its log.
 
 import type { Scope } from "../../bounds.js";
-import type { Cipher } from "../../encryption/cipher.js";
-import { ApiError, DecryptionError, isFromOlderServer, LeaseLostError, ValidationError } from "../../errors.js";
+import { ApiError, DecryptionError, LeaseLostError, ValidationError } from "../../errors.js";
 import { get, type Query, type Reply, type Request } from "../../http.js";
 import { decode, encode, isRecord, withMember } from "../../json.js";
 import { messageOf } from "../../thrown.js";
 import { setImmediate } from "../../timers.js";
 import type { Wire } from "../../wire.js";
-import { postponed } from "../outcome.js";
 import type { Run } from "../run.js";
-import { RunProgress } from "./run-progress.js";
-import { AWAITED_PREFIX, ENTRY_PREFIX } from "./step-names.js";
+import { describeStep, ENTRY_PREFIX } from "./step-names.js";
 
-interface AskOptions {
-  /** May answer instead of the server. */
-  known?: () => Wire<"WaitAnswer"> | undefined;
-  /** Has the ledger hand over a signal, or log its timeout. */
-  collect?: boolean;
+interface SaveOptions {
+  /** The client's own notes are not encrypted, because the ledger reads them. */
+  isEncrypted?: boolean;
+  /** Takes the value as it is stored. */
+  write?: (stored: string) => Promise<void>;
+  /** Set if a transaction may still undo the write. */
+  isTentative?: boolean;
 }
 
+const FIRST_RUN: Wire<"Replay"> = { calls: [], last: null, around: [] };
+
 export class Journal {
-  readonly runProgress = new RunProgress();
   readonly #saved = new Map<string, unknown>();
   readonly #reached = new Set<string>();
-  readonly #begun = new Map<string, Promise<unknown>>();
-  #loaded: Promise<void> | undefined;
+  /** The notes that are not saved yet, each with its request once that is sent. */
+  readonly #notes = new Map<string, Promise<unknown> | undefined>();
+  #loaded: Promise<Wire<"Replay">> | undefined;
   /** What the server has said about the steps of earlier runs. */
-  #earlier: Partial<Wire<"Steps">> | undefined;
+  #earlier: Wire<"Steps"> | undefined;
+  /** The last entry of the earlier runs, while this run has neither passed it nor begun anything new. */
+  #silentUntil: string | undefined;
   #lastQuestion: Promise<unknown> = Promise.resolve();
+  #answers: Promise<unknown> = Promise.resolve();
   #openQuestions = 0;
+  #lastWrite: Promise<unknown> = Promise.resolve();
   #lastReport: Promise<unknown> = Promise.resolve();
 
   constructor(readonly run: Run) {}
 
-  /** Reads the saved steps, once, and throws if work should stop. `get`, `known` and `ahead` need that. */
+  /** Reads the saved steps, once. `get`, `has`, `known`, `ahead` and `isSilent` need that. */
+  load(): Promise<Wire<"Replay">> {
+    return (this.#loaded ??= this.#load());
+  }
+
+  /** Reads the saved steps, and throws if work should stop. */
   async ready(): Promise<void> {
-    await (this.#loaded ??= this.#load());
+    await this.load();
     this.run.throwIfDecided();
     await this.run.check();
+  }
+
+  has(name: string): boolean {
+    return this.#saved.has(name);
   }
 
   get(name: string): unknown {
     return this.#saved.get(name);
   }
 
-  /** The answer that the server has given in advance for a wait or a patch. */
-  known(key: string): Wire<"KnownWait"> | undefined {
-    const known = this.#earlier?.known?.[key];
-    return known?.needs.every((step) => this.#reached.has(step)) ? known : undefined;
+  /** Remembers a value that the ledger has saved. */
+  keep(name: string, value: unknown): void {
+    this.#saved.set(name, value);
   }
 
-  /** Notes that this run has come to a step. */
-  reach(name: string): void {
-    this.#reached.add(name).add(AWAITED_PREFIX + name);
+  /** The answer that the server has given in advance for a wait or a patch. */
+  known(key: string): Wire<"WaitAnswer"> | undefined {
+    return this.#earlier?.known[key]?.answer;
+  }
+
+  /** Notes that this run has come to these steps. */
+  reach(names: string[]): void {
+    for (const name of names) this.#reached.add(name);
+  }
+
+  hasReached(name: string): boolean {
+    return this.#reached.has(name);
   }
 
   /** The steps of earlier runs that this one has not come to. */
@@ -61,43 +83,79 @@ export class Journal {
     return (this.#earlier?.items ?? []).map(({ name }) => name).filter((name) => !this.#reached.has(name));
   }
 
+  /** Whether the run only repeats an earlier one, which has reported its progress already. */
+  get isSilent(): boolean {
+    return this.#silentUntil !== undefined;
+  }
+
+  /** Notes that the handler goes on after a saved entry. */
+  pass(name: string): void {
+    if (name === this.#silentUntil) this.#silentUntil = undefined;
+  }
+
+  /** Notes that the work of a step or a spawn begins. */
+  begin(id: string): void {
+    if (!this.#earlier?.replay.around.includes(id)) this.#silentUntil = undefined;
+  }
+
   get isAsking(): boolean {
     return this.#openQuestions > 0;
   }
 
-  /** Lets the branches whose questions are in line go on first. */
-  async goLast(): Promise<void> {
-    await this.#lastQuestion;
-    await new Promise((resume) => setImmediate(resume));
+  /** Resolves when the questions and reads so far have their answers. A further one replaces this promise. */
+  get answers(): Promise<unknown> {
+    return this.#answers;
   }
 
-  async note(name: string): Promise<void> {
-    if (!this.#saved.has(name)) this.#saved.set(name, await this.save(name, true));
+  /** Counts a request among the questions, for whose answers a replay waits. */
+  whileAsking<T>(request: Promise<T>): Promise<T> {
+    this.#answers = Promise.allSettled([this.#answers, request]).then(() => undefined);
+    return request;
   }
 
-  /** Takes one question at a time, so that two branches cannot get the same signal. The answer's steps are reached. */
-  ask(question: () => Wire<"WaitQuestion">, { known, collect }: AskOptions = {}): Promise<Wire<"WaitAnswer">> {
+  /** The note is saved by the next `saveNotes`, but counts as saved from now on. */
+  queueNote(name: string, value: unknown = true): void {
+    if (this.has(name)) return;
+    this.keep(name, value);
+    this.#notes.set(name, undefined);
+  }
+
+  async saveNotes(): Promise<void> {
+    for (const [name, sent] of this.#notes) {
+      const saving = sent ?? this.save(name, this.get(name));
+      this.#notes.set(name, saving);
+      await saving;
+      this.#notes.delete(name);
+    }
+  }
+
+  /**
+   * Takes one question at a time, so that two branches cannot get the same signal. The answer's steps are reached.
+   * `known` may answer instead of the server.
+   */
+  ask(question: () => Wire<"WaitQuestion">, known?: () => Wire<"WaitAnswer"> | undefined): Promise<Wire<"WaitAnswer">> {
     this.#openQuestions++;
-    const answer = this.#lastQuestion
-      .then(async () => {
-        const found =
-          known?.() ??
-          (await this.post<Wire<"WaitAnswer">>("waits", { question: question(), ...(collect && { collect }) }));
-        if (collect && found.entry) this.#saved.set(found.entry, this.decrypt(found.entry, found.entryValue));
-        for (const step of found.reached) this.reach(step);
-        return found;
-      })
-      .catch((error: unknown) => {
-        if (isFromOlderServer(error)) {
-          if (collect) throw error;
-          this.run.queueWorker.link.logger.warn(`${this.run.attempt.id} is postponed: its waits need a newer server`);
-          this.run.suspendNow(postponed(this.nowMs()));
-        }
-        throw error instanceof ApiError && error.code === "invalid" ? new ValidationError(error.message) : error;
-      });
+    const answer = this.#lastQuestion.then(async () => {
+      const found = known?.() ?? (await this.#askServer(question()));
+      this.reach(found.reached);
+      for (const name of found.reached) this.pass(name);
+      if (found.isNew) this.#silentUntil = undefined;
+      return found;
+    });
     const end = () => this.#openQuestions--;
     this.#lastQuestion = answer.then(end, end);
-    return answer;
+    return this.whileAsking(answer);
+  }
+
+  async #askServer(question: Wire<"WaitQuestion">): Promise<Wire<"WaitAnswer">> {
+    try {
+      const collect = question.kind === "signal" || undefined;
+      const answer = await this.post<Wire<"WaitAnswer">>("waits", { question, collect });
+      if (answer.entry && answer.entryValue) this.keep(answer.entry, this.decrypt(answer.entry, answer.entryValue));
+      return answer;
+    } catch (error) {
+      throw error instanceof ApiError && error.code === "invalid" ? new ValidationError(error.message) : error;
+    }
   }
 
   /** The ledger's time, in the whole milliseconds that it saves. */
@@ -117,7 +175,7 @@ export class Journal {
   }
 
   async read<Body>(route: string, query?: Query): Promise<Body> {
-    return (await this.send<Body>(get(`/jobs/${this.run.attempt.id}/${route}`, query))).body;
+    return (await this.whileAsking(this.send<Body>(get(`/jobs/${this.run.attempt.id}/${route}`, query)))).body;
   }
 
   /** `member` is a name and its value as JSON. */
@@ -142,48 +200,17 @@ export class Journal {
     if (attempt.lost) attempt.throwIfStopped();
   }
 
-  /** The value saved under `name`, or else that of `save`. Concurrent calls with one name share it. */
-  once(name: string, save: () => Promise<unknown>): Promise<unknown> {
-    this.run.throwIfDecided();
-    this.reach(name);
-    const begun = this.#begun.get(name);
-    if (begun) return begun;
-    const promise = (this.#loaded ??= this.#load()).then(async () => {
-      await this.run.check();
-      if (this.#saved.has(name)) return this.get(name);
-      if (this.#saved.has(AWAITED_PREFIX + name)) return this.get(AWAITED_PREFIX + name);
-      const value = await save();
-      this.#saved.set(name, value);
-      return value;
-    });
-    this.#begun.set(name, promise);
-    // A handler may try a failed step again.
-    promise.catch(() => this.#begun.delete(name));
-    return promise;
-  }
-
-  hasBegun(name: string): boolean {
-    return this.#begun.has(name);
-  }
-
-  /** Lets `once` save this step again. */
-  forget(name: string): void {
-    this.#begun.delete(name);
-    this.#saved.delete(name);
-  }
-
-  /** The client's own steps get no `cipher`, because the ledger reads them. `write` takes the value as it is stored. */
-  async save(
-    name: string,
-    value: unknown,
-    cipher?: Cipher,
-    write = (stored: string) => this.post<void>("steps", { name }, ["value", stored]),
-  ): Promise<unknown> {
+  /** Returns the value as a later run will read it. */
+  async save(name: string, value: unknown, options: SaveOptions = {}): Promise<unknown> {
+    const { isEncrypted, write = (stored) => this.write(name, stored), isTentative } = options;
+    const { attempt, queueWorker } = this.run;
     try {
       const json = encode("its value", value);
-      await write(cipher?.encrypt("its value", json, `${this.run.attempt.id} ${name}`) ?? json);
+      await write(isEncrypted ? queueWorker.link.cipher.encrypt("its value", json, `${attempt.id} ${name}`) : json);
       // A step that returns an envelope gives now what it will give in a later run.
-      return this.decrypt(name, decode(json));
+      const saved = this.decrypt(name, decode(json));
+      if (!isTentative) this.keep(name, saved);
+      return saved;
     } catch (error) {
       if (!(error instanceof ValidationError || error instanceof DecryptionError || error instanceof ApiError))
         throw error;
@@ -191,8 +218,30 @@ export class Journal {
     }
   }
 
+  /** Saves a value as it is stored. Throws if the answer says that the job is being cancelled. */
+  async write(name: string, stored: string, options?: Pick<Request, "headers">): Promise<void> {
+    const send = () =>
+      this.post<{ cancelRequested?: boolean } | undefined>("steps", { name }, ["value", stored], options);
+    if ((await this.inTurn(send))?.cancelRequested) this.cancel();
+  }
+
+  /** Sends outcomes one at a time, so that the handler gets them in the order in which a later run replays them. */
+  inTurn<T>(send: () => Promise<T>): Promise<T> {
+    const sent = this.#lastWrite.then(send);
+    this.#lastWrite = sent.catch(() => undefined);
+    return sent;
+  }
+
   abandon(step: string, { message }: Error): never {
-    return this.run.abandon(`the step ${JSON.stringify(step)} cannot be saved: ${message}`);
+    return this.run.abandon(`the step ${describeStep(step)} cannot be saved: ${message}`, step);
+  }
+
+  /** Ends the job as cancelled, even if the handler catches the error. */
+  cancel(): void {
+    const { attempt } = this.run;
+    attempt.cancel();
+    this.run.veto(attempt.stopReason);
+    attempt.throwIfStopped();
   }
 
   /** Stops the attempt, because the ledger has said that its claim is gone. */
@@ -202,11 +251,13 @@ export class Journal {
     attempt.throwIfStopped();
   }
 
-  async #load(): Promise<void> {
+  async #load(): Promise<Wire<"Replay">> {
     // A job has no steps before its first claim.
-    if (this.run.attempt.fence === 1) return;
-    const { items } = (this.#earlier = await this.read<Wire<"Steps">>("steps"));
-    for (const { name, value } of items) this.#saved.set(name, this.decrypt(name, value));
+    if (this.run.attempt.fence === 1) return FIRST_RUN;
+    const { items, replay } = (this.#earlier = await this.read<Wire<"Steps">>("steps"));
+    for (const { name, value } of items) this.keep(name, this.decrypt(name, value));
+    this.#silentUntil = replay.last ?? undefined;
+    return replay;
   }
 
   decrypt(name: string, stored: unknown): unknown {

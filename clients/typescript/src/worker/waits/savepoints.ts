@@ -3,10 +3,12 @@
 import { ValidationError } from "../../errors.js";
 import type { Database } from "../../transaction/connection.js";
 import { explain, newSavepoint, NoTransactionError } from "../../transaction/step.js";
-import { isInStep } from "./step-context.js";
+import type { Attempt } from "../attempt.js";
+import { stepsOf } from "./step-context.js";
 
 interface Step {
-  owner: object;
+  attempt: Attempt;
+  id: string;
   name: string;
   /** Identifies its connection. */
   session: unknown;
@@ -18,7 +20,7 @@ const holders = new Map<Step, Promise<unknown>>();
 /** Steps may nest on one connection, but two at once would mix their savepoints. */
 export async function withSavepoint<T>(database: Database, step: Step, work: () => Promise<T>): Promise<T> {
   for (const [other, ended] of holders) {
-    if (other.session !== step.session || isInStep(other.owner, other.name)) continue;
+    if (other.session !== step.session || stepsOf(other.attempt).includes(other.id)) continue;
     // This error will end the transaction. Thrown now, it would leave the other function to write outside of it.
     await ended;
     throw new ValidationError(
@@ -31,22 +33,41 @@ export async function withSavepoint<T>(database: Database, step: Step, work: () 
   return result;
 }
 
-async function releaseOrRollBack<T>(database: Database, name: string, work: () => Promise<T>): Promise<T> {
-  const savepoint = newSavepoint();
+async function releaseOrRollBack<T>(database: Database, step: string, work: () => Promise<T>): Promise<T> {
+  let failure: { error: unknown } | undefined;
+  const watched = () =>
+    work().catch((error: unknown) => {
+      failure = { error };
+      throw error;
+    });
+  try {
+    return await nest(database, watched);
+  } catch (error) {
+    if (failure && error === failure.error) throw error;
+    const explained = explain(step, error);
+    // After a failed rollback the transaction cannot commit, and the first error says why.
+    throw failure && !(explained instanceof NoTransactionError) ? failure.error : explained;
+  }
+}
+
+async function nest<T>(database: Database, work: () => Promise<T>): Promise<T> {
+  const name = newSavepoint();
   const run = async (sql: string) => void (await database.query(sql, []));
-  await run(savepoint).catch(explain(name));
+  if (database.nest) {
+    return database.nest(name, work).catch(async (error: unknown) => {
+      // The driver does not say whether it has rolled back, or has found the transaction or the connection gone.
+      await run("SELECT 1");
+      throw error;
+    });
+  }
+  await run(`SAVEPOINT ${name}`);
   try {
     const value = await work();
-    await run(`RELEASE ${savepoint}`);
+    await run(`RELEASE SAVEPOINT ${name}`);
     return value;
   } catch (error) {
-    await run(`ROLLBACK TO ${savepoint}`)
-      .then(() => run(`RELEASE ${savepoint}`))
-      .catch(explain(name))
-      .catch((failure: unknown) => {
-        // After any other failure the transaction cannot commit, and the first error says why.
-        if (failure instanceof NoTransactionError) throw failure;
-      });
+    await run(`ROLLBACK TO SAVEPOINT ${name}`);
+    await run(`RELEASE SAVEPOINT ${name}`);
     throw error;
   }
 }

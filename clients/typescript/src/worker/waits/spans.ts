@@ -11,7 +11,7 @@ const SCOPE = "acta-client/steps";
 
 interface TracedWait {
   kind: "sleep" | "signal" | "children";
-  name: string | undefined;
+  name: string;
   signal: string | undefined;
   until: string | undefined;
 }
@@ -26,16 +26,16 @@ export function traceStep<T>(name: string, work: () => Promise<T>): Promise<T> {
 export function traceWait({ kind, name, signal, until }: TracedWait, askedAtMs: number): void {
   const attributes = {
     "acta.wait.kind": kind,
-    ...(name && { "acta.wait.name": name }),
+    "acta.wait.name": name,
     ...(signal && { "acta.wait.signal": signal }),
     ...(until && { "acta.wait.until": until }),
   };
   startSpan(kind === "sleep" ? "sleep" : "wait", name, attributes, askedAtMs)?.end();
 }
 
-function startSpan(verb: string, name: string | undefined, attributes: Attributes, atMs?: number): Span | undefined {
+function startSpan(verb: string, name: string, attributes: Attributes, atMs?: number): Span | undefined {
   const options = atMs === undefined ? { attributes } : { attributes, startTime: new Date(atMs) };
-  return tracer(SCOPE)?.startSpan(name === undefined ? verb : `${verb} ${withoutNumbers(name)}`, options);
+  return tracer(SCOPE)?.startSpan(`${verb} ${withoutNumbers(name)}`, options);
 }
 
 /** Spans should have few distinct names, and the steps of a loop are numbered. */

@@ -1,41 +1,47 @@
-// Tells whether code runs inside a step's work.
+// Tells whether code runs inside a step's function.
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import type { Attempt } from "../attempt.js";
 
-interface StepContext {
-  owner: object | undefined;
+interface Frame {
+  /** The attempt's serial number. A pooled connection keeps its frame, and must not keep the job in memory. */
+  owner: number;
+  /** The ids of the steps around the code, outermost first. */
   steps: string[];
-  /** That of the step around it, which in a batch may be another job's. */
-  outer: StepContext | undefined;
+  state: "running" | "returned" | "failed";
+  /** The frame of the step around it, which in a batch may be another job's. */
+  outer: Frame | undefined;
 }
 
-const storage = new AsyncLocalStorage<StepContext>();
-let running = 0;
+const storage = new AsyncLocalStorage<Frame>();
 
-export async function asStepOf(owner: object, name: string, work: () => unknown): Promise<unknown> {
-  const context: StepContext = { owner, steps: [...stepsOf(owner), name], outer: storage.getStore() };
-  running++;
+export async function asStepOf(attempt: Attempt, id: string, work: () => unknown): Promise<unknown> {
+  const steps = [...stepsOf(attempt), id];
+  const frame: Frame = { owner: attempt.serial, steps, state: "running", outer: storage.getStore() };
   try {
-    return await storage.run(context, work);
-  } finally {
-    context.owner = undefined;
-    // Before Node.js 24, an enabled storage slows every promise of the process.
-    if (--running === 0) storage.disable();
+    const value = await storage.run(frame, work);
+    frame.state = "returned";
+    return value;
+  } catch (error) {
+    frame.state = "failed";
+    throw error;
   }
 }
 
-/** The steps whose work is running, outermost first. */
-export function stepsOf(owner: object): string[] {
-  const context = storage.getStore();
-  return context?.owner === owner ? context.steps : [];
+/** The ids of the steps around the calling code, outermost first. */
+export function stepsOf(attempt: Attempt): string[] {
+  return framesOf(attempt)[0]?.steps ?? [];
 }
 
-export function isInStep(owner: object, name: string): boolean {
-  for (let context = storage.getStore(); context; context = context.outer)
-    if (context.owner === owner && context.steps.includes(name)) return true;
-  return false;
+/** Whether the calling code is left over from a try that has failed or timed out. */
+export function isInFailedTry(attempt: Attempt): boolean {
+  return framesOf(attempt).some(({ state }) => state === "failed");
 }
 
-export function isInStepOf(owner: object): boolean {
-  return stepsOf(owner).length > 0;
+/** Innermost first. A callback that outlives a function that has returned is no longer inside it. */
+function framesOf({ serial }: Attempt): Frame[] {
+  const frames = [];
+  for (let frame = storage.getStore(); frame; frame = frame.outer)
+    if (frame.owner === serial && frame.state !== "returned") frames.push(frame);
+  return frames;
 }

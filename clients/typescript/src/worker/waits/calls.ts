@@ -1,0 +1,240 @@
+// The calls of a run's steps and spawns. Each call gets an id, and returns the outcome that is saved under that id.
+
+import { ActaError } from "../../errors.js";
+import { isRecord } from "../../json.js";
+import type { Wire } from "../../wire.js";
+import type { Journal } from "./journal.js";
+import { ReplayOrder } from "./replay-order.js";
+import type { ErrorClass } from "./saved-error.js";
+import { isInFailedTry, stepsOf } from "./step-context.js";
+import type { StepFailures } from "./step-failures.js";
+import { AWAITED_PREFIX, describeStep, FAILED_PREFIX, idOf } from "./step-names.js";
+
+export interface StepCall {
+  readonly id: string;
+  readonly name: string;
+  /** The ids of the steps around it, outermost first. */
+  within: string[];
+  /** How many of its tries have failed and were followed by a retry. */
+  tries: number;
+  /** Whether the ledger knows which steps are around it. */
+  isDeclared: boolean;
+}
+
+/** What differs between a plain step, a transactional step and a spawn. */
+export interface Performer {
+  errors: readonly ErrorClass[];
+  /** Does the work and saves its value. An error that is not a `CallError` ends the run, even if the handler catches it. */
+  perform(call: StepCall): Promise<unknown>;
+  /** Whether the previous call of the name has been undone, so that the new call takes its id. */
+  isUndone?(previous: StepCall): Promise<boolean>;
+  onReplay?(call: StepCall): Promise<void>;
+}
+
+/** Carries an error that the handler may catch. After `spent` no try is left, and a `void` call does not count. */
+export class CallError extends Error {
+  constructor(
+    readonly error: unknown,
+    readonly kind: "failed" | "spent" | "void" = "failed",
+  ) {
+    super(kind);
+  }
+}
+
+/** The calls of one name inside one step, or outside all steps. */
+interface Series {
+  calls: StepCall[];
+  /** How many of them this run has made. */
+  taken: number;
+}
+
+const keyOf = (outer: string | null | undefined, name: string) => `${outer ?? ""}\n${name}`;
+
+export class Calls {
+  /** Hears that a call outside all steps returns its outcome to the handler. */
+  onReturn: (() => void) | undefined;
+  readonly #journal: Journal;
+  readonly #failures: StepFailures;
+  readonly #order: ReplayOrder;
+  readonly #series = new Map<string, Series>();
+  readonly #highestNumbers = new Map<string, number>();
+  /** For each enclosing step, the calls with a saved outcome that this run has not made, latest first. */
+  readonly #unreached = new Map<string | null, string[]>();
+  /** The calls that have not returned to their callers. */
+  readonly #open = new Map<string, { within: string[]; ended: Promise<unknown> }>();
+  /** The order of the outcomes, by id. */
+  readonly #positions = new Map<string, number>();
+  #lastPosition = 0;
+  #lastReturned: string | null = null;
+  #loaded: Promise<void> | undefined;
+
+  constructor(journal: Journal, failures: StepFailures) {
+    this.#journal = journal;
+    this.#failures = failures;
+    this.#order = new ReplayOrder(journal);
+  }
+
+  /** Replays the next call of `name`, or else has `performer` make it. */
+  make(name: string, performer: Performer): Promise<unknown> {
+    const { run } = this.#journal;
+    const within = stepsOf(run.attempt);
+    const key = keyOf(within.at(-1), name);
+    run.throwIfDecided();
+    if (isInFailedTry(run.attempt)) throw leftOver(name);
+    if (this.#open.has(key)) this.failWithClash(name);
+    const ended = this.#make(key, name, within, performer).finally(() => this.#open.delete(key));
+    this.#open.set(key, { within, ended });
+    return ended;
+  }
+
+  failWithClash(name: string): never {
+    const [given, other] = [describeStep(name), describeStep(`${name}-1`)];
+    return this.#journal.run.failForGood(
+      "step-name-clash",
+      `two parallel branches run a step named ${given}, so a later run could swap their results; ` +
+        `give each branch its own name, such as ${other}`,
+    );
+  }
+
+  /**
+   * Holds a wait back until the call `id` has returned, or without one until all replayed calls have. Returns the id of
+   * the last call that has returned by then.
+   */
+  async goAfter(id: string | null | undefined): Promise<string | null> {
+    await this.#load();
+    await this.#order.hold(id === null ? -Infinity : this.#positionOf(id) + 0.5);
+    return this.#lastReturned;
+  }
+
+  /** Prepares a step's next try, in which the calls inside it replay as they would after a crash. */
+  async rewindInside({ id }: StepCall): Promise<void> {
+    const inner = [...this.#open.values()].filter(({ within }) => within.includes(id));
+    await Promise.allSettled(inner.map(({ ended }) => ended));
+    this.#failures.dropInside(id);
+    for (const series of this.#series.values()) if (series.calls[0]?.within.includes(id)) series.taken = 0;
+  }
+
+  async #make(key: string, name: string, within: string[], performer: Performer): Promise<unknown> {
+    const { run } = this.#journal;
+    let call;
+    try {
+      await this.#load();
+      const series = this.#seriesOf(key);
+      while (series.taken > 0 && (await performer.isUndone?.(series.calls[series.taken - 1] as StepCall)))
+        series.taken--;
+      call = series.calls[series.taken++] ??= this.#newCall(name);
+      call.within = within;
+      const names = [call.id, AWAITED_PREFIX + call.id, FAILED_PREFIX + call.id];
+      this.#journal.reach(names);
+      await this.#journal.ready();
+      const isSaved = names.some((saved) => this.#journal.has(saved));
+      return await (isSaved ? this.#replay(call, performer) : this.#perform(call, performer));
+    } catch (error) {
+      if (error instanceof CallError) {
+        if (error.kind === "void") this.#seriesOf(key).taken--;
+        throw error.error;
+      }
+      if (!run.wait) run.veto(error, { step: call?.id });
+      throw error;
+    }
+  }
+
+  async #replay(call: StepCall, performer: Performer): Promise<unknown> {
+    const journal = this.#journal;
+    const failure = journal.get(FAILED_PREFIX + call.id);
+    const result = [call.id, AWAITED_PREFIX + call.id].find((name) => journal.has(name));
+    if (isRecord(failure) && "abandonedAfter" in failure) this.#failAsAbandoned(call);
+    if (result !== undefined) await performer.onReplay?.(call);
+    if (this.#isAheadOfOthers(call) || journal.run.branches.haveOverlapped)
+      await this.#order.hold(this.#positionOf(call.id));
+    // After a clash, the outcome may be another branch's.
+    journal.run.throwIfDecided();
+    this.#noteReturn(call);
+    if (result !== undefined) return journal.get(result);
+    throw new CallError(this.#failures.replay(call, performer.errors));
+  }
+
+  async #perform(call: StepCall, performer: Performer): Promise<unknown> {
+    const journal = this.#journal;
+    const { id, name, within } = call;
+    if (!(await this.#failures.saveBefore(within, name)))
+      throw new CallError(journal.run.raised?.error ?? leftOver(name), "void");
+    if (within.length > 0 && !call.isDeclared) await journal.ask(() => ({ kind: "inside", steps: [id], within }));
+    call.isDeclared = true;
+    const [outcome] = await Promise.allSettled([performer.perform(call)]);
+    const error: unknown = outcome.status === "rejected" ? outcome.reason : undefined;
+    if (outcome.status === "rejected" && !(error instanceof CallError && error.kind !== "void")) throw error;
+    this.#failures.dropInside(id);
+    this.#positions.set(id, ++this.#lastPosition);
+    // A new outcome must not win a race that a saved one has won before.
+    if (this.#order.isActive) await this.#order.hold(this.#lastPosition);
+    this.#noteReturn(call);
+    if (outcome.status === "fulfilled") return outcome.value;
+    const { error: thrown, kind } = error as CallError;
+    this.#failures.add(call, thrown, performer.errors, kind === "spent");
+    throw error;
+  }
+
+  #noteReturn({ id, within }: StepCall): void {
+    this.#journal.pass(id);
+    if (within.length > 0) return;
+    this.#lastReturned = id;
+    this.onReturn?.();
+  }
+
+  #load(): Promise<void> {
+    return (this.#loaded ??= this.#journal.load().then(({ calls }) => this.#learn(calls)));
+  }
+
+  #learn(saved: Wire<"SavedCall">[]): void {
+    for (const { id, name, number, within, tries } of saved) {
+      this.#seriesOf(keyOf(within, name)).calls.push({ id, name, within: [], tries, isDeclared: true });
+      this.#highestNumbers.set(name, number);
+    }
+    const latestFirst = saved.toSorted((one, other) => (other.position ?? 0) - (one.position ?? 0));
+    for (const { id, within, position } of latestFirst) {
+      if (position === null) continue;
+      this.#positions.set(id, position);
+      this.#lastPosition = Math.max(this.#lastPosition, position);
+      const unreached = this.#unreached.get(within) ?? [];
+      this.#unreached.set(within, unreached);
+      unreached.push(id);
+    }
+  }
+
+  #positionOf(id = ""): number {
+    return this.#positions.get(id) ?? Infinity;
+  }
+
+  #seriesOf(key: string): Series {
+    const series = this.#series.get(key) ?? { calls: [], taken: 0 };
+    this.#series.set(key, series);
+    return series;
+  }
+
+  #newCall(name: string): StepCall {
+    const number = (this.#highestNumbers.get(name) ?? 0) + 1;
+    this.#highestNumbers.set(name, number);
+    return { id: idOf(name, number), name, within: [], tries: 0, isDeclared: false };
+  }
+
+  /** Whether this run has yet to make a call whose outcome was saved earlier. Another branch may be about to. */
+  #isAheadOfOthers({ id, within }: StepCall): boolean {
+    const unreached = this.#unreached.get(within.at(-1) ?? null) ?? [];
+    for (let first; (first = unreached.at(-1)); unreached.pop())
+      if (!this.#journal.hasReached(first)) return this.#positionOf(first) < this.#positionOf(id);
+    return false;
+  }
+
+  #failAsAbandoned({ name }: StepCall): never {
+    return this.#journal.run.failForGood(
+      "step-abandoned",
+      `a handler in another language has cancelled the step ${describeStep(name)}, which TypeScript cannot replay; ` +
+        "give the step the option `timeout`, and restart the job from that step",
+    );
+  }
+}
+
+function leftOver(name: string): ActaError {
+  return new ActaError(`the step ${describeStep(name)} cannot start, because a step around it has failed or timed out`);
+}

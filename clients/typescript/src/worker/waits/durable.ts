@@ -1,0 +1,43 @@
+// Puts together the parts of a run that steps and waits need, and has the last word on the run's outcome.
+
+import { CancelledError } from "../../errors.js";
+import { type Outcome, stopped, withFacts } from "../outcome.js";
+import type { Ending } from "../run.js";
+import { Calls } from "./calls.js";
+import { DueWaits } from "./due-waits.js";
+import { Family } from "./family.js";
+import type { Journal } from "./journal.js";
+import { StepFailures } from "./step-failures.js";
+import { Steps } from "./steps.js";
+import { Transactions } from "./transactions.js";
+import { Tries } from "./tries.js";
+import { Waits } from "./waits.js";
+
+export class Durable implements Ending {
+  readonly steps: Steps;
+  readonly family: Family;
+  readonly waits: Waits;
+  readonly transactions: Transactions;
+  readonly #failures: StepFailures;
+
+  constructor(journal: Journal) {
+    const failures = (this.#failures = new StepFailures(journal));
+    const [calls, due] = [new Calls(journal, failures), new DueWaits(journal)];
+    this.transactions = new Transactions(journal);
+    this.steps = new Steps(journal, calls, new Tries(journal, calls, failures, due), this.transactions);
+    this.family = new Family(journal, calls);
+    this.waits = new Waits(journal, calls, failures, due);
+  }
+
+  async prepare(outcome: "succeeded" | "wait"): Promise<void> {
+    await this.transactions.confirmBefore(outcome);
+    await (outcome === "wait" ? this.#failures.saveBeforeWait() : this.family.confirmSeen());
+  }
+
+  explain(failed: Outcome, error: unknown): Outcome {
+    if (this.transactions.isCancel(error)) return stopped(new CancelledError("the commit was refused"));
+    const { step, origin, final } = { ...this.#failures.factsOf(error), ...failed.facts };
+    const isUnexplained = !origin && !final && failed.failure?.kind === "system";
+    return withFacts(failed, { step, final, origin: isUnexplained ? this.transactions.originOf(error) : origin });
+  }
+}

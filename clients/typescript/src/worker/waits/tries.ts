@@ -1,0 +1,142 @@
+// Calls a step's function: with a timeout for each try, and again after a failure.
+
+import type { StepContext, StepOptions } from "../../active-job.js";
+import { onAbort, pause } from "../../bounds.js";
+import { ValidationError } from "../../errors.js";
+import { BusinessError, StepTimeoutError } from "../../failures.js";
+import { checkOptions } from "../../items.js";
+import { clip } from "../../json.js";
+import { messageOf } from "../../thrown.js";
+import { milliseconds, startTimer } from "../../time.js";
+import { performance } from "../../timers.js";
+import type { Wire } from "../../wire.js";
+import { CallError, type Calls, type StepCall } from "./calls.js";
+import type { DueWaits } from "./due-waits.js";
+import type { Journal } from "./journal.js";
+import { checkErrorClasses, type ErrorClass, retryAfterOf } from "./saved-error.js";
+import { asStepOf } from "./step-context.js";
+import type { StepFailures } from "./step-failures.js";
+import { describeStep } from "./step-names.js";
+
+export type Work = (context: StepContext) => unknown;
+
+/** A step's checked options. */
+export interface Policy extends Pick<Wire<"NewItem">, "maxAttempts" | "backoff"> {
+  timeoutMs: number;
+  errors: readonly ErrorClass[];
+}
+
+const MAX_MESSAGE_BYTES = 1000;
+
+export function policyOf(options: StepOptions): Policy {
+  const { maxAttempts, backoff } = checkOptions("", "", ["maxAttempts", "backoff"], options);
+  if (backoff && !maxAttempts) throw new ValidationError("a step's backoff needs maxAttempts");
+  const { timeout = Infinity, errors } = options;
+  const timeoutMs = timeout === Infinity ? timeout : milliseconds("timeout", timeout, 1);
+  return { maxAttempts, backoff, timeoutMs, errors: checkErrorClasses(errors) };
+}
+
+export class Tries {
+  /** The steps whose functions are running, in the order of their start. Those with a timeout have their own signal. */
+  readonly #running = new Map<string, AbortSignal | undefined>();
+
+  constructor(
+    private readonly journal: Journal,
+    private readonly calls: Calls,
+    private readonly failures: StepFailures,
+    private readonly due: DueWaits,
+  ) {}
+
+  /** Repeats `tryOnce` as the ledger says. `isFutile` tells an error that no further try can get past. */
+  async repeat<T>(call: StepCall, policy: Policy, tryOnce: () => Promise<T>, isFutile?: (error: unknown) => boolean) {
+    const { maxAttempts, backoff } = policy;
+    if (!maxAttempts) return tryOnce();
+    const ask = (failure: Partial<Wire<"FailedTry">> = {}) =>
+      this.journal.ask(() => ({ kind: "retry", step: call.id, tries: call.tries, maxAttempts, backoff, ...failure }));
+    if (call.tries > 0) await this.#pause(call, await ask(), ask);
+    for (;;) {
+      try {
+        return await tryOnce();
+      } catch (thrown) {
+        if (!(thrown instanceof CallError && thrown.kind === "failed")) throw thrown;
+        const { error } = thrown;
+        if (this.failures.isSavedInside(call.id, error) || isFutile?.(error)) throw thrown;
+        const answer = await ask({
+          tries: call.tries + 1,
+          business: error instanceof BusinessError,
+          retryAfter: retryAfterOf(error),
+          message: clip(messageOf(error), MAX_MESSAGE_BYTES),
+        });
+        if (answer.spent) throw new CallError(error, "spent");
+        call.tries++;
+        await this.calls.rewindInside(call);
+        await this.#pause(call, answer, ask);
+        // Another branch has failed the run, so the next run makes the next try.
+        if (this.journal.run.raised && this.journal.run.hasEnded) throw new CallError(error, "void");
+      }
+    }
+  }
+
+  /** Makes one try. With `mustEnd`, a timeout is thrown only when the function has ended. */
+  async call({ id, name, within }: StepCall, work: Work, { timeoutMs }: Policy, mustEnd: boolean): Promise<unknown> {
+    const { attempt, call } = this.journal.run;
+    const outer = within.map((step) => this.#running.get(step)).findLast(Boolean);
+    const own = timeoutMs === Infinity ? undefined : new AbortController();
+    const context = {
+      get signal() {
+        return own?.signal ?? outer ?? attempt.signal;
+      },
+    };
+    const timed = async (controller: AbortController) => {
+      const timeout = new StepTimeoutError(`the step ${describeStep(name)} did not finish within ${timeoutMs} ms`);
+      const stop = outer ?? attempt.signal;
+      const forget = onAbort(stop, () => controller.abort(stop.reason));
+      if (stop.aborted) controller.abort(stop.reason);
+      return withTimeout(
+        () => work(context),
+        timeoutMs,
+        () => controller.abort(timeout),
+        timeout,
+        mustEnd,
+      ).finally(forget);
+    };
+    this.journal.begin(id);
+    this.#running.set(id, own?.signal);
+    call.noteStep(attempt, id);
+    try {
+      return await asStepOf(attempt, id, () => (own ? timed(own) : work(context)));
+    } finally {
+      this.#running.delete(id);
+      call.noteStep(attempt, [...this.#running.keys()].at(-1));
+    }
+  }
+
+  async #pause({ within, id }: StepCall, first: Wire<"WaitAnswer">, poll: () => Promise<Wire<"WaitAnswer">>) {
+    const { attempt, call, branches } = this.journal.run;
+    const { pending } = first;
+    const sleep = (pending: Wire<"PendingWait">) => this.due.pass(Infinity, { kind: "sleep", pending, poll });
+    const { pauseMs } = pending ? await branches.idle(within, id, () => sleep(pending)) : first;
+    if (pauseMs && call.testGraceMs === undefined) await pause(pauseMs, attempt.signal);
+    await this.journal.ready();
+  }
+}
+
+/** Whatever `work` returns or throws after its time is discarded. */
+async function withTimeout(work: () => unknown, limitMs: number, abort: () => void, timeout: Error, mustEnd: boolean) {
+  const endMs = performance.now() + limitMs;
+  let isLate = false;
+  const [outcome] = await new Promise<PromiseSettledResult<unknown>[]>((resolve) => {
+    const cancel = startTimer(limitMs, () => {
+      isLate = true;
+      abort();
+      if (!mustEnd) resolve([]);
+    });
+    void Promise.allSettled([new Promise((settle) => settle(work()))])
+      .then(resolve)
+      .finally(cancel);
+  });
+  // The timer is late if the function has blocked the event loop.
+  if (!outcome || isLate || performance.now() > endMs) throw timeout;
+  if (outcome.status === "rejected") throw outcome.reason;
+  return outcome.value;
+}
