@@ -8,7 +8,7 @@ test("tax is added", async (t) => {
   t.after(server.stop);
 
   const added = await server.client.enqueue(addTax, { country: "DE", cents: 10_000 });
-  await server.runDue(createWorker(server.client), { strict: true });
+  await server.runDue(createWorker(server.client));
   assert.equal(await server.client.result(added), 11_900);
 });
 
@@ -17,5 +17,5 @@ test("an unknown country fails", async (t) => {
   t.after(server.stop);
 
   await server.client.enqueue(addTax, { country: "XX", cents: 10_000 });
-  await assert.rejects(server.runDue(createWorker(server.client), { strict: true }), /no tax rate for XX/);
+  await assert.rejects(server.runDue(createWorker(server.client)), /no tax rate for XX/);
 });
