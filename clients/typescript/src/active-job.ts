@@ -212,8 +212,8 @@ export interface ActiveJob<Payload = unknown> {
    * step. The option `step` names the wait, so that it survives a change of the handler.
    *
    * In a `Promise.all`, each wait keeps its own deadline. The job is given back as soon as no branch has a call on it
-   * in progress, so put a branch's other asynchronous work in steps. A wait throws `ValidationError` while the
-   * same wait is open in another branch.
+   * in progress, so put a branch's other asynchronous work in steps. If the same wait is open in another
+   * branch, the job fails with the code `step-name-clash`.
    *
    * While a step keeps the job running, a wait ends in the process; a signal can take 10 seconds to be noticed. A
    * handler that goes on after its `Suspension` is left behind when a wait is due, but has at least the worker's `grace`.

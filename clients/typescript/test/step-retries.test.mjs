@@ -41,6 +41,15 @@ test("the tries are counted across runs, and the last one fails the job without 
   assert.deepEqual([job.state, job.attempts, job.failure.step, work.fences], ["failed", 1, "llm", [1, 2, 3]]);
 });
 
+test("a step gets no further try if the handler replaces its last error", async () => {
+  const { outcomeOf } = await oneJob(server, { maxAttempts: 5 });
+  const work = flaky(Infinity);
+  const job = await outcomeOf((job) =>
+    job.step("llm", work(job), { maxAttempts: 2, backoff: "none" }).catch(() => assert.fail("no answer")),
+  );
+  assert.deepEqual([job.state, job.attempts, work.fences], ["failed", 1, [1, 1]]);
+});
+
 test("a business error is not retried, and the handler can catch a spent step", async () => {
   const { finish } = await oneJob(server);
   const works = [flaky(Infinity, new BusinessError("no")), flaky(Infinity)];

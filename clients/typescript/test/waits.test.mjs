@@ -121,14 +121,15 @@ for (const [kind, wait] of Object.entries({
   waitForSignal: (job) => job.waitForSignal("go", { step: "cool" }),
   waitForChildren: (job) => job.waitForChildren({ step: "cool" }),
 })) {
-  test(`parallel branches cannot share the name of a ${kind}`, async () => {
-    const { run } = await oneJob(server);
+  test(`parallel branches cannot share the name of a ${kind}, even if that is caught`, async () => {
+    const { outcomeOf } = await oneJob(server);
     const message = 'two parallel branches wait under the name "cool"; give each branch its own name';
     const handler = async (job) => {
       await job.spawn("child", [{}], { queue: `plain/${unique()}` });
-      await Promise.all(["a", "b"].map((name) => job.step(name, () => null).then(() => wait(job))));
+      await Promise.allSettled(["a", "b"].map((name) => job.step(name, () => null).then(() => wait(job))));
     };
-    await assert.rejects(run(handler), { name: "ValidationError", message });
+    const { state, attempts, failure } = await outcomeOf(handler);
+    assert.deepEqual([state, attempts, failure.code, failure.message], ["failed", 1, "step-name-clash", message]);
   });
 }
 

@@ -38,6 +38,8 @@ export class Durable implements Ending {
     if (this.transactions.isCancel(error)) return stopped(new CancelledError("the commit was refused"));
     const { step, origin, final } = { ...this.#failures.factsOf(error), ...failed.facts };
     const isUnexplained = !origin && !final && failed.failure?.kind === "system";
-    return withFacts(failed, { step, final, origin: isUnexplained ? this.transactions.originOf(error) : origin });
+    if (!isUnexplained) return withFacts(failed, { step, final, origin });
+    const fault = this.transactions.originOf(error);
+    return withFacts(failed, { step, ...(fault ? { origin: fault } : this.#failures.hasSpentStep && { final: true }) });
   }
 }

@@ -5,7 +5,6 @@ import { ApiError, DecryptionError, LeaseLostError, ValidationError } from "../.
 import { get, type Query, type Reply, type Request } from "../../http.js";
 import { decode, encode, isRecord, withMember } from "../../json.js";
 import { messageOf } from "../../thrown.js";
-import { setImmediate } from "../../timers.js";
 import type { Wire } from "../../wire.js";
 import type { Run } from "../run.js";
 import { describeStep, ENTRY_PREFIX } from "./step-names.js";

@@ -91,6 +91,11 @@ export class StepFailures {
     await this.#journal.saveNotes();
   }
 
+  /** Whether a retry of the job would give a step more tries than it may have. */
+  get hasSpentStep(): boolean {
+    return [...this.#unsaved].some(([{ isSpent }, { value }]) => isSpent && value.kind === "system");
+  }
+
   /** What the ledger should know about an error that ends the run. */
   factsOf(error: unknown): Facts {
     const failures = withInner(this.#causeOf(error));

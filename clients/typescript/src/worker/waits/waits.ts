@@ -160,7 +160,8 @@ export class Waits {
   /** Waits of one name are told apart by their order, which between parallel branches differs from run to run. */
   async #alone<T>(identity: string, name: string, open: Open, wait: () => Promise<T>): Promise<T> {
     if (this.#open.has(identity)) {
-      throw new ValidationError(
+      this.journal.run.failForGood(
+        "step-name-clash",
         `two parallel branches wait under the name ${JSON.stringify(name)}; give each branch its own name`,
       );
     }
