@@ -60,6 +60,35 @@ test("a failed job holds its lane, resumes from its step, and is released", asyn
   await page.locator("#holder", { hasText: "This attempt times out" }).waitFor();
 });
 
+test("a correction of a job with saved steps asks which of them to keep", async (t) => {
+  const { server, page } = await open(t);
+  const queue = new Queue(server, "transactions/invoices");
+  const [id] = await queue.add({ payload: { amount: 100000 } });
+  // Fails in the step `pay`, and returns the steps that the run has found.
+  const fail = async () => {
+    const [job] = await queue.claim({ wait: "30s" });
+    const { items } = await server.api("GET", `/jobs/${id}/steps`);
+    for (const name of ["fetch", "tax"]) await queue.report(job, "steps", { name, value: 1 });
+    await queue.settle([job], { kind: "business", message: "The amount is too high", facts: { step: "pay" } });
+    await page.goto(`/ui/jobs/${id}`);
+    return items.map((step) => step.name);
+  };
+  await fail();
+  await page.getByRole("heading", { name: "in step “pay”" }).waitFor();
+  const choices = { keep: ["fetch", "tax"], "from:tax": ["fetch"], over: [] };
+  for (const [choice, kept] of Object.entries(choices)) {
+    await button(page, "Correct").click();
+    const dialog = page.getByRole("dialog");
+    await dialog.getByText("“fetch”, “tax”").waitFor();
+    await dialog.getByLabel(/^amount/).fill(String(kept.length));
+    await button(dialog, "Save and restart").click();
+    await dialog.locator("select:invalid").selectOption(choice);
+    if (choice === "keep") await assertAccessible(page);
+    await button(dialog, "Save and restart").click();
+    assert.deepEqual(await fail(), kept);
+  }
+});
+
 test("an operator turns on the breaker, ends a suspension, and pauses a robot", async (t) => {
   const server = new Server();
   const { page } = await open(t, server);

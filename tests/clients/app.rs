@@ -3,6 +3,7 @@
 //! It opens the ledger itself, unless the scenario is about the server or its clock.
 
 mod bank;
+mod programs;
 mod relay;
 mod remote;
 
@@ -41,7 +42,6 @@ jobs! {
     UnsavableJob(Value) = "unsavable" in "jobs/q",
     Square(i64) = "square" in "plain/q",
     Sum(Vec<i64>) = "sum" in "plain/q",
-    Recover(Value) = "recover" in "plain/q",
     Stamp(Value) = "stamp" in "plain/q",
     Down(Value) = "down" in "plain/q",
     Throttled(Value) = "throttled" in "plain/q",
@@ -136,29 +136,19 @@ async fn square(Square(number): Square, _: Context) -> Result<i64, JobError> {
     if number < 0 { Err(JobError::business("NEGATIVE", "negative")) } else { Ok(number * number) }
 }
 
-#[expect(deprecated, reason = "unnamed waits must be the same in every language")]
 async fn sum(Sum(numbers): Sum, context: Context) -> Result<Value, JobError> {
     let squares: Vec<_> = numbers.into_iter().map(Square).collect();
     context.spawn("squares", &squares).await?;
-    let children = context.wait_for_children().await?;
-    context.sleep(Duration::from_millis(50)).await?;
-    let (mut sum, mut results) = (context.wait_signal::<i64>("offset", None).await?.unwrap_or(0), children.results());
+    let children = context.named("all squares").wait_for_children().await?;
+    context.named("pause").sleep(Duration::from_millis(50)).await?;
+    let (mut sum, mut results) =
+        (context.named("offset").wait_signal::<i64>("offset", None).await?.unwrap_or(0), children.results());
     while let Some(child) = results.next().await? {
         if let Some(output) = child.output.filter(|_| child.status == LinkStatus::Succeeded) {
             sum += output.as_str().parse::<i64>()?;
         }
     }
     Ok(json!({ "sum": sum, "failed": children.counts().failed }))
-}
-
-async fn recover(_: Recover, context: Context) -> Result<bool, JobError> {
-    let is_first = context.fence() == 1;
-    let pay = async move || if is_first { Err(JobError::system("declined")) } else { Ok(()) };
-    if let Err(error) = context.step("pay", pay).await {
-        context.step("notify", async || Ok(())).await?;
-        return Err(error);
-    }
-    context.patched("new").await
 }
 
 async fn stamp(_: Stamp, context: Context) -> Result<(), JobError> {
@@ -201,7 +191,7 @@ fn worker(ledger: &Ledger, options: &Options) -> Worker {
         .handle(square)
         .handle(sum)
         .handle(relay)
-        .handle(recover)
+        .handle(programs::program)
         .handle(stamp)
         .handle(report)
 }

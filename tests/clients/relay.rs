@@ -21,7 +21,6 @@ pub(crate) fn record(event: &str) -> std::io::Result<()> {
     std::fs::File::options().create(true).append(true).open("events")?.write_all(format!("{event}\n").as_bytes())
 }
 
-#[allow(deprecated, reason = "unnamed waits must be the same in every language")]
 pub(crate) async fn relay(_: Relay, context: Context) -> Result<Value, JobError> {
     // As if a deploy had added this call after the first run.
     let passed = context.fence() > 1 && context.patched("passed").await?;
@@ -31,7 +30,7 @@ pub(crate) async fn relay(_: Relay, context: Context) -> Result<Value, JobError>
         votes.push(context.named(name).wait_signal("vote", None).await?);
     }
     context.step("count", async || Ok(record("counted").map(|()| 0)?)).await?;
-    context.sleep(HOUR).await?;
-    votes.push(context.wait_signal("vote", None).await?);
+    context.named("recess").sleep(HOUR).await?;
+    votes.push(context.named("third").wait_signal("vote", None).await?);
     Ok(json!({ "patched": [passed, ahead], "votes": votes }))
 }

@@ -24,7 +24,7 @@ macro_rules! wrapper {
             settle(wave: Wave) -> Vec<Result<SettleAnswer>>;
             exchange(wave: Wave, claim: Claim) -> (Vec<Result<SettleAnswer>>, ClaimAnswer);
             heartbeat(beats: Heartbeats) -> Vec<Result<Beat>>;
-            report(report: Report) -> ();
+            report(report: Report, ran: Option<(Timestamp, Timestamp)>) -> acta_core::store::Reported;
             changed(queue: Namespace, seen: Option<u64>) -> u64;
             job(id: JobId) -> Found;
             history(id: JobId) -> Vec<Entry>;

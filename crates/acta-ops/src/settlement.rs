@@ -121,7 +121,7 @@ impl SettlementInput {
             None => Ok(until.map_or(Outcome::Release, Outcome::Snooze)),
             Some(reason @ (ShutDown | Outage | Interrupted | BatchFailed | Held | MissingKey | NotStarted)) => {
                 let message = self.message.unwrap_or_else(|| reason.word().into());
-                Ok(Interruption { reason, message, code: self.code, until }.into())
+                Ok(Interruption { reason, message, code: self.code, until, step: None }.into())
             }
             Some(other) => {
                 Err(Error::invalid("reason", other.word(), "is one that only the ledger records; leave it out"))
@@ -134,12 +134,12 @@ impl SettlementInput {
         let outcome = match self.outcome {
             OutcomeName::Succeeded => Outcome::Succeeded(self.output),
             OutcomeName::Failed => {
+                let (kind, message) = (self.kind.unwrap_or(FailureKind::System), self.message.as_deref());
                 let failure = Failure {
-                    kind: self.kind.unwrap_or(FailureKind::System),
-                    message: self.message.unwrap_or_else(|| "failed".into()),
                     code: self.code,
                     details: self.details,
                     retry_after: self.retry_after,
+                    ..Failure::new(kind, message.unwrap_or("failed"))
                 };
                 conclude(Outcome::Failed(failure), &facts)
             }

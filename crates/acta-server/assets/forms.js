@@ -35,6 +35,14 @@ function weights(text) {
 }
 
 /**
+ * The fields of a restart for what the user has chosen to do with the saved steps.
+ * @param {string} choice
+ */
+function stepChoice(choice) {
+  return choice.startsWith("from:") ? { fromStep: choice.slice("from:".length) } : { keepSteps: choice === "keep" };
+}
+
+/**
  * The edited cells of an imported row, which the server reads in the notation of its file.
  * @param {HTMLFormElement} form
  */
@@ -58,6 +66,7 @@ function toJson(form) {
     if (field instanceof HTMLTextAreaElement) payloads.push(`"${name}":${payloadText(field)}`);
     else if (field.matches("[type=checkbox]")) values[name] = true;
     else if (field.matches("[type=number]")) values[name] = Number(value);
+    else if (name === "steps") Object.assign(values, stepChoice(String(value)));
     else values[name] = name === "backoff" ? backoff(String(value).trim()) : value;
   }
   const cells = changedCells(form);

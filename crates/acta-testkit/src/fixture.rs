@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use acta_core::stats::Activity;
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Dedup, EmptyClaim, Enqueued, Found, Heartbeats, JobBatch, JobFilter,
-    JobSpec, JobUpdate, Operated, Operation, Outcome, QueueFilter, Report, SettleAnswer, Settlement, Wave,
+    Action, Amendment, Amendments, Claim, ClaimOutcome, Claimant, Dedup, EmptyClaim, Enqueued, Found, Heartbeats,
+    JobBatch, JobFilter, JobSpec, JobUpdate, Operated, Operation, Outcome, QueueFilter, Report, Restart, SettleAnswer,
+    Settlement, Wave,
 };
 use acta_core::{Item, Job, JobId, Json, Label, ManualClock, Namespace, Result, Seeded, Span, State, Store, Timestamp};
 
@@ -217,7 +218,10 @@ impl Fixture {
     /// Reports an update for a claimed job.
     pub async fn report(&self, path: &str, job: &Job, news: JobUpdate) -> Result<()> {
         let claimant = Claimant::fence(job.standing.fence);
-        self.store.report(Report { namespace: namespace(path), id: job.identity.id.clone(), claimant, news }).await
+        self.store
+            .report(Report { namespace: namespace(path), id: job.identity.id.clone(), claimant, news }, None)
+            .await
+            .map(drop)
     }
 
     /// Renews a lease for `seconds`. Returns whether cancellation was requested.
@@ -227,6 +231,12 @@ impl Fixture {
         let mut answers =
             self.store.heartbeat(Heartbeats { namespace: namespace(path), beats, lease, worker: None }).await?;
         answers.remove(0).map(|beat| beat.cancel_requested)
+    }
+
+    /// Restarts one job.
+    pub async fn restart(&self, path: &str, id: &JobId, restart: Restart) -> Result<Operated> {
+        let amendments = Amendments::new(namespace(path), vec![(id.clone(), Amendment::Restart(restart))]);
+        self.store.amend(amendments).await?.remove(0)
     }
 
     /// Applies an operator action to one job.

@@ -254,7 +254,7 @@ async fn report(store: &dyn Store, path: usize, pick: Pick, who: ClaimantShape, 
         2 => JobUpdate::Progress(format!("{news} %")),
         _ => JobUpdate::Step { name: format!("step-{}", news % 8), value: json(&news.to_string()) },
     };
-    format!("{:?}", store.report(Report { namespace: namespace(PATHS[path]), id, claimant, news }).await)
+    format!("{:?}", store.report(Report { namespace: namespace(PATHS[path]), id, claimant, news }, None).await)
 }
 
 async fn operate(fixture: &Fixture, path: usize, picks: &[Pick], action: u8, number: i8) -> String {

@@ -7,14 +7,16 @@ use acta_core::internal::UNSTORABLE;
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Json, Span};
+use acta_store::internal::TransactionFault;
 use serde::Serialize;
 
 /// Why a handler did not finish its job.
 ///
 /// `?` converts any error to a system failure, which is retried while attempts remain. The message includes the error's
-/// source chain. Like other catch-all error types, this type does not implement [`std::error::Error`].
+/// source chain. An error of sqlx or tokio-postgres gets the code `conflict` for a serialization failure or a deadlock,
+/// and `connection-lost` for that. Like other catch-all error types, this type does not implement [`std::error::Error`].
 ///
-/// Durable waits such as [`crate::Context::sleep`] also return this type to suspend the handler. Propagate it with `?`.
+/// Durable waits such as [`crate::Wait::sleep`] also return this type to suspend the handler. Propagate it with `?`.
 pub struct JobError(Box<Outcome>);
 
 impl JobError {
@@ -52,6 +54,25 @@ impl JobError {
         self
     }
 
+    /// The failure's code. A saved failure has the same one in later runs.
+    pub fn code(&self) -> Option<&str> {
+        self.failure()?.code.as_deref()
+    }
+
+    /// The failure's message, unless this is a wait or a cancellation.
+    pub fn message(&self) -> Option<&str> {
+        self.failure().map(|failure| failure.message.as_str())
+    }
+
+    /// Whether this is a [business exception](JobError::business).
+    pub fn is_business(&self) -> bool {
+        self.failure().is_some_and(|failure| failure.kind == FailureKind::Business)
+    }
+
+    fn failure(&self) -> Option<&Failure> {
+        if let Outcome::Failed(failure) = &*self.0 { Some(failure) } else { None }
+    }
+
     /// Whether this value represents a durable wait rather than a failure.
     pub fn is_wait(&self) -> bool {
         matches!(*self.0, Outcome::Wait { .. } | Outcome::Snooze(_))
@@ -61,8 +82,17 @@ impl JobError {
         Self(Box::new(Outcome::Failed(failure)))
     }
 
-    /// Suspends the handler with a durable wait.
-    pub(crate) fn wait(outcome: Outcome) -> Self {
+    /// A system failure that no retry can mend.
+    pub(crate) fn for_good(code: &str, message: String) -> Self {
+        Self::failed(Failure { code: Some(code.into()), is_final: true, ..Failure::new(FailureKind::System, message) })
+    }
+
+    pub(crate) fn caused_by(self, fault: TransactionFault) -> Self {
+        self.with_code(code_of(fault))
+    }
+
+    /// Ends the handler with any outcome, such as a durable wait.
+    pub(crate) fn of(outcome: Outcome) -> Self {
         Self(Box::new(outcome))
     }
 
@@ -75,10 +105,29 @@ impl JobError {
     }
 }
 
-impl<E: std::error::Error> From<E> for JobError {
+impl<E: std::error::Error + 'static> From<E> for JobError {
     fn from(error: E) -> Self {
-        Self::system(with_sources(&error))
+        let converted = Self::system(with_sources(&error));
+        match TransactionFault::of(&error) {
+            Some(fault) => converted.caused_by(fault),
+            None => converted,
+        }
     }
+}
+
+fn code_of(fault: TransactionFault) -> &'static str {
+    match fault {
+        TransactionFault::Conflict => "conflict",
+        TransactionFault::ConnectionLost => "connection-lost",
+    }
+}
+
+/// The fault of a transaction that a failure was converted from.
+pub(crate) fn transaction_fault(failure: &Failure) -> Option<TransactionFault> {
+    let faults = [TransactionFault::Conflict, TransactionFault::ConnectionLost];
+    faults
+        .into_iter()
+        .find(|fault| failure.kind == FailureKind::System && failure.code.as_deref() == Some(code_of(*fault)))
 }
 
 impl fmt::Debug for JobError {

@@ -31,8 +31,6 @@ pub struct Ledger {
     inner: Arc<Inner>,
     author: Arc<Author>,
     pub(crate) stack: Stack,
-    /// Whether a run that uses a step's name twice fails, as a strict test wants.
-    pub(crate) is_strict: bool,
     /// It is a `TestLedger`, and so has no database.
     #[allow(dead_code, reason = "only the features for drivers read it")]
     pub(crate) is_for_tests: bool,
@@ -184,7 +182,6 @@ impl Ledger {
             stack: Stack::new(Arc::clone(&inner.inheritance)),
             inner: Arc::new(inner),
             author: Arc::default(),
-            is_strict: false,
             is_for_tests: false,
             holders: Holders::Unknown,
             is_serving: false,

@@ -48,7 +48,7 @@ pub use acta_core::{
 };
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 pub use acta_store::Caller;
-pub use context::{Children, Context, Wait};
+pub use context::{Children, Context, Step, Wait};
 pub use encryption::Encryption;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 pub use enqueue::caller::Wake;

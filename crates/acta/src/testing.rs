@@ -54,13 +54,6 @@ impl TestLedger {
         Self { ledger: self.ledger.middleware(middleware), ..self }
     }
 
-    /// Fails a run that uses a step's name twice, as in a loop. A worker only logs a warning for that.
-    #[must_use]
-    pub fn strict(mut self) -> Self {
-        self.ledger.is_strict = true;
-        self
-    }
-
     /// The ledger to pass to the application.
     pub fn ledger(&self) -> &Ledger {
         &self.ledger

@@ -3,7 +3,7 @@
 use super::Claimant;
 use crate::value::{JobId, Json, Label, Name, Namespace, State, Timestamp};
 
-/// How to restart a job. The default changes nothing, and starts from the beginning.
+/// How to restart a job. The default changes nothing, so the job resumes after its saved steps.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Restart {
@@ -11,8 +11,11 @@ pub struct Restart {
     pub payload: Option<Json>,
     /// Reject the restart unless the job still has this fence, which shows that it has not run since it was read.
     pub fence: Option<u64>,
-    /// Keep the saved steps, waits and signals, so that the job resumes at the step that failed.
-    pub keep_steps: bool,
+    /// Whether to keep the saved steps, waits and signals, or to start over. They are kept by default, but a job with
+    /// saved steps and a new payload needs this or `from_step`.
+    pub keep_steps: Option<bool>,
+    /// Discard this step, spawn or wait and everything saved after it. The second call of `pay` is `pay#2`.
+    pub from_step: Option<String>,
     /// The job is not claimed before this time.
     pub run_at: Option<Timestamp>,
     /// The key that the new payload gives an imported row.
@@ -34,8 +37,24 @@ impl Restart {
 
     /// Sets [`Restart::keep_steps`].
     #[must_use]
-    pub fn keeping_steps(self, keep_steps: bool) -> Self {
-        Self { keep_steps, ..self }
+    pub fn keeping_steps(self, keep_steps: impl Into<Option<bool>>) -> Self {
+        Self { keep_steps: keep_steps.into(), ..self }
+    }
+
+    /// Sets [`Restart::from_step`].
+    #[must_use]
+    pub fn from_step(self, step: impl Into<String>) -> Self {
+        Self { from_step: Some(step.into()), ..self }
+    }
+
+    /// Whether it discards the results of any steps.
+    pub fn discards_steps(&self) -> bool {
+        self.keep_steps == Some(false) || self.from_step.is_some()
+    }
+
+    /// Whether it discards every saved step and signal.
+    pub fn starts_over(&self) -> bool {
+        self.keep_steps == Some(false) && self.from_step.is_none()
     }
 }
 

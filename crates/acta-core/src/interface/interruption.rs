@@ -25,17 +25,20 @@ pub struct Interruption {
     pub code: Option<String>,
     /// When the job may run again, unless the ledger chooses the delay.
     pub until: Option<Timestamp>,
+    /// The step that was running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<String>,
 }
 
 impl Interruption {
     /// An interruption after which the job may run again at once.
     pub fn new(reason: EndReason, message: impl Into<String>) -> Self {
-        Self { reason, message: message.into(), code: None, until: None }
+        Self { reason, message: message.into(), code: None, until: None, step: None }
     }
 
     /// An interruption to report instead of a failure that may not be the job's fault.
     pub fn instead_of(reason: EndReason, failure: &Failure) -> Self {
-        Self { code: failure.code.clone(), ..Self::new(reason, &failure.message) }
+        Self { code: failure.code.clone(), step: failure.step.clone(), ..Self::new(reason, &failure.message) }
     }
 
     /// Delays the next run.
@@ -57,6 +60,7 @@ impl Interruption {
         Failure {
             code: Some(self.code.clone().unwrap_or_else(|| self.reason.word().into())),
             details: Some(Json::trusted(details.to_string())),
+            step: self.step.clone(),
             ..Failure::new(FailureKind::System, &self.message)
         }
     }

@@ -43,6 +43,15 @@ pub struct Report {
     pub news: JobUpdate,
 }
 
+/// The answer to a [`Report`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Reported {
+    /// The job is being cancelled, so its handler must begin no further step.
+    pub cancel_requested: bool,
+}
+
 /// An update on a claimed job.
 #[derive(Clone, Debug)]
 pub enum JobUpdate {

@@ -81,12 +81,24 @@ pub struct Failure {
     pub details: Option<Json>,
     /// The minimum delay before a retry, replacing the back-off.
     pub retry_after: Option<Span>,
+    /// The step that has failed or was interrupted.
+    pub step: Option<String>,
+    /// No retry can help, so the job fails whatever attempts it has left.
+    pub is_final: bool,
 }
 
 impl Failure {
     /// A failure of `kind` with this message.
     pub fn new(kind: FailureKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), code: None, details: None, retry_after: None }
+        Self {
+            kind,
+            message: message.into(),
+            code: None,
+            details: None,
+            retry_after: None,
+            step: None,
+            is_final: false,
+        }
     }
 }
 

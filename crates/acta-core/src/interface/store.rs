@@ -123,14 +123,8 @@ forwardable!(
         /// Extends leases, and registers or deregisters the worker. Returns one result per lease, in order.
         async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>>;
 
-        /// Records the start, progress or a step result of a claimed job.
-        async fn report(&self, report: Report) -> Result<()>;
-
-        /// Like [`Store::report`], for a step whose function ran during this period. The default records no times.
-        #[doc(hidden)]
-        async fn report_timed(&self, report: Report, ran: Period) -> Result<()> {
-            self.report(report).await
-        }
+        /// Records the start, progress or a step result of a claimed job. `ran` is when a step's function ran.
+        async fn report(&self, report: Report, ran: Option<Period>) -> Result<Reported>;
 
         /// Appends to a job's log, up to 16 MiB. The log is pruned with the job.
         async fn append_log(&self, id: JobId, text: String) -> Result<()> {

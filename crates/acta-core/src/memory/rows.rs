@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::{MemoryQueue, missing};
 use crate::interface::TimedStep;
 use crate::interface::{Record, RecordKind};
-use crate::model::steps::StepCounts;
+use crate::model::EventKind;
+use crate::model::steps::{StepCounts, StepKind, StepName};
 use crate::model::{
     Definition, Detail, Entry, EntryTimes, Flow, Identity, Job, JobState, KeyRecord, Lane, LaneNumber, Measures,
     Minute, Queue, QueueConfig, Registered, StepTimes, Tallies, Tally, Throttle, join_config,
 };
 use crate::rules::Rows;
+use crate::rules::journal::Cut;
 use crate::value::{Error, JobId, Json, Label, Name, Namespace, Result, State, Timestamp};
 
 fn is_named(job: &Job, names: Option<&[Name]>) -> bool {
@@ -486,5 +488,23 @@ impl Rows for MemoryQueue {
         self.contents.forget_steps(row);
         self.surroundings.own = None;
         Ok(())
+    }
+
+    fn cut_steps(&mut self, row: u64, cut: &Cut) -> Result<()> {
+        let (steps, discarded) = (self.contents.timed_steps(row), BTreeSet::from_iter(&cut.discarded));
+        self.changed().forget_steps(row);
+        for step in steps.into_iter().filter(|step| !discarded.contains(&step.name)) {
+            self.contents.push_step(row, step);
+        }
+        self.surroundings.own = None;
+        Ok(())
+    }
+
+    fn last_step_and_retry(&mut self, row: u64) -> Result<(Option<u64>, Option<u64>)> {
+        let steps = self.contents.timed_steps(row).into_iter();
+        let steps =
+            steps.filter(|step| matches!(StepName::parse(&step.name).kind(), StepKind::Other | StepKind::Spawn));
+        let retries = self.history(row).filter(|entry| entry.event == EventKind::Retried);
+        Ok((steps.filter_map(|step| step.times.fence).max(), retries.filter_map(|entry| entry.fence).max()))
     }
 }

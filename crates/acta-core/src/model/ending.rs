@@ -43,6 +43,8 @@ pub enum EndReason {
     MissingKey,
     /// The worker could not start the job, but another may.
     NotStarted,
+    /// The transaction of a step met a serialization failure or a deadlock.
+    Conflict,
 }
 
 impl EndReason {
@@ -62,6 +64,7 @@ impl EndReason {
             Self::Held => "held",
             Self::MissingKey => "missing-key",
             Self::NotStarted => "not-started",
+            Self::Conflict => "conflict",
         }
     }
 
@@ -73,8 +76,8 @@ impl EndReason {
     /// How many of a job's claims may end for this reason without using an attempt.
     pub(crate) fn free_runs(self, is_retryable: bool) -> u32 {
         match self {
-            Self::Outage | Self::BatchFailed if !is_retryable => 0,
-            Self::ShutDown | Self::Outage => 20,
+            Self::Outage | Self::BatchFailed | Self::Conflict if !is_retryable => 0,
+            Self::ShutDown | Self::Outage | Self::Conflict => 20,
             Self::BatchFailed => 10,
             Self::Interrupted => 5,
             _ => u32::MAX,
@@ -111,6 +114,11 @@ impl Entry {
     /// The message of the entry's failure or interruption.
     pub fn message(&self) -> Option<String> {
         self.parsed_exception().map(|exception| exception.message)
+    }
+
+    /// The step that has failed or was interrupted, if the worker has reported one.
+    pub fn step(&self) -> Option<String> {
+        self.parsed_exception()?.step
     }
 
     fn parsed_exception(&self) -> Option<Exception> {

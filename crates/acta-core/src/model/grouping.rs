@@ -180,7 +180,7 @@ mod tests {
 
     fn signature(code: Option<&str>, message: &str) -> Signature {
         let (message, code) = (message.into(), code.map(Into::into));
-        Signature::of(State::Failed, &Exception { kind: FailureKind::System, message, code, details: None })
+        Signature::of(State::Failed, &Exception { kind: FailureKind::System, message, code, details: None, step: None })
     }
 
     #[test]

@@ -179,6 +179,9 @@ pub struct Exception {
     /// Additional data, as JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub details: Option<Json>,
+    /// The step that has failed or was interrupted. The second call of `pay` is `pay#2`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<String>,
 }
 
 /// The inputs to a transition's effects.

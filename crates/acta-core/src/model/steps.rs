@@ -10,7 +10,15 @@ const NOTE_PREFIX: &str = "acta.wait:";
 /// Notes have a limit of their own, so that a job can have as many waits as steps.
 const MAX_NOTES: usize = 30_000;
 
-/// What a saved step stands for. The *id* of a wait is `<count>:<label>`, or `<count>:<signal>:<label>`.
+/// Precedes the number and the name of each call of a step but the first.
+pub const AGAIN_PREFIX: &str = "acta.again:";
+/// The longest name that a handler may give a step or a wait, in bytes.
+pub const MAX_NAME: usize = 200;
+/// The longest name of a saved step, which may have prefixes.
+pub const MAX_SAVED_NAME: usize = 256;
+
+/// What a saved step stands for. The *id* of a wait is `<count>:<label>`, or `<count>:<signal>:<label>`. That of a
+/// handler's step is a [`CallId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StepName<'n> {
     /// The result of a handler's step.
@@ -23,9 +31,17 @@ pub enum StepName<'n> {
     Patch(&'n str),
     /// The numbered entry of the log of signals and timeouts, which only the ledger writes.
     Entry(&'n str),
-    /// The first deadline of the unnamed sleep with this number.
+    /// The failure of the call with this id, which the handler has acted on.
+    Failed(&'n str),
+    /// `<tries>:<id>`: when a call is tried again after this many failed tries.
+    Retry(&'n str),
+    /// The handler has dropped the wait with this [key](crate::internal::WaitQuestion::key), as the loser of a race.
+    Dropped(&'n str),
+    /// The handler has looked at the outcomes of this many children.
+    Seen(&'n str),
+    /// The first deadline of the unnamed sleep with this number. Releases up to 0.5 had waits without names.
     UnnamedSleep(&'n str),
-    /// How many children the unnamed wait with this number covers.
+    /// How many children the unnamed wait with this number covers. A program's phases are such waits.
     UnnamedChildren(&'n str),
     /// The deadline of the sleep with this id.
     Sleep(&'n str),
@@ -35,14 +51,14 @@ pub enum StepName<'n> {
     Slot(&'n str),
     /// An operator has ended the sleep with this deadline, in milliseconds.
     Woken(&'n str),
-    /// The job's log has warned that its replays are large or, if the rest is empty, that an unnamed sleep has changed.
+    /// The job's log has a warning on this subject.
     Warned(&'n str),
     /// The deadline of the wait for a signal with this id.
     Begun(&'n str),
     /// The entry that has ended that wait.
     Ended(&'n str),
-    /// The step that has followed that wait, if the wait has no name.
-    Next(&'n str),
+    /// `<kind>:<id>`: the saved step of the unnamed wait that this named one has taken over.
+    Named(&'n str),
     /// The full name of a step that was saved inside other steps.
     Inner(&'n str),
     /// The steps that enclose such an inner step.
@@ -54,7 +70,7 @@ pub enum StepName<'n> {
 impl<'n> StepName<'n> {
     /// Tells the kind of a saved step.
     pub fn parse(name: &'n str) -> Self {
-        let kinds: [fn(&'n str) -> Self; 17] = [
+        let kinds: [fn(&'n str) -> Self; 21] = [
             Self::Awaited,
             Self::Spawn,
             Self::Patch,
@@ -68,7 +84,11 @@ impl<'n> StepName<'n> {
             Self::Warned,
             Self::Begun,
             Self::Ended,
-            Self::Next,
+            Self::Named,
+            Self::Failed,
+            Self::Retry,
+            Self::Seen,
+            Self::Dropped,
             Self::Inner,
             Self::Outer,
             Self::OtherNote,
@@ -94,7 +114,11 @@ impl<'n> StepName<'n> {
             Self::Warned(rest) => ("acta.wait:warned", rest),
             Self::Begun(rest) => ("acta.wait:until:", rest),
             Self::Ended(rest) => ("acta.wait:end:", rest),
-            Self::Next(rest) => ("acta.wait:next:", rest),
+            Self::Named(rest) => ("acta.wait:named:", rest),
+            Self::Failed(rest) => ("acta.wait:failed:", rest),
+            Self::Retry(rest) => ("acta.wait:retry:", rest),
+            Self::Dropped(rest) => ("acta.wait:cancelled:", rest),
+            Self::Seen(rest) => ("acta.wait:seen:", rest),
             Self::Inner(rest) => ("acta.wait:inner:", rest),
             Self::Outer(rest) => ("acta.wait:outer:", rest),
             Self::OtherNote(rest) => (NOTE_PREFIX, rest),
@@ -119,7 +143,22 @@ impl<'n> StepName<'n> {
 
     /// Whether its value comes from the application. All others hold only times, names and counts.
     pub fn has_application_value(self) -> bool {
-        matches!(self, Self::Handler(_) | Self::Awaited(_) | Self::Entry(_))
+        matches!(self, Self::Handler(_) | Self::Awaited(_) | Self::Failed(_) | Self::Entry(_))
+    }
+
+    /// The call whose result or failure this is.
+    pub fn outcome_of(self) -> Option<CallId<'n>> {
+        match self {
+            Self::Handler(id) | Self::Awaited(id) | Self::Failed(id) => Some(CallId::parse(id)),
+            Self::Spawn(id) => Some(CallId { is_spawn: true, ..CallId::parse(id) }),
+            _ => None,
+        }
+    }
+
+    /// The call whose failed try this is, and the number of that try.
+    pub fn try_of(self) -> Option<(CallId<'n>, u32)> {
+        let Self::Retry(rest) = self else { return None };
+        rest.split_once(':').and_then(|(tries, id)| Some((CallId::parse(id), tries.parse().ok()?)))
     }
 
     /// Whether the step marks a place in the handler: every run that passes that place reaches the step again.
@@ -136,6 +175,39 @@ impl fmt::Display for StepName<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (prefix, rest) = self.parts();
         write!(f, "{prefix}{rest}")
+    }
+}
+
+/// Tells one call of a step or a spawn from the job's others. As text, it is the name of the call's saved result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CallId<'n> {
+    /// Whether it is a spawn. Spawns and steps may share a name.
+    pub is_spawn: bool,
+    /// The name that the handler has given it.
+    pub name: &'n str,
+    /// Its number among the job's calls of that name, from 1.
+    pub number: u32,
+}
+
+impl<'n> CallId<'n> {
+    /// Reads an id.
+    pub fn parse(id: &'n str) -> Self {
+        let (is_spawn, rest) = id.strip_prefix(SPAWN_PREFIX).map_or((false, id), |rest| (true, rest));
+        let repeat = rest.strip_prefix(AGAIN_PREFIX).and_then(|rest| rest.split_once(':'));
+        let (number, name) = repeat.and_then(|(number, name)| Some((number.parse().ok()?, name))).unwrap_or((1, rest));
+        Self { is_spawn, name, number }
+    }
+
+    /// What people see: `pay` for the first call, and `pay#2` for the second.
+    pub fn title(self) -> String {
+        if self.number == 1 { self.name.into() } else { format!("{}#{}", self.name, self.number) }
+    }
+}
+
+impl fmt::Display for CallId<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (prefix, Self { name, number, .. }) = (if self.is_spawn { SPAWN_PREFIX } else { "" }, self);
+        if *number == 1 { write!(f, "{prefix}{name}") } else { write!(f, "{prefix}{AGAIN_PREFIX}{number}:{name}") }
     }
 }
 
@@ -188,7 +260,7 @@ impl StepCounts {
     }
 }
 
-/// Replaces a long name with its digest, so that it fits in a step name of at most 200 bytes.
+/// Replaces a long name with its digest, so that it fits in the name of a note.
 pub fn short(name: &str) -> String {
     if name.len() <= 64 { name.into() } else { sha256(name)[..32].into() }
 }

@@ -1,8 +1,10 @@
 //! What an operator does about a wrong or failed job: edit it, restart it, or mark it as handled.
 
+use super::journal::{Cut, has_history};
 use super::operate::{check_reason, refused};
 use super::{Rows, Rules};
 use crate::interface::{Action, Amendment, Amendments, Operated, Operation, Restart};
+use crate::model::steps::StepName;
 use crate::model::{
     Detail, EntryTimes, Event, EventKind, Exception, Facts, FailureKind, Handled, Identity, Interruptions, Job,
     JobState, KeyRecord,
@@ -12,7 +14,7 @@ use crate::value::{JobId, Json, Label, Result, State};
 
 /// A placeholder exception for a job that was marked as failed by a manual edit.
 fn unexplained() -> Exception {
-    Exception { kind: FailureKind::System, message: "failed".into(), code: None, details: None }
+    Exception { kind: FailureKind::System, message: "failed".into(), code: None, details: None, step: None }
 }
 
 /// Refuses a payload that would replace an encrypted one with plain text, or change only its readable copies.
@@ -214,6 +216,36 @@ impl<R: Rows> Rules<'_, R> {
         self.rows.save_key(key, &record)
     }
 
+    /// What a restart discards, unless it starts over. Steps that have used another payload are kept only on request.
+    fn cut_for(
+        &mut self,
+        id: &JobId,
+        (row, job): (u64, &JobState),
+        restart: &Restart,
+        is_changed: bool,
+    ) -> Result<Cut> {
+        if restart.from_step.is_none() {
+            if restart.starts_over() || job.fence == 0 {
+                return Ok(Cut::default());
+            }
+            let names = self.rows.step_names(row)?;
+            if is_changed && restart.keep_steps.is_none() && has_history(&names) {
+                let why = format!(
+                    "its saved steps have used the old payload; run `orchestrator jobs restart {id} --payload JSON` with \
+                     --keep-steps, --start-over or --from-step NAME, or choose in the dashboard (over HTTP: keepSteps or \
+                     fromStep)"
+                );
+                return Err(refused(id, job, &why));
+            }
+            if names.iter().all(|name| StepName::parse(name).try_of().is_none()) {
+                return Ok(Cut::default());
+            }
+        }
+        let failed = self.rows.detail(row)?.exception.and_then(|exception| exception.step);
+        let cut = Cut::of(&self.rows.steps(row)?, restart, failed.as_deref());
+        cut.map_err(|error| refused(id, job, &error.to_string()))
+    }
+
     /// Restarts a job at the back of its queue and lane, or in its place if it holds its lane or is linked to others.
     /// The job keeps its fence and keys. Returns the previous payload if it was replaced.
     pub(super) fn restart(
@@ -221,8 +253,9 @@ impl<R: Rows> Rules<'_, R> {
         id: &JobId,
         row: u64,
         job_state: &mut JobState,
-        Restart { payload, keep_steps, run_at, key, .. }: &Restart,
+        restart: &Restart,
     ) -> Result<Option<Json>> {
+        let Restart { payload, run_at, key, .. } = restart;
         if !matches!(job_state.state, State::Failed | State::Cancelled) {
             return Err(refused(id, job_state, "only a failed or cancelled job can be restarted"));
         }
@@ -235,8 +268,9 @@ impl<R: Rows> Rules<'_, R> {
         if job_state.state == State::Cancelled && identity.key.is_some() && self.rows.detail(row)?.is_withdrawn() {
             return Err(refused(id, job_state, "its import was cancelled, and another job has taken its place"));
         }
-        self.check_restart(row, job_state, &identity, *keep_steps)?;
         let payload = payload.as_ref().filter(|payload| **payload != identity.payload);
+        let cut = self.cut_for(id, (row, job_state), restart, payload.is_some())?;
+        self.check_restart(row, job_state, &identity, !restart.starts_over() && cut.children.is_none())?;
         payload.map_or(Ok(()), |payload| check_stays_encrypted(&identity, job_state, payload))?;
         key.as_ref().map_or(Ok(()), |key| self.move_key(row, &mut identity, job_state, key))?;
         let previous = payload.map(|payload| std::mem::replace(&mut identity.payload, payload.clone()));
@@ -270,8 +304,10 @@ impl<R: Rows> Rules<'_, R> {
             job_state.has_detail = false;
         }
         self.reset_interruptions(row, &identity, &Interruptions::default())?;
-        if !keep_steps {
+        if restart.starts_over() {
             self.rows.forget(row)?;
+        } else if !cut.discarded.is_empty() {
+            self.rows.cut_steps(row, &cut)?;
         }
         self.advance(row, job_state, event, &Facts { place, ..Facts::at(self.now) })?;
         if waits {

@@ -117,8 +117,8 @@ impl<R: Rows> Rules<'_, R> {
             && let Some(child) = links.keyed_child(row)?
         {
             let why = format!(
-                "its child {child} keeps a unique key, so a new spawn would skip it and not wait for it; restart it with \
-                 --keep-steps, or use `jobs retry {id}`, which also restarts its failed children"
+                "its child {child} keeps a unique key, so a new spawn would skip it and not wait for it; restart it \
+                 with its steps, or use `jobs retry {id}`, which also restarts its failed children"
             );
             return Err(refused(id, job, &why));
         }

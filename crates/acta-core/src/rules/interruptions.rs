@@ -53,13 +53,26 @@ impl<R: Rows> Rules<'_, R> {
         Ok(self.now.plus_ms(asked_delay_ms(Span::from_millis(delay_ms), self.random)))
     }
 
-    /// Whether a failure of the current attempt leaves another. See [`Job::counted_attempts`](crate::Job::counted_attempts).
-    pub(super) fn has_attempts_left(&mut self, row: u64, job: &JobState) -> Result<bool> {
-        if job.attempts < job.max_attempts || job.attempts <= 1 {
-            return Ok(job.attempts < job.max_attempts);
+    /// The number of the job's current attempt, counted from its last saved step. Like `attempts`, it includes the
+    /// claims that Acta's workers have lost.
+    pub(super) fn attempts_since_step(&mut self, row: u64, job: &JobState) -> Result<u32> {
+        if job.attempts <= 1 {
+            return Ok(job.attempts);
+        }
+        let (last_step, last_retry) = self.rows.last_step_and_retry(row)?;
+        if last_step <= last_retry {
+            return Ok(job.attempts);
+        }
+        Ok(job.attempts.min(1 + self.rows.outline(row)?.interruptions().count(EndReason::WorkerLost)))
+    }
+
+    /// Whether a failure of this attempt leaves another. See [`Job::counted_attempts`](crate::Job::counted_attempts).
+    pub(super) fn has_attempts_left(&mut self, row: u64, attempts: u32, max_attempts: u32) -> Result<bool> {
+        if attempts < max_attempts || attempts <= 1 {
+            return Ok(attempts < max_attempts);
         }
         let lost = self.rows.outline(row)?.interruptions().count(EndReason::WorkerLost);
-        Ok(job.attempts.saturating_sub(lost) < job.max_attempts)
+        Ok(attempts.saturating_sub(lost) < max_attempts)
     }
 
     /// Replaces a job's counts, which gives it free runs again.

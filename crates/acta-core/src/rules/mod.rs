@@ -24,6 +24,7 @@ mod gate;
 mod held_back;
 mod imported;
 mod interruptions;
+pub(crate) mod journal;
 mod lane_holds;
 mod lanes;
 mod limits;
@@ -320,7 +321,8 @@ impl<'a, R: Rows> Rules<'a, R> {
         code: &str,
         message: String,
     ) -> Result<()> {
-        let exception = Exception { kind: FailureKind::System, message, code: Some(code.into()), details: None };
+        let exception =
+            Exception { kind: FailureKind::System, message, code: Some(code.into()), details: None, step: None };
         self.change_detail(row, job_state, |detail| (detail.exception, detail.wait) = (Some(exception), None))?;
         job_state.business = false;
         let facts = Facts::at(self.now);

@@ -242,7 +242,7 @@ impl<R: Rows> Rules<'_, R> {
 
 fn cancellation(operation: &Operation) -> Exception {
     let message = operation.reason.as_ref().map_or_else(|| "cancelled".into(), |reason| format!("cancelled: {reason}"));
-    Exception { kind: FailureKind::System, message, code: Some("cancelled".into()), details: None }
+    Exception { kind: FailureKind::System, message, code: Some("cancelled".into()), details: None, step: None }
 }
 
 fn impossible(id: &JobId, job_state: &JobState) -> Error {

@@ -2,8 +2,8 @@
 
 use super::fencing::{Ownership, Refusal, claim_status};
 use super::{Rows, Rules};
-use crate::interface::{Beat, Claimant, Heartbeats, JobUpdate, Report};
-use crate::model::steps::StepName;
+use crate::interface::{Beat, Claimant, Heartbeats, JobUpdate, Report, Reported};
+use crate::model::steps::{MAX_SAVED_NAME, StepName};
 use crate::model::{
     Event, Facts, JobState, MAX_PER_CALL, Period, Presence, Registered, StepTimes, WorkerInfo, check_lease,
 };
@@ -58,38 +58,37 @@ impl<R: Rows> Rules<'_, R> {
         self.rows.save_worker(&Registered { card: worker.clone(), started_at, seen_at: self.now })
     }
 
-    /// Records the start, progress or a step result of a claimed job.
-    pub fn report(&mut self, report: &Report) -> Result<()> {
-        self.report_timed(report, None)
-    }
-
-    /// Like [`Rules::report`], with the period in which a step's function ran.
-    #[doc(hidden)]
-    pub fn report_timed(&mut self, report: &Report, ran: Option<Period>) -> Result<()> {
+    /// Records the start, progress or a step result of a claimed job. `ran` is when a step's function ran.
+    pub fn report(&mut self, report: &Report, ran: Option<Period>) -> Result<Reported> {
         report.news.check()?;
         let (row, mut job_state) = self.held(&report.id, &report.claimant)?;
+        self.record_news(row, &mut job_state, &report.news, ran)?;
+        Ok(Reported { cancel_requested: job_state.cancel_requested })
+    }
+
+    fn record_news(&mut self, row: u64, job_state: &mut JobState, news: &JobUpdate, ran: Option<Period>) -> Result<()> {
         let now = self.now;
-        match &report.news {
+        match news {
             JobUpdate::Started => {
                 // A repeated start report has no effect.
                 if job_state.state == crate::value::State::Running {
                     return Ok(());
                 }
-                self.change_detail(row, &mut job_state, |detail| detail.started_at = Some(now))?;
-                self.advance(row, &mut job_state, Event::Start, &Facts::at(now))
+                self.change_detail(row, job_state, |detail| detail.started_at = Some(now))?;
+                self.advance(row, job_state, Event::Start, &Facts::at(now))
             }
             JobUpdate::Progress(text) => {
-                self.change_detail(row, &mut job_state, |detail| {
+                self.change_detail(row, job_state, |detail| {
                     detail.progress = Some(text.replace('\0', "\u{fffd}"));
                 })?;
-                self.advance(row, &mut job_state, Event::Touch, &Facts::at(now))
+                self.advance(row, job_state, Event::Touch, &Facts::at(now))
             }
             JobUpdate::Step { name, value } => {
                 if self.rows.step(row, name)?.is_some() {
                     return Ok(());
                 }
                 self.rows.step_counts(row)?.check_room_for(name)?;
-                self.rows.save_timed_step(row, name, value, StepTimes::saved_by(&job_state, ran, now))
+                self.rows.save_timed_step(row, name, value, StepTimes::saved_by(job_state, ran, now))
             }
         }
     }
@@ -112,8 +111,8 @@ impl JobUpdate {
             Self::Progress(text) => crate::value::check_length("progress", text, MAX_PROGRESS)?,
             Self::Step { name, .. } => {
                 let is_reserved = matches!(StepName::parse(name), StepName::Entry(_) | StepName::Spawn(_));
-                if name.is_empty() || name.len() > 200 || name.contains('\0') || is_reserved {
-                    let why = "must be 1 to 200 bytes and must not start with \"wait:\" or \"acta.spawn:\", which are reserved";
+                if name.is_empty() || name.len() > MAX_SAVED_NAME || name.contains('\0') || is_reserved {
+                    let why = "must be 1 to 256 bytes and must not start with \"wait:\" or \"acta.spawn:\", which are reserved";
                     return Err(Error::invalid("step", name, why));
                 }
             }

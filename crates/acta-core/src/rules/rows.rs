@@ -277,6 +277,12 @@ pub trait Rows {
     }
     /// Removes the job's steps and signals, and so its links to its children.
     fn forget(&mut self, row: u64) -> Result<()>;
+    /// Removes some of the job's steps, and its links to the children of the spawns among them.
+    #[doc(hidden)]
+    fn cut_steps(&mut self, row: u64, cut: &super::journal::Cut) -> Result<()>;
+    /// The last claim that has saved a step other than a note or a signal, and the last that has failed and was retried.
+    #[doc(hidden)]
+    fn last_step_and_retry(&mut self, row: u64) -> Result<(Option<u64>, Option<u64>)>;
 
     /// The claimed and running jobs. Needed only for limits, like the methods below.
     fn holders(&mut self) -> Result<Vec<Identity>> {

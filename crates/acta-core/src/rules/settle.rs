@@ -88,9 +88,17 @@ impl<R: Rows> Rules<'_, R> {
         let interruption = Interruption::of(outcome);
         let amounts_to = interruption.as_ref().map(|given| self.interrupt(row, job_state, given)).transpose()?;
         let outcome = amounts_to.as_ref().unwrap_or(outcome);
-        let event = self.judge(row, job_state, outcome, delay_ms, &mut facts)?;
+        let attempts = match outcome {
+            Outcome::Failed(_) => self.attempts_since_step(row, job_state)?,
+            _ => job_state.attempts,
+        };
+        let forgiven = job_state.attempts - attempts;
+        let event = self.judge(row, (job_state, attempts), outcome, delay_ms, &mut facts)?;
         let event = self.trip((row, job_state), outcome, event, &facts)?;
         match (&interruption, event) {
+            (_, Event::RetryNow | Event::RetryLater) => {
+                job_state.attempts = job_state.attempts.saturating_sub(forgiven)
+            }
             (Some(given), Event::Release | Event::SnoozeNow | Event::SnoozeLater) => {
                 facts.keeps_losses = given.reason != EndReason::Held;
             }
@@ -118,7 +126,7 @@ impl<R: Rows> Rules<'_, R> {
     fn judge(
         &mut self,
         row: u64,
-        job_state: &JobState,
+        (job_state, attempts): (&JobState, u32),
         outcome: &Outcome,
         delay_ms: Option<i64>,
         facts: &mut Facts<'_>,
@@ -130,11 +138,12 @@ impl<R: Rows> Rules<'_, R> {
             _ if job_state.cancel_requested => Event::Withdraw,
             Outcome::Failed(failure) => {
                 let family = self.rows.queue().namespace.family();
-                let is_final = failure.kind == FailureKind::Business && family.business_is_final();
-                if is_final || !job_state.retryable || !self.has_attempts_left(row, job_state)? {
+                let is_final =
+                    failure.is_final || (failure.kind == FailureKind::Business && family.business_is_final());
+                if is_final || !job_state.retryable || !self.has_attempts_left(row, attempts, job_state.max_attempts)? {
                     return Ok(Event::Fail);
                 }
-                let delay = delay_ms.map_or_else(|| self.delay_ms(row, job_state, failure.retry_after), Ok)?;
+                let delay = delay_ms.map_or_else(|| self.delay_ms(row, attempts, failure.retry_after), Ok)?;
                 facts.run_at = (delay > 0).then(|| self.now.plus_ms(delay));
                 if facts.run_at.is_some() { Event::RetryLater } else { Event::RetryNow }
             }
@@ -159,12 +168,12 @@ impl<R: Rows> Rules<'_, R> {
         })
     }
 
-    fn delay_ms(&mut self, row: u64, job_state: &JobState, retry_after: Option<Span>) -> Result<i64> {
+    fn delay_ms(&mut self, row: u64, attempts: u32, retry_after: Option<Span>) -> Result<i64> {
         if let Some(asked) = retry_after {
             return Ok(asked_delay_ms(asked, self.random));
         }
         let backoff = self.rows.outline(row)?.backoff.unwrap_or_default();
-        Ok(backoff.delay_ms(job_state.attempts, self.random))
+        Ok(backoff.delay_ms(attempts, self.random))
     }
 
     /// Writes the outcome to the job's detail and history.
@@ -256,7 +265,14 @@ impl Failure {
             message: cut(&self.message, MAX_MESSAGE),
             code: self.code.as_deref().map(|code| cut(code, MAX_CODE)),
             details: self.details.clone(),
+            step: self.step.as_deref().map(|step| cut(step, MAX_CODE)),
         }
+    }
+}
+
+impl From<Exception> for Failure {
+    fn from(Exception { kind, message, code, details, step }: Exception) -> Self {
+        Self { code, details, step, ..Self::new(kind, message) }
     }
 }
 
@@ -295,7 +311,7 @@ fn cut(text: &str, most: usize) -> String {
 fn canonical_text(outcome: &Outcome) -> String {
     let text = match outcome {
         Outcome::Succeeded(output) => serde_json::to_string(&("succeeded", output)),
-        Outcome::Failed(Failure { kind, message, code, details, retry_after }) => {
+        Outcome::Failed(Failure { kind, message, code, details, retry_after, .. }) => {
             serde_json::to_string(&("failed", kind, message, code, details, retry_after))
         }
         Outcome::Wait { until, signal } => serde_json::to_string(&("wait", until, signal)),

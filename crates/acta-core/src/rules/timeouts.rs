@@ -32,7 +32,8 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Fails the attempt. Deadlines are as spread out as their claims were, so the back-off needs no jitter.
     pub(super) fn time_out(&mut self, row: u64, job: &mut JobState) -> Result<()> {
-        let delay_ms = self.rows.outline(row)?.backoff.unwrap_or_default().base_delay_ms(job.attempts);
+        let attempts = self.attempts_since_step(row, job)?;
+        let delay_ms = self.rows.outline(row)?.backoff.unwrap_or_default().base_delay_ms(attempts);
         self.end_claim(row, job, &timed_out(), *TIMED_OUT_MARK, Some(delay_ms)).map(drop)
     }
 }

@@ -18,8 +18,8 @@ use std::sync::Arc;
 
 use crate::interface::{
     Beat, Changes, Claim, ClaimAnswer, ClaimOptions, Common, Contents, Define, Finding, Found, Heartbeats, Hold,
-    JobQuery, LaneFilter, Life, LifeParts, Operated, Operation, Overview, Page, QueueFilter, Report, SettleAnswer,
-    Wave, page_bytes,
+    JobQuery, LaneFilter, Life, LifeParts, Operated, Operation, Overview, Page, QueueFilter, Report, Reported,
+    SettleAnswer, Wave, page_bytes,
 };
 use crate::memory::MemoryQueue;
 use crate::model::{
@@ -287,12 +287,8 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     }
 
     /// [`crate::Store::report`].
-    pub fn report(&mut self, report: &Report) -> Result<()> {
-        self.on(&report.namespace, |rules| rules.report(report))
-    }
-
-    pub(crate) fn report_timed(&mut self, report: &Report, ran: Period) -> Result<()> {
-        self.on(&report.namespace, |rules| rules.report_timed(report, Some(ran)))
+    pub fn report(&mut self, report: &Report, ran: Option<Period>) -> Result<Reported> {
+        self.on(&report.namespace, |rules| rules.report(report, ran))
     }
 
     /// [`crate::Store::operate`].

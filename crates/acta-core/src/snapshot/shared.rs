@@ -9,7 +9,7 @@ use super::{SnapshotBackend, SnapshotStore};
 use crate::interface::{
     Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Define, Delivered, Enqueued, ExportChunk, Finding, Found,
     Heartbeats, Hold, JobBatch, JobQuery, LaneFilter, Life, LifeParts, LinkPage, LinkQuery, Mark, Operated, Operation,
-    Overview, Page, QueueFilter, Record, Report, SettleAnswer, Spawn, Spawned, Store, Wave,
+    Overview, Page, QueueFilter, Record, Report, Reported, SettleAnswer, Spawn, Spawned, Store, Wave,
 };
 use crate::model::{
     ChildCounts, Diagnosis, Entry, Identity, JobSpec, KeyRecord, LaneView, LimitUsage, Period, QueueConfig, Trend,
@@ -81,12 +81,8 @@ impl<S: Shared> Store for S {
         self.run(Access::Change, move |store| store.heartbeat(&beats)).await
     }
 
-    async fn report(&self, report: Report) -> Result<()> {
-        self.run(Access::Change, move |store| store.report(&report)).await
-    }
-
-    async fn report_timed(&self, report: Report, ran: Period) -> Result<()> {
-        self.run(Access::Change, move |store| store.report_timed(&report, ran)).await
+    async fn report(&self, report: Report, ran: Option<Period>) -> Result<Reported> {
+        self.run(Access::Change, move |store| store.report(&report, ran)).await
     }
 
     async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {

@@ -28,10 +28,10 @@ impl Default for Format {
 
 impl Format {
     /// The format of this release.
-    pub const CURRENT: u32 = 19;
+    pub const CURRENT: u32 = 20;
     /// This release's format, and the oldest format that can run alongside it. A migration stops admitting older ones.
     #[doc(hidden)]
-    pub const RELEASE: Self = Self::of(Self::CURRENT, 16);
+    pub const RELEASE: Self = Self::of(Self::CURRENT, 19);
     /// The first format with timeouts, debouncing, held lanes and turns.
     pub(crate) const CONTROLS: u32 = 5;
     /// The first format with dependencies and children.

@@ -36,7 +36,7 @@ wire_structs! {
     }
     Settled { mark, state, run_at }
     Detail { wait, progress, started_at, output, exception }
-    Exception { kind, message, code, details }
+    Exception { kind, message, code, details, step }
     Found { namespace, job }
 
     JobBatch { namespace, jobs; is_shared }
@@ -49,7 +49,6 @@ wire_structs! {
     EmptyClaim { why, at, next_at }
     Wave { namespace, settlements }
     Claimant { fence, robot }
-    Failure { kind, message, code, details, retry_after }
     SettleAnswer { state, run_at }
     Heartbeats { namespace, beats, lease, worker }
     Beat { lease_expires_at, cancel_requested }
@@ -60,7 +59,7 @@ wire_structs! {
     LinkPage { links, next, bytes }
     Link { id, status, leads_on, found }
 
-    Restart { payload, fence, keep_steps, run_at, key }
+    Restart { payload, fence, keep_steps, from_step, run_at, key }
     Operated { state, changed, cancel_requested }
     Diagnosis { id, state, reason, since, until, blocker, advice, causes }
     Cause { code, message, blockers, until }
@@ -123,6 +122,35 @@ impl Wire for Timestamp {
 
     fn decode(text: &str) -> Result<Self> {
         Wire::decode(text).map(Self::from_millis)
+    }
+}
+
+/// A failure that is not final has the form that release 0.5 sends.
+impl Wire for Failure {
+    fn encode(&self, out: &mut String) {
+        let Self { kind, message, code, details, retry_after, step, is_final } = self;
+        Object::new(out)
+            .field("kind", kind)
+            .field("message", message)
+            .field("code", code)
+            .field("details", details)
+            .field("retry_after", retry_after)
+            .field("step", step)
+            .field("is_final", &is_final.then_some(true))
+            .end();
+    }
+
+    fn decode(text: &str) -> Result<Self> {
+        let fields = Fields::of(text)?;
+        Ok(Self {
+            kind: fields.get("kind")?,
+            message: fields.get("message")?,
+            code: fields.get("code")?,
+            details: fields.get("details")?,
+            retry_after: fields.get("retry_after")?,
+            step: fields.get("step")?,
+            is_final: fields.get("is_final")?,
+        })
     }
 }
 

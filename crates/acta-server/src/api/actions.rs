@@ -56,7 +56,6 @@ struct Named {
 
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[expect(clippy::struct_excessive_bools, reason = "they are the options of different actions")]
 struct ActionRequest {
     /// Recorded in the job's history. For `handle`, it is the note.
     #[schema(max_length = 4_096)]
@@ -80,9 +79,12 @@ struct ActionRequest {
     cells: BTreeMap<String, String>,
     /// With a new payload: refuse unless the job still has this fence, and so has not run since it was read.
     fence: Option<u64>,
-    /// For `restart`: keep the saved steps, so that the job resumes at the one that failed.
-    #[serde(default)]
-    keep_steps: bool,
+    /// For `restart`: false starts over. The saved steps are kept by default, but a job that has some needs this or
+    /// `fromStep` with a new payload.
+    keep_steps: Option<bool>,
+    /// For `restart`: discard this step or wait, and everything saved after it. The second call of `pay` is `pay#2`.
+    #[schema(max_length = 256)]
+    from_step: Option<String>,
     /// In bulk: at least one condition.
     filter: Option<Filter>,
     /// In bulk, instead of a filter: up to 1,000 jobs.
@@ -115,6 +117,9 @@ struct ActionResult {
     /// After `restart`: present if jobs that depend on this one stay cancelled until its workflow is retried.
     #[serde(skip_serializing_if = "Option::is_none")]
     hint: Option<String>,
+    /// After `restart`: the saved steps that were discarded, and whose work is therefore done again.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    repeats: Vec<String>,
 }
 
 impl ActionRequest {
@@ -127,7 +132,8 @@ impl ActionRequest {
             ("payload", self.payload.as_ref().is_some_and(|payload| payload.as_str() != "null"), "signal"),
             ("cells", !self.cells.is_empty(), "restart of one job"),
             ("partial", self.partial, "erase"),
-            ("keepSteps", self.keep_steps, "restart"),
+            ("keepSteps", self.keep_steps == Some(true), "restart"),
+            ("fromStep", self.from_step.is_some(), "restart"),
             ("fence", self.fence.is_some(), "restart with a payload"),
         ];
         fields.into_iter().filter(|(_, is_given, of)| *is_given && *of != action).map(|(name, ..)| name).collect()
@@ -142,7 +148,7 @@ impl ActionRequest {
             "cancel" => Action::Cancel { force: self.force },
             "pause" => Action::Pause,
             "resume" => Action::Resume,
-            "restart" => return Ok(JobAction::restart(Restart::default().keeping_steps(self.keep_steps))),
+            "restart" => return Ok(JobAction::restart(self.choose_steps(Restart::default())?)),
             "skip" => Action::Skip,
             "postpone" => Action::Postpone(acta_ops::items::timestamp(
                 "runAt",
@@ -157,6 +163,14 @@ impl ActionRequest {
             }
             _ => return Err(Error::not_found("action", name).into()),
         }))
+    }
+
+    fn choose_steps(&self, restart: Restart) -> Result<Restart, Problem> {
+        match (&self.from_step, self.keep_steps) {
+            (Some(_), Some(_)) => Err(Problem::invalid("fromStep", "give keepSteps or fromStep, not both")),
+            (Some(step), None) => Ok(restart.from_step(step)),
+            (None, keep_steps) => Ok(restart.keeping_steps(keep_steps)),
+        }
     }
 
     /// The page that the request asks for, and the cursor of the next.
@@ -245,15 +259,22 @@ async fn one(
             Some(with_cells(&app, &found, request.payload.take(), std::mem::take(&mut request.cells)).await?);
     }
     let action = match request.payload.take_if(|_| named.action == "restart") {
-        Some(payload) => JobAction::restart(
-            Restart::with_payload(payload).at_fence(request.fence.take()).keeping_steps(request.keep_steps),
-        ),
+        Some(payload) => {
+            let restart = Restart::with_payload(payload).at_fence(request.fence.take());
+            JobAction::restart(request.choose_steps(restart)?)
+        }
         None => request.action(&named.action, key, app.now())?,
     };
     let ignored = request.ignored(&named.action);
+    let repeats = match &action {
+        JobAction::Amend(Amendment::Restart(restart)) if restart.discards_steps() => {
+            app.ledger.jobs().plan_restart(found.id(), restart).await?.repeats
+        }
+        _ => Vec::new(),
+    };
     let operated = caller.acting(&app, request.reason.as_deref())?.jobs().apply_to(&found, action).await?;
     let hint = if named.action == "restart" { app.ledger.jobs().retry_hint(&[found.id().clone()]).await } else { None };
-    Ok(Json(ActionResult { operated, ignored, hint }))
+    Ok(Json(ActionResult { operated, ignored, hint, repeats }))
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use acta::internal::grants::{Right, Scope};
 use acta::ops::{Diagnosis, HistoryEntry, JobView, ScanProgress};
-use acta_core::internal::KnownWait;
 use acta_core::internal::life::{LifeParts, StepTimes, TimedStep};
+use acta_core::internal::{KnownWait, Replay};
 use acta_core::{Item, JobId, Name, Namespace, Span};
 use acta_ops::filter::Filter;
 use acta_ops::import::Format;
@@ -213,18 +213,20 @@ struct Steps {
     waits_for_any: bool,
     /// What `POST /jobs/{id}/waits` would answer without saving anything, by `KIND:COUNT:SIGNAL:LABEL`.
     known: BTreeMap<String, KnownWait>,
+    replay: Replay,
 }
 
 async fn steps(State(app): AppState, caller: Caller, Job(found): Job) -> Reply<Steps> {
     let jobs = app.ledger.jobs();
     let steps = jobs.life(found.id(), LifeParts::Steps).await?.steps;
-    let saved = steps.iter().map(|step| (step.name.clone(), step.value.clone())).collect();
+    let journal: Vec<_> = steps.iter().map(|step| (step.name.clone(), step.value.clone())).collect();
+    let (replay, saved) = (Replay::of(&journal), journal.into_iter().collect());
     if caller.may(Right::Consume, Scope::Queue(&found.namespace)) {
         jobs.warn_of_replays(&found.namespace, &found.job, &saved).await;
     }
     let known = jobs.known_waits(&found, &saved);
     let items = steps.into_iter().map(|TimedStep { name, value, times }| Step { name, value, times }).collect();
-    Ok(Json(Steps { items, waits_for_any: jobs.can_wait_for_any().await?, known }))
+    Ok(Json(Steps { items, waits_for_any: jobs.can_wait_for_any().await?, known, replay }))
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -2,11 +2,12 @@
 
 use acta_core::internal::life::Period;
 use acta_core::internal::{WaitAnswer, WaitQuestion};
-use acta_core::store::JobUpdate;
+use acta_core::store::{JobUpdate, Reported};
 use acta_core::{Label, Name, Span, Timestamp};
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Response};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -31,12 +32,13 @@ pub(super) fn routes() -> Vec<Route> {
             .header("Acta-Queue", QUEUE)
             .header("Acta-Period", PERIOD)
             .body::<StepReport>()
-            .no_content("Recorded."),
+            .returns::<Reported>()
+            .no_content("Recorded, and the job is not being cancelled."),
         route(
             "POST /jobs/{id}/waits resolveWait",
             ROBOT,
             wait,
-            "Decide what a handler does at a wait or a patch; send a job's questions one at a time",
+            "Decide what a handler does at a wait, a patch or a failed try; send a job's questions one at a time",
         )
         .body::<WaitRequest>()
         .returns::<WaitAnswer>(),
@@ -126,11 +128,11 @@ async fn step(
     JobInQueue(queue, id): JobInQueue,
     headers: HeaderMap,
     Body(body): Body<StepReport>,
-) -> Result<StatusCode, Problem> {
+) -> Result<Response, Problem> {
     let (claims, claimant) = (app.ledger.queue_at(&queue).claims(), claimant(&caller.robot(body.robot)?, body.fence));
     let step = JobUpdate::Step { name: body.name.to_string(), value: body.value };
-    claims.report_timed(&id, claimant, step, period(&headers)?).await?;
-    Ok(StatusCode::NO_CONTENT)
+    let reported = claims.report_timed(&id, claimant, step, period(&headers)?).await?;
+    Ok(if reported.cancel_requested { Json(reported).into_response() } else { StatusCode::NO_CONTENT.into_response() })
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -144,6 +146,9 @@ struct WaitRequest {
     collect: bool,
 }
 
+const UNNAMED: &str = "a wait needs a name, as in `sleep(60, step=\"pause\")`. The job is postponed until a worker with \
+                       named waits and a current client takes it, and then keeps its deadlines and signals";
+
 async fn wait(
     State(app): AppState,
     caller: Caller,
@@ -152,10 +157,12 @@ async fn wait(
 ) -> Reply<WaitAnswer> {
     let claimant = claimant(&caller.robot(body.robot)?, body.fence);
     let jobs = app.ledger.jobs();
-    if body.collect {
-        return Ok(Json(jobs.collect_wait(&found, claimant, &body.question).await?));
+    if body.question.call().is_some_and(|call| call.name.is_none()) {
+        jobs.warn_of_unnamed_wait(&found, claimant, UNNAMED).await?;
+        // On an error of this form, a worker of release 0.5 postpones the job instead of failing it.
+        return Err(Problem::invalid("protocol", format!("unknown variant: {UNNAMED}")));
     }
-    Ok(Json(jobs.resolve_wait(&found, claimant, &body.question).await?))
+    Ok(Json(jobs.resolve_wait(&found, claimant, &body.question, body.collect).await?))
 }
 
 /// Appends to a job's log. The latest claim may do so even after it has settled.

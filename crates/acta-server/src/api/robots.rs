@@ -129,6 +129,9 @@ enum Protocol {
     /// It also gives a claimed item its `plan`, and decides from a settlement's `facts`.
     #[serde(rename = "3")]
     Third,
+    /// It also tells a run the calls of the earlier ones, and decides about the retries of steps.
+    #[serde(rename = "4")]
+    Fourth,
 }
 
 /// Describes a [`ClaimRequest`] inside a settle, where it cannot wait and its robot is the settle's by default.

@@ -5,11 +5,10 @@ use std::ops::Range;
 
 use acta::internal::phases::phases;
 use acta::internal::timeline::Timeline;
-use acta::ops::{Amendment, Attachment, Cause, CauseCode, Import, JobAction, JobView, SummaryOptions};
-use acta_core::internal::if_supported;
+use acta::ops::{Amendment, Attachment, Cause, CauseCode, Import, JobAction, JobView, Restart, SummaryOptions};
 use acta_core::internal::life::LifeParts;
-use acta_core::internal::steps::StepName;
-use acta_core::internal::waits;
+use acta_core::internal::steps::{CallId, StepName};
+use acta_core::internal::{Cut, has_history, if_supported, step_titles, waits};
 use acta_core::store::{Action, Found};
 use acta_core::workflow::{DEPENDENCY_FAILED, PARENT_CANCELLED};
 use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as LifecycleState, Timestamp};
@@ -32,6 +31,7 @@ use crate::problem::Problem;
 
 const MAX_BLOCKERS: usize = 10;
 const MAX_STEPS: usize = 200;
+const MAX_REPEATS: usize = 10;
 /// The most jobs of a graph whose payloads are read, to name and time them.
 const MAX_DESCRIBED: usize = 24;
 /// A row with more is shown as JSON.
@@ -113,14 +113,42 @@ impl JobPage {
         table.is_some_and(|table| table.key_columns.iter().any(|key| key == column))
     }
 
-    /// The steps of the handler, with its named sleeps. Spawns are shown as children.
+    /// The steps of the handler, with their failures and its named sleeps. Spawns are shown as children.
     fn own_steps(&self) -> Vec<(String, &Json)> {
         let shown = |name: &str| match StepName::parse(name) {
             StepName::Sleep(id) => id.split_once(':').map(|(_, name)| format!("sleep: {name}")),
             StepName::Spawn(_) | StepName::UnnamedChildren(_) => None,
-            other => (!other.is_note()).then(|| name.to_owned()),
+            StepName::Handler(id) | StepName::Awaited(id) => Some(CallId::parse(id).title()),
+            StepName::Failed(id) => Some(format!("{} (failed)", CallId::parse(id).title())),
+            other => match other.try_of() {
+                Some((call, tries)) => Some(format!("{} (try {tries} failed)", call.title())),
+                None => (!other.is_note()).then(|| name.to_owned()),
+            },
         };
         self.steps.iter().filter_map(|(name, value)| Some((shown(name)?, value))).collect()
+    }
+
+    /// Whether a correction has to say which saved steps to keep.
+    fn has_history(&self) -> bool {
+        has_history(self.steps.iter().map(|(name, _)| name))
+    }
+
+    /// The latest of the steps and waits from which the job can run again.
+    fn step_titles(&self) -> Vec<String> {
+        let mut titles = step_titles(&self.steps);
+        titles.split_off(titles.len().saturating_sub(MAX_STEPS))
+    }
+
+    /// What starting over does again, as a sentence.
+    fn repeated_work(&self) -> String {
+        let cut = Cut::of(&self.steps, &Restart::default().keeping_steps(false), None).unwrap_or_default();
+        let listed =
+            cut.repeats.iter().take(MAX_REPEATS).map(|title| format!("“{title}”")).collect::<Vec<_>>().join(", ");
+        match cut.repeats.len() {
+            0 => "Starting over repeats the job’s waits.".into(),
+            ..=MAX_REPEATS => format!("Starting over repeats the work of {listed}."),
+            all => format!("Starting over repeats the work of {listed} and {} more.", all - MAX_REPEATS),
+        }
     }
 
     /// The name of the signal that the job waits for, if it waits for a specific one.

@@ -13,7 +13,7 @@ use acta_core::snapshot::MemoryStore;
 use acta_core::{Clock, Seeded, Store};
 
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
-pub use self::steps::{CallerStep, StepConnection};
+pub use self::steps::{CANCELLED, CallerStep, StepAction, StepConnection, TransactionFault};
 #[cfg(feature = "postgres")]
 pub use crate::certificate::{https_config, verifier};
 pub use crate::platform::host_name;

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::claimants::refusal;
 use super::session::statement;
 use crate::Opened;
-use crate::internal::CallerStep;
+use crate::internal::{CallerStep, StepAction};
 
 /// The enqueue statement. Its text parameters are the namespace and the jobs as JSON. [`read`] decodes its rows.
 pub(super) const STATEMENT: &str = statement!("enqueue_many");
@@ -132,14 +132,22 @@ impl CallerContext {
     }
 }
 
-/// The statement that begins or saves a step. [`StepParams`] has its parameters.
+/// The statement that performs a [`StepAction`]. [`StepParams`] has its parameters.
 pub(super) const STEP: &str = statement!("caller_step");
 
-/// The queue, the id, the fence, the step's name and its result.
-pub(super) type StepParams<'s> = (String, &'s str, i64, &'s str, Option<&'s str>);
+/// The queue, the id, the fence, the step's name, the action's argument and the action.
+pub(super) type StepParams<'s> = (String, &'s str, i64, &'s str, Option<&'s str>, &'static str);
 
-pub(super) fn step_params(CallerStep { queue, id, fence, name, result }: CallerStep<'_>) -> StepParams<'_> {
-    (queue.to_string(), id.as_str(), fence.cast_signed(), name, result.map(|(value, _)| value.as_str()))
+pub(super) fn step_params(CallerStep { queue, id, fence, name, action }: CallerStep<'_>) -> StepParams<'_> {
+    let (action, argument) = match action {
+        StepAction::Begin => ("begin", None),
+        StepAction::Save(value, _) => ("save", Some(value.as_str())),
+        StepAction::Find => ("find", None),
+        StepAction::Mark => ("mark", None),
+        StepAction::Check(mark) => ("check", Some(mark.as_str())),
+        StepAction::ReadAll => ("read-all", None),
+    };
+    (queue.to_string(), id.as_str(), fence.cast_signed(), name, argument, action)
 }
 
 /// The columns in which [`COMPLETE`] and [`STEP`] describe a refused claim: the fault, the state, the fence, the holder.

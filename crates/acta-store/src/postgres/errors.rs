@@ -115,6 +115,7 @@ pub(super) fn of_database(place: &str, family: Option<Family>, server_error: &Se
             Error::Busy { place, why: format!("an open transaction holds a lock; see pg_stat_activity ({message})") }
         }
         // Constraints repeat the rules, so a violation means inconsistent data.
+        SqlState::T_R_SERIALIZATION_FAILURE => Error::Busy { place, why: message.into() },
         _ if class == "23" => {
             Error::Unreadable { place, why: format!("the change violates a constraint of the ledger: {message}") }
         }
@@ -145,6 +146,7 @@ fn refused(place: String, family: Option<Family>, refusal: &Refused, message: &s
             _ => Error::Busy { place, why: message.into() },
         },
         "format" => return Error::not_admitted(place, refusal.given.parse().unwrap_or(u32::MAX)),
+        "cancelled" => Error::coded_conflict(crate::internal::CANCELLED, message),
         "unfinalized" | "reused" => Error::conflict(message),
         "link" => {
             let what = LINK_FIELDS.into_iter().find(|field| *field == refusal.what);

@@ -101,7 +101,7 @@ pub struct PostgresStore {
     randoms: Option<Mutex<RandomBuffer>>,
     /// Generates ids when no random source is injected. It is locked only briefly.
     rng: std::sync::Mutex<Seeded>,
-    reports: Arc<Batcher<Namespace, report::TimedReport, ()>>,
+    reports: Arc<Batcher<Namespace, report::TimedReport, acta_core::store::Reported>>,
     outlooks: Arc<Batcher<(), outlook::Claims, Vec<Outlook>>>,
     lookups: Arc<lookups::Lookups>,
     shared_records: Arc<records::Shared>,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta_core::internal::life::Period;
-use acta_core::store::{Beat, Claimant, Heartbeats, JobUpdate, Report};
+use acta_core::store::{Beat, Claimant, Heartbeats, JobUpdate, Report, Reported};
 use acta_core::{Error, JobId, Label, Namespace, Result, Span, Timestamp};
 use tokio_postgres::Row;
 
@@ -79,7 +79,7 @@ impl PostgresStore {
     }
 
     /// Concurrent reports to one queue share a round trip.
-    pub(super) async fn report_on(&self, report: Report, ran: Option<Period>) -> Result<()> {
+    pub(super) async fn report_on(&self, report: Report, ran: Option<Period>) -> Result<Reported> {
         if let Err(error) = report.news.check() {
             return self.refuse(&report.namespace, error).await;
         }
@@ -98,7 +98,7 @@ fn text_of(report: &Report) -> Option<&str> {
     }
 }
 
-async fn send_reports(db: Arc<Connections>, now: Option<i64>, reports: Vec<TimedReport>) -> Vec<Result<()>> {
+async fn send_reports(db: Arc<Connections>, now: Option<i64>, reports: Vec<TimedReport>) -> Vec<Result<Reported>> {
     let mut results = Vec::with_capacity(reports.len());
     while let rest @ [_, ..] = &reports[results.len()..] {
         let mut seen = std::collections::HashSet::new();
@@ -109,7 +109,7 @@ async fn send_reports(db: Arc<Connections>, now: Option<i64>, reports: Vec<Timed
     results
 }
 
-async fn send_distinct(db: &Connections, now: Option<i64>, reports: &[TimedReport]) -> Result<Vec<Result<()>>> {
+async fn send_distinct(db: &Connections, now: Option<i64>, reports: &[TimedReport]) -> Result<Vec<Result<Reported>>> {
     let mut encoded = Composites::default();
     for (report @ Report { id, claimant, news, .. }, ran) in reports {
         encoded.push(params![
@@ -123,12 +123,15 @@ async fn send_distinct(db: &Connections, now: Option<i64>, reports: &[TimedRepor
             ran.map(|(_, end)| end.as_millis()) => INT8,
         ])?;
     }
-    let (queue, mut results) = (reports[0].0.namespace.to_string(), vec![Ok(()); reports.len()]);
+    let (queue, mut results) = (reports[0].0.namespace.to_string(), vec![Ok(Reported::default()); reports.len()]);
     let params = params![queue => TEXT, encoded => UNKNOWN, now => INT8];
     for row in db.all_as(Call::Result, None, statement!("report"), params).await? {
         let index = usize::try_from(get::<i64>(&row, 4)? - 1).unwrap_or_default();
         let (Report { id, claimant, .. }, _) = &reports[index];
-        results[index] = Err(refused(&row, id, claimant)?);
+        results[index] = match get::<Option<&str>>(&row, 0)? {
+            Some(_) => Err(refused(&row, id, claimant)?),
+            None => Ok(Reported { cancel_requested: true }),
+        };
     }
     Ok(results)
 }

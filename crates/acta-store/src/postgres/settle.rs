@@ -86,7 +86,8 @@ fn encode(outcome: &Outcome) -> (i16, Option<String>, Option<i64>) {
         Outcome::Succeeded(output) => (0, output.as_ref().map(ToString::to_string), None),
         Outcome::Failed(failure) => {
             let number = if failure.kind == FailureKind::Business { 2 } else { 1 };
-            (number, serde_json::to_string(&failure.exception()).ok(), failure.retry_after.map(Span::as_millis))
+            let delay_ms = if failure.is_final { Some(-1) } else { failure.retry_after.map(Span::as_millis) };
+            (number, serde_json::to_string(&failure.exception()).ok(), delay_ms)
         }
         Outcome::Wait { until, signal } => {
             (3, signal.as_ref().map(ToString::to_string), until.map(Timestamp::as_millis))

@@ -11,7 +11,7 @@ use acta_core::rows::KeyRecord;
 use acta_core::store::{
     Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Contact, Define, Delivered, Enqueued, ExportChunk, FailurePage,
     FileWrite, Finding, Found, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation,
-    Outlook, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, RequestKey,
+    Outlook, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey,
     SettleAnswer, Sieve, Sifted, Wave,
 };
 use acta_core::trend::Trend;
@@ -56,12 +56,8 @@ impl Store for PostgresStore {
         self.beat(&beats).await
     }
 
-    async fn report(&self, report: Report) -> Result<()> {
-        self.report_on(report, None).await
-    }
-
-    async fn report_timed(&self, report: Report, ran: Period) -> Result<()> {
-        self.report_on(report, Some(ran)).await
+    async fn report(&self, report: Report, ran: Option<Period>) -> Result<Reported> {
+        self.report_on(report, ran).await
     }
 
     async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {

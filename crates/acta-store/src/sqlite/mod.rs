@@ -47,8 +47,8 @@ use acta_core::rows::KeyRecord;
 use acta_core::store::{
     Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Contact, Define, Delivered, Enqueued, ExportChunk, FailurePage,
     FileWrite, Finding, Found, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation,
-    Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, RequestKey, SettleAnswer,
-    Sieve, Sifted, Wave,
+    Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey,
+    SettleAnswer, Sieve, Sifted, Wave,
 };
 use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
@@ -207,12 +207,8 @@ impl Store for SqliteStore {
         self.finish(beats.namespace.clone(), move |rules| rules.heartbeat(&beats)).await
     }
 
-    async fn report(&self, report: Report) -> Result<()> {
-        self.finish(report.namespace.clone(), move |rules| rules.report(&report)).await
-    }
-
-    async fn report_timed(&self, report: Report, ran: Period) -> Result<()> {
-        self.finish(report.namespace.clone(), move |rules| rules.report_timed(&report, Some(ran))).await
+    async fn report(&self, report: Report, ran: Option<Period>) -> Result<Reported> {
+        self.finish(report.namespace.clone(), move |rules| rules.report(&report, ran)).await
     }
 
     async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {

@@ -126,8 +126,8 @@ async fn everything(ledger: &Path) {
         let claimant = acta_core::store::Claimant::fence(job.standing.fence);
         let report =
             |news| Report { namespace: queue(), id: job.identity.id.clone(), claimant: claimant.clone(), news };
-        store.report(report(JobUpdate::Started)).await.unwrap();
-        store.report(report(JobUpdate::Step { name: "s".into(), value: acta_core::Json::null() })).await.unwrap();
+        store.report(report(JobUpdate::Started), None).await.unwrap();
+        store.report(report(JobUpdate::Step { name: "s".into(), value: acta_core::Json::null() }), None).await.unwrap();
         let outcome = if job.identity.id == ids[3] {
             Outcome::Wait { until: None, signal: Some(signal.clone()) }
         } else {

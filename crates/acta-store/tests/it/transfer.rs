@@ -134,9 +134,9 @@ async fn populate(store: &dyn Store, clock: &ManualClock) -> Vec<JobId> {
             claimant: Claimant::fence(job.standing.fence),
             news,
         };
-        store.report(report(JobUpdate::Started)).await.unwrap();
-        store.report(report(JobUpdate::Progress("half".into()))).await.unwrap();
-        store.report(report(JobUpdate::Step { name: "s".into(), value: json("null") })).await.unwrap();
+        store.report(report(JobUpdate::Started), None).await.unwrap();
+        store.report(report(JobUpdate::Progress("half".into())), None).await.unwrap();
+        store.report(report(JobUpdate::Step { name: "s".into(), value: json("null") }), None).await.unwrap();
         settle(store, job, outcome).await.unwrap();
     }
     act(&ids[0], Action::Restart).await;
@@ -306,7 +306,7 @@ fn copied_source_rejects_writes_and_names_the_target() {
                 store.settle(wave.clone()).await.map(|_| ()),
                 store.exchange(wave, one).await.map(|_| ()),
                 store.heartbeat(beats).await.map(|_| ()),
-                store.report(report).await,
+                store.report(report, None).await.map(drop),
                 store.operate(operation).await.map(|_| ()),
                 store.hold(hold).await,
                 store.recover(queue()).await.map(|_| ()),

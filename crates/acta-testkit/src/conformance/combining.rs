@@ -200,13 +200,11 @@ pub async fn a_parent_of_unique_children_restarts_only_with_its_steps(fixture: F
         fixture.run("q", child, DONE).await;
     }
     fixture.run("parents", &parent, rejected()).await;
-    let refusal = fixture.act("parents", &parent, Action::Restart).await.unwrap_err().to_string();
-    assert!(refusal.contains(children[1].as_str()) && refusal.contains("--keep-steps"), "{refusal}");
-    let operation = acta_core::store::Amendments::new(
-        namespace("parents"),
-        vec![(parent.clone(), Amendment::Restart(Restart::default().keeping_steps(true)))],
-    );
-    fixture.store.amend(operation).await.unwrap().remove(0).unwrap();
+    for restart in [Restart::default().keeping_steps(false), Restart::default().from_step("all")] {
+        let refusal = fixture.restart("parents", &parent, restart).await.unwrap_err().to_string();
+        assert!(refusal.contains(children[1].as_str()) && refusal.contains("restart it with its steps"), "{refusal}");
+    }
+    fixture.act("parents", &parent, Action::Restart).await.unwrap();
     assert_eq!(fixture.store.child_counts(parent, None).await.unwrap().succeeded, 2);
 }
 

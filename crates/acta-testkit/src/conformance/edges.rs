@@ -88,7 +88,7 @@ pub async fn texts_and_calls_are_accepted_up_to_their_limits(fixture: Fixture) {
         let settlement = Settlement { id: absent, claimant: claimant(), outcome: Outcome::Release };
         let answers = [
             fixture.report("q", &job, JobUpdate::Progress(text(4_096))).await,
-            fixture.report("q", &job, JobUpdate::Step { name: text(200), value: json("1") }).await,
+            fixture.report("q", &job, JobUpdate::Step { name: text(256), value: json("1") }).await,
             fixture.store.hold(hold).await,
             fixture
                 .store

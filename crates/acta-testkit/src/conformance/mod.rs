@@ -15,6 +15,7 @@ pub mod ending;
 pub mod erasing;
 pub mod extending;
 pub mod input;
+pub mod journaling;
 pub mod keys;
 pub mod leases;
 pub mod limiting;
@@ -95,6 +96,13 @@ macro_rules! conformance {
                 generations_are_limited,
                 pages_of_children_are_bounded,
                 children_stay_while_their_parent_can_run_again,
+            ],
+            journaling: [
+                the_answer_to_a_step_carries_a_cancel,
+                attempts_and_back_off_count_from_the_last_saved_step,
+                a_final_failure_is_not_retried_and_names_its_step,
+                a_correction_must_say_what_becomes_of_the_saved_steps,
+                a_restart_from_a_step_keeps_the_earlier_children,
             ],
             amending: [
                 a_correction_keeps_the_job_and_its_old_payload,
@@ -450,6 +458,7 @@ mod tests {
             include_str!("spawning.rs"),
             include_str!("extending.rs"),
             include_str!("input.rs"),
+            include_str!("journaling.rs"),
             include_str!("keys.rs"),
             include_str!("edges.rs"),
             include_str!("limiting.rs"),

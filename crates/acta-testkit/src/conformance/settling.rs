@@ -3,7 +3,7 @@
 use acta_core::history::EventKind;
 use acta_core::job::{FailureKind, Tally};
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Failure, JobUpdate, Outcome, QueueFilter, Settlement, Wave,
+    Action, Claim, ClaimOutcome, Claimant, Failure, JobUpdate, Outcome, QueueFilter, Restart, Settlement, Wave,
 };
 use acta_core::{Backoff, Job, Name, Span, State};
 
@@ -339,12 +339,12 @@ pub async fn step_keeps_its_first_result(fixture: Fixture) {
         fixture.report(Q, &job, JobUpdate::Step { name: "charge".into(), value: json(value) }).await.unwrap();
     }
     assert_eq!(fixture.store.steps(id.clone()).await, Ok(vec![("charge".into(), json("1"))]));
-    for name in ["", "wait:1", &"x".repeat(201)] {
+    for name in ["", "wait:1", &"x".repeat(257)] {
         let refusal = fixture.report(Q, &job, JobUpdate::Step { name: name.into(), value: json("1") }).await;
         assert!(refusal.unwrap_err().is_invalid(), "{name}");
     }
     fixture.settle(Q, &job, Outcome::Cancelled).await.unwrap();
-    fixture.act(Q, &id, Action::Restart).await.unwrap();
+    fixture.restart(Q, &id, Restart::default().keeping_steps(false)).await.unwrap();
     assert_eq!(fixture.store.steps(id).await, Ok(Vec::new()));
 }
 

@@ -2,7 +2,7 @@
 
 use acta_core::State::{Blocked, Cancelled, Claimed, Ready, Waiting};
 use acta_core::explain::CauseCode;
-use acta_core::store::{Action, Amendment, Amendments, Define, JobUpdate, Outcome, Restart};
+use acta_core::store::{Action, Define, JobUpdate, Outcome, Restart};
 use acta_core::workflow::{LinkQuery, LinkStatus, MAX_DEPTH, MAX_SPAWNED, Relation, wait_for_children};
 use acta_core::{Definition, JobId, Name};
 
@@ -199,15 +199,14 @@ pub async fn children_stay_while_their_parent_can_run_again(fixture: Fixture) {
     fixture.run("parents", &parent, rejected()).await;
     fixture.pass(86_400);
     assert_eq!(fixture.store.prune(namespace("rows"), 9).await.unwrap().0, 0);
-    let restart = (parent.clone(), Amendment::Restart(Restart::default().keeping_steps(true)));
-    fixture.store.amend(Amendments::new(namespace("parents"), vec![restart])).await.unwrap().remove(0).unwrap();
+    fixture.act("parents", &parent, Action::Restart).await.unwrap();
     let again = fixture.claim_one("parents", "r").await;
     assert_eq!(fixture.spawn(&again, "all", "rows", vec![plain()]).await.unwrap().ids, children);
     assert!(fixture.claim("rows", "r", 1).await.is_empty());
 
     // Without its steps, it has no children and spawns new ones.
     fixture.settle("parents", &again, rejected()).await.unwrap();
-    fixture.act("parents", &parent, Action::Restart).await.unwrap();
+    fixture.restart("parents", &parent, Restart::default().keeping_steps(false)).await.unwrap();
     assert_eq!(counts(&fixture, &parent, None).await, [0; 4]);
     let new = fixture.spawn(&fixture.claim_one("parents", "r").await, "all", "rows", vec![plain()]).await.unwrap();
     assert_eq!(

@@ -22,7 +22,7 @@ pub async fn claims_and_steps_keep_their_times(fixture: Fixture) {
     for (name, (start, end)) in [("inside", (11, 12)), ("skewed", (0, 99)), ("reversed", (14, 13))] {
         let (news, claimant) = (JobUpdate::Step { name: name.into(), value: json("1") }, Claimant::fence(1));
         let report = Report { namespace: namespace("q"), id: id.clone(), claimant, news };
-        fixture.store.report_timed(report, (Fixture::at(start), Fixture::at(end))).await.unwrap();
+        fixture.store.report(report, Some((Fixture::at(start), Fixture::at(end)))).await.unwrap();
     }
     fixture.settle("q", &job, Outcome::Snooze(Fixture::at(20))).await.unwrap();
     fixture.pass(7);
@@ -54,7 +54,7 @@ pub async fn entries_that_look_alike_keep_their_times(fixture: Fixture) {
 async fn wait_for(fixture: &Fixture, job: &Job, name: &str, signal: &str) -> WaitAnswer {
     let (id, now) = (&job.identity.id, fixture.clock.now());
     let call = WaitCall { name: Some(name.into()), count: 1, ..WaitCall::default() };
-    let question = WaitQuestion::Signal { call, signal: Name::trusted(signal), until: None, passed: Vec::new() };
+    let question = WaitQuestion::Signal { call, signal: Name::trusted(signal), until: None };
     let all: SavedSteps = fixture.store.steps(id.clone()).await.unwrap().into_iter().collect();
     let (answer, unsaved) = Excerpt::default().resolve(&*fixture.store, id, &question, now).await.unwrap();
     assert_eq!(answer, resolve(&all, &question, now).unwrap().0);

@@ -37,11 +37,13 @@ pub(super) async fn amend(store: &dyn Store, path: usize, pick: Pick, number: u8
     let key = || label(&format!("key {}", number / 20));
     let amendment = match number % 10 {
         0 => {
-            let mut restart = Restart::with_payload(payload);
+            let mut restart =
+                Restart::with_payload(payload).keeping_steps([None, Some(true), Some(false)][usize::from(number % 3)]);
             restart.key = number.is_multiple_of(20).then(key);
             Amendment::Restart(restart)
         }
-        1 | 2 => Amendment::Restart(Restart::default().keeping_steps(true)),
+        1 => Amendment::Restart(Restart::default().keeping_steps(number < 128)),
+        2 => Amendment::Restart(Restart::default().from_step(if number < 128 { "step-3" } else { "step-7" })),
         3 => Amendment::Handle,
         4 if number < 64 => Amendment::Reinstate,
         4 if number < 96 => Amendment::Adopt,

@@ -203,7 +203,7 @@ async fn ask(fixture: &Fixture, job: &Job, name: String, question: fn(WaitCall) 
 /// A job has run `size` turns of a loop with a step, a sleep and a signal, which is five saved steps for each.
 pub async fn a_step_or_a_wait_costs_the_same_after_many_others(rig: &mut Rig, size: usize) {
     let sleep = |call| WaitQuestion::Sleep { call, until: Deadline::After(0) };
-    let signal = |call| WaitQuestion::Signal { call, signal: Name::trusted("go"), until: None, passed: Vec::new() };
+    let signal = |call| WaitQuestion::Signal { call, signal: Name::trusted("go"), until: None };
     let children = |call| WaitQuestion::Children { call, spawned: 0 };
     let go = || Action::Signal { name: Name::trusted("go"), payload: json("1") };
     let wait = || Outcome::Wait { until: None, signal: Some(Name::trusted("go")) };

@@ -1,14 +1,21 @@
 //! A handler's children and dependencies.
 
+use acta_core::Json;
 use acta_core::internal::WaitQuestion;
+use acta_core::internal::steps::{CallId, StepName};
 use acta_core::store::{Claimant, JobBatch};
 use acta_core::workflow::{ChildCounts, LinkQuery, Relation, SPAWN_PREFIX, Spawn, Spawned};
 
+use super::call::StepOptions;
+use super::journal::Unsaved;
+use super::values::check_name;
 use super::{Context, Wait};
 use crate::ops::JobResults;
 use crate::{Job, JobError, JobSet, Prepared};
 
 /// The children that a wait has covered, all of which have finished.
+///
+/// If one of them has not succeeded, the job fails instead of succeeding, unless the handler calls one of these methods.
 #[derive(Debug)]
 pub struct Children {
     context: Context,
@@ -18,13 +25,24 @@ pub struct Children {
 impl Children {
     /// The number of children with each outcome.
     pub fn counts(&self) -> ChildCounts {
+        self.note_look();
         self.counts
     }
 
     /// The children's outputs and exceptions, in spawn order.
     pub fn results(&self) -> JobResults {
+        self.note_look();
         let query = LinkQuery::new(self.context.id().clone(), Relation::Children).first(Some(self.counts.total()));
         self.context.queue().ledger.jobs().related(query).read_by(&self.context)
+    }
+
+    /// The look may be inside a step, which later runs skip. So it is saved.
+    fn note_look(&self) {
+        let (total, mut run) = (self.counts.total(), self.context.run());
+        if self.counts.succeeded < total && run.seen_children < total {
+            run.seen_children = total;
+            run.unsaved.push(Unsaved::note((StepName::Seen(&total.to_string()).to_string(), Json::trusted("true"))));
+        }
     }
 }
 
@@ -41,7 +59,7 @@ impl Context {
     }
 
     /// Adds up to 5,000 children, and saves their ids under `step` in the same write. A later run gets the same ids and
-    /// adds nothing. For more children, spawn again under another name.
+    /// adds nothing. Each call is a new spawn, as with [steps](Context::step).
     pub fn spawn<'j, 'c, J: Job, I: IntoIterator<Item = &'j J>>(
         &'c self,
         step: &'c str,
@@ -61,20 +79,29 @@ impl Context {
     }
 
     async fn add_children(&self, step: &str, jobs: JobSet, detached: bool) -> Result<Spawned, JobError> {
-        let (name, _busy) = (format!("{SPAWN_PREFIX}{step}"), self.operation());
-        let spawned = match self.reach(&name).await? {
-            Some(saved) => Spawned::from_step(&saved)?,
-            None => self.spawn_anew(&name, step, jobs, detached).await?,
+        check_name(step)?;
+        let mut call = self.open(CallId { is_spawn: true, name: step, number: 1 }).await?.call(StepOptions::default());
+        let spawned = if let Some(saved) = Box::pin(call.replay()).await? {
+            Spawned::from_step(&saved)?
+        } else {
+            Box::pin(call.begin()).await?;
+            match self.spawn_anew(call.id(), jobs, detached).await {
+                Ok(spawned) => spawned,
+                Err(error) => {
+                    // Unless the ledger has refused the children, it may have added them.
+                    let is_in_doubt = error.is_unavailable() && !error.is_queue_full();
+                    return Err(call.fail(if is_in_doubt { self.halt(error.into()) } else { error.into() }).await);
+                }
+            }
         };
-        self.pass(&name)?;
+        call.end();
         let mut run = self.run();
         run.children = run.children.max(spawned.children);
         Ok(spawned)
     }
 
-    async fn spawn_anew(&self, name: &str, step: &str, mut jobs: JobSet, detached: bool) -> Result<Spawned, JobError> {
-        let queue = self.queue();
-        self.begin(name).await?;
+    async fn spawn_anew(&self, id: &str, mut jobs: JobSet, detached: bool) -> acta_core::Result<Spawned> {
+        let (queue, step) = (self.queue(), id.strip_prefix(SPAWN_PREFIX).unwrap_or(id));
         let batch = jobs.take_batch()?;
         self.with_retries(|| jobs.define(&queue.ledger)).await?;
         let batch = batch.unwrap_or_else(|| JobBatch::new(queue.namespace.clone(), Vec::new()));
@@ -82,14 +109,30 @@ impl Context {
             Spawn::new(queue.namespace.clone(), self.id().clone(), Claimant::fence(self.fence()), step, batch);
         spawn.detached = detached;
         let spawned = self.with_retries(|| queue.store.spawn(spawn.clone())).await?;
-        self.remember(name, acta_core::Json::trusted(serde_json::to_string(&spawned)?)).await?;
+        self.remember(id, Json::trusted(serde_json::to_string(&spawned).unwrap_or_default())).await?;
         Ok(spawned)
     }
 
-    /// [`Wait::wait_for_children`] without a name.
-    #[deprecated(note = "give the wait a name with `Context::named`")]
-    pub async fn wait_for_children(&self) -> Result<Children, JobError> {
-        self.unnamed().wait_for_children().await
+    /// Before a step's result is saved: saves that its function has looked at children.
+    pub(super) async fn flush_looks(&self) -> acta_core::Result<()> {
+        let is_look = |entry: &&Unsaved| matches!(StepName::parse(&entry.name), StepName::Seen(_));
+        let looks: Vec<_> = self.run().unsaved.iter().filter(is_look).cloned().collect();
+        for Unsaved { name, value, .. } in looks {
+            self.save(&name, value, None).await?;
+            self.run().unsaved.retain(|entry| entry.name != name);
+        }
+        Ok(())
+    }
+
+    /// Fails a run that is about to succeed although a child has failed unseen.
+    pub(super) async fn check_children(&self) -> Result<(), JobError> {
+        let (children, seen) = {
+            let run = self.run();
+            (run.with_failed_child, run.seen_children)
+        };
+        let unseen =
+            if seen < children { self.ask(WaitQuestion::Unseen { children, seen }).await?.unseen } else { None };
+        unseen.map_or(Ok(()), |message| Err(JobError::for_good("child-failed", message)))
     }
 }
 
@@ -99,6 +142,10 @@ impl Wait<'_> {
     pub async fn wait_for_children(self) -> Result<Children, JobError> {
         let question = |call| WaitQuestion::Children { call, spawned: self.context.run().children };
         let counts = Box::pin(self.pass("children".into(), question)).await?.children.unwrap_or_default();
+        if counts.succeeded < counts.total() {
+            let mut run = self.context.run();
+            run.with_failed_child = run.with_failed_child.max(counts.total());
+        }
         Ok(Children { context: self.context.clone(), counts })
     }
 }

@@ -2,7 +2,6 @@
 
 use acta_core::Result;
 use acta_core::internal::{Excerpt, WaitQuestion};
-use acta_core::store::Outcome;
 
 use super::Context;
 use crate::JobError;
@@ -29,7 +28,10 @@ impl Context {
 
     /// Gives up a write that gets no answer from SQLite while a step has not committed. The handler's own transaction
     /// then holds the write lock, and would keep every other process waiting too.
-    pub(super) async fn unless_locked_out(&self, write: impl Future<Output = Result<()>>) -> Result<()> {
+    pub(super) async fn unless_locked_out<T>(&self, write: impl Future<Output = Result<T>>) -> Result<T> {
+        if self.run().in_transactions.is_empty() {
+            return write.await;
+        }
         let mut write = std::pin::pin!(write);
         loop {
             if let Ok(written) = tokio::time::timeout(super::SILENCE, &mut write).await {
@@ -40,18 +42,6 @@ impl Context {
             {
                 return Err(acta_core::Error::conflict(message));
             }
-        }
-    }
-
-    /// Turns a success or a wait into a failure if a step has not committed.
-    pub(crate) async fn check_commits(&self, outcome: &mut Outcome) {
-        let is_wait = matches!(outcome, Outcome::Wait { .. } | Outcome::Snooze(_)) && self.is_waiting();
-        let goes_on = is_wait || matches!(outcome, Outcome::Succeeded(_));
-        if goes_on
-            && !self.run().in_transactions.is_empty()
-            && let Err(error) = Box::pin(self.require_commits(None)).await
-        {
-            *outcome = error.into_outcome();
         }
     }
 }

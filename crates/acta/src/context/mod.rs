@@ -1,17 +1,23 @@
 //! The context passed to a job handler.
 
+mod call;
+mod calls;
 mod children;
 mod commits;
+mod ending;
 mod files;
+mod journal;
 mod progress;
 mod spans;
 mod steps;
 pub(crate) mod stop_signal;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod transactions;
+mod values;
 mod waits;
 
 pub use children::Children;
+pub use steps::Step;
 pub use waits::Wait;
 
 use std::collections::BTreeMap;
@@ -23,7 +29,7 @@ use std::time::Duration;
 
 use acta_core::internal::life::Period;
 use acta_core::internal::{FailureOrigin, Plan, SavedSteps, StopCause, conclude};
-use acta_core::store::{Claimant, JobUpdate, Outcome, Report};
+use acta_core::store::{Claimant, JobUpdate, Outcome, Report, Reported};
 use acta_core::worker::StopReason;
 use acta_core::{Clock, FailedJob, JobId, Name, Namespace, Result, Span, Store, Timestamp, Traceparent};
 use tokio::sync::{OnceCell, watch};
@@ -53,6 +59,9 @@ struct Inner {
     progress: Mutex<progress::RunProgress>,
     /// The number of steps and waits in progress, excluding any that are only waiting for the others.
     busy: watch::Sender<isize>,
+    /// The number of questions of waits and patches that have no answer yet.
+    asking: watch::Sender<isize>,
+    signal_turn: tokio::sync::Mutex<()>,
     /// The outcome, whatever the handler returns, once it has met a value that cannot be decrypted.
     undecrypted: OnceLock<Box<Outcome>>,
     /// The end of the hold that the handler has put on a limit.
@@ -89,7 +98,7 @@ const SILENCE: Duration = Duration::from_secs(2);
 
 impl Context {
     pub(crate) fn new(queue: QueueHandle, job: acta_core::Job, stop_signal: Arc<StopSignal>) -> Self {
-        let (kept, progress, busy, undecrypted) = Default::default();
+        let (kept, progress, busy, asking, signal_turn, undecrypted) = Default::default();
         Self {
             inner: Arc::new(Inner {
                 queue,
@@ -98,6 +107,8 @@ impl Context {
                 kept,
                 progress,
                 busy,
+                asking,
+                signal_turn,
                 undecrypted,
                 held_until: OnceLock::new(),
                 waited_ms: AtomicI64::new(0),
@@ -118,7 +129,7 @@ impl Context {
         self.inner.job.identity.scheduled_at()
     }
 
-    /// Which attempt this is, from 1. Durable waits do not count.
+    /// Which attempt this is, from 1. Durable waits do not count, and a saved step lets the count begin again.
     pub fn attempt(&self) -> u32 {
         self.inner.job.standing.attempts
     }
@@ -185,6 +196,7 @@ impl Context {
         if let Some(lost) = self.inner.lost_time.get() {
             (facts.stop, facts.frozen, facts.blocked) =
                 (Some(StopCause::Timeout), Some(lost.frozen), Some(lost.blocked));
+            facts.step = self.run().dropped_step.clone().map(|(_, id)| id);
         }
         Some(conclude(outcome.clone(), &facts)).filter(|concluded| concluded != outcome)
     }
@@ -238,7 +250,7 @@ impl Context {
             Ok(()) => {}
         }
         self.inner.held_until.get_or_init(|| until);
-        JobError::wait(Outcome::Snooze(until))
+        JobError::of(Outcome::Snooze(until))
     }
 
     /// The current time by the ledger's clock.
@@ -274,12 +286,16 @@ impl Context {
 
     /// Marks the job as `running`, or `processing` in a transaction queue. This is optional and costs one write.
     pub async fn started(&self) -> Result<()> {
-        self.report(JobUpdate::Started, None).await
+        self.report(JobUpdate::Started, None).await.map(drop)
     }
 
-    /// Saves a human-readable progress message of at most 4 KiB.
+    /// Saves a human-readable progress message of at most 4 KiB. It does nothing while the handler replays earlier runs.
     pub async fn progress(&self, text: impl Into<String>) -> Result<(), JobError> {
-        Ok(self.report(JobUpdate::Progress(text.into()), None).await?)
+        let news = JobUpdate::Progress(text.into());
+        if !self.is_replaying().await? {
+            self.report(news, None).await?;
+        }
+        Ok(())
     }
 
     /// The current time plus `duration`.
@@ -288,18 +304,11 @@ impl Context {
     }
 
     /// `ran` is the period of a step's function.
-    async fn report(&self, mut news: JobUpdate, ran: Option<Period>) -> Result<()> {
+    async fn report(&self, mut news: JobUpdate, ran: Option<Period>) -> Result<Reported> {
         self.encryption().encrypt_update(self.id(), &mut news)?;
         let (QueueHandle { store, namespace, .. }, claimant) = (self.queue(), Claimant::fence(self.fence()));
         let report = Report { namespace: namespace.clone(), id: self.id().clone(), claimant, news };
-        let send = || match ran {
-            Some(ran) => store.report_timed(report.clone(), ran),
-            None => store.report(report.clone()),
-        };
-        if self.run().in_transactions.is_empty() {
-            return self.with_retries(send).await;
-        }
-        Box::pin(self.unless_locked_out(self.with_retries(send))).await
+        Box::pin(self.unless_locked_out(self.with_retries(|| store.report(report.clone(), ran)))).await
     }
 
     /// Retries a call for as long as the ledger is unreachable. If it is only locked or full, or if the handler should

@@ -6,15 +6,21 @@ use std::time::Duration;
 
 use acta_core::internal::PendingWait;
 use acta_core::store::Outcome;
+use tokio::sync::{Notify, watch};
 
 use super::Context;
+use super::calls::Calls;
+use super::journal::Unsaved;
 
 /// How long a wait in a separate task lets other branches run. It needs a limit, because a step may have spawned that
 /// task and be awaiting it.
 const MAX_WAIT_IN_TASK: Duration = Duration::from_mins(10);
 
+/// A result needs a turn of the scheduler to reach its branch, and that branch another to begin its next call.
+const QUIET_TURNS: usize = 2;
+
 tokio::task_local! {
-    /// The steps that enclose the current future, outermost first.
+    /// The ids of the steps that enclose the current future, outermost first.
     pub(super) static WITHIN: Vec<String>;
 }
 
@@ -28,53 +34,75 @@ fn depth() -> isize {
 }
 
 /// The kind of a wait with its signal, its name, and the innermost step around it.
-pub(super) type WaitIdentity = (String, Option<String>, Option<String>);
-
-/// A step that has failed, and what the handler has done since.
-#[derive(Debug)]
-pub(super) struct ErrorPath {
-    pub(super) failed: String,
-    pub(super) outcome: Outcome,
-    /// The steps and spawns that have begun since.
-    pub(super) steps: Vec<String>,
-}
+pub(super) type WaitIdentity = (String, String, Option<String>);
 
 /// What has happened in this run.
 #[derive(Debug, Default)]
 pub(super) struct RunProgress {
     /// The saved steps that this run has reached.
     pub(super) reached: BTreeSet<String>,
-    /// The handler's steps and spawns that have ended.
-    pub(super) passed: BTreeSet<String>,
+    pub(super) calls: Calls,
+    /// The replayed calls that wait for their turn, by their position in the journal.
+    turns: BTreeMap<usize, Arc<Notify>>,
+    /// What to save before anything new begins.
+    pub(super) unsaved: Vec<Unsaved>,
+    /// The titles of the steps whose failures are saved.
+    pub(super) saved_failures: BTreeSet<String>,
+    /// The depth and the id of the innermost step that was dropped since a step last began.
+    pub(super) dropped_step: Option<(usize, String)>,
+    /// The run's outcome, if that no longer depends on the handler.
+    pub(super) verdict: Option<Outcome>,
+    /// The last entry of the earlier runs, until something new begins, and the steps around it.
+    pub(super) silent_until: Option<String>,
+    pub(super) around_last: Vec<String>,
+    /// Whether the handler has called a step in a transaction.
+    pub(super) has_transactions: bool,
+    /// For each replayed step in a transaction, the mark of that transaction.
+    #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
+    pub(super) replayed_in: BTreeMap<String, acta_core::Json>,
     /// The steps that were saved in transactions of the application, which may not have committed, each with the
     /// steps around it.
     pub(super) in_transactions: BTreeMap<String, Vec<String>>,
-    /// The last step or spawn in `passed` that was not nested in a step.
-    pub(super) anchor: Option<String>,
-    /// The notes of unnamed waits that should record the name of the next step to start.
-    pub(super) next_notes: Vec<String>,
-    /// The steps that have failed while no other branch had begun.
-    pub(super) error_paths: Vec<ErrorPath>,
-    /// Whether operations have overlapped, so that their order says nothing about the handler's code.
-    pub(super) has_branches: bool,
     /// The number of calls of each wait.
-    pub(super) calls: BTreeMap<WaitIdentity, u32>,
-    /// The named waits that have been called and are not over.
+    pub(super) waits: BTreeMap<WaitIdentity, u32>,
+    /// The waits that have been called and are not over.
     pub(super) open: BTreeMap<WaitIdentity, Weak<()>>,
     /// The number of children covered by the spawns that this run has passed.
     pub(super) children: u64,
+    /// The most children that a wait has covered if some of them may have failed, and the most that the handler has
+    /// looked at.
+    pub(super) with_failed_child: u64,
+    pub(super) seen_children: u64,
     /// The waits that are not over. An entry is dead once the handler has dropped its wait.
     pub(super) pending: Vec<Weak<PendingWait>>,
     /// The waits that the handler is being suspended for.
     pub(super) left: Vec<Arc<PendingWait>>,
 }
 
-/// Adds to the number of operations in progress, until it is dropped.
-pub(super) struct Busy<'c>(&'c Context, isize);
+/// Adds to a number of operations in progress, until it is dropped.
+pub(super) struct Busy<'c>(&'c watch::Sender<isize>, isize);
+
+impl<'c> Busy<'c> {
+    fn new(count: &'c watch::Sender<isize>, operations: isize) -> Self {
+        count.send_modify(|count| *count += operations);
+        Self(count, operations)
+    }
+}
 
 impl Drop for Busy<'_> {
     fn drop(&mut self) {
-        self.0.inner.busy.send_modify(|busy| *busy -= self.1);
+        self.0.send_modify(|count| *count -= self.1);
+    }
+}
+
+/// A place in the line of replayed calls.
+struct Turn<'c>(&'c Context, usize);
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let mut run = self.0.run();
+        run.turns.remove(&self.1);
+        run.turns.values().take(1).for_each(|next| next.notify_one());
     }
 }
 
@@ -86,20 +114,60 @@ impl Context {
 
     /// Begins a step or a wait.
     pub(super) fn operation(&self) -> Busy<'_> {
-        let is_beside_another = *self.inner.busy.borrow() > depth();
-        let mut run = self.run();
-        run.has_branches |= is_beside_another || !run.pending.is_empty() || !run.left.is_empty();
         self.busy(1)
     }
 
+    /// Called within an operation: it and the steps around it do not count as in progress until this is dropped.
+    pub(super) fn idle(&self) -> Busy<'_> {
+        self.busy(-1 - depth())
+    }
+
+    /// Holds a replayed call back until the other branches have come as far as they can without new work, and the calls
+    /// that were saved before it have gone on. So branches meet a name in the order of the run that has saved it.
+    pub(super) async fn take_turn(&self, position: usize) {
+        let (turn, mut asking) = (Turn(self, position), self.inner.asking.subscribe());
+        let is_next = Arc::clone(self.run().turns.entry(position).or_default());
+        let is_first = || self.run().turns.first_key_value().is_none_or(|(first, _)| *first == position);
+        loop {
+            while !is_first() {
+                is_next.notified().await;
+            }
+            let _ = asking.wait_for(|questions| *questions == 0).await;
+            for _ in 0..QUIET_TURNS {
+                tokio::task::yield_now().await;
+            }
+            if is_first() && *asking.borrow() == 0 {
+                return drop(turn);
+            }
+        }
+    }
+
+    /// Takes a turn behind all replayed calls.
+    pub(super) async fn go_last(&self) {
+        const BEYOND_JOURNAL: usize = usize::MAX / 2;
+        let last = self.run().turns.last_key_value().map_or(0, |(position, _)| *position);
+        self.take_turn(last.max(BEYOND_JOURNAL) + 1).await;
+    }
+
+    /// Counts a question of a wait or a patch, whose answer may let its branch go on, until this is dropped.
+    pub(super) fn asking(&self) -> Busy<'_> {
+        Busy::new(&self.inner.asking, 1)
+    }
+
+    /// Lets the steps and waits inside a step be replayed by its next try.
+    pub(super) fn rewind_inside(&self, step: &str) {
+        let mut run = self.run();
+        let steps = run.calls.rewind_inside(step);
+        run.waits.retain(|(_, _, within), _| within.as_ref().is_none_or(|within| !steps.contains(within)));
+    }
+
     fn busy(&self, operations: isize) -> Busy<'_> {
-        self.inner.busy.send_modify(|busy| *busy += operations);
-        Busy(self, operations)
+        Busy::new(&self.inner.busy, operations)
     }
 
     /// Called within an operation: waits until no other is in progress and none starts for `turns` scheduler turns.
     pub(super) async fn let_branches_run(&self, turns: usize) {
-        let (_idle, mut busy) = (self.busy(-1 - depth()), self.inner.busy.subscribe());
+        let (_idle, mut busy) = (self.idle(), self.inner.busy.subscribe());
         let all_idle = async {
             while busy.wait_for(|busy| *busy <= 0).await.is_ok() {
                 for _ in 0..turns {

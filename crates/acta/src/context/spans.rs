@@ -49,7 +49,7 @@ pub(super) fn mark_wait(question: &WaitQuestion, answer: &WaitAnswer) -> Span {
     tracing::info_span!(
         target: "acta::handler",
         "wait",
-        otel.name = call.name.as_deref().map_or_else(|| verb.into(), |name| format!("{verb} {}", general(name))),
+        otel.name = format!("{verb} {}", general(call.name.as_deref().unwrap_or_default())),
         acta.wait.kind = kind,
         acta.wait.name = call.name,
         acta.wait.signal = signal,

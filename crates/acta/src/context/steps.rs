@@ -1,28 +1,56 @@
 //! Saved steps, and patches.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use acta_core::internal::UNSTORABLE;
-use acta_core::internal::life::Period;
-use acta_core::internal::steps::StepName;
-use acta_core::internal::{SavedSteps, WaitQuestion, resolve};
-use acta_core::job::FailureKind;
-use acta_core::store::{Failure, JobUpdate, Outcome};
-use acta_core::{Error, Json};
+use acta_core::internal::WaitQuestion;
+use acta_core::internal::steps::CallId;
+use acta_core::{Backoff, Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::progress::{ErrorPath, WITHIN, within};
-use super::{Context, spans};
+use super::Context;
+use super::call::{OpenName, StepOptions};
+use super::values::{check_name, encode};
 use crate::JobError;
-use crate::encryption::misfit;
+
+/// A step with options. See [`Context::prepare_step`].
+#[derive(Clone, Copy, Debug)]
+#[must_use = "nothing runs before `run` is called"]
+pub struct Step<'c> {
+    pub(super) context: &'c Context,
+    pub(super) name: &'c str,
+    pub(super) options: StepOptions,
+}
+
+/// An async function of a connection. Unlike `AsyncFnOnce`, it names its future. Without that, the compiler cannot prove
+/// that a handler is `Send` if its connection has a lifetime, as a transaction of tokio-postgres does.
+pub trait StepWork<C, T> {
+    /// The function's future.
+    type Future: Future<Output = Result<T, JobError>>;
+
+    /// Calls the function.
+    fn start(self, connection: C) -> Self::Future;
+}
+
+impl<C, T, F: Future<Output = Result<T, JobError>>, W: FnOnce(C) -> F> StepWork<C, T> for W {
+    type Future = F;
+
+    fn start(self, connection: C) -> F {
+        self(connection)
+    }
+}
 
 /// # Steps
 impl Context {
     /// Runs `work` and saves its result in the ledger. Later runs of the handler get the saved result.
     ///
-    /// The name must be unique in the job, 1 to 200 bytes long, and not start with `wait:`, `sleep:` or `acta.`. A
-    /// repeated name is logged as a warning. If the process dies before the result is saved, `work` runs again.
+    /// Each call is a new step, also in a loop, but parallel branches need different names. A name has 1 to 200 bytes,
+    /// and does not start with `wait:`, `sleep:` or `acta.`. If the process dies before the result is saved, `work` runs
+    /// again.
+    ///
+    /// An error that the handler returns fails the attempt, and the retry runs the step again. If the handler instead
+    /// begins another step or a wait, the error is saved, and later runs get it too. A step that the handler drops
+    /// before it goes on never returns in later runs.
     ///
     /// A rollback around the step does not undo its saving. So begin and commit a transaction inside `work`, or use
     /// `step_in`.
@@ -31,42 +59,12 @@ impl Context {
         T: Serialize + DeserializeOwned,
         W: AsyncFnOnce() -> Result<T, JobError>,
     {
-        check_name(name)?;
-        let _busy = self.operation();
-        if let Some(result) = self.replay(name).await? {
-            return Ok(result);
-        }
-        Box::pin(self.begin(name)).await?;
-        let started_at = self.now();
-        let result = self.work_of(name, work()).await?;
-        let ran = (started_at, self.now());
-        // No later run would come to the steps inside this one.
-        Box::pin(self.require_commits(Some(name))).await?;
-        self.save(name, encode(name, &result)?, Some(ran)).await.map_err(|error| refused(name, error))?;
-        self.pass(name)?;
-        Ok(result)
+        self.prepare_step(name).perform(once(work)).await
     }
 
-    /// Passes a step, if it is saved.
-    pub(super) async fn replay<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, JobError> {
-        let awaited = self.reach(&StepName::Awaited(name).to_string()).await?;
-        let Some(saved) = self.reach(name).await?.or(awaited) else { return Ok(None) };
-        let result = self.decode_step(name, &saved)?;
-        self.pass(name).map(|()| Some(result))
-    }
-
-    pub(super) fn decode_step<T: DeserializeOwned>(&self, name: &str, saved: &Json) -> Result<T, JobError> {
-        decode(&format!("the step {name:?}"), saved, self.encryption().has_keys())
-    }
-
-    /// Runs the function of a step.
-    pub(super) async fn work_of<T>(
-        &self,
-        name: &str,
-        work: impl Future<Output = Result<T, JobError>>,
-    ) -> Result<T, JobError> {
-        let result = WITHIN.scope([within(), vec![name.into()]].concat(), spans::in_step(name, work)).await;
-        result.inspect_err(|error| self.note_failure(name, error))
+    /// Returns a builder for a step that has retries or a timeout of its own.
+    pub fn prepare_step<'c>(&'c self, name: &'c str) -> Step<'c> {
+        Step { context: self, name, options: StepOptions::default() }
     }
 
     /// Tells new jobs from old ones after a change to the handler, and remembers the answer.
@@ -75,6 +73,7 @@ impl Context {
     /// such jobs until [`Jobs::count_patch`](crate::ops::Jobs::count_patch) finds none.
     pub async fn patched(&self, name: &str) -> Result<bool, JobError> {
         let _busy = self.operation();
+        self.flush().await?;
         if let Some(answer) = self.ask_patch(name, false).await? {
             return Ok(answer);
         }
@@ -89,133 +88,86 @@ impl Context {
         };
         Ok(Box::pin(self.ask(WaitQuestion::Patch { name: name.into(), ahead, last })).await?.patched)
     }
+}
 
-    /// Records that the work of a step or a spawn starts.
-    pub(super) async fn begin(&self, name: &str) -> Result<(), JobError> {
-        for (note, value) in self.notes_before(name)? {
-            if !self.saved().await?.contains_key(&note) {
-                self.save(&note, value, None).await?;
-            }
-        }
-        Ok(())
+impl<'c> Step<'c> {
+    /// Calls the function up to this many times, without using the job's attempts. A business exception is not retried.
+    /// If the handler returns the last try's error, the job fails for good.
+    pub fn max_attempts(mut self, max_attempts: u32) -> Self {
+        self.options.max_attempts = Some(max_attempts);
+        self
     }
 
-    /// The notes that record the place of a step or a spawn whose work starts.
-    pub(super) fn notes_before(&self, name: &str) -> Result<Vec<(String, Json)>, JobError> {
-        self.check_not_waiting()?;
-        let (mut run, value) = (self.run(), Json::new(serde_json::to_string(name)?)?);
-        let next_notes = std::mem::take(&mut run.next_notes).into_iter().filter(|_| !run.has_branches);
-        let mut notes: Vec<_> = next_notes.map(|note| (note, value.clone())).collect();
-        if within().is_empty() {
-            run.error_paths.iter_mut().for_each(|path| path.steps.push(name.into()));
-        } else {
-            let question = WaitQuestion::Inside { steps: vec![name.into()], within: within() };
-            notes.extend(resolve(&SavedSteps::new(), &question, self.now())?.1);
-        }
-        Ok(notes)
+    /// The delays between the tries, unless an error [has its own](JobError::retry_after). The default is that of a job.
+    /// A delay of more than two seconds frees the worker, like a sleep.
+    pub fn backoff(mut self, backoff: Backoff) -> Self {
+        self.options.backoff = Some(backoff);
+        self
     }
 
-    /// Records that a step or a spawn has ended.
-    pub(super) fn pass(&self, name: &str) -> Result<(), JobError> {
-        let mut run = self.run();
-        if within().is_empty() {
-            run.anchor = Some(name.into());
-        }
-        run.error_paths.retain(|path| path.failed != name);
-        if !run.passed.insert(name.into()) {
-            let message = format!("the step name {name:?} was used twice, so the first result stands for both");
-            if self.queue().ledger.is_strict {
-                return Err(JobError::business("step-reused", message));
-            }
-            tracing::warn!(job = %self.id(), "{message}; give each step its own");
-        }
-        Ok(())
+    /// Drops a try that takes longer, and fails it with the code `step-timeout`.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.options.timeout = Some(timeout);
+        self
     }
 
-    fn note_failure(&self, step: &str, error: &JobError) {
-        let mut run = self.run();
-        // The steps inside it will be called again, or else given up with it.
-        run.in_transactions.retain(|_, around| error.is_wait() || !around.iter().any(|outer| outer == step));
-        if !error.is_wait() && !run.has_branches {
-            run.error_paths.push(ErrorPath {
-                failed: step.into(),
-                outcome: error.outcome().clone(),
-                steps: Vec::new(),
-            });
-        }
+    /// Like [`Context::step`]. Each try calls a clone of `work`.
+    pub async fn run<T, W>(self, work: W) -> Result<T, JobError>
+    where
+        T: Serialize + DeserializeOwned,
+        W: AsyncFnOnce() -> Result<T, JobError> + Clone,
+    {
+        self.perform(move || work.clone()).await
     }
 
-    /// If a step's error has ended the run, records the later steps, which a run without that error will not reach.
-    pub(crate) async fn note_error_path(&self, outcome: &Outcome) {
-        let paths = std::mem::take(&mut self.run().error_paths);
-        let Some(ErrorPath { failed, steps, .. }) = paths.into_iter().rfind(|path| path.outcome == *outcome) else {
-            return;
+    async fn perform<T, W>(self, mut next_work: impl FnMut() -> W) -> Result<T, JobError>
+    where
+        T: Serialize + DeserializeOwned,
+        W: AsyncFnOnce() -> Result<T, JobError>,
+    {
+        let next_work = move || {
+            let work = next_work()();
+            move |(): &mut ()| work
         };
-        if let Err(error) = self.ask(WaitQuestion::Inside { steps, within: vec![failed] }).await {
-            tracing::warn!(job = %self.id(), ?error, "could not record the steps that handled a failure");
+        self.perform_with(&mut (), next_work).await
+    }
+
+    /// Runs a plain step, whose function gets `argument`.
+    pub(super) async fn perform_with<A, T: Serialize + DeserializeOwned, W: for<'a> StepWork<&'a mut A, T>>(
+        self,
+        argument: &mut A,
+        mut next_work: impl FnMut() -> W,
+    ) -> Result<T, JobError> {
+        let mut call = Box::pin(self.open()).await?.call(self.options);
+        if let Some(saved) = Box::pin(call.replay()).await? {
+            return call.decode(&saved);
         }
-    }
-
-    pub(super) async fn save(&self, name: &str, value: Json, ran: Option<Period>) -> Result<(), Error> {
-        self.report(JobUpdate::Step { name: name.into(), value: value.clone() }, ran).await?;
-        self.remember(name, value).await
-    }
-
-    pub(super) async fn remember(&self, name: &str, value: Json) -> Result<(), Error> {
-        self.saved().await?.entry(name.into()).or_insert(value);
-        Ok(())
-    }
-
-    /// Marks the step `name` as reached, and returns its result if this run or an earlier one has saved it.
-    pub(super) async fn reach(&self, name: &str) -> Result<Option<Json>, JobError> {
-        self.run().reached.insert(name.into());
-        Ok(self.saved().await?.get(name).cloned())
-    }
-
-    /// All saved steps.
-    pub(super) async fn saved(&self) -> Result<MutexGuard<'_, SavedSteps>, Error> {
-        let load = || async {
-            let jobs = self.queue().ledger.jobs();
-            // The first claim has no earlier run.
-            let steps =
-                if self.fence() == 1 { Ok(Vec::new()) } else { self.with_retries(|| jobs.steps(self.id())).await };
-            let steps = steps.inspect_err(|error| self.note_if_undecrypted(error))?;
-            let steps: SavedSteps = steps.into_iter().collect();
-            Box::pin(jobs.warn_of_replays(self.namespace(), self.job(), &steps)).await;
-            Ok::<_, Error>(Mutex::new(steps))
+        Box::pin(call.begin()).await?;
+        let (result, ran) = loop {
+            let error = match call.run(next_work().start(argument)).await {
+                Ok(done) => break done,
+                Err(error) => error,
+            };
+            Box::pin(call.retry_after(error)).await?;
         };
-        Ok(self.inner.kept.get_or_try_init(load).await?.lock().unwrap_or_else(PoisonError::into_inner))
+        let value = encode(&call.title(), &result);
+        Box::pin(call.save(value, ran)).await.map(|()| result)
+    }
+
+    pub(super) async fn open(self) -> Result<OpenName<'c>, JobError> {
+        let Self { context, name, options } = self;
+        check_name(name)?;
+        if options.max_attempts == Some(0) || (options.max_attempts.is_none() && options.backoff.is_some()) {
+            return Err(
+                Error::invalid("step", name, "needs a max_attempts of at least 1 in order to be retried").into()
+            );
+        }
+        context.open(CallId { is_spawn: false, name, number: 1 }).await
     }
 }
 
-pub(super) fn check_name(name: &str) -> Result<(), Error> {
-    let (prefix, _) = StepName::parse(name).parts();
-    if !prefix.is_empty() {
-        return Err(Error::invalid("step", name, format!("starts with the reserved prefix {prefix:?}")));
-    }
-    JobUpdate::Step { name: name.into(), value: Json::trusted("null") }.check()
-}
-
-pub(super) fn encode(step: &str, result: &impl Serialize) -> Result<Json, JobError> {
-    let text = serde_json::to_string(result).map_err(|error| unsavable(step, &error))?;
-    Json::new(text).map_err(|error| unsavable(step, &error))
-}
-
-/// The failure of a step that the ledger has not saved.
-pub(super) fn refused(step: &str, error: Error) -> JobError {
-    if error.is_invalid() { unsavable(step, &error) } else { error.into() }
-}
-
-/// A business failure, because a retry would repeat the step's work and its result would be refused again.
-fn unsavable(step: &str, error: &impl std::fmt::Display) -> JobError {
-    JobError::business(UNSTORABLE, format!("the result of the step {step:?} cannot be stored: {error}"))
-}
-
-/// Decodes a saved value. An error names the field and the type, and does not quote a value that `is_secret`.
-pub(super) fn decode<T: DeserializeOwned>(what: &str, json: &Json, is_secret: bool) -> Result<T, JobError> {
-    let mut text = serde_json::Deserializer::from_str(json.as_str());
-    serde_path_to_error::deserialize(&mut text).map_err(|error| {
-        let message = format!("{what} does not decode: at {}: {}", error.path(), misfit(error.inner(), is_secret));
-        JobError::failed(Failure { code: Some("undecodable".into()), ..Failure::new(FailureKind::System, message) })
-    })
+/// Supplies the function of a step without retries.
+pub(super) fn once<W>(work: W) -> impl FnMut() -> W {
+    let mut work = Some(work);
+    move || work.take().unwrap_or_else(|| unreachable!("a step without max_attempts has one try"))
 }

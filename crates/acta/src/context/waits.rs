@@ -3,14 +3,18 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use acta_core::internal::{Deadline, PendingWait, WaitAnswer, WaitCall, WaitQuestion, resolve, suspension, waits};
-use acta_core::store::Outcome;
-use acta_core::{Name, Span, Timestamp};
+use acta_core::internal::steps::StepName;
+use acta_core::internal::{
+    Deadline, PendingWait, WaitAnswer, WaitCall, WaitQuestion, ended_wait, resolve, suspension, waits,
+};
+use acta_core::store::{Claimant, Outcome};
+use acta_core::{Json, Name, Span, Timestamp};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use super::journal::Unsaved;
 use super::progress::within;
-use super::steps::decode;
+use super::values::decode;
 use super::{Context, spans};
 use crate::JobError;
 
@@ -23,7 +27,7 @@ use crate::JobError;
 #[must_use = "nothing waits before one of its methods is called"]
 pub struct Wait<'c> {
     pub(super) context: &'c Context,
-    name: Option<&'c str>,
+    name: &'c str,
 }
 
 /// An entry of the job's log of signals. A timeout has no payload.
@@ -33,75 +37,86 @@ struct Entry<T> {
     payload: Option<T>,
 }
 
+/// Notes that the handler has dropped a wait, unless `note` is taken first.
+struct Unfinished<'c> {
+    context: &'c Context,
+    note: Option<String>,
+}
+
+impl Drop for Unfinished<'_> {
+    fn drop(&mut self) {
+        if let Some(note) = self.note.take().filter(|_| !self.context.is_waiting()) {
+            self.context.run().unsaved.push(Unsaved::note((note, Json::trusted("[]"))));
+        }
+    }
+}
+
 /// # Waits
 impl Context {
     /// A wait that later runs recognise by name, even if it moves within the handler. Each iteration of a loop is a new
     /// wait. Parallel branches need different names.
     pub fn named<'c>(&'c self, name: &'c str) -> Wait<'c> {
-        Wait { context: self, name: Some(name) }
-    }
-
-    pub(super) fn unnamed(&self) -> Wait<'_> {
-        Wait { context: self, name: None }
-    }
-
-    /// [`Wait::sleep`] without a name. A change to the handler can give it the deadline of another sleep.
-    #[deprecated(note = "give the wait a name with `Context::named`")]
-    pub fn sleep(&self, duration: Duration) -> impl Future<Output = Result<(), JobError>> + Send + '_ {
-        self.unnamed().sleep(duration)
-    }
-
-    /// [`Wait::sleep_until`] without a name.
-    #[deprecated(note = "give the wait a name with `Context::named`")]
-    pub fn sleep_until(&self, until: Timestamp) -> impl Future<Output = Result<(), JobError>> + Send + '_ {
-        self.unnamed().sleep_until(until)
-    }
-
-    /// [`Wait::wait_signal`] without a name. A change to the steps around it can fail the job.
-    #[deprecated(note = "give the wait a name with `Context::named`")]
-    pub async fn wait_signal<T: DeserializeOwned>(
-        &self,
-        name: &str,
-        until: Option<Timestamp>,
-    ) -> Result<Option<T>, JobError> {
-        self.unnamed().wait_signal(name, until).await
+        Wait { context: self, name }
     }
 
     /// Resolves a question, and saves what later runs need to get the same answer.
     pub(super) async fn ask(&self, question: WaitQuestion) -> Result<WaitAnswer, JobError> {
-        let (mut answer, unsaved) = {
-            let mut saved = self.saved().await?;
-            let (answer, unsaved) = resolve(&saved, &question, self.now())?;
-            // Update the cached steps now, so that no other branch takes the same signal. A patch is the exception: it
-            // must be durable before any branch uses it.
-            if answer.patched.is_none() {
-                saved.extend(unsaved.iter().cloned());
-            }
-            self.run().reached.extend(answer.reached.iter().cloned());
-            (answer, unsaved)
+        let _asking = self.asking();
+        let answer = match &question {
+            WaitQuestion::Signal { .. } => self.ask_for_signal(&question).await,
+            _ => self.ask_here(&question).await,
         };
-        if let Some(warning) = answer.warning.take()
-            && let Err(error) = self.queue().ledger.jobs().append_log(self.id(), warning.clone()).await
-        {
-            // A custom store may keep no logs.
-            tracing::warn!(job = %self.id(), %error, "could not add to the job's log: {}", warning.trim_end());
-        }
-        for (name, value) in unsaved {
-            self.save(&name, value, None).await?;
-        }
-        if answer.uncounted > 0 {
-            let count = || self.queue().store.child_counts(self.id().clone(), Some(answer.uncounted));
-            let counts = self.with_retries(count).await?;
-            answer.set_children(counts);
-        }
+        let answer = answer.map_err(|error| if error.is_invalid() { error.into() } else { self.halt(error.into()) })?;
+        let mut run = self.run();
+        run.reached.extend(answer.reached.iter().cloned());
         if answer.is_new {
+            run.silent_until = None;
             spans::mark_wait(&question, &answer).in_scope(|| ());
         }
         Ok(answer)
     }
 
+    /// Answers from the steps that this run has read and saved.
+    async fn ask_here(&self, question: &WaitQuestion) -> acta_core::Result<WaitAnswer> {
+        let (answer, unsaved) = {
+            let mut saved = self.saved().await?;
+            let (answer, unsaved) = resolve(&saved, question, self.now())?;
+            // Update the cached steps now, so that other branches agree with this one. A patch is the exception: it must
+            // be durable before any branch uses it.
+            if answer.patched.is_none() {
+                saved.extend(unsaved.iter().cloned());
+            }
+            (answer, unsaved)
+        };
+        for (name, value) in unsaved {
+            self.save(&name, value, None).await?;
+        }
+        let complete = || async {
+            let mut answer = answer.clone();
+            answer.complete(&*self.queue().store, self.id()).await.map(|()| answer)
+        };
+        self.with_retries(complete).await
+    }
+
+    /// Only the ledger has the signals that have arrived since the claim, or were kept for later waits.
+    async fn ask_for_signal(&self, question: &WaitQuestion) -> acta_core::Result<WaitAnswer> {
+        if let Some(known) = ended_wait(&*self.saved().await?, question)? {
+            return Ok(known);
+        }
+        let (jobs, claimant) = (self.queue().ledger.jobs(), Claimant::fence(self.fence()));
+        // One at a time, so that two branches cannot take the same signal.
+        let _turn = self.inner.signal_turn.lock().await;
+        let ask = || jobs.answer(self.namespace(), self.job(), claimant.clone(), question, true);
+        let mut answer = Box::pin(self.unless_locked_out(self.with_retries(ask))).await?;
+        if let Some((name, value)) = answer.entry.as_ref().zip(answer.entry_value.as_mut()) {
+            *value =
+                self.encryption().decrypt_step(name, value).inspect_err(|error| self.note_if_undecrypted(error))?;
+        }
+        Ok(answer)
+    }
+
     /// Lets the other branches reach their waits, and returns the error that suspends the handler.
-    async fn leave(&self, pending: PendingWait) -> JobError {
+    pub(super) async fn leave(&self, pending: PendingWait) -> JobError {
         let pending = Arc::new(pending);
         self.run().pending.push(Arc::downgrade(&pending));
         // Yield for more turns than `patched` does, so that a branch in that call can continue.
@@ -112,8 +127,15 @@ impl Context {
         self.suspend_for(&pending)
     }
 
+    /// Like [`Context::leave`], for a caller that cannot wait for the other branches.
+    pub(super) fn leave_now(&self, pending: PendingWait) -> JobError {
+        let error = self.suspend_for(&pending);
+        self.run().left.push(Arc::new(pending));
+        error
+    }
+
     fn suspend_for(&self, pending: &PendingWait) -> JobError {
-        JobError::wait(suspension(std::slice::from_ref(pending), self.now(), false))
+        JobError::of(suspension(std::slice::from_ref(pending), self.now(), false))
     }
 
     /// Whether a wait has returned its error in this run.
@@ -153,22 +175,16 @@ impl Wait<'_> {
 
     /// Waits for a signal and returns its payload, or `None` if the first run's `until` passes first.
     ///
-    /// A signal sent before the wait begins is kept. Each signal is consumed by one wait.
+    /// A signal sent before the wait begins is kept, and the wait then returns at once. Each signal is consumed by one wait.
     pub async fn wait_signal<T: DeserializeOwned>(
         self,
         signal: &str,
         until: Option<Timestamp>,
     ) -> Result<Option<T>, JobError> {
         let (context, name) = (self.context, Name::new("signal", signal)?);
-        let question = |mut call: WaitCall| {
-            let run = context.run();
-            call.after.take_if(|_| run.has_branches);
-            let passed = if self.name.is_none() { run.passed.iter().cloned().collect() } else { Vec::new() };
-            WaitQuestion::Signal { call, signal: name, until: until.map(Deadline::At), passed }
-        };
-        let step = Box::pin(self.pass(format!("signal {signal}"), question)).await?.entry.unwrap_or_default();
-        let entry =
-            context.reach(&step).await?.ok_or_else(|| JobError::system(format!("the step {step} is missing")))?;
+        let question = |call| WaitQuestion::Signal { call, signal: name, until: until.map(Deadline::At) };
+        let entry = Box::pin(self.pass(format!("signal {signal}"), question)).await?.entry_value;
+        let entry = entry.ok_or_else(|| JobError::system(format!("the saved signal {signal:?} is missing")))?;
         Ok(decode::<Entry<T>>(&format!("the signal {signal:?}"), &entry, context.encryption().has_keys())?.payload)
     }
 
@@ -180,32 +196,39 @@ impl Wait<'_> {
     ) -> Result<WaitAnswer, JobError> {
         let (context, _busy) = (self.context, self.context.operation());
         let (call, _open) = self.call(kind)?;
-        let mut answer = context.ask(question(call)).await?;
-        if let Some(message) = answer.changed {
-            return Err(JobError::system(message).with_code("wait-changed"));
-        }
-        if let Some(pending) = answer.pending {
-            return Err(context.leave(pending).await);
-        }
-        context.run().next_notes.extend(answer.next_note.take());
-        Ok(answer)
+        context.check_not_halted()?;
+        let question = question(call);
+        let note = StepName::Dropped(&question.key().unwrap_or_default()).to_string();
+        let mut unfinished = Unfinished { context, note: Some(note.clone()) };
+        let passed = async {
+            context.flush().await?;
+            // It may be over by now, so the winner of the race must go on first again.
+            if context.saved().await?.contains_key(&note) {
+                context.go_last().await;
+            }
+            let answer = context.ask(question).await?;
+            context.check_not_halted()?;
+            match answer.pending {
+                Some(pending) => Err(context.leave(pending).await),
+                None => Ok(answer),
+            }
+        };
+        let passed = passed.await;
+        unfinished.note = None;
+        passed
     }
 
     /// Counts the call, and reserves its name until the second value is dropped. Branches that shared a name could swap
     /// waits in a later run.
     fn call(self, kind: String) -> Result<(WaitCall, Arc<()>), JobError> {
-        let (name, within, open) = (self.name.map(String::from), within(), Arc::new(()));
-        let (identity, mut run) = ((kind.clone(), name.clone(), within.last().cloned()), self.context.run());
-        if let Some(name) = &name
-            && run.open.insert(identity.clone(), Arc::downgrade(&open)).is_some_and(|other| other.strong_count() > 0)
-        {
-            return Err(JobError::system(format!(
-                "two parallel branches wait under the name {name:?}; give each branch its own name"
-            )));
+        let (name, within, open) = (self.name, within(), Arc::new(()));
+        let (identity, mut run) = ((kind, name.to_owned(), within.last().cloned()), self.context.run());
+        if run.open.insert(identity.clone(), Arc::downgrade(&open)).is_some_and(|other| other.strong_count() > 0) {
+            drop(run);
+            let message = format!("two parallel branches wait under the name {name:?}; give each branch its own name");
+            return Err(self.context.halt(JobError::for_good("step-name-clash", message)));
         }
-        let outside =
-            run.calls.get(&(kind, name.clone(), None)).filter(|_| !within.is_empty()).map_or(0, |count| *count);
-        let count = *run.calls.entry(identity).and_modify(|count| *count += 1).or_insert(1);
-        Ok((WaitCall { name, within, count, outside, after: run.anchor.clone() }, open))
+        let count = *run.waits.entry(identity).and_modify(|count| *count += 1).or_insert(1);
+        Ok((WaitCall { name: Some(name.into()), within, count }, open))
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use acta_core::history::EndReason;
 use acta_core::internal::{Interruption, Plan};
-use acta_core::job::{Exception, FailureKind};
+use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Definition, Error, Json, Result, State};
 use serde::Serialize;
@@ -96,7 +96,7 @@ impl Handler {
             };
             let held = contexts.iter().find_map(Context::held_until);
             for (context, outcome) in contexts.iter().zip(&mut outcomes) {
-                context.check_commits(outcome).await;
+                context.end_journal(outcome).await;
                 if let Some(success) = context.stop_signal().completion() {
                     *outcome = Box::pin(after_completion(context, success, outcome.clone())).await;
                 } else if let Some(undecrypted) = context.undecrypted() {
@@ -107,9 +107,6 @@ impl Handler {
                     *outcome = Box::pin(context.with_all_waits(outcome.clone())).await;
                 } else if let Some(until) = held.filter(|until| *outcome == Outcome::Snooze(*until)) {
                     *outcome = Interruption::new(EndReason::Held, "the handler has held a limit").until(until).into();
-                }
-                if matches!(outcome, Outcome::Failed(_)) {
-                    Box::pin(context.note_error_path(outcome)).await;
                 }
                 stack.encryption.encrypt_outcome(context.id(), outcome);
             }
@@ -150,8 +147,7 @@ async fn after_completion(context: &Context, success: Outcome, returned: Outcome
 /// Decodes the payload. A retry cannot fix invalid input, so an error is a business failure.
 pub(crate) fn decode<J: Job>(context: &Context) -> Result<J, Failure> {
     if let Some(refusal) = Plan::of(context.job()).refusal {
-        let Exception { kind, message, code, details } = *refusal;
-        return Err(Failure { kind, message, code, details, retry_after: None });
+        return Err((*refusal).into());
     }
     let mut text = serde_json::Deserializer::from_str(context.job().identity.payload.as_str());
     serde_path_to_error::deserialize(&mut text).map_err(|error| {

@@ -204,7 +204,6 @@ async fn exchanged(
 fn verb(method: &'static str) -> &'static str {
     match method {
         "outline" => "job",
-        "report_timed" => "report",
         "find_steps" => "steps",
         "diagnose" => "explain",
         "oldest_ready" => "search",

@@ -44,7 +44,7 @@ pub use erasing::{Erasure, Match};
 pub use imports::mapping::ImportMapping;
 pub use imports::table::ImportTable;
 pub use imports::{Import, ImportCounts, Imports};
-pub use jobs::actions::{BulkOutcome, JobAction, Selection, Target};
+pub use jobs::actions::{BulkOutcome, JobAction, RestartPlan, Selection, Target};
 pub use jobs::adding::{AddOutcome, AddRequest, Added};
 pub use jobs::attachments::{Download, Upload};
 pub use jobs::failures::{FailureExample, FailureGroup, FailureVariant, Failures};

@@ -1,7 +1,5 @@
 //! Handlers that take several jobs in one call.
 
-#![expect(deprecated, reason = "unnamed waits must keep working")]
-
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
@@ -123,7 +121,7 @@ async fn the_wait_of_one_job_is_not_given_to_the_others() {
     let ids = add(test.ledger(), 2).await;
     let worker = Worker::new(test.ledger(), "orders").handle_batch(9, Duration::ZERO, |orders: Orders| async move {
         if orders[0].0.number == 0 {
-            orders[0].1.wait_signal::<u32>("paid", None).await?;
+            orders[0].1.named("paid").wait_signal::<u32>("paid", None).await?;
         }
         Ok(successes(&orders))
     });

@@ -1,7 +1,5 @@
 //! Timeouts, kept steps and keyed signals, through a worker.
 
-#![expect(deprecated, reason = "unnamed waits must keep working")]
-
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -79,7 +77,7 @@ async fn a_resumed_job_does_not_repeat_its_steps(bench: Bench) {
     let worker = Running::start(bench.worker().handle(move |_: Order, context: Context| {
         let counts = Arc::clone(&counts);
         async move {
-            let paid: Option<u32> = context.wait_signal("paid", None).await?;
+            let paid: Option<u32> = context.named("paid").wait_signal("paid", None).await?;
             let count = counts.clone();
             let charges = context.step("charge", async move || Ok(count[0].fetch_add(1, Ordering::SeqCst) + 1)).await?;
             let is_down = counts[1].fetch_add(1, Ordering::SeqCst) == 0;
@@ -87,7 +85,7 @@ async fn a_resumed_job_does_not_repeat_its_steps(bench: Bench) {
         }
     }));
     bench.until(&id, State::Failed).await;
-    bench.ledger.jobs().restart_keeping_steps(&id).await.unwrap();
+    bench.ledger.jobs().restart(&id).await.unwrap();
     bench.until(&id, State::Succeeded).await;
     worker.end().await;
     assert_eq!(bench.item(&id).await.output.unwrap().as_str(), "[5,1]");

@@ -1,7 +1,5 @@
 //! Handlers that change between the runs of a job, or wait in parallel branches.
 
-#![expect(deprecated, reason = "unnamed waits must keep working")]
-
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -32,12 +30,12 @@ impl Job for Child {
     const QUEUE: &'static str = "plain/children";
 }
 
-/// A line of a handler. A wait whose label starts with `_` is unnamed.
+/// A line of a handler.
 #[derive(Clone, Debug)]
 enum Op {
     Step(&'static str),
     Sleep(&'static str, u64),
-    /// An unnamed sleep until the next multiple of these seconds.
+    /// A sleep until the next multiple of these seconds.
     Computed(&'static str, i64),
     Signal(&'static str, &'static str, Option<u64>),
     Spawn(&'static str),
@@ -104,23 +102,16 @@ async fn run_one(op: Op, context: &Context, shared: &Arc<Shared>) -> Result<Opti
             };
             context.step(name, work).await?;
         }
-        Sleep(label, length) if label.starts_with('_') => context.sleep(seconds(length)).await?,
         Sleep(name, length) => context.named(name).sleep(seconds(length)).await?,
-        Computed(_, period) => {
+        Computed(name, period) => {
             let left = period - context.now().since_ms(shared.start) / 1000 % period;
-            context.sleep(seconds(left.cast_unsigned())).await?;
+            context.named(name).sleep(seconds(left.cast_unsigned())).await?;
         }
         Signal(label, signal, timeout) => {
             let until = timeout.map(|timeout| context.after(seconds(timeout)));
-            if label.starts_with('_') {
-                return context.wait_signal(signal, until).await;
-            }
             return context.named(label).wait_signal(signal, until).await;
         }
         Spawn(name) => drop(context.spawn(name, [&Child]).await?),
-        Children(label) if label.starts_with('_') => {
-            return Ok(Some(context.wait_for_children().await?.counts().total()));
-        }
         Children(name) => return Ok(Some(context.named(name).wait_for_children().await?.counts().total())),
         Patch(name) => return Ok(Some(context.patched(name).await?.into())),
         Inside(name, ops) => {
@@ -202,13 +193,12 @@ impl Trial {
 
 #[tokio::test]
 async fn parallel_sleeps_keep_their_deadlines() {
-    for [long, short] in [["long", "short"], ["_long", "_short"]] {
-        let branches = vec![vec![Step("a slow step"), Sleep(long, 1000)], vec![Step("fast"), Sleep(short, 1)]];
-        let trial = Trial::start(vec![Parallel(branches)]).await;
-        trial.finish().await;
-        let [Some(long), Some(short)] = trial.passed([long, short]) else { panic!() };
-        assert!((1000..1005).contains(&long) && (1..5).contains(&short), "{long} and {short}");
-    }
+    let [long, short] = ["long", "short"];
+    let branches = vec![vec![Step("a slow step"), Sleep(long, 1000)], vec![Step("fast"), Sleep(short, 1)]];
+    let trial = Trial::start(vec![Parallel(branches)]).await;
+    trial.finish().await;
+    let [Some(long), Some(short)] = trial.passed([long, short]) else { panic!() };
+    assert!((1000..1005).contains(&long) && (1..5).contains(&short), "{long} and {short}");
 }
 
 #[tokio::test]
@@ -262,31 +252,11 @@ async fn an_explanation_names_the_signals_of_parallel_waits() {
 }
 
 #[tokio::test]
-async fn an_unnamed_sleep_is_known_by_its_length_or_by_the_step_before_it() {
-    let (short, long) = (Sleep("_short", 10), Sleep("_long", 1000));
-    let with_step = vec![short.clone(), Step("s"), long.clone()];
-    let cases = [
-        (vec![short.clone(), long.clone()], 5, vec![long.clone()], 10),
-        (vec![short.clone(), long.clone()], 50, vec![long.clone()], 1010),
-        (with_step.clone(), 5, vec![Step("s"), long.clone()], 1010),
-        (vec![long.clone()], 5, vec![Step("s"), long.clone()], 1000),
-        (vec![Step("s"), long.clone()], 5, with_step, 2010),
-    ];
-    for (before, seconds, after, end) in cases {
-        let trial = Trial::start(before.clone()).await;
-        trial.skip(seconds).await;
-        trial.deploy(after.clone());
-        trial.finish().await;
-        assert_eq!(trial.passed(["_long"]), [Some(end)], "{before:?} to {after:?}");
-    }
-}
-
-#[tokio::test]
 async fn a_computed_duration_keeps_its_first_deadline() {
-    let trial = Trial::enqueue(vec![Computed("_a", 100), Step("s"), Computed("_b", 70), Sleep("c", 500)]).await;
+    let trial = Trial::enqueue(vec![Computed("a", 100), Step("s"), Computed("b", 70), Sleep("c", 500)]).await;
     trial.test.advance(Duration::from_secs(80));
     trial.finish().await;
-    let [Some(a), Some(b)] = trial.passed(["_a", "_b"]) else { panic!() };
+    let [Some(a), Some(b)] = trial.passed(["a", "b"]) else { panic!() };
     assert_eq!([a, b], [100, 140]);
 }
 
@@ -318,70 +288,40 @@ async fn parallel_branches_cannot_share_a_name() {
 }
 
 #[tokio::test]
-async fn the_steps_of_another_branch_do_not_move_an_unnamed_wait() {
-    let branches = vec![vec![Sleep("a", 10), Step("remind"), Step("escalate")], vec![Signal("_ok", "ok", None)]];
-    let trial = Trial::start(vec![Step("s"), Parallel(branches), Sleep("rest", 10)]).await;
-    trial.test.advance(Duration::from_secs(10));
-    trial.signal("ok", 1).await;
-    trial.finish().await;
-}
-
-#[tokio::test]
 async fn a_timeout_that_a_release_without_notes_has_seen_stands() {
-    let trial = Trial::start(vec![Signal("_a", "go", None), Signal("_b", "go", Some(10))]).await;
+    let trial = Trial::enqueue(vec![Signal("a", "go", None), Signal("b", "go", Some(10))]).await;
+    let wait = |until| Outcome::Wait { until, signal: Some(acta::Name::trusted("go")) };
+    trial.run_as_released(None, wait(None)).await;
     trial.test.ledger().signal(&trial.id, "go", &1).await.unwrap();
-    let wait = Outcome::Wait { until: Some(trial.test.now().plus_ms(10_000)), signal: Some(acta::Name::trusted("go")) };
-    trial.run_as_released(None, wait).await;
+    trial.run_as_released(None, wait(Some(trial.test.now().plus_ms(10_000)))).await;
     trial.finish().await;
-    assert_eq!((trial.value("_b"), trial.passed(["_b"])), (None, [Some(10)]));
+    assert_eq!((trial.value("b"), trial.passed(["b"])), (None, [Some(10)]));
 }
 
 #[tokio::test]
 async fn waits_inside_a_step_do_not_shift_later_ones() {
-    let inside = Inside("ask", vec![Signal("_first", "answer", None), Sleep("_nap", 10)]);
-    let trial = Trial::start(vec![inside, Signal("_second", "answer", None), Sleep("_rest", 10), Patch("p")]).await;
+    let inside = Inside("ask", vec![Signal("first", "answer", None), Sleep("nap", 10)]);
+    let trial = Trial::start(vec![inside, Signal("second", "answer", None), Sleep("rest", 10), Patch("p")]).await;
     trial.signal("answer", 1).await;
     trial.skip(100).await;
-    assert_eq!(trial.passed(["_nap", "_second"]), [Some(10), None]);
+    assert_eq!(trial.passed(["nap", "second"]), [Some(10), None]);
     trial.signal("answer", 2).await;
     trial.finish().await;
-    assert_eq!(["_first", "_second", "p"].map(|label| trial.value(label)), [Some(1), Some(2), Some(1)]);
-    assert_eq!(trial.passed(["_rest"]), [Some(110)]);
-}
-
-#[tokio::test]
-async fn an_unnamed_wait_that_has_moved_stops_the_job() {
-    let approve = |label| Signal(label, "approve", None);
-    let cases = [
-        (vec![Step("draft"), Step("pay"), approve("_other")], Some(r#"before the step "pay", and now comes after it"#)),
-        (
-            vec![approve("_other"), Step("draft"), approve("_one")],
-            Some(r#"after the step "draft", which no longer comes"#),
-        ),
-        (vec![Step("draft"), Step("new"), approve("_one"), Step("newer"), Step("pay"), Sleep("rest", 10)], None),
-    ];
-    for (after, expected) in cases {
-        let trial = Trial::start(vec![Step("draft"), approve("_one"), Step("pay"), Sleep("rest", 10)]).await;
-        trial.signal("approve", 1).await;
-        trial.deploy(after);
-        let exception = trial.test.finish(&[&trial.worker], &trial.id).await.unwrap().exception;
-        assert_eq!(exception.as_ref().and_then(|found| found.code.as_deref()), expected.map(|_| "wait-changed"));
-        assert!(exception.zip(expected).is_none_or(|(found, text)| found.message.contains(text)));
-        assert_eq!(trial.passed(["_other"]), [None]);
-    }
+    assert_eq!(["first", "second", "p"].map(|label| trial.value(label)), [Some(1), Some(2), Some(1)]);
+    assert_eq!(trial.passed(["rest"]), [Some(110)]);
 }
 
 #[tokio::test]
 async fn a_wait_for_children_covers_a_spawn_that_has_moved_before_it() {
-    let trial = Trial::start(vec![Children("_none"), Spawn("s"), Sleep("rest", 10)]).await;
-    trial.deploy(vec![Spawn("s"), Children("_one")]);
+    let trial = Trial::start(vec![Children("one"), Spawn("s"), Sleep("rest", 10)]).await;
+    trial.deploy(vec![Spawn("s"), Children("one")]);
     trial.skip(100).await;
-    assert_eq!((trial.passed(["_one"]), trial.test.state(&trial.id).await.unwrap()), ([None], State::Waiting));
+    assert_eq!(trial.test.state(&trial.id).await.unwrap(), State::Waiting);
 }
 
 #[tokio::test]
 async fn the_waits_of_a_release_without_notes_resume() {
-    let code = vec![Signal("_a", "go", Some(10)), Signal("_b", "go", None), Patch("p"), Sleep("_c", 100)];
+    let code = vec![Signal("a", "go", Some(10)), Signal("b", "go", None), Patch("p"), Sleep("c", 100)];
     let trial = Trial::enqueue(code).await;
     let wait = |until| Outcome::Wait { until, signal: Some(acta::Name::trusted("go")) };
     trial.run_as_released(None, wait(Some(trial.test.now().plus_ms(10_000)))).await;
@@ -391,18 +331,17 @@ async fn the_waits_of_a_release_without_notes_resume() {
     let until = trial.test.now().plus_ms(100_000);
     trial.run_as_released(Some(("sleep:1", until)), Outcome::Snooze(until)).await;
     trial.finish().await;
-    assert_eq!(["_a", "_b", "p"].map(|label| trial.value(label)), [None, Some(7), Some(0)]);
-    assert_eq!(trial.passed(["_c"]), [Some(110)]);
+    assert_eq!(["a", "b", "p"].map(|label| trial.value(label)), [None, Some(7), Some(0)]);
+    assert_eq!(trial.passed(["c"]), [Some(110)]);
 }
 
 #[tokio::test]
 async fn run_now_ends_one_sleep() {
-    for [first, second] in [["a", "b"], ["_a", "_b"]] {
-        let trial = Trial::start(vec![Sleep(first, 100), Sleep(second, 100)]).await;
-        trial.test.ledger().jobs().apply(&trial.id, &Action::Postpone(Timestamp::MIN)).await.unwrap();
-        trial.finish().await;
-        assert_eq!(trial.passed([first, second]), [Some(0), Some(100)]);
-    }
+    let [first, second] = ["a", "b"];
+    let trial = Trial::start(vec![Sleep(first, 100), Sleep(second, 100)]).await;
+    trial.test.ledger().jobs().apply(&trial.id, &Action::Postpone(Timestamp::MIN)).await.unwrap();
+    trial.finish().await;
+    assert_eq!(trial.passed([first, second]), [Some(0), Some(100)]);
 }
 
 #[tokio::test]
@@ -443,25 +382,19 @@ async fn a_patch_is_on_for_a_new_job_beside_another_branch() {
 }
 
 #[tokio::test]
-async fn a_patch_is_on_for_a_new_job_that_has_saved_a_step_on_its_error_path() {
-    // An old job has ignored the failure and gone on, so it was past the patch.
-    for (rethrows, expected) in [(true, "true"), (false, "false")] {
-        let test = TestLedger::new();
-        let worker = Worker::new(test.ledger(), Script::QUEUE).handle(move |_: Script, context: Context| async move {
-            let is_first = context.fence() == 1;
-            let charge = async move || if is_first { Err(JobError::system("declined")) } else { Ok(()) };
-            if let Err(error) = context.step("charge", charge).await {
-                context.step("notify", async || Ok(())).await?;
-                if rethrows {
-                    return Err(error);
-                }
-                return Err(JobError::system("something else has failed later"));
-            }
-            context.patched("p").await
-        });
-        let id = test.ledger().prepare(&Script).max_attempts(2).enqueue().await.unwrap().id;
-        assert_eq!(test.finish(&[&worker], &id).await.unwrap().output.unwrap().as_str(), expected);
-    }
+async fn a_patch_is_on_for_a_new_job_whose_failed_step_has_steps_inside() {
+    let test = TestLedger::new();
+    let worker = Worker::new(test.ledger(), Script::QUEUE).handle(move |_: Script, context: Context| async move {
+        let charge = async || {
+            context.step("reserve", async || Ok(())).await?;
+            Err::<(), _>(JobError::system("declined"))
+        };
+        context.step("charge", charge).await.unwrap_err();
+        context.named("rest").sleep(Duration::from_secs(10)).await?;
+        context.patched("p").await
+    });
+    let id = test.ledger().enqueue(&Script).await.unwrap().id;
+    assert_eq!(test.finish(&[&worker], &id).await.unwrap().output.unwrap().as_str(), "true");
 }
 
 #[tokio::test]
@@ -473,7 +406,7 @@ async fn random_edits_end_no_named_wait_early_and_use_no_signal_twice() {
         Sleep("a", 5),
         Sleep("b", 40),
         Sleep("c", 300),
-        Sleep("_d", 7),
+        Sleep("d", 7),
         Signal("e", "go", None),
         Signal("f", "go", Some(60)),
         Signal("g", "go", Some(9)),
@@ -501,7 +434,7 @@ async fn random_edits_end_no_named_wait_early_and_use_no_signal_twice() {
         let (seen, mut used) = (trial.shared.seen.lock().unwrap(), Vec::new());
         for line in &lines {
             let (label, length) = match *line {
-                Sleep(label, length) if !label.starts_with('_') => (label, Some(length)),
+                Sleep(label, length) => (label, Some(length)),
                 Signal(label, _, timeout) => (label, timeout),
                 _ => continue,
             };

@@ -1,7 +1,5 @@
 //! Client-side encryption.
 
-#![expect(deprecated, reason = "unnamed waits must keep working")]
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -48,9 +46,9 @@ fn worker(ledger: &Ledger) -> Worker {
             return Ok::<_, JobError>(vec![job.account]);
         }
         let step = context.step("step", async move || Ok(job.account)).await?;
-        let signal = context.wait_signal("go", None).await?.unwrap_or_default();
+        let signal = context.named("go").wait_signal("go", None).await?.unwrap_or_default();
         context.spawn("child", &[pay(2)]).await?;
-        let child = context.wait_for_children().await?.results().collect().await?.remove(0);
+        let child = context.named("all").wait_for_children().await?.results().collect().await?.remove(0);
         Ok([vec![step, signal], child.output()?].concat())
     })
 }

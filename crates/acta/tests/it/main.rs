@@ -27,6 +27,7 @@ mod processes;
 mod promises;
 mod receipts;
 mod registration;
+mod replaying;
 mod robot_alerts;
 mod scheduling;
 mod schemas;

@@ -124,7 +124,7 @@ async fn cut_off(url: &str, recovery: Recovery) {
     let settled = proxied.store().settle(wave).await.unwrap().remove(0).map(|_| ());
     let charged = JobUpdate::Step { name: "charge".into(), value: Json::new("1").unwrap() };
     let report = Report { namespace: queue(), id: id.clone(), claimant: first(), news: charged };
-    let kept = proxied.store().report(report).await;
+    let kept = proxied.store().report(report, None).await.map(drop);
     for refused in [beat.map(|_| ()), settled, kept] {
         assert!(matches!(refused, Err(Error::LeaseLost { .. })), "{refused:?}");
     }

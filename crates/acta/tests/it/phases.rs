@@ -47,7 +47,7 @@ async fn delays_pauses_claims_and_steps_have_their_own_times() {
     let job = fixture.claim_one("q", "a").await;
     fixture.pass(3);
     let report = Report { namespace: namespace("q"), id: id.clone(), claimant: Claimant::fence(1), news: step("pay") };
-    fixture.store.report_timed(report, (Fixture::at(68), Fixture::at(69))).await.unwrap();
+    fixture.store.report(report, Some((Fixture::at(68), Fixture::at(69)))).await.unwrap();
     let failure =
         Failure { retry_after: Some(acta_core::Span::from_millis(0)), ..Failure::new(FailureKind::System, "no") };
     fixture.settle("q", &job, Outcome::Failed(failure)).await.unwrap();

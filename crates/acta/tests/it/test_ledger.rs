@@ -1,7 +1,5 @@
 //! The `TestLedger` helper for application tests.
 
-#![expect(deprecated, reason = "unnamed waits must keep working")]
-
 use std::time::Duration;
 
 use acta::testing::TestLedger;
@@ -46,7 +44,7 @@ fn mailer(test: &TestLedger) -> Worker {
             }
         })
         .handle(|mail: Remind, context: Context| async move {
-            context.sleep(Duration::from_hours(1)).await?;
+            context.named("rest").sleep(Duration::from_hours(1)).await?;
             match mail.to.as_str() {
                 "nobody" => Err(JobError::business("no-address", "nobody is there")),
                 "panic" => panic!("no"),
@@ -102,29 +100,6 @@ async fn failures_and_panics_match_a_real_worker() {
         .collect();
     assert_eq!(messages, ["nobody is there", "the handler panicked: no"]);
     assert!(test.enqueued::<Remind>().await.unwrap().is_empty());
-}
-
-#[tokio::test]
-async fn a_strict_test_fails_a_loop_that_reuses_the_name_of_a_step() {
-    #[derive(serde::Serialize, serde::Deserialize)]
-    struct Bill;
-
-    impl acta::Job for Bill {
-        const NAME: &'static str = "bill";
-        const QUEUE: &'static str = "plain/bills";
-    }
-
-    for (test, code) in [(TestLedger::new(), None), (TestLedger::new().strict(), Some("step-reused"))] {
-        let worker = Worker::new(test.ledger(), "plain/bills").handle(|_: Bill, context: Context| async move {
-            for _ in 0..2 {
-                context.step("charge", async || Ok(())).await?;
-            }
-            Ok(())
-        });
-        let id = test.ledger().enqueue(&Bill).await.unwrap().id;
-        let exception = test.finish(&[&worker], &id).await.unwrap().exception;
-        assert_eq!(exception.and_then(|exception| exception.code).as_deref(), code);
-    }
 }
 
 #[tokio::test]

@@ -24,6 +24,7 @@ use shop::{Shop, TestDb};
 use steps::{
     a_run_cannot_end_well_with_an_uncommitted_step, a_step_commits_or_rolls_back_with_its_writes,
     a_step_in_a_transaction_is_encrypted_and_keeps_its_place, a_step_needs_its_claim_and_its_ledger,
+    no_step_begins_in_a_job_that_is_being_cancelled,
 };
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -323,5 +324,6 @@ with_every_driver! {
     a_step_commits_or_rolls_back_with_its_writes,
     a_run_cannot_end_well_with_an_uncommitted_step,
     a_step_needs_its_claim_and_its_ledger,
+    no_step_begins_in_a_job_that_is_being_cancelled,
     a_step_in_a_transaction_is_encrypted_and_keeps_its_place,
 }

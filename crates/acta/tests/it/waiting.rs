@@ -1,7 +1,5 @@
 //! Durable sleeps, waits and steps. Completed steps are not repeated when a job resumes.
 
-#![expect(deprecated, reason = "unnamed waits must keep working")]
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -13,7 +11,7 @@ use tokio::sync::mpsc;
 
 on_every_store! {
     sleep_frees_the_slot_and_reruns_the_handler,
-    a_removed_sleep_leaves_a_warning_in_the_log,
+    a_sleep_keeps_its_length_if_an_earlier_one_is_removed,
     a_wait_ends_with_its_signal,
     early_signal_is_received,
     a_wait_ends_with_its_deadline,
@@ -38,8 +36,8 @@ async fn sleep_frees_the_slot_and_reruns_the_handler(bench: Bench) {
         async move {
             sender.send((order.number, "begins", context.fence()))?;
             if order.number == 1 {
-                context.sleep(Duration::from_mins(10)).await?;
-                context.sleep(Duration::from_mins(10)).await?;
+                context.named("rest").sleep(Duration::from_mins(10)).await?;
+                context.named("rest").sleep(Duration::from_mins(10)).await?;
             }
             Ok(sender.send((order.number, "ends", context.fence()))?)
         }
@@ -72,23 +70,26 @@ struct Payment {
 fn cashier(bench: &Bench) -> acta::Worker {
     bench.worker().handle(|_: Order, context: Context| async move {
         let deadline = Some(context.after(Duration::from_hours(1)));
-        context.wait_signal::<Payment>("paid", deadline).await.map(|paid| paid.map(|paid| paid.amount))
+        context.named("paid").wait_signal::<Payment>("paid", deadline).await.map(|paid| paid.map(|paid| paid.amount))
     })
 }
 
-async fn a_removed_sleep_leaves_a_warning_in_the_log(bench: Bench) {
+async fn a_sleep_keeps_its_length_if_an_earlier_one_is_removed(bench: Bench) {
     let id = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
     let worker = || acta::Worker::new(&bench.direct, "orders");
     drain(worker().handle(async |_: Order, context: Context| {
-        context.sleep(Duration::from_mins(1)).await?;
-        context.sleep(Duration::from_hours(30 * 24)).await
+        context.named("nap").sleep(Duration::from_mins(1)).await?;
+        context.named("rest").sleep(Duration::from_hours(30 * 24)).await
     }))
     .await;
     bench.pass(61);
-    drain(worker().handle(async |_: Order, context: Context| context.sleep(Duration::from_hours(30 * 24)).await)).await;
-    assert_eq!(bench.state(&id).await, State::Succeeded);
-    let log = bench.direct.jobs().log(&id, 0).await.unwrap();
-    assert!(log.starts_with("warning: an unnamed sleep of 30d keeps the deadline"), "{log}");
+    drain(
+        worker().handle(async |_: Order, context: Context| {
+            context.named("rest").sleep(Duration::from_hours(30 * 24)).await
+        }),
+    )
+    .await;
+    assert_eq!(bench.state(&id).await, State::Scheduled);
 }
 
 async fn a_wait_ends_with_its_signal(bench: Bench) {
@@ -126,8 +127,8 @@ async fn a_wait_ends_with_its_deadline(bench: Bench) {
 async fn consecutive_waits_receive_signals_in_order(bench: Bench) {
     let id = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
     let worker = bench.worker().handle(|_: Order, context: Context| async move {
-        let one: Option<String> = context.wait_signal("word", None).await?;
-        let other: Option<String> = context.wait_signal("word", None).await?;
+        let one: Option<String> = context.named("word").wait_signal("word", None).await?;
+        let other: Option<String> = context.named("word").wait_signal("word", None).await?;
         Ok(one.zip(other))
     });
     let running = Running::start(worker);
@@ -149,10 +150,6 @@ async fn step_runs_once(bench: Bench) {
         async move {
             let step = async || Ok(stepped.fetch_add(1, Ordering::SeqCst) + 100);
             let number: usize = context.step("charge", step).await?;
-            // The stored result is also reused within the same attempt.
-            let step = async || Ok(stepped.fetch_add(1, Ordering::SeqCst) + 100);
-            let again: usize = context.step("charge", step).await?;
-            assert_eq!(number, again);
             if run < 3 { Err(acta::JobError::system("not yet")) } else { Ok(number) }
         }
     });

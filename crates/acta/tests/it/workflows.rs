@@ -1,7 +1,5 @@
 //! Children, dependencies and retries of workflows, through workers.
 
-#![expect(deprecated, reason = "unnamed waits must keep working")]
-
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -35,7 +33,7 @@ async fn add_up(sheet: Sheet, context: Context) -> Result<u32, JobError> {
     for (part, rows) in rows.chunks(150).enumerate() {
         context.spawn(&format!("rows {part}"), rows).await?;
     }
-    let children = context.wait_for_children().await?;
+    let children = context.named("all").wait_for_children().await?;
     if children.counts().failed > 0 {
         return Err(JobError::business("row", "a row has failed"));
     }
@@ -113,7 +111,7 @@ async fn a_test_ledger_runs_waves_of_children_across_queues() {
         let mut totals = Vec::new();
         for row in 1..=sheet.rows {
             context.spawn(&format!("row {row}"), [&Order::new(row)]).await?;
-            let children = context.wait_for_children().await?;
+            let children = context.named("all").wait_for_children().await?;
             let succeeded = children.results().with_status(LinkStatus::Succeeded).collect().await?;
             totals.push((children.counts().total(), succeeded.len()));
         }

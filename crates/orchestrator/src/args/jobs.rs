@@ -197,9 +197,17 @@ pub(crate) struct RestartArgs {
     #[arg(long, value_name = "JSON", requires = "ids")]
     pub(crate) payload: Option<String>,
 
-    /// Keep the saved steps, so that each job resumes at the one that failed
-    #[arg(long)]
+    /// Keep the saved steps although they have used the old payload; without a new payload, they are kept anyway
+    #[arg(long, group = "steps")]
     pub(crate) keep_steps: bool,
+
+    /// Discard the saved steps, so that their work is done again
+    #[arg(long, group = "steps")]
+    pub(crate) start_over: bool,
+
+    /// Discard this step or wait, and everything saved after it; the second call of `pay` is `pay#2`
+    #[arg(long, value_name = "NAME", group = "steps")]
+    pub(crate) from_step: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]

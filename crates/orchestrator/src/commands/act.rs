@@ -1,7 +1,9 @@
 //! The commands that act on jobs, by id or by filter.
 
+use std::collections::HashMap;
+
 use acta::Ledger;
-use acta::ops::{Amendment, JobAction, JobQuery, JobView, Match, Restart, Selection, Target};
+use acta::ops::{Amendment, JobAction, JobQuery, JobView, Jobs, Match, Restart, RestartPlan, Selection, Target};
 use acta_core::store::{Action, Operated};
 use acta_core::{Error, JobId, Json, State};
 use anyhow::Result;
@@ -18,6 +20,8 @@ struct ActionOutput<'a> {
     id: &'a JobId,
     #[serde(flatten)]
     operated: Operated,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    repeats: &'a [String],
 }
 
 pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActArgs, action: JobAction) -> Result<Exit> {
@@ -80,15 +84,23 @@ async fn apply(
 ) -> Result<Exit> {
     let (by_filter, jobs) = (args.ids.is_empty(), args.why.on(ledger)?.jobs());
     let mut exit = super::unreadable(printer, &unreadable);
+    let discards_steps = matches!(&action, JobAction::Amend(Amendment::Restart(restart)) if restart.discards_steps());
+    // A plan reads all of a job's steps, which a restart of many jobs that keeps them does not need.
+    let plans =
+        if discards_steps || !by_filter { restart_plans(&jobs, &action, &targets).await? } else { HashMap::new() };
     if args.dry_run {
-        print_dry_run(printer, &action, &targets)?;
+        print_dry_run(printer, &action, &targets, &plans)?;
         return Ok(exit);
     }
     if by_filter && targets.is_empty() {
         printer.complain("no matching jobs; nothing was changed");
         return Ok(exit);
     }
-    let consequence = format!("{} will be {}", self::jobs(targets.len()), past_tense(&action));
+    let mut consequence = format!("{} will be {}", self::jobs(targets.len()), past_tense(&action));
+    if discards_steps {
+        let repeats: usize = plans.values().map(|plan| plan.repeats.len()).sum();
+        consequence = format!("{consequence}, and the work of {repeats} saved steps done again");
+    }
     if (by_filter || action == Amendment::Erase.into())
         && !args.yes
         && !confirm::ask(printer, &consequence, "pass --yes to confirm, or --dry-run to list the jobs")?
@@ -100,7 +112,7 @@ async fn apply(
     jobs.apply_each(targets, &action, |id, result| match result {
         Ok(operated) => {
             restarted.extend(is_restart.then(|| id.clone()));
-            print_result(printer, &action, id, operated)
+            print_result(printer, &action, (id, plans.get(id)), operated)
         }
         Err(error) => {
             exit = complain(printer, &error);
@@ -127,14 +139,40 @@ pub(super) async fn restart(settings: &Settings, printer: &mut Printer, args: &R
             return Err(CliError::new(Exit::Usage, "--payload belongs to one job").hint(hint).into());
         }
     };
-    act(settings, printer, &args.act, JobAction::restart(restart.keeping_steps(args.keep_steps))).await
+    let restart = match &args.from_step {
+        Some(step) => restart.from_step(step),
+        None => restart.keeping_steps((args.keep_steps || args.start_over).then_some(args.keep_steps)),
+    };
+    act(settings, printer, &args.act, JobAction::restart(restart)).await
+}
+
+/// What a restart does with the saved steps of each target. One that it will refuse is left out.
+async fn restart_plans(jobs: &Jobs, action: &JobAction, targets: &[Target]) -> Result<HashMap<JobId, RestartPlan>> {
+    let restart = match action {
+        JobAction::Operate(Action::Restart) => &Restart::default(),
+        JobAction::Amend(Amendment::Restart(restart)) => restart,
+        _ => return Ok(HashMap::new()),
+    };
+    let mut plans = HashMap::new();
+    for Target { id, .. } in targets {
+        match jobs.plan_restart(id, restart).await {
+            Err(error) if error.is_invalid() || error.is_not_found() => {}
+            plan => drop(plans.insert(id.clone(), plan?)),
+        }
+    }
+    Ok(plans)
+}
+
+fn describe_repeats(plan: Option<&RestartPlan>) -> String {
+    let repeats = plan.map(|plan| &plan.repeats).filter(|repeats| !repeats.is_empty());
+    repeats.map(|repeats| format!("; these steps run again: {}", repeats.join(", "))).unwrap_or_default()
 }
 
 pub(super) async fn edit(settings: &Settings, printer: &Printer, args: &EditArgs) -> Result<Exit> {
     let action = JobAction::Amend(Amendment::Edit { payload: Json::new(&args.payload)?, fence: None });
     let (ledger, job) = super::find(settings, printer, &args.job).await?;
     let operated = args.why.on(&ledger)?.jobs().apply(job.id(), &action).await?;
-    print_result(printer, &action, job.id(), operated).map(|()| Exit::Done)
+    print_result(printer, &action, (job.id(), None), operated).map(|()| Exit::Done)
 }
 
 async fn named(settings: &Settings, printer: &Printer, args: &ActArgs) -> Result<(Ledger, Vec<Target>)> {
@@ -173,12 +211,21 @@ fn warn_of_cancelled(printer: &Printer, args: &ActArgs, selection: &Selection) {
     }
 }
 
-fn print_dry_run(printer: &Printer, action: &JobAction, targets: &[Target]) -> Result<Exit> {
+fn print_dry_run(
+    printer: &Printer,
+    action: &JobAction,
+    targets: &[Target],
+    plans: &HashMap<JobId, RestartPlan>,
+) -> Result<Exit> {
     for Target { id, state, .. } in targets {
         if printer.is_json() {
-            printer.json(&serde_json::json!({ "id": id, "state": state }))?;
+            let mut output = serde_json::json!({ "id": id, "state": state });
+            if let Some(plan) = plans.get(id).filter(|plan| !plan.repeats.is_empty()) {
+                output["repeats"] = plan.repeats.clone().into();
+            }
+            printer.json(&output)?;
         } else {
-            printer.line(&format!("{id}: {state}"))?;
+            printer.line(&format!("{id}: {state}{}", describe_repeats(plans.get(id))))?;
         }
     }
     let releases =
@@ -193,9 +240,14 @@ fn jobs(count: usize) -> String {
     if count == 1 { "1 job".into() } else { format!("{count} jobs") }
 }
 
-fn print_result(printer: &Printer, action: &JobAction, id: &JobId, operated: Operated) -> Result<()> {
+fn print_result(
+    printer: &Printer,
+    action: &JobAction,
+    (id, plan): (&JobId, Option<&RestartPlan>),
+    operated: Operated,
+) -> Result<()> {
     if printer.is_json() {
-        return printer.json(&ActionOutput { id, operated });
+        return printer.json(&ActionOutput { id, operated, repeats: plan.map_or(&[], |plan| &plan.repeats) });
     }
     let state = operated.state;
     if state == State::Failed && *action == JobAction::Operate(Action::Skip) {
@@ -205,7 +257,8 @@ fn print_result(printer: &Printer, action: &JobAction, id: &JobId, operated: Ope
         printer.complain(&format!("hint: `jobs cancel --force {id}` cancels the job without waiting for the robot"));
     } else if operated.changed {
         let state = if past_tense(action) == state.word() { String::new() } else { format!(" ({state})") };
-        printer.line(&format!("{id}: {}{state}", past_tense(action)))?;
+        let kept = if plan.is_some_and(|plan| plan.keeps_steps) { " with saved steps" } else { "" };
+        printer.line(&format!("{id}: {}{kept}{state}{}", past_tense(action), describe_repeats(plan)))?;
     } else {
         printer.line(&format!("{id}: nothing to do; it is {state}"))?;
     }
@@ -228,7 +281,7 @@ fn past_tense(action: &JobAction) -> &'static str {
         JobAction::Amend(Amendment::Erase) => return "erased",
         JobAction::Amend(Amendment::Reopen) => return "reopened",
         JobAction::Amend(Amendment::SignalOnce { .. }) => return "signalled",
-        JobAction::Amend(Amendment::Restart(Restart { payload: None, .. })) => return "restarted with saved steps",
+        JobAction::Amend(Amendment::Restart(Restart { payload: None, .. })) => return "restarted",
         _ => return "corrected and restarted",
     };
     match action {
@@ -247,9 +300,14 @@ pub(super) async fn skip(settings: &Settings, printer: &mut Printer, args: &crat
     let namespace = args.lane.queue.the_namespace()?;
     let lanes = args.why.on(&settings.open(printer).await?)?.queue_at(&namespace).lanes();
     if args.dry_run {
-        return print_dry_run(printer, &JobAction::Operate(Action::Skip), &[lanes.head(&args.lane.lane).await?]);
+        return print_dry_run(
+            printer,
+            &JobAction::Operate(Action::Skip),
+            &[lanes.head(&args.lane.lane).await?],
+            &HashMap::new(),
+        );
     }
     let (head, operated) = lanes.skip(&args.lane.lane).await?;
-    print_result(printer, &JobAction::Operate(Action::Skip), &head.id, operated)?;
+    print_result(printer, &JobAction::Operate(Action::Skip), (&head.id, None), operated)?;
     Ok(Exit::Done)
 }

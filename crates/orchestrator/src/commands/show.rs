@@ -125,7 +125,8 @@ fn lines(namespace: &str, item: &Item, counted: u32) -> Vec<(&'static str, Strin
 
 fn describe_exception(exception: &Exception) -> String {
     let code = exception.code.as_ref().map(|code| format!(" [{code}]")).unwrap_or_default();
-    format!("{}{code}: {}", words(&format!("{:?}", exception.kind)), exception.message)
+    let step = exception.step.as_ref().map(|step| format!(" in step {step:?}")).unwrap_or_default();
+    format!("{}{code}{step}: {}", words(&format!("{:?}", exception.kind)), exception.message)
 }
 
 /// JSON allows raw line breaks only between tokens, so spaces can replace them.
@@ -148,7 +149,7 @@ fn flags(item: &Item) -> Option<String> {
     (!flags.is_empty()).then(|| flags.join(", "))
 }
 
-fn describe_entry(HistoryEntry { entry, previous_payload, .. }: &HistoryEntry) -> String {
+fn describe_entry(HistoryEntry { entry, previous_payload, after_step, .. }: &HistoryEntry) -> String {
     let event = match entry.event {
         EventKind::Postponed if previous_payload.is_some() => "edited".into(),
         EventKind::Postponed if entry.run_at.is_none() => "made due".into(),
@@ -160,6 +161,7 @@ fn describe_entry(HistoryEntry { entry, previous_payload, .. }: &HistoryEntry) -
     };
     add("claim", entry.fence.map(|fence| fence.to_string()));
     add("by", entry.actor.as_ref().map(ToString::to_string));
+    add("after step", after_step.as_ref().map(|step| format!("{step:?}")));
     add("next attempt at", entry.run_at.map(|at| at.to_string()));
     add("because", entry.reason.clone());
     let parsed = entry.exception.as_ref().and_then(|json| serde_json::from_str(json.as_str()).ok());

@@ -102,7 +102,7 @@ impl Phase {
         let steps: Vec<_> = (1..).zip(&groups).map(step).collect();
         ensure!(
             self.spawned.iter().all(|step| steps.contains(step)),
-            "an earlier run has spawned other lines; write the same ones, or start again with `orchestrator jobs restart {id}`"
+            "an earlier run has spawned other lines; write the same ones, or start again with `orchestrator jobs restart {id} --start-over`"
         );
         for (step, Group { mut batch, detached, lines, .. }) in steps.iter().zip(groups) {
             for name in batch.jobs.iter_mut().flat_map(|job| &mut job.attributes.after) {

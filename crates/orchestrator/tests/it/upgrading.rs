@@ -75,7 +75,8 @@ fn released_ledgers_open_unchanged_and_their_jobs_finish() {
 
 #[test]
 fn a_released_ledger_is_backed_up_before_its_migration() {
-    for release in RELEASES {
+    // The last release has today's SQLite schema.
+    for release in &RELEASES[..5] {
         let fixture = ledger_of(release, "sqlite");
         assert!(fixture.run(&["doctor"]).out.contains("fix: back up the ledger, and run `orchestrator migrate`"));
         let pending = fixture.ok("migrate --dry-run");
@@ -285,8 +286,8 @@ fn address(fixture: &Fixture) -> String {
 fn assert_is_whole(fixture: &Fixture, release: &str) {
     let expected = repository(&format!("{release}/{}.expected.jsonl", fixture.provider()));
     assert_eq!(fixture.ok("jobs list --json"), std::fs::read_to_string(expected).unwrap());
-    if release == RELEASES[4] {
-        assert_eq!(block_on(fixture.store().format()), Ok(Format::of(Format::CURRENT, 16)), "{release} may go on");
+    if release == RELEASES[5] {
+        assert_eq!(block_on(fixture.store().format()), Ok(Format::of(Format::CURRENT, 19)), "{release} may go on");
         fixture.ok("migrate --finalize --force");
     }
     assert_eq!(block_on(fixture.store().format()), Ok(Format::default()), "after a stop, every feature is on");

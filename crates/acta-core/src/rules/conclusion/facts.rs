@@ -11,6 +11,7 @@ use crate::value::Timestamp;
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of the JSON")]
 pub struct RunFacts {
     /// The claimed item's `plan`, if it had one.
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
@@ -37,6 +38,12 @@ pub struct RunFacts {
     pub lease_lapsed: bool,
     /// The number of jobs in the call, if it ended as a whole.
     pub batch: Option<usize>,
+    /// The id of the innermost step that has failed, or that was running at the stop.
+    #[cfg_attr(feature = "openapi", schema(max_length = 256))]
+    pub step: Option<String>,
+    /// No retry can help.
+    #[serde(rename = "final")]
+    pub is_final: bool,
 }
 
 /// What asks a handler to stop.
@@ -75,7 +82,7 @@ pub enum Unstopped {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub enum FailureOrigin {
-    /// A call to the ledger gave up.
+    /// A call to the ledger gave up, or the transaction of a step lost its connection.
     Ledger,
     /// A termination signal ended the job's process, or a program that it ran.
     Signal,
@@ -83,6 +90,10 @@ pub enum FailureOrigin {
     Worker,
     /// The payload does not fit the handler's type.
     Payload,
+    /// The failure of a step is saved, so every later run would get it again.
+    SavedStep,
+    /// The transaction of a step met a serialization failure or a deadlock.
+    Conflict,
 }
 
 impl RunFacts {

@@ -6,8 +6,10 @@ mod tests;
 
 pub use self::facts::{FailureOrigin, RunFacts, StopCause, Unstopped};
 use crate::interface::{Failure, Interruption, Outcome};
+use crate::model::steps::CallId;
 use crate::model::{EndReason, FailureKind, Span};
 use crate::rules::timeouts::timeout_failure;
+use crate::value::{Timestamp, digest_text};
 
 /// A job that has lost this much of its time has not had a fair attempt.
 const UNFAIR_MS: i64 = 2_000;
@@ -32,14 +34,38 @@ pub fn conclude(reported: Outcome, facts: &RunFacts) -> Outcome {
         }
         (other, _) => return other,
     };
-    let Some(reason) = reason_to_spare(&failure, facts) else { return Outcome::Failed(failure) };
+    let step = failure.step.clone().or_else(|| facts.step.as_deref().map(|id| CallId::parse(id).title()));
+    let failure = Failure { step, is_final: failure.is_final || facts.is_final, ..failure };
+    let Some(reason) = reason_to_spare(&failure, facts) else { return Outcome::Failed(ended_if_saved(failure, facts)) };
     let (interruption, delay) = match reason {
-        EndReason::ShutDown => (Interruption::new(reason, SHUT_DOWN), facts.still_running.map(|_| EXIT_DELAY)),
+        EndReason::ShutDown => {
+            let interruption = Interruption { step: failure.step, ..Interruption::new(reason, SHUT_DOWN) };
+            (interruption, facts.still_running.map(|_| EXIT_DELAY))
+        }
+        EndReason::Conflict => (Interruption::instead_of(reason, &failure), facts.ended_at.map(conflict_delay)),
         EndReason::BatchFailed => (Interruption::instead_of(reason, &failure), failure.retry_after),
         _ => (Interruption::instead_of(reason, &explained(failure, facts)), None),
     };
     let until = facts.ended_at.zip(delay).map(|(end, delay)| end.plus_ms(delay.as_millis()));
     Interruption { until, ..interruption }.into()
+}
+
+/// Makes a saved failure final, and says what to do about it.
+fn ended_if_saved(failure: Failure, facts: &RunFacts) -> Failure {
+    if facts.origin != Some(FailureOrigin::SavedStep) || failure.is_final {
+        return failure;
+    }
+    // A business exception is meant to end the job.
+    let message = match failure.kind {
+        FailureKind::Business => failure.message,
+        FailureKind::System => format!("{}; {SAVED}", failure.message),
+    };
+    Failure { message, is_final: true, ..failure }
+}
+
+/// Up to 200 ms, so that the transactions which have met do not meet again. It follows from the facts alone.
+fn conflict_delay(ended_at: Timestamp) -> Span {
+    Span::from_millis(digest_text(&ended_at.to_string()).rem_euclid(200))
 }
 
 /// Why the job gets a free run instead of this failure, if it does.
@@ -52,9 +78,15 @@ fn reason_to_spare(failure: &Failure, facts: &RunFacts) -> Option<EndReason> {
     if failure.kind == FailureKind::Business {
         return of_batch;
     }
+    if failure.is_final && !is_shared {
+        return None;
+    }
     if facts.stop == Some(StopCause::Shutdown) {
         // A thread may still do the work, however long the job is delayed.
         return (may_repeat || facts.still_running != Some(Unstopped::Thread)).then_some(EndReason::ShutDown);
+    }
+    if may_repeat && facts.origin == Some(FailureOrigin::Conflict) {
+        return Some(EndReason::Conflict);
     }
     if may_repeat && is_outage(facts) {
         return Some(EndReason::Outage);
@@ -114,6 +146,9 @@ fn explained(failure: Failure, facts: &RunFacts) -> Failure {
 
 const AWAITS_DEPLOY: &str =
     "its producer accepted this payload, so the job waits about an hour for a newer worker, and then fails";
+const SAVED: &str = "the handler went on after this step had failed, so a retry would get the same error. Give the step \
+                     retries of its own with `max_attempts` (`maxAttempts` in TypeScript), or run it again with \
+                     `orchestrator jobs restart --from-step`";
 const SHUT_DOWN: &str = "the worker shut down before the job had finished";
 
 fn shutdown_failure() -> Failure {

@@ -25,7 +25,7 @@ pub struct Excerpt {
 pub(super) enum Wanted {
     /// A few steps.
     Some(StepQuery),
-    /// All steps. Deprecated waits and new patches may need them, as may jobs that another kind of worker has begun.
+    /// All steps. New patches may need them, as may jobs that an earlier release has begun.
     All,
 }
 

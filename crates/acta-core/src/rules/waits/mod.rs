@@ -1,18 +1,21 @@
-//! Decides what a handler does at a wait or a patch, from nothing but the job's saved steps.
+//! Decides what a handler does at a wait, a patch or a failed try, from nothing but the job's saved steps.
 //!
 //! A Rust handler calls [`resolve`] itself, and the clients through a route. No value of the application is read, so
 //! no encryption key is needed.
 
+mod children;
 mod excerpt;
 mod known;
 mod patches;
 mod pending;
 mod question;
 mod replays;
+mod retries;
 mod signals;
 mod sleeps;
 #[cfg(test)]
 mod tests;
+mod unnamed;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,13 +25,12 @@ use serde::de::DeserializeOwned;
 
 pub use self::excerpt::Excerpt;
 use self::excerpt::Wanted;
-pub use self::known::{KnownWait, known_waits};
+pub use self::known::{KnownWait, ended_wait, known_waits};
 pub use self::pending::{PendingWait, suspension};
-pub use self::question::{Deadline, WaitAnswer, WaitCall, WaitQuestion};
+pub use self::question::{Deadline, FailedTry, WaitAnswer, WaitCall, WaitQuestion};
 pub use self::replays::replay_warning;
-use crate::interface::Spawned;
-use crate::model::ChildCounts;
-use crate::model::steps::{StepKind, StepName, short};
+pub use self::retries::PlannedRetry;
+use crate::model::steps::{CallId, StepName, short};
 use crate::value::{Error, Json, Result, Timestamp};
 
 /// A job's saved steps, by name.
@@ -64,9 +66,9 @@ impl<'s> Resolver<'s> {
         let now = self.now;
         match question {
             WaitQuestion::Sleep { call, until } => self.sleep(call, until.from(now)),
-            WaitQuestion::Signal { call, signal, until, passed } => {
-                self.signal(call, signal, until.map(|until| until.from(now)), passed)
-            }
+            WaitQuestion::Signal { call, signal, until } => self.signal(call, signal, until.map(|at| at.from(now))),
+            WaitQuestion::Retry(failed) => self.retry(failed),
+            WaitQuestion::Unseen { children, seen } => Ok(self.unseen(*children, *seen)),
             WaitQuestion::Children { call, spawned } => self.children(call, *spawned),
             WaitQuestion::Patch { name, ahead, last } => self.patch(name, ahead, *last),
             WaitQuestion::Inside { steps, within } => {
@@ -102,10 +104,16 @@ impl<'s> Resolver<'s> {
 
     /// Like [`Resolver::keep`], for a step that marks the place of a call.
     fn mark<T: Serialize + DeserializeOwned>(&mut self, call: &WaitCall, name: StepName<'_>, value: T) -> Result<T> {
-        if !call.within.is_empty() && !self.has(name) {
-            self.note_inside(&name.to_string(), &call.within)?;
-        }
+        self.note_place(call, name)?;
         self.keep(name, value)
+    }
+
+    /// Records the steps around a wait that has not saved `name` yet.
+    fn note_place(&mut self, call: &WaitCall, name: StepName<'_>) -> Result<()> {
+        if call.within.is_empty() || self.has(name) {
+            return Ok(());
+        }
+        self.note_inside(&name.to_string(), &call.within)
     }
 
     fn note_inside(&mut self, step: &str, within: &[String]) -> Result<()> {
@@ -120,33 +128,10 @@ impl<'s> Resolver<'s> {
         Ok(self.get::<Vec<String>>(StepName::Outer(&short(&step.to_string())))?.and_then(|mut steps| steps.pop()))
     }
 
-    /// A wait covers the children that were spawned before it was first reached, so later spawns add none.
-    fn children(&mut self, call: &WaitCall, spawned: u64) -> Result<WaitAnswer> {
-        let (id, number) =
-            (format!("{}:{}", call.count, call.label()?), call.outside.saturating_add(call.count).to_string());
-        let numbered = StepName::UnnamedChildren(&number);
-        // Later runs skip the waits inside a saved step, so one of those may have taken this number.
-        let is_taken = self.has(numbered) && self.step_around(numbered)?.as_ref() != call.within.last();
-        let step = if call.name.is_some() || is_taken { StepName::Children(&id) } else { numbered };
-        let is_new = !self.has(step);
-        let so_far = if is_new { self.spawned_children()? } else { 0 };
-        // A changed handler may now have another spawn before this wait.
-        Ok(WaitAnswer { is_new, ..WaitAnswer::covering(step, self.mark(call, step, so_far)?.max(spawned)) })
-    }
-
-    /// Each spawn also counts the children of the earlier ones.
-    fn spawned_children(&self) -> Result<u64> {
-        let spawns: Vec<_> = match self.excerpt {
-            Some(_) => self.last(StepKind::Spawn).map(|(spawn, _)| spawn).into_iter().collect(),
-            None => self.names().filter(|name| matches!(name, StepName::Spawn(_))).collect(),
-        };
-        let mut values = spawns.into_iter().filter_map(|spawn| self.value(&spawn.to_string()));
-        values.try_fold(0, |most, value| Ok(Spawned::from_step(value)?.children.max(most)))
-    }
-
     fn committed(&self, steps: &[String]) -> WaitAnswer {
         let missing: Vec<_> = steps.iter().filter(|step| self.value(step).is_none()).collect();
-        let message = |step| {
+        let message = |step: &&String| {
+            let step = CallId::parse(step).title();
             format!(
                 "the step {step:?} ran in a transaction that was not committed; commit it before the handler waits or \
                  returns. To catch its failure, or in a parallel branch, put the whole transaction inside a plain step"
@@ -157,11 +142,13 @@ impl<'s> Resolver<'s> {
 }
 
 impl WaitAnswer {
-    fn covering(step: StepName<'_>, children: u64) -> Self {
-        Self { uncounted: children, children: Some(ChildCounts::default()), ..Self::reaching(step) }
-    }
-
     fn reaching(step: StepName<'_>) -> Self {
         Self { reached: vec![step.to_string()], ..Self::default() }
+    }
+
+    /// Reaches a further step.
+    fn and(mut self, step: String) -> Self {
+        self.reached.push(step);
+        self
     }
 }

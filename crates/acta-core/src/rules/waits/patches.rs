@@ -28,19 +28,29 @@ impl Resolver<'_> {
         let has_deadlines = LazyCell::new(|| self.names().any(|name| matches!(name, StepName::Begun(_))));
         for step in ahead.iter().map(|name| StepName::parse(name)) {
             let counts = step.marks_a_place() && !(matches!(step, StepName::Entry(_)) && *has_deadlines);
-            if counts && !self.is_skipped(step)? {
+            if counts && !self.is_skipped(step)? && !self.is_replaced(step)? {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// Whether no run comes to this step again, because it belongs to a step that has been saved since.
+    /// Whether a named wait has taken over this unnamed one, and marks its place with a step of its own.
+    fn is_replaced(&self, step: StepName<'_>) -> Result<bool> {
+        let may_be = matches!(step, StepName::UnnamedSleep(_) | StepName::UnnamedChildren(_));
+        Ok(may_be && self.taken_over()?.contains(&step.to_string()))
+    }
+
+    /// Whether no run comes to this step again, because it is inside a step that has an outcome.
     fn is_skipped(&self, step: StepName<'_>) -> Result<bool> {
         let plain = if let StepName::Awaited(name) = step { StepName::Handler(name) } else { step };
         let mut labels = [step, plain].into_iter().map(|name| short(&name.to_string()));
         let Some(label) = labels.find(|label| self.has(StepName::Inner(label))) else { return Ok(false) };
-        let is_saved = |outer: &String| self.has(StepName::Handler(outer)) || self.has(StepName::Awaited(outer));
+        let is_saved = |outer: &String| {
+            [StepName::Handler(outer), StepName::Awaited(outer), StepName::Failed(outer)]
+                .iter()
+                .any(|step| self.has(*step))
+        };
         Ok(self.get::<Vec<String>>(StepName::Outer(&label))?.is_none_or(|outer| outer.iter().any(is_saved)))
     }
 }

@@ -1,10 +1,11 @@
-//! What a handler asks when it comes to a wait or a patch, and the answer.
+//! What a handler asks when it comes to a wait, a patch or a failed try, and the answer.
 
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::PendingWait;
-use crate::model::steps::short;
-use crate::model::{CHILDREN_SIGNAL, ChildCounts, bounded};
+use super::children::ChildLookup;
+use crate::model::steps::{MAX_NAME, short};
+use crate::model::{Backoff, ChildCounts, Span, bounded};
 use crate::value::{Error, Json, Label, Name, Result, Timestamp};
 
 /// The most names in a list. It exceeds the number of steps and notes that a job can have.
@@ -25,7 +26,8 @@ fn names<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
 /// What a handler has come to.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(tag = "kind", rename_all = "camelCase", deny_unknown_fields)]
+// Unknown fields are ignored, because the workers of release 0.5 also describe the place of a wait.
+#[serde(tag = "kind", rename_all = "camelCase")]
 pub enum WaitQuestion {
     /// A sleep.
     Sleep {
@@ -42,10 +44,6 @@ pub enum WaitQuestion {
         signal: Name,
         /// Its timeout, unless an earlier run has begun the wait.
         until: Option<Deadline>,
-        /// If it has no name: the saved names of the steps and spawns that this run has passed.
-        #[serde(default, deserialize_with = "names")]
-        #[cfg_attr(feature = "openapi", schema(value_type = Vec<crate::value::Label>, max_items = 65_536))]
-        passed: Vec<String>,
     },
     /// A wait for children.
     Children {
@@ -67,14 +65,22 @@ pub enum WaitQuestion {
         /// Whether all other branches have gone as far as they can. Until then, the answer is never a new `false`.
         last: bool,
     },
-    /// Declares steps that later runs skip once one of the steps in `within` is saved. If `within` is empty, later runs
-    /// always skip them.
+    /// A try of a step with retries of its own has failed, or a later run has come back to that step.
+    Retry(#[cfg_attr(feature = "openapi", schema(inline))] FailedTry),
+    /// Before a run succeeds: whether a child has failed without the handler looking at it.
+    Unseen {
+        /// How many children the run's waits have covered.
+        children: u64,
+        /// At how many of them the run has looked.
+        seen: u64,
+    },
+    /// Declares calls that begin inside steps. Later runs skip them once one of those steps has an outcome.
     Inside {
-        /// Their saved names.
+        /// Their ids.
         #[serde(deserialize_with = "names")]
         #[cfg_attr(feature = "openapi", schema(value_type = Vec<crate::value::Label>, max_items = 65_536))]
         steps: Vec<String>,
-        /// The steps around them, or the one whose failure has led to them.
+        /// The ids of the steps around them, outermost first.
         #[serde(deserialize_with = "names")]
         #[cfg_attr(feature = "openapi", schema(value_type = Vec<crate::value::Label>, max_items = 65_536))]
         within: Vec<String>,
@@ -88,46 +94,87 @@ pub enum WaitQuestion {
     },
 }
 
+impl WaitQuestion {
+    /// The call, if the question is about a wait.
+    pub fn call(&self) -> Option<&WaitCall> {
+        match self {
+            Self::Sleep { call, .. } | Self::Signal { call, .. } | Self::Children { call, .. } => Some(call),
+            _ => None,
+        }
+    }
+
+    /// Tells a wait from all others of its job: `<kind>:<count>:<signal>:<label>`.
+    pub fn key(&self) -> Option<String> {
+        let (kind, call, signal) = match self {
+            Self::Sleep { call, .. } => ("sleep", call, ""),
+            Self::Signal { call, signal, .. } => ("signal", call, signal.as_str()),
+            Self::Children { call, .. } => ("children", call, ""),
+            _ => return None,
+        };
+        Some(format!("{kind}:{}:{}:{}", call.count, short(signal), call.label().ok()?))
+    }
+}
+
+/// A failed try of a step, and the step's options.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct FailedTry {
+    /// The id of the call.
+    #[serde(deserialize_with = "name")]
+    #[cfg_attr(feature = "openapi", schema(value_type = crate::value::Label))]
+    pub step: String,
+    /// How many of its tries have failed.
+    pub tries: u32,
+    /// How many it may have.
+    pub max_attempts: u32,
+    /// The delays between them. The default is that of a job.
+    #[serde(default)]
+    pub backoff: Option<Backoff>,
+    /// Whether the error is a business exception, which is not retried.
+    #[serde(default)]
+    pub business: bool,
+    /// The error's own delay, which replaces the back-off.
+    #[serde(default)]
+    pub retry_after: Option<Span>,
+    /// The error's message, of which the job keeps the first 1,000 bytes.
+    #[serde(default)]
+    pub message: Option<String>,
+}
+
 /// Tells a wait from the others of its run.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields)]
 pub struct WaitCall {
-    /// The name that the handler has given it.
+    /// The name that the handler has given it. A wait without one is refused.
     #[serde(default, deserialize_with = "optional_name")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<crate::value::Label>))]
     pub name: Option<String>,
-    /// The steps whose work makes the call, outermost first.
+    /// The ids of the steps whose work makes the call, outermost first.
     #[serde(default, deserialize_with = "names")]
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<crate::value::Label>, max_items = 65_536))]
     pub within: Vec<String>,
     /// Its number, from 1, among the run's calls with the same kind, signal, name and innermost step.
     pub count: u32,
-    /// Inside a step: how many such calls the run has made outside all steps.
-    #[serde(default)]
-    pub outside: u32,
-    /// The saved name of the last step or spawn that its branch has passed outside all steps.
-    #[serde(default, deserialize_with = "optional_name")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<crate::value::Label>))]
-    pub after: Option<String>,
 }
 
 impl WaitCall {
+    /// The id of the call, if it waits for this signal.
+    pub(super) fn signal_id(&self, signal: &Name) -> Result<String> {
+        Ok(format!("{}:{}:{}", self.count, short(signal.as_str()), self.label()?))
+    }
+
     /// The label that stands for the wait's name in saved steps. Later runs skip the waits inside a saved step, so
     /// those waits have labels of their own.
     pub(super) fn label(&self) -> Result<String> {
-        self.name.as_deref().map(|name| check_name("wait", name)).transpose()?;
-        Ok(match (&self.name, self.within.last()) {
-            (Some(name), Some(step)) => short(&format!("{name} in {}", short(step))),
-            (Some(name), None) => short(name),
-            (None, Some(step)) => format!("in {}", short(step)),
-            (None, None) => String::new(),
-        })
+        let name = self.name.as_deref().ok_or_else(|| Error::invalid("wait", "", "needs a name"))?;
+        check_name("wait", name)?;
+        Ok(self.within.last().map_or_else(|| short(name), |step| short(&format!("{name} in {}", short(step)))))
     }
 }
 
 pub(super) fn check_name(what: &'static str, name: &str) -> Result<()> {
-    if name.is_empty() || name.len() > 200 || name.contains(char::is_control) {
+    if name.is_empty() || name.len() > MAX_NAME || name.contains(char::is_control) {
         return Err(Error::invalid(what, name, "must be 1 to 200 bytes of printable text"));
     }
     Ok(())
@@ -153,7 +200,7 @@ impl Deadline {
     }
 }
 
-/// What the handler does next. Without `pending` or `changed`, a wait is over.
+/// What the handler does next. Without `pending`, a wait is over.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
@@ -173,9 +220,15 @@ pub struct WaitAnswer {
     /// Whether the job takes the patch's new branch, if that is decided.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub patched: Option<bool>,
-    /// The handler no longer fits the saved steps. Fail the attempt with this message and the code `wait-changed`.
+    /// The step has no try left, so its error goes to the handler.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub spent: bool,
+    /// Pause for this many milliseconds before the step's next try, and keep the job meanwhile.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub changed: Option<String>,
+    pub pause_ms: Option<u64>,
+    /// A child has failed unseen. Fail the job for good with this message and the code `child-failed`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unseen: Option<String>,
     /// A step was not committed. Fail the attempt with this message and the code `uncommitted`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uncommitted: Option<String>,
@@ -184,21 +237,7 @@ pub struct WaitAnswer {
     pub is_new: bool,
     /// The saved steps that the run has now reached.
     pub reached: Vec<String>,
-    /// Before the branch runs its next step or spawn, save that step's or spawn's name as a step with this name.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub next_note: Option<String>,
-    /// How many children have to be counted, and passed to [`WaitAnswer::set_children`].
+    /// What [`WaitAnswer::complete`] has to read about the job's children.
     #[serde(skip)]
-    pub uncounted: u64,
-    /// A line to add to the job's log, before the steps are saved.
-    #[serde(skip)]
-    pub warning: Option<String>,
-}
-
-impl WaitAnswer {
-    /// Completes the answer to a wait for children.
-    pub fn set_children(&mut self, counts: ChildCounts) {
-        let waiting = PendingWait { signal: Some(Name::trusted(CHILDREN_SIGNAL)), until: None };
-        (self.pending, self.children) = ((counts.unfinished > 0).then_some(waiting), Some(counts));
-    }
+    pub(super) lookup: Option<ChildLookup>,
 }

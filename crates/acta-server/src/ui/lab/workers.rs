@@ -156,7 +156,10 @@ impl Sandbox {
 
     async fn report(&self, task: &Task, news: JobUpdate) -> Result<()> {
         let claimant = Claimant::fence(task.fence);
-        self.store().report(Report { namespace: self.queue.clone(), id: task.id.clone(), claimant, news }).await
+        self.store()
+            .report(Report { namespace: self.queue.clone(), id: task.id.clone(), claimant, news }, None)
+            .await
+            .map(drop)
     }
 
     /// Advances the clock, with a heartbeat from each live worker at the end.

@@ -47,8 +47,9 @@ impl StepConnection for PgConnection {
     async fn ledger_step(&mut self, ledger: &Opened, step: CallerStep<'_>) -> Result<Option<Json>> {
         let scene = CallerContext::new(ledger, None)?;
         let to_error = |error| translate(&scene, &error);
-        let (path, id, fence, name, value) = caller::step_params(step);
-        let query = sqlx::query(STEP).persistent(false).bind(path).bind(id).bind(fence).bind(name).bind(value);
+        let (path, id, fence, name, value, action) = caller::step_params(step);
+        let query =
+            sqlx::query(STEP).persistent(false).bind(path).bind(id).bind(fence).bind(name).bind(value).bind(action);
         let row = query.fetch_one(self).await.map_err(to_error)?;
         caller::stepped(step, claim_columns(&row).map_err(to_error)?, row.try_get(4).map_err(to_error)?)
     }

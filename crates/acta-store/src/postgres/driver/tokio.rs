@@ -59,8 +59,8 @@ async fn complete(client: &Client, ledger: &Opened, queue: &Namespace, success: 
 
 async fn step(client: &Client, ledger: &Opened, step: CallerStep<'_>) -> Result<Option<Json>> {
     let scene = CallerContext::new(ledger, None)?;
-    let (path, id, fence, name, value) = caller::step_params(step);
-    let params = params![path => TEXT, id => TEXT, fence => INT8, name => TEXT, value => TEXT];
+    let (path, id, fence, name, value, action) = caller::step_params(step);
+    let params = params![path => TEXT, id => TEXT, fence => INT8, name => TEXT, value => TEXT, action => TEXT];
     let row = client.query_typed_one(STEP, params).await.map_err(|error| translate(&scene, &error))?;
     caller::stepped(step, claim_columns(&row)?, get(&row, 4)?)
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use acta_core::history::Entry;
+use acta_core::internal::Cut;
 use acta_core::internal::life::{EntryTimes, StepTimes};
 use acta_core::internal::steps::StepCounts;
 use acta_core::job::{LaneNumber, Tally};
@@ -513,5 +514,19 @@ impl Rows for PgRows<'_> {
             self.db()?;
         }
         self.write(Write::Forgetting(row), params![row.cast_signed() => INT8])
+    }
+
+    fn cut_steps(&mut self, row: u64, cut: &Cut) -> Result<()> {
+        let kept = cut.children.map(u64::cast_signed);
+        let discard =
+            |name: &String| self.write(Write::Cut(row), params![row.cast_signed() => INT8, name => TEXT, kept => INT8]);
+        cut.discarded.iter().try_for_each(discard)
+    }
+
+    fn last_step_and_retry(&mut self, row: u64) -> Result<(Option<u64>, Option<u64>)> {
+        let found = self.db()?.first(statement!("last_step_and_retry"), params![row.cast_signed() => INT8])?;
+        let found = found.ok_or_else(|| self.missing(row))?;
+        let fence = |column| get::<Option<i64>>(&found, column).map(|fence| fence.map(i64::cast_unsigned));
+        Ok((fence(0)?, fence(1)?))
     }
 }

@@ -123,6 +123,11 @@ impl Prefetched {
                 update(step_counts, &row, &StepCounts::default());
                 links.drop_children(row);
             }
+            Write::Cut(row) => {
+                step_names.remove(&row);
+                step_counts.remove(&row);
+                links.forget_children(row);
+            }
             Write::Step(row, name) => {
                 step_names.get_mut(&row).into_iter().for_each(|names| names.push(name.into()));
                 step_counts.get_mut(&row).into_iter().for_each(|counts| counts.add(name));
@@ -170,6 +175,14 @@ impl KnownLinks {
         for obstacles in obstacles.values_mut() {
             obstacles.retain(|obstacle| obstacle.status.is_some() || obstacle.row != Some(row.cast_signed()));
         }
+        *are_needed = None;
+    }
+
+    /// Takes into account that the links to some of a job's children may be deleted.
+    fn forget_children(&mut self, row: u64) {
+        let Self { linkages, are_needed, obstacles } = self;
+        linkages.retain(|own, linkage| *own != row && linkage.parent != Some(row));
+        obstacles.clear();
         *are_needed = None;
     }
 

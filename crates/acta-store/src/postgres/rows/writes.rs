@@ -28,6 +28,8 @@ pub(crate) enum Write<'a> {
     LaneRemoval(LaneNumber),
     /// Removes a job's steps and signals.
     Forgetting(u64),
+    /// Removes one of a job's steps, and maybe links to its children.
+    Cut(u64),
     Signal,
     Step(u64, &'a str),
     Event,
@@ -53,6 +55,7 @@ impl Write<'_> {
             Self::LaneHolder => (9, statement!("save_lane_holders")),
             Self::LaneRemoval(_) => (10, statement!("remove_lanes")),
             Self::Forgetting(_) => (11, statement!("delete_steps")),
+            Self::Cut(_) => (11, statement!("cut_steps")),
             Self::Signal => (12, statement!("push_signals")),
             Self::Step(..) => (13, statement!("save_steps")),
             Self::Event => (14, statement!("record")),

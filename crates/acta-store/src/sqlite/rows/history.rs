@@ -1,6 +1,7 @@
 //! Events, signals and saved steps.
 
 use acta_core::history::Entry;
+use acta_core::internal::Cut;
 use acta_core::internal::life::EntryTimes;
 use acta_core::internal::steps::StepCounts;
 use acta_core::rows::Rows;
@@ -67,7 +68,21 @@ pub(super) fn step_counts(rows: &mut SqlRows<'_, '_>, row: u64) -> Result<StepCo
 
 pub(super) fn forget(rows: &mut SqlRows<'_, '_>, row: u64) -> Result<()> {
     rows.session.db.execute(statement!("delete_signals"), [row.cast_signed()])?;
-    rows.session.db.execute(statement!("delete_child_links"), [row.cast_signed()])?;
+    rows.session.db.execute(statement!("delete_child_links"), [row.cast_signed(), 0])?;
     rows.session.db.execute(statement!("delete_steps"), [row.cast_signed()])?;
     Ok(())
+}
+
+pub(super) fn cut_steps(rows: &mut SqlRows<'_, '_>, row: u64, cut: &Cut) -> Result<()> {
+    if let Some(kept) = cut.children {
+        rows.session.db.execute(statement!("delete_child_links"), [row.cast_signed(), kept.cast_signed()])?;
+    }
+    let discard = |name| rows.session.db.execute(statement!("delete_step"), (row.cast_signed(), name)).map(drop);
+    cut.discarded.iter().try_for_each(discard)
+}
+
+pub(super) fn last_step_and_retry(rows: &mut SqlRows<'_, '_>, row: u64) -> Result<(Option<u64>, Option<u64>)> {
+    let fence = |row: &Row<'_>, column| row.get::<_, Option<i64>>(column).map(|fence| fence.map(i64::cast_unsigned));
+    let read = |row: &Row<'_>| Ok((fence(row, 0)?, fence(row, 1)?));
+    Ok(rows.session.db.first(statement!("last_step_and_retry"), [row.cast_signed()], read)?.unwrap_or_default())
 }

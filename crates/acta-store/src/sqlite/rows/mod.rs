@@ -10,6 +10,7 @@ mod limits;
 use std::collections::BTreeMap;
 
 use acta_core::history::Entry;
+use acta_core::internal::Cut;
 use acta_core::internal::life::{EntryTimes, StepTimes};
 use acta_core::internal::steps::StepCounts;
 use acta_core::job::{LaneNumber, Tally};
@@ -539,5 +540,13 @@ impl Rows for SqlRows<'_, '_> {
 
     fn forget(&mut self, row: u64) -> Result<()> {
         history::forget(self, row)
+    }
+
+    fn cut_steps(&mut self, row: u64, cut: &Cut) -> Result<()> {
+        history::cut_steps(self, row, cut)
+    }
+
+    fn last_step_and_retry(&mut self, row: u64) -> Result<(Option<u64>, Option<u64>)> {
+        history::last_step_and_retry(self, row)
     }
 }

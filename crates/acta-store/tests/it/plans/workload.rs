@@ -341,7 +341,7 @@ impl Stage {
         let step = JobUpdate::Step { name: "step".into(), value: Json::null() };
         for news in [JobUpdate::Started, step] {
             let claimant = Claimant::fence(held.standing.fence);
-            store.report(Report { namespace: queue(), id: id(), claimant, news }).await.unwrap();
+            store.report(Report { namespace: queue(), id: id(), claimant, news }, None).await.unwrap();
         }
         store.append_log(id(), "text".into()).await.unwrap();
         store.read_log(id(), 0).await.unwrap();

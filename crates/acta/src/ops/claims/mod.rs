@@ -240,7 +240,7 @@ impl Claims {
 
     /// Records the start, the progress or a step of a claimed job.
     pub async fn report(&self, id: &JobId, claimant: Claimant, update: JobUpdate) -> Result<()> {
-        self.report_timed(id, claimant, update, None).await
+        self.report_timed(id, claimant, update, None).await.map(drop)
     }
 
     /// Like [`Claims::report`], with the period in which a step's function ran.
@@ -251,13 +251,10 @@ impl Claims {
         claimant: Claimant,
         mut update: JobUpdate,
         ran: Option<Period>,
-    ) -> Result<()> {
+    ) -> Result<acta_core::store::Reported> {
         self.0.ledger.encryption().encrypt_update(id, &mut update)?;
         let report = Report { namespace: self.0.namespace.clone(), id: id.clone(), claimant, news: update };
-        match ran {
-            Some(ran) => self.0.ledger.store().report_timed(report, ran).await,
-            None => self.0.ledger.store().report(report).await,
-        }
+        self.0.ledger.store().report(report, ran).await
     }
 
     /// Adds children of a job in this queue, once per step. A child without a trace joins the parent's trace.

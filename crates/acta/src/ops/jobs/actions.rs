@@ -1,5 +1,6 @@
 //! Acting on one job, or on many.
 
+use acta_core::internal::{Cut, has_history};
 use acta_core::store::{Action, Amendment, Amendments, JobQuery, Operated, Operation, Restart};
 use acta_core::{Error, Job, JobId, Json, Label, Name, Namespace, Result, State};
 use acta_store::internal::health::Recurring;
@@ -74,6 +75,16 @@ impl From<&Self> for JobAction {
     fn from(action: &Self) -> Self {
         action.clone()
     }
+}
+
+/// What a restart does with a job's saved steps.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RestartPlan {
+    /// Whether any of them stay.
+    pub keeps_steps: bool,
+    /// The steps and spawns whose work is done again.
+    pub repeats: Vec<String>,
 }
 
 /// A job to act on.
@@ -184,13 +195,14 @@ impl Jobs {
     }
 
     /// Runs a failed or cancelled job again, from the end of its queue or lane. A job that holds its lane runs first,
-    /// and a job in a workflow keeps its position.
+    /// and a job in a workflow keeps its position. The job keeps its saved steps; [`Restart`] has the other choices.
     pub async fn restart(&self, id: &JobId) -> Result<Operated> {
         self.apply(id, &Action::Restart).await
     }
 
     /// Like [`Jobs::restart`], with a new payload. The job keeps its id, and its history keeps the old payload. Its key
-    /// changes only if an import has taken that from a column that is corrected.
+    /// changes only if an import has taken that from a column that is corrected. A job with saved steps is refused, because
+    /// they have used the old payload; [apply](Jobs::apply) a [`Restart`] that says which to keep.
     pub async fn correct(&self, id: &JobId, payload: Json) -> Result<Operated> {
         self.apply(id, Amendment::Restart(Restart::with_payload(payload))).await
     }
@@ -200,9 +212,15 @@ impl Jobs {
         self.apply(id, Amendment::Edit { payload, fence: None }).await
     }
 
-    /// Like [`Jobs::restart`], but the job keeps its saved steps, and so resumes at the one that failed.
-    pub async fn restart_keeping_steps(&self, id: &JobId) -> Result<Operated> {
-        self.apply(id, Amendment::Restart(Restart::default().keeping_steps(true))).await
+    /// What a restart would do with a job's saved steps.
+    pub async fn plan_restart(&self, id: &JobId, restart: &Restart) -> Result<RestartPlan> {
+        let journal = self.ledger.store().steps(id.clone()).await?;
+        let exception =
+            if restart.from_step.is_some() { self.outline(id).await?.job.detail.exception.clone() } else { None };
+        let cut = Cut::of(&journal, restart, exception.and_then(|exception| exception.step).as_deref())?;
+        let discarded = std::collections::HashSet::<_>::from_iter(&cut.discarded);
+        let keeps_steps = has_history(journal.iter().map(|(name, _)| name).filter(|name| !discarded.contains(name)));
+        Ok(RestartPlan { keeps_steps, repeats: cut.repeats })
     }
 
     /// Marks a failed job as handled. The note is the reason given to [`Ledger::acting_as`](crate::Ledger::acting_as).

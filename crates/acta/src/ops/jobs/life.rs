@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use acta_core::history::{Entry, EventKind};
-use acta_core::internal::life::{Life, LifeParts, TimedStep, untimed};
-use acta_core::internal::steps::StepName;
+use acta_core::internal::life::{EntryTimes, Life, LifeParts, TimedStep, untimed};
+use acta_core::internal::steps::{CallId, StepName};
 use acta_core::{JobId, Label, Result, Timestamp};
 
 use crate::ops::{HistoryEntry, Jobs};
@@ -30,9 +30,24 @@ impl Jobs {
 
     /// Like [`Jobs::history`], with the start of each claim.
     pub async fn history_entries(&self, id: &JobId) -> Result<Vec<HistoryEntry>> {
-        let history = self.life(id, LifeParts::History).await?.history.into_iter();
-        Ok(history.map(|(entry, times)| HistoryEntry { claimed_at: times.claimed_at, ..entry.into() }).collect())
+        let history = self.life(id, LifeParts::History).await?.history;
+        let has_losses = history.iter().any(|(entry, _)| entry.event == EventKind::LeaseLost);
+        let steps = if has_losses { self.life(id, LifeParts::Outline).await?.steps } else { Vec::new() };
+        let complete = |(entry, times): (Entry, EntryTimes)| HistoryEntry {
+            claimed_at: times.claimed_at,
+            after_step: step_before_loss(&entry, &steps),
+            ..entry.into()
+        };
+        Ok(history.into_iter().map(complete).collect())
     }
+}
+
+/// The last step that was saved before a worker was lost. Nothing records the start of a step, so the interrupted one is
+/// known only as the one after this.
+pub(super) fn step_before_loss(entry: &Entry, steps: &[TimedStep]) -> Option<String> {
+    let fence = entry.fence.filter(|_| entry.event == EventKind::LeaseLost)?;
+    let mut earlier = steps.iter().rev().filter(|step| step.times.fence <= Some(fence));
+    earlier.find_map(|step| StepName::parse(&step.name).outcome_of()).map(CallId::title)
 }
 
 /// The start and end of each claim that has left no history entry, because it ended in a wait whose signal had arrived.
@@ -49,6 +64,7 @@ pub(super) fn holder_in(entry: &Entry) -> Option<Label> {
 /// A handler's step or spawn whose time is known.
 pub(super) struct StepRun {
     pub(super) title: String,
+    pub(super) tone: &'static str,
     pub(super) fence: u64,
     /// Unknown for a spawn, and for a worker of an earlier release.
     pub(super) started_at: Option<Timestamp>,
@@ -57,11 +73,13 @@ pub(super) struct StepRun {
 
 pub(super) fn step_runs(steps: &[TimedStep]) -> impl Iterator<Item = StepRun> {
     steps.iter().filter_map(|TimedStep { name, times, .. }| {
-        let title = match StepName::parse(name) {
-            StepName::Handler(name) | StepName::Awaited(name) => format!("Step “{name}”"),
-            StepName::Spawn(name) => format!("Spawn “{name}”"),
-            _ => return None,
+        let step = StepName::parse(name);
+        let named = |call: CallId<'_>| format!("{} “{}”", if call.is_spawn { "Spawn" } else { "Step" }, call.title());
+        let (title, tone) = match (step, step.try_of()) {
+            (_, Some((call, tries))) => (format!("{} failed on try {tries}", named(call)), "bad"),
+            (StepName::Failed(_), _) => (format!("{} failed", named(step.outcome_of()?)), "bad"),
+            _ => (named(step.outcome_of()?), "good"),
         };
-        Some(StepRun { title, fence: times.fence?, started_at: times.started_at, ended_at: times.ended_at? })
+        Some(StepRun { title, tone, fence: times.fence?, started_at: times.started_at, ended_at: times.ended_at? })
     })
 }

@@ -56,8 +56,8 @@ struct Builder<'j> {
 pub fn phases(job: &Job, life: &Life, now: Timestamp) -> Vec<Phase> {
     let (standing, mut steps) = (&job.standing, HashMap::<_, Vec<_>>::new());
     let end = standing.finished_at.unwrap_or(now);
-    for StepRun { title, fence, started_at, ended_at } in step_runs(&life.steps) {
-        let step = Phase::new(title, "good", started_at.unwrap_or(ended_at), ended_at);
+    for StepRun { title, tone, fence, started_at, ended_at } in step_runs(&life.steps) {
+        let step = Phase::new(title, tone, started_at.unwrap_or(ended_at), ended_at);
         steps.entry(fence).or_default().push(Phase { is_step: true, ..step });
     }
     let mut builder = Builder {

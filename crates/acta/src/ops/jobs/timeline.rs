@@ -6,7 +6,7 @@ use acta_core::history::{EndReason, Entry, EventKind};
 use acta_core::internal::life::Life;
 use acta_core::{Job, Json, Label, State, Timestamp};
 
-use super::life::{StepRun, claims_without_entry, holder_in, step_runs};
+use super::life::{StepRun, claims_without_entry, holder_in, step_before_loss, step_runs};
 use crate::internal::text::MillisExt;
 use crate::ops::HistoryEntry;
 
@@ -63,7 +63,7 @@ impl Timeline {
             {
                 events.extend(claim.remove().into_iter().filter(|_| index >= omitted));
             }
-            events.extend((index >= omitted).then(|| entry.clone().into()));
+            events.extend((index >= omitted).then(|| of_entry(entry.clone(), step_before_loss(entry, &life.steps))));
         }
         events.extend(claims.into_values().flatten());
         events.extend(
@@ -98,54 +98,58 @@ fn claims(job: &Job, life: &Life, has_steps: bool) -> BTreeMap<u64, Vec<Event>> 
         latest.extend(job.detail.started_at.map(|at| event(at, "Started", "info")));
         claims.insert(job.standing.fence, latest);
     }
-    for StepRun { title, fence, started_at, ended_at } in step_runs(&life.steps).filter(|_| has_steps) {
+    for StepRun { title, tone, fence, started_at, ended_at } in step_runs(&life.steps).filter(|_| has_steps) {
         let detail = started_at.map(|start| format!("took {}", ended_at.since_ms(start).duration()));
-        let step = event(started_at.unwrap_or(ended_at), &title, "good");
+        let step = event(started_at.unwrap_or(ended_at), &title, tone);
         claims.entry(fence).or_default().push(Event { detail, ended_at: Some(ended_at), ..step });
     }
     claims
 }
 
-impl From<Entry> for Event {
-    fn from(entry: Entry) -> Self {
-        let HistoryEntry { entry, previous_payload, ended, .. } = entry.into();
-        let (title, tone) = match entry.event {
-            EventKind::Failed => ("Failed", "bad"),
-            EventKind::Retried => ("Attempt failed", "bad"),
-            EventKind::LeaseLost => ("Lease lost", "bad"),
-            EventKind::Expired => ("Expired", "bad"),
-            EventKind::Waited => ("Began waiting", "warn"),
-            EventKind::WaitTimedOut => ("Wait timed out", "warn"),
-            EventKind::Snoozed => ("Snoozed", "warn"),
-            EventKind::Released => ("Released", "neutral"),
-            EventKind::Cancelled => ("Cancelled", "neutral"),
-            EventKind::CancelRequested => ("Asked to stop", "neutral"),
-            EventKind::Paused => ("Paused", "warn"),
-            EventKind::Resumed if entry.lane.is_some() => ("Lane released", "accent"),
-            EventKind::Resumed => ("Resumed", "accent"),
-            EventKind::Reprioritised => ("Priority changed", "neutral"),
-            EventKind::Postponed if previous_payload.is_some() => ("Edited", "accent"),
-            EventKind::Postponed if entry.run_at.is_none() => ("Made due", "neutral"),
-            EventKind::Postponed => ("Rescheduled", "neutral"),
-            EventKind::Restarted if previous_payload.is_some() => ("Corrected and restarted", "accent"),
-            EventKind::Restarted => ("Restarted", "accent"),
-            EventKind::Signalled => ("Signal received", "accent"),
-        };
-        let title = match ended {
-            Some(EndReason::ShutDown) => "Worker shut down",
-            Some(EndReason::Outage) => "Ledger unreachable",
-            Some(EndReason::Interrupted) => "Interrupted",
-            Some(EndReason::BatchFailed) => "Batch failed",
-            Some(EndReason::Held) => "Limit held",
-            Some(EndReason::MissingKey) => "Key missing",
-            Some(EndReason::NotStarted) => "Not started",
-            _ => title,
-        };
-        let title = match entry.run_at.filter(|due| *due > entry.at) {
-            Some(due) => format!("{title}, due {} later", due.since_ms(entry.at).duration()),
-            None => title.into(),
-        };
-        let detail = entry.reason.clone().or_else(|| entry.message());
-        Self { actor: entry.actor, detail, previous_payload, ..event(entry.at, &title, tone) }
-    }
+fn of_entry(entry: Entry, after_step: Option<String>) -> Event {
+    let HistoryEntry { entry, previous_payload, ended, .. } = entry.into();
+    let (title, tone) = match entry.event {
+        EventKind::Failed => ("Failed", "bad"),
+        EventKind::Retried => ("Attempt failed", "bad"),
+        EventKind::LeaseLost => ("Lease lost", "bad"),
+        EventKind::Expired => ("Expired", "bad"),
+        EventKind::Waited => ("Began waiting", "warn"),
+        EventKind::WaitTimedOut => ("Wait timed out", "warn"),
+        EventKind::Snoozed => ("Snoozed", "warn"),
+        EventKind::Released => ("Released", "neutral"),
+        EventKind::Cancelled => ("Cancelled", "neutral"),
+        EventKind::CancelRequested => ("Asked to stop", "neutral"),
+        EventKind::Paused => ("Paused", "warn"),
+        EventKind::Resumed if entry.lane.is_some() => ("Lane released", "accent"),
+        EventKind::Resumed => ("Resumed", "accent"),
+        EventKind::Reprioritised => ("Priority changed", "neutral"),
+        EventKind::Postponed if previous_payload.is_some() => ("Edited", "accent"),
+        EventKind::Postponed if entry.run_at.is_none() => ("Made due", "neutral"),
+        EventKind::Postponed => ("Rescheduled", "neutral"),
+        EventKind::Restarted if previous_payload.is_some() => ("Corrected and restarted", "accent"),
+        EventKind::Restarted => ("Restarted", "accent"),
+        EventKind::Signalled => ("Signal received", "accent"),
+    };
+    let title = match ended {
+        Some(EndReason::ShutDown) => "Worker shut down",
+        Some(EndReason::Outage) => "Ledger unreachable",
+        Some(EndReason::Interrupted) => "Interrupted",
+        Some(EndReason::BatchFailed) => "Batch failed",
+        Some(EndReason::Held) => "Limit held",
+        Some(EndReason::MissingKey) => "Key missing",
+        Some(EndReason::NotStarted) => "Not started",
+        Some(EndReason::Conflict) => "Transaction conflict",
+        _ => title,
+    };
+    let place = match (entry.step(), after_step) {
+        (Some(step), _) => format!(" in step “{step}”"),
+        (None, Some(step)) => format!(" after step “{step}”"),
+        (None, None) => String::new(),
+    };
+    let title = match entry.run_at.filter(|due| *due > entry.at) {
+        Some(due) => format!("{title}{place}, due {} later", due.since_ms(entry.at).duration()),
+        None => format!("{title}{place}"),
+    };
+    let detail = entry.reason.clone().or_else(|| entry.message());
+    Event { actor: entry.actor, detail, previous_payload, ..event(entry.at, &title, tone) }
 }

@@ -138,12 +138,15 @@ pub struct HistoryEntry {
     /// When that claim began. An earlier release has not recorded it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claimed_at: Option<acta_core::Timestamp>,
+    /// If the claim's worker was lost: the last step that had been saved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after_step: Option<String>,
 }
 
 impl From<Entry> for HistoryEntry {
     fn from(mut entry: Entry) -> Self {
         let previous_payload = entry.previous_payload();
         entry.exception.take_if(|_| previous_payload.is_some());
-        Self { ended: entry.ended(), entry, previous_payload, claimed_at: None }
+        Self { ended: entry.ended(), entry, previous_payload, claimed_at: None, after_step: None }
     }
 }

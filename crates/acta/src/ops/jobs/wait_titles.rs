@@ -6,13 +6,13 @@ use std::iter::Peekable;
 use acta_core::Timestamp;
 use acta_core::internal::life::TimedStep;
 use acta_core::internal::steps::StepName;
-use acta_core::internal::waits;
+use acta_core::internal::{PlannedRetry, waits};
 use acta_core::job::Detail;
 
 /// What the steps say about the waits that the history has.
 pub(super) struct Waits<'j> {
-    /// The name of the sleep with each deadline, if it has one.
-    sleeps: HashMap<Timestamp, Option<&'j str>>,
+    /// The title of the sleep, or of the delay between a step's tries, with each deadline.
+    sleeps: HashMap<Timestamp, String>,
     /// When signals have ended a wait.
     pub(super) woken_at: BTreeSet<Timestamp>,
     /// The steps of later claims than the last that `title_after` was asked for.
@@ -28,8 +28,14 @@ impl<'j> Waits<'j> {
         for TimedStep { name, value, times } in steps {
             let deadline = || serde_json::from_str::<Timestamp>(value.as_str()).ok();
             match StepName::parse(name) {
-                StepName::Sleep(id) => sleeps.extend(deadline().zip(Some(id.split_once(':').map(|(_, name)| name)))),
-                StepName::UnnamedSleep(_) => sleeps.extend(deadline().zip(Some(None))),
+                StepName::Sleep(id) => {
+                    sleeps.extend(deadline().zip(id.split_once(':').map(|(_, name)| format!("Sleep “{name}”"))));
+                }
+                StepName::UnnamedSleep(_) => sleeps.extend(deadline().zip(Some("Sleep".into()))),
+                retry @ StepName::Retry(_) => {
+                    let until = serde_json::from_str::<PlannedRetry>(value.as_str()).ok().map(|planned| planned.until);
+                    sleeps.extend(until.zip(retry.try_of().map(|(call, _)| format!("Back-off of “{}”", call.title()))));
+                }
                 StepName::Entry(_) if times.fence.is_none() => woken_at.extend(times.ended_at),
                 _ => {}
             }
@@ -38,11 +44,7 @@ impl<'j> Waits<'j> {
     }
 
     pub(super) fn title_of_sleep(&self, until: Option<Timestamp>) -> String {
-        match until.and_then(|until| self.sleeps.get(&until)) {
-            Some(Some(name)) => format!("Sleep “{name}”"),
-            Some(None) => "Sleep".into(),
-            None => "Postponed".into(),
-        }
+        until.and_then(|until| self.sleeps.get(&until)).cloned().unwrap_or_else(|| "Postponed".into())
     }
 
     /// The title of the wait in which a claim has ended. Ask in the order of the claims.

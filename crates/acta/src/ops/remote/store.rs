@@ -4,8 +4,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use acta_core::explain::LaneView;
 use acta_core::history::Entry;
+use acta_core::internal::life::Period;
 use acta_core::internal::life::{Life, LifeParts};
 use acta_core::limit::LimitUsage;
+use acta_core::store::Reported;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, ClaimOptions, Claimant, FailurePage, FileStep, FileWrite, Found, Heartbeats, JobQuery,
     LaneFilter, Overview, Page, QueueFilter, Report, SettleAnswer, Settlement, Wave,
@@ -114,9 +116,10 @@ impl Store for Remote {
         self.call(Call::Heartbeat { beats }).await
     }
 
-    async fn report(&self, mut report: Report) -> Result<()> {
+    /// A remote robot runs programs, which have no steps and learn of a cancellation from its heartbeats.
+    async fn report(&self, mut report: Report, _: Option<Period>) -> Result<Reported> {
         self.sign(&mut report.claimant);
-        self.call(Call::Report { report }).await
+        self.call(Call::Report { report }).await.map(|()| Reported::default())
     }
 
     async fn spawn(&self, mut spawn: Spawn) -> Result<Spawned> {

@@ -1,13 +1,14 @@
-//! Resolves the waits of handlers that run in a client. A Rust handler's [`Context`](crate::Context) does that itself.
+//! Resolves the waits of handlers from the ledger. A Rust handler's [`Context`](crate::Context) needs that for signals.
 
 use std::collections::BTreeMap;
 
+use acta_core::internal::steps::StepName;
 use acta_core::internal::{
     Excerpt, KnownWait, SavedSteps, WaitAnswer, WaitQuestion, if_supported, known_waits, replay_warning, waits,
 };
 use acta_core::rules::files::check_claim;
 use acta_core::store::{Amendment, Amendments, Claimant, JobUpdate};
-use acta_core::{Job, Namespace, Result, Timestamp};
+use acta_core::{Job, Json, Namespace, Result, Timestamp};
 
 use crate::ops::{JobView, Jobs};
 
@@ -18,55 +19,83 @@ impl Jobs {
         if_supported(self.ledger.store().format().await.map(waits::can_wait_for_any))
     }
 
-    /// Answers a question of the job's handler, and saves what later runs need to get the same answer.
-    pub async fn resolve_wait(&self, job: &JobView, claimant: Claimant, question: &WaitQuestion) -> Result<WaitAnswer> {
-        Ok(self.resolve_and_save(job, claimant, question).await?.0)
-    }
-
-    async fn resolve_and_save(
+    /// Checks the claim of a client's handler, and answers its question.
+    pub async fn resolve_wait(
         &self,
         job: &JobView,
         claimant: Claimant,
         question: &WaitQuestion,
-    ) -> Result<(WaitAnswer, Excerpt)> {
+        collects: bool,
+    ) -> Result<WaitAnswer> {
         check_claim(job, &claimant)?;
-        let (mut excerpt, store) = (Excerpt::default(), &**self.ledger.store());
-        let (mut answer, unsaved) = excerpt.resolve(store, job.id(), question, self.time_of(job)).await?;
-        let claims = self.ledger.queue_at(&job.namespace).claims();
-        if let Some(warning) = answer.warning.take() {
-            if_supported(self.append_log(job.id(), warning).await)?;
-        }
-        for (name, value) in unsaved {
-            claims.report(job.id(), claimant.clone(), JobUpdate::Step { name, value }).await?;
-        }
-        if answer.uncounted > 0 {
-            answer.set_children(self.child_counts(job.id(), Some(answer.uncounted)).await?);
-        }
-        Ok((answer, excerpt))
+        self.answer(&job.namespace, &job.job, claimant, question, collects).await
     }
 
-    /// Like [`Jobs::resolve_wait`], for a handler that goes on running. If a wait for a signal is due, it ends here.
-    pub async fn collect_wait(&self, job: &JobView, claimant: Claimant, question: &WaitQuestion) -> Result<WaitAnswer> {
-        let (mut answer, mut excerpt) = self.resolve_and_save(job, claimant.clone(), question).await?;
-        if let (WaitQuestion::Signal { signal, .. }, Some(pending)) = (question, &answer.pending) {
+    /// Answers a question of the job's handler, and saves what later runs need to get the same answer. With `collects`,
+    /// a wait for a signal that has arrived or timed out ends here, and the handler goes on running.
+    pub(crate) async fn answer(
+        &self,
+        queue: &Namespace,
+        job: &Job,
+        claimant: Claimant,
+        question: &WaitQuestion,
+        collects: bool,
+    ) -> Result<WaitAnswer> {
+        let (id, store) = (&job.identity.id, &**self.ledger.store());
+        let (mut answer, mut excerpt) = self.resolve_and_save(queue, job, &claimant, question).await?;
+        // A remote robot can take a signal only by settling.
+        if let (WaitQuestion::Signal { signal, .. }, Some(pending)) = (question, &answer.pending)
+            && collects
+            && !self.ledger.is_remote()
+        {
             // The resolver would ignore a timeout that is early by this clock.
             let until = pending.until.filter(|until| *until <= self.time_of(job));
             let collect = Amendment::CollectSignal { claimant: claimant.clone(), name: signal.clone(), until };
-            let amendments = Amendments::new(job.namespace.clone(), vec![(job.id().clone(), collect)]);
-            if self.ledger.store().amend(amendments).await?.remove(0)?.changed {
-                (answer, excerpt) = self.resolve_and_save(job, claimant, question).await?;
+            if store.amend(Amendments::new(queue.clone(), vec![(id.clone(), collect)])).await?.remove(0)?.changed {
+                let is_new = answer.is_new;
+                (answer, excerpt) = self.resolve_and_save(queue, job, &claimant, question).await?;
+                answer.is_new = is_new;
             }
         }
-        if let Some(entry) = &answer.entry {
-            answer.entry_value = excerpt.value(&**self.ledger.store(), job.id(), entry).await?;
+        if let Some(entry) = answer.entry.as_ref().filter(|_| collects) {
+            answer.entry_value = excerpt.value(store, id, entry).await?;
         }
         Ok(answer)
+    }
+
+    async fn resolve_and_save(
+        &self,
+        queue: &Namespace,
+        job: &Job,
+        claimant: &Claimant,
+        question: &WaitQuestion,
+    ) -> Result<(WaitAnswer, Excerpt)> {
+        let (id, mut excerpt, store) = (&job.identity.id, Excerpt::default(), &**self.ledger.store());
+        let (mut answer, unsaved) = excerpt.resolve(store, id, question, self.time_of(job)).await?;
+        let claims = self.ledger.queue_at(queue).claims();
+        for (name, value) in unsaved {
+            claims.report(id, claimant.clone(), JobUpdate::Step { name, value }).await?;
+        }
+        answer.complete(store, id).await?;
+        Ok((answer, excerpt))
+    }
+
+    /// Says once in a job's log why a worker of release 0.5, whose wait has no name, cannot go on with it.
+    pub async fn warn_of_unnamed_wait(&self, job: &JobView, claimant: Claimant, warning: &str) -> Result<()> {
+        check_claim(job, &claimant)?;
+        let name = StepName::Warned(":unnamed").to_string();
+        if Excerpt::default().value(&**self.ledger.store(), job.id(), &name).await?.is_none() {
+            self.append_log(job.id(), format!("warning: {warning}\n")).await?;
+            let note = JobUpdate::Step { name, value: Json::trusted("true") };
+            self.ledger.queue_at(&job.namespace).claims().report(job.id(), claimant, note).await?;
+        }
+        Ok(())
     }
 
     /// The answers that follow from a job's `steps`. If a step is damaged, this returns no answers, and the question
     /// that reads that step fails.
     pub fn known_waits(&self, job: &JobView, steps: &SavedSteps) -> BTreeMap<String, KnownWait> {
-        known_waits(steps, self.time_of(job)).unwrap_or_default()
+        known_waits(steps, self.time_of(&job.job)).unwrap_or_default()
     }
 
     /// Adds a warning to the log of a held job that replays these `steps`, once they have grown large.
@@ -89,7 +118,7 @@ impl Jobs {
     }
 
     /// Never a time before the claim, even if this clock lags behind the store's.
-    fn time_of(&self, job: &JobView) -> Timestamp {
-        self.ledger.clock().now().max(job.job.standing.claimed_at.unwrap_or_default())
+    fn time_of(&self, job: &Job) -> Timestamp {
+        self.ledger.clock().now().max(job.standing.claimed_at.unwrap_or_default())
     }
 }

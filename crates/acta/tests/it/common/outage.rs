@@ -142,8 +142,12 @@ impl Store for Outage {
         self.call("heartbeat", self.store.heartbeat(beats)).await
     }
 
-    async fn report(&self, report: Report) -> Result<()> {
-        self.call("report", self.store.report(report)).await
+    async fn report(
+        &self,
+        report: Report,
+        ran: Option<acta_core::internal::life::Period>,
+    ) -> Result<acta_core::store::Reported> {
+        self.call("report", self.store.report(report, ran)).await
     }
 
     async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {

@@ -176,7 +176,7 @@ impl<'f> Scenario<'f> {
         let state = self.ledger.jobs().get(&id).await.unwrap().state();
         let result = if state.is_final() {
             self.note_restart(&id).await;
-            self.ledger.jobs().restart_keeping_steps(&id).await
+            self.ledger.jobs().restart(&id).await
         } else {
             self.observer.job(&id).was_cancelled = true;
             self.ledger.jobs().cancel(&id).await

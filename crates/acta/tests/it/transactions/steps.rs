@@ -5,6 +5,7 @@ use std::time::Duration;
 use acta::store::Action;
 use acta::testing::TestLedger;
 use acta::{Context, JobError, JobId, Ledger, State, Worker};
+use acta_core::history::EndReason;
 use acta_core::internal::life::LifeParts;
 use sqlx::{Connection as _, PgConnection, SqliteConnection};
 
@@ -36,20 +37,28 @@ pub(super) async fn a_step_commits_or_rolls_back_with_its_writes<S: Shop>(db: Te
         shop.begin().await;
         assert!(message(shop.step(&context, "order", 2, Err(JobError::system("declined"))).await).contains("declined"));
         assert_eq!(shop.step(&context, "order", 3, Ok(3)).await.unwrap(), 3);
-        assert_eq!(shop.step(&context, "order", 4, Ok(4)).await.unwrap(), 3);
-        assert_eq!(saved(&ledger, &id).await, [""; 0]);
+        assert_eq!(shop.step(&context, "order", 4, Ok(4)).await.unwrap(), 4);
+        assert!(saved(&ledger, &id).await.iter().all(|step| step.starts_with("acta.wait:failed:order")));
         shop.commit().await;
         finish.send(Err(JobError::system("after the commit"))).unwrap();
 
+        // A later run repeats its transaction, and comes to the same calls again.
         let (context, finish) = handed.recv().await.unwrap();
+        assert!(message(context.step("order", async || Ok(5)).await).contains("declined"));
+        for commits in [false, true] {
+            shop.begin().await;
+            assert_eq!(shop.step(&context, "order", 5, Ok(5)).await.unwrap(), 3);
+            assert_eq!(shop.step(&context, "order", 6, Ok(6)).await.unwrap(), 4);
+            if commits { shop.commit().await } else { shop.rollback().await }
+        }
         shop.begin().await;
-        assert_eq!(shop.step(&context, "order", 5, Ok(5)).await.unwrap(), 3);
+        assert_eq!(shop.step(&context, "order", 7, Ok(7)).await.unwrap(), 7);
         shop.commit().await;
         finish.send(Ok(())).unwrap();
     })
     .await;
-    assert_eq!((shop.orders().await, state(&ledger, &id).await), (1, State::Succeeded));
-    let times = ledger.jobs().life(&id, LifeParts::Steps).await.unwrap().steps[0].times;
+    assert_eq!((shop.orders().await, state(&ledger, &id).await), (3, State::Succeeded));
+    let times = ledger.jobs().life(&id, LifeParts::Steps).await.unwrap().steps[1].times;
     assert!(times.fence == Some(1) && times.started_at.is_some() && times.started_at <= times.ended_at, "{times:?}");
 }
 
@@ -106,6 +115,21 @@ pub(super) async fn a_step_needs_its_claim_and_its_ledger<S: Shop>(db: TestDb) {
     assert_eq!((shop.orders().await, elsewhere.orders().await), (0, 1));
 }
 
+pub(super) async fn no_step_begins_in_a_job_that_is_being_cancelled<S: Shop>(db: TestDb) {
+    let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
+    let id = add(&ledger).await;
+    as_handlers(&ledger, async |handed| {
+        let (context, finish) = handed.recv().await.unwrap();
+        ledger.jobs().cancel(&id).await.unwrap();
+        shop.begin().await;
+        shop.step(&context, "order", 1, Ok(1)).await.unwrap_err();
+        shop.commit().await;
+        finish.send(Ok(())).unwrap();
+    })
+    .await;
+    assert_eq!((shop.orders().await, state(&ledger, &id).await), (0, State::Cancelled));
+}
+
 pub(super) async fn a_step_in_a_transaction_is_encrypted_and_keeps_its_place<S: Shop>(db: TestDb) {
     let key = acta::Encryption::new(&("A".repeat(43) + "=")).unwrap();
     let (plain, mut shop) = (db.ledger().await, S::open(&db).await);
@@ -120,6 +144,9 @@ pub(super) async fn a_step_in_a_transaction_is_encrypted_and_keeps_its_place<S: 
             result
         });
         assert!(message(Box::pin(forgetful).await).contains("uncommitted"));
+        finish.send(Ok(())).unwrap();
+
+        let (context, finish) = handed.recv().await.unwrap();
         let outer = context.step("outer", async || {
             shop.begin().await;
             let results =
@@ -127,7 +154,7 @@ pub(super) async fn a_step_in_a_transaction_is_encrypted_and_keeps_its_place<S: 
             shop.commit().await;
             Ok(results)
         });
-        assert_eq!(Box::pin(outer).await.unwrap(), [271_828; 2]);
+        assert_eq!(Box::pin(outer).await.unwrap(), [271_828, 2]);
         finish.send(Ok(())).unwrap();
     })
     .await;
@@ -251,4 +278,64 @@ async fn a_test_ledger_runs_a_step_with_any_connection() {
     let count =
         rusqlite::Connection::open(&file).unwrap().query_row("SELECT count(*) FROM orders", [], |row| row.get(0));
     assert_eq!((count, state(test.ledger(), &id).await), (Ok(2), State::Succeeded));
+}
+
+/// Runs a job with one attempt, whose first run executes `fault` in its step, and returns how its claims have ended.
+async fn endings_after(db: &TestDb, fault: &'static str) -> Vec<Option<EndReason>> {
+    let (ledger, mut shop, url) = (db.ledger().await, postgres::Sqlx::open(db).await, db.url.clone());
+    let id = ledger.prepare(&ship("ada", 1)).max_attempts(1).enqueue().await.unwrap().id;
+    let worker = Worker::new(&ledger, "orders").handle(move |_: Ship, context: Context| {
+        let url = url.clone();
+        async move {
+            let mut connection = PgConnection::connect(&url).await?;
+            let mut transaction = connection.begin_with("BEGIN ISOLATION LEVEL SERIALIZABLE").await?;
+            let sql = if context.fence() == 1 { fault } else { "INSERT INTO orders VALUES (1)" };
+            let work = async move |db: &mut PgConnection| Ok(sqlx::query(sql).execute(db).await?.rows_affected());
+            context.prepare_step("order").max_attempts(3).run_in(&mut *transaction, work).await?;
+            Ok(transaction.commit().await?)
+        }
+    });
+    let finished = async {
+        while !state(&ledger, &id).await.is_final() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    worker.run(finished).await.unwrap();
+    assert_eq!((shop.orders().await, state(&ledger, &id).await), (1, State::Succeeded));
+    ledger.jobs().history(&id).await.unwrap().iter().map(acta_core::history::Entry::ended).collect()
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_conflict_or_a_lost_connection_in_a_step_uses_no_attempt() {
+    for (fault, ending) in [
+        ("DO $$ BEGIN RAISE serialization_failure; END $$", EndReason::Conflict),
+        ("DO $$ BEGIN RAISE deadlock_detected; END $$", EndReason::Conflict),
+        ("SELECT pg_terminate_backend(pg_backend_pid())", EndReason::Outage),
+    ] {
+        on_postgres(async |db| assert_eq!(endings_after(&db, fault).await, [Some(ending)], "{fault}"));
+    }
+}
+
+#[test]
+fn a_step_retries_inside_its_sqlite_transaction() {
+    on_sqlite(async |db| {
+        let (ledger, mut shop) = (db.ledger().await, sqlite::Sqlx::open(&db).await);
+        let id = add(&ledger).await;
+        as_handlers(&ledger, async |handed| {
+            let ((context, finish), tries) = (handed.recv().await.unwrap(), std::cell::Cell::new(0));
+            let mut connection = rusqlite::Connection::open(db.file("acta.db")).unwrap();
+            let transaction = connection.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate).unwrap();
+            let work = || {
+                transaction.execute("INSERT INTO orders (number) VALUES (1)", [])?;
+                if tries.replace(tries.get() + 1) < 2 { Err(JobError::system("busy")) } else { Ok(tries.get()) }
+            };
+            let step = context.prepare_step("order").max_attempts(3).backoff(acta::Backoff::None);
+            assert_eq!(step.blocking_run_in(&transaction, work).unwrap(), 3);
+            transaction.commit().unwrap();
+            finish.send(Ok(())).unwrap();
+        })
+        .await;
+        assert_eq!((shop.orders().await, state(&ledger, &id).await), (1, State::Succeeded));
+    });
 }

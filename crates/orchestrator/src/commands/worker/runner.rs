@@ -5,7 +5,7 @@ use std::time::Duration;
 use acta::{Context, Ticket};
 use acta_core::history::EndReason;
 use acta_core::internal::{FailureOrigin, Interruption, Plan, RunFacts, conclude};
-use acta_core::job::{Exception, FailureKind};
+use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Job, Label, Span};
 use anyhow::Result;
@@ -94,8 +94,8 @@ impl Runner {
 /// the last failure, and runs nothing.
 fn without_retry(jobdef: &Jobdef, job: &Job) -> Option<Failure> {
     let is_spent = job.identity.name.is_none() && job.standing.attempts > jobdef.stated_attempts().unwrap_or(1);
-    let Exception { kind, message, code, details } = job.detail.exception.as_ref().filter(|_| is_spent)?.clone();
-    Some(Failure { kind, message, code, details, retry_after: Some(Span::from_millis(0)) })
+    let exception = job.detail.exception.as_ref().filter(|_| is_spent)?.clone();
+    Some(Failure { retry_after: Some(Span::from_millis(0)), ..exception.into() })
 }
 
 /// Reports the end of a handler, even if the worker drops the handler.

@@ -49,7 +49,7 @@ mod tests {
 
     /// Runs one job on a ledger in memory.
     async fn run(country: &str, cents: u64) -> acta::Result<Item> {
-        let test = TestLedger::new().strict();
+        let test = TestLedger::new();
         let job = AddTax { country: country.into(), cents };
         let added = test.ledger().enqueue(&job).await?;
         test.finish(&[&worker(test.ledger())], &added.id).await

@@ -151,7 +151,7 @@ impl Stage {
         assert!(self.application.heartbeat(heartbeats).await.unwrap().iter().all(Result::is_ok));
         for (id, claimant) in beats.clone() {
             let report = Report { namespace: queue(), id, claimant, news: JobUpdate::Started };
-            self.application.report(report).await.unwrap();
+            self.application.report(report, None).await.unwrap();
         }
         let settle = |(id, claimant)| Settlement { id, claimant, outcome: Outcome::Succeeded(None) };
         let wave = Wave { namespace: queue(), settlements: beats.into_iter().map(settle).collect() };

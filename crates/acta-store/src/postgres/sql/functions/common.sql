@@ -28,7 +28,8 @@ BEGIN
     RAISE EXCEPTION USING
         ERRCODE = CASE code WHEN 'missing' THEN 'ACTA2' WHEN 'lost' THEN 'ACTA3' WHEN 'refused' THEN 'ACTA4'
                             WHEN 'unfinalized' THEN 'ACTA4' WHEN 'closed' THEN 'ACTA5' WHEN 'isolation' THEN 'ACTA6'
-                            WHEN 'format' THEN 'ACTA7' WHEN 'full' THEN 'ACTA8' ELSE 'ACTA1' END,
+                            WHEN 'format' THEN 'ACTA7' WHEN 'full' THEN 'ACTA8' WHEN 'cancelled' THEN 'ACTA9'
+                            ELSE 'ACTA1' END,
         MESSAGE = message,
         DETAIL = json_strip_nulls(json_build_object('code', code, 'what', what, 'given', given, 'existing', existing,
                                                     'index', at_index))::text,

@@ -38,6 +38,27 @@ BEGIN
             FROM acta.jobs j WHERE j.job = of_job);
 END $$;
 
+-- The number of the attempt with this fence, counted from the job's last saved step.
+CREATE OR REPLACE FUNCTION acta._attempts_since_step(of_job bigint, of_fence bigint, attempts integer) RETURNS integer
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF attempts <= 1 THEN
+        RETURN attempts;
+    ELSIF (SELECT l.step > coalesce(l.retry, 0) FROM acta._last_step_and_retry(of_job, of_fence) l) THEN
+        RETURN least(attempts, 1 + coalesce((acta._lost_runs(of_job) ->> 'worker-lost')::integer, 0));
+    END IF;
+    RETURN attempts;
+END $$;
+
+-- The last claim that has saved a step, and the last before `of_fence` that has failed and was retried.
+CREATE OR REPLACE FUNCTION acta._last_step_and_retry(of_job bigint, of_fence bigint, OUT step bigint, OUT retry bigint)
+LANGUAGE plpgsql STABLE {INDEX_PLANS} AS $$
+BEGIN
+    SELECT max(t.fence) INTO step FROM steps t WHERE t.job = of_job AND t.step_kind IN ({OTHER_STEP}, {SPAWN_STEP});
+    SELECT e.fence INTO retry FROM events e WHERE e.job = of_job AND e.kind = 'retried' AND e.fence < of_fence
+    ORDER BY e.event DESC LIMIT 1;
+END $$;
+
 -- Whether a failure of the current attempt leaves another.
 CREATE OR REPLACE FUNCTION acta._has_attempts_left(of_job bigint, attempts integer, most integer) RETURNS boolean
 LANGUAGE sql STABLE AS $$
@@ -79,8 +100,8 @@ DECLARE
 BEGIN
     IF reason <> 'held' AND m.flags & {CANCEL_REQUESTED} = 0 THEN
         nth := acta._count_free_run(m.job, reason, CASE
-            WHEN reason IN ('outage', 'batch-failed') AND m.flags & {NOT_RETRYABLE} <> 0 THEN 0
-            WHEN reason IN ('shut-down', 'outage') THEN 20
+            WHEN reason IN ('outage', 'batch-failed', 'conflict') AND m.flags & {NOT_RETRYABLE} <> 0 THEN 0
+            WHEN reason IN ('shut-down', 'outage', 'conflict') THEN 20
             WHEN reason = 'batch-failed' THEN 10
             WHEN reason = 'interrupted' THEN 5 END);
         IF nth IS NULL THEN

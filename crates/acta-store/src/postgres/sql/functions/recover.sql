@@ -35,8 +35,7 @@ BEGIN
         -- The back-off of an attempt that has timed out, if the job is retried.
         CROSS JOIN LATERAL (SELECT CASE
             WHEN e.code = 'timeout' AND s.flags & {NOT_RETRYABLE} = 0
-                 AND acta._has_attempts_left(s.job, s.attempts, s.max_attempts)
-            THEN acta._backoff_of(s.job, s.attempts) END AS delay) r
+            THEN acta._delay_after_timeout(s) END AS delay) r
         WHERE s.ns = space.ns AND s.due_at BETWEEN since AND now_ms AND s.arriving IS NULL AND {MAY_RECOVER}
           AND w.seconds IS NOT NULL AND (e.code IS NULL OR acta._try_lock_to_end(s))
           AND CASE WHEN e.code = 'timeout' AND space.policy ? 'breaker' THEN acta._try_lock_gate(space.path)
@@ -105,10 +104,14 @@ BEGIN
     RETURN ARRAY(SELECT m FROM unnest(moves) m WHERE m.to_state <> m.from_state);
 END $$;
 
-CREATE OR REPLACE FUNCTION acta._backoff_of(of_job bigint, attempts integer) RETURNS bigint
+-- The back-off of an attempt that has timed out, or null if it was the last.
+CREATE OR REPLACE FUNCTION acta._delay_after_timeout(s acta.standing) RETURNS bigint
 LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    attempts constant integer := acta._attempts_since_step(s.job, s.fence, s.attempts);
 BEGIN
-    RETURN acta._backoff_delay((SELECT j.backoff FROM acta.jobs j WHERE j.job = of_job), attempts);
+    RETURN (SELECT acta._backoff_delay(j.backoff, attempts) FROM acta.jobs j
+            WHERE j.job = s.job AND acta._has_attempts_left(s.job, attempts, s.max_attempts));
 END $$;
 
 -- Locks the key and the lane that ending this job changes, if that needs no waiting.

@@ -13,7 +13,9 @@ DECLARE
     locked boolean[];
     leases bigint[];
 BEGIN
-    SELECT array_agg(j.job), array_agg(EXISTS (SELECT FROM standing s WHERE s.job = j.job FOR UPDATE SKIP LOCKED)),
+    -- The weaker lock spares the job's open transactions; see acta._hold_claim_of.
+    SELECT array_agg(j.job),
+           array_agg(EXISTS (SELECT FROM standing s WHERE s.job = j.job FOR NO KEY UPDATE SKIP LOCKED)),
            array_agg(coalesce(lease, j.lease_ms, (SELECT n.lease_ms FROM names n WHERE n.name = j.name),
                               _default_lease(space, j.name)))
     INTO rows, locked, leases
@@ -39,7 +41,9 @@ BEGIN
 END $$;
 
 -- Records a start, a progress text or a step for each job, and returns the refused ones. A job may appear only once.
-CREATE OR REPLACE FUNCTION acta._take_reports(queue text, reports acta.report[], now_ms bigint)
+-- With `tells_cancels`, it also returns those that are being cancelled, without a fault.
+CREATE OR REPLACE FUNCTION acta._take_reports(queue text, reports acta.report[], now_ms bigint,
+                                              tells_cancels boolean DEFAULT false)
 RETURNS TABLE (fault text, state smallint, fence bigint, holder text, nth bigint)
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 #variable_conflict use_column
@@ -49,7 +53,7 @@ DECLARE
         SELECT j.job FROM unnest(reports) r LEFT JOIN LATERAL _find(space.ns, r.job, r.id) j ON true);
 BEGIN
     -- Only held rows: a blocked one belongs to the transaction that has its lane.
-    PERFORM FROM standing s WHERE s.job = ANY (rows) AND {IS_HELD} ORDER BY s.job FOR UPDATE;
+    PERFORM FROM standing s WHERE s.job = ANY (rows) AND {IS_HELD} ORDER BY s.job FOR NO KEY UPDATE;
     now_ms := _now(now_ms);
     RETURN QUERY
     WITH judged AS (
@@ -88,5 +92,6 @@ BEGIN
         SELECT space.ns, now_ms, array_fill(0::bigint, ARRAY[{CLAIMED}]) || ARRAY[-count(*), count(*)]
         FROM changed WHERE starts HAVING count(*) > 0
     )
-    SELECT g.fault, g.state, g.fence, g.claimed_by, g.nth FROM judged g WHERE g.fault IS NOT NULL;
+    SELECT g.fault, g.state, g.fence, g.claimed_by, g.nth FROM judged g
+    WHERE g.fault IS NOT NULL OR (tells_cancels AND g.flags & {CANCEL_REQUESTED} <> 0);
 END $$;

@@ -143,11 +143,13 @@ BEGIN
     ELSIF given.outcome IN ({WAIT}, {SNOOZE}) THEN
         m.event := 'snoozed';
         m.due_at := CASE WHEN given.time_ms > now_ms THEN given.time_ms END;
-    ELSIF m.flags & {NOT_RETRYABLE} <> 0
+    -- A final failure has a negative delay.
+    ELSIF m.flags & {NOT_RETRYABLE} <> 0 OR given.time_ms < 0
           OR (given.outcome = {BUSINESS_FAILURE} AND (acta._family(queue)).business_is_final) THEN
         m.event := 'failed';
     ELSE
-        SELECT s.attempts, s.max_attempts, (SELECT j.backoff FROM acta.jobs j WHERE j.job = m.job) INTO job
+        SELECT acta._attempts_since_step(m.job, m.fence, s.attempts) AS attempts, s.max_attempts,
+               (SELECT j.backoff FROM acta.jobs j WHERE j.job = m.job) INTO job
         FROM acta.standing s WHERE s.ctid = m.at;
         m.event := CASE WHEN acta._has_attempts_left(m.job, job.attempts, job.max_attempts) THEN 'retried'
                         ELSE 'failed' END;

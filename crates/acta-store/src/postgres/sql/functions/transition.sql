@@ -120,7 +120,9 @@ DECLARE
     parents bigint[];
 BEGIN
     UPDATE acta.standing s
-    SET {APPLY_MOVE}, attempts = greatest(s.attempts - m.refund::integer, 0),
+    SET {APPLY_MOVE},
+        attempts = greatest(CASE WHEN m.event = 'retried' THEN acta._attempts_since_step(m.job, m.fence, s.attempts)
+                                 ELSE s.attempts END - m.refund::integer, 0),
         lost_leases = CASE WHEN {IS_INTERRUPTED} AND acta._reason_of(m.exception) <> 'held' THEN s.lost_leases
                            ELSE {LOST_LEASES} END,
         run_at = CASE WHEN m.event IN ('retried', 'snoozed') THEN m.due_at ELSE s.run_at END,

@@ -117,7 +117,7 @@ SELECT pruned, freed FROM acta._prune($1, $2, $3)
 SELECT s.frees_jobs, array_send(s.answers) FROM acta._settle_wave($1, $2, $3, $4, $5) s
 
 -- name: report
-SELECT * FROM acta._take_reports($1, $2, $3)
+SELECT * FROM acta._take_reports($1, $2, $3, true)
 
 -- name: standing
 SELECT {STATE}

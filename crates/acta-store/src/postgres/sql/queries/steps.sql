@@ -38,10 +38,16 @@ FROM acta.jobs j JOIN acta.standing s ON s.job = j.job, LATERAL (
 WHERE j.job = $1
 ORDER BY e.lane NULLS FIRST, e.event
 
+-- name: last_step_and_retry
+SELECT l.step, l.retry FROM acta.standing s, acta._last_step_and_retry(s.job, s.fence) l WHERE s.job = $1
+
 -- name: caller_step
--- In a caller's transaction: begins a step, or saves it if there is a value. A refused claim is a result.
+-- A StepAction in a caller's transaction. A refused claim is a result.
 SELECT c.fault, c.state, c.fence, c.holder, CASE
     WHEN c.fault IS NOT NULL THEN NULL
-    WHEN $5::text IS NULL THEN (acta.begin_step($1, $2, $3, $4)).value::text
-    ELSE nullif(acta.save_step($1, $2, $3, $4, $5::json)::text, '') END
+    WHEN $6::text = 'begin' THEN (acta.begin_step($1, $2, $3, $4)).value::text
+    WHEN $6 = 'save' THEN nullif(acta.save_step($1, $2, $3, $4, $5::text::json)::text, '')
+    WHEN $6 = 'find' THEN nullif(acta._has_step($1, $2, $3, $4), false)::text
+    WHEN $6 = 'mark' THEN pg_current_xact_id()::text
+    WHEN $6 = 'check' THEN nullif(pg_xact_status($5::text::xid8) IS DISTINCT FROM 'aborted', false)::text END
 FROM acta._step_claim($1, $2, $3) c

@@ -81,6 +81,13 @@ WITH signals AS (DELETE FROM acta.signals WHERE job = ANY ($1)),
      children AS (DELETE FROM acta.links WHERE job = ANY ($1) AND is_child)
 DELETE FROM acta.steps WHERE job = ANY ($1)
 
+-- name: cut_steps
+-- A row for each step. The third value is how many children its job keeps, or null for all.
+WITH children AS (
+    DELETE FROM acta.links l USING (SELECT DISTINCT * FROM unnest($1, $3)) c (job, kept)
+    WHERE l.job = c.job AND l.is_child AND l.position > c.kept)
+DELETE FROM acta.steps t USING unnest($1, $2) c (job, name) WHERE t.job = c.job AND t.name = c.name
+
 -- name: push_signals
 INSERT INTO acta.signals (job, name, payload) SELECT * FROM unnest($1, $2, $3)
 

@@ -142,7 +142,7 @@ WHERE l.source = ?1 AND l.is_child = 0 AND l.job > ?2 AND (?3 IS NULL OR {LINK_S
 GROUP BY l.job ORDER BY l.job LIMIT ?4
 
 -- name: delete_child_links
-DELETE FROM acta_links WHERE job = ?1 AND is_child = 1
+DELETE FROM acta_links WHERE job = ?1 AND is_child = 1 AND position > ?2
 
 -- name: prune_links
 DELETE FROM acta_links WHERE job IN (SELECT value FROM json_each(?1))

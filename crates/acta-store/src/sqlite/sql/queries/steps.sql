@@ -3,6 +3,17 @@
 -- name: delete_steps
 DELETE FROM acta_steps WHERE job = ?1
 
+-- name: delete_step
+DELETE FROM acta_steps WHERE job = ?1 AND name = ?2
+
+-- name: change_step
+UPDATE acta_steps SET value = ?3 WHERE job = ?1 AND name = ?2 RETURNING step
+
+-- name: last_step_and_retry
+-- The kinds are StepKind::Other and StepKind::Spawn.
+SELECT (SELECT max(fence) FROM acta_steps WHERE job = ?1 AND step_kind IN (1, 3)),
+       (SELECT fence FROM acta_events WHERE job = ?1 AND kind = 'retried' ORDER BY event DESC LIMIT 1)
+
 -- name: save_step
 INSERT INTO acta_steps (job, name, value, fence, started_at, ended_at, step_kind, ordinal)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7,

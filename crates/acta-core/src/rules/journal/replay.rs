@@ -1,0 +1,138 @@
+//! What a run needs in order to take the path of the runs before it.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Journal, Nesting};
+use crate::interface::Failure;
+use crate::model::steps::{CallId, StepName};
+use crate::model::{FailureKind, Span};
+use crate::value::Json;
+
+/// The calls that a job's earlier runs have made, and how far they came.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Replay {
+    /// By name and number. A run's first call of a name inside one step takes the first of these with that `name` and
+    /// `within`, and so on. A call beyond them gets the next number of its name.
+    pub calls: Vec<SavedCall>,
+    /// The id of the call, or the saved step of the wait, that was saved last. A run sends no progress and no log lines
+    /// before it has reached that, or has begun something new.
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub last: Option<String>,
+    /// The ids of the steps around `last`, whose functions are nothing new.
+    pub around: Vec<String>,
+    /// The most children that a wait inside a step has covered. A run may skip that wait, so it asks the question
+    /// `unseen` about them before it succeeds.
+    pub children: u64,
+}
+
+/// A call of a step or a spawn that has left something in the journal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct SavedCall {
+    /// The name of its result. Its failure has the prefix `acta.wait:failed:`.
+    pub id: String,
+    /// The id of the first call of this name.
+    pub name: String,
+    /// Its number among the calls of this name, from 1.
+    pub number: u32,
+    /// The id of the innermost step around it.
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub within: Option<String>,
+    /// The place of its result or failure in the journal. Parallel branches are replayed in this order.
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub position: Option<usize>,
+    /// How many of its tries have failed and were to be repeated.
+    pub tries: u32,
+}
+
+impl SavedCall {
+    /// Lists a call inside the steps `around`, unless it is listed already.
+    fn add<'c>(calls: &'c mut BTreeMap<(String, u32), Self>, call: CallId<'_>, around: &[String]) -> &'c mut Self {
+        let (name, number) = (CallId { number: 1, ..call }.to_string(), call.number);
+        calls.entry((name.clone(), number)).or_insert_with(|| {
+            let within = around.last().cloned();
+            Self { id: call.to_string(), name, number, within, position: None, tries: 0 }
+        })
+    }
+}
+
+impl Replay {
+    /// Reads a journal. It needs no value of the application, and so no encryption key.
+    pub fn of(journal: &Journal) -> Self {
+        let (nesting, mut calls, mut last, mut children) = (Nesting::of(journal), BTreeMap::new(), None, 0);
+        // A step has taken its number once something has begun inside it.
+        for around in nesting.0.values() {
+            for (depth, id) in around.iter().enumerate() {
+                SavedCall::add(&mut calls, CallId::parse(id), &around[..depth]);
+            }
+        }
+        let mut note = |call: CallId<'_>, position: Option<usize>, tries: u32| {
+            let saved = SavedCall::add(&mut calls, call, nesting.around(&call.to_string()));
+            (saved.position, saved.tries) = (position.or(saved.position), tries.max(saved.tries));
+            saved.id.clone()
+        };
+        for (position, (name, value)) in journal.iter().enumerate() {
+            let step = StepName::parse(name);
+            if let Some(call) = step.outcome_of() {
+                last = Some(note(call, Some(position), 0));
+            } else if let Some((call, tries)) = step.try_of() {
+                last = Some(note(call, None, tries));
+            } else if let StepName::Inner(_) = step {
+                // The call has taken its number, even if it has no outcome.
+                let inner = serde_json::from_str::<String>(value.as_str()).unwrap_or_default();
+                StepName::parse(&inner).outcome_of().map(|call| note(call, None, 0));
+            } else if let StepName::Ended(id) = step {
+                last = Some(StepName::Begun(id).to_string());
+            } else if step.marks_a_place() && !matches!(step, StepName::Entry(_)) {
+                last = Some(name.clone());
+            }
+            if matches!(step, StepName::Children(_)) && !nesting.around(name).is_empty() {
+                children = serde_json::from_str(value.as_str()).unwrap_or(0).max(children);
+            }
+        }
+        let around = last.as_deref().map(|last| nesting.around(last).to_vec()).unwrap_or_default();
+        Self { calls: calls.into_values().collect(), last, around, children }
+    }
+}
+
+/// The value of a [`StepName::Failed`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SavedFailure {
+    kind: FailureKind,
+    message: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    code: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    details: Option<Json>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    retry_after: Option<Span>,
+    /// The handler gave the step up after this many milliseconds, so its replay never returns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub abandoned_after: Option<u64>,
+    /// What the Python or TypeScript client needs in order to rebuild the error's class.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    class: Option<Json>,
+}
+
+impl SavedFailure {
+    /// Whether only the language that has saved it can tell it from other errors.
+    pub fn needs_its_class(&self) -> bool {
+        self.class.is_some() && self.kind == FailureKind::System
+    }
+}
+
+impl From<Failure> for SavedFailure {
+    fn from(Failure { kind, message, code, details, retry_after, .. }: Failure) -> Self {
+        Self { kind, message, code, details, retry_after, abandoned_after: None, class: None }
+    }
+}
+
+impl From<SavedFailure> for Failure {
+    fn from(SavedFailure { kind, message, code, details, retry_after, .. }: SavedFailure) -> Self {
+        Self { code, details, retry_after, ..Self::new(kind, message) }
+    }
+}

@@ -1,0 +1,322 @@
+//! One call of a step or a spawn: its replay, its tries and its outcome.
+
+use std::time::Duration;
+
+use acta_core::internal::life::Period;
+use acta_core::internal::steps::{CallId, StepName};
+use acta_core::internal::{FailedTry, SavedCall, SavedFailure, SavedSteps, WaitQuestion, resolve};
+use acta_core::job::FailureKind;
+use acta_core::store::{Failure, Outcome};
+use acta_core::{Backoff, Json, Span};
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+
+use super::calls::Place;
+use super::journal::Unsaved;
+use super::progress::{Busy, WITHIN, within};
+use super::values::{decode, refused};
+use super::{Context, spans};
+use crate::JobError;
+
+/// How much longer than twice its first time the replay of an abandoned step waits to be abandoned again.
+const ABANDON_PATIENCE: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct StepOptions {
+    pub(super) max_attempts: Option<u32>,
+    pub(super) backoff: Option<Backoff>,
+    pub(super) timeout: Option<Duration>,
+    pub(super) is_in_transaction: bool,
+    /// The step's transaction has SQLite's write lock, so unsaved entries must go through that too.
+    pub(super) locks_ledger: bool,
+    /// The caller cannot wait for a future.
+    pub(super) is_blocking: bool,
+}
+
+/// Holds a name, so that no parallel branch calls it meanwhile.
+pub(super) struct OpenName<'c> {
+    pub(super) context: &'c Context,
+    pub(super) place: Place,
+    _busy: Busy<'c>,
+}
+
+impl Drop for OpenName<'_> {
+    fn drop(&mut self) {
+        self.context.run().calls.open.remove(&self.place);
+    }
+}
+
+pub(super) struct StepCall<'c> {
+    pub(super) name: OpenName<'c>,
+    saved: SavedCall,
+    options: StepOptions,
+    within: Vec<String>,
+    /// When its work began, until it has an outcome.
+    working_since: Option<Instant>,
+}
+
+impl Context {
+    /// Begins an operation under a name.
+    pub(super) async fn open(&self, first: CallId<'_>) -> Result<OpenName<'_>, JobError> {
+        let busy = self.operation();
+        self.check_not_halted()?;
+        drop(self.saved().await.map_err(|error| self.halt(error.into()))?);
+        let place = (within().pop(), first.to_string());
+        if !self.run().calls.open.insert(place.clone()) {
+            let name = first.name;
+            let message = format!(
+                "two parallel branches run a step named {name:?}, so a later run could swap their results; give each \
+                 branch its own name, such as \"{name}-1\""
+            );
+            return Err(self.halt(JobError::for_good("step-name-clash", message)));
+        }
+        Ok(OpenName { context: self, place, _busy: busy })
+    }
+}
+
+impl<'c> OpenName<'c> {
+    pub(super) fn call(self, options: StepOptions) -> StepCall<'c> {
+        let saved = self.context.run().calls.next(&self.place);
+        let names = [saved.id.clone(), StepName::Awaited(&saved.id).to_string()];
+        self.context.run().reached.extend(names);
+        StepCall { name: self, saved, options, within: within(), working_since: None }
+    }
+}
+
+impl StepCall<'_> {
+    pub(super) fn id(&self) -> &str {
+        &self.saved.id
+    }
+
+    pub(super) fn title(&self) -> String {
+        CallId::parse(self.id()).title()
+    }
+
+    /// The saved result or failure, if there is one.
+    pub(super) async fn replay(&self) -> Result<Option<Json>, JobError> {
+        let (context, id) = (self.name.context, self.id());
+        let (result, failure) = {
+            let saved = context.saved().await?;
+            let find = |name: StepName<'_>| saved.get(&name.to_string()).cloned();
+            (find(StepName::parse(id)).or_else(|| find(StepName::Awaited(id))), find(StepName::Failed(id)))
+        };
+        let failure = failure.map(|failure| self.decode::<SavedFailure>(&failure)).transpose()?;
+        if let Some(millis) = failure.as_ref().and_then(|failure| failure.abandoned_after) {
+            return Err(self.await_abandonment(Duration::from_millis(millis)).await);
+        }
+        if let Some(position) = self.saved.position.filter(|_| !self.options.is_blocking) {
+            context.take_turn(position).await;
+            context.check_not_halted()?;
+        }
+        // A worker of release 0.5 may have run the step again.
+        let Some(failure) = failure.filter(|_| result.is_none()) else { return Ok(result) };
+        if failure.needs_its_class() {
+            let message = format!(
+                "the step {:?} failed in an earlier run with an error of another language; let a worker of that language \
+                 run the job, or restart it from that step",
+                self.title()
+            );
+            return Err(context.halt(JobError::for_good("unknown-error-class", message)));
+        }
+        context.run().saved_failures.insert(self.title());
+        Err(JobError::failed(Failure { step: Some(self.title()), ..failure.into() }))
+    }
+
+    /// Never returns to a handler that gives the step up again, as it did in an earlier run.
+    async fn await_abandonment(&self, ran: Duration) -> JobError {
+        if !self.options.is_blocking {
+            let _idle = self.name.context.idle();
+            tokio::time::sleep(ran.saturating_mul(2).saturating_add(ABANDON_PATIENCE)).await;
+        }
+        let message = format!(
+            "an earlier run gave up the step {:?} and went on without it, but this run waits for it; use the step's own \
+             timeout instead of cancelling it",
+            self.title()
+        );
+        self.name.context.halt(JobError::for_good("step-abandoned", message))
+    }
+
+    pub(super) fn decode<T: DeserializeOwned>(&self, saved: &Json) -> Result<T, JobError> {
+        let context = self.name.context;
+        decode(&format!("the step {:?}", self.title()), saved, context.encryption().has_keys())
+            .map_err(|error| context.halt(error))
+    }
+
+    /// Saves what must precede the work, and lets the delay after an earlier run's failed try pass.
+    pub(super) async fn begin(&mut self) -> Result<(), JobError> {
+        let context = self.name.context;
+        context.check_may_begin()?;
+        if !self.within.is_empty() {
+            let question = WaitQuestion::Inside { steps: vec![self.id().into()], within: self.within.clone() };
+            let (_, notes) = resolve(&SavedSteps::new(), &question, context.now())?;
+            context.run().unsaved.extend(notes.into_iter().map(Unsaved::note));
+        }
+        {
+            let mut run = context.run();
+            if !run.around_last.contains(&self.saved.id) {
+                run.silent_until = None;
+            }
+            run.dropped_step = None;
+        }
+        self.working_since = Some(Instant::now());
+        let begun = if self.saved.tries > 0 { self.await_retry(None).await.map(drop) } else { self.flush().await };
+        begun.inspect_err(|_| self.working_since = None)
+    }
+
+    async fn flush(&self) -> Result<(), JobError> {
+        if !self.options.locks_ledger {
+            self.name.context.flush().await?;
+        }
+        self.name.context.check_may_begin()
+    }
+
+    /// Runs one try of the step's function, and returns its result with its period.
+    pub(super) async fn run<T>(
+        &self,
+        work: impl Future<Output = Result<T, JobError>>,
+    ) -> Result<(T, Period), JobError> {
+        let (context, timeout) = (self.name.context, self.options.timeout);
+        let (started_at, start) = (context.now(), Instant::now());
+        let timed_out = |timeout| {
+            let message = format!("the step {:?} did not finish within {}", self.title(), Span::of(timeout));
+            JobError::system(message).with_code("step-timeout")
+        };
+        let in_time = async {
+            let result = match timeout.filter(|_| !self.options.is_blocking) {
+                Some(timeout) => tokio::time::timeout(timeout, work).await.map_err(|_| timed_out(timeout))??,
+                None => work.await?,
+            };
+            // A function that blocks its thread cannot be interrupted.
+            timeout.filter(|timeout| start.elapsed() > *timeout).map_or(Ok(result), |timeout| Err(timed_out(timeout)))
+        };
+        let within = [&self.within[..], &[self.id().into()]].concat();
+        let result = WITHIN.scope(within, spans::in_step(CallId::parse(self.id()).name, in_time)).await?;
+        Ok((result, (started_at, context.now())))
+    }
+
+    /// Returns once the function is to be tried again. Otherwise the error is the call's outcome.
+    pub(super) async fn retry_after(&mut self, error: JobError) -> Result<(), JobError> {
+        let context = self.name.context;
+        let mut failure = match error.into_outcome() {
+            Outcome::Failed(failure) if context.check_not_halted().is_ok() => failure,
+            other => {
+                self.working_since = None;
+                return Err(JobError::of(other));
+            }
+        };
+        let step = failure.step.get_or_insert_with(|| self.title());
+        let would_recur = failure.is_final || context.run().saved_failures.contains(step);
+        let needs_new_transaction =
+            self.options.is_in_transaction && crate::error::transaction_fault(&failure).is_some();
+        self.forget_inside();
+        // The handler knows of the failure, so it relies on no transaction of this call or of those inside it.
+        context.run().in_transactions.retain(|id, around| *id != self.saved.id && !around.contains(&self.saved.id));
+        if self.options.max_attempts.is_some() && !would_recur && !needs_new_transaction {
+            self.saved.tries += 1;
+            if self.await_retry(Some(&failure)).await.inspect_err(|_| self.working_since = None)? {
+                context.rewind_inside(self.id());
+                return Ok(());
+            }
+            failure.is_final = failure.kind == FailureKind::System;
+        }
+        self.note_failure(failure.clone(), None);
+        Err(JobError::failed(failure))
+    }
+
+    /// Makes an error the outcome of a call that has no retries.
+    pub(super) async fn fail(&mut self, error: JobError) -> JobError {
+        let retried = Box::pin(self.retry_after(error)).await;
+        retried.err().unwrap_or_else(|| unreachable!("a call without max_attempts has one try"))
+    }
+
+    /// Lets the delay before the next try pass. Returns false if there is no further try.
+    async fn await_retry(&self, failure: Option<&Failure>) -> Result<bool, JobError> {
+        let context = self.name.context;
+        let question = WaitQuestion::Retry(FailedTry {
+            step: self.id().into(),
+            tries: self.saved.tries,
+            max_attempts: self.options.max_attempts.unwrap_or(1),
+            backoff: self.options.backoff,
+            business: failure.is_some_and(|failure| failure.kind == FailureKind::Business),
+            retry_after: failure.and_then(|failure| failure.retry_after),
+            message: failure.map(|failure| failure.message.clone()),
+        });
+        let (answer, notes) = resolve(&*context.saved().await?, &question, context.now())?;
+        if answer.spent {
+            return Ok(false);
+        }
+        context.run().unsaved.extend(notes.into_iter().map(Unsaved::note));
+        self.flush().await?;
+        if let Some(pending) = answer.pending {
+            return Err(if self.options.is_blocking {
+                context.leave_now(pending)
+            } else {
+                context.leave(pending).await
+            });
+        }
+        // The clock of a test ledger stands still.
+        if let Some(pause) = answer.pause_ms.map(Duration::from_millis).filter(|_| !context.queue().ledger.is_for_tests)
+        {
+            if self.options.is_blocking {
+                std::thread::sleep(pause);
+            } else {
+                let _ = tokio::time::timeout(pause, context.cancelled()).await;
+            }
+        }
+        context.check_may_begin().map(|()| true)
+    }
+
+    /// Keeps the failure until the handler goes on.
+    fn note_failure(&mut self, failure: Failure, abandoned_after: Option<u64>) {
+        let mut saved = SavedFailure::from(Failure { retry_after: failure.retry_after, ..failure.exception().into() });
+        saved.abandoned_after = abandoned_after;
+        let (name, within) = (StepName::Failed(self.id()).to_string(), self.within.clone());
+        let value = Json::trusted(serde_json::to_string(&saved).unwrap_or_default());
+        self.working_since = None;
+        self.name.context.run().unsaved.push(Unsaved { name, value, within, failure: Some(failure) });
+    }
+
+    /// No later run comes to the steps inside a step that has ended.
+    pub(super) fn forget_inside(&self) {
+        self.name.context.run().unsaved.retain(|entry| !entry.within.contains(&self.saved.id));
+    }
+
+    /// Saves the result of a plain step.
+    pub(super) async fn save(&mut self, value: Result<Json, JobError>, ran: Period) -> Result<(), JobError> {
+        let context = self.name.context;
+        let saving = async {
+            context.check_not_halted()?;
+            // No later run would come to the steps inside this one.
+            context.require_commits(Some(self.id())).await?;
+            self.forget_inside();
+            context.flush_looks().await?;
+            context.save(self.id(), value?, Some(ran)).await.map_err(|error| refused(&self.title(), error))
+        };
+        let saved = saving.await.map_err(|error| context.halt(error));
+        self.end();
+        saved.and_then(|()| context.check_not_halted())
+    }
+
+    /// The call has its result.
+    pub(super) fn end(&mut self) {
+        self.forget_inside();
+        self.working_since = None;
+    }
+}
+
+/// A handler that drops a step and goes on, as after `tokio::time::timeout`, has acted on that.
+impl Drop for StepCall<'_> {
+    fn drop(&mut self) {
+        let context = self.name.context;
+        // `try_join!` also drops the other branches when one of them suspends the job.
+        let is_suspended = || context.is_waiting() || context.held_until().is_some();
+        let Some(since) = self.working_since.filter(|_| !is_suspended()) else { return };
+        let failure = Failure::new(FailureKind::System, "the handler gave the step up");
+        self.forget_inside();
+        self.note_failure(failure, Some(Span::of(since.elapsed()).as_millis().unsigned_abs()));
+        let mut run = context.run();
+        if run.dropped_step.as_ref().is_none_or(|(depth, _)| *depth < self.within.len()) {
+            run.dropped_step = Some((self.within.len(), self.saved.id.clone()));
+        }
+    }
+}
