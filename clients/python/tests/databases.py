@@ -102,6 +102,10 @@ def with_sqlalchemy_psycopg2(url):
     return with_sqlalchemy(url, "psycopg2")
 
 
+def with_sqlalchemy_pg8000(url):
+    return with_sqlalchemy(url, "pg8000")
+
+
 @contextmanager
 def with_django(url):
     if not settings.configured:

@@ -2,11 +2,43 @@
 
 from datetime import timedelta
 
+import pytest
+
 import acta
 from acta._model.wire import parse_time
+from shops import complete, result
 
 HOUR = timedelta(hours=1)
 DAY = timedelta(days=1)
+
+
+class Form:
+    """Lets one scenario, written as a coroutine, call its steps in each way. Their functions are plain ones."""
+
+    def __init__(self, name):
+        self.name = name
+
+    def handler(self, scenario):
+        return (lambda item: complete(scenario(item))) if self.name == "blocking" else scenario
+
+    def methods(self, item):
+        return item if self.name == "blocking" else item.aio
+
+    async def step(self, item, name, work, **options):
+        async def awaitable():
+            return work()
+
+        if self.name == "awaitable":
+            return await item.step(name, lambda: awaitable(), **options)
+        return await result(self.methods(item).step(name, work, **options))
+
+    async def sleep(self, item):
+        await result(self.methods(item).sleep(HOUR, step="pause"))
+
+
+forms = pytest.mark.parametrize(
+    "form", [Form(name) for name in ("blocking", "async", "awaitable")], ids=lambda form: form.name
+)
 
 
 class App:
@@ -26,12 +58,18 @@ class App:
         self.enqueue(**options)
         self.deploy(handler)
 
+    def play(self, handler, max_attempts=1):
+        """Run a new job to its end, whatever it raises."""
+        self.enqueue(max_attempts=max_attempts)
+        self.deploy(handler, raise_errors=False)
+        return self.driver.finish(self.id)
+
     def enqueue(self, **options):
         self.id = self.queue.enqueue(name="main", **options).id
         self.began = self.server.driver().now
 
     def start_as_released(self, steps, outcome):
-        """Leave a job as the client of release 0.2 does."""
+        """Leave a job as an earlier client does."""
         self.enqueue()
         self.run_as_released(steps, outcome)
 

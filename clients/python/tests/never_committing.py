@@ -58,6 +58,25 @@ class Orders(TestCase):
             jobs = server.assert_enqueued(count=3)
             assert [job.payload["args"] for job in jobs] == [["captured"], ["first"], ["second"]]
 
+    def test_a_plain_step_fails_only_inside_the_handlers_own_block(self):
+        def insert():
+            connection.cursor().execute("INSERT INTO charges VALUES (1)")
+
+        def handle(item):
+            item.step("bare", insert)
+            item.step("own block", transaction.atomic(insert))
+            with transaction.atomic():
+                item.step("reads", lambda: connection.cursor().execute("SELECT * FROM charges") and None)
+                item.step("writes", insert)
+
+        connection.cursor().execute("CREATE TABLE charges (id integer)")
+        insert()
+        with Server() as server, acta.Client(server.url) as client:
+            worker = acta.Worker(queue := client.queue("plain/orders"))
+            worker.handler(handle)
+            with self.assertRaisesRegex(acta.ActaError, "'writes' has returned inside a transaction"):
+                server.driver(worker).finish(queue.enqueue().id)
+
     def test_a_step_is_saved_when_the_handlers_block_ends(self):
         def handle(item):
             with suppress(KeyError), transaction.atomic():

@@ -4,6 +4,7 @@ import inspect
 import uuid
 from contextlib import asynccontextmanager, closing, contextmanager
 
+import pytest
 import sqlalchemy
 from sqlalchemy.ext.asyncio import create_async_engine
 
@@ -11,7 +12,7 @@ import acta
 import databases
 from databases import execute, sqlalchemy_url
 
-ON_POSTGRES = ["psycopg", "psycopg2", "sqlalchemy", "sqlalchemy_connection", "django"]
+ON_POSTGRES = ["psycopg", "psycopg2", "sqlalchemy", "sqlalchemy_pg8000", "sqlalchemy_connection", "django"]
 ON_POSTGRES += ["async_psycopg", "asyncpg", "async_sqlalchemy", "async_sqlalchemy_connection"]
 
 
@@ -91,7 +92,7 @@ class Shop:
         self.calls.append(what)
         await self.sql(connection, f"INSERT INTO {self.table} VALUES ('{what}')")
 
-    async def step(self, item, connection, name, value=None, then=None):
+    async def step(self, item, connection, name, value=None, then=None, **options):
         """A step that writes its name, awaits `then()` and returns `value`."""
 
         async def work():
@@ -101,8 +102,8 @@ class Shop:
             return value
 
         if self.is_async:
-            return await item.aio.step_in(connection, name, work)
-        return item.step_in(connection, name, lambda: complete(work()))
+            return await item.aio.step_in(connection, name, work, **options)
+        return item.step_in(connection, name, lambda: complete(work()), **options)
 
     def methods(self, item):
         return item.aio if self.is_async else item
@@ -116,3 +117,12 @@ def raising(error):
         raise error
 
     return fail
+
+
+on_every_driver = pytest.mark.parametrize("driver", ON_POSTGRES)
+blocking_and_async = pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
+
+
+def saved_steps(client, job_id):
+    items = client._http.request("GET", f"/jobs/{job_id}/steps")["items"]
+    return {step["name"]: step for step in items if not step["name"].startswith("acta.")}

@@ -108,11 +108,11 @@ def test_an_async_workflow_waits_durably(client, queue):
     @worker.handler("sum")
     async def total(item):
         await item.aio.spawn("squares", [{"name": "square", "payload": number} for number in item.payload])
-        children = await item.aio.wait_for_children()
-        await item.aio.sleep(0.05)
+        children = await item.aio.wait_for_children(step="children")
+        await item.aio.sleep(0.05, step="pause")
         outputs = [result.output async for result in children.results()]
         outputs += [result.output async for result in item.aio.dependencies()]
-        await item.aio.succeed(sum(outputs) + await item.aio.wait_signal("offset"))
+        await item.aio.succeed(sum(outputs) + await item.aio.wait_signal("offset", step="offset"))
         worker.stop()
 
     worker.run(wait=TIMEOUT)
@@ -202,7 +202,7 @@ def test_a_task_group_hides_neither_a_wait_nor_a_business_failure(queue):
     async def refuse(_):
         raise acta.BusinessException("closed")
 
-    work = {"wait": lambda item: item.aio.wait_signal("go"), "refuse": refuse}
+    work = {"wait": lambda item: item.aio.wait_signal("go", step="go"), "refuse": refuse}
     queue.enqueue_many({"name": name} for name in work)
     worker = acta.Worker(queue)
 

@@ -27,7 +27,7 @@ async def release_once(item):
         await item.aio.release()
 
 
-@pytest.mark.parametrize("sibling", [lambda item: item.aio.sleep(1), fail_once, release_once])
+@pytest.mark.parametrize("sibling", [lambda item: item.aio.sleep(1, step="pause"), fail_once, release_once])
 def test_a_step_is_saved_when_its_sibling_ends_the_attempt(client, queue, sibling):
     job, worker, charges = queue.enqueue(backoff="none"), acta.Worker(queue), []
 
@@ -118,7 +118,7 @@ FORGOTTEN = {
     "the step 'function'": lambda item: item.step("function", charge),
     "the step 'lambda'": lambda item: item.step("lambda", lambda: charge()),
     "the step 'settled'": lambda item: (item.aio.step("settled", charge), item.succeed()),
-    "item.aio.sleep": lambda item: item.aio.sleep(100),
+    "item.aio.sleep": lambda item: item.aio.sleep(100, step="pause"),
 }
 
 

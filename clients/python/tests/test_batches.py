@@ -49,7 +49,7 @@ def sizes(items):
         if item.payload == "settle":
             item.succeed("early")
         if item.payload == "sleep":
-            item.sleep(3600)
+            item.sleep(3600, step="pause")
         while item.payload == "slow":
             item.check()
             time.sleep(0.01)

@@ -33,7 +33,7 @@ def test_a_fan_out_runs_the_parent_twice(client, queue):
 
     def parent(item):
         runs.append(item.spawn("all", children(*range(200))).ids)
-        done = item.wait_for_children()
+        done = item.wait_for_children(step="children")
         assert done.counts == acta.ChildCounts(succeeded=200)
         return [result.output for result in done.results()]
 
@@ -61,7 +61,7 @@ def test_without_awaited_children_the_wait_returns_at_once(client, gated, gatewa
             spawned = item.spawn("some", children(1) if spawns == "detached" else [], detached=spawns == "detached")
             assert spawned.children == 0
             assert all(client.job(child).detached for child in spawned.ids)
-        done = item.wait_for_children()
+        done = item.wait_for_children(step="children")
         assert (done.counts, list(done.results()), list(client.children(job.id))) == (acta.ChildCounts(), [], [])
         item.succeed()
         break
@@ -73,7 +73,7 @@ def test_a_replay_sends_nothing_and_does_not_read_the_items(client, gated, gatew
 
     def parent(item):
         spawns.append(item.spawn("all", children(1, 2) if item.fence == 1 else map(pytest.fail, ["was read"])))
-        item.wait_for_children()
+        item.wait_for_children(step="children")
 
     work(gated, parent)
     assert client.job(job.id).state == "succeeded"
@@ -93,14 +93,14 @@ def test_each_wait_keeps_its_own_children_between_signal_waits(client, queue):
     job = queue.enqueue()
 
     def parent(item):
-        nothing = item.wait_for_children()
+        nothing = item.wait_for_children(step="children")
         item.spawn("z", children(1))
         item.spawn("a", children(2))
-        first = item.wait_for_children()
-        go = item.wait_signal("go")
+        first = item.wait_for_children(step="children")
+        go = item.wait_signal("go", step="go")
         item.spawn("m", children(3))
-        second = item.wait_for_children()
-        stop = item.wait_signal("stop")
+        second = item.wait_for_children(step="children")
+        stop = item.wait_signal("stop", step="stop")
         return [go, stop, *([result.output for result in done.results()] for done in (nothing, first, second))]
 
     for signal in "go", "stop":
@@ -110,7 +110,7 @@ def test_each_wait_keeps_its_own_children_between_signal_waits(client, queue):
     work(queue, parent)
     assert client.result(job.id, timeout=0) == ["GO", "STOP", [], [1, 2], [1, 2, 3]]
     steps = {step["name"]: step["value"] for step in client._http.request("GET", f"/jobs/{job.id}/steps")["items"]}
-    assert [steps[f"acta.children:{number}"] for number in (1, 2, 3)] == [0, 2, 3]
+    assert [steps[f"acta.wait:children:{number}:children"] for number in (1, 2, 3)] == [0, 2, 3]
     assert sorted(name for name in steps if name.startswith("wait:")) == ["wait:1", "wait:2"]
 
 
@@ -126,7 +126,7 @@ def test_a_retry_reruns_only_what_did_not_succeed(client, queue):
         good, flaky, follower, cleanup = children("good", "flaky", "follower", "cleanup")
         spawned = item.spawn("first", [good, flaky | {"ref": "flaky"}, follower | {"after": "flaky"}])
         item.spawn("second", [cleanup | {"after": spawned.ids, "always": True}])
-        done = item.wait_for_children()
+        done = item.wait_for_children(step="children")
         if failures := [result.failure.message for result in done.results("failed")]:
             raise acta.BusinessException(failures[0])
 
@@ -169,17 +169,17 @@ def test_queue_names_follow_the_clients_rule(client, queue, prefix, kind):
         (lambda item: list(item.dependencies("done")), acta.ApiError, "status"),
         (lambda item: item.step("acta.children:1", int), ValueError, "reserved"),
         (lambda item: item.step("acta.spawn:s", int), ValueError, "reserved"),
-        (lambda item: item.wait_signal("acta.children"), ValueError, "reserved"),
-        (lambda item: item.wait_signal("acta.signals"), ValueError, "reserved"),
-        (lambda item: item.wait_signal("acta.children.signals"), ValueError, "reserved"),
+        (lambda item: item.wait_signal("acta.children", step="signal"), ValueError, "reserved"),
+        (lambda item: item.wait_signal("acta.signals", step="signal"), ValueError, "reserved"),
+        (lambda item: item.wait_signal("acta.children.signals", step="signal"), ValueError, "reserved"),
         (lambda item: item.step("acta.wait:x", int), ValueError, "reserved"),
         (lambda item: item.step("acta.patch:x", int), ValueError, "reserved"),
-        (lambda item: item.wait_signal("no spaces"), ValueError, "invalid signal name"),
-        (lambda item: item.wait_signal("go", -1), ValueError, "timeout must be a non-negative"),
+        (lambda item: item.wait_signal("no spaces", step="signal"), ValueError, "invalid signal name"),
+        (lambda item: item.wait_signal("go", -1, step="go"), ValueError, "timeout must be a non-negative"),
         (lambda item: item.sleep(-1, step="nap"), ValueError, "duration must be a non-negative"),
-        (lambda item: item.sleep(acta.FOREVER), ValueError, "duration must be a finite"),
-        (lambda item: item.sleep("soon"), ValueError, "duration must be a finite"),
-        (lambda item: item.sleep(datetime(2030, 1, 1)), ValueError, "has no time zone"),
+        (lambda item: item.sleep(acta.FOREVER, step="pause"), ValueError, "duration must be a finite"),
+        (lambda item: item.sleep("soon", step="pause"), ValueError, "duration must be a finite"),
+        (lambda item: item.sleep(datetime(2030, 1, 1), step="pause"), ValueError, "has no time zone"),
         (lambda item: item.sleep(1, step=""), ValueError, "invalid step name"),
         (lambda item: item.wait_for_children(step="x" * 201), ValueError, "invalid step name"),
         (lambda item: item.patched("a\nb"), ValueError, "invalid patch name"),
@@ -236,7 +236,7 @@ def test_a_restricted_token_spawns_where_it_may_add_and_reads_its_children(clien
             item.spawn("own queue", children(1))
         assert (refusal.value.code, item.lost) == ("forbidden", False)
         item.spawn("other queue", children("secret"), queue="b")
-        return [result.output for result in item.wait_for_children().results()]
+        return [result.output for result in item.wait_for_children(step="children").results()]
 
     work(clients["parent"].queue("a"), parent)
     work(clients["operator"].queue("b"), parent)

@@ -1,5 +1,4 @@
 import asyncio
-import logging
 import time
 
 import pytest
@@ -59,22 +58,13 @@ def test_a_restart_keeps_steps_and_a_keyed_signal_arrives_once(client, queue):
 
     @worker.handler
     def ship(item):
-        paid = item.wait_signal("paid")
+        paid = item.wait_signal("paid", step="paid")
         item.step("charge", lambda: charges.append(paid))
-        if item.fence == 2:
+        if item.fence == 1:
             raise acta.BusinessException("the address is unknown")
-        item.wait_signal("paid")
+        item.wait_signal("paid", step="paid")
 
     worker.run(wait=0)
-    client.restart(added.id, keep_steps=True)
+    client.restart(added.id)
     worker.run(wait=0)
     assert (charges, client.job(added.id).state) == ([5], "waiting")
-
-
-def test_a_repeated_step_name_is_logged(queue, caplog):
-    queue.enqueue()
-    with caplog.at_level(logging.WARNING):
-        for item in queue.items():
-            with item:
-                assert [item.step("send", lambda n=n: n) for n in (1, 2)] == [1, 1]
-    assert "used the step name 'send' twice" in caplog.text

@@ -11,7 +11,7 @@ import pytest
 from databases import SERVERS, database
 from support import BINARY, REPOSITORY, run
 
-QUICK_ROLLBACKS = "(only_a_step_that_wrote and after_a_write or async and sqlite) and not mysql"
+QUICK_CASES = "(only_a_step_that_wrote or async and sqlite) and not mysql"
 
 
 def test_the_task_backend(tmp_path):
@@ -20,11 +20,11 @@ def test_the_task_backend(tmp_path):
 
 @pytest.mark.parametrize(
     "selection",
-    [QUICK_ROLLBACKS, pytest.param(f"not ({QUICK_ROLLBACKS})", marks=pytest.mark.full)],
+    [QUICK_CASES, pytest.param(f"not ({QUICK_CASES})", marks=pytest.mark.full)],
     ids=["quick", "rest"],
 )
-def test_rollbacks_around_steps(tmp_path, selection):
-    run_cases(tmp_path, "rollback_cases.py", "-k", selection)
+def test_transactions_around_steps(tmp_path, selection):
+    run_cases(tmp_path, "uncommitted_cases.py", "-k", selection)
 
 
 def run_cases(tmp_path, *arguments):

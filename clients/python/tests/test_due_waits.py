@@ -97,9 +97,9 @@ def test_a_wait_that_has_ended_in_the_process_is_passed_by_the_next_run(run):
     async def handler(item):
         await item.aio.spawn("one", [{"name": "child"}])
         seen.append((await through_an_event(item.aio.wait_for_children(step="child"))).counts)
-        await through_an_event(item.aio.sleep(SOON))
+        await through_an_event(item.aio.sleep(SOON, step="pause"))
         await item.aio.step("more", int)
-        await or_late(item.aio.wait_signal("never", 0, step="new run"))
+        await item.aio.sleep(SOON, step="new run")
 
     seen = []
     run(handler)
@@ -133,7 +133,7 @@ def test_a_signal_or_its_timeout_ends_in_the_process(client, run, follow, is_sen
 def test_a_step_gets_an_encrypted_signal_although_a_reply_is_lost(plain, proxy):
     async def handler(item):
         keyed.signal(item.id, "go", "secret")
-        signal = asyncio.create_task(item.aio.wait_signal("go"))
+        signal = asyncio.create_task(item.aio.wait_signal("go", step="go"))
         return [await item.aio.step("follow", lambda: signal), item.fence]
 
     proxy.drops = lambda exchange: exchange.operation == "waits" and len(proxy.seen("waits")) == 2
@@ -160,23 +160,6 @@ def test_a_wait_that_suspends_its_job_asks_once(client, plain, proxy):
     assert (client.job(job.id).state, proxy.operations.count("waits")) == ("waiting", 1)
 
 
-def test_a_server_that_cannot_collect_hands_over_the_signal_after_the_run(client, plain, proxy, run, caplog):
-    async def handler(item):
-        async def work():
-            client.signal(item.id, "go", "payload")
-            await asyncio.to_thread(eventually, lambda: "upgrade" in caplog.text)
-            await asyncio.sleep(2 * SOON)
-
-        return (await asyncio.gather(item.aio.wait_signal("go", step="go"), item.aio.step("work", work)))[0]
-
-    # The server refuses an unknown field in the words in which release 0.4.0 refuses `collect`.
-    proxy.on_sent = lambda piece, _: piece.replace(b'"collect"', b'"collekt"')
-    proxy.on_received = lambda piece, _: piece.replace(b"`collekt`", b"`collect`")
-    with acta.Client(proxy.url) as older:
-        assert (run(handler, queue=older.queue(plain.name)), run.count) == ("payload", 2)
-    assert (caplog.text.count("upgrade"), len(proxy.seen("waits"))) == (1, 3)
-
-
 @pytest.mark.parametrize("winner", ["signal", "sleep"])
 @pytest.mark.parametrize("order", [1, -1])
 def test_a_replay_has_the_winner_of_the_run(client, run, winner, order):
@@ -195,7 +178,7 @@ def test_a_replay_has_the_winner_of_the_run(client, run, winner, order):
         while not all(task.done() for task in tasks):
             await asyncio.sleep(0.01)
         winners.append(ends[0])
-        await or_late(item.aio.wait_signal("never", 0, step="new run"))
+        await item.aio.sleep(SOON, step="new run")
 
     winners = []
     run(handler)
@@ -233,12 +216,17 @@ def test_another_signal_holds_nothing_up(client, plain, run, other):
 
 def following_a_raised_wait(client, run, kind, *how):
     async def handler(item):
-        if kind == "signal" and run.count == 1:
-            client.signal(item.id, "go")
+        async def signal_after_raising():
+            try:
+                await item.aio.wait_signal("go", step="go")
+            finally:
+                if run.count == 1:
+                    client.signal(item.id, "go")
+
         await item.aio.spawn("one", [{"name": "child"}])
         wait = {
             "sleep": lambda: item.aio.sleep(SOON, step="nap"),
-            "signal": lambda: item.aio.wait_signal("go", step="go"),
+            "signal": signal_after_raising,
             "children": lambda: item.aio.wait_for_children(step="child"),
         }[kind]()
         await through_an_event(wait, *how)

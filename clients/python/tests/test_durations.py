@@ -34,9 +34,9 @@ def test_options_take_text(queue):
 
 def test_waits_take_text(app):
     def handler(item):
-        item.sleep("2h")
+        item.sleep("2h", step="pause")
         with pytest.raises(TimeoutError):
-            item.wait_signal("never", "1d")
+            item.wait_signal("never", "1d", step="never")
         return app.hours(item)
 
     app.start(handler)
@@ -44,16 +44,15 @@ def test_waits_take_text(app):
     assert (app.hours(), app.finish()) == (1, 26)
 
 
-@pytest.mark.parametrize(("step", "saved_as"), [(None, "sleep:1"), ("nap", "acta.wait:sleep:1:nap")])
 @pytest.mark.parametrize(("after", "hours"), [(DAY, 24), (-DAY, 0)])
-def test_a_sleep_lasts_until_a_time(app, step, saved_as, after, hours):
+def test_a_sleep_lasts_until_a_time(app, after, hours):
     def handler(item):
-        item.sleep(app.began + after, step=step)
+        item.sleep(app.began + after, step="nap")
         return app.hours(item)
 
     app.start(handler)
     assert app.finish() == hours
-    assert abs(parse_time(app.steps[saved_as]) - (app.began + after)) < timedelta(milliseconds=1)
+    assert abs(parse_time(app.steps["acta.wait:sleep:1:nap"]) - (app.began + after)) < timedelta(milliseconds=1)
 
 
 def test_a_robocorp_robot_takes_its_wait_as_text(queue, monkeypatch):

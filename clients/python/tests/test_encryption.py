@@ -104,9 +104,9 @@ def test_no_value_reaches_the_database_files(kit, tmp_path):
         card = item.step("blocking", lambda: item.payload["card"])
         awaited = await item.step("awaited", lambda: asyncio.sleep(0, card))
         await item.aio.spawn("children", [{"name": "echo", "payload": card}])
-        (child,) = [child async for child in (await item.aio.wait_for_children()).results()]
-        await item.aio.sleep(60)
-        return [card, awaited, child.payload, child.output, await item.aio.wait_signal("go")]
+        (child,) = [child async for child in (await item.aio.wait_for_children(step="children")).results()]
+        await item.aio.sleep(60, step="pause")
+        return [card, awaited, child.payload, child.output, await item.aio.wait_signal("go", step="go")]
 
     first = queue.enqueue({"tenant": "readable-north", "card": MARKER}, name="flow")
     last, _ = queue.enqueue_many([{"name": "after", "after": first}, {"name": "bad", "payload": MARKER}])
@@ -140,7 +140,7 @@ def test_the_async_client_and_a_transaction_in_the_ledger(tmp_path):
             assert (duplicate.id, duplicate.payload_differs) == (job.id, False)
             await client.signal(job.id, "go", MARKER)
             await queue.schedule("yearly", "0 0 1 1 *", {"payload": MARKER})
-            await worker_of(queue, lambda item: item.wait_signal("go")).run_async(wait=0)
+            await worker_of(queue, lambda item: item.wait_signal("go", step="go")).run_async(wait=0)
             assert await client.result(job.id, TIMEOUT) == (await client.job(job.id)).payload == MARKER
             return job.id
 
@@ -263,7 +263,7 @@ def test_a_job_waits_for_a_worker_with_the_key(kit, place):
 
     async def handle(item):
         with suppress(BaseException):
-            step, signal = await asyncio.gather(item.aio.step("s", int), item.aio.wait_signal("go"))
+            step, signal = await asyncio.gather(item.aio.step("s", int), item.aio.wait_signal("go", step="go"))
             return [item.payload, step, signal, next(item.dependencies()).output]
 
     before = old.queue("before").enqueue()
@@ -284,7 +284,7 @@ def test_a_tampered_value_fails_its_job(client, queue, encrypted):
     def handle(item):
         seen.append(item.payload)
         with suppress(Exception):
-            seen.append(item.wait_signal("go"))
+            seen.append(item.wait_signal("go", step="go"))
 
     job, seen = encrypted.enqueue({"tenant": [1]}), []
     client.signal(job.id, "go", VECTORS["damaged"][0])
@@ -292,7 +292,7 @@ def test_a_tampered_value_fails_its_job(client, queue, encrypted):
     queue.enqueue_many({"payload": payload} for payload in [changed, *VECTORS["damaged"]])
     worker_of(encrypted, handle).run(wait=0)
     assert {(job.status, job.failure.code) for job in encrypted.find()} == {("business-exception", "undecryptable")}
-    assert seen == [{"tenant": [1]}] * 2
+    assert seen == [{"tenant": [1]}]
 
 
 @pytest.mark.parametrize(
@@ -345,7 +345,7 @@ def test_secrets_are_accepted_wherever_they_are_encrypted(keyed, encrypted):
 
     def handle(item):
         assert item.step("s", lambda: secrets) == secrets
-        assert item.payload == item.wait_signal("go") == revealed
+        assert item.payload == item.wait_signal("go", step="go") == revealed
         return secrets
 
     job = encrypted.enqueue(secrets)

@@ -58,8 +58,8 @@ def test_a_worker_with_steps_and_waits_only_consumes(clients):
         item.start()
         item.progress("working")
         item.log("working")
-        output = [item.step("fence", lambda: item.fence), item.wait_signal("approved")]
-        item.sleep(0.2)
+        output = [item.step("fence", lambda: item.fence), item.wait_signal("approved", step="approved")]
+        item.sleep(0.2, step="pause")
         worker.stop()
         return output
 

@@ -40,7 +40,7 @@ async def coroutine(item):
 
 @worker.handler("waits")
 def waits(item):
-    item.sleep(3600)
+    item.sleep(3600, step="pause")
 
 @worker.handler("holds")
 async def holds(item):

@@ -17,7 +17,7 @@ def key():
 def test_a_key_serves_for_a_signal_a_result_and_a_cancel(client, plain):
     keys = ["order-7", "a/b?c=d#e&f", "two words+1 %2F", "..", ".", "bulk", "export", "größe"]
     worker = acta.Worker(plain)
-    worker.handler(lambda item: item.wait_signal("paid"))
+    worker.handler(lambda item: item.wait_signal("paid", step="paid"))
     other = client.queue(f"{plain.name}-other")
     for queue in (plain, other):
         queue.enqueue_many({"key": key} for key in keys)
@@ -34,7 +34,7 @@ def test_coroutines_and_tasks_take_keys(plain, key):
 
     @worker.task
     def pay() -> int:
-        return acta.current_item().wait_signal("paid")
+        return acta.current_item().wait_signal("paid", step="paid")
 
     async def main():
         async with acta.AsyncClient() as client:

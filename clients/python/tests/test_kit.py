@@ -238,14 +238,3 @@ def test_a_real_ledger_refuses_to_move_its_clock(client):
     with pytest.raises(acta.ApiError) as refusal:
         client._http.request("POST", "/test/clock", {})
     assert refusal.value.status == 409
-
-
-def test_a_strict_driver_fails_a_loop_that_reuses_the_name_of_a_step(kit):
-    queue = acta.Client(kit.url).queue("plain/bills")
-    worker = acta.Worker(queue)
-    worker.handler(lambda item: [item.step("charge", int) for _ in range(12)])
-    queue.enqueue()
-    kit.driver(worker).run_due()
-    queue.enqueue()
-    with pytest.raises(acta.ActaError, match="the step name 'charge' twice"):
-        kit.driver(worker, strict=True).run_due()

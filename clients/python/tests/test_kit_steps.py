@@ -42,15 +42,14 @@ def test_a_step_is_saved_only_if_its_transaction_commits(kit, shop):
                 raise Rollback
         async with shop.transaction() as connection:
             results = [await shop.step(item, connection, "charge", value) for value in ("kept", "same name")]
-            if item.fence == 1:
-                with pytest.raises(Rollback):
-                    await shop.step(item, connection, "fails", then=raising(Rollback()))
+            with pytest.raises(Rollback):
+                await shop.step(item, connection, "fails", then=raising(Rollback()))
         await shop.sleep(item, DAY)
         return results
 
     job = finish(kit, shop, scenario)
-    assert (job.failure, job.output) == (None, ["kept", "kept"])
-    assert (shop.writes, shop.calls) == (["charge"], ["charge", "charge", "fails"])
+    assert (job.failure, job.output) == (None, ["kept", "same name"])
+    assert (shop.writes, shop.calls) == (["charge"] * 2, [*["charge"] * 3, "fails"])
 
 
 @pytest.mark.parametrize(("place", "driver"), PLACES)

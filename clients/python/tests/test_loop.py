@@ -39,10 +39,10 @@ def test_durable_waits_use_no_attempts(client, queue):
     client.signal(job.id, "approved", {"limit": 5})
     for item in queue.items(wait=TIMEOUT):
         with item:
-            item.sleep(0.1)
-            item.output = item.wait_signal("approved")
+            item.sleep(0.1, step="pause")
+            item.output = item.wait_signal("approved", step="approved")
             with pytest.raises(TimeoutError):
-                item.wait_signal("revoked", timeout=0.05)
+                item.wait_signal("revoked", timeout=0.05, step="revoked")
             break
     assert client.result(job.id, timeout=0) == {"limit": 5}
 

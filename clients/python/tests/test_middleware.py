@@ -123,7 +123,7 @@ def test_hooks_nest_and_take_no_wait_for_a_failure(kit):
 
     @worker.handler
     async def handle(item):
-        await item.aio.sleep(3600)
+        await item.aio.sleep(3600, step="pause")
         raise KeyError
 
     kit.driver(worker, raise_errors=False).finish(queue.enqueue().id)
@@ -132,7 +132,7 @@ def test_hooks_nest_and_take_no_wait_for_a_failure(kit):
 
 def test_a_wait_stands_if_a_hook_fails_for_lack_of_an_output(plain, caplog):
     worker = acta.Worker(plain, middleware=[Reversing()])
-    worker.handler(lambda item: item.sleep(3600))
+    worker.handler(lambda item: item.sleep(3600, step="pause"))
     plain.enqueue("", max_attempts=1)
     worker.run(wait=0)
     assert [(job.state, job.attempts) for job in plain.find()] == [("scheduled", 0)]

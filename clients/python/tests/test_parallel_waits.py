@@ -33,21 +33,18 @@ def mark(app, item, name):
     return item.aio.step(name, lambda: app.hours(item))
 
 
-@pytest.mark.parametrize("named", [True, False])
-def test_a_long_sleep_beside_a_short_one_does_not_end_early(app, together, named):
+def test_a_long_sleep_beside_a_short_one_does_not_end_early(app, together):
     async def handler(item):
         async def branch(name, work, duration):
             await item.aio.step(name, lambda: asyncio.sleep(work))
-            await item.aio.sleep(duration, step=name if named else None)
+            await item.aio.sleep(duration, step=name)
             return await mark(app, item, f"after {name}")
 
         ends = await together(branch("slow", 0.1, 30 * DAY), branch("fast", 0, HOUR))
         return [*ends, await mark(app, item, "after both")]
 
     app.start(handler)
-    slow, fast, both = app.finish()
-    # An unnamed sleep starts again when it gets another number.
-    assert (slow, fast, both) == (720, 1, 720) if named else (slow >= 720, fast <= 2, both) == (True, True, slow)
+    assert app.finish() == [720, 1, 720]
 
 
 def test_signals_sleeps_and_children_each_wake_the_job(app, together):
@@ -90,7 +87,7 @@ def test_waits_for_one_signal_each_take_their_own(app, together):
 def test_waits_inside_parallel_steps_do_not_wait_for_each_other(app, together):
     async def handler(item):
         async def nap(hours):
-            await item.aio.sleep(hours * HOUR)
+            await item.aio.sleep(hours * HOUR, step="pause")
             return app.hours(item)
 
         return await together(item.aio.step("long", lambda: nap(5)), item.aio.step("short", lambda: nap(1)))
@@ -139,27 +136,27 @@ SHARED_NAME = "two parallel branches wait under the name 'cool'; give each branc
 
 
 @pytest.mark.parametrize("kind", WAITS)
-def test_parallel_branches_cannot_share_a_name(app, kind):
+@pytest.mark.parametrize("is_caught", [False, True])
+def test_parallel_branches_cannot_share_a_name(app, kind, is_caught):
     async def handler(item):
         async def branch(name):
             await item.aio.step(name, int)
             await WAITS[kind](item.aio)
 
         await item.aio.spawn("one", [{"name": "child"}])
-        await asyncio.gather(branch("a"), branch("b"))
+        await asyncio.gather(branch("a"), branch("b"), return_exceptions=is_caught)
 
-    with pytest.raises(ValueError, match=SHARED_NAME):
-        app.start(handler)
+    job = app.play(handler, max_attempts=3)
+    assert (job.failure.code, job.failure.message, job.raw["fence"]) == ("step-name-clash", SHARED_NAME, 1)
 
 
 def test_branches_on_threads_cannot_share_a_name(app):
     def handler(item):
         with ThreadPoolExecutor() as pool:
-            ends = [pool.submit(WAITS["sleep"], item) for _ in range(2)]
-        raise next(end.exception() for end in ends if isinstance(end.exception(), Exception))
+            for _ in range(2):
+                pool.submit(WAITS["sleep"], item)
 
-    with pytest.raises(ValueError, match=SHARED_NAME):
-        app.start(handler)
+    assert app.play(handler).failure.message == SHARED_NAME
 
 
 def test_waits_of_different_kinds_or_for_different_signals_may_share_a_name(app):
@@ -201,7 +198,7 @@ def test_a_step_of_another_branch_is_not_taken_for_a_change_of_order(app):
     async def handler(item):
         async def approve():
             await item.aio.log("this delays the branch in each run")
-            return await item.aio.wait_signal("approve")
+            return await item.aio.wait_signal("approve", step="approve")
 
         async def remind():
             await item.aio.sleep(HOUR, step="hour")

@@ -28,7 +28,9 @@ def state_of(value):
         return [state_of(member) for member in value]
     if not type(value).__module__.startswith("acta."):
         return value
-    attributes = {name: state_of(member) for name, member in vars(value).items()}
+    # An earlier release's value gets a new field's default from its class.
+    names = {*vars(value), *getattr(value, "__dataclass_fields__", ())}
+    attributes = {name: state_of(getattr(value, name)) for name in names}
     return type(value), getattr(value, "args", None), attributes
 
 

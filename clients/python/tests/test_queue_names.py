@@ -94,7 +94,7 @@ def test_a_job_names_its_queue_in_every_state(client, name, kind):
         named.append((item.queue, client.job(item.id).queue))
         item.start()
         named.append((item.queue, client.job(item.id).queue))
-        next(endings, lambda item: item.wait_signal("never"))(item)
+        next(endings, lambda item: item.wait_signal("never", step="never"))(item)
 
     worker.run(wait=0)
     check()

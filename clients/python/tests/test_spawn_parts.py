@@ -73,7 +73,11 @@ def test_duplicates_have_the_callers_indexes(shop):
 
     def parent(item):
         spawned = item.spawn("both", [*shop.alternating([0, 1]), taken.item(2), shop.bill.item(3)])
-        return spawned.duplicates, spawned.ids[2], [each.output for each in item.wait_for_children().results()]
+        return (
+            spawned.duplicates,
+            spawned.ids[2],
+            [each.output for each in item.wait_for_children(step="children").results()],
+        )
 
     existing = taken.using(run_at=3600).enqueue(9)
     assert shop.run(parent).output == [[2], existing.id, [0, 1, 3]]
@@ -156,7 +160,7 @@ def test_a_spawn_that_an_earlier_release_saved_whole_is_passed(shop):
     def parent(item):
         # Release 0.3.0 sent all the children to the parent's queue, as 0.4.0 did if it was given that queue.
         spawned = item.spawn("both", shop.alternating(range(3)), queue=shop.home if item.fence == 1 else None)
-        return spawned.ids == [result.id for result in item.wait_for_children().results()]
+        return spawned.ids == [result.id for result in item.wait_for_children(step="children").results()]
 
     assert (shop.run(parent).output, list(shop.mail.find(name="send"))) == (True, [])
 

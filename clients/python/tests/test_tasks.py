@@ -54,7 +54,7 @@ def test_an_async_task_reaches_its_item(worker, bill):
     async def bill_all(count: int, self=None) -> Decimal:
         item = acta.current_item()
         await item.aio.spawn("bills", [bill.item(LINES, DUE)] * count)
-        children = await item.aio.wait_for_children()
+        children = await item.aio.wait_for_children(step="children")
         return sum([Decimal(child.output["total"]) async for child in children.results()])
 
     async def main():

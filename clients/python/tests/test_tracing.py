@@ -119,22 +119,20 @@ def test_a_step_has_a_span_in_the_run_that_calls_its_function(exporter, app, for
         if item.fence == 1:
             with suppress(Frozen):
                 await step(item, "charge", decline)
-            with suppress(acta.UnsavableResult):
-                await step(item, "unsavable", object)
         await step(item, "pause", lambda: item.sleep(DAY, step="day 1"))
+        await step(item, "unsavable", object)
 
     exporter.clear()
-    app.start(handle)
-    app.finish()
+    app.play(handle)
     spans = spans_inside_handlers(exporter)
     assert [(span.name, parent, span.attributes.get("error.type"), span.status.is_ok) for span, parent in spans] == [
         ("query", "step page-* of *", None, True),
         ("step page-* of *", "process main", None, True),
         ("step charge", "process main", "test_tracing.Frozen", False),
-        ("step unsavable", "process main", "acta._model.errors.UnsavableResult", False),
         ("sleep day *", "step pause", None, True),
         ("step pause", "process main", None, True),
         ("step pause", "process main", None, True),
+        ("step unsavable", "process main", "acta._model.errors.UnsavableResult", False),
     ]
     assert {span.kind for span, _ in spans} == {trace.SpanKind.INTERNAL}
     assert spans[1][0].attributes == {"acta.step.name": "page-12 of a1b2"}
@@ -146,7 +144,7 @@ def test_a_wait_has_a_span_in_the_run_that_first_reaches_it(exporter, app):
     def handle(item):
         item.sleep(app.began + DAY, step="trial")
         item.wait_signal("paid", step="payment")
-        item.sleep(HOUR)
+        item.sleep(HOUR, step="pause")
         item.wait_for_children(step="parts")
         if item.attempts == 1:
             raise KeyError
@@ -163,7 +161,7 @@ def test_a_wait_has_a_span_in_the_run_that_first_reaches_it(exporter, app):
     assert waits == [
         ("sleep trial", {"acta.wait.kind": "sleep", "acta.wait.name": "trial"}),
         ("wait payment", {"acta.wait.kind": "signal", "acta.wait.name": "payment", "acta.wait.signal": "paid"}),
-        ("sleep", {"acta.wait.kind": "sleep"}),
+        ("sleep pause", {"acta.wait.kind": "sleep", "acta.wait.name": "pause"}),
         ("wait parts", {"acta.wait.kind": "children", "acta.wait.name": "parts"}),
     ]
     assert {span.instrumentation_scope.name for span, _ in spans_inside_handlers(exporter)} == {"acta.steps"}

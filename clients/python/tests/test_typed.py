@@ -63,8 +63,10 @@ ROUTES = {
 }
 
 
-@pytest.mark.parametrize("is_new", [True, False])
-@pytest.mark.parametrize("route", ROUTES)
+# Only a worker spawns, and no worker runs on an older server.
+@pytest.mark.parametrize(
+    ("route", "is_new"), [(route, is_new) for route in ROUTES for is_new in (True, False) if is_new or route != "spawn"]
+)
 def test_a_task_marks_its_job_if_the_server_can_take_that(server, proxy, proxied, route, is_new):
     if not is_new:
         refuse_typed(proxy)

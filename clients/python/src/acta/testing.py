@@ -99,13 +99,13 @@ class Server:
         """Send a client's requests here until `close`, and those of its queues, workers and tasks."""
         self._redirect(client._http)
 
-    def driver(self, *workers: Worker, raise_errors: bool = True, strict: bool = False) -> Driver:
+    def driver(self, *workers: Worker, raise_errors: bool = True) -> Driver:
         """Runs these workers' handlers in the caller's thread, and skips time.
 
         A handler's exception is recorded and then raised. Without `raise_errors` the job goes on to its retries.
-        With `strict`, a run that uses a step's name twice, as in a loop, raises `ActaError` instead of a warning.
+        A step's short back-off takes no time.
         """
-        return Driver(self._client, workers, self._has_clock, raise_errors, strict)
+        return Driver(self._client, workers, self._has_clock, raise_errors)
 
     def assert_enqueued(
         self, job: Task[..., Any] | str | None = None, payload: Any = ..., *, queue: str | None = None, count: int = 1

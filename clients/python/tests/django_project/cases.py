@@ -394,8 +394,10 @@ def fail_once(item):
 
 
 @pytest.mark.parametrize("in_test_transaction", [False, True])
-@pytest.mark.parametrize("end", [lambda item: item.sleep(60), lambda item: item.wait_signal("go"), fail_once])
-def test_a_step_that_was_rolled_back_fails_its_job(orders, end, in_test_transaction):
+@pytest.mark.parametrize(
+    "end", [lambda item: item.sleep(60, step="pause"), lambda item: item.wait_signal("go", step="go"), fail_once]
+)
+def test_a_step_with_uncommitted_writes_fails_its_job(orders, end, in_test_transaction):
     def handler(item):
         with transaction.atomic():
             item.step("insert", insert_order)
@@ -407,7 +409,7 @@ def test_a_step_that_was_rolled_back_fails_its_job(orders, end, in_test_transact
     assert "put `transaction.atomic()` inside the step" in job.failure.message
 
 
-def test_a_step_that_was_rolled_back_fails_its_job_in_a_batch(orders):
+def test_a_step_with_uncommitted_writes_fails_its_job_in_a_batch(orders):
     @transaction.atomic
     def handler(items):
         items[0].step("insert", insert_order)
@@ -415,19 +417,18 @@ def test_a_step_that_was_rolled_back_fails_its_job_in_a_batch(orders):
             raise ValueError
 
     job, _ = orders(handler, batch=True)
-    assert "rolled back" in job.failure.message
+    assert job.failure.code == "uncommitted"
 
 
 @pytest.mark.parametrize("in_test_transaction", [False, True])
 def test_steps_that_no_rollback_undoes_are_kept(orders, in_test_transaction):
     def handler(item):
         item.step("inner transaction", transaction.atomic(insert_order))
+        item.step("no transaction", insert_order)
         with transaction.atomic():
-            item.step("committed", insert_order)
-        with transaction.atomic():
+            item.step("only reads", lambda: connection.cursor().execute("SELECT * FROM orders").fetchone())
             insert_order()
-            item.step("no database", int)
-            item.sleep(60)
+            item.sleep(60, step="pause")
 
     with transaction.atomic() if in_test_transaction else nullcontext():
         job, rows = orders(handler)

@@ -135,9 +135,11 @@ class AsyncClient(BaseClient):
         """
         await self._http.run_async(keys.cancel(Target(job_id, queue), force, reason))
 
-    async def restart(self, job_id: str, *, keep_steps: bool = False, reason: str | None = None) -> None:
-        """Run a failed or cancelled job again. With `keep_steps`, it resumes at the step that failed."""
-        await self._http.run_async(operations.restart(job_id, keep_steps, reason))
+    async def restart(
+        self, job_id: str, *, keep_steps: bool | None = None, from_step: str | None = None, reason: str | None = None
+    ) -> list[str]:
+        """Run a failed or cancelled job again, as `Client.restart` does. Returns the steps that will run again."""
+        return await self._http.run_async(operations.restart(job_id, keep_steps, from_step, reason))
 
     async def signal(
         self,

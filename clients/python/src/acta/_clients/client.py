@@ -167,9 +167,15 @@ class Client(BaseClient):
         """
         self._http.run(keys.cancel(Target(job_id, queue), force, reason))
 
-    def restart(self, job_id: str, *, keep_steps: bool = False, reason: str | None = None) -> None:
-        """Run a failed or cancelled job again. With `keep_steps`, it resumes at the step that failed."""
-        self._http.run(operations.restart(job_id, keep_steps, reason))
+    def restart(
+        self, job_id: str, *, keep_steps: bool | None = None, from_step: str | None = None, reason: str | None = None
+    ) -> list[str]:
+        """Run a failed or cancelled job again. It keeps its saved steps, and so resumes at the step that failed.
+
+        `keep_steps=False` starts over, and `from_step` runs again from the step or wait of that name. Returns the names
+        of the saved steps that will run again.
+        """
+        return self._http.run(operations.restart(job_id, keep_steps, from_step, reason))
 
     def signal(
         self,

@@ -96,14 +96,14 @@ def step_span(name: str) -> Span:
     return Span(_STEP_TRACER.start_span(f"step {_generalized(name)}", attributes={"acta.step.name": name}))
 
 
-def record_wait(kind: str, name: str | None, signal: str, until: str | None, asked_at_ns: int) -> None:
+def record_wait(kind: str, name: str, signal: str, until: str | None, asked_at_ns: int) -> None:
     """The span of a new wait. It is made afterwards, because only the server's answer says that the wait is new."""
     if not _IS_INSTALLED:
         return
     facts = {"kind": kind, "name": name, "signal": signal, "until": until}
     attributes = {f"acta.wait.{key}": value for key, value in facts.items() if value}
     verb = "sleep" if kind == "sleep" else "wait"
-    span_name = f"{verb} {_generalized(name)}" if name else verb
+    span_name = f"{verb} {_generalized(name)}"
     _STEP_TRACER.start_span(span_name, attributes=attributes, start_time=asked_at_ns).end()
 
 

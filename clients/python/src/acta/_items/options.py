@@ -22,7 +22,7 @@ class ItemOptions(TypedDict, total=False):
     - `run_at` and `expires_at` are the earliest and the latest start, as a `datetime` or a duration from now.
     - `scheduled_at` is the time that the item stands for, as when backfilling a schedule. It does not delay the item.
     - `max_attempts`, `retryable` and `backoff` control retries. `backoff` is `"none"`, one duration for a constant
-      delay, or `{"initial": 1, "max": 300}` for one that doubles.
+      delay, or `{"initial": 1, "max": 300}` for one that doubles. Both count from the job's last saved step.
     - `timeout` is how long an attempt may take, and `lease` is the length of a claim's lease.
     - `after` makes the item wait for other jobs. With `always`, it runs even if one of them has not succeeded.
     - `attachments` are the input files.

@@ -2,11 +2,13 @@
 
 import builtins
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from datetime import timedelta
 from functools import cache
 from typing import Any
 
 from .job import Job, parse_failure
+from .wire import Duration, seconds
 
 EXCEPTION_GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())
 
@@ -30,6 +32,34 @@ class BusinessException(_Picklable):
         super().__init__(message)
         self.code = code
         self.details = details
+
+
+class SystemException(_Picklable):
+    """A failure that another try may cure, as is any other exception, but with your own `code` and `details`.
+
+    `retry_after` replaces the back-off of the step or the job. The attribute is a timedelta or None.
+    """
+
+    def __init__(
+        self, message: str = "", code: str | None = None, details: Any = None, retry_after: Duration | None = None
+    ) -> None:
+        super().__init__(message)
+        self.code = code
+        self.details = details
+        self.retry_after = None if retry_after is None else timedelta(seconds=seconds("retry_after", retry_after))
+
+
+class StepTimedOut(SystemException, TimeoutError):
+    """A try of a step has passed the step's `timeout`."""
+
+    def __init__(
+        self,
+        message: str = "",
+        code: str | None = "step-timeout",
+        details: Any = None,
+        retry_after: Duration | None = None,
+    ) -> None:
+        super().__init__(message, code, details, retry_after)
 
 
 class ActaError(_Picklable):
@@ -63,12 +93,12 @@ def make_queue_full(error: Any, text: str) -> Any:
     """Make a database library's error a `QueueFull` too. In place, because a copy would lose psycopg2's `diag`."""
     # The text is fixed, because SQLAlchemy would build a link from `code`.
     vars(error).update(_text=text, status=429, code="queue-full", field=None)
-    error.__class__ = _queue_full_class(error.__class__)
+    error.__class__ = queue_full_class(error.__class__)
     return error
 
 
 @cache
-def _queue_full_class(kind: Any) -> type[Exception]:
+def queue_full_class(kind: Any) -> type[Exception]:
     def reduce(error: Exception) -> tuple[Any, ...]:
         _, args, *state = kind.__reduce__(error)
         return _restore_queue_full, (kind, args, str(error)), *state
@@ -114,8 +144,12 @@ class TooLarge(ValueError):
     """The server would refuse an encrypted value for its size."""
 
 
-class WaitChanged(ActaError):
-    """An unnamed wait cannot be the one that an earlier run of the job has saved."""
+class FinalFailure(ActaError):
+    """A mistake in the handler that no retry can cure. The job fails for good, even if this is caught."""
+
+    def __init__(self, message: str, code: str) -> None:
+        super().__init__(message)
+        self.code = code
 
 
 class Uncommitted(ActaError):
@@ -175,12 +209,23 @@ def ungroup(error: BaseException) -> BaseException:
     if not isinstance(error, EXCEPTION_GROUP):
         return error
     members = [ungroup(member) for member in error.exceptions]
-    for kind in (UnsavableResult, Cancelled, LeaseLost, WaitChanged):
+    for kind in (UnsavableResult, FinalFailure, Cancelled, LeaseLost):
         for member in members:
             if isinstance(member, kind):
                 return member
     failures = [member for member in members if not isinstance(member, Suspend)]
     return (failures or members)[0] if all(isinstance(member, BusinessException) for member in failures) else error
+
+
+def causes(error: BaseException) -> Iterator[BaseException]:
+    """The error, those that it was raised from, and the members of groups among them."""
+    pending, seen = [error], set()
+    while pending:
+        if id(error := pending.pop()) not in seen:
+            seen.add(id(error))
+            yield error
+            pending += error.exceptions if isinstance(error, EXCEPTION_GROUP) else ()
+            pending += [] if error.__cause__ is None else [error.__cause__]
 
 
 def unknown_part(detail: str) -> str | None:

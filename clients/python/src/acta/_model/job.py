@@ -44,7 +44,10 @@ class Staged:
 
 @dataclass(frozen=True)
 class Failure:
-    """A job's failure. In an on-failure handler, `id` and `attempts` are those of the job that has failed."""
+    """A job's failure. In an on-failure handler, `id` and `attempts` are those of the job that has failed.
+
+    `step` is the step that failed or was interrupted, such as "pay", or "pay#2" for the second call of that name.
+    """
 
     kind: Literal["business", "system"]
     message: str
@@ -52,11 +55,14 @@ class Failure:
     details: Any
     id: str | None = None
     attempts: int | None = None
+    step: str | None = None
 
 
 def parse_failure(job: dict[str, Any]) -> Failure | None:
     raw = job.get("exception")
-    return Failure(raw["kind"], raw["message"], raw.get("code"), raw.get("details")) if raw else None
+    if not raw:
+        return None
+    return Failure(raw["kind"], raw["message"], raw.get("code"), raw.get("details"), step=raw.get("step"))
 
 
 class Job:
@@ -102,7 +108,9 @@ class Job:
     def failure(self) -> Failure | None:
         """The latest failure. For a job of a failure queue, it is always the one that the job reports."""
         if raw := self.raw.get("failure"):
-            return Failure(raw["kind"], raw["message"], raw.get("code"), None, raw["id"], raw["attempts"])
+            return Failure(
+                raw["kind"], raw["message"], raw.get("code"), None, raw["id"], raw["attempts"], raw.get("step")
+            )
         return parse_failure(self.raw)
 
     @property

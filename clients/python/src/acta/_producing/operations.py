@@ -11,7 +11,7 @@ from .._items.options import NewItem
 from .._items.typed import as_typed, has_marks, unmarked
 from .._model.job import Added, Job, parse_added
 from .._model.request import MAX_PATIENCE, PATIENCE, Listing, Operation, Request
-from .._model.wire import job_path, new_enqueue_key, segment
+from .._model.wire import fields, job_path, new_enqueue_key, segment
 from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
 
 _ITEMS_PER_SECOND = 1_000
@@ -59,8 +59,9 @@ def cancel_request(job_id: str, force: bool, reason: str | None) -> Request:
     return _action(job_id, "cancel", force=force, reason=reason)
 
 
-def restart(job_id: str, keep_steps: bool, reason: str | None) -> Operation[None]:
-    yield _action(job_id, "restart", reason=reason, **({"keepSteps": True} if keep_steps else {}))
+def restart(job_id: str, keep_steps: bool | None, from_step: str | None, reason: str | None) -> Operation[list[str]]:
+    choice = fields({"keep_steps": keep_steps, "from_step": from_step})
+    return list((yield _action(job_id, "restart", reason=reason, **choice)).get("repeats", []))
 
 
 def signal_request(cipher: Cipher, job_id: str, name: str, payload: Any, idempotency_key: str | None) -> Request:

@@ -1,17 +1,24 @@
 """Blocking work of coroutines. It has its own threads, because the application may have filled asyncio's pool."""
 
 import asyncio
+import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from .process import PerProcess
 
 T = TypeVar("T")
+Runner = asyncio.Task[Any] | threading.Thread
 
 # They are started only when needed, and mostly wait.
 _MAX_THREADS = 32
+
+
+def current_runner() -> Runner:
+    """The current task, or else the current thread."""
+    return (asyncio._get_running_loop() and asyncio.current_task()) or threading.current_thread()
 
 
 class Threads:

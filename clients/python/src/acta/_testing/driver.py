@@ -22,6 +22,7 @@ from .._worker.coroutines import Watcher
 from .._worker.handlers import Handlers
 from .._worker.queue_workers import QueueWorkers
 from .._worker.shutdown import Shutdown
+from .._worker.uncommitted import enter_test
 from .._worker.worker import Worker
 from .followed_waits import watching
 
@@ -68,9 +69,7 @@ class Driver:
     ```
     """
 
-    def __init__(
-        self, client: Client, workers: Sequence[Worker], has_clock: bool, raise_errors: bool, strict: bool = False
-    ) -> None:
+    def __init__(self, client: Client, workers: Sequence[Worker], has_clock: bool, raise_errors: bool) -> None:
         for worker in workers:
             if not isinstance(worker, Worker):
                 raise TypeError(f"driver() takes the workers whose jobs it runs, not {worker!r}")
@@ -78,7 +77,6 @@ class Driver:
         self._workers = workers
         self._has_clock = has_clock
         self._raise_errors = raise_errors
-        self._is_strict = strict
 
     @property
     def now(self) -> datetime:
@@ -124,7 +122,7 @@ class Driver:
                     raise ActaError("in an async test, await run_due_async(), skip_async() or finish_async()")
                 error = None
                 try:
-                    Context().run(handlers.run, call, _run_on_own_loop, keeps_connections=True)
+                    _test_context().run(handlers.run, call, _run_on_own_loop, keeps_connections=True)
                 except BaseException as raised:
                     error = raised
                 self._settle(call, error)
@@ -133,7 +131,7 @@ class Driver:
         with closing(self._claims(plan)) as claims:
             for handlers, call in claims:
                 work = Watcher(Shutdown()).supervise(call, watching(call, handlers.run_async(call)))
-                self._settle(call, await Context().run(asyncio.create_task, work))
+                self._settle(call, await _test_context().run(asyncio.create_task, work))
 
     def _settle(self, call: Call, error: BaseException | None) -> None:
         results = call.output if error is None and call.output else [error] * len(call.attempts)
@@ -145,8 +143,6 @@ class Driver:
             # Such as Ctrl+C and `pytest.fail`.
             if cause and not isinstance(cause, Exception | Suspend):
                 raise cause
-            if self._is_strict and attempt.history.reuse:
-                raise ActaError(attempt.history.reuse)
             if self._raise_errors and isinstance(cause, Exception) and outcome["outcome"] != "cancelled":
                 raise cause
             if self._raise_errors and outcome["outcome"] == "failed" and attempt in unsent:
@@ -223,6 +219,12 @@ class Driver:
             )
         reply = self._client._http.request("POST", "/test/clock", {"to": timestamp("to", to)} if to else {})
         return parse_time(reply["now"]), parse_time(reply["nextTickAt"]) if reply.get("nextTickAt") else None
+
+
+def _test_context() -> Context:
+    context = Context()
+    context.run(enter_test)
+    return context
 
 
 def _next_calls(handlers: Handlers, queue_workers: QueueWorkers) -> Generator[Call, None, None]:

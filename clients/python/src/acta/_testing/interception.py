@@ -19,6 +19,7 @@ from .._transport.connections import Connections
 from .._transport.private import PRIVATE_URL
 from .._worker.attempt import Attempt
 from .._worker.queue_worker import QueueWorker, queue_worker_of
+from .._worker.waits.retries import Retry
 from .._worker.waits.transactional import TransactionalStep
 from .django_callbacks import send_due_tasks
 from .ledger import TestLedger, exclusive_ledger, inherit, ledger_at, running
@@ -31,6 +32,7 @@ _Exchange = Generator[dict[str, Any], httpx.Response, httpx.Response]
 _request, _request_async = Connections.request, Connections.request_async
 _screen = QueueWorker._screen
 _new_record = TransactionalStep._new_record
+_pause = Retry._pause
 
 # Those whose URL is not a test server's, but leads to one, as through a proxy.
 _indirect: WeakSet[Connections] = WeakSet()
@@ -44,6 +46,7 @@ def install() -> None:
         (Connections, "request_async", _intercept_async),
         (BaseQueue, "_staging_for", _staging_for),
         (TransactionalStep, "_new_record", _new_test_record),
+        (Retry, "_pause", _skip_pause),
         (QueueWorker, "_screen", _screen_without_deploys),
     ):
         setattr(kind, name, method)
@@ -54,10 +57,15 @@ def _staging_for(queue: BaseQueue, connection: Any) -> Staging:
     return TestStaging(queue._staging, ledger, connection) if ledger else queue._staging
 
 
-def _new_test_record(step: TransactionalStep) -> StepRecord:
-    record, queue_worker = _new_record(step), queue_worker_of(step._attempt)
+def _new_test_record(call: TransactionalStep, step: str) -> StepRecord:
+    record, queue_worker = _new_record(call, step), queue_worker_of(call._attempt)
     ledger = ledger_at(queue_worker.http.endpoint.url) or exclusive_ledger()
     return TestStepRecord(record, ledger, queue_worker.robot) if ledger else record
+
+
+async def _skip_pause(retry: Retry, seconds: float, is_async: bool) -> None:
+    is_test = ledger_at(queue_worker_of(retry._attempt).http.endpoint.url) or exclusive_ledger()
+    await _pause(retry, 0 if is_test else seconds, is_async)
 
 
 def _screen_without_deploys(queue_worker: QueueWorker, attempt: Attempt) -> None:

@@ -8,12 +8,12 @@ from .._model.json import MAX_VALUE_BYTES, encode
 from .._transaction.connection import diagnose
 from .._transaction.savepoints import NoTransaction, TransactionEnded
 from .._transaction.staging import Statement, Statements
-from .._transaction.step_record import NOT_READ_COMMITTED, StepRecord, StepRefused
+from .._transaction.step_record import StepRecord, StepRefused
 from .application import ApplicationConnection
 from .databases import query
 from .journal import Entry, SavedStep
 from .ledger import TestLedger
-from .staging import ISOLATION, SQLITE_FILE, TRANSACTION, is_the_tests_database, reachable_url
+from .staging import SQLITE_FILE, TRANSACTION, is_the_tests_database, reachable_url
 
 # SQLite and MySQL have no id of a transaction to ask about, so a row in this table stands for the step.
 _TABLE = "acta_test_steps"
@@ -47,8 +47,6 @@ class TestStepRecord(StepRecord):
             yield from self._prepare_mysql()
         elif (yield from is_the_tests_database(self._ledger)):
             self._is_real = True
-        elif (yield Statement(ISOLATION, [], returns=True)) != "READ COMMITTED":
-            raise self.problem(NOT_READ_COMMITTED)
         else:
             self._url = reachable_url(self._connection)
 
@@ -79,6 +77,22 @@ class TestStepRecord(StepRecord):
         self._ledger.record(entry, self._connection, is_in_memory=not self._url)
         # Only the connection's own thread can ask a database in memory, and an async handler's thread soon ends.
         self._connection.on_django_commit(self._ledger.deliver)
+
+    def is_saved(self) -> Statements[bool]:
+        if self._is_real:
+            return (yield from super().is_saved())
+        return (earlier := self._latest_entry()) is not None and (yield from self._has_survived(earlier))
+
+    def mark(self) -> Statements[str]:
+        if not self._table:
+            return (yield from super().mark())
+        yield Statement(f"INSERT INTO {self._table} (message) VALUES (?)", [self._id])
+        return self._id
+
+    def has_mark(self, mark: str) -> Statements[bool]:
+        if not self._table:
+            return (yield from super().has_mark(mark))
+        return bool((yield Statement(f"SELECT count(*) FROM {self._table} WHERE message = ?", [mark], returns=True)))
 
     def _prepare_sqlite(self) -> Statements[None]:
         file = yield Statement(SQLITE_FILE, ["main"], returns=True)

@@ -79,8 +79,11 @@ def diagnose(error: BaseException) -> Diagnosis:
     """What PostgreSQL has said. SQLAlchemy and Django raise their own error from the driver's."""
     for raised in (error.__cause__, error):
         if sqlstate := getattr(raised, "sqlstate", None) or getattr(raised, "pgcode", None):
-            return Diagnosis(sqlstate, str(raised).partition("\n")[0])
-    return Diagnosis(None, str(error))
+            return Diagnosis(str(sqlstate), str(raised).partition("\n")[0])
+        fields = next(iter(getattr(raised, "args", ())), None)
+        if isinstance(fields, dict) and type(raised).__module__.startswith("pg8000"):
+            return Diagnosis(fields.get("C"), fields.get("M", ""))
+    return Diagnosis(None, "")
 
 
 class Driver:

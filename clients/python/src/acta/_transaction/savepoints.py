@@ -1,10 +1,11 @@
-"""A savepoint in an application's transaction. A framework's own is used, so that the framework's state stays right.
+"""A savepoint in an application's transaction. The driver's or framework's own is used, so that its state stays right.
 
 The methods are coroutines for every connection. On a blocking one they never suspend.
 """
 
 import importlib
 import inspect
+import sys
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from typing import Any
@@ -16,6 +17,7 @@ _NO_ACTIVE_TRANSACTION = "25P01"
 _NO_SUCH_SAVEPOINT = "3B001"
 # libpq's statuses of a connection that is idle, and of one that is closed.
 _WITHOUT_TRANSACTION = (0, 4)
+_IN_TRANSACTION = 2
 
 
 class NoTransaction(Exception):
@@ -64,11 +66,18 @@ class Savepoint(ABC):
     def is_transaction_open(self) -> bool:
         """Whether its transaction may still commit. It sends no statement."""
 
+    def is_closed(self) -> bool:
+        return _is_closed(self.owner)
+
 
 def savepoint_on(driver: Driver, depth: int) -> Savepoint:
     """`depth` is the number of savepoints around it."""
     if driver.package == "sqlalchemy":
         return _SqlAlchemySavepoint(driver.connection)
+    if driver.package == "psycopg":
+        return _PsycopgSavepoint(driver)
+    if driver.package == "asyncpg":
+        return _AsyncpgSavepoint(driver, driver.connection, depth)
     if driver.package != "django":
         return _SqlSavepoint(driver, driver.connection, depth)
     with driver.connection.cursor() as cursor:  # `django.db.connection` stands for another one in each thread.
@@ -80,6 +89,8 @@ def savepoint_on(driver: Driver, depth: int) -> Savepoint:
 
 
 class _SqlSavepoint(Savepoint):
+    """For a driver without nested transactions."""
+
     def __init__(self, driver: Driver, connection: Any, depth: int) -> None:
         self.owner = connection
         self._driver = driver
@@ -107,6 +118,69 @@ class _SqlSavepoint(Savepoint):
 
     async def _execute(self, command: str) -> None:
         await self._driver.answer(Statement(f"{command} {self._name}", []))
+
+
+class _PsycopgSavepoint(Savepoint):
+    def __init__(self, driver: Driver) -> None:
+        self.owner = driver.connection
+        self._driver = driver
+        self._block: Any = None
+
+    async def _open(self) -> None:
+        if self.owner.autocommit and not self.owner.closed and not self.is_transaction_open():
+            raise NoTransaction
+        # The block would begin a transaction and commit it. In a failed transaction, psycopg would never end the block.
+        if self.owner.info.transaction_status != _IN_TRANSACTION:
+            await self._driver.answer(Statement("SELECT 1", []))
+        block = self.owner.transaction()
+        await _result(block.__aenter__() if self._driver.is_async else block.__enter__())
+        self._block = block
+
+    async def release(self) -> None:
+        await self._leave(None)
+
+    async def _undo(self) -> None:
+        if self._block is None:
+            return
+        await self._leave(sys.modules["psycopg"].Rollback())
+        # psycopg only logs the error of a failed rollback.
+        if not self.owner.closed and self.owner.info.transaction_status != _IN_TRANSACTION:
+            raise TransactionEnded
+
+    async def _leave(self, error: Exception | None) -> None:
+        block, self._block, ending = self._block, None, (error and type(error), error, None)
+        try:
+            await _result(block.__aexit__(*ending) if self._driver.is_async else block.__exit__(*ending))
+        except sys.modules["psycopg.transaction"].OutOfOrderTransactionNesting:
+            # The application's block has ended first. psycopg has refused that, and left the transaction open.
+            with suppress(Exception):
+                await _result(self.owner.rollback())
+            raise
+
+    def is_transaction_open(self) -> bool:
+        return _is_in_transaction(self.owner)
+
+
+class _AsyncpgSavepoint(_SqlSavepoint):
+    _nested: Any = None
+
+    async def _open(self) -> None:
+        if not self.is_transaction_open() and not self.is_closed():  # It would begin a transaction, and commit it.
+            raise NoTransaction
+        nested = self.owner.transaction()
+        try:
+            await nested.start()
+        except sys.modules["asyncpg"].InterfaceError:  # It cannot nest in a transaction that SQL has begun.
+            return await super()._open()
+        self._nested = nested
+
+    async def release(self) -> None:
+        nested, self._nested = self._nested, None
+        await (nested.commit() if nested else super().release())
+
+    async def _undo(self) -> None:
+        nested, self._nested = self._nested, None
+        await (nested.rollback() if nested else super()._undo())
 
 
 class _SqlAlchemySavepoint(Savepoint):
@@ -140,10 +214,15 @@ class _SqlAlchemySavepoint(Savepoint):
     def is_transaction_open(self) -> bool:
         return self.owner.get_transaction() is self._transaction
 
+    def is_closed(self) -> bool:
+        """SQLAlchemy replaces a lost connection, and says so in its error."""
+        return True
+
 
 class _DjangoSavepoint(Savepoint):
     def __init__(self, wrapper: Any) -> None:
         self.owner = wrapper
+        self._driver = wrapper.connection
         self._block: Any = None
 
     async def _open(self) -> None:
@@ -168,10 +247,17 @@ class _DjangoSavepoint(Savepoint):
     def is_transaction_open(self) -> bool:
         return self.owner.connection is not None and _is_in_transaction(self.owner.connection)
 
+    def is_closed(self) -> bool:
+        """Django closes a connection on which it cannot roll back, and may open another."""
+        return self.owner.connection is not self._driver or _is_closed(self._driver)
+
 
 def _is_closed(connection: Any) -> bool:
-    """It raises for a connection that has gone back to asyncpg's pool."""
-    return bool(connection.is_closed() if hasattr(connection, "is_closed") else getattr(connection, "closed", False))
+    with suppress(Exception):  # The connection may be back in asyncpg's pool.
+        return bool(
+            connection.is_closed() if hasattr(connection, "is_closed") else getattr(connection, "closed", False)
+        )
+    return True
 
 
 def _is_in_transaction(connection: Any) -> bool:

@@ -1,30 +1,45 @@
 """The statements that save a step in an application's transaction, and the meaning of their errors."""
 
 import json
+import secrets
 from typing import Any
 
 from .._model.errors import ActaError, LeaseLost, Unavailable
 from .._model.json import encode
 from .connection import Driver, diagnose
+from .faults import CANCEL_REQUESTED
 from .savepoints import TransactionEnded
 from .staging import Statement, Statements
 
 _STEP = "CAST(? AS text), CAST(? AS text), CAST(CAST(? AS text) AS bigint), CAST(? AS text)"
 _BEGIN = f"SELECT CAST(json_build_array(saved, value) AS text) FROM acta.begin_step({_STEP})"
 _SAVE = f"SELECT CAST(acta.save_step({_STEP}, CAST(CAST(? AS text) AS json)) AS text)"
+_HAS_STEP = f"SELECT CAST(acta._has_step({_STEP}) AS text)"
+# A setting lists the marks of the transaction, because a rollback to a savepoint takes back what was added to it.
+_MARKS = "concat(current_setting('acta.replayed', true))"
+_MARK = f"""
+SELECT CAST(pg_current_xact_id() AS text) || left(set_config('acta.replayed', {_MARKS} || CAST(? AS text), true), 0)
+"""
+_HAS_MARK = f"""
+SELECT CAST(CASE WHEN id = pg_current_xact_id_if_assigned() THEN strpos({_MARKS}, CAST(? AS text)) > 0
+                 ELSE pg_xact_status(id) IS DISTINCT FROM 'aborted' END AS text)
+FROM (SELECT CAST(CAST(? AS text) AS xid8) AS id) marked
+"""
 
 _PLAIN_STEP = "or else open the transaction inside a plain `step`, which runs at least once"
-NOT_READ_COMMITTED = "the ledger requires a READ COMMITTED transaction; use that isolation level for this one"
 _PROBLEMS = {
     "3F000": f"this database holds no ledger; pass a connection to the ledger's database, {_PLAIN_STEP}",
     "42883": "the ledger in this database is too old; upgrade `orchestrator`, and run `orchestrator migrate`",
     "42501": "this role may not use the ledger; have the ledger's owner run `SELECT acta.grant_to('ROLE')`",
-    "ACTA6": NOT_READ_COMMITTED,
 }
 
 
 class StepRefused(ActaError):
     """The ledger does not take the step: its value is too large, or its job has too many."""
+
+
+class CancelRequested(ActaError):
+    """The ledger takes no further step of the job."""
 
 
 class UnknownJob(ActaError):
@@ -58,6 +73,19 @@ class StepRecord:
     def save(self, stored: Any) -> Statements[None]:
         yield from self._call(_SAVE, encode(stored).decode())
 
+    def is_saved(self) -> Statements[bool]:
+        """Whether this run's saving of the step has not been rolled back."""
+        return bool((yield from self._call(_HAS_STEP)) == "true")
+
+    def mark(self) -> Statements[str]:
+        """For a replayed step: something that a rollback undoes, as it would have undone the step."""
+        token = f":{secrets.token_hex(4)}"
+        return f"{(yield Statement(_MARK, [token], returns=True))}{token}"
+
+    def has_mark(self, mark: str) -> Statements[bool]:
+        transaction, _, token = mark.partition(":")
+        return bool((yield Statement(_HAS_MARK, [token, transaction], returns=True)) == "true")
+
     def problem(self, reason: str, kind: type[ActaError] = ActaError) -> ActaError:
         return kind(f"the step {self.name!r} cannot be saved in this transaction: {reason}")
 
@@ -72,6 +100,8 @@ class StepRecord:
             raise
 
     def _explain(self, sql: str, sqlstate: str | None, message: str) -> Exception | None:
+        if sqlstate == CANCEL_REQUESTED:
+            return CancelRequested(message)
         match sqlstate:
             case "ACTA1":
                 return StepRefused(message)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
-import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator
 from datetime import datetime
 from functools import partial, wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Concatenate, NoReturn, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, NoReturn, ParamSpec, TypedDict, TypeVar, overload
+
+from typing_extensions import Unpack
 
 from .._attachments.attachment import Attachment, Content, FilePath, Writable
 from .._items.options import NewItem
@@ -16,11 +16,11 @@ from .._model.wire import FOREVER, Duration
 from .._model.workflow import ChildCounts, JobResult, LinkStatus, Spawned
 from .._producing.producer import BaseQueue
 from .attempt import Attempt
-from .waits import family, spawning, steps, waits
-from .waits.due_waits import DueWaits
-from .waits.history import AWAITED_PREFIX
+from .waits import async_waits, family, steps, waits
 from .waits.hold import Held, hold
-from .waits.step_call import StepCall
+from .waits.plain_step import PlainStep
+from .waits.retries import Backoff, Errors, StepOptions
+from .waits.spawning import Spawn
 from .waits.transactional import TransactionalStep
 
 if TYPE_CHECKING:
@@ -28,6 +28,13 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+
+class _Options(TypedDict, total=False):
+    max_attempts: int | None
+    backoff: Backoff
+    timeout: Duration | None
+    errors: Errors
 
 
 def _must_be_awaited(
@@ -48,8 +55,9 @@ class AsyncItem:
 
     For parallel branches, use these methods under `asyncio.gather`, a `TaskGroup` or `asyncio.wait`. A wait ends the
     run once no branch has a call of `item.aio` in progress, so put a branch's other slow work into steps. From then on
-    no step starts and the job cannot succeed, even under `return_exceptions=True`. A named wait raises `ValueError`
-    while the same wait is open in another branch, so cancel the loser of a race before you use its name again.
+    no step starts and the job cannot succeed, even under `return_exceptions=True`. Give each branch's steps and waits
+    their own names, and cancel the loser of a race before you use its name again. Otherwise the job fails for good with
+    the code `step-name-clash`. A later run gets the steps' outcomes in their first order.
 
     While a step is running, or nothing awaits the wait's task, the run goes on. The wait then ends in the process;
     a signal can take 10 seconds to be noticed. If a wait has raised in another task, the handler is cancelled once a
@@ -57,7 +65,8 @@ class AsyncItem:
     or if its batch has jobs that are not waiting. Those jobs then run again.
 
     If a handler raises while steps are running, as under `gather`, they finish and are saved before the job is settled.
-    A `TaskGroup` or `wait_for` cancels its steps, which later run again.
+    A `TaskGroup` or `wait_for` cancels its steps. If the handler then goes on, such a step never returns in a later
+    run, so that it is cancelled again. The step's `timeout` option spares later runs that wait.
     """
 
     def __init__(self, item: Item, attempt: Attempt) -> None:
@@ -77,18 +86,43 @@ class AsyncItem:
         await self._attempt.in_thread(self._item.log, text)
 
     @overload
-    def step(self, name: str, work: Callable[[], Awaitable[T]]) -> Coroutine[Any, Any, T]: ...
+    def step(
+        self, name: str, work: Callable[[], Awaitable[T]], **options: Unpack[_Options]
+    ) -> Coroutine[Any, Any, T]: ...
     @overload
-    def step(self, name: str, work: Callable[[], T]) -> Coroutine[Any, Any, T]: ...
-    def step(self, name: str, work: Callable[[], Any]) -> Coroutine[Any, Any, Any]:
+    def step(self, name: str, work: Callable[[], T], **options: Unpack[_Options]) -> Coroutine[Any, Any, T]: ...
+    def step(
+        self,
+        name: str,
+        work: Callable[[], Any],
+        *,
+        max_attempts: int | None = None,
+        backoff: Backoff = None,
+        timeout: Duration | None = None,
+        errors: Errors = (),
+    ) -> Coroutine[Any, Any, Any]:
         """`work` runs on the event loop."""
-        return self._track_step(name, partial(self._step, name, work))
+        return PlainStep(self._attempt, name, work, StepOptions(max_attempts, backoff, timeout, errors)).run_async()
 
     @overload
-    def step_in(self, connection: Any, name: str, work: Callable[[], Awaitable[T]]) -> Coroutine[Any, Any, T]: ...
+    def step_in(
+        self, connection: Any, name: str, work: Callable[[], Awaitable[T]], **options: Unpack[_Options]
+    ) -> Coroutine[Any, Any, T]: ...
     @overload
-    def step_in(self, connection: Any, name: str, work: Callable[[], T]) -> Coroutine[Any, Any, T]: ...
-    def step_in(self, connection: Any, name: str, work: Callable[[], Any]) -> Coroutine[Any, Any, Any]:
+    def step_in(
+        self, connection: Any, name: str, work: Callable[[], T], **options: Unpack[_Options]
+    ) -> Coroutine[Any, Any, T]: ...
+    def step_in(
+        self,
+        connection: Any,
+        name: str,
+        work: Callable[[], Any],
+        *,
+        max_attempts: int | None = None,
+        backoff: Backoff = None,
+        timeout: Duration | None = None,
+        errors: Errors = (),
+    ) -> Coroutine[Any, Any, Any]:
         """For asyncpg, and the async connections and sessions of psycopg and SQLAlchemy.
 
         Django has no async transactions. Put `transaction.atomic()` and `item.step_in` into a plain function, and await
@@ -96,18 +130,19 @@ class AsyncItem:
 
         A wait in another branch gives the transaction 3 seconds after the step to commit, and then ends the run.
         """
-        return self._track_step(name, partial(TransactionalStep(self._attempt, connection, name).run_async, work))
+        options = StepOptions(max_attempts, backoff, timeout, errors)
+        return TransactionalStep(self._attempt, connection, name, work, options, is_async=True).run_async()
 
     # A wait is created at the call and not at the `await`, because the order of the calls is part of its identity.
+    @waits.needs_name('item.aio.sleep(60, step="pause")')
     @_must_be_awaited
-    def sleep(self, duration: datetime | Duration, *, step: str | None = None) -> Coroutine[Any, Any, None]:
-        return self._wait(waits.Sleep(self._attempt, duration, step))
+    def sleep(self, duration: datetime | Duration, *, step: str) -> Coroutine[Any, Any, None]:
+        return async_waits.resolve(self._attempt, waits.Sleep(self._attempt, duration, step))
 
+    @waits.needs_name('item.aio.wait_signal("paid", step="payment")')
     @_must_be_awaited
-    def wait_signal(
-        self, name: str, timeout: Duration = FOREVER, *, step: str | None = None
-    ) -> Coroutine[Any, Any, Any]:
-        return self._wait(waits.SignalWait(self._attempt, name, timeout, step))
+    def wait_signal(self, name: str, timeout: Duration = FOREVER, *, step: str) -> Coroutine[Any, Any, Any]:
+        return async_waits.resolve(self._attempt, waits.SignalWait(self._attempt, name, timeout, step))
 
     @_must_be_awaited
     async def hold_limit(self, until: datetime | Duration, *, limit: str | None = None) -> NoReturn:
@@ -117,23 +152,30 @@ class AsyncItem:
 
     @_must_be_awaited
     async def patched(self, name: str) -> bool:
-        if (answer := await self._in_turn(partial(waits.patched, self._attempt, name, is_last_look=False))) is not None:
+        attempt = self._attempt
+        ask = partial(waits.patched, attempt, name, await steps.due_failures_async(attempt, attempt.history.scope))
+        if (answer := await async_waits.in_turn(attempt, partial(ask, is_last_look=False))) is not None:
             return answer
         # The steps that this run has not come to yet may be those of other branches.
-        await self._attempt.calls.let_others_go_on()
-        return await self._in_turn(partial(self._item.patched, name))
+        await attempt.calls.let_others_go_on()
+        return bool(await async_waits.in_turn(attempt, ask))
 
-    @_must_be_awaited
-    async def spawn(
-        self, step: str, items: Iterable[NewItem], *, queue: str | BaseQueue | None = None, detached: bool = False
-    ) -> Spawned:
-        await self._attempt.in_thread(spawning.spawn, self._attempt, step, items, self._item.metadata, queue, detached)
-        return spawning.pass_spawn(self._attempt, step)
+    def spawn(
+        self,
+        step: str,
+        items: Iterable[NewItem],
+        *,
+        queue: str | BaseQueue | None = None,
+        detached: bool = False,
+        errors: Errors = (),
+    ) -> Coroutine[Any, Any, Spawned]:
+        return Spawn(self._attempt, step, items, queue, detached, errors).run_async("item.aio.spawn")
 
+    @waits.needs_name('item.aio.wait_for_children(step="children")')
     @_must_be_awaited
-    def wait_for_children(self, *, step: str | None = None) -> Coroutine[Any, Any, AsyncChildren]:
+    def wait_for_children(self, *, step: str) -> Coroutine[Any, Any, AsyncChildren]:
         async def wait_for_children(wait: waits.ChildrenWait) -> AsyncChildren:
-            return AsyncChildren(self, await self._wait(wait))
+            return AsyncChildren(self, await async_waits.resolve(self._attempt, wait))
 
         return wait_for_children(waits.ChildrenWait(self._attempt, step))
 
@@ -183,83 +225,6 @@ class AsyncItem:
         await self._attempt.calls.wait_for_steps()
         await self._attempt.in_thread(self._item.release)
 
-    def _await_step(self, call: StepCall, saved_as: str, result: Awaitable[Any]) -> Coroutine[Any, Any, Any]:
-        """For a step whose function has been called already."""
-        return self._track_step(call.name, partial(self._finish_step, call, saved_as, result))
-
-    def _track_step(self, name: str, step: Callable[[], Awaitable[T]]) -> Coroutine[Any, Any, T]:
-        calls = self._attempt.calls
-        return calls.expect(f"the step {name!r}", calls.run_step(step))
-
-    async def _step(self, name: str, work: Callable[[], Any]) -> Any:
-        attempt = self._attempt
-        saved = await steps.start_async(attempt, name)
-        for saved_as in (name, AWAITED_PREFIX + name):
-            if saved_as in saved:
-                attempt.rollbacks.check_replay(name)
-                return steps.replay(attempt, name, saved_as)
-        if attempt.history.branch.next_notes:
-            await self._attempt.in_thread(steps.note_start, attempt, name)
-        call = StepCall(attempt, name)
-        with call:
-            result = attempt.rollbacks.run_step(name, work)
-        return await self._finish_step(call, name, result)
-
-    async def _finish_step(self, call: StepCall, saved_as: str, result: Any) -> Any:
-        attempt = self._attempt
-        if inspect.isawaitable(result):
-            with call:
-                result = await attempt.rollbacks.await_step(call.name, result)
-        with call.span:
-            if attempt.pending.has_halted:
-                attempt.rollbacks.forget(call.name)
-            attempt.stop_if_halted()
-            saving = attempt.in_thread(steps.save, attempt, saved_as, result, call.period)
-            try:
-                await asyncio.shield(saving)
-            except asyncio.CancelledError:
-                # The work is done. Releasing the job before its result is saved would repeat it.
-                await asyncio.gather(saving, return_exceptions=True)
-                raise
-        return steps.replay(attempt, call.name, saved_as)
-
-    async def _wait(self, wait: waits.Wait[T]) -> T:
-        attempt = self._attempt
-        if rival := wait.rival:
-            await attempt.calls.let_cancellations_arrive()
-            attempt.stop_if_halted()
-            if not attempt.pending.is_abandoned(rival):
-                raise wait.name_clash()
-        with wait.holding_name():
-            return await self._resolve(wait)
-
-    async def _resolve(self, wait: waits.Wait[T]) -> T:
-        attempt = self._attempt
-        try:
-            while not await self._in_turn(wait.is_over):
-                alarm = self._due_waits().alarm_for(wait)
-                await attempt.calls.wait_until_run_must_end(lambda: attempt.outcome is not None, alarm)
-                if not alarm.done():
-                    attempt.pending.has_halted = True
-                    if attempt.calls.handler:
-                        attempt.calls.handler.note_suspension()
-                    raise attempt.leave()
-            if wait.has_lost_race:
-                await attempt.calls.go_last()
-        except asyncio.CancelledError:
-            attempt.pending.abandon(wait.key)
-            raise
-        return wait.result()
-
-    def _due_waits(self) -> DueWaits:
-        by_loop, loop = self._item._due_waits, asyncio.get_running_loop()
-        if loop not in by_loop:
-            by_loop[loop] = DueWaits(self._attempt, loop)
-        return by_loop[loop]
-
-    async def _in_turn(self, method: Callable[[], T]) -> T:
-        return await self._attempt.calls.run_in_turn(partial(self._attempt.in_thread, method))
-
     async def _read(self, pages: Iterator[list[JobResult]]) -> AsyncIterator[JobResult]:
         while (page := await self._attempt.in_thread(lambda: next(pages, None))) is not None:
             for result in page:
@@ -270,8 +235,12 @@ class AsyncChildren:
     """`Children`, whose results are read with `async for`."""
 
     def __init__(self, item: AsyncItem, counts: ChildCounts) -> None:
-        self.counts = counts
+        self._counts = counts
         self._item = item
+
+    @property
+    def counts(self) -> ChildCounts:
+        return family.look_at(self._item._attempt, self._counts)
 
     def results(self, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
         return self._item._read(family.children_pages(self._item._attempt, self.counts, status))

@@ -21,6 +21,7 @@ from .._model.errors import (
     AttemptTimedOut,
     BusinessException,
     Cancelled,
+    FinalFailure,
     LeaseLost,
     LoopEnded,
     Suspend,
@@ -34,16 +35,18 @@ from .._model.request import Operation
 from .._model.wire import FOREVER, format_ms, job_path, parse_time, to_ms
 from .._runtime.clock import monotonic
 from .._runtime.contact import Contact
-from .._runtime.logger import logger
 from .._runtime.process import Owner
+from .._transaction.faults import TransactionFaults
+from . import uncommitted
 from .branches import AsyncCalls
 from .facts import Facts, Observed, Origin, StopCause, origin_of, span
 from .failure_log import FailureLog
-from .outcome import CANCELLED, ERROR_PATH, RELEASE, STOPPED, Outcome, from_exception, success
-from .rollbacks import Rollbacks
+from .outcome import CANCELLED, RELEASE, STOPPED, Outcome, from_exception, success
+from .replay_order import ReplayOrder
 from .stalls import stalls
-from .waits.history import History
+from .waits.history import History, Scope
 from .waits.pending import PendingWaits
+from .waits.unsaved import Unsaved
 
 T = TypeVar("T")
 
@@ -104,10 +107,10 @@ class Attempt(Job):
         self.cipher = holder.middleware.cipher
         # The failure for a damaged value, which stands whatever the handler makes of it.
         self.damage: BusinessException | None = None
-        # Why the run must neither succeed nor wait: a step's transaction is not known to have committed.
-        self.commit_error: ActaError | None = None
-        # Why the job must not run again, whatever the handler does: a step's function has outlived its transaction.
-        self.stray_writes: UnsavableResult | None = None
+        # Why the run must neither succeed nor wait, as when a step's transaction is not known to have committed.
+        self.objection: ActaError | None = None
+        # The error with which the run ends, whatever the handler does. No further step or wait starts.
+        self.ending: Exception | None = None
         claimed_at = parse_time(raw["claimedAt"])
         held_for = (parse_time(raw["leaseExpiresAt"]) - claimed_at).total_seconds()
         # A repeated claim has renewed the lease, up to `age` seconds after `claimedAt`.
@@ -130,7 +133,10 @@ class Attempt(Job):
         self.history = History()
         self.pending = PendingWaits()
         self.calls = AsyncCalls()
-        self.rollbacks = Rollbacks(raw)
+        self.unsaved = Unsaved()
+        self.order = ReplayOrder()
+        self.transactions = TransactionFaults()
+        uncommitted.listen()
 
     @property
     def stop(self) -> StopCause | None:
@@ -171,6 +177,19 @@ class Attempt(Job):
         self.ask_to_stop("cancel")
         self.cancel_requested = True
 
+    def cancelled(self) -> Cancelled:
+        """The ledger has answered a step with a cancel. Returns the error to raise."""
+        self.note_cancel()
+        return Cancelled(f"{self.id} was cancelled")
+
+    def end_regardless(self, error: Exception) -> None:
+        self.ending = self.ending or error
+
+    def is_handlers_cancel(self, scope: Scope) -> bool:
+        """Whether a step or a wait was cancelled by the handler, which may then go on without it."""
+        is_ending = self.stop or self.outcome or self.pending.is_leaving or self.calls.is_ending
+        return not is_ending and not any(each.is_void for each in scope.chain)
+
     def note_loss(self) -> None:
         self.ask_to_stop("lost")
         self.lost = True
@@ -185,7 +204,6 @@ class Attempt(Job):
         with self._lock:
             if is_first := self.outcome is None:
                 self.stage, self.outcome = "concluded", outcome
-                self.rollbacks.end_run(outcome, self.failure_log.may_be_final)
             return is_first
 
     def take(self, failed: Outcome | None = None) -> bool:
@@ -222,14 +240,24 @@ class Attempt(Job):
                 self.stage = "sent"
             return is_unsent
 
-    def facts(self, origin: Origin | None = None, is_shared: bool = False, is_still_running: bool = False) -> Facts:
+    def facts(
+        self,
+        origin: Origin | None = None,
+        error: BaseException | None = None,
+        is_shared: bool = False,
+        is_still_running: bool = False,
+    ) -> Facts:
         """Empty if nothing special has happened. `is_shared` says that the ending is that of its whole call."""
+        failures = self.unsaved.behind(error) if error is not None else []
+        is_spent = error is not None and self.unsaved.forbids_retry(error, has_other_cause=origin is not None)
         ended_at, stop, observed = self.now(), self.stop, self.holder.observe(self, origin)
         facts: Facts = {
             "unstarted": self.stage == "claimed",
             "stop": stop,
             "stillRunning": "thread" if is_still_running and self.stage == "running" else None,
             "origin": origin,
+            "step": failures[0].id if failures else stop and self.history.stopped_step,
+            "final": isinstance(error, FinalFailure) or is_spent,
             "afterSignal": observed.after_signal,
             "frozen": span(observed.frozen),
             "blocked": span(self.blocked),
@@ -241,8 +269,10 @@ class Attempt(Job):
             facts |= {"plan": self.plan, "endedAt": format_ms(to_ms(ended_at))}
         return {name: value for name, value in facts.items() if value}
 
-    def with_facts(self, outcome: Outcome, origin: Origin | None = None, **circumstances: bool) -> Outcome:
-        facts = self.facts(origin, **circumstances)
+    def with_facts(
+        self, outcome: Outcome, origin: Origin | None = None, error: BaseException | None = None, **circumstances: bool
+    ) -> Outcome:
+        facts = self.facts(origin, error, **circumstances)
         return {**outcome, "facts": facts} if facts else outcome
 
     def check(self) -> None:
@@ -281,10 +311,15 @@ class Attempt(Job):
     def stop_if_halted(self) -> None:
         """Raise again if a pending wait has ended the run.
 
-        `gather(return_exceptions=True)` and `asyncio.wait` go on as if that wait were over.
+        A bare `except`, `gather(return_exceptions=True)` and `asyncio.wait` go on as if that wait were over.
         """
-        if self.pending.has_halted:
+        if self.pending.has_halted or (self.pending.has_halted_owner and self.history.is_owner):
             raise self.leave()
+
+    def stop_if_ended(self) -> None:
+        if self.ending:
+            raise self.ending
+        self.stop_if_halted()
 
     def begin(self) -> bool:
         """Start the job, unless it was lost or cancelled since its claim."""
@@ -328,19 +363,21 @@ class Attempt(Job):
 
     def conclude(self, error: BaseException | None, output: Any = None, is_shared: bool = False) -> None:
         """Record how a block or handler has ended. `is_shared` says that its whole batch has raised the error."""
-        if self.outcome is not None:
-            return
+        try:
+            if self.outcome is None:
+                self._conclude(error, output, is_shared)
+        finally:
+            self.unsaved.clear()
+
+    def _conclude(self, error: BaseException | None, output: Any, is_shared: bool) -> None:
         error = self.damage or error
-        if self.stray_writes:
-            error, is_shared = self.stray_writes, False
-        if error is None and self.pending.has_halted:
+        if self.ending:
+            error, is_shared = self.ending, False
+        if error is None and (self.pending.has_halted or self.pending.is_leaving):
             error = self.leave()
         error = self.calls.find_forgotten() if error is None else ungroup(error)
-        if self.commit_error and (error is None or _is_wait(error)):
-            error = self.commit_error
-        error_path = self.history.take_error_path(error)
-        if error is not None and (rollback := self.rollbacks.find()) and not self._is_final(error, is_shared):
-            rollback.__cause__, error, is_shared = error, rollback, False
+        if self.objection and (error is None or _is_wait(error)):
+            error = self.objection
         if error is None:
             try:
                 self.end_with(success(self.cipher, self.id, output))
@@ -348,16 +385,13 @@ class Attempt(Job):
                 self.conclude(UnsavableResult(f"the output is not JSON: {invalid}"))
             return
         outcome = self.outcome_of_error(error, is_shared)
-        if error_path and outcome["outcome"] == "failed":
-            outcome = {**outcome, ERROR_PATH: error_path}
         with self._lock:
             if self.end_with(outcome):
                 self.failure_log.note(outcome, error)
 
-    def _is_final(self, error: BaseException, is_shared: bool) -> bool:
-        """Whether this error ends the job, and not only its run."""
-        outcome = self.outcome_of_error(error, is_shared)
-        return outcome == CANCELLED or self.failure_log.may_be_final(outcome)
+    def is_to_blame_for(self, error: BaseException) -> bool:
+        """Whether the error of its batch is a failure of its own step that no smaller batch can cure."""
+        return any(failure.is_saved or failure.is_spent for failure in self.unsaved.behind(error))
 
     def outcome_of_error(self, error: BaseException, is_shared: bool = False) -> Outcome:
         if isinstance(error, Suspend):
@@ -365,9 +399,14 @@ class Attempt(Job):
         if cause := self.stop_behind(error):
             self.ask_to_stop(cause)
             return self.with_facts(STOPPED, is_shared=True)
-        if isinstance(error, Cancelled):
+        if isinstance(error, Cancelled) or self.transactions.is_cancel(error):
             return CANCELLED
-        return self.with_facts(from_exception(error), origin_of(error), is_shared=is_shared)
+        return self.with_facts(from_exception(error), self.origin_of(error), error, is_shared=is_shared)
+
+    def origin_of(self, error: BaseException) -> Origin | None:
+        if any(failure.is_saved for failure in self.unsaved.behind(error)):
+            return "saved-step"
+        return origin_of(error) or self.transactions.origin_of(error)
 
     def stop_behind(self, error: BaseException) -> StopCause | None:
         """The request to stop that an error only passes on, other than a cancel."""
@@ -381,23 +420,16 @@ class Attempt(Job):
         self.holder.owner.require(self.id)
         if self.is_settled:
             raise ActaError(f"{self.id} is already settled")
-        if self.stray_writes:
-            outcome = from_exception(self.stray_writes)
-        outcome = self.with_facts(outcome, origin) if outcome["outcome"] == "failed" else outcome
+        if self.ending:
+            outcome = self.outcome_of_error(self.ending)
+        elif outcome["outcome"] == "failed":
+            outcome = self.with_facts(outcome, origin, ActaError(outcome["message"]))
         with self._lock:
             self.end_with(outcome)
             is_unsent = self.hand_over()
         if is_unsent:
             self.send_outcome()
         self._require_lease()
-
-    def send_error_path(self) -> None:
-        """Before a failure, record the steps that handled it, since a run without that failure will not reach them."""
-        if question := (self.outcome or {}).pop(ERROR_PATH, None):
-            try:
-                self.report("waits", question={"kind": "inside", **question})
-            except (LeaseLost, ApiError) as error:
-                logger.warning("could not record how %s handled a failure: %s", self.id, error)
 
     def send_outcome(self) -> None:
         self.hand_over()

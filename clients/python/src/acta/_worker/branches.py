@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import Future
 from contextvars import ContextVar
 from typing import Any, TypeVar
+from weakref import WeakValueDictionary
 
 from .._model.errors import ActaError, UnsavableResult
 from .._runtime.clock import monotonic
@@ -44,7 +45,12 @@ class AsyncCalls:
         # Branches may run on several loops.
         self._idle_lock = threading.Lock()
         self._last_turn: Future[None] | None = None
+        # Whether the handler has returned or raised, and then whether the steps that it has left have ended too.
+        self.is_ending = False
+        self.has_raised = False
         self.has_ended = False
+        # The `DueWaits` of each event loop, which their timers keep alive.
+        self.due_waits: WeakValueDictionary[asyncio.AbstractEventLoop, Any] = WeakValueDictionary()
         # A worker's async handler, until it has ended or a wait has raised in its own task.
         self.handler: HandlerTask | None = None
 
@@ -129,13 +135,28 @@ class AsyncCalls:
             for end in enclosing:
                 self._yielding.remove(end)
 
+    async def let_questions_end(self) -> None:
+        """Return once no branch can go on, except through the functions of its running steps."""
+        turns = 0
+        while turns < _QUIET_TURNS:
+            changes, loop = self._changes, asyncio.get_running_loop()
+            if (turn := self._last_turn) and not turn.done():
+                await asyncio.wrap_future(turn)
+            elif requests := [each for each in self._requests.copy() if each.get_loop() is loop and not each.done()]:
+                await asyncio.wait(requests)
+            else:
+                await asyncio.sleep(0)
+            turns = turns + 1 if changes == self._changes else 0
+
+    async def ends_within(self, seconds: float) -> bool:
+        until = monotonic() + seconds
+        while not self.is_ending and monotonic() < until:
+            await asyncio.sleep(_AWAIT_CHECK_INTERVAL)
+        return self.is_ending
+
     async def let_cancellations_arrive(self) -> None:
         """A task learns of its `cancel()` in a later turn of the loop. The run does not end meanwhile."""
         await self.run_step(_pass_turns)
-
-    async def go_last(self) -> None:
-        """Let the branches whose questions are in line go on first."""
-        await self.run_in_turn(_pass_turns)
 
     async def wait_until_run_must_end(self, is_settled: Callable[[], bool], alarm: _Alarm) -> None:
         """Wait until a pending wait ends the run, or until its alarm.
@@ -175,7 +196,8 @@ class AsyncCalls:
         if interruption:
             raise interruption
 
-    async def end(self) -> None:
+    async def end(self, has_raised: bool) -> None:
+        self.is_ending, self.has_raised = True, has_raised
         try:
             await self.wait_for_steps()
         finally:

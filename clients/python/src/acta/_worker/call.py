@@ -178,8 +178,8 @@ class Call:
         for attempt in attempts:
             if attempt.cancel_requested:
                 attempt.conclude(Cancelled())
-            elif rollback := attempt.rollbacks.find():
-                attempt.conclude(rollback)
+            elif attempt.ending or (cause is None and attempt.is_to_blame_for(error)):
+                attempt.conclude(error)
             elif attempt.pending.is_leaving:
                 attempt.conclude(attempt.leave())
             elif isinstance(error, Suspend):

@@ -11,7 +11,7 @@ Facts = dict[str, Any]
 # What asks a handler to stop.
 StopCause = Literal["timeout", "cancel", "shutdown", "lost"]
 # The source of a failure outside the handler.
-Origin = Literal["ledger", "signal", "worker", "payload"]
+Origin = Literal["ledger", "signal", "worker", "payload", "saved-step", "conflict"]
 
 _LOST_TIME = ("frozen", "blocked", "waited", "leaseLapsed")
 _BLAMES_PAYLOAD = "_acta_blames_payload"
@@ -69,4 +69,4 @@ def has_other_cause(facts: Facts) -> bool:
     """Whether they name anything that may have caused the failure in place of the job."""
     if facts.get("stop") == "timeout" and any(name in facts for name in _LOST_TIME):
         return True
-    return facts.get("origin") == "ledger" or "afterSignal" in facts or "batch" in facts
+    return facts.get("origin") in ("ledger", "conflict") or "afterSignal" in facts or "batch" in facts

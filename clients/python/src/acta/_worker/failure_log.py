@@ -15,6 +15,8 @@ class FailureLog:
         self.context: Context | None = None
         # Whether the ledger's answer decides what is logged.
         self.awaits_result = False
+        # Whether the run has saved a step, from which the ledger then counts the attempts.
+        self.has_saved_step = False
         self._job = job
         self._error: BaseException | None = None
         # A timeout may be settled both by the heartbeats and at the end of its handler.
@@ -25,11 +27,12 @@ class FailureLog:
         job, facts = self._job, outcome.get("facts", {})
         if facts.get("origin") == "payload" and "typed" in facts.get("plan", {}):
             return False
-        if outcome.get("kind") == "business":
+        if outcome.get("kind") == "business" or facts.get("final") or facts.get("origin") == "saved-step":
             return True
         if not is_failure(outcome) or was_cut_short(facts):
             return False
-        return not job["retryable"] or (job["attempts"] >= job["maxAttempts"] and not has_other_cause(facts))
+        attempts = 1 if self.has_saved_step else job["attempts"]
+        return not job["retryable"] or (attempts >= job["maxAttempts"] and not has_other_cause(facts))
 
     def note(self, outcome: Outcome, error: BaseException | None) -> None:
         """Keep the error, and warn now if the job will be retried, because an outage can delay the settle for long."""

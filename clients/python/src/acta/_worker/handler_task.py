@@ -15,6 +15,7 @@ _run: ContextVar[object] = ContextVar("acta.run")
 class _Attempt(Protocol):
     # Its `AsyncCalls`, whose module imports this one.
     calls: Any
+    history: Any
 
     @property
     def is_halted_or_settled(self) -> bool: ...
@@ -33,6 +34,7 @@ class HandlerTask:
         _run.set(self._run)
         for attempt in attempts:
             attempt.calls.handler = self
+            attempt.history.note_owner()
 
     @property
     def is_current(self) -> bool:

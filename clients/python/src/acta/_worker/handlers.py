@@ -17,7 +17,7 @@ from .call import Call, Registration
 from .django_hooks import own_orm_thread, renew_connections
 from .handler_task import HandlerTask
 from .item import Item, make_current
-from .waits import commits
+from .waits import run_end
 from .waits.hold import Held
 
 Handler = Callable[[Item], Any]
@@ -95,9 +95,9 @@ class Handlers:
             _keep_context(call)
             if call.is_shared and isinstance(held := ungroup(error), Held):
                 held.extend_to(call.attempts)
-            _confirm_commits(call, has_raised=True)
+            _prepare_end(call, error)
             raise
-        _confirm_commits(call, has_raised=False)
+        _prepare_end(call, None)
 
     async def run_async(self, call: Call) -> None:
         first = call.attempts[0]
@@ -112,9 +112,9 @@ class Handlers:
             _keep_context(call)
             if call.is_shared and isinstance(held := ungroup(error), Held):
                 await first.in_thread(held.extend_to, call.attempts)
-            await _confirm_commits_async(call, has_raised=True)
+            await _prepare_end_async(call, error)
             raise
-        await _confirm_commits_async(call, has_raised=False)
+        await _prepare_end_async(call, None)
 
     def pickled(self) -> bytes:
         """For another process, which imports each function and class by its name."""
@@ -150,10 +150,11 @@ class _FixedList(list[Item]):
 
 
 async def _await(call: Call, handler: Callable[[], Any]) -> None:
-    task = HandlerTask(call.attempts)
+    task, has_raised = HandlerTask(call.attempts), True
     try:
         result = handler()
         call.accept(await result if inspect.isawaitable(result) else result)
+        has_raised = False
     except asyncio.CancelledError:
         task.raise_if_interrupted()
         raise
@@ -161,18 +162,18 @@ async def _await(call: Call, handler: Callable[[], Any]) -> None:
         task.detach()
         if not call.queue_worker.owner.forked:
             for attempt in call.attempts:
-                await attempt.calls.end()
+                await attempt.calls.end(has_raised)
 
 
-def _confirm_commits(call: Call, has_raised: bool) -> None:
+def _prepare_end(call: Call, error: BaseException | None) -> None:
     for attempt in call.attempts:
-        if commits.needs_confirmation(attempt, has_raised):
-            commits.confirm(attempt)
+        run_end.prepare(attempt, None if call.is_shared and attempt.pending.is_leaving else error)
 
 
-async def _confirm_commits_async(call: Call, has_raised: bool) -> None:
-    if any(commits.needs_confirmation(attempt, has_raised) for attempt in call.attempts):
-        await call.attempts[0].in_thread(_confirm_commits, call, has_raised)
+async def _prepare_end_async(call: Call, error: BaseException | None) -> None:
+    may_go_on = error is None or any(attempt.pending.is_leaving for attempt in call.attempts)
+    if may_go_on and any(map(run_end.has_work, call.attempts)):
+        await call.attempts[0].in_thread(_prepare_end, call, error)
 
 
 def _keep_context(call: Call) -> None:

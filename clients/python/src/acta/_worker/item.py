@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import inspect
 from collections.abc import Callable, Iterable, Iterator
 from contextvars import ContextVar
@@ -29,11 +28,12 @@ from .._runtime.contact import current_contact
 from .async_item import AsyncItem
 from .attempt import Attempt
 from .outcome import RELEASE, failure, success
-from .waits import commits, family, spawning, steps, waits
-from .waits.due_waits import DueWaits
-from .waits.history import AWAITED_PREFIX, current_branch
+from .waits import family, run_end, steps, waits
+from .waits.history import current_scope
 from .waits.hold import Held, hold
-from .waits.step_call import StepCall
+from .waits.plain_step import PlainStep
+from .waits.retries import Backoff, Errors, StepOptions
+from .waits.spawning import Spawn
 from .waits.transactional import TransactionalStep
 
 T = TypeVar("T")
@@ -57,7 +57,7 @@ def attempt_of(item: Item) -> Attempt:
 
 def make_current(item: Item) -> Iterator[None]:
     """The middleware hook behind `current_item`."""
-    attempt, outer_branch = item._attempt, current_branch.get()
+    attempt, outer_scope = item._attempt, current_scope.get()
     item_token, contact_token = _current.set(item), current_contact.set(attempt.contact)
     # A background task keeps the context of the handler that started it, and may go on to serve other jobs.
     metadata_token = inherited_metadata.set(lambda: item.metadata if item._is_running else {})
@@ -69,7 +69,7 @@ def make_current(item: Item) -> Iterator[None]:
         _current.reset(item_token)
         current_contact.reset(contact_token)
         inherited_metadata.reset(metadata_token)
-        current_branch.set(outer_branch)
+        current_scope.set(outer_scope)
 
 
 def _of_attempt(name: str, shown: str | None = None) -> Any:
@@ -116,8 +116,7 @@ class Item(Job):
         self._is_running = False
         self._inputs = Downloads(self.id, inputs_only=True, listed=None if self.raw.get("attachments") else [])
         self._attached: set[str] = set()
-        # Branches may run on several loops.
-        self._due_waits: dict[asyncio.AbstractEventLoop, DueWaits] = {}
+        attempt.history.note_owner()
 
     def __enter__(self) -> Self:
         self._attempt.holder.owner.require(self.id)
@@ -140,9 +139,9 @@ class Item(Job):
             error = self._blocks.pop().leave(error)
         if self._attempt.is_settled:
             # Settled inside the block. An error cannot be recorded any more, so do not hide it.
+            self._attempt.unsaved.clear()
             return isinstance(error, LeaseLost)
-        if commits.needs_confirmation(self._attempt, has_raised=error is not None):
-            commits.confirm(self._attempt)
+        run_end.prepare(self._attempt, error)
         self._attempt.conclude(error, self.output)
         if not isinstance(error, KeyboardInterrupt):  # Closing the queue worker releases it, without retries.
             self._attempt.send_outcome()
@@ -158,8 +157,8 @@ class Item(Job):
 
         Makes no request, unless heartbeats have failed for a whole lease. Then it waits for the server's answer.
 
-        An operator's cancel arrives with the next heartbeat. A job that succeeds regardless stays successful.
-        `progress` and `step` call this method.
+        An operator's cancel arrives with the next heartbeat or saved step. A job that succeeds regardless stays
+        successful, unless a step or a wait has raised `Cancelled`. Those call this method, and so does `progress`.
         """
         self._attempt.check()
 
@@ -168,49 +167,70 @@ class Item(Job):
         self._attempt.report("start")
 
     def progress(self, text: str) -> None:
-        """Call `check`, then set the progress text, cut to 4 KiB."""
+        """Call `check`, then set the progress text, cut to 4 KiB. Like `log`, it is silent during a replay."""
         self.check()
-        self._attempt.report("progress", text=wire.text(text).encode()[:_MAX_PROGRESS_BYTES].decode(errors="ignore"))
+        if not self._is_silent():
+            shown = wire.text(text).encode()[:_MAX_PROGRESS_BYTES].decode(errors="ignore")
+            self._attempt.report("progress", text=shown)
 
     def log(self, text: str) -> None:
-        """Append a line to the job's log."""
-        self._attempt.report("logs", text=wire.text(text).removesuffix("\n") + "\n")
+        """Append a line to the job's log, unless the run is still passing steps and waits that an earlier one saved."""
+        if not self._is_silent():
+            self._attempt.report("logs", text=wire.text(text).removesuffix("\n") + "\n")
 
-    def step(self, name: str, work: Callable[[], T]) -> T:
-        """Call `work` and save its result, or return the result that was saved under `name` before.
+    def _is_silent(self) -> bool:
+        steps.read(self._attempt)
+        return self._attempt.history.is_silent
 
-        If `work` is async, await the step. Raises UnsavableResult, which fails the job for good.
+    def step(
+        self,
+        name: str,
+        work: Callable[[], T],
+        *,
+        max_attempts: int | None = None,
+        backoff: Backoff = None,
+        timeout: Duration | None = None,
+        errors: Errors = (),
+    ) -> T:
+        """Call `work` and save its result. A later run gets that result at this call, and does not call `work`.
 
-        Use each name once. A wait inside `work` belongs to this step. A rollback around the step does not undo its
-        saving, so open a transaction inside `work`, or use `step_in`.
+        If `work` is async, await the step. Each call is a new step, also in a loop, but parallel branches need their
+        own names. A wait inside `work` belongs to this step.
+
+        If the handler catches an error of `work` and goes on to another step or a wait, the error is saved too, and
+        later runs raise it again with its class, arguments and data attributes. `errors` declares classes that a worker
+        could not find, as when a function defines or imports them. An uncaught error retries the job.
+
+        With `max_attempts`, the step retries by itself, also across crashes, and the job is not retried on top.
+        `backoff` is as in `ItemOptions`. A short delay passes in place, and a long one frees the worker. A
+        `BusinessException` is not retried, and the `retry_after` of a `SystemException` replaces the back-off. A try
+        that passes `timeout` fails with `StepTimedOut`. An async function is cancelled then. A blocking one cannot be
+        interrupted, so its late result is discarded.
+
+        Begin and commit a transaction inside `work`, or use `step_in`. If the step returns while Django or SQLAlchemy
+        has uncommitted writes, it is not saved, and the job fails for good with the code `uncommitted`.
 
         The result keeps its type, in the first run and in later ones, if it is `bytes` or a type that a payload may
         hold and the worker has imported its class. Such a value is saved as `{"acta.type": ..., "value": ...}`. Tuples
-        come back as lists, and number keys as text.
+        come back as lists, and number keys as text. Any other raises `UnsavableResult`, which fails the job for good.
 
         A pydantic model keeps its class, its aliased and excluded fields and its secrets, but loses private attributes
         and `model_fields_set`. It is read back before it is saved, and raises `UnsavableResult` if it would change.
         """
-        steps.check_name(name)
-        if inspect.iscoroutinefunction(work):
-            return cast(T, self.aio.step(name, work))
-        saved, awaited = steps.start(self._attempt, name), AWAITED_PREFIX + name
-        if name in saved:
-            self._attempt.rollbacks.check_replay(name)
-        if awaited in saved:
-            return cast(T, self.aio.step(name, work))
-        if name not in saved:
-            steps.note_start(self._attempt, name)
-            call = StepCall(self._attempt, name)
-            with call:
-                result = self._attempt.rollbacks.run_step(name, work)
-            if inspect.isawaitable(result):
-                return cast(T, self.aio._await_step(call, awaited, result))
-            with call.span:
-                steps.save(self._attempt, name, result, call.period)
-        return cast(T, steps.replay(self._attempt, name, name))
+        step = PlainStep(self._attempt, name, work, StepOptions(max_attempts, backoff, timeout, errors))
+        return cast(T, step.run_async() if inspect.iscoroutinefunction(work) else step.run())
 
-    def step_in(self, connection: Any, name: str, work: Callable[[], T]) -> T:
+    def step_in(
+        self,
+        connection: Any,
+        name: str,
+        work: Callable[[], T],
+        *,
+        max_attempts: int | None = None,
+        backoff: Backoff = None,
+        timeout: Duration | None = None,
+        errors: Errors = (),
+    ) -> T:
         """Like `step`, but save the result in your open transaction, so that the writes of `work` happen exactly once.
 
         ```python
@@ -220,30 +240,37 @@ class Item(Job):
 
         `connection` is a connection of psycopg, psycopg2 or Django, or a session or connection of SQLAlchemy. For
         asyncpg and the other async ones, use `item.aio.step_in`. Its database must be the PostgreSQL database that
-        holds the ledger, and its transaction READ COMMITTED. Otherwise `ActaError` is raised before `work` is called.
+        holds the ledger. Otherwise `ActaError` is raised before `work` is called.
 
         `work` runs in a savepoint, so if it raises or waits, it leaves no writes and the transaction can go on. It must
         write on `connection`, and must not commit or roll back. Steps on one connection may nest, but not run at once.
         If the transaction ends while `work` runs, as it can around `asyncio.gather`, later writes may commit without
         the step. The job then fails for good, with the code `transaction-ended`.
 
-        The step is saved by your commit, which fails if the claim has been lost. After a rollback, call the step again
-        to repeat it. Commit before you wait or succeed, or the attempt fails with the code `uncommitted`. To go on
-        after a failed transaction, put it inside a plain `step` of another name, and catch that step's error.
-        """
-        return cast(T, TransactionalStep(self._attempt, connection, name).run(work))
+        The step is saved by your commit, which fails if the claim has been lost or the job cancelled. A call that was
+        rolled back does not count, so call the step again to repeat it. Commit before you wait or succeed, or the
+        attempt fails with the code `uncommitted`. To go on after a failed transaction, put it inside a plain `step` of
+        another name, and catch that step's error.
 
-    def sleep(self, duration: datetime | Duration, *, step: str | None = None) -> None:
+        Every isolation level works. A serialization failure, a deadlock or a lost connection that ends the run uses no
+        attempt, a limited number of times.
+        """
+        options = StepOptions(max_attempts, backoff, timeout, errors)
+        return cast(T, TransactionalStep(self._attempt, connection, name, work, options, is_async=False).run())
+
+    @waits.needs_name('item.sleep(60, step="pause")')
+    def sleep(self, duration: datetime | Duration, *, step: str) -> None:
         """Give the item back for `duration`, or until a time. Its code then runs from the top and passes this call.
 
-        `step` names the wait, which then keeps its deadline however the code around it changes. Waits without a name
-        are deprecated.
+        `step` names the wait, which keeps its deadline however the code around it changes. Each call is a new wait.
 
-        Every wait leaves the handler with a `BaseException`, so `finally` blocks run.
+        Every wait leaves the handler with a `BaseException`, so `finally` blocks run. Even if you catch it, the job
+        waits, and the handler starts no further step.
         """
         waits.Sleep(self._attempt, duration, step).run()
 
-    def wait_signal(self, name: str, timeout: Duration = wire.FOREVER, *, step: str | None = None) -> Any:
+    @waits.needs_name('item.wait_signal("paid", step="payment")')
+    def wait_signal(self, name: str, timeout: Duration = wire.FOREVER, *, step: str) -> Any:
         """Like `sleep`, until the signal `name` arrives. Returns its payload or raises TimeoutError."""
         return waits.SignalWait(self._attempt, name, timeout, step).run()
 
@@ -257,10 +284,17 @@ class Item(Job):
 
     def patched(self, name: str) -> bool:
         """False for a job that went past this place before the call was there, else true. The answer is saved."""
-        return bool(waits.patched(self._attempt, name))
+        attempt = self._attempt
+        return bool(waits.patched(attempt, name, steps.due_failures(attempt, attempt.history.scope)))
 
     def spawn(
-        self, step: str, items: Iterable[NewItem], *, queue: str | BaseQueue | None = None, detached: bool = False
+        self,
+        step: str,
+        items: Iterable[NewItem],
+        *,
+        queue: str | BaseQueue | None = None,
+        detached: bool = False,
+        errors: Errors = (),
     ) -> Spawned:
         """Add up to 5,000 children. A later run gets the ids saved under `step`, without reading `items`.
 
@@ -269,12 +303,13 @@ class Item(Job):
 
         The children of one queue are added all or none. If a run ends between two queues, the next adds the rest.
 
-        The items are those of `Queue.enqueue_many`. A bare queue name is a transaction queue.
+        The items are those of `Queue.enqueue_many`. A bare queue name is a transaction queue. Each call is a new spawn,
+        and a caught error is saved, as in `step`.
         """
-        spawning.spawn(self._attempt, step, items, self.metadata, queue, detached)
-        return spawning.pass_spawn(self._attempt, step)
+        return cast(Spawned, Spawn(self._attempt, step, items, queue, detached, errors).run())
 
-    def wait_for_children(self, *, step: str | None = None) -> family.Children:
+    @waits.needs_name('item.wait_for_children(step="children")')
+    def wait_for_children(self, *, step: str) -> family.Children:
         """Like `sleep`, until all children spawned so far have finished in any way. Returns at once if they have."""
         return family.Children(self._attempt, waits.ChildrenWait(self._attempt, step).run())
 
@@ -314,13 +349,12 @@ class Item(Job):
 
     def succeed(self, output: Any = None) -> None:
         """Settle as a success now. Raises LeaseLost if the item is no longer this robot's."""
-        self._attempt.stop_if_halted()
-        if error := self._attempt.stray_writes or self._attempt.damage or self._attempt.calls.find_forgotten():
+        self._attempt.stop_if_ended()
+        if error := self._attempt.damage or self._attempt.calls.find_forgotten():
             raise error
-        if commits.needs_confirmation(self._attempt, has_raised=False):
-            commits.confirm(self._attempt)
-            if self._attempt.commit_error:
-                raise self._attempt.commit_error
+        run_end.prepare(self._attempt, None)
+        if self._attempt.objection:
+            raise self._attempt.objection
         self._attempt.settle(success(self._attempt.cipher, self.id, self.output if output is None else output))
 
     def fail(

@@ -7,12 +7,13 @@ from typing import Any, Literal
 from .._encryption.cipher import Cipher
 from .._model.errors import (
     BusinessException,
+    FinalFailure,
     ProcessDied,
+    SystemException,
     TooLarge,
     Uncommitted,
     Undecryptable,
     UnsavableResult,
-    WaitChanged,
 )
 from .._model.json import UNENCODABLE, snapshot
 from .._model.wire import Duration, fields, format_ms, text, to_ms
@@ -26,10 +27,6 @@ HELD_BACK: Outcome = {"outcome": "stopped", "facts": {"stop": "held-back"}}
 CANCELLED: Outcome = {"outcome": "cancelled"}
 # The handler has produced nothing, because of the `stop` in its facts.
 STOPPED: Outcome = {"outcome": "stopped"}
-
-# The member of a failure that holds the steps which handled it. It is sent in a request of its own, but travels with
-# the outcome from an isolated handler's process.
-ERROR_PATH = "errorPath"
 
 REFUSED_CODE = "invalid-outcome"
 
@@ -139,8 +136,12 @@ def from_exception(error: BaseException) -> Outcome:
         return failure(error, True, error._code, traceback_details(error))
     if isinstance(error, ProcessDied):
         return failure(error, code=error.code)
-    if isinstance(error, WaitChanged):
-        return failure(error, False, "wait-changed", traceback_details(error))
+    if isinstance(error, FinalFailure):
+        return failure(error, False, error.code, traceback_details(error))
+    if isinstance(error, SystemException):
+        details = traceback_details(error) if error.details is None else error.details
+        name = type(error).__name__
+        return failure(str(error) or name, False, error.code or name, details, error.retry_after)
     if isinstance(error, Uncommitted):
         return failure(error, code="uncommitted")
     message = "".join(traceback.format_exception_only(error)).strip()

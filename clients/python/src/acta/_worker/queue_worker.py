@@ -42,7 +42,7 @@ MAX_PER_REQUEST = 10_000
 # Heartbeats also fetch cancel requests, so they are frequent even under a long lease.
 _MAX_HEARTBEAT_INTERVAL = 5.0
 # The version of the API that a worker needs. An older server refuses it, before the worker has a job.
-_PROTOCOL = "3"
+_PROTOCOL = "4"
 # How long the first try of a claim or a settle waits for an answer. The next may reach another server.
 _FIRST_TRY = 4.0
 _HEARTBEAT_TIMEOUT = 10.0
@@ -250,8 +250,6 @@ class QueueWorker:
         if self.ahead:
             self.ahead.expect_settle(attempts)
         try:
-            for attempt in attempts:
-                attempt.send_error_path()
             return self._settle(attempts, claim, **options)
         except ApiError as error:
             if error.status not in REFUSED_BODY:

@@ -108,12 +108,14 @@ class Answer(NamedTuple):
 
 
 class LostTime(NamedTuple):
-    """To the parent, which needs it if it has to kill the call: the seconds so far."""
+    """To the parent, which needs it if it has to kill the call: the seconds so far, and where it is."""
 
     # The id and fence of the call's first job.
     claim: tuple[str, int]
     waited: float
     frozen: float
+    # For each job, the step that is running.
+    steps: tuple[str | None, ...]
 
 
 class _LeftToParent(Shutdown):
@@ -242,11 +244,12 @@ class _ChildQueueWorker(QueueWorker):
 
     def _report_lost_time(self) -> None:
         """Watch until the next message."""
-        reported = (0.0, 0.0)
+        reported = None
         while (current := self.current) and current[0].timeout_at and not self._pipe.poll(_WATCH_INTERVAL):
-            if (lost := (current[0].contact.waited, current[0].frozen)) != reported:
-                self.report(LostTime((current[0].id, current[0].fence), *lost))
-                reported = lost
+            first, steps = current[0], tuple(attempt.history.stopped_step for attempt in current)
+            lost = LostTime((first.id, first.fence), first.contact.waited, first.frozen, steps)
+            if lost != reported and (reported or lost.waited or lost.frozen or any(steps)):
+                self.report(reported := lost)
 
     def _take(self, message: Start | Stop | Answer | None) -> bool:
         if message is None:

@@ -316,8 +316,8 @@ def _record_lost_time(call: Call, lost: LostTime) -> None:
         return
     if lost.waited > first.contact.waited:
         first.contact.note_wait(lost.waited - first.contact.waited)
-    for attempt in call.attempts:
-        attempt.frozen_in_child = lost.frozen
+    for attempt, step in zip(call.attempts, lost.steps, strict=True):
+        attempt.frozen_in_child, attempt.history.interrupted = lost.frozen, step
 
 
 class _Watch:

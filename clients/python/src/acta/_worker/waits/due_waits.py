@@ -7,11 +7,11 @@ from contextvars import Context
 from typing import Any
 
 from ..._hooks.tracing import Untraced
-from ..._model.errors import ActaError, Suspend, unknown_part
+from ..._model.errors import ActaError, Suspend
 from ..._runtime.clock import monotonic
 from ..._runtime.logger import logger
 from ..attempt import Attempt
-from .waits import SignalWait, Sleep, Wait
+from .waits import SignalWait, Wait
 
 _TICK = 0.1
 _Waits = list[Wait[Any]]
@@ -44,7 +44,7 @@ class DueWaits:
     def _open_waits(self) -> _Waits:
         attempt = self._attempt
         has_ended = attempt.outcome or attempt.calls.has_ended or attempt.reason_to_stop() or attempt.holder.is_closed
-        if has_ended or not attempt.pending.can_collect or (attempt.pending.has_halted and not attempt.calls.handler):
+        if has_ended or (attempt.pending.has_halted and not attempt.calls.handler):
             self._alarms.clear()
         self._alarms = {wait: alarm for wait, alarm in self._alarms.items() if attempt.pending.is_open(wait.key)}
         return list(self._alarms)
@@ -70,7 +70,7 @@ class DueWaits:
         handler = self._attempt.calls.handler
         may_be_cleaning_up = self._attempt.pending.has_halted and not (handler and handler.has_missed_suspension)
         pause = self._attempt.holder.grace if may_be_cleaning_up else 0
-        chosen = [wait for wait in waits if wait.has_expired or (not isinstance(wait, Sleep) and wait.is_stale(pause))]
+        chosen = [wait for wait in waits if wait.has_expired or (not wait.is_timer and wait.is_stale(pause))]
         if all(isinstance(wait, SignalWait) for wait in chosen):
             return chosen
         return [wait for wait in waits if wait in chosen or isinstance(wait, SignalWait)]
@@ -108,8 +108,5 @@ def _poll(attempt: Attempt, chosen: _Waits, waits: _Waits) -> _Waits:
                 if wait not in due and any(type(winner) is not type(wait) for winner in due):
                     wait.note_loss()
             return due
-    except (ActaError, Suspend) as error:  # Heartbeats deal with an outage or a lost lease.
-        if unknown_part(str(error)) == "collect":  # Release 0.4.0
-            attempt.pending.can_collect = False
-            logger.warning("the waits of %s cannot end while its handler runs; upgrade `orchestrator`", attempt.id)
+    except (ActaError, ValueError, Suspend):  # Heartbeats deal with an outage or a lost lease.
         return []

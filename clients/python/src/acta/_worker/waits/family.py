@@ -12,22 +12,42 @@ from ..._model.workflow import ChildCounts, JobResult, LinkStatus
 from ..attempt import Attempt
 from ..undecryptable import decrypt
 from . import steps
+from .history import SEEN_PREFIX
 from .spawn_parts import in_callers_order
 
 
 class Children:
-    """The children that a wait has covered, all of which have finished. `counts` has their number by status."""
+    """The children that a wait has covered, all of which have finished.
+
+    If any has not succeeded, the job fails with the code `child-failed`, unless the handler reads `counts` or calls
+    `results`, and so decides for itself.
+    """
 
     def __init__(self, attempt: Attempt, counts: ChildCounts) -> None:
-        self.counts = counts
+        self._counts = counts
         self._attempt = attempt
+
+    @property
+    def counts(self) -> ChildCounts:
+        """Their number by status."""
+        return look_at(self._attempt, self._counts)
 
     def results(self, status: LinkStatus | None = None) -> Iterator[JobResult]:
         """List their outputs and failures in the order in which they were spawned, a page at a time."""
         return chain.from_iterable(children_pages(self._attempt, self.counts, status))
 
     def __repr__(self) -> str:
-        return f"<Children of {self._attempt.id}: {self.counts}>"
+        return f"<Children of {self._attempt.id}: {self._counts}>"
+
+
+def look_at(attempt: Attempt, counts: ChildCounts) -> ChildCounts:
+    """Note that the handler knows how these children have ended. A later run may skip the place, inside a step."""
+    history = attempt.history
+    if counts.succeeded < counts.total and counts.total > history.seen_children:
+        history.seen_children = counts.total
+        if (note := f"{SEEN_PREFIX}{counts.total}") not in steps.read(attempt):
+            attempt.unsaved.notes[note] = True
+    return counts
 
 
 def children_pages(attempt: Attempt, counts: ChildCounts, status: LinkStatus | None) -> Iterator[list[JobResult]]:

@@ -1,25 +1,38 @@
 """What a job's earlier runs have saved, and how far this run has come through it."""
 
+from __future__ import annotations
+
+import asyncio
 import hashlib
-import sys
+import inspect
 import threading
+from collections import deque
 from contextvars import ContextVar
-from typing import Any, NamedTuple
+from dataclasses import dataclass, field
+from typing import Any
+from weakref import ref
 
-from typing_extensions import Self
-
-from ..._model.errors import Suspend, ungroup
+from ..._runtime.threads import Runner, current_runner
 
 SPAWN_PREFIX = "acta.spawn:"
-# The first deadline of the unnamed sleep whose number follows.
-SLEEP_PREFIX = "sleep:"
+# The second and later calls of a name.
+AGAIN_PREFIX = "acta.again:"
 # Marks a step whose function is not async but returned an awaitable, as `lambda: fetch()` does. A later run does not
 # call the function, and so has no other way to know that its caller will await the result.
 AWAITED_PREFIX = "acta.await:"
+# The same for a step that has no result yet, and is being retried.
+AWAITED_NOTE_PREFIX = "acta.wait:awaited:"
+FAILED_PREFIX = "acta.wait:failed:"
 # The ledger's log of the signals that it has delivered, and of the timeouts that it has confirmed.
 ENTRY_PREFIX = "wait:"
-# Marks a wait that was still pending when one of another kind ended in the process.
+# Marks a wait that was not over when a step, or a wait of another kind, returned.
 LOST_PREFIX = "acta.wait:lost:"
+# For such a wait, the id of the last call that returned before it did.
+AFTER_PREFIX = "acta.wait:after:"
+# Marks a wait that the handler has cancelled.
+CANCELLED_PREFIX = "acta.wait:cancelled:"
+# The handler has looked at the outcomes of as many children as follows.
+SEEN_PREFIX = "acta.wait:seen:"
 
 _MAX_SHORT_BYTES = 64
 
@@ -30,23 +43,59 @@ def short(text: str) -> str:
     return text if len(encoded) <= _MAX_SHORT_BYTES else hashlib.sha256(encoded).hexdigest()[:32]
 
 
-class Branch(NamedTuple):
-    """Where one task or thread of a handler stands. The order between parallel branches differs from run to run."""
+def call_id(name: str, number: int) -> str:
+    """The name under which a call's result is saved."""
+    if number == 1:
+        return name
+    prefix = SPAWN_PREFIX if name.startswith(SPAWN_PREFIX) else ""
+    return f"{prefix}{AGAIN_PREFIX}{number}:{name.removeprefix(prefix)}"
+
+
+@dataclass(eq=False)
+class Slot:
+    """One call of a step or a spawn, through all runs."""
+
+    id: str
+    number: int
+    # Its place among the saved outcomes of earlier runs.
+    position: int | None = None
+    # Its failed tries that were followed by a retry.
+    tries: int = 0
+    is_reached: bool = False
+
+
+@dataclass(eq=False)
+class Scope:
+    """The handler itself, or one try of a step's function. It counts the calls and waits that are directly inside."""
 
     run: object
-    # The steps whose functions are running, outermost first.
-    steps: tuple[str, ...] = ()
-    # The last step or spawn that has ended outside any step.
-    anchor: str | None = None
-    # A note for each unnamed signal wait that was just passed. The name of the next step is saved under each.
-    next_notes: tuple[str, ...] = ()
+    id: str | None = None
+    outer: Scope | None = None
+    # The key of its step among the running operations.
+    operation: object = None
+    counts: dict[tuple[str, ...], int] = field(default_factory=dict)
+    # The calls and waits that have not returned, by what they are counted as.
+    open: dict[tuple[str, ...], Any] = field(default_factory=dict)
+    # In a blocking handler, the thread that has used each name.
+    threads: dict[str, Runner] = field(default_factory=dict)
+    # For each name, its latest calls that a rollback may undo. A replayed one has the mark of its transaction.
+    undoable: dict[str, list[tuple[Slot, str | None]]] = field(default_factory=dict)
+    # Why the try's result must not be saved, even if the function has caught this error.
+    ending: BaseException | None = None
+    # Whether the try has timed out, or has been followed by another.
+    is_void: bool = False
 
     @property
-    def within(self) -> str | None:
-        return short(self.steps[-1]) if self.steps else None
+    def chain(self) -> list[Scope]:
+        """The tries whose functions are running, outermost first."""
+        return [*self.outer.chain, self] if self.outer else []
+
+    @property
+    def steps(self) -> list[str]:
+        return [scope.id for scope in self.chain if scope.id]
 
 
-current_branch: ContextVar[Branch | None] = ContextVar("acta.branch", default=None)
+current_scope: ContextVar[Scope | None] = ContextVar("acta.scope", default=None)
 
 
 class History:
@@ -57,98 +106,155 @@ class History:
         self.earlier: frozenset[str] = frozenset()
         # The steps that this run has saved in transactions, in order. Only the ledger knows if those have committed.
         self.unconfirmed: dict[str, None] = {}
-        # Those of them that are inside a running step, by that step's name.
+        # Those of them that are inside a running step, by that step's id.
         self.unconfirmed_within: dict[str, list[str]] = {}
         # The answers that the server has given in advance, for the waits and patches of earlier runs.
         self.known: dict[str, Any] = {}
         # The saved steps that this run has come to.
         self.reached: set[str] = set()
-        # The handler's steps and spawns that have ended in this run, and how many children the spawns have.
-        self.passed: set[str] = set()
+        # The place of each call among the saved outcomes of earlier runs, by its id.
+        self.positions: dict[str, int] = {}
+        # For each divided spawn of an earlier run, by its short id: its enclosing step and its position.
+        self.parts: dict[str, tuple[str | None, int | None]] = {}
+        # How many children the spawns have that this run has passed.
         self.children = 0
-        # The warning, if the name of a step or a spawn was used twice.
-        self.reuse: str | None = None
-        # The key of each named wait that has begun and is neither over nor cancelled, by its kind and name.
-        self.open_waits: dict[tuple[str, ...], object] = {}
-        # The errors of steps, and the errors that the handler was handling when it saved a step, each with that step.
-        self.failed_steps: list[tuple[BaseException, str]] = []
-        self._handling_steps: list[tuple[BaseException, str]] = []
-        # Held during a question to the server, so that two branches cannot take the same signal.
+        # The most children that a wait has covered although some had not succeeded, and the most that were looked at.
+        self.troubled_children = 0
+        self.seen_children = 0
+        # The task or thread of the handler itself.
+        self.owner: ref[Runner] | None = None
+        # The steps, spawns and waits that have begun and not returned, each with its scope and its task or thread.
+        self.operations: dict[object, tuple[Scope, ref[Runner]]] = {}
+        self.has_overlapped = False
+        # The steps whose functions are running, and the one that was running when the handler was asked to stop.
+        self.running: list[str] = []
+        self.interrupted: str | None = None
+        # Held during a question or a save, so that branches go on in the order that the ledger has recorded.
         self.lock = threading.RLock()
-        self._counts: dict[tuple[str, ...], int] = {}
+        # The calls of earlier runs and this one, by their name and their enclosing step.
+        self._slots: dict[tuple[str, str | None], list[Slot]] = {}
+        self._highest: dict[str, int] = {}
+        # For each enclosing step, the calls with outcomes in their order.
+        self._unreached: dict[str | None, deque[Slot]] = {}
+        self._last: str | None = None
+        self._around_last: list[str] = []
         self._counting = threading.Lock()
-        self._run = object()
+        self._root = Scope(object())
 
     @property
-    def branch(self) -> Branch:
-        branch = current_branch.get()
-        return branch if branch and branch.run is self._run else Branch(self._run)
+    def scope(self) -> Scope:
+        scope = current_scope.get()
+        return scope if scope and scope.run is self._root.run else self._root
 
-    def move(self, **changes: Any) -> None:
-        """Change the caller's branch."""
-        current_branch.set(self.branch._replace(**changes))
+    @property
+    def is_silent(self) -> bool:
+        """Whether the run is repeating what an earlier one has reported."""
+        return self._last is not None and self._last not in self.reached
 
-    def count(self, *identity: str, by: int = 1) -> int:
-        """Count a call, and return how many of its kind this run has made."""
+    @property
+    def is_blocking(self) -> bool:
+        return self.owner is not None and isinstance(self.owner(), threading.Thread)
+
+    @property
+    def is_owner(self) -> bool:
+        """Whether the caller runs in the handler's own task or thread."""
+        return self.owner == ref(current_runner())
+
+    @property
+    def stopped_step(self) -> str | None:
+        return self.interrupted or next(iter(self.running[-1:]), None)
+
+    def note_owner(self) -> None:
+        self.owner = ref(current_runner())
+
+    def load(self, calls: list[dict[str, Any]], last: str | None, around: list[str]) -> None:
+        """`calls` are in the order of their numbers."""
+        self._last, self._around_last = last, around
+        ended = []
+        for call in calls:
+            slot, name = Slot(call["id"], call["number"], call.get("position"), call.get("tries", 0)), call["name"]
+            self._slots.setdefault((name, call.get("within")), []).append(slot)
+            self._highest[name] = max(self._highest.get(name, 0), slot.number)
+            if slot.position is not None:
+                self.positions[slot.id] = slot.position
+                ended.append((slot, call.get("within")))
+        for slot, within in sorted(ended, key=lambda each: each[0].position or 0):
+            self._unreached.setdefault(within, deque()).append(slot)
+
+    def add_slot(self, name: str, within: str | None, slot: Slot) -> None:
+        """For a call of an earlier run that the server does not list under its name."""
+        slots = self._slots.setdefault((name, within), [])
+        slots[:] = sorted([*(each for each in slots if each.id != slot.id), slot], key=lambda each: each.number)
+        self._highest[name] = max(self.highest(name), slot.number)
+        if slot.position is not None:
+            self.positions[slot.id] = slot.position
+
+    def highest(self, name: str) -> int:
+        return self._highest.get(name, 0)
+
+    def count(self, scope: Scope, *identity: str, by: int = 1) -> int:
+        """Count a call or a wait, and return how many of its kind the scope has had."""
         with self._counting:
-            count = self._counts[identity] = self._counts.get(identity, 0) + by
+            count = scope.counts[identity] = scope.counts.get(identity, 0) + by
         return count
 
-    def note_pass(self, name: str, saved_as: str) -> None:
-        """Call it in the handler's own task or thread, which knows whether it is handling an exception."""
-        if (handled := sys.exc_info()[1]) and saved_as not in self.earlier:
-            self._handling_steps.append((handled, saved_as))
-        self.passed.add(name)
-        self.reached.add(saved_as)
+    def take_slot(self, scope: Scope, name: str) -> Slot:
+        count = self.count(scope, name)
+        with self._counting:
+            slots = self._slots.setdefault((name, scope.id), [])
+            if len(slots) < count:
+                number = self._highest[name] = self.highest(name) + 1
+                slots.append(Slot(call_id(name, number), number))
+            return slots[count - 1]
 
-    def note_unconfirmed(self, name: str, within: tuple[str, ...]) -> None:
-        self.unconfirmed[name] = None
-        for outer in within:
-            self.unconfirmed_within.setdefault(outer, []).append(name)
+    def is_next(self, scope: Scope, slot: Slot) -> bool:
+        """Whether the run has come to every call of the scope that ended before this one."""
+        unreached = self._unreached.get(scope.id)
+        while unreached and unreached[0].is_reached:
+            unreached.popleft()
+        return not unreached or unreached[0] is slot or slot.position is None or slot.is_reached
+
+    def note_news(self, step: str | None = None) -> None:
+        """Something begins that no run has finished. The steps around the last saved entry only lead back to it."""
+        if step not in self._around_last:
+            self._last = None
+
+    def begin(self, operation: object, scope: Scope) -> None:
+        # Each enclosing step is an operation too.
+        self.has_overlapped = self.has_overlapped or len(self.operations) > len(scope.chain)
+        self.resume(operation, scope)
+
+    def resume(self, operation: object, scope: Scope) -> None:
+        """The operation goes on in the current task or thread."""
+        self.operations[operation] = scope, ref(current_runner())
+
+    def end(self, operation: object) -> None:
+        self.operations.pop(operation, None)
+
+    def runners_inside(self, scope: Scope) -> list[Runner | None]:
+        return [runner() for inner, runner in self.operations.copy().values() if scope in inner.chain]
+
+    def bystanders(self, scope: Scope) -> set[ref[Runner]]:
+        """The tasks of the branches beside the current one, which has called a step in `scope`."""
+        if not asyncio._get_running_loop() or (self.is_owner and not self.has_overlapped):
+            return set()
+        operations, enclosing = self.operations.copy(), [each.operation for each in scope.chain]
+        around = {runner for operation, (_, runner) in operations.items() if operation in enclosing}
+        unstarted: set[ref[Runner]] = {ref(task) for task in asyncio.all_tasks() if _is_unstarted(task)}
+        return (
+            (unstarted | {runner for _, runner in operations.values()}) - around - {ref(current_runner()), self.owner}
+        )
+
+    def note_unconfirmed(self, step: str) -> None:
+        self.unconfirmed[step] = None
+        for outer in self.scope.steps:
+            self.unconfirmed_within.setdefault(outer, []).append(step)
 
     def forget_unconfirmed(self, failed: str) -> None:
         """The handler knows that this step has failed, so it does not rely on the transactions inside it."""
-        for name in self.unconfirmed_within.pop(failed, ()):
-            self.unconfirmed.pop(name, None)
-
-    def take_error_path(self, ending: BaseException | None) -> dict[str, list[str]] | None:
-        """The steps that handled the error with which the run has ended, and the step that raised it, if one did.
-
-        It lets go of the errors, whose tracebacks hold the handler's locals.
-        """
-        failed, handling = self.failed_steps, self._handling_steps
-        self.failed_steps, self._handling_steps = [], []
-        for error, _ in handling:
-            within = [name for raised, name in failed if raised is error][-1:]
-            # `__context__` alone is weak evidence: an unrelated error raised in the same `except` block has it too.
-            if _has_led_to(error, ending, "__cause__") or (within and _has_led_to(error, ending, "__context__")):
-                return {"steps": [name for handled, name in handling if handled is error], "within": within}
-        return None
+        for step in self.unconfirmed_within.pop(failed, ()):
+            self.unconfirmed.pop(step, None)
 
 
-def _has_led_to(error: BaseException, later: BaseException | None, link: str) -> bool:
-    seen = set()
-    while later is not None and later is not error and id(later) not in seen:
-        seen.add(id(later))
-        later = getattr(later, link)
-    return later is error
-
-
-class Within:
-    """Surrounds a step's function. Not `@contextmanager`, which cannot pass on a frozen dataclass exception."""
-
-    def __init__(self, history: History, step: str) -> None:
-        self._outside = history.branch._replace(next_notes=())
-        self._history = history
-        self._step = step
-
-    def __enter__(self) -> Self:
-        current_branch.set(self._outside._replace(steps=(*self._outside.steps, self._step)))
-        return self
-
-    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        if isinstance(error, Exception):
-            self._history.failed_steps.append((error, self._step))
-        if error is not None and not isinstance(ungroup(error), Suspend):
-            self._history.forget_unconfirmed(self._step)
-        current_branch.set(self._outside)
+def _is_unstarted(task: asyncio.Task[Any]) -> bool:
+    return inspect.iscoroutine(work := task.get_coro()) and inspect.getcoroutinestate(work) == inspect.CORO_CREATED

@@ -12,11 +12,11 @@ class PendingWaits:
     def __init__(self) -> None:
         # Whether the waits of an async handler have ended its run, even if it has caught their exceptions.
         self.has_halted = False
+        # Whether a blocking wait has raised in the handler's own thread or task. Other branches may still go on.
+        self.has_halted_owner = False
         self.is_leaving = False
         # Whether one of the waits is for a limit that the job holds.
         self.is_held = False
-        # False once the server has refused to hand over a signal during the run.
-        self.can_collect = True
         self._fixed_outcome: Outcome | None = None
         self._waits: dict[object, Pending] = {}
         self._abandoned: set[object] = set()

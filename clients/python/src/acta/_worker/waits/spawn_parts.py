@@ -66,6 +66,16 @@ def _name(step: str, parts: list[Part], items: list[dict[str, Any]]) -> None:
         part.step = f"{_PART_PREFIX}{hashlib.sha256(shape).hexdigest()[:16]}:{short(step)}"
 
 
+def take_parts(calls: list[dict[str, Any]]) -> dict[str, tuple[str | None, int | None]]:
+    """The server lists each part as a call of its own. Take those out of `calls`, and return `History.parts`."""
+    prefix, spawns = SPAWN_PREFIX + _PART_PREFIX, {}
+    parts = [call for call in calls if call["id"].startswith(prefix)]
+    for part in sorted(parts, key=lambda call: call.get("position") or 0):
+        spawns[part["id"].removeprefix(prefix).partition(":")[2]] = part.get("within"), part.get("position")
+    calls[:] = [call for call in calls if not call["id"].startswith(prefix)]
+    return spawns
+
+
 def saved_parts(saved: Saved, step: str) -> set[str]:
     prefix, label = SPAWN_PREFIX + _PART_PREFIX, short(step)
     names = (name for name in list(saved) if name.startswith(prefix))

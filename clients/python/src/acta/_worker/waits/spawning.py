@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from itertools import islice
 from typing import Any
 
@@ -11,8 +11,8 @@ from ..._attachments.upload import upload_inputs
 from ..._hooks.tracing import trace_headers
 from ..._items.new_items import TASK_QUEUE, copy_items, encode_items
 from ..._items.options import NewItem
-from ..._items.typed import as_typed, has_marks, unmarked
-from ..._model.errors import ActaError, ApiError, LeaseLost, refuses_typed
+from ..._items.typed import as_typed
+from ..._model.errors import ActaError, ApiError, Cancelled, LeaseLost
 from ..._model.request import LONG_PATIENCE
 from ..._model.wire import job_path, queue_path, split_queue
 from ..._model.workflow import Spawned
@@ -20,46 +20,83 @@ from ..._producing.producer import BaseQueue
 from ..attempt import Attempt
 from ..served import FAILURE_SUFFIX
 from . import spawn_parts, steps
-from .history import SPAWN_PREFIX
+from .history import SPAWN_PREFIX, Slot, call_id, short
+from .retries import Errors, StepOptions
 from .spawn_parts import Part
+from .step_call import StepCall
+from .step_try import Failed
 
 # A spawn gives the server the time that adding its children takes at this rate.
 _SPAWNED_PER_SECOND = 100
 _MAX_SPAWNED = 5000
 
 
-def spawn(
-    attempt: Attempt,
-    step: str,
-    items: Iterable[NewItem],
-    metadata: Mapping[str, str],
-    queue: str | BaseQueue | None,
-    detached: bool,
-) -> None:
-    """Add the children, unless an earlier run has."""
-    saved = steps.start(attempt, step)
-    if SPAWN_PREFIX + step in saved or spawn_parts.note_name(step) in saved:
-        return
-    given = list(islice(items, _MAX_SPAWNED + 1))
-    children = copy_items(given, metadata)
-    if len(children) > _MAX_SPAWNED:
-        raise ValueError(f"a spawn takes at most {_MAX_SPAWNED} items; spawn them in several steps")
-    usual = _usual_queue(attempt, queue)
-    queues = [str(item.get(TASK_QUEUE, usual)) if queue is None else usual for item in given]
-    _Spawn(attempt, step, children, queues, detached).add(list(dict.fromkeys(queues)) or [usual])
+class Spawn(StepCall):
+    def __init__(
+        self,
+        attempt: Attempt,
+        step: str,
+        items: Iterable[NewItem],
+        queue: str | BaseQueue | None,
+        detached: bool,
+        errors: Errors,
+    ) -> None:
+        super().__init__(attempt, step, StepOptions(errors=errors), SPAWN_PREFIX)
+        self._items = items
+        self._queue = queue
+        self._detached = detached
 
+    @property
+    def _step(self) -> str:
+        return self._slot.id.removeprefix(SPAWN_PREFIX)
 
-def pass_spawn(attempt: Attempt, step: str) -> Spawned:
-    saved, name, note = steps.read(attempt), SPAWN_PREFIX + step, spawn_parts.note_name(step)
-    if name in saved:
-        spawned = Spawned._parse(steps.replay(attempt, name, name))
-    else:
-        layout = steps.replay(attempt, name, note)
-        for part in layout:
-            attempt.history.note_pass(name, part)
-        spawned = spawn_parts.join(saved, layout)
-    attempt.history.children = max(attempt.history.children, spawned.children)
-    return spawned
+    async def _before_slot(self) -> None:
+        """Add the earlier calls of this name that were divided, and so are saved under other names."""
+        history, number = self._history, 0
+        while history.parts:
+            step = call_id(self._shown, number := number + 1)
+            if found := history.parts.pop(short(step), None):
+                history.add_slot(self._name, found[0], Slot(SPAWN_PREFIX + step, number, found[1]))
+            elif number > history.highest(self._name):
+                break
+
+    def _saved_as(self, saved: dict[str, Any]) -> str | None:
+        return next((name for name in (self._slot.id, spawn_parts.note_name(self._step)) if name in saved), None)
+
+    def _pass(self, saved_as: str) -> Spawned:
+        saved, history = steps.read(self._attempt), self._history
+        is_whole = saved_as == self._slot.id
+        spawned = Spawned._parse(saved[saved_as]) if is_whole else spawn_parts.join(saved, saved[saved_as])
+        history.reached.update([saved_as, *(() if is_whole else saved[saved_as])])
+        history.children = max(history.children, spawned.children)
+        return spawned
+
+    async def _run_once(self) -> Any:
+        self._history.note_news()
+        if failed := await self._to_the_end(self._add):
+            return failed
+        self._attempt.failure_log.has_saved_step = True
+        return self._pass(self._saved_as(steps.read(self._attempt)) or self._slot.id)
+
+    def _add(self) -> Failed | None:
+        attempt, queue = self._attempt, self._queue
+        try:
+            given = list(islice(self._items, _MAX_SPAWNED + 1))
+            children = copy_items(given, attempt.metadata)
+            if len(children) > _MAX_SPAWNED:
+                raise ValueError(f"a spawn takes at most {_MAX_SPAWNED} items; spawn them in several steps")
+            usual = _usual_queue(attempt, queue)
+            queues = [str(item.get(TASK_QUEUE, usual)) if queue is None else usual for item in given]
+            _Spawn(attempt, self._step, children, queues, self._detached).add(list(dict.fromkeys(queues)) or [usual])
+        except (Cancelled, LeaseLost):
+            raise
+        except Exception as error:
+            # A hook may raise after the children were added. Later runs will find the result, and no failure.
+            if error is attempt.ending or self._saved_as(steps.read(attempt)):
+                attempt.end_regardless(error)
+                raise
+            return Failed(error)
+        return None
 
 
 def _usual_queue(attempt: Attempt, queue: str | BaseQueue | None) -> str:
@@ -107,16 +144,15 @@ class _Spawn:
         else:
             self._parts = [Part(last_queue, list(range(len(batch))), self._step)]
         self._refuse_changed_items()
-        steps.note_start(self._attempt, SPAWN_PREFIX + self._step)
         unsent = [part for part in self._parts if part.saved_as not in self._saved]
+        if is_divided and unsent and (within := self._attempt.history.scope.steps):
+            steps.ask(self._attempt, "inside", steps=[part.saved_as for part in unsent], within=within)
         for part in unsent:
-            steps.note_if_inner(self._attempt, part.saved_as)
             self._attempt.run(upload_inputs(queue_path(part.queue), [batch[index] for index in part.indexes], None))
         self._send_parts(batch)
         if is_divided:
             note, layout = spawn_parts.note_name(self._step), _layout(self._parts)
-            self._attempt.report("steps", name=note, value=layout)
-            self._saved[note] = layout
+            steps.save(self._attempt, note, layout, layout)
 
     def _refuse_changed_items(self) -> None:
         """Going on with other items could add a child twice, or leave one out."""
@@ -153,8 +189,6 @@ class _Spawn:
                     attempt.holder.lose(attempt, str(error))
                 raise
             except ApiError as error:
-                if refuses_typed(error) and has_marks(items):  # The server was rolled back during this run.
-                    return self._post(part, list(map(unmarked, items)))
                 _name_callers_item(error, part)
                 raise
 

@@ -1,37 +1,261 @@
-"""One call of a step's function: its place among the steps, its times and its span."""
+"""Leads one call of a plain step, a transactional step or a spawn to its outcome: a saved one, or that of its tries."""
 
 from __future__ import annotations
 
-from ..._hooks import tracing
-from ..._model.wire import timestamp
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Coroutine
+from functools import partial
+from typing import Any, TypeVar
+
+from ..._model.errors import ActaError, Cancelled
+from ..._runtime.clock import monotonic
 from ..attempt import Attempt
-from .history import Within
+from . import races, saved_errors, steps
+from .history import AWAITED_NOTE_PREFIX, AWAITED_PREFIX, FAILED_PREFIX, Scope, Slot, short
+from .open_name import OpenName
+from .retries import Retry, StepOptions
+from .stages import GOES_ASYNC, complete
+from .step_replay import Replay, follow_replays
+from .step_try import Failed, Try
+from .unsaved import StepFailure
+
+T = TypeVar("T")
 
 
-class StepCall:
-    """`with call:` surrounds the function, and again the awaitable that it returns.
+class StepCall(ABC):
+    """Its stages are coroutines, which never suspend until `is_async` is set."""
 
-    `with call.span:` then surrounds the saving, so that a result that cannot be saved shows as the step's failure.
-    """
-
-    def __init__(self, attempt: Attempt, name: str) -> None:
-        self.name = name
-        self.span = tracing.step_span(name)
+    def __init__(self, attempt: Attempt, name: str, options: StepOptions, prefix: str = "") -> None:
+        steps.check_name(name)
+        self.is_async = False
         self._attempt = attempt
-        self._started_at = self._ended_at = attempt.now()
+        self._history = attempt.history
+        self._shown = name
+        self._name = prefix + name
+        self._options = options
+        self._scope = attempt.history.scope
+        self._open_name = OpenName(attempt, self._scope, self._name)
+        # Stands for it among the running operations.
+        self._key = object()
+        self._slot = _NO_SLOT
+        # The latest call of its function.
+        self._try: Try | None = None
+        # Whether the handler has made a blocking call, and got a coroutine.
+        self._is_awaited = False
+        self._is_replayed = False
+        self._is_spent = False
+        self._began = monotonic()
+
+    def run(self) -> Any:
+        if (outcome := complete(self._run())) is GOES_ASYNC:
+            self._is_awaited = True
+            return self.run_async()
+        try:
+            return _unwrap(outcome)
+        finally:
+            del outcome  # An error's traceback holds this frame.
+
+    def run_async(self, what: str | None = None) -> Coroutine[Any, Any, Any]:
+        async def run() -> Any:
+            return _unwrap(await self._run())
+
+        self.is_async, calls = True, self._attempt.calls
+        return calls.expect(what or f"the step {self._shown!r}", calls.run_step(run))
+
+    @abstractmethod
+    async def _run_once(self) -> Any:
+        """Call the function and save its result. Returns that, `Failed` or `GOES_ASYNC`."""
+
+    def _saved_as(self, saved: dict[str, Any]) -> str | None:
+        return next((name for name in (self._slot.id, AWAITED_PREFIX + self._slot.id) if name in saved), None)
+
+    def _pass(self, saved_as: str) -> Any:
+        """Return a saved result."""
+        self._history.reached.add(saved_as)
+        return steps.result_of(self._attempt, self._shown, steps.read(self._attempt)[saved_as])
+
+    async def _before_slot(self) -> None:
+        self._scope.undoable.pop(self._name, None)
+
+    async def _before_replay(self) -> None:  # noqa: B027
+        """For a saved result."""
+
+    def _may_retry(self, error: Exception) -> bool:
+        return not any(failure.is_saved for failure in self._attempt.unsaved.behind(error))
+
+    async def _run(self) -> Any:
+        is_open = False
+        try:
+            outcome = await self._find_outcome()
+            if not (is_open := outcome is GOES_ASYNC):
+                races.note_return(self._attempt, self._slot.id)
+            return outcome
+        except asyncio.CancelledError:
+            self._note_abandonment()
+            raise
+        except Cancelled as error:
+            raise steps.refuse(self._attempt, self._scope, error) from error.__cause__
+        finally:
+            if not is_open:
+                self._history.end(self._key)
+                self._open_name.release()
+
+    async def _find_outcome(self) -> Any:
+        if self._slot is _NO_SLOT:
+            await self._begin()
+        else:
+            self._history.resume(self._key, self._scope)
+        if self._try is None:
+            saved = steps.read(self._attempt)
+            failure, saved_as = saved.get(FAILED_PREFIX + self._slot.id), self._saved_as(saved)
+            # A step can be cancelled while its result is being saved. The handler has then gone on without it.
+            if failure and (saved_as is None or "abandonedAfter" in failure):
+                return await self._replay_failure(failure)
+            if saved_as:
+                return await self._replay_result(saved_as)
+            if not self.is_async and AWAITED_NOTE_PREFIX + short(self._slot.id) in saved:
+                return GOES_ASYNC
+            await self._prepare()
+        while isinstance(outcome := await self._run_once(), Failed):
+            inner = self._attempt.unsaved.drop_inside(self._try.scope) if self._try else []
+            if not await self._retry(outcome.error):
+                await follow_replays(self._attempt, self.is_async)
+                self._note_failure(outcome.error, self._is_spent or any(each.is_spent for each in inner))
+                return outcome
+        if outcome is not GOES_ASYNC:
+            await follow_replays(self._attempt, self.is_async)
+        return outcome
+
+    async def _begin(self) -> None:
+        attempt, scope = self._attempt, self._scope
+        self._history.begin(self._key, scope)
+        await self._check_start()
+        await self._open_name.hold(self.is_async)
+        await self._guarded(steps.read_async(attempt) if self.is_async else _call(steps.read, attempt))
+        if any(each.name == self._name and each.scope is scope for each in attempt.unsaved.failures):
+            await self._save_unsaved()
+        await self._before_slot()
+        self._slot = self._history.take_slot(scope, self._name)
+
+    async def _check_start(self) -> None:
+        is_slow = self.is_async and self._attempt.is_in_doubt()
+        await steps.request(self._attempt, is_slow, steps.check_start, self._attempt, self._scope)
+
+    async def _replay_result(self, saved_as: str) -> Any:
+        if saved_as.startswith(AWAITED_PREFIX) and not self.is_async and self._can_go_async:
+            return GOES_ASYNC
+        replay = self._replay()
+        await self._before_replay()
+        await replay.take_turn()
+        try:
+            return self._pass(saved_as)
+        except Exception as error:  # Such as a class that has changed since.
+            self._attempt.end_regardless(error)
+            raise
+
+    async def _replay_failure(self, value: dict[str, Any]) -> Any:
+        if value.get("awaited") and not self.is_async and self._can_go_async:
+            return GOES_ASYNC
+        self._scope.undoable.pop(self._name, None)
+        return Failed(await self._replay().failure(self._name, value, self._options.errors))
+
+    def _replay(self) -> Replay:
+        self._is_replayed = True
+        return Replay(self._attempt, self._scope, self._slot, self.is_async)
+
+    async def _prepare(self) -> None:
+        """Before the first call of the function in this run."""
+        await self._save_unsaved()
+        if within := self._scope.steps:
+            note = partial(steps.ask, self._attempt, "inside", steps=[self._slot.id], within=within)
+            await self._guarded(self._request(note))
+        if self._slot.tries and self._options.max_attempts:
+            await Retry(self._attempt, self._slot, self._options, None).wait(self.is_async)
+        self._history.note_news(self._slot.id)
+        self._began = monotonic()
+
+    async def _save_unsaved(self) -> None:
+        attempt, scope = self._attempt, self._scope
+        if self.is_async:
+            failures = await steps.due_failures_async(attempt, scope, self._name)
+        else:
+            failures = steps.due_failures(attempt, scope, self._name)
+        if failures or attempt.unsaved.notes:
+            await self._request(steps.save_unsaved, attempt, scope, failures)
+
+    def _new_try(self) -> Try:
+        scope = Scope(self._scope.run, self._slot.id, self._scope, self._key)
+        self._try = Try(self._attempt, scope, self._shown, self._options.timeout)
+        return self._try
+
+    async def _retry(self, error: Exception) -> bool:
+        if not self._options.max_attempts or not self._may_retry(error):
+            return False
+        if self._try:
+            await self._try.end_branches(self.is_async)
+        note = AWAITED_NOTE_PREFIX + short(self._slot.id)
+        if self._is_awaited and note not in steps.read(self._attempt):
+            self._attempt.unsaved.notes[note] = True
+        self._is_spent = not await Retry(self._attempt, self._slot, self._options, error).wait(self.is_async)
+        return not self._is_spent
+
+    def _note_failure(self, error: Exception, is_spent: bool) -> None:
+        self._add_unsaved(saved_errors.describe(error, self._attempt.cipher.encrypts), error, is_spent)
+
+    def _note_abandonment(self) -> None:
+        self._open_name.was_cancelled = True
+        if self._try:
+            self._attempt.unsaved.drop_inside(self._try.scope)
+        if self._slot is not _NO_SLOT and not self._is_replayed and self._attempt.is_handlers_cancel(self._scope):
+            message, ran_for = "the handler has cancelled the step", round((monotonic() - self._began) * 1000)
+            self._add_unsaved({"kind": "system", "message": message, "abandonedAfter": ran_for})
+
+    def _add_unsaved(self, value: dict[str, Any], error: Exception | None = None, is_spent: bool = False) -> None:
+        bystanders = self._history.bystanders(self._scope)
+        value |= {"awaited": True} if self._is_awaited else {}
+        self._attempt.unsaved.add(
+            StepFailure(self._slot.id, self._name, self._scope, value, error, bystanders, is_spent)
+        )
 
     @property
-    def period(self) -> str:
-        """When the function ran, as the header `Acta-Period` has it."""
-        return f"{timestamp('start', self._started_at)}/{timestamp('end', self._ended_at)}"
+    def _can_go_async(self) -> bool:
+        return False
 
-    def __enter__(self) -> None:
-        self._within = Within(self._attempt.history, self.name).__enter__()
-        self.span.attach()
+    async def _request(self, method: Callable[..., T], *arguments: Any) -> T:
+        return await steps.request(self._attempt, self.is_async, method, *arguments)
 
-    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        self._ended_at = self._attempt.now()
-        self._within.__exit__(kind, error, traceback)
-        self.span.detach()
-        if error is not None:
-            self.span.end(error)
+    async def _to_the_end(self, method: Callable[..., T], *arguments: Any) -> T:
+        """Like `_request`, but a cancel waits for it. Releasing a job before its work is saved would repeat that."""
+        if not self.is_async:
+            return method(*arguments)
+        request = self._attempt.in_thread(method, *arguments)
+        try:
+            return await asyncio.shield(request)
+        except asyncio.CancelledError:
+            self._open_name.was_cancelled = True
+            await asyncio.gather(request, return_exceptions=True)
+            raise
+
+    async def _guarded(self, stage: Coroutine[Any, Any, T]) -> T:
+        """For the client's own requests, whose errors the handler must not take for the step's."""
+        try:
+            return await stage
+        except ActaError as error:
+            raise steps.end_run(self._attempt, self._scope, error) from error.__cause__
+
+
+_NO_SLOT = Slot("", 0)
+
+
+def _unwrap(outcome: Any) -> Any:
+    try:
+        if isinstance(outcome, Failed):
+            raise outcome.error
+        return outcome
+    finally:
+        del outcome  # An error's traceback holds this frame.
+
+
+async def _call(method: Callable[..., T], *arguments: Any) -> T:
+    return method(*arguments)

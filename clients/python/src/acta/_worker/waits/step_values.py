@@ -109,12 +109,12 @@ def _thaw_key(saved: Any) -> Any:
     return tuple(map(_thaw_key, saved)) if isinstance(saved, list) else thaw(saved)
 
 
-def _name(kind: type) -> str:
+def class_name(kind: type) -> str:
     return f"{_SAVED_MODULES.get(kind.__module__, kind.__module__)}:{kind.__qualname__}"
 
 
 def _freeze_instance(value: object, state: Any) -> dict[str, Any]:
-    name = _name(type(value))
+    name = class_name(type(value))
     _classes[name] = type(value)
     return {_TAG: "instance", "class": name, "value": state}
 
@@ -191,7 +191,7 @@ def _find_class(name: str) -> type:
     pending: list[type] = [object]
     while pending:
         kind = pending.pop()
-        is_named = name.endswith(f":{kind.__qualname__}") and _name(kind) == name
+        is_named = name.endswith(f":{kind.__qualname__}") and class_name(kind) == name
         if is_named and (issubclass(kind, Enum) or is_model(kind) or dataclasses.is_dataclass(kind)):
             return kind
         # A class with several bases is visited through one of them.

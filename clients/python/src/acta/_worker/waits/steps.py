@@ -2,21 +2,34 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from ..._model.codec import describe_encrypted
-from ..._model.errors import ApiError, TooLarge, Undecryptable, UnsavableResult, is_from_older_server
+from ..._model.errors import ActaError, ApiError, Cancelled, LeaseLost, TooLarge, Undecryptable, UnsavableResult
 from ..._model.wire import job_path
-from ..._runtime.logger import logger
 from ..attempt import Attempt
-from ..outcome import REFUSED_CODE, postponed
+from ..outcome import REFUSED_CODE
 from ..undecryptable import decrypt
-from . import commits
-from .history import AWAITED_PREFIX, ENTRY_PREFIX, SLEEP_PREFIX, SPAWN_PREFIX
+from . import spawn_parts
+from .history import AGAIN_PREFIX, AWAITED_PREFIX, ENTRY_PREFIX, FAILED_PREFIX, SPAWN_PREFIX, Scope
 from .step_values import freeze, thaw
+from .unsaved import StepFailure
 
-_RESERVED = (SLEEP_PREFIX, ENTRY_PREFIX, SPAWN_PREFIX, "acta.children:", AWAITED_PREFIX, "acta.wait:", "acta.patch:")
+T = TypeVar("T")
+
+_RESERVED = (
+    "sleep:",
+    ENTRY_PREFIX,
+    SPAWN_PREFIX,
+    AGAIN_PREFIX,
+    AWAITED_PREFIX,
+    "acta.children:",
+    "acta.wait:",
+    "acta.patch:",
+)
 _MAX_NAME_BYTES = 200
 
 
@@ -43,12 +56,22 @@ def read(attempt: Attempt) -> dict[str, Any]:
         return history.saved
 
 
+async def read_async(attempt: Attempt) -> dict[str, Any]:
+    if attempt.history.saved is None and attempt.fence > 1:
+        await attempt.calls.run_in_turn(partial(attempt.in_thread, read, attempt))
+    return read(attempt)
+
+
 def _fetch(attempt: Attempt) -> dict[str, Any]:
-    """Ask the ledger for the steps, and note what it says about waits."""
     with attempt.explaining_refusals():
         reply = attempt.holder.get(f"{job_path(attempt.id)}/steps")
-    attempt.history.known = reply.get("known", {})
-    return {step["name"]: decrypt_step(attempt, step["name"], step["value"]) for step in reply["items"]}
+    saved = {step["name"]: decrypt_step(attempt, step["name"], step["value"]) for step in reply["items"]}
+    history, replay = attempt.history, reply["replay"]
+    history.known = reply.get("known", {})
+    history.parts = spawn_parts.take_parts(replay["calls"])
+    history.load(replay["calls"], replay.get("last"), replay.get("around", []))
+    history.troubled_children = replay.get("children", 0)  # Of the waits inside steps, which this run may skip.
+    return saved
 
 
 def decrypt_step(attempt: Attempt, name: str, stored: Any) -> Any:
@@ -58,51 +81,103 @@ def decrypt_step(attempt: Attempt, name: str, stored: Any) -> Any:
     return value
 
 
-def ask(attempt: Attempt, kind: str, *, collect: bool = False, **question: Any) -> dict[str, Any]:
-    """Have the server decide about a wait or a patch."""
-    options = {"collect": True} if collect else {}
+def ask(attempt: Attempt, kind: str, **question: Any) -> dict[str, Any]:
+    """Have the server decide about a wait, a patch or a retry."""
+    options = {"collect": True} if kind == "signal" else {}
     try:
         with attempt.history.lock, attempt.explaining_refusals():
             return dict(attempt.report("waits", question={"kind": kind, **question}, **options).json())
     except ApiError as error:
-        if is_from_older_server(error):
-            logger.warning("%s is postponed: its waits need a newer server", attempt.id)
-            attempt.pending.halt(postponed(attempt.now()))
-            raise attempt.leave() from None
-        if error.code == "invalid" and not collect:
+        if error.code == "invalid":
             raise ValueError(str(error)) from None
         raise
 
 
-def start(attempt: Attempt, name: str) -> dict[str, Any]:
-    """Check that a step or a spawn may start, and return the saved steps."""
-    check_name(name)
-    attempt.stop_if_halted()
-    attempt.check()
-    return read(attempt)
-
-
-async def start_async(attempt: Attempt, name: str) -> dict[str, Any]:
-    """Like `start`, without blocking the loop."""
-    check_name(name)
-    attempt.stop_if_halted()
-    await attempt.check_async()
-    if attempt.history.saved is None and attempt.fence > 1:
-        await attempt.calls.run_in_turn(partial(attempt.in_thread, read, attempt))
-    return read(attempt)
-
-
-def save(attempt: Attempt, name: str, result: Any, period: str) -> None:
-    value, stored = prepare(attempt, name, result)
-    commits.confirm_within(attempt, name.removeprefix(AWAITED_PREFIX))
-    note_if_inner(attempt, name)
+def check_start(attempt: Attempt, scope: Scope) -> None:
+    """Raise unless a step, a spawn or a wait may start. It makes a request only if `attempt.is_in_doubt()`."""
     try:
-        attempt.report("steps", {"Acta-Period": period}, name=name, value=stored)
+        attempt.stop_if_ended()
+        attempt.check()
+    except ActaError as error:
+        raise refuse(attempt, scope, error) from None
+    if any(each.is_void for each in scope.chain):
+        raise ActaError(f"a try of the step {scope.id!r} has ended, so it cannot start another step or a wait")
+
+
+def refuse(attempt: Attempt, scope: Scope, error: ActaError) -> ActaError:
+    """Keep the enclosing steps from being saved, and after a cancel the job from going on, even if this is caught."""
+    if type(error) is Cancelled and attempt.cancel_requested:
+        attempt.end_regardless(error)
+    for each in scope.chain:
+        each.ending = each.ending or error
+    return error
+
+
+def end_run(attempt: Attempt, scope: Scope, error: ActaError) -> ActaError:
+    """For an error that a later run would not meet, so that the handler must not choose its path by it."""
+    if not isinstance(error, Cancelled | LeaseLost):
+        attempt.end_regardless(error)
+    return refuse(attempt, scope, error)
+
+
+def due_failures(attempt: Attempt, scope: Scope, name: str | None = None) -> list[StepFailure]:
+    return attempt.unsaved.due(scope, name) if attempt.unsaved.failures else []
+
+
+async def due_failures_async(attempt: Attempt, scope: Scope, name: str | None = None) -> list[StepFailure]:
+    """A failure in another branch may still be on its way to end the handler."""
+    if not due_failures(attempt, scope, name):
+        return []
+    await attempt.calls.let_cancellations_arrive()
+    due = due_failures(attempt, scope, name)
+    if due and attempt.calls.has_raised:  # The next run repeats those steps, so nothing may build on their failures.
+        raise asyncio.CancelledError
+    return [] if attempt.calls.is_ending else due
+
+
+def save_unsaved(attempt: Attempt, scope: Scope, failures: list[StepFailure]) -> None:
+    """Save these failures, and all notes."""
+    unsaved = attempt.unsaved
+    try:
+        with attempt.history.lock:
+            for failure in failures:
+                if failure in unsaved.failures:
+                    name = FAILED_PREFIX + failure.id
+                    is_cancelled = _post(attempt, name, failure.value, _encrypt(attempt, name, failure.value))
+                    failure.is_saved = True
+                    unsaved.discard(failure)
+                    _raise_if(attempt, is_cancelled)
+            for name, value in unsaved.notes.copy().items():
+                is_cancelled = _post(attempt, name, value, value)
+                del unsaved.notes[name]
+                _raise_if(attempt, is_cancelled)
+    except ActaError as error:
+        raise end_run(attempt, scope, error) from error.__cause__
+
+
+def save(attempt: Attempt, name: str, value: Any, stored: Any, period: str | None = None) -> None:
+    """Raises Cancelled, after saving, if a cancel has been requested."""
+    is_cancelled = _post(attempt, name, value, stored, period)
+    attempt.failure_log.has_saved_step = True
+    _raise_if(attempt, is_cancelled)
+
+
+def _post(attempt: Attempt, name: str, value: Any, stored: Any, period: str | None = None) -> bool:
+    """Return whether a cancel has been requested."""
+    try:
+        with attempt.history.lock:
+            reply = attempt.report("steps", {"Acta-Period": period} if period else None, name=name, value=stored)
     except ApiError as error:
         if error.status not in (400, 413):
             raise
         raise refusal(name, error) from error
     read(attempt).setdefault(name, value)
+    return reply.status_code == 200 and bool(reply.json().get("cancelRequested"))
+
+
+def _raise_if(attempt: Attempt, is_cancelled: bool) -> None:
+    if is_cancelled:
+        raise attempt.cancelled()
 
 
 def prepare(attempt: Attempt, name: str, result: Any) -> tuple[Any, Any]:
@@ -115,11 +190,17 @@ def prepare(attempt: Attempt, name: str, result: Any) -> tuple[Any, Any]:
         if cipher.encrypts and not isinstance(error, TypeError):
             raise UnsavableResult(describe_encrypted(_unsavable(name), error)) from None
         raise UnsavableResult(f"{_unsavable(name)}: {error}") from (None if cipher.encrypts else error)
-    if not cipher.encrypts:
-        return value, value
+    if cipher.encrypts:
+        try:
+            value = cipher.decrypt(value)  # If it is an envelope already, match what later runs will get.
+        except Undecryptable as error:
+            raise refusal(name, error) from error
+    return value, _encrypt(attempt, name, value)
+
+
+def _encrypt(attempt: Attempt, name: str, value: Any) -> Any:
     try:
-        value = cipher.decrypt(value)  # If it is an envelope already, match what later runs will get.
-        return value, cipher.encrypt(value, f"{attempt.id} {name}")
+        return attempt.cipher.encrypt(value, f"{attempt.id} {name}") if attempt.cipher.encrypts else value
     except (TooLarge, Undecryptable) as error:
         raise refusal(name, error) from error
 
@@ -132,48 +213,20 @@ def refusal(name: str, reason: object) -> UnsavableResult:
 
 
 def _unsavable(name: str) -> str:
-    return f"the result of the step {name.removeprefix(AWAITED_PREFIX)!r} cannot be saved"
+    what = "failure" if name.startswith(FAILED_PREFIX) else "result"
+    return f"the {what} of the step {name.removeprefix(AWAITED_PREFIX).removeprefix(FAILED_PREFIX)!r} cannot be saved"
 
 
-def note_if_inner(attempt: Attempt, name: str) -> None:
-    """Tell the server if this step is inside another.
-
-    Once the outer step is saved, no run reaches the inner one again, and `patched` has to know that.
-    """
-    if outer := attempt.history.branch.steps:
-        ask(attempt, "inside", steps=[name], within=outer)
-
-
-def note_start(attempt: Attempt, name: str) -> None:
-    """Before a step's or a spawn's work: tie it to the unnamed signal waits that it follows."""
-    for note in attempt.history.branch.next_notes:
-        if note not in read(attempt):
-            attempt.report("steps", name=note, value=name)
-            read(attempt)[note] = name
-
-
-def replay(attempt: Attempt, name: str, saved_as: str) -> Any:
-    """Pass a saved step or spawn, and return its result. Call it in the handler's own task or thread."""
-    warn_if_reused(attempt, name)
-    return pass_step(attempt, name, saved_as, read(attempt)[saved_as])
-
-
-def warn_if_reused(attempt: Attempt, name: str) -> None:
-    history = attempt.history
-    if name in history.passed:
-        history.reuse = f"{attempt.id} used the step name {name!r} twice, so the first result stands for both"
-        logger.warning("%s", history.reuse)
-
-
-def pass_step(attempt: Attempt, name: str, saved_as: str, value: Any) -> Any:
-    """Move the caller's branch past a step, and return the result that its saved `value` stands for."""
-    history = attempt.history
-    history.note_pass(name, saved_as)
-    if not history.branch.within:
-        history.move(anchor=name)
+def result_of(attempt: Attempt, name: str, value: Any) -> Any:
+    """What a step's saved `value` stands for."""
     try:
         return thaw(value)
     except ValueError as error:
         if attempt.cipher.encrypts:
             raise ValueError(describe_encrypted(f"the step {name!r} no longer fits its type", error)) from None
         raise
+
+
+async def request(attempt: Attempt, is_async: bool, method: Callable[..., T], *arguments: Any) -> T:
+    """Without `is_async`, it never suspends."""
+    return await attempt.in_thread(method, *arguments) if is_async else method(*arguments)

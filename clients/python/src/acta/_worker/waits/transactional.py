@@ -4,19 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any, TypeVar, cast
 
-from ..._model.errors import LeaseLost, UnsavableResult
+from ..._model.errors import ActaError, LeaseLost, Unavailable, UnsavableResult
 from ..._transaction.connection import Driver
 from ..._transaction.savepoints import NoTransaction, Savepoint, TransactionEnded, savepoint_on
 from ..._transaction.staging import Statements
-from ..._transaction.step_record import StepRecord, StepRefused, UnknownJob
+from ..._transaction.step_record import CancelRequested, StepRecord, StepRefused, UnknownJob
 from ..attempt import Attempt
+from ..uncommitted import TransactionalWork
 from . import commits, steps
-from .history import AWAITED_PREFIX, History
+from .history import History
+from .retries import StepOptions
 from .step_call import StepCall
+from .step_try import Failed, Try
 
 T = TypeVar("T")
 
@@ -35,63 +38,40 @@ _innermost: dict[int, TransactionalStep] = {}
 _enclosing: ContextVar[tuple[TransactionalStep, ...]] = ContextVar("acta.transactional_steps", default=())
 
 
-class TransactionalStep:
-    """One call of `step_in`. Its stages are coroutines, which never suspend on a blocking connection."""
+class TransactionalStep(StepCall):
+    """One call of `step_in`. What it saves stays out of the run's saved steps, because it may be rolled back."""
 
-    def __init__(self, attempt: Attempt, connection: Any, name: str) -> None:
+    def __init__(
+        self,
+        attempt: Attempt,
+        connection: Any,
+        name: str,
+        work: Callable[[], Any],
+        options: StepOptions,
+        is_async: bool,
+    ) -> None:
         if isinstance(connection, str):
             raise TypeError("the connection comes first, and then the step's name: step_in(connection, name, work)")
-        self._attempt = attempt
-        self._name = name
-        self._driver = Driver(connection)
-        # None until the step has the connection to itself.
+        super().__init__(attempt, name, options)
+        self._work = work
+        self._driver = driver = Driver(connection)
+        if not is_async and (driver.is_async or inspect.iscoroutinefunction(work)):
+            raise self._needs_aio()
+        if is_async and driver.package == "django":
+            raise TypeError(_DJANGO_IS_BLOCKING)
+        if is_async and not driver.is_async:
+            raise TypeError(f"{type(driver.connection).__name__} would block the event loop; use item.step_in")
+        # None while the step does not have the connection to itself.
         self._savepoint: Savepoint | None = None
         self._outer: TransactionalStep | None = None
-        self._value: Any = None
         # Whether its function has been called, and is neither saved nor cancelled.
         self._may_have_written = False
         # The steps inside its savepoint, whose commit the run must confirm unless that savepoint is rolled back.
         self._saved: list[tuple[History, str]] = []
 
-    def run(self, work: Callable[[], Any]) -> Any:
-        if self._driver.is_async or inspect.iscoroutinefunction(work):
-            raise self._needs_aio()
-        if saved_as := self._find_in(steps.start(self._attempt, self._name)):
-            return self._replay(saved_as)
-        try:
-            if call := _complete(self._begin()):
-                with call:
-                    if inspect.isawaitable(result := work()):
-                        getattr(result, "close", lambda: None)()
-                        raise self._needs_aio()
-                _complete(self._save(call, result))
-        finally:
-            _complete(self._end())
-        return steps.pass_step(self._attempt, self._name, self._name, self._value)
-
-    async def run_async(self, work: Callable[[], Any]) -> Any:
-        if self._driver.package == "django":
-            raise TypeError(_DJANGO_IS_BLOCKING)
-        if not self._driver.is_async:
-            raise TypeError(f"{type(self._driver.connection).__name__} would block the event loop; use item.step_in")
-        if saved_as := self._find_in(await steps.start_async(self._attempt, self._name)):
-            return self._replay(saved_as)
-        try:
-            if call := await self._begin():
-                with call:
-                    if inspect.isawaitable(result := work()):
-                        result = await result
-                await self._save(call, result)
-        except asyncio.CancelledError:
-            self._may_have_written = False
-            raise
-        finally:
-            await self._end()
-        return steps.pass_step(self._attempt, self._name, self._name, self._value)
-
-    def _new_record(self) -> StepRecord:
+    def _new_record(self, step: str) -> StepRecord:
         """The test kit replaces it."""
-        return StepRecord(self._driver, self._attempt.queue, self._attempt.id, self._attempt.fence, self._name)
+        return StepRecord(self._driver, self._attempt.queue, self._attempt.id, self._attempt.fence, step)
 
     def _needs_aio(self) -> TypeError:
         return TypeError(
@@ -99,61 +79,120 @@ class TransactionalStep:
             "use `await item.aio.step_in(...)` with an async connection, or make both blocking"
         )
 
-    def _find_in(self, saved: dict[str, Any]) -> str | None:
-        """`saved` lacks what this run has saved in transactions, because those may have been rolled back."""
-        return next((name for name in (self._name, AWAITED_PREFIX + self._name) if name in saved), None)
+    async def _before_slot(self) -> None:
+        """The latest calls of this name do not count if they were rolled back."""
+        undoable = self._scope.undoable.get(self._name, [])
+        while undoable:
+            slot, mark = undoable[-1]
+            if await self._look_up(slot.id, lambda record: record.has_mark(mark) if mark else record.is_saved()):  # noqa: B023
+                return
+            undoable.pop()
+            self._history.count(self._scope, self._name, by=-1)
 
-    def _replay(self, saved_as: str) -> Any:
-        attempt = self._attempt
-        # A handler that repeats its transaction also comes to an earlier run's step again.
-        if saved_as not in attempt.history.earlier:
-            steps.warn_if_reused(attempt, self._name)
-        return steps.pass_step(attempt, self._name, saved_as, steps.read(attempt)[saved_as])
+    async def _before_replay(self) -> None:
+        mark = await self._look_up(self._slot.id, lambda record: record.mark())
+        self._scope.undoable.setdefault(self._name, []).append((self._slot, mark))
 
-    async def _begin(self) -> StepCall | None:
-        """None if this run has saved the step already, in this transaction or in one that has committed."""
-        attempt, self._record = self._attempt, self._new_record()
-        if attempt.stray_writes:  # Repeating the transaction would apply them twice.
-            raise attempt.stray_writes
-        if self._name in attempt.history.branch.steps:
-            raise ValueError(f"the step {self._name!r} is inside a step of the same name; give each its own name")
-        savepoint = self._occupy_connection()
+    async def _look_up(self, step: str, question: Callable[[StepRecord], Statements[T]]) -> T:
+        async def look_up() -> T:
+            self._note_connection(savepoint_on(self._driver, depth=0))
+            with TransactionalWork():
+                await self._execute((record := self._new_record(step)).prepare())
+                return await self._execute(question(record))
+
         try:
-            await self._execute(self._record.prepare())
-            await savepoint.open()
+            return await (self._attempt.calls.run_in_turn(look_up) if self.is_async else look_up())
         except NoTransaction as error:
-            raise self._record.problem(_NO_TRANSACTION) from error.__cause__
-        is_saved, stored = await self._execute(self._record.begin())
+            raise self._new_record(step).problem(_NO_TRANSACTION) from error.__cause__
+        except Exception as error:
+            if not isinstance(error, LeaseLost):  # The first run did not meet it.
+                self._attempt.end_regardless(error)
+            raise
+
+    def _may_retry(self, error: Exception) -> bool:
+        """After a conflict or on a lost connection, only a new transaction can help."""
+        return super()._may_retry(error) and not self._attempt.transactions.origin_of(error)
+
+    async def _run_once(self) -> Any:
+        try:
+            outcome = await self._run_in_savepoint()
+        except asyncio.CancelledError:
+            self._may_have_written = False
+            self._scope.undoable.pop(self._name, None)
+            raise
+        finally:
+            await self._end()
+        if not isinstance(outcome, Failed):
+            self._scope.undoable.setdefault(self._name, []).append((self._slot, None))
+            return steps.result_of(self._attempt, self._name, outcome)
+        self._scope.undoable.pop(self._name, None)
+        return outcome
+
+    async def _run_in_savepoint(self) -> Any:
+        """Return the saved value or `Failed`."""
+        record = self._new_record(self._slot.id)
+        try:
+            is_saved, stored = await self._open(record)
+        except Unavailable as error:
+            raise steps.end_run(self._attempt, self._scope, error) from error.__cause__
+        except ActaError:
+            if self._try is None:  # The call was refused, so it does not count.
+                self._history.count(self._scope, self._name, by=-1)
+            raise
+        except Exception as error:
+            return Failed(error)
+        if is_saved:  # An earlier try of an enclosing step has saved it.
+            return steps.decrypt_step(self._attempt, self._slot.id, stored)
+        this, self._may_have_written = self._new_try(), True
+        if inspect.isawaitable(result := this.call(self._work)):
+            if not self.is_async:
+                getattr(result, "close", lambda: None)()
+                raise self._needs_aio()
+            result = await this.wait_for(result)
+        if isinstance(result := this.outcome(result), Failed):
+            return result
+        with this.span:
+            try:
+                return await self._guarded(self._save(record, this, result))
+            except ActaError:
+                raise
+            except Exception as error:  # Such as a constraint that a flush has violated.
+                this.span.end(error)
+                return Failed(error)
+
+    async def _open(self, record: StepRecord) -> tuple[bool, Any]:
+        savepoint = self._occupy_connection(record)
+        try:
+            with TransactionalWork():
+                await self._execute(record.prepare())
+                await savepoint.open()
+                is_saved, stored = await self._execute(record.begin())
+        except NoTransaction as error:
+            raise record.problem(_NO_TRANSACTION) from error.__cause__
         if is_saved:
             await savepoint.release()
-            self._value = steps.decrypt_step(attempt, self._name, stored)
-            steps.warn_if_reused(attempt, self._name)
-            return None
-        if attempt.history.branch.next_notes:
-            await self._request(steps.note_start, attempt, self._name)
-        self._may_have_written = True
-        return StepCall(attempt, self._name)
+        return is_saved, stored
 
-    async def _save(self, call: StepCall, result: Any) -> None:
-        attempt, savepoint = self._attempt, cast(Savepoint, self._savepoint)
-        with call.span:
-            attempt.stop_if_halted()
-            await savepoint.flush()
-            self._value, stored = steps.prepare(attempt, self._name, result)
-            if self._name in attempt.history.unconfirmed_within:  # Those are on other connections.
-                await self._request(commits.confirm_within, attempt, self._name)
-            if attempt.history.branch.steps:
-                await self._request(steps.note_if_inner, attempt, self._name)
-            await self._execute(self._record.save(stored))
-            self._may_have_written = False
-            await savepoint.release()
-        self._saved.append((attempt.history, self._name))
+    async def _save(self, record: StepRecord, this: Try, result: Any) -> Any:
+        attempt, step, savepoint = self._attempt, self._slot.id, cast(Savepoint, self._savepoint)
+        await savepoint.flush()
+        value, stored = steps.prepare(attempt, step, result)
+        attempt.unsaved.drop_inside(this.scope)
+        if step in self._history.unconfirmed_within:  # Those are on other connections.
+            await self._request(commits.confirm_within, attempt, step)
+        if attempt.unsaved.notes:
+            await self._request(steps.save_unsaved, attempt, self._scope, [])
+        await self._execute(record.save(stored))
+        self._may_have_written = False
+        await savepoint.release()
+        self._saved.append((self._history, step))
         if self._outer:
             self._outer._saved += self._saved
-            return
-        for history, name in self._saved:
-            history.note_unconfirmed(name, history.branch.steps)
-        attempt.calls.expect_commit(savepoint.is_transaction_open)
+        else:
+            for history, saved in self._saved:
+                history.note_unconfirmed(saved)
+            attempt.calls.expect_commit(savepoint.is_transaction_open)
+        return value
 
     async def _end(self) -> None:
         """Undo a step that is not saved, and leave the connection to the next."""
@@ -172,6 +211,7 @@ class TransactionalStep:
                 _innermost[id(self._savepoint.owner)] = self._outer
             else:
                 del _innermost[id(self._savepoint.owner)]
+            self._savepoint, self._saved, self._may_have_written = None, [], False
 
     def _fail_for_good(self) -> UnsavableResult:
         error = UnsavableResult(
@@ -179,48 +219,39 @@ class TransactionalStep:
             "have been applied; commit or roll back only after the step has ended, and never inside its function"
         )
         error._code = "transaction-ended"
-        self._attempt.stray_writes = self._attempt.stray_writes or error
+        self._attempt.end_regardless(error)
         return error
 
-    def _occupy_connection(self) -> Savepoint:
+    def _occupy_connection(self, record: StepRecord) -> Savepoint:
         enclosing = _enclosing.get()
         savepoint = savepoint_on(self._driver, depth=len(enclosing))
         running = _innermost.setdefault(id(savepoint.owner), self)
         if running is not self:
             if running not in enclosing:
-                raise self._record.problem(
+                raise record.problem(
                     f"the step {running._name!r} is running on the same connection; "
                     "run the steps one after the other, or give each its own connection"
                 )
             self._outer, _innermost[id(savepoint.owner)] = running, self
         self._savepoint = savepoint
+        self._note_connection(savepoint)
         _enclosing.set((*enclosing, self))
         return savepoint
+
+    def _note_connection(self, savepoint: Savepoint) -> None:
+        self._attempt.transactions.note_connection(savepoint.owner, savepoint.is_closed)
 
     async def _execute(self, statements: Statements[T]) -> T:
         try:
             return await self._driver.run(statements)
         except StepRefused as error:
-            raise steps.refusal(self._name, error) from error.__cause__
+            raise steps.end_run(self._attempt, self._scope, steps.refusal(self._name, error)) from error.__cause__
         except TransactionEnded as error:
             raise self._fail_for_good() from error.__cause__
+        except CancelRequested:
+            raise self._attempt.cancelled() from None
         except LeaseLost as error:
             raise self._attempt.lose(str(error)) from None
         except UnknownJob:
             await self._request(self._attempt.confirm_lease)  # The job may have been deleted instead.
             raise
-
-    async def _request(self, method: Callable[..., None], *arguments: Any) -> None:
-        if self._driver.is_async:
-            await self._attempt.in_thread(method, *arguments)
-        else:
-            method(*arguments)
-
-
-def _complete(stage: Coroutine[Any, Any, T]) -> T:
-    """Run a stage without an event loop."""
-    try:
-        stage.send(None)
-    except StopIteration as end:
-        return cast(T, end.value)
-    raise AssertionError("a stage has suspended on a blocking connection")

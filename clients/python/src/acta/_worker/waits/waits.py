@@ -6,15 +6,17 @@ Creating a wait fixes its identity, which depends on the order of the handler's 
 from __future__ import annotations
 
 import math
+import re
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import datetime
-from typing import Any, Generic, TypeVar
+from functools import wraps
+from typing import Any, Generic, ParamSpec, TypeVar
 
 from ..._hooks import tracing
-from ..._model.errors import ApiError, Suspend, WaitChanged
+from ..._model.errors import ActaError, ApiError, FinalFailure, Suspend
 from ..._model.wire import (
     DURATION_RULE,
     FOREVER,
@@ -31,79 +33,105 @@ from ..._model.workflow import ChildCounts
 from ..._runtime.clock import monotonic
 from ..attempt import Attempt
 from . import steps
-from .history import LOST_PREFIX, SLEEP_PREFIX, short
+from .history import CANCELLED_PREFIX, LOST_PREFIX, short
+from .unsaved import StepFailure
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 _MIN_POLL_INTERVAL = 0.1
 _MAX_POLL_INTERVAL = 10.0
+_UNNAMED = {"sleep": re.compile(r"sleep:\d+"), "signal": re.compile(r"acta\.wait:until:\d+:[^:]+:(in .*)?")}
+
+
+def needs_name(example: str) -> Callable[[Callable[P, T]], Callable[P, T]]:
+    """Python's own error for the missing argument would not show the fix."""
+
+    def decorate(method: Callable[P, T]) -> Callable[P, T]:
+        @wraps(method)
+        def call(*arguments: P.args, **options: P.kwargs) -> T:
+            if options.get("step") is None:
+                raise TypeError(
+                    f"every wait needs a name, as in `{example}`; "
+                    "jobs in flight keep their deadlines and signals when you add it"
+                )
+            return method(*arguments, **options)
+
+        return call
+
+    return decorate
 
 
 class Wait(ABC, Generic[T]):
-    def __init__(self, attempt: Attempt, step: str | None, kind: str, signal: str = "") -> None:
+    # Whether only time can end it.
+    is_timer = False
+
+    def __init__(self, attempt: Attempt, step: str, kind: str, signal: str = "") -> None:
         attempt.holder.owner.require(attempt.id)
-        if step is not None:
-            steps.check_text(step)
+        steps.check_text(step)
         self.key = object()
+        self.scope = scope = attempt.history.scope
         self._attempt = attempt
         self._history = history = attempt.history
         self._name = step
-        self._kind = kind
+        self.kind = kind
+        self._signal = signal
         self._answer: dict[str, Any] = {}
+        # The saved steps that stand for it.
+        self._reached: list[str] = []
         self._deadline: datetime | None = None
         self._began_at = self._asked_at = monotonic()
-        branch = history.branch
-        self._identity = (kind, signal, step or "", branch.within or "")
-        count = history.count(*self._identity)
-        outside = history.count(kind, signal, step or "", "", by=0) if branch.within else 0
-        self._call = {"name": step, "within": branch.steps, "count": count, "outside": outside, "after": branch.anchor}
-        # An unnamed sleep inside a step shares the number of the next one outside.
-        self._number = outside + 1 if branch.within else count
-        self._signal = signal
-        self._known_as = f"{kind}:{count}:{_known_id(signal, step, branch.within)}"
+        self._identity = (kind, signal, step)
+        count = history.count(scope, *self._identity)
+        self._call = {"name": step, "within": scope.steps, "count": count}
+        label = f"{step} in {short(scope.id)}" if scope.id else step
+        self.known_as = f"{kind}:{count}:{short(signal)}:{short(label)}"
 
     def run(self) -> T:
         with self.holding_name():
-            if not self.is_over():
+            if not self.is_over(steps.due_failures(self._attempt, self.scope)):
+                self._attempt.pending.has_halted_owner |= self._history.is_owner
                 raise self._attempt.leave()
         return self.result()
 
     @property
     def rival(self) -> object | None:
         """The key of the open wait that has this one's name."""
-        return self._history.open_waits.get(self._identity)
+        return self.scope.open.get(self._identity)
 
-    def name_clash(self) -> ValueError:
-        return ValueError(f"two parallel branches wait under the name {self._name!r}; give each branch its own name")
+    def name_clash(self) -> ActaError:
+        message = f"two parallel branches wait under the name {self._name!r}; give each branch its own name"
+        return steps.end_run(self._attempt, self.scope, FinalFailure(message, "step-name-clash"))
 
     @contextmanager
     def holding_name(self) -> Iterator[None]:
         """Waits of one name are told apart by their order, which between parallel branches differs from run to run."""
-        open_waits = self._history.open_waits
         self._attempt.stop_if_halted()
-        if self._name and open_waits.setdefault(self._identity, self.key) is not self.key:
+        if self.scope.open.setdefault(self._identity, self.key) is not self.key:
             raise self.name_clash()
         is_pending = False
+        if self.kind != "retry":  # That is a part of its step.
+            self._history.begin(self.key, self.scope)
         try:
             yield
         except Suspend:
             is_pending = True
             raise
         finally:
+            self._history.end(self.key)
             if not is_pending:
-                open_waits.pop(self._identity, None)
+                self.scope.open.pop(self._identity, None)
 
-    def is_over(self) -> bool:
-        """Makes the requests. If the wait is not over, it becomes one of the run's pending waits."""
+    def is_over(self, failures: list[StepFailure]) -> bool:
+        """Makes the requests, and first saves `failures`. A wait that is not over joins the run's pending waits."""
         attempt = self._attempt
-        attempt.stop_if_halted()
-        attempt.check()
+        steps.check_start(attempt, self.scope)
         steps.read(attempt)
         with self._history.lock:
+            steps.save_unsaved(attempt, self.scope, failures)
             answer = self._known_answer() or self._ask()
-            self._history.reached.update(answer["reached"])
-        if "changed" in answer:
-            raise WaitChanged(answer["changed"])
+            self._reached[:] = answer.get("reached", ())
+            self._history.reached.update(self._reached)
         if "pending" in answer:
             attempt.pending.add(self.key, answer["pending"] | ({"signal": self._signal} if self._signal else {}))
             self._deadline = parse_time(until) if (until := answer["pending"].get("until")) else None
@@ -114,10 +142,11 @@ class Wait(ABC, Generic[T]):
 
     def _ask(self) -> dict[str, Any]:
         asked_at_ns = time.time_ns()
-        answer = steps.ask(self._attempt, self._kind, call=self._call, **self._question())
+        answer = steps.ask(self._attempt, self.kind, call=self._call, **self._question())
         if answer.get("isNew"):
+            self._history.note_news()
             until = answer.get("pending", {}).get("until")
-            tracing.record_wait(self._kind, self._name, self._signal, until, asked_at_ns)
+            tracing.record_wait(self.kind, self._name, self._signal, until, asked_at_ns)
         return answer
 
     @property
@@ -133,43 +162,51 @@ class Wait(ABC, Generic[T]):
         """Whether this pending wait can end now. It may make a request."""
         return self.has_expired
 
-    @property
-    def has_lost_race(self) -> bool:
-        return LOST_PREFIX + self._known_as in steps.read(self._attempt)
-
     def note_loss(self) -> None:
         """A later run may find that both waits of a race have ended. It then lets the winner go on first again."""
-        if not self.has_lost_race:
+        if LOST_PREFIX + self.known_as not in steps.read(self._attempt):
             with suppress(ApiError):  # A job that has no room for a note must not hang.
-                self._attempt.report("steps", name=LOST_PREFIX + self._known_as, value=True)
-                steps.read(self._attempt)[LOST_PREFIX + self._known_as] = True
+                self._attempt.report("steps", name=LOST_PREFIX + self.known_as, value=True)
+                steps.read(self._attempt)[LOST_PREFIX + self.known_as] = True
+
+    def note_cancel(self) -> None:
+        """The handler has cancelled it, as the loser of a race. It must not win that race in a later run."""
+        if CANCELLED_PREFIX + self.known_as not in (self._history.saved or ()):
+            self._attempt.unsaved.notes[CANCELLED_PREFIX + self.known_as] = self._reached
+
+    def pass_if_cancelled(self) -> bool:
+        """Whether an earlier run has cancelled it."""
+        reached = steps.read(self._attempt).get(CANCELLED_PREFIX + self.known_as)
+        self._history.reached.update(reached or ())
+        return reached is not None
 
     def _known_answer(self) -> dict[str, Any] | None:
-        known = self._history.known.get(self._known_as)
+        known = self._history.known.get(self.known_as)
         # An answer that was given in advance is out of date once the wait has been pending.
-        if self._answer or not known or not self._history.reached.issuperset(known["needs"]):
-            return None
-        return known["answer"] if "place" not in known or self._is_at(known["place"]) else None
+        return known["answer"] if known and not self._answer else None
 
-    @property
-    def _is_new(self) -> bool:
-        """Whether no earlier run has come to this wait. For an unnamed signal wait, only the server could tell."""
-        return self._known_as not in self._history.known if self._name else not self._history.earlier
-
-    def _is_at(self, place: dict[str, Any]) -> bool:
-        return place["after"] == self._call["after"] and place["before"] not in self._history.passed
+    def _check_duration(self, name: str, duration: Duration) -> None:
+        """In a later run, a duration that is computed from a date may be negative."""
+        if to_seconds(duration) >= 0 or self.known_as in self._history.known:
+            return
+        # The wait may have begun, or may take the place of one that was saved without a name.
+        begun = f"acta.wait:until:{self.known_as.removeprefix('signal:')}"
+        if not any(name == begun or _UNNAMED[self.kind].fullmatch(name) for name in self._history.earlier):
+            seconds(name, duration)
 
     @abstractmethod
     def result(self) -> T:
         """Call it in the handler's own task or thread, once the wait is over."""
 
-    @abstractmethod
     def _question(self) -> dict[str, Any]:
         """What the server needs to know besides the call."""
+        return {}
 
 
 class Sleep(Wait[None]):
-    def __init__(self, attempt: Attempt, duration: datetime | Duration, step: str | None) -> None:
+    is_timer = True
+
+    def __init__(self, attempt: Attempt, duration: datetime | Duration, step: str) -> None:
         super().__init__(attempt, step, "sleep")
         self._duration = duration
         self._until = (
@@ -181,28 +218,14 @@ class Sleep(Wait[None]):
     def result(self) -> None:
         pass
 
-    @property
-    def _is_new(self) -> bool:
-        return super()._is_new if self._name else f"{SLEEP_PREFIX}{self._number}" not in self._history.earlier
-
-    def _is_at(self, place: dict[str, Any]) -> bool:
-        if place["ms"] == self._until:
-            return True
-        # A sleep that has changed must ask, so that the server can warn of it.
-        has_same_end = "until" not in place or (
-            isinstance(self._until, str) and parse_time(self._until) == parse_time(place["until"])
-        )
-        return has_same_end and super()._is_at(place)
-
     def _question(self) -> dict[str, Any]:
-        # In a later run, a duration that is computed from a date may be negative.
-        if self._is_new and not isinstance(self._duration, datetime):
-            seconds("duration", self._duration)
+        if not isinstance(self._duration, datetime):
+            self._check_duration("duration", self._duration)
         return {"until": self._until}
 
 
 class SignalWait(Wait[Any]):
-    def __init__(self, attempt: Attempt, signal: str, timeout: Duration, step: str | None) -> None:
+    def __init__(self, attempt: Attempt, signal: str, timeout: Duration, step: str) -> None:
         if not is_name(signal):
             raise ValueError(f"invalid signal name {signal!r}: use {NAME_RULE}")
         super().__init__(attempt, step, "signal", signal)
@@ -217,10 +240,9 @@ class SignalWait(Wait[Any]):
         if attempt.calls.has_ended or attempt.outcome:
             return False
         try:
-            answer = steps.ask(attempt, "signal", collect=True, call=self._call, **self._question())
-        except ApiError as error:
-            if error.status == 400:
-                attempt.pending.remove(self)
+            answer = steps.ask(attempt, "signal", call=self._call, **self._question())
+        except ValueError:
+            attempt.pending.remove(self)
             raise
         finally:
             self._asked_at = monotonic()
@@ -235,35 +257,36 @@ class SignalWait(Wait[Any]):
 
     def result(self) -> Any:
         saved, name = steps.read(self._attempt), self._answer["entry"]
-        if self._collected:
-            saved[name] = steps.decrypt_step(self._attempt, name, self._collected["entryValue"])
-            self._attempt.pending.remove(self)
-        if "nextNote" in self._answer:
-            self._history.move(next_notes=(*self._history.branch.next_notes, self._answer["nextNote"]))
+        if "entryValue" in self._answer:
+            saved[name] = steps.decrypt_step(self._attempt, name, self._answer["entryValue"])
+        self._attempt.pending.remove(self)
         entry = saved[name]
         if entry.get("timedOut"):
             raise TimeoutError(f"the signal {self._signal!r} did not arrive")
         return entry["payload"]
 
     def _question(self) -> dict[str, Any]:
-        if self._is_new:
-            seconds("timeout", self._timeout)
+        self._check_duration("timeout", self._timeout)
         until = None if to_seconds(self._timeout) == FOREVER else _signed_ms("timeout", self._timeout)
-        return {"signal": self._signal, "until": until, "passed": [] if self._name else list(self._history.passed)}
+        return {"signal": self._signal, "until": until}
 
 
 class ChildrenWait(Wait[ChildCounts]):
-    def __init__(self, attempt: Attempt, step: str | None) -> None:
+    def __init__(self, attempt: Attempt, step: str) -> None:
         super().__init__(attempt, step, "children")
         self._spawned = self._history.children
 
     def result(self) -> ChildCounts:
-        return ChildCounts._parse(self._answer["children"])
+        counts = ChildCounts._parse(self._answer["children"])
+        if counts.succeeded < counts.total:
+            self._history.troubled_children = max(self._history.troubled_children, counts.total)
+        return counts
 
     def is_due(self) -> bool:
         self._asked_at = monotonic()
         path = f"{job_path(self._attempt.id)}/children/counts"
-        return not self._attempt.holder.get(path, {"first": self.result().total})["unfinished"]
+        total = ChildCounts._parse(self._answer["children"]).total
+        return not self._attempt.holder.get(path, {"first": total})["unfinished"]
 
     def _known_answer(self) -> dict[str, Any] | None:
         return None if self._spawned else super()._known_answer()
@@ -272,12 +295,12 @@ class ChildrenWait(Wait[ChildCounts]):
         return {"spawned": self._spawned}
 
 
-def patched(attempt: Attempt, name: str, *, is_last_look: bool = True) -> bool | None:
+def patched(attempt: Attempt, name: str, failures: list[StepFailure], *, is_last_look: bool = True) -> bool | None:
     """Return None instead of a "no" that is not saved yet, unless `is_last_look`. The caller then asks again."""
     steps.check_text(name, "patch")
-    attempt.stop_if_halted()
-    attempt.check()
+    steps.check_start(attempt, attempt.history.scope)
     steps.read(attempt)
+    steps.save_unsaved(attempt, attempt.history.scope, failures)
     history, key = attempt.history, f"patch:1::{short(name)}"
     if key not in history.known:
         answer = steps.ask(
@@ -287,15 +310,6 @@ def patched(attempt: Attempt, name: str, *, is_last_look: bool = True) -> bool |
             return None
         history.known[key] = {"answer": answer}
     return bool(history.known[key]["answer"]["patched"])
-
-
-def _known_id(signal: str, name: str | None, within: str | None) -> str:
-    """The last two parts of the key of a known answer."""
-    if not within:
-        return f"{short(signal)}:{short(name or '')}"
-    if name:
-        return f"{short(signal)}:{short(f'{name} in {within}')}"
-    return f"{short(signal)}:in {within}" if signal else f"inside:{within}"
 
 
 def _signed_ms(name: str, duration: Duration) -> int:

@@ -12,6 +12,7 @@ DRIVERS = {
     "sqlite": ("sqlite", "sqlite"),
     "psycopg": ("postgres", "postgresql+psycopg"),
     "psycopg2": ("postgres", "postgresql+psycopg2"),
+    "pg8000": ("postgres", "postgresql+pg8000"),
     "pymysql": ("mysql", "mysql+pymysql"),
     "aiosqlite": ("sqlite", "sqlite+aiosqlite"),
     "asyncpg": ("postgres", "postgresql+asyncpg"),
@@ -25,8 +26,8 @@ def on(*drivers):
     return pytest.mark.parametrize("shop", [drivers[0], *others], indirect=True, scope="module")
 
 
-everywhere = on("psycopg", "sqlite", "psycopg2", "pymysql")
-on_postgres = on("psycopg", "psycopg2")
+everywhere = on("psycopg", "sqlite", "psycopg2", "pg8000", "pymysql")
+on_postgres = on("psycopg", "psycopg2", "pg8000")
 on_sqlite = on("sqlite")
 with_asyncio = on("asyncpg", "aiosqlite", "async_psycopg")
 
@@ -65,7 +66,7 @@ class Shop:
 
 
 def has_failed(job):
-    assert job.state == "succeeded" or "rolled back, and another run" in job.failure.message, job.failure.details
+    assert job.state == "succeeded" or (job.failure.code, job.raw["fence"]) == ("uncommitted", 1), job.failure.details
     return job.state == "failed"
 
 

@@ -53,7 +53,7 @@ def start(ledger, plain):
 
 @pytest.fixture
 def is_fatal(start):
-    """Runs a job to its end, and tells whether a rollback has failed it for good."""
+    """Runs a job to its end, and tells whether uncommitted writes have failed it for good."""
 
     def is_fatal(handler):
         driver, job_id = start(handler)

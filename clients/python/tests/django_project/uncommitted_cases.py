@@ -1,4 +1,4 @@
-"""Which steps a rollback undoes, on each kind of database. test_django.py runs these in a copy of this project."""
+"""Which steps uncommitted writes keep from being saved. test_django.py runs these in a copy of this project."""
 
 import asyncio
 import sqlite3
@@ -46,11 +46,6 @@ WRITES = {
     "sqlite": [
         *COMMON_WRITES,
         "INSERT INTO new_orders VALUES (3)",
-        "CREATE TABLE invoices (id integer)",
-        "CREATE TEMPORARY TABLE drafts AS SELECT * FROM orders",
-        "CREATE INDEX by_paid ON orders (paid)",
-        "ALTER TABLE orders ADD COLUMN note text",
-        "DROP VIEW new_orders",
     ],
     "postgres": [
         *COMMON_WRITES,
@@ -58,7 +53,6 @@ WRITES = {
         "WITH changed AS (UPDATE orders SET paid = 2 RETURNING id) SELECT * FROM changed",
         "TRUNCATE orders",
         "CREATE TABLE invoices (id integer)",
-        "NOTIFY orders",
     ],
     "mysql": [*COMMON_WRITES, "SELECT add_order()"],
 }
@@ -108,7 +102,7 @@ def is_fatal(acta_server, acta_client):
 
         job = acta_server.driver(worker, raise_errors=False).finish(queue.enqueue(max_attempts=5).id)
         assert (job.state, job.attempts) in [("succeeded", 2), ("failed", 1)]
-        assert job.state == "succeeded" or "rolled back" in job.failure.message
+        assert job.state == "succeeded" or job.failure.code == "uncommitted"
         return job.state == "failed"
 
     return run
@@ -122,10 +116,25 @@ def step_after(earlier, statement):
     return body
 
 
-@pytest.mark.parametrize("earlier", [[], ["UPDATE orders SET paid = 1"]], ids=["first", "after_a_write"])
-def test_only_a_step_that_wrote_fails_its_job(kind, is_fatal, earlier):
+def test_only_a_step_that_wrote_fails_its_job(kind, is_fatal):
     statements = READS[kind] + WRITES[kind]
-    assert [statement for statement in statements if is_fatal(step_after(earlier, statement))] == WRITES[kind]
+    assert [statement for statement in statements if is_fatal(step_after([], statement))] == WRITES[kind]
+
+
+@pytest.mark.parametrize("kind", ["sqlite", "postgres"], indirect=True)
+def test_a_write_before_the_step_counts(kind, is_fatal):
+    assert is_fatal(lambda item: (execute(COMMON_WRITES[0]), item.step("mail", int)))
+
+
+def test_a_commit_callback_that_raises_has_undone_nothing(kind, acta_server, acta_client):
+    def charge():
+        with suppress(ZeroDivisionError), transaction.atomic("shop"):
+            execute("UPDATE orders SET paid = paid + 1")
+            transaction.on_commit(lambda: 1 / 0, "shop")
+
+    worker = acta.Worker(queue := acta_client.queue("plain/orders"))
+    worker.handler(lambda item: [item.step("charge", charge), item.sleep(60, step="wait")])
+    assert acta_server.driver(worker).finish(queue.enqueue().id).state == "succeeded"
 
 
 def test_a_write_in_the_steps_own_savepoint_counts(kind, is_fatal):
@@ -138,8 +147,8 @@ def undone(statement):
         raise KeyError
 
 
-@pytest.mark.parametrize("earlier", [[], ["UPDATE orders SET paid = 1"]], ids=["first", "after_a_write"])
-def test_a_write_that_the_steps_own_savepoint_has_undone_does_not_count(kind, is_fatal, earlier):
+@pytest.mark.parametrize("kind", ["postgres"], indirect=True)
+def test_a_write_that_the_steps_own_savepoint_has_undone_does_not_count(kind, is_fatal):
     def charge():
         undone(COMMON_WRITES[0])
         with transaction.atomic("shop"):
@@ -149,7 +158,7 @@ def test_a_write_that_the_steps_own_savepoint_has_undone_does_not_count(kind, is
             transaction.atomic("shop")(execute)(COMMON_WRITES[1])
             raise KeyError
 
-    assert not is_fatal(lambda item: (execute(*earlier), item.step("charge", charge)))
+    assert not is_fatal(lambda item: item.step("charge", charge))
 
 
 @pytest.mark.parametrize("order", [1, -1])
@@ -160,11 +169,6 @@ def test_a_write_beside_an_undone_one_counts(kind, is_fatal, order, is_nested):
             work()
 
     assert is_fatal(lambda item: item.step("pay", transaction.atomic("shop")(pay) if is_nested else pay))
-
-
-@pytest.mark.parametrize("kind", ["sqlite"], indirect=True)
-def test_an_earlier_change_of_the_schema_does_not_count(kind, is_fatal):
-    assert not is_fatal(step_after(["CREATE TABLE invoices (id integer)"], COMMON_READS[0]))
 
 
 @pytest.mark.parametrize("kind", ["sqlite"], indirect=True)
@@ -193,7 +197,7 @@ def test_a_write_that_another_database_has_committed_does_not_count(kind, is_fat
         execute(COMMON_READS[0])
         execute("CREATE TABLE IF NOT EXISTS charges (id integer)", "INSERT INTO charges VALUES (1)", alias="other")
 
-    assert not is_fatal(transaction.atomic("other")(lambda item: item.step("charge", charge)))
+    assert not is_fatal(lambda item: item.step("charge", transaction.atomic("other")(charge)))
 
 
 def test_work_that_a_step_has_left_for_the_commit_counts(kind, is_fatal):
@@ -207,7 +211,7 @@ def test_a_step_can_still_choose_the_isolation_level(kind, is_fatal):
 
 @pytest.mark.parametrize("kind", ["postgres"], indirect=True)
 def test_a_write_counts_if_postgres_keeps_no_statistics(kind, is_fatal):
-    assert is_fatal(step_after(["SET LOCAL track_counts = off", "UPDATE orders SET paid = 1"], COMMON_WRITES[1]))
+    assert is_fatal(step_after(["SET LOCAL track_counts = off"], COMMON_WRITES[1]))
 
 
 @pytest.mark.parametrize("statement", [COMMON_READS[0], COMMON_WRITES[0]], ids=["read", "write"])

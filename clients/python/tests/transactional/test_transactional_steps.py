@@ -5,7 +5,6 @@ import base64
 import sys
 import uuid
 from contextlib import closing, suppress
-from dataclasses import dataclass
 from decimal import Decimal
 from functools import partial
 
@@ -19,78 +18,26 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scop
 
 import acta
 import databases
-from databases import PostgresServer, database, sqlalchemy_url
-from shops import ON_POSTGRES, Rollback, Shop, complete, raising, result, with_sqlalchemy_connection
+from databases import database, sqlalchemy_url
+from shops import (
+    Rollback,
+    Shop,
+    blocking_and_async,
+    complete,
+    on_every_driver,
+    result,
+    saved_steps,
+    with_sqlalchemy_connection,
+)
 from support import BINARY, TIMEOUT, eventually, run
 from support.proxy import Proxy
 
 KEY = base64.b64encode(b"k" * 32).decode()
 TEXT = "ü🙂 ' \" \\ %s ? :p1 $1 \0"
 
-on_every_driver = pytest.mark.parametrize("driver", ON_POSTGRES)
-blocking_and_async = pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
-
-
-@dataclass(frozen=True)
-class Declined(Exception):
-    reason: str
-
-
-@pytest.fixture(scope="module")
-def ledger(tmp_path_factory):
-    with database("postgres", None) as url, closing(PostgresServer(tmp_path_factory.mktemp("root"), url)) as server:
-        yield url, server
-
-
-@pytest.fixture
-def client(ledger):
-    with acta.Client(ledger[1].url) as client:
-        yield client
-
-
-@pytest.fixture
-def driver():
-    return "psycopg"
-
-
-@pytest.fixture
-def shop(ledger, driver):
-    return Shop(ledger[0], driver)
-
-
-@pytest.fixture
-def held(queue):
-    """A claimed item, outside any block."""
-    queue.enqueue(max_attempts=1)
-    with closing(queue.items()) as items:
-        yield next(items)
-
-
-@pytest.fixture
-def finish(client, queue, shop):
-    """Runs a scenario as a handler until its job has finished, and returns the job."""
-
-    def finish(scenario, max_attempts=1, **options):
-        job_id = queue.enqueue(max_attempts=max_attempts, backoff="none").id
-        worker = shop.worker(queue, scenario, **options)
-
-        def has_finished():
-            worker.run(wait=0)
-            return client.job(job_id).state in ("succeeded", "failed")
-
-        eventually(has_finished)
-        return client.job(job_id)
-
-    return finish
-
-
-def saved_steps(client, job_id):
-    items = client._http.request("GET", f"/jobs/{job_id}/steps")["items"]
-    return {step["name"]: step for step in items if not step["name"].startswith("acta.")}
-
 
 @on_every_driver
-def test_a_step_shares_the_fate_of_its_transaction(shop, finish, client, caplog):
+def test_a_step_shares_the_fate_of_its_transaction(shop, finish, client):
     receipt, receipts = {"total": Decimal("0.10"), "text": TEXT, "large": 2**70}, []
 
     async def scenario(item):
@@ -101,41 +48,14 @@ def test_a_step_shares_the_fate_of_its_transaction(shop, finish, client, caplog)
         async with shop.transaction() as connection:
             receipts.append(await shop.step(item, connection, "charge", receipt))
             receipts.append(await shop.step(item, connection, "ship"))
-        if item.attempts == 1:
+        if item.fence == 1:
             raise RuntimeError("after the commit")
 
     job = finish(scenario, max_attempts=2)
     assert (job.state, shop.writes, shop.calls) == ("succeeded", ["charge", "ship"], ["charge", "charge", "ship"])
     assert receipts == [receipt, None] * 2
-    assert "twice" not in caplog.text
     step = saved_steps(client, job.id)["charge"]
     assert step["fence"] == 1 and step["startedAt"] <= step["endedAt"]
-
-
-@on_every_driver
-def test_a_step_that_fails_leaves_no_writes_and_the_transaction_goes_on(shop, finish, client):
-    async def scenario(item):
-        async with shop.transaction() as connection:
-            await shop.write(connection, "before")
-            for error in (Declined("no funds"), KeyError()):
-                try:
-                    await shop.step(item, connection, "raises", then=raising(error))
-                except type(error) as raised:
-                    assert raised is error
-            with pytest.raises(Exception, match="division by zero"):
-                await shop.step(item, connection, "aborts", then=lambda: shop.sql(connection, "SELECT 1 / 0"))
-
-            async def fail_after_an_inner_step():
-                await shop.step(item, connection, "lost inner")
-                raise Rollback
-
-            with pytest.raises(Rollback):
-                await shop.step(item, connection, "lost outer", then=fail_after_an_inner_step)
-            await shop.step(item, connection, "outer", then=lambda: shop.step(item, connection, "inner"))
-
-    job = finish(scenario)
-    assert (job.failure, shop.writes) == (None, ["before", "inner", "outer"])
-    assert set(saved_steps(client, job.id)) == {"inner", "outer"}
 
 
 def assert_failed_for_good(job):
@@ -168,15 +88,16 @@ def test_a_function_that_outlives_its_transaction_fails_the_job_for_good(shop, f
             await has_ended.wait()
             await shop.write(connection, "charge")
             if ending == "function raises":
-                raise Declined("too late")
+                raise Rollback
 
         has_begun, has_ended = asyncio.Event(), asyncio.Event()
         connection = await psycopg.AsyncConnection.connect(shop.url, autocommit=True)
         connections.append(connection)
-        async with connection.transaction(force_rollback=True):
-            step = asyncio.ensure_future(item.aio.step_in(connection, "charge", charge))
-            steps = asyncio.gather(step, return_exceptions=True)
-            await has_begun.wait()
+        await connection.execute("BEGIN")
+        step = asyncio.ensure_future(item.aio.step_in(connection, "charge", charge))
+        steps = asyncio.gather(step, return_exceptions=True)
+        await has_begun.wait()
+        await connection.execute("ROLLBACK")
         has_ended.set()
         match ending:
             case "raise":
@@ -199,22 +120,6 @@ def test_a_function_that_outlives_its_transaction_fails_the_job_for_good(shop, f
     else:
         assert_failed_for_good(job)
         assert shop.writes == ["charge"]
-
-
-@on_every_driver
-@pytest.mark.parametrize("sql", ["SELECT pg_terminate_backend(pg_backend_pid())", "SELECT 1 / 0"])
-def test_a_lost_connection_or_an_aborted_transaction_is_retried(shop, finish, sql):
-    async def scenario(item):
-        async def disturb():
-            if item.attempts == 1:
-                with suppress(Exception):
-                    await shop.sql(connection, sql)
-
-        async with shop.transaction() as connection:
-            await shop.step(item, connection, "charge", then=disturb)
-
-    job = finish(scenario, max_attempts=2)
-    assert (job.state, job.attempts, shop.writes) == ("succeeded", 2, ["charge"])
 
 
 @pytest.mark.parametrize("driver", ["sqlalchemy"])
@@ -254,12 +159,9 @@ def test_a_failed_transaction_can_be_handled_around_a_plain_step(shop, finish):
     assert (job.failure, job.output, shop.writes) == (None, "declined", [])
 
 
-def test_swapped_arguments_and_the_name_of_an_outer_step_are_refused(shop, held):
-    with psycopg.connect(shop.url) as connection:
-        with pytest.raises(TypeError, match=r"step_in\(connection, name, work\)"):
-            held.step_in("charge", connection, pytest.fail)
-        with pytest.raises(ValueError, match="inside a step of the same name"):
-            held.step("charge", lambda: held.step_in(connection, "charge", pytest.fail))
+def test_swapped_arguments_are_refused(shop, held):
+    with psycopg.connect(shop.url) as connection, pytest.raises(TypeError, match=r"step_in\(connection, name, work\)"):
+        held.step_in("charge", connection, pytest.fail)
     held.succeed()
 
 
@@ -307,15 +209,32 @@ def test_a_sessions_objects_are_written_and_undone_with_the_step(shop, held):
     assert shop.writes == ["before", "charge"]
 
 
-def test_a_name_that_is_used_twice_runs_once_and_warns(shop, finish, caplog):
+@on_every_driver
+def test_each_call_is_a_new_step_unless_it_was_rolled_back(shop, finish):
+    async def scenario(item):
+        for numbers, is_kept in (([1], True), ([8, 9], False), ([2, 3], True), ([9], False), ([4], True)):
+            with suppress(Rollback):
+                async with shop.transaction() as connection:
+                    results = [await shop.step(item, connection, "charge", number) for number in numbers]
+                    if not is_kept:
+                        raise Rollback
+                kept.extend(results)
+        await shop.sleep(item, 0.05)
+
+    kept = []
+    assert (finish(scenario).failure, shop.writes, kept) == (None, ["charge"] * 4, [1, 2, 3, 4] * 2)
+
+
+def test_a_replayed_call_that_a_savepoint_has_rolled_back_does_not_count(shop, finish):
     async def scenario(item):
         async with shop.transaction() as connection:
-            results = [await shop.step(item, connection, "charge", number) for number in (1, 2)]
-        async with shop.transaction() as connection:
-            return [*results, await shop.step(item, connection, "charge", 3)]
+            connection.execute("SELECT 1")
+            for is_kept in (False, True):
+                with connection.transaction(force_rollback=not is_kept):
+                    await shop.step(item, connection, "charge")
+        await shop.sleep(item, 0.05)
 
-    assert (finish(scenario).output, shop.calls) == ([1, 1, 1], ["charge"])
-    assert caplog.text.count("used the step name 'charge' twice") == 2
+    assert (finish(scenario).failure, shop.writes) == (None, ["charge"])
 
 
 def test_a_connection_without_a_transaction_is_refused(shop, held):
@@ -403,12 +322,8 @@ def test_another_database_is_refused_before_the_function_runs(held, tmp_path):
     held.succeed()
 
 
-def test_an_isolation_level_or_a_role_that_the_ledger_refuses_is_explained(shop, held):
+def test_a_role_that_the_ledger_refuses_is_explained(shop, held):
     with psycopg.connect(shop.url) as connection:
-        connection.execute("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
-        with pytest.raises(acta.ActaError, match="READ COMMITTED"):
-            held.step_in(connection, "charge", pytest.fail)
-        connection.rollback()
         role = f"role_{uuid.uuid4().hex}"
         connection.execute(f"CREATE ROLE {role}; SET LOCAL ROLE {role}")
         with pytest.raises(acta.ActaError, match=r"acta\.grant_to"):
@@ -435,19 +350,17 @@ def test_a_run_cannot_succeed_or_wait_before_its_steps_have_committed(shop, fini
     assert "charge" in failure.message
 
 
-def test_a_plain_step_is_not_saved_before_the_steps_inside_it_have_committed(shop, held, client):
-    with psycopg.connect(shop.url) as connection:
+@pytest.mark.parametrize("end", ["rollback", "commit"])
+def test_a_plain_step_is_not_saved_before_the_steps_inside_it_have_committed(shop, finish, client, end):
+    async def scenario(item):
+        with psycopg.connect(shop.url) as connection, suppress(acta.ActaError):
+            item.step("pay", lambda: [item.step_in(connection, "charge", lambda: 1), getattr(connection, end)()])
 
-        def pay(end):
-            held.step_in(connection, "charge", lambda: 1)
-            end()
-
-        with pytest.raises(acta.ActaError, match=r"'pay' has ended before .* committed \('charge'\)"):
-            held.step("pay", lambda: pay(connection.rollback))
-        assert saved_steps(client, held.id) == {}
-        held.step("pay", lambda: pay(connection.commit))
-    held.succeed()
-    assert list(saved_steps(client, held.id)) == ["charge", "pay"]
+    job = finish(scenario)
+    assert list(saved_steps(client, job.id)) == (["charge", "pay"] if end == "commit" else [])
+    assert (
+        end == "commit" or "'pay' has ended before the steps inside it had committed ('charge')" in job.failure.message
+    )
 
 
 def test_a_block_and_a_batch_notice_a_forgotten_commit(shop, queue, client):
@@ -586,7 +499,9 @@ def test_an_open_transaction_stops_no_heartbeat_cancel_or_other_job(frequent_hea
         eventually(lambda: held.cancel_requested)
         with pytest.raises(acta.Cancelled):
             held.step_in(connection, "ship", pytest.fail)
-    held.succeed()
+        connection.rollback()
+    held.release()
+    assert client.job(held.id).state == "cancelled"
 
 
 def test_a_result_is_encrypted(shop, ledger, queue, client):
@@ -594,29 +509,15 @@ def test_a_result_is_encrypted(shop, ledger, queue, client):
         for _ in range(2):
             async with shop.transaction() as connection:
                 results.append(await shop.step(item, connection, "charge", {"card": "confidential"}))
-        if item.attempts == 1:
+        if item.fence == 1:
             raise Rollback
 
     results = []
     with acta.Client(ledger[1].url, middleware=[acta.Encryption(KEY)]) as encrypting:
         job = encrypting.queue(queue.name).enqueue(max_attempts=2, backoff="none")
         shop.worker(encrypting.queue(queue.name), scenario).run(wait=0)
-    assert (results, shop.calls) == ([{"card": "confidential"}] * 4, ["charge"])
+    assert (results, shop.calls) == ([{"card": "confidential"}] * 4, ["charge"] * 2)
     assert list(saved_steps(client, job.id)["charge"]["value"]) == ["acta.encrypted"]
-
-
-@pytest.mark.parametrize(
-    ("value", "code"), [("x" * 2**20, "invalid-outcome"), (object(), "ActaError")], ids=["too large", "not JSON"]
-)
-def test_a_result_that_cannot_be_saved_fails_the_job_without_its_writes(shop, finish, value, code):
-    async def scenario(item):
-        async with shop.transaction() as connection:
-            with pytest.raises(acta.UnsavableResult) as refused:
-                await shop.step(item, connection, "charge", value)
-        raise refused.value
-
-    failure = finish(scenario, max_attempts=3).failure
-    assert (failure.kind, failure.code, shop.calls, shop.writes) == ("business", code, ["charge"], [])
 
 
 ISOLATED = """

@@ -1,6 +1,5 @@
-"""Which steps a SQLAlchemy rollback undoes, on each kind of database."""
+"""Which steps SQLAlchemy's uncommitted writes keep from being saved, on each kind of database."""
 
-import gc
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -10,7 +9,7 @@ from contextvars import copy_context
 import pytest
 import sqlalchemy
 from sqlalchemy import select, text, update
-from sqlalchemy.exc import DBAPIError, IntegrityError
+from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from sqlalchemy_shop import (
     ADD_ORDER,
@@ -22,7 +21,6 @@ from sqlalchemy_shop import (
     flushed,
     full,
     has_failed,
-    in_async_session,
     in_session,
     on,
     on_postgres,
@@ -40,27 +38,31 @@ from support import run
 
 
 @everywhere
-@pytest.mark.parametrize("end", [wait, fail_once])
-def test_a_session_around_steps_fails_the_job(engine, start, end):
+@pytest.mark.parametrize("end", [wait, fail_once, id], ids=["wait", "failure", "commit"])
+@pytest.mark.parametrize("work", [add, flushed(add)], ids=["pending", "flushed"])
+def test_a_session_around_steps_fails_the_job_even_if_that_is_caught(engine, start, ledger, end, work):
     def handler(item):
         with sessionmaker(engine).begin() as session:
-            item.step("reserve", lambda: add(session))
-            item.step("charge", lambda: pay(session))
+            with suppress(acta.ActaError):
+                item.step("reserve", lambda: (work(session), None)[1])
+            with suppress(acta.ActaError):
+                item.step("charge", pytest.fail)
             end(item)
+            session.rollback()
 
     driver, job_id = start(handler)
     job = driver.finish(job_id)
-    assert (job.state, job.raw["fence"]) == ("failed", 1)
-    assert "the step 'reserve' wrote in a transaction that was then rolled back" in job.failure.message
+    assert (job.state, job.raw["fence"], job.failure.code) == ("failed", 1, "uncommitted")
+    assert ledger._client._http.request("GET", f"/jobs/{job_id}/steps")["items"] == []
+    assert "the step 'reserve' has returned inside a transaction with uncommitted writes" in job.failure.message
     assert "commit the transaction inside the step" in job.failure.message
     assert "`item.step_in(session, ...)`" in job.failure.message
 
 
 @everywhere
-@pytest.mark.parametrize("before", ["SELECT 1", "UPDATE orders SET paid = 1"], ids=["after_a_read", "after_a_write"])
-def test_only_a_statement_that_wrote_counts(shop, engine, is_fatal, before):
+def test_only_a_statement_that_wrote_counts(shop, engine, is_fatal):
     reads, writes = statements(shop.kind)
-    fatal = [each for each in reads + writes if is_fatal(in_session(engine, running(each), running(before)))]
+    fatal = [each for each in reads + writes if is_fatal(in_session(engine, running(each), running("SELECT 1")))]
     assert list(map(str, fatal)) == list(map(str, writes))
 
 
@@ -78,65 +80,68 @@ def test_a_core_connection(engine, is_fatal):
     assert is_fatal(with_statement(ADD_ORDER))
 
 
+@on("psycopg", "sqlite", "psycopg2", "pg8000")
+def test_a_write_on_the_drivers_own_cursor_counts(engine, is_fatal):
+    def on_cursor(statement):
+        return lambda session: session.connection().connection.cursor().execute(statement)
+
+    assert not is_fatal(in_session(engine, on_cursor("SELECT * FROM orders")))
+    assert is_fatal(in_session(engine, on_cursor(ADD_ORDER)))
+    assert is_fatal(in_session(engine, on_cursor(ADD_ORDER), before=Session.connection))
+
+
 @everywhere
-@pytest.mark.parametrize("after", [lambda session: None, Session.flush], ids=["never_flushed", "flushed_later"])
-def test_objects_that_a_step_has_changed_count(engine, is_fatal, after):
+def test_objects_that_a_step_has_changed_count(engine, is_fatal):
     def load(session):
         return session.get(Order, 1)
-
-    def load_and_pay(session):
-        (order := load(session)).paid = 5
-        return order
 
     def add_line(session):
         order = load(session)
         order.lines.append(Line(id=1))
 
     for work in (add, pay, add_line, lambda session: session.delete(load(session))):
-        assert is_fatal(in_session(engine, work, after=after))
-        assert is_fatal(in_session(engine, work, load, after))
-        assert is_fatal(in_session(engine, work, load_and_pay, after))
-    assert not is_fatal(in_session(engine, lambda session: setattr(load(session), "paid", 0), load, after))
-    assert not is_fatal(in_session(engine, lambda session: load(session).lines, load_and_pay, after))
+        assert is_fatal(in_session(engine, work))
+        assert is_fatal(in_session(engine, work, load))
+    assert not is_fatal(in_session(engine, lambda session: setattr(load(session), "paid", 0), load))
+    assert not is_fatal(in_session(engine, lambda session: load(session).lines, load))
 
 
 @everywhere
-def test_the_handlers_own_writes_do_not_count(engine, is_fatal):
+def test_the_handlers_own_writes_count_only_before_the_step(shop, engine, is_fatal):
     query = running(select(Order))
     for work in (add, pay, running(ADD_ORDER)):
-        assert not is_fatal(in_session(engine, query, before=work))  # The query flushes.
-        assert not is_fatal(in_session(engine, lambda session: None, before=work))
+        # MySQL cannot tell of what was sent before the step.
+        is_seen = shop.kind != "mysql" or work in (add, pay)
+        assert is_fatal(in_session(engine, query, before=work)) == is_seen
+        assert is_fatal(in_session(engine, lambda session: None, before=work)) == is_seen
         assert not is_fatal(in_session(engine, query, after=flushed(work)))
 
 
 @everywhere
 @pytest.mark.parametrize("work", [pay, flushed(pay), running("UPDATE orders SET paid = paid + 1")])
-def test_a_transaction_that_ends_well_does_not_count(shop, engine, is_fatal, work):
+def test_a_transaction_that_ends_inside_the_step_does_not_count(shop, engine, is_fatal, work):
     assert not is_fatal(in_session(engine, lambda session: (work(session), session.commit(), session.get(Order, 1))))
-    assert not is_fatal(in_session(engine, work, after=lambda session: (session.commit(), add(session))))
     assert not is_fatal(in_session(engine, lambda session: (work(session), session.rollback())))
     assert not is_fatal(in_session(engine, lambda session: (work(session), session.close())))
     assert not is_fatal(in_session(engine.execution_options(isolation_level="AUTOCOMMIT"), flushed(work)))
-    assert not is_fatal(in_session(engine, flushed(work), after=running("COMMIT")))
-    assert not is_fatal(in_session(engine, flushed(work), after=lambda s: s.connection().connection.commit()))
-    assert execute(shop.url, "SELECT paid FROM orders") == [(5,)]
+    assert not is_fatal(in_session(engine, lambda s: (flushed(work)(s), running("COMMIT")(s))))
+    assert not is_fatal(in_session(engine, lambda s: (flushed(work)(s), s.connection().connection.commit())))
+    assert execute(shop.url, "SELECT paid FROM orders") == [(4,)]
+
+
+@on_postgres
+def test_a_handler_without_an_open_transaction_pays_no_query(engine, is_fatal, monkeypatch):
+    monkeypatch.setattr("acta._worker.uncommitted.questions._fetch", lambda *_: pytest.fail("it has asked"))
+    assert not is_fatal(in_session(engine, lambda session: (pay(session), session.commit())))
+    assert not is_fatal(in_session(engine, lambda session: None, lambda session: (pay(session), session.commit())))
 
 
 @everywhere
 def test_an_autocommit_engine(shop, engine, is_fatal):
     autocommit = sqlalchemy.create_engine(shop.engine_url, isolation_level="AUTOCOMMIT", poolclass=sqlalchemy.NullPool)
     assert not is_fatal(in_session(autocommit, running(update(Order).values(paid=2))))
-    assert not is_fatal(in_session(autocommit, pay, after=Session.flush))
+    assert not is_fatal(in_session(autocommit, flushed(pay)))
     assert is_fatal(in_session(autocommit, pay))
-
-
-@on_sqlite
-def test_a_handler_may_roll_back_and_succeed(engine, is_fatal):
-    def handler(item):
-        with Session(engine) as session:
-            item.step("try out", lambda: add(session))
-
-    assert not is_fatal(handler)
 
 
 @on_sqlite
@@ -151,11 +156,9 @@ def test_a_handler_that_tries_again_cannot_skip_the_step(engine, is_fatal):
     assert is_fatal(handler)
 
 
-@everywhere
+@on_postgres
 @pytest.mark.parametrize("work", [add, flushed(add), running(ADD_ORDER)])
-def test_savepoints(engine, is_fatal, work):
-    begin = running("UPDATE orders SET paid = 1")  # SQLite's driver begins only at a write.
-
+def test_a_write_that_a_savepoint_has_undone_does_not_count(engine, is_fatal, work):
     def undone(session, work=work):
         savepoint = session.begin_nested()
         work(session)
@@ -165,20 +168,74 @@ def test_savepoints(engine, is_fatal, work):
         with session.begin_nested():
             work(session)
 
-    def begin_nested(session):
-        begin(session)
-        session.begin_nested()
+    assert not is_fatal(in_session(engine, undone))
+    assert is_fatal(in_session(engine, released))
+    assert is_fatal(in_session(engine, lambda session: (undone(session), work(session))))
+    assert is_fatal(in_session(engine, lambda session: (work(session), undone(session, flushed(pay)))))
 
-    def undo_savepoint(session):
-        session.get_nested_transaction().rollback()
-        session.commit()
 
-    assert not is_fatal(in_session(engine, undone, begin))
-    assert is_fatal(in_session(engine, released, begin))
-    assert is_fatal(in_session(engine, lambda session: (undone(session), work(session)), begin))
-    assert is_fatal(in_session(engine, lambda session: (work(session), undone(session, flushed(pay))), begin))
-    assert is_fatal(in_session(engine, work, begin_nested, undo_savepoint))
-    assert not is_fatal(in_session(engine, work, begin, lambda s: (undone(s, flushed(pay)), s.commit())))
+@on_postgres
+def test_a_step_is_not_saved_in_a_transaction_that_it_has_aborted(engine, start):
+    def handler(item):
+        def reserve():
+            calls.append(running(ADD_ORDER)(session))
+            if item.attempts == 1:
+                with suppress(DBAPIError):
+                    session.execute(text("SELECT 1 / 0"))
+            else:
+                session.commit()
+
+        with Session(engine) as session:
+            item.step("reserve", reserve)
+
+    calls = []
+    driver, job_id = start(handler)
+    assert (driver.finish(job_id).state, len(calls)) == ("succeeded", 2)
+
+
+@everywhere
+@pytest.mark.parametrize("is_inside", [True, False], ids=["inside", "beside"])
+def test_beside_a_transactional_step_only_a_steps_own_writes_count(engine, is_fatal, is_inside):
+    def with_step(work):
+        def handler(item):
+            def step():
+                item.step("mail", lambda: (work(session), None)[1])
+
+            with Session(engine) as session, session.begin():
+                item.step_in(session, "charge", lambda: (flushed(pay)(session), step() if is_inside else None)[1])
+                if not is_inside:
+                    step()
+
+        return handler
+
+    assert not is_fatal(with_step(lambda session: None))
+    assert not is_fatal(with_step(running(select(Order))))
+    assert is_fatal(with_step(add))
+    assert is_fatal(with_step(running(ADD_ORDER)))
+
+
+@on_postgres
+def test_a_step_may_read_what_a_transactional_step_has_not_flushed(engine, is_fatal):
+    def handler(item):
+        def charge():
+            add(session)
+            item.step("mail", int)
+            item.step("count", lambda: session.query(Order).count())
+
+        with Session(engine) as session, session.begin():
+            item.step_in(session, "charge", charge)
+
+    assert not is_fatal(handler)
+
+
+@on_sqlite
+def test_a_block_in_a_loop_is_checked_too(engine, client, plain):
+    job = plain.enqueue()
+    with Session(engine) as session:
+        for item in plain.items():
+            with item:
+                item.step("reserve", lambda: flushed(add)(session)[0])
+    assert has_failed(client.job(job.id))
 
 
 @everywhere
@@ -203,7 +260,7 @@ def test_steps_inside_steps(engine, is_fatal):
         item.step("inner", lambda: add(session))
         item.sleep(1, step="inside")
 
-    assert not is_fatal(with_outer(undoes_inner))
+    assert is_fatal(with_outer(undoes_inner))
     assert is_fatal(with_outer(survives_inner))
     assert is_fatal(with_outer(waits_after_inner))
 
@@ -212,87 +269,10 @@ def test_steps_inside_steps(engine, is_fatal):
 def test_a_step_that_has_failed_does_not_count(engine, is_fatal):
     def handler(item):
         with Session(engine) as session, session.begin():
-            item.step("reserve", lambda: (flushed(add)(session), pay(session), fail_once(item))[2])
+            if item.attempts == 1:
+                item.step("reserve", lambda: (flushed(add)(session), pay(session), fail_once(item)))
 
     assert not is_fatal(handler)
-
-
-@everywhere
-def test_a_flush_that_fails(engine, is_fatal):
-    def commit(session):
-        with pytest.raises(IntegrityError):
-            session.commit()
-
-    assert is_fatal(in_session(engine, lambda session: session.add(Order(id=1)), after=commit))
-
-
-@on("psycopg", "psycopg2", "asyncpg", "async_psycopg")
-def test_a_commit_that_fails(shop, engine, is_fatal):
-    around = in_async_session if shop.is_async else in_session
-
-    def commit(session):
-        with pytest.raises(IntegrityError):
-            session.commit()
-
-    def commit_after_error(session):
-        with suppress(DBAPIError):
-            session.execute(text("SELECT 1 / 0"))
-        session.commit()
-
-    def commit_after_undone_error(session):
-        with suppress(DBAPIError), session.begin_nested():
-            session.execute(text("SELECT 1 / 0"))
-        session.commit()
-
-    assert is_fatal(around(engine, running("INSERT INTO codes VALUES (1), (1)"), after=commit))
-    assert is_fatal(around(engine, flushed(add), after=commit_after_error))
-    assert not is_fatal(around(engine, flushed(add), after=commit_after_undone_error))
-
-
-@everywhere
-@pytest.mark.parametrize("lose", [lambda c: c.invalidate(), lambda c: c.connection.close(), lambda c: c.close()])
-def test_a_connection_that_is_lost_or_returned(engine, is_fatal, lose):
-    def with_statement(statement):
-        def handler(item):
-            connection = engine.connect()
-            item.step("charge", lambda: connection.execute(text(statement)).close())
-            lose(connection)
-            wait(item)
-
-        return handler
-
-    assert not is_fatal(with_statement("SELECT * FROM orders"))
-    assert is_fatal(with_statement(ADD_ORDER))
-
-
-@everywhere
-@pytest.mark.parametrize("work", [add, flushed(add)])
-@pytest.mark.parametrize("is_committed", [False, True])
-def test_a_transaction_that_outlasts_the_run(engine, start, caplog, work, is_committed):
-    session = scoped_session(sessionmaker(engine))
-    driver, job_id = start(lambda item: (item.step("reserve", lambda: (work(session), None)[1]), wait(item))[0])
-    driver.run_due()
-    if is_committed:
-        session.commit()
-    session.remove()
-    assert ("rolled back after its run had ended" in caplog.text) != is_committed
-    assert has_failed(driver.finish(job_id)) != is_committed
-
-
-@on_sqlite
-@pytest.mark.parametrize("work", [add, flushed(add)])
-def test_a_session_that_is_never_closed(engine, is_fatal, work):
-    def handler(item):
-        session = Session(engine)
-        item.step("reserve", lambda: (work(session), None)[1])
-        wait(item)
-        session.commit()
-
-    gc.disable()
-    try:
-        assert is_fatal(handler)
-    finally:
-        gc.enable()
 
 
 @on_postgres
@@ -316,29 +296,20 @@ def test_a_test_that_rolls_back_at_its_end(engine, is_fatal):
 
 @on_postgres
 def test_a_step_can_still_choose_the_isolation_level(engine, is_fatal):
-    assert not is_fatal(in_session(engine, running("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")))
+    choose = running("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+    assert not is_fatal(in_session(engine, choose))
+    assert not is_fatal(in_session(engine, Session.connection, after=choose))
 
 
 @on_postgres
-def test_a_server_that_refuses_the_question(engine, is_fatal):
+def test_a_server_that_refuses_the_question(shop, engine, is_fatal):
     def as_restricted_role(session):
-        session.execute(text("REVOKE ALL ON FUNCTION pg_lock_status FROM PUBLIC; SET LOCAL ROLE pg_write_all_data"))
+        session.execute(text("SET LOCAL ROLE pg_write_all_data"))
 
+    execute(shop.url, "REVOKE ALL ON FUNCTION pg_lock_status FROM PUBLIC")
     assert not is_fatal(in_session(engine, running("SELECT 1"), as_restricted_role, running(ADD_ORDER)))
     assert is_fatal(in_session(engine, running(ADD_ORDER), as_restricted_role))
-
-
-@on_sqlite
-def test_sqlite_undoes_a_change_of_the_schema_only_in_a_transaction(engine, is_fatal):
-    create = running("CREATE TABLE invoices (id integer)")
-    assert is_fatal(in_session(engine, create, running(ADD_ORDER)))
-    assert not is_fatal(in_session(engine, create))
-
-
-@full
-@on("pymysql")
-def test_mysql_commits_at_a_change_of_the_schema(engine, is_fatal):
-    assert not is_fatal(in_session(engine, flushed(add), after=running("CREATE TABLE invoices (id integer)")))
+    execute(shop.url, "GRANT ALL ON FUNCTION pg_lock_status TO PUBLIC")
 
 
 @full
@@ -351,16 +322,6 @@ def test_mysql_keeps_a_result_that_a_step_has_begun_to_stream(engine, is_fatal):
 
     assert not is_fatal(in_session(engine, begin_stream, after=lambda _: results.append(results.pop().all())))
     assert results == [[(1,), (2,), (3,)]]
-
-
-@on_sqlite
-def test_sqlite_rolls_back_at_some_errors(engine, is_fatal):
-    def commit_after_error(session):
-        with suppress(IntegrityError):
-            session.execute(text("INSERT OR ROLLBACK INTO orders VALUES (1, 0)"))
-        session.commit()
-
-    assert is_fatal(in_session(engine, flushed(add), after=commit_after_error))
 
 
 @on_sqlite

@@ -1,11 +1,10 @@
-"""Which async steps a SQLAlchemy rollback undoes, also beside other branches."""
+"""Which async steps SQLAlchemy's uncommitted writes keep from being saved, also beside other branches."""
 
 import asyncio
 
 import pytest
 from sqlalchemy import select, text
 from sqlalchemy.ext.asyncio import AsyncSession
-from sqlalchemy.orm import Session
 from sqlalchemy_shop import (
     ADD_ORDER,
     Order,
@@ -26,14 +25,15 @@ from databases import execute
 @with_asyncio
 def test_an_async_session(shop, engine, is_fatal):
     reads, writes = statements(shop.kind)
-    before = running("UPDATE orders SET paid = 1")
+    before = running("SELECT 1")
     fatal = [each for each in reads + writes if is_fatal(in_async_session(engine, running(each), before))]
     assert list(map(str, fatal)) == list(map(str, writes))
     for work in (add, pay, flushed(pay)):
         assert is_fatal(in_async_session(engine, work))
         assert is_fatal(in_async_session(engine, work, lambda session: session.get(Order, 1)))
-        assert not is_fatal(in_async_session(engine, running(select(Order)), before=work))
-        assert not is_fatal(in_async_session(engine, work, after=Session.commit))
+        assert is_fatal(in_async_session(engine, running(select(Order)), before=work))
+        assert not is_fatal(in_async_session(engine, lambda session, work=work: (work(session), session.commit())))
+        execute(shop.url, "DELETE FROM orders WHERE id = 3")
     assert not is_fatal(in_async_session(engine.execution_options(isolation_level="AUTOCOMMIT"), flushed(pay)))
 
 
@@ -52,50 +52,37 @@ def test_an_async_connection_and_a_function_that_returns_an_awaitable(engine, is
 
 
 @with_asyncio
-@pytest.mark.parametrize("step_pays", [False, True])
-def test_a_step_does_not_answer_for_what_other_branches_change(engine, is_fatal, step_pays):
+@pytest.mark.parametrize("is_step", [False, True])
+def test_a_step_does_not_answer_for_the_transaction_of_another_branch(shop, engine, is_fatal, is_step):
     async def handler(item):
-        if item.fence > 1:
-            return
-        has_begun, has_added = asyncio.Event(), asyncio.Event()
+        has_written, has_mailed = asyncio.Event(), asyncio.Event()
+
+        async def reserve():
+            async with session.begin():
+                await session.execute(text(ADD_ORDER))
+                session.add(Order(id=4))
+                has_written.set()
+                await has_mailed.wait()
+
+        async def mail():
+            await item.aio.step("mail", lambda: has_written.wait())
+            has_mailed.set()
+
         async with AsyncSession(engine) as session:
-            order = await session.get(Order, 1)
-
-            async def mail():
-                has_begun.set()
-                await has_added.wait()
-                order.paid += step_pays
-
-            async def branch():
-                await has_begun.wait()
-                add(session)
-                has_added.set()
-
-            await asyncio.gather(item.aio.step("mail", mail), branch())
-            await item.aio.sleep(60, step="wait")
-
-    assert is_fatal(handler) == step_pays
-
-
-@on("asyncpg", "async_psycopg")
-def test_a_branch_can_commit_while_the_database_is_asked_about_a_step(shop, engine, is_fatal):
-    async def handler(item):
-        has_read = asyncio.Event()
-        async with AsyncSession(engine) as session:
-
-            async def read():
-                await session.execute(select(Order))
-                has_read.set()
-
-            async def commit():
-                await has_read.wait()
-                await session.commit()
-
-            await session.execute(text(ADD_ORDER))
-            await asyncio.gather(item.aio.step("read", read), commit())
+            await asyncio.gather(mail(), item.aio.step("reserve", reserve) if is_step else reserve())
 
     assert not is_fatal(handler)
-    assert execute(shop.url, "SELECT count(*) FROM orders") == [(2,)]
+    assert execute(shop.url, "SELECT count(*) FROM orders") == [(3,)]
+
+
+@with_asyncio
+def test_a_step_in_a_task_answers_for_its_handlers_session(engine, is_fatal):
+    async def handler(item):
+        async with AsyncSession(engine) as session:
+            order = await session.get(Order, 1)
+            await asyncio.gather(item.aio.step("pay", lambda: setattr(order, "paid", 5)))
+
+    assert is_fatal(handler)
 
 
 @on("aiosqlite")
@@ -113,6 +100,5 @@ def test_a_step_can_be_cancelled(engine, is_fatal):
             await has_added.wait()
             step.cancel()
             await asyncio.wait([step])
-            await item.aio.sleep(60, step="wait")
 
     assert not is_fatal(handler)

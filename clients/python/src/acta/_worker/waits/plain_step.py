@@ -1,0 +1,63 @@
+"""A step whose result is saved by a request of its own."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from ..attempt import Attempt
+from ..uncommitted import WriteCheck
+from . import commits, steps
+from .history import AWAITED_PREFIX
+from .retries import StepOptions
+from .stages import GOES_ASYNC
+from .step_call import StepCall
+from .step_try import Failed, Try
+
+
+class PlainStep(StepCall):
+    def __init__(self, attempt: Attempt, name: str, work: Callable[[], Any], options: StepOptions) -> None:
+        super().__init__(attempt, name, options)
+        self._work = work
+        # What the function of a blocking call has returned, until the caller awaits the step.
+        self._unawaited: tuple[Try, WriteCheck, Awaitable[Any]] | None = None
+
+    @property
+    def _can_go_async(self) -> bool:
+        return True
+
+    async def _run_once(self) -> Any:
+        if self._unawaited:
+            (this, check, result), self._unawaited = self._unawaited, None
+        else:
+            this = self._new_try()
+            this.around = check = WriteCheck(self._shown)
+            result = this.call(self._work)
+        if inspect.isawaitable(result):
+            if not self.is_async:
+                self._unawaited = this, check, result
+                return GOES_ASYNC
+            result = await this.wait_for(result)
+        if isinstance(result := this.outcome(result), Failed):
+            return result
+        with this.span:
+            try:
+                problem = await check.find_writes(self.is_async)
+            except Exception as error:  # The function's own transaction is broken.
+                this.span.end(error)
+                return Failed(error)
+            if problem:
+                raise steps.end_run(self._attempt, self._scope, problem)
+            self._attempt.unsaved.drop_inside(this.scope)
+            saved_as = (AWAITED_PREFIX if self._is_awaited else "") + self._slot.id
+            await self._guarded(self._to_the_end(self._save, saved_as, result, this.period))
+        return self._pass(saved_as)
+
+    def _save(self, saved_as: str, result: Any, period: str) -> None:
+        attempt = self._attempt
+        value, stored = steps.prepare(attempt, saved_as, result)
+        commits.confirm_within(attempt, self._slot.id)
+        if attempt.unsaved.notes:
+            steps.save_unsaved(attempt, self._scope, [])
+        steps.save(attempt, saved_as, value, stored, period)

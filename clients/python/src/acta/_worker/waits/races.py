@@ -1,0 +1,50 @@
+"""Lets a wait that has lost a race lose it in later runs too, although those may find that it is over."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from ..attempt import Attempt
+from ..replay_order import OpenWait
+from . import steps
+from .history import AFTER_PREFIX, LOST_PREFIX
+
+
+@contextmanager
+def entering(attempt: Attempt, kind: str, wait_id: str) -> Iterator[OpenWait]:
+    wait = OpenWait(kind, wait_id)
+    attempt.order.waits.append(wait)
+    try:
+        yield wait
+    finally:
+        attempt.order.waits.remove(wait)
+
+
+def note_return(attempt: Attempt, call_id: str) -> None:
+    """A step or a spawn is about to give its caller an outcome."""
+    attempt.order.last_returned = call_id
+    if attempt.order.waits:
+        _note_losers(attempt, lambda other: not other.is_overtaken)
+
+
+async def keep_place(attempt: Attempt, wait: OpenWait) -> None:
+    """For a wait that is over. If it has lost a race, it returns after the same call as it first did."""
+    saved, order = steps.read(attempt), attempt.order
+    if LOST_PREFIX + wait.id in saved:
+        note, position = AFTER_PREFIX + wait.id, math.inf
+        if note in saved:
+            position = -math.inf if saved[note] is None else attempt.history.positions.get(saved[note], math.inf) + 0.5
+        await order.hold(attempt.calls, position)
+        if note not in saved:
+            attempt.unsaved.notes[note] = order.last_returned
+    _note_losers(attempt, lambda other: other.is_pending and other.kind != wait.kind)
+    for other in order.waits.copy():
+        other.is_overtaken |= other.kind == wait.kind
+
+
+def _note_losers(attempt: Attempt, has_lost: Callable[[OpenWait], bool]) -> None:
+    for wait in filter(has_lost, attempt.order.waits.copy()):
+        if wait.kind != "retry" and LOST_PREFIX + wait.id not in steps.read(attempt):
+            attempt.unsaved.notes[LOST_PREFIX + wait.id] = True

@@ -1,0 +1,108 @@
+"""A step's options, and the pause before its next try. The server decides how long that is."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Iterable, Mapping
+from typing import Any, Literal
+
+from ..._model import wire
+from ..._model.errors import ActaError, BusinessException, SystemException, UnsavableResult, ungroup
+from ..._model.wire import Duration
+from ..._runtime.clock import monotonic
+from ..attempt import Attempt
+from ..outcome import abridged, from_exception
+from . import async_waits, steps
+from .history import Slot, short
+from .waits import Wait
+
+Backoff = Duration | Mapping[Literal["initial", "max"], Duration] | None
+Errors = Iterable[type[BaseException]]
+
+# How often a pause looks for a reason to stop.
+_TICK = 0.05
+
+
+class StepOptions:
+    def __init__(
+        self,
+        max_attempts: int | None = None,
+        backoff: Backoff = None,
+        timeout: Duration | None = None,
+        errors: Errors = (),
+    ) -> None:
+        if max_attempts is not None and (type(max_attempts) is not int or max_attempts < 1):
+            raise ValueError(f"max_attempts must be a whole number of at least 1, not {max_attempts!r}")
+        if backoff is not None and max_attempts is None:
+            raise ValueError("a step's backoff needs max_attempts, such as max_attempts=5")
+        self.max_attempts = max_attempts
+        self.backoff = None if backoff is None else wire.backoff(backoff)
+        if self.backoff not in (None, "none") and not (
+            isinstance(self.backoff, dict) and self.backoff.keys() == {"initial", "max"}
+        ):
+            raise ValueError(
+                f'backoff must be "none", a duration, or like {{"initial": 1, "max": 300}}, not {backoff!r}'
+            )
+        self.timeout = None if timeout in (None, wire.FOREVER) else wire.seconds("timeout", timeout or 0)
+        if self.timeout == 0:
+            raise ValueError("a step's timeout must be longer than 0")
+        self.errors = list(errors)
+        if not all(isinstance(kind, type) and issubclass(kind, BaseException) for kind in self.errors):
+            raise TypeError(f"errors must be a list of exception classes, not {errors!r}")
+
+
+class Retry(Wait[dict[str, Any]]):
+    """The question whether a step gets another try. A long delay is a durable wait."""
+
+    is_timer = True
+
+    def __init__(self, attempt: Attempt, slot: Slot, options: StepOptions, error: Exception | None) -> None:
+        """Without `error`, it asks again about the last failed try of an earlier run."""
+        super().__init__(attempt, short(slot.id), "retry")
+        self._slot = slot
+        self._facts: dict[str, Any] = {
+            "step": slot.id,
+            "tries": slot.tries + (error is not None),
+            "maxAttempts": options.max_attempts,
+        }
+        if options.backoff is not None:
+            self._facts["backoff"] = options.backoff
+        if error is not None:
+            cause = ungroup(error)
+            self._facts["business"] = isinstance(cause, BusinessException | UnsavableResult)
+            if isinstance(cause, SystemException):
+                self._facts |= wire.fields({"retry_after": cause.retry_after})
+            if not attempt.cipher.encrypts:
+                self._facts["message"] = abridged(from_exception(error))["message"]
+
+    async def wait(self, is_async: bool) -> bool:
+        """Return whether to try again. Without `is_async`, it never suspends."""
+        answer = await async_waits.resolve(self._attempt, self) if is_async else self.run()
+        if answer.get("spent"):
+            return False
+        await self._pause(answer.get("pauseMs", 0) / 1000, is_async)
+        return True
+
+    def result(self) -> dict[str, Any]:
+        return self._answer
+
+    def note_cancel(self) -> None:
+        """Its step is saved as abandoned instead."""
+
+    def _ask(self) -> dict[str, Any]:
+        try:
+            answer = steps.ask(self._attempt, "retry", **self._facts)
+        except ValueError as error:
+            raise steps.end_run(self._attempt, self.scope, ActaError(f"invalid step option: {error}")) from None
+        if not answer.get("spent"):
+            self._slot.tries = self._facts["tries"]
+        return answer
+
+    async def _pause(self, seconds: float, is_async: bool) -> None:
+        """The test kit replaces it."""
+        until = monotonic() + seconds
+        while (left := min(until - monotonic(), _TICK)) > 0:
+            await asyncio.sleep(left) if is_async else time.sleep(left)
+            if self._attempt.reason_to_stop():
+                steps.check_start(self._attempt, self.scope)

@@ -1,0 +1,79 @@
+"""The failures of a run's steps, and its notes. They are saved only once the handler goes on from them."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Set
+from dataclasses import dataclass
+from typing import Any
+from weakref import ref
+
+from ..._model.errors import causes
+from ..._runtime.threads import Runner, current_runner
+from .history import Scope
+
+
+@dataclass(eq=False)
+class StepFailure:
+    id: str
+    name: str
+    # Where the step was called.
+    scope: Scope
+    # What to save.
+    value: dict[str, Any]
+    # None for a step that the handler has cancelled.
+    error: BaseException | None = None
+    # The tasks of other branches. What they go on to do does not show that the handler has caught the error.
+    bystanders: Set[ref[Runner]] = frozenset()
+    # Whether the step has used all its tries.
+    is_spent: bool = False
+    is_saved: bool = False
+
+
+class Unsaved:
+    def __init__(self) -> None:
+        self.failures: list[StepFailure] = []
+        self.notes: dict[str, Any] = {}
+        # Every failure that the run has raised, inner steps first.
+        self._raised: list[StepFailure] = []
+
+    def add(self, failure: StepFailure) -> None:
+        self._raised.append(failure)
+        if not failure.is_saved:
+            self.failures.append(failure)
+
+    def due(self, scope: Scope, name: str | None = None) -> list[StepFailure]:
+        """The failures that the handler has acted on, if the caller now begins something. `name` is that of a call."""
+        runner, is_handling = ref(current_runner()), sys.exc_info()[1] is not None
+        return [
+            failure
+            for failure in self.failures.copy()
+            if is_handling or runner not in failure.bystanders or (failure.name == name and failure.scope is scope)
+        ]
+
+    def drop_inside(self, scope: Scope) -> list[StepFailure]:
+        """The outcome of a step covers the failures inside it."""
+        inner = [failure for failure in self.failures.copy() if scope in failure.scope.chain]
+        for failure in inner:
+            self.discard(failure)
+        return inner
+
+    def discard(self, failure: StepFailure) -> None:
+        if failure in self.failures:
+            self.failures.remove(failure)
+
+    def behind(self, error: BaseException) -> list[StepFailure]:
+        """The failures that are this error or have caused it, inner steps first."""
+        ids = set(map(id, causes(error))) if self._raised else ()
+        return [failure for failure in self._raised if id(failure.error) in ids]
+
+    def forbids_retry(self, error: BaseException, has_other_cause: bool) -> bool:
+        """Whether a step has used all its tries, so that the job's next attempt must not give it another."""
+        failures = self.behind(error) + ([] if has_other_cause else self.failures)
+        return any(failure.is_spent and failure.value["kind"] == "system" for failure in failures)
+
+    def clear(self) -> None:
+        """Let go of the errors, whose tracebacks hold the handler's locals."""
+        for failure in self._raised:
+            failure.error = None
+        self.failures, self._raised = [], []
