@@ -9,7 +9,7 @@ import pytest
 
 import acta
 from databases import PostgresServer, execute
-from shops import Rollback, Shop, complete, on_every_driver, raising, saved_steps
+from shops import Rollback, Shop, complete, on_every_driver, raising, saved_steps, with_sqlalchemy_connection
 from support import eventually
 from support.postgres import Postgres
 
@@ -166,6 +166,22 @@ def test_a_lost_connection_uses_no_attempt(shop, finish, place):
 
     job = finish(scenario)
     assert (job.state, job.attempts, shop.calls, shop.writes) == ("succeeded", 1, ["charge"] * 2, ["charge"])
+
+
+@on_every_driver
+@pytest.mark.parametrize("tries", [None, 2])
+def test_the_loss_of_another_connection_is_the_steps_own_failure(shop, finish, tries):
+    def lose_another():
+        with with_sqlalchemy_connection(shop.url) as other:
+            other.exec_driver_sql("SELECT pg_terminate_backend(pg_backend_pid())")
+
+    async def scenario(item):
+        options = {"max_attempts": tries, "backoff": "none"} if tries else {}
+        async with shop.transaction() as connection:
+            await shop.step(item, connection, "charge", then=lose_another, **options)
+
+    job = finish(scenario)
+    assert (job.state, job.raw["fence"], shop.calls) == ("failed", 1, ["charge"] * (tries or 1))
 
 
 def test_a_restart_of_postgres_does_not_fail_a_job_with_one_attempt(tmp_path):

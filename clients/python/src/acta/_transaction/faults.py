@@ -21,11 +21,21 @@ class TransactionFaults:
     def __init__(self) -> None:
         # For each connection that has had a transactional step, by its `id`: whether it is closed.
         self._is_closed: dict[int, Callable[[], bool]] = {}
+        # The errors of other connections, which a step's own has outlived.
+        self._of_others: list[BaseException] = []
 
     def note_connection(self, owner: object, is_closed: Callable[[], bool]) -> None:
         if len(self._is_closed) >= 100:  # A loop may open one for each step.
             del self._is_closed[next(iter(self._is_closed))]
         self._is_closed[id(owner)] = is_closed
+
+    def note_survival(self, error: BaseException) -> None:
+        """The connection of a step still works after this error of its function."""
+        self._of_others += filter(_is_of_connection, causes(error))
+
+    def clear(self) -> None:
+        """Let go of the errors, whose tracebacks hold the handler's locals."""
+        self._of_others = []
 
     def is_cancel(self, error: BaseException) -> bool:
         return bool(self._is_closed) and any(diagnose(each).sqlstate == CANCEL_REQUESTED for each in causes(error))
@@ -35,7 +45,9 @@ class TransactionFaults:
             return None
         if any(diagnose(each).sqlstate in _CONFLICTS for each in causes(error)):
             return "conflict"
-        is_lost = any(map(_is_of_connection, causes(error))) and any(ask() for ask in list(self._is_closed.values()))
+        of_others = set(map(id, self._of_others))
+        has_loss = any(_is_of_connection(each) and id(each) not in of_others for each in causes(error))
+        is_lost = has_loss and any(ask() for ask in list(self._is_closed.values()))
         return "ledger" if is_lost else None
 
 

@@ -69,6 +69,10 @@ class Savepoint(ABC):
     def is_closed(self) -> bool:
         return _is_closed(self.owner)
 
+    def has_survived(self) -> bool:
+        """After `undo`: whether its connection still works."""
+        return not self.is_closed()
+
 
 def savepoint_on(driver: Driver, depth: int) -> Savepoint:
     """`depth` is the number of savepoints around it."""
@@ -189,11 +193,13 @@ class _SqlAlchemySavepoint(Savepoint):
         self.owner = getattr(self._given, "sync_session", None) or getattr(self._given, "sync_connection", self._given)
         self._is_session = hasattr(self.owner, "flush")
         self._nested: Any = None
+        self._connection: Any = None
 
     async def _open(self) -> None:
         self._nested = await _result(self._given.begin_nested())
-        if self._is_session:  # It sends the SAVEPOINT only when it needs a connection.
-            await _result(self._given.connection())
+        # A session sends the SAVEPOINT only when it needs a connection.
+        connection = await _result(self._given.connection()) if self._is_session else self._given
+        self._connection = getattr(connection, "sync_connection", connection)
         self._transaction = self.owner.get_transaction()
 
     async def flush(self) -> None:
@@ -217,6 +223,9 @@ class _SqlAlchemySavepoint(Savepoint):
     def is_closed(self) -> bool:
         """SQLAlchemy replaces a lost connection, and says so in its error."""
         return True
+
+    def has_survived(self) -> bool:
+        return self._connection is not None and not (self._connection.invalidated or self._connection.closed)
 
 
 class _DjangoSavepoint(Savepoint):

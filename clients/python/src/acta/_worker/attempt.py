@@ -368,6 +368,7 @@ class Attempt(Job):
                 self._conclude(error, output, is_shared)
         finally:
             self.unsaved.clear()
+            self.transactions.clear()
 
     def _conclude(self, error: BaseException | None, output: Any, is_shared: bool) -> None:
         error = self.damage or error

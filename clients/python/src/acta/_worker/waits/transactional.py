@@ -121,11 +121,13 @@ class TransactionalStep(StepCall):
             self._scope.undoable.pop(self._name, None)
             raise
         finally:
-            await self._end()
+            has_survived = await self._end()
         if not isinstance(outcome, Failed):
             self._scope.undoable.setdefault(self._name, []).append((self._slot, None))
             return steps.result_of(self._attempt, self._name, outcome)
         self._scope.undoable.pop(self._name, None)
+        if has_survived:
+            self._attempt.transactions.note_survival(outcome.error)
         return outcome
 
     async def _run_in_savepoint(self) -> Any:
@@ -194,12 +196,13 @@ class TransactionalStep(StepCall):
             attempt.calls.expect_commit(savepoint.is_transaction_open)
         return value
 
-    async def _end(self) -> None:
-        """Undo a step that is not saved, and leave the connection to the next."""
+    async def _end(self) -> bool:
+        """Undo a step that is not saved, and leave the connection to the next. Returns whether that still works."""
         if self._savepoint is None:
-            return
+            return False
         try:
             await self._savepoint.undo()
+            return self._try is not None and self._savepoint.has_survived()
         except TransactionEnded:
             if self._may_have_written:
                 self._fail_for_good()
@@ -212,6 +215,7 @@ class TransactionalStep(StepCall):
             else:
                 del _innermost[id(self._savepoint.owner)]
             self._savepoint, self._saved, self._may_have_written = None, [], False
+        return False
 
     def _fail_for_good(self) -> UnsavableResult:
         error = UnsavableResult(
