@@ -186,6 +186,22 @@ test("an uncaught failure retries the job, although other branches go on", async
   }
 });
 
+test("a step that outlives a failed branch finishes with the steps inside it", async () => {
+  const { outcomeOf } = await oneJob(server);
+  const { output } = await outcomeOf(async (job) => {
+    let tries = 0;
+    const inner = () =>
+      job.step("inner", () => (tries++ ? job.fence : assert.fail("busy")), { maxAttempts: 2, backoff: "none" });
+    const outer = () =>
+      delay(50)
+        .then(() => job.log("late"))
+        .then(inner)
+        .catch(() => "fallback");
+    return Promise.all([job.step("flaky", () => assert.notEqual(job.fence, 1) ?? "second"), job.step("outer", outer)]);
+  });
+  assert.deepEqual(output, ["second", 1]);
+});
+
 test("a failure that allSettled has caught is saved", async () => {
   const { outcomeOf } = await oneJob(server);
   const job = await outcomeOf(async (job) => {

@@ -533,6 +533,7 @@ export interface components {
         Replay: {
             around: string[];
             calls: components["schemas"]["SavedCall"][];
+            children: number;
             last: string | null;
         };
         ResultPage: {

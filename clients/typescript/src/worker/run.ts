@@ -13,7 +13,7 @@ import type { Attempt } from "./attempt.js";
 import type { Call } from "./call.js";
 import { type Facts, fromError, type Outcome, stopped, succeeded, withFacts, withoutKey } from "./outcome.js";
 import { Branches } from "./waits/branches.js";
-import { stepsOf } from "./waits/step-context.js";
+import { isInRunningStep, stepsOf } from "./waits/step-context.js";
 
 /** An outcome that stands whatever the handler does next, and the error that tells it so. */
 interface Verdict {
@@ -96,11 +96,14 @@ export class Run {
     if (verdict) throw verdict.error;
   }
 
-  /** Runs an operation of the handler. The job is not settled before it ends, even if the handler does not await it. */
+  /**
+   * Runs an operation of the handler. The job is not settled before it ends, even if the handler does not await it.
+   * A step that outlives the handler may go on, because a refusal would become its outcome.
+   */
   track<T>(operation: () => Promise<T>): Promise<T> {
     // A handler that catches these errors in a loop must not starve the heartbeats.
     const refuse = (error: Error) => handled(new Promise<never>((_, reject) => setImmediate(reject, error)));
-    if (this.#ended)
+    if (this.#ended && !isInRunningStep(this.attempt))
       return refuse(this.#suspension?.error ?? new ActaError(`the handler of ${this.attempt.id} has ended`));
     const { branches } = this;
     const promise: Promise<T> = operation().then(

@@ -58,8 +58,9 @@ export class Family {
 
   /** Fails the job if a child has not succeeded, and the handler has not looked. */
   async confirmSeen(): Promise<void> {
-    if (this.#troubled <= this.#seen) return;
-    const { unseen } = await this.#journal.ask(() => ({ kind: "unseen", children: this.#troubled, seen: this.#seen }));
+    const children = Math.max(this.#troubled, this.#journal.childrenInsideSteps);
+    if (children <= this.#seen) return;
+    const { unseen } = await this.#journal.ask(() => ({ kind: "unseen", children, seen: this.#seen }));
     if (unseen) this.#journal.run.failForGood("child-failed", unseen);
   }
 

@@ -18,7 +18,7 @@ interface SaveOptions {
   isTentative?: boolean;
 }
 
-const FIRST_RUN: Wire<"Replay"> = { calls: [], last: null, around: [] };
+const FIRST_RUN: Wire<"Replay"> = { calls: [], last: null, around: [], children: 0 };
 
 export class Journal {
   readonly #saved = new Map<string, unknown>();
@@ -80,6 +80,11 @@ export class Journal {
   /** The steps of earlier runs that this one has not come to. */
   ahead(): string[] {
     return (this.#earlier?.items ?? []).map(({ name }) => name).filter((name) => !this.#reached.has(name));
+  }
+
+  /** The most children that a handler in another language has waited for inside a step, which this run may skip. */
+  get childrenInsideSteps(): number {
+    return this.#earlier?.replay.children ?? 0;
   }
 
   /** Whether the run only repeats an earlier one, which has reported its progress already. */

@@ -38,6 +38,10 @@ export function isInFailedTry(attempt: Attempt): boolean {
   return framesOf(attempt).some(({ state }) => state === "failed");
 }
 
+export function isInRunningStep(attempt: Attempt): boolean {
+  return stepsOf(attempt).length > 0 && !isInFailedTry(attempt);
+}
+
 /** Innermost first. A callback that outlives a function that has returned is no longer inside it. */
 function framesOf({ serial }: Attempt): Frame[] {
   const frames = [];

@@ -75,8 +75,10 @@ export class StepFailures {
     if (due.length > 0 && run.branches.haveOverlapped) {
       // The operation may belong to another branch, while the error is on its way out of a `Promise.all`.
       await passTurns();
-      if (isInFailedTry(run.attempt) || (run.raised && run.hasEnded)) return false;
-      if (run.raised) due = due.filter((failure) => failure.name === name);
+      if (isInFailedTry(run.attempt)) return false;
+      if (run.raised && within.length > 0) due = due.filter((failure) => failure.within.length > 0);
+      else if (run.raised && run.hasEnded) return false;
+      else if (run.raised) due = due.filter((failure) => failure.name === name);
     }
     for (const failure of due) await this.#save(failure);
     await this.#journal.saveNotes();

@@ -71,8 +71,9 @@ export class Tries {
         call.tries++;
         await this.calls.rewindInside(call);
         await this.#pause(call, answer, ask);
-        // Another branch has failed the run, so the next run makes the next try.
-        if (this.journal.run.raised && this.journal.run.hasEnded) throw new CallError(error, "void");
+        // Another branch has failed the run, so the next run makes the next try. A step around this one would get the error.
+        const { raised, hasEnded } = this.journal.run;
+        if (raised && hasEnded && call.within.length === 0) throw new CallError(error, "void");
       }
     }
   }
