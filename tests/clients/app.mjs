@@ -6,6 +6,8 @@ import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
+import { program } from "./programs.mjs";
+
 const require = createRequire(
   new URL("../../clients/typescript/package.json", import.meta.url),
 );
@@ -108,9 +110,9 @@ worker.handle("sum", async (job) => {
     "squares",
     job.payload.map((payload) => ({ name: "square", payload })),
   );
-  const children = await job.waitForChildren();
-  await job.sleep(50);
-  const offset = await job.waitForSignal("offset");
+  const children = await job.waitForChildren({ step: "all squares" });
+  await job.sleep(50, { step: "pause" });
+  const offset = await job.waitForSignal("offset", { step: "offset" });
   const squares = await outputs(children.results({ status: "succeeded" }));
   return {
     sum: squares.reduce((sum, square) => sum + square, offset),
@@ -127,23 +129,11 @@ worker.handle("relay", async (job) => {
   for (const step of ["first", "second"])
     votes.push(await job.waitForSignal("vote", { step }));
   await job.step("count", () => record("counted") ?? 0);
-  await job.sleep("1h");
+  await job.sleep("1h", { step: "recess" });
   return {
     patched: [passed, ahead],
-    votes: [...votes, await job.waitForSignal("vote")],
+    votes: [...votes, await job.waitForSignal("vote", { step: "third" })],
   };
-});
-
-worker.handle("recover", async (job) => {
-  try {
-    await job.step("pay", () => {
-      if (job.fence === 1) throw new Error("declined");
-    });
-  } catch (error) {
-    await job.step("notify", () => 0);
-    throw error;
-  }
-  return job.patched("new");
 });
 
 worker.handle("stamp", async (job) => {
@@ -155,6 +145,8 @@ worker.handle("stamp", async (job) => {
 });
 
 worker.handle("report", (job) => outputs(job.dependencies()));
+
+worker.handle("program", program);
 
 const commands = {
   work: () => worker.run(),

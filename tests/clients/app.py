@@ -9,6 +9,8 @@ import threading
 import time
 from pathlib import Path
 
+import programs
+
 import acta
 
 command, options = sys.argv[1], json.loads(sys.argv[2])
@@ -114,9 +116,9 @@ async def square(item):
 @worker.handler("sum")
 async def total(item):
     await item.aio.spawn("squares", [{"name": "square", "payload": number} for number in item.payload])
-    children = await item.aio.wait_for_children()
-    await item.aio.sleep(0.05)
-    offset = await item.aio.wait_signal("offset")
+    children = await item.aio.wait_for_children(step="all squares")
+    await item.aio.sleep(0.05, step="pause")
+    offset = await item.aio.wait_signal("offset", step="offset")
     squares = [child.output async for child in children.results("succeeded")]
     return {"sum": sum(squares) + offset, "failed": children.counts.failed}
 
@@ -135,18 +137,8 @@ async def relay(item):
     ahead = await item.aio.patched("ahead")
     votes = [await item.aio.wait_signal("vote", step=name) for name in ("first", "second")]
     await item.aio.step("count", lambda: count())
-    await item.aio.sleep(3600)
-    return {"patched": [passed, ahead], "votes": [*votes, await item.aio.wait_signal("vote")]}
-
-
-@worker.handler("recover")
-async def recover(item):
-    try:
-        await item.aio.step("pay", lambda: 1 / (item.fence - 1))
-    except ZeroDivisionError:
-        await item.aio.step("notify", int)
-        raise
-    return await item.aio.patched("new")
+    await item.aio.sleep(3600, step="recess")
+    return {"patched": [passed, ahead], "votes": [*votes, await item.aio.wait_signal("vote", step="third")]}
 
 
 @worker.handler("stamp")
@@ -157,6 +149,10 @@ def stamp(item):
 @worker.handler("report")
 async def report(item):
     return [result.output async for result in item.aio.dependencies()]
+
+
+worker.handler("program")(programs.program)
+worker.handler("blocking-program")(programs.blocking_program)
 
 
 async def drain():

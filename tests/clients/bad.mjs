@@ -143,7 +143,7 @@ const run = ({ lane }) =>
 worker.handle("run", run);
 
 worker.handle("sleep-and-run", async (job) => {
-  for (let count = 0; count < 6; count++) await job.sleep(200);
+  for (let count = 0; count < 6; count++) await job.sleep(200, { step: "pause" });
   await run(job);
 });
 
@@ -174,10 +174,10 @@ worker.handle("durable", async (job) => {
     record("paid");
     return 2n ** 64n + 1n;
   });
-  const approved = await job.waitForSignal("approved");
+  const approved = await job.waitForSignal("approved", { step: "approval" });
   await job.log("approved");
   const input = await job.attachments.bytes("in.txt");
   await job.attach({ name: "out.txt", data: Buffer.from(input.toString().toUpperCase()) });
   await job.spawn("one", [{ name: "healthy" }]);
-  return [paid, approved, (await job.waitForChildren()).counts.succeeded];
+  return [paid, approved, (await job.waitForChildren({ step: "child" })).counts.succeeded];
 });

@@ -191,7 +191,7 @@ def run(item):
 @worker.handler("sleep-and-run")
 def sleep_and_run(item):
     for _ in range(6):
-        item.sleep(0.2)
+        item.sleep(0.2, step="pause")
     run(item)
 
 
@@ -217,11 +217,11 @@ async def swap_tenant_async(item):
 async def durable() -> list[int]:
     item = acta.current_item().aio
     paid = await item.step("pay", lambda: record("paid") or 2**64 + 1)
-    approved = await item.wait_signal("approved")
+    approved = await item.wait_signal("approved", step="approval")
     await item.log("approved")
     await item.attach((await item.read_attachment("in.txt")).upper(), "out.txt")
     await item.spawn("one", [{"name": "healthy"}])
-    return [paid, approved, (await item.wait_for_children()).counts.succeeded]
+    return [paid, approved, (await item.wait_for_children(step="child")).counts.succeeded]
 
 
 if __name__ == "__main__":

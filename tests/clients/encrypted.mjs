@@ -12,7 +12,8 @@ worker.handle("review", async (job) => {
   const account = await job.step("extend", () => `${job.payload.account} >typescript`);
   const payload = { ...job.payload, account };
   await job.spawn("approve", [{ name: "approve", payload }], { queue: "plain/approvals" });
-  for await (const child of (await job.waitForChildren()).results()) return { step: account, approve: child.output };
+  const children = await job.waitForChildren({ step: "approval" });
+  for await (const child of children.results()) return { step: account, approve: child.output };
 });
 
 await worker.run();

@@ -19,7 +19,7 @@ async def order(item):
     account = await item.step("look up", look_up)
     payload = await item.aio.step("extend", lambda: {**item.payload, "account": f"{account} >python"})
     await item.aio.spawn("review", [{"name": "review", "payload": payload}], queue="plain/reviews")
-    (child,) = [child async for child in (await item.aio.wait_for_children()).results()]
+    (child,) = [child async for child in (await item.aio.wait_for_children(step="review")).results()]
     return {"steps": [account, payload["account"]], "review": child.output}
 
 

@@ -17,7 +17,6 @@ test_shutdown = scenarios.test_shutdown
 test_workflow = scenarios.test_workflow
 if IS_LONG:
     test_the_runs_of_a_job_alternate = scenarios.test_the_runs_of_a_job_alternate_between_the_languages
-    test_a_step_on_an_error_path = scenarios.test_a_step_on_an_error_path_does_not_make_a_job_old
     test_cancel = scenarios.test_cancel
     test_attempt_timeout = scenarios.test_attempt_timeout
     test_unsavable_result = scenarios.test_unsavable_result

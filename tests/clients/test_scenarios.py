@@ -34,15 +34,6 @@ def test_the_runs_of_a_job_alternate_between_the_languages(stage, language, othe
     play_relay(stage, [lambda: stage.call(language, "drain"), lambda: stage.call(other, "drain")] * 3)
 
 
-@each_pair
-def test_a_step_on_an_error_path_does_not_make_a_job_old(stage, language, other):
-    job = stage.queue.enqueue(name="recover", max_attempts=2, backoff=3600)
-    stage.call(language, "drain")
-    run(*stage.server.command, "jobs", "run-now", job.id)
-    stage.call(other, "drain")
-    assert stage.client.result(job.id, 0) is True
-
-
 @each_player
 def test_attachments(stage, language):
     job = stage.queue.enqueue(name="stamp", attachments={"invoice.txt": b"total: 120"})

@@ -114,16 +114,16 @@ type Work = (connection: QueryFunction, insert: (id: number) => Promise<unknown>
 
 const added = await client.queue("plain/steps").enqueue(null, { maxAttempts: 2, backoff: "none" });
 const worker = client.worker("plain/steps").handle(async (job) => {
-  const refused = inTransaction(async (connection) => {
+  const isolated = await inTransaction(async (connection) => {
     await connection.query("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE", []);
-    await job.step("refused", () => null, { connection });
+    return job.step("isolated", () => job.fence, { connection });
   });
-  await assert.rejects(refused, /cannot join your transaction.*READ COMMITTED/);
+  assert.equal(isolated, 1);
   const order = await inTransaction(async (connection, insert) => {
     await assert.rejects(job.step("failing", () => insert(9).then(() => assert.fail("no")), { connection }), /no/);
-    return job.step("order", () => insert(2 + job.attempts).then(() => 2 + job.attempts), { connection });
+    return job.step("order", () => insert(2 + job.fence).then(() => 2 + job.fence), { connection });
   });
-  if (job.attempts === 1) throw new Error("once more");
+  if (job.fence === 1) throw new Error("once more");
   return order;
 });
 await worker.run({ untilIdle: true });

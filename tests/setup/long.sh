@@ -4,7 +4,7 @@
 model_shares=10
 long_parts="build build-tests features soaks $(seq -s ' ' -f 'model-%g' $model_shares) simulation-1 simulation-2 store library"
 long_parts+=" orchestrator other-crates ignored silence system failover bad-jobs client-packages templates upgrade"
-long_parts+=" bank private-servers frameworks previous-clients newest-postgres"
+long_parts+=" bank programs private-servers frameworks previous-clients newest-postgres"
 
 # Filters for nextest. Every Rust test is in `soaks`, a share of the model or the simulation,
 # `silence`, `ignored` or its package's part.
@@ -59,7 +59,7 @@ long_part() {
             tests/clients/test_neighbours.py tests/clients/test_bad_robots.py tests/clients/test_interruptions.py \
             tests/clients/test_endings.py tests/clients/test_recovery.py
         ;;
-    bank | private-servers)
+    bank | programs | private-servers)
         prepare
         build_workspace
         npm run --prefix clients/typescript --silent build -- --noCheck

@@ -78,7 +78,7 @@ def single_calls(bench: Bench, names: int) -> dict[str, Cost]:
     held: list[Job] = []
 
     def claim() -> None:
-        body = {"robot": ROBOT, "names": job_names, "protocol": "3", "wait": f"{POLL_S}s"}
+        body = {"robot": ROBOT, "names": job_names, "protocol": "4", "wait": f"{POLL_S}s"}
         headers = {"Idempotency-Key": uuid.uuid4().hex, "Acta-Reports-Timeouts": "true"}
         held[:] = queue.client.call("POST", f"{queue.path}/claim", body, **headers)["items"]
 
