@@ -314,6 +314,21 @@ def test_branches_that_come_to_one_name_in_different_runs_never_swap(app):
     assert app.job.failure.code == "step-name-clash"
 
 
+def test_a_branch_that_reports_first_does_not_lose_its_step_to_another(app):
+    async def handler(item):
+        async def branch(name, delay):
+            await delay
+            return await item.aio.step("pay", lambda: name)
+
+        async def report():
+            for _ in range(3):
+                await item.aio.progress("working")
+
+        return await asyncio.gather(branch("a", item.aio.sleep(HOUR, step="nap")), branch("b", report()))
+
+    assert app.play(handler).output == ["a", "b"]
+
+
 @pytest.mark.parametrize("cancels", [False, True])
 def test_a_race_between_steps_has_the_same_winner(app, cancels):
     async def handler(item):

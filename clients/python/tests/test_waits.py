@@ -340,8 +340,8 @@ def polls(item):
         item.wait_signal("f" * 32, step="next")
 
 
-@pytest.mark.parametrize(("handler", "questions"), [(votes, 65), (polls, 40)])
-def test_a_replay_asks_again_only_about_signals_that_it_still_waits_for(client, queue, server, handler, questions):
+@pytest.mark.parametrize(("handler", "questions"), [(votes, 20), (polls, 40)])
+def test_a_replay_asks_about_no_wait_again(client, queue, server, handler, questions):
     job, asked = queue.enqueue(), []
     with closing(Proxy(server.url)) as proxy, acta.Client(proxy.url) as counted:
         proxy.drops = lambda exchange: asked.append(exchange.operation)

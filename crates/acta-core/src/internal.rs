@@ -34,7 +34,7 @@ pub use crate::rules::timeouts::timed_out;
 pub use crate::rules::turns::TURN_PREFIX;
 pub use crate::rules::waits::{
     Deadline, Excerpt, FailedTry, KnownWait, PendingWait, PlannedRetry, Resolution, SavedSteps, WaitAnswer, WaitCall,
-    WaitQuestion, ended_wait, known_waits, replay_warning, resolve, suspension,
+    WaitQuestion, ended_wait, has_parallel_signal_waits, known_waits, replay_warning, resolve, suspension,
 };
 pub use crate::value::digest::{hex, sha256};
 pub use crate::value::envelope;

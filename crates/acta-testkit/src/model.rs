@@ -516,6 +516,7 @@ async fn ledger(store: &dyn Store) -> String {
             continue;
         }
         let _ = writeln!(text, "  {:?}", store.life(id.clone(), LifeParts::All).await);
+        let _ = writeln!(text, "  {:?}", store.life(id.clone(), LifeParts::Signals).await);
         // Providers that agree on an error would pass the comparison.
         let _ = writeln!(text, "  {:?}", store.diagnose(id.clone()).await.unwrap_or_else(|error| panic!("{error}")));
         if has_links {

@@ -22,19 +22,21 @@ pub enum LifeParts {
     Steps,
     /// The history and the steps, whose values may be null.
     Outline,
-    /// Everything.
+    /// The history, the steps and the pauses.
     All,
+    /// Only the signals.
+    Signals,
 }
 
 impl LifeParts {
     /// Whether the history is wanted.
     pub fn has_history(self) -> bool {
-        self != Self::Steps
+        !matches!(self, Self::Steps | Self::Signals)
     }
 
     /// Whether the steps are wanted.
     pub fn has_steps(self) -> bool {
-        self != Self::History
+        !matches!(self, Self::History | Self::Signals)
     }
 }
 
@@ -47,6 +49,9 @@ pub struct Life {
     pub steps: Vec<TimedStep>,
     /// The pauses and resumptions of its queue, and then those of its lane, until the job ended.
     pub pauses: Vec<Entry>,
+    /// The names of the signals that have arrived and are not yet in its steps.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub signals: BTreeSet<String>,
 }
 
 /// A saved step.
@@ -68,7 +73,7 @@ pub async fn untimed<S: Store + ?Sized>(store: &S, id: JobId, parts: LifeParts) 
     Ok(Life {
         history: history.into_iter().map(|entry| (entry, EntryTimes::default())).collect(),
         steps: steps.into_iter().map(step).collect(),
-        pauses: Vec::new(),
+        ..Life::default()
     })
 }
 

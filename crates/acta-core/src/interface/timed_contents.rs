@@ -127,6 +127,9 @@ impl Contents {
         if parts.has_steps() {
             life.steps = self.timed_steps(job.row);
         }
+        if parts == LifeParts::Signals {
+            life.signals = self.signals.get(&job.row).into_iter().flatten().map(|(name, _)| name.to_string()).collect();
+        }
         if parts == LifeParts::All {
             let end = job.standing.finished_at.unwrap_or(Timestamp::MAX);
             for lane in std::iter::once(None).chain(job.identity.lane.as_ref().map(Some)) {

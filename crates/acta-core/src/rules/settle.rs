@@ -97,7 +97,7 @@ impl<R: Rows> Rules<'_, R> {
         let event = self.trip((row, job_state), outcome, event, &facts)?;
         match (&interruption, event) {
             (_, Event::RetryNow | Event::RetryLater) => {
-                job_state.attempts = job_state.attempts.saturating_sub(forgiven)
+                job_state.attempts = job_state.attempts.saturating_sub(forgiven);
             }
             (Some(given), Event::Release | Event::SnoozeNow | Event::SnoozeLater) => {
                 facts.keeps_losses = given.reason != EndReason::Held;

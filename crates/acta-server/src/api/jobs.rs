@@ -224,7 +224,7 @@ async fn steps(State(app): AppState, caller: Caller, Job(found): Job) -> Reply<S
     if caller.may(Right::Consume, Scope::Queue(&found.namespace)) {
         jobs.warn_of_replays(&found.namespace, &found.job, &saved).await;
     }
-    let known = jobs.known_waits(&found, &saved);
+    let known = jobs.known_waits(&found, &saved).await?;
     let items = steps.into_iter().map(|TimedStep { name, value, times }| Step { name, value, times }).collect();
     Ok(Json(Steps { items, waits_for_any: jobs.can_wait_for_any().await?, known, replay }))
 }

@@ -146,7 +146,7 @@ impl JobPage {
             cut.repeats.iter().take(MAX_REPEATS).map(|title| format!("“{title}”")).collect::<Vec<_>>().join(", ");
         match cut.repeats.len() {
             0 => "Starting over repeats the job’s waits.".into(),
-            ..=MAX_REPEATS => format!("Starting over repeats the work of {listed}."),
+            1..=MAX_REPEATS => format!("Starting over repeats the work of {listed}."),
             all => format!("Starting over repeats the work of {listed} and {} more.", all - MAX_REPEATS),
         }
     }

@@ -11,6 +11,10 @@ use super::session::{Session, params, statement};
 
 pub(super) fn life(session: &Session, id: &JobId, parts: LifeParts) -> Result<Life> {
     let ((_, job), mut life) = (locate(session, id)?, Life::default());
+    if parts == LifeParts::Signals {
+        let rows = session.last(statement!("signal_names"), params![job => INT8])?;
+        life.signals = rows.iter().map(|row| get(row, 0)).collect::<Result<_>>()?;
+    }
     if parts == LifeParts::All {
         let rows = session.all(statement!("pauses"), params![job => INT8, most(MAX_PAUSES) => INT8])?;
         life.pauses = rows.iter().filter_map(|row| codec::known_entry(row).transpose()).collect::<Result<_>>()?;

@@ -17,6 +17,9 @@ pub(super) fn life(session: &mut Session<'_>, id: &JobId, parts: LifeParts) -> R
     if parts.has_steps() {
         life.steps = db.all(statement!("steps"), (job, parts != LifeParts::Outline), codec::step)?;
     }
+    if parts == LifeParts::Signals {
+        life.signals = db.all(statement!("signal_names"), [job], |row| row.get(0))?.into_iter().collect();
+    }
     if parts == LifeParts::All {
         for is_of_lane in [false, true] {
             let params = (job, is_of_lane, MAX_PAUSES.cast_signed());

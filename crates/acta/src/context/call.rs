@@ -258,6 +258,7 @@ impl StepCall<'_> {
         if let Some(pause) = answer.pause_ms.map(Duration::from_millis).filter(|_| !context.queue().ledger.is_for_tests)
         {
             if self.options.is_blocking {
+                #[expect(clippy::disallowed_methods, reason = "its caller blocks")]
                 std::thread::sleep(pause);
             } else {
                 let _ = tokio::time::timeout(pause, context.cancelled()).await;

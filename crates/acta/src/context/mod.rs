@@ -314,7 +314,7 @@ impl Context {
     /// Retries a call for as long as the ledger is unreachable. If it is only locked or full, or if the handler should
     /// stop, that ends after the length of a lease.
     pub(crate) async fn with_retries<T, F: Future<Output = Result<T>>>(&self, call: impl Fn() -> F) -> Result<T> {
-        let job_state = &self.inner.job.standing;
+        let (job_state, mut asking) = (&self.inner.job.standing, Some(self.asking()));
         let lease =
             job_state.claimed_at.zip(job_state.lease_expires_at).map_or(0, |(from, until)| until.since_ms(from));
         let patience = Duration::from_millis(lease.unsigned_abs());
@@ -333,6 +333,8 @@ impl Context {
             }
             note_wait();
             let is_outage = !answer.as_ref().is_err_and(acta_core::Error::is_busy);
+            // The lock may be that of a replayed step's transaction, which must not wait for this call.
+            asking.take_if(|_| !is_outage);
             if start.elapsed() >= patience && (!is_outage || self.is_cancelled()) {
                 self.inner.origin.get_or_init(|| FailureOrigin::Ledger);
                 return answer;

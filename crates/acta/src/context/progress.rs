@@ -149,7 +149,7 @@ impl Context {
         self.take_turn(last.max(BEYOND_JOURNAL) + 1).await;
     }
 
-    /// Counts a question of a wait or a patch, whose answer may let its branch go on, until this is dropped.
+    /// Counts a call to the ledger, whose answer may let its branch go on, until this is dropped.
     pub(super) fn asking(&self) -> Busy<'_> {
         Busy::new(&self.inner.asking, 1)
     }

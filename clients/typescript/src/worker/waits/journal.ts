@@ -65,7 +65,8 @@ export class Journal {
 
   /** The answer that the server has given in advance for a wait or a patch. */
   known(key: string): Wire<"WaitAnswer"> | undefined {
-    return this.#earlier?.known[key]?.answer;
+    const known = this.#earlier?.known[key];
+    return known?.needs.every((name) => this.#reached.has(name)) ? known.answer : undefined;
   }
 
   /** Notes that this run has come to these steps. */

@@ -1,28 +1,37 @@
 //! The answers that need no write, given in advance so that a client can replay a run without a request for each wait.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
 use super::signals::ended;
-use super::{Resolver, SavedSteps, WaitAnswer, WaitQuestion};
+use super::{PendingWait, Resolver, SavedSteps, WaitAnswer, WaitQuestion};
 use crate::model::ChildCounts;
-use crate::model::steps::StepName;
-use crate::value::{Result, Timestamp};
+use crate::model::steps::{StepName, short};
+use crate::model::waits::signal_of;
+use crate::value::{Name, Result, Timestamp};
 
 /// The answer that a question would get. A client may always ask instead.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KnownWait {
-    /// The answer. For a wait for children, it is valid only if `spawned` is 0.
+    /// The answer. The signal in its `pending` may be a digest. For a wait for children, the answer is valid only if
+    /// `spawned` is 0.
     pub answer: WaitAnswer,
-    /// Always empty. The workers of release 0.5 read it during an upgrade.
+    /// The answer is valid only once the run has reached these steps: the signals that could otherwise end the wait.
     pub needs: Vec<String>,
 }
 
 /// The known answers, by `<kind>:<count>:<signal>:<label>`. A part that a call does not have is empty.
-pub fn known_waits(steps: &SavedSteps, now: Timestamp) -> Result<BTreeMap<String, KnownWait>> {
-    let (resolver, mut known) = (Resolver::new(steps, now), BTreeMap::new());
+///
+/// Without the names of the `unread` signals, no wait for a signal is known to be pending.
+pub fn known_waits(
+    steps: &SavedSteps,
+    unread: Option<&BTreeSet<String>>,
+    now: Timestamp,
+) -> Result<BTreeMap<String, KnownWait>> {
+    let resolver = Resolver::new(steps, now);
+    let mut known = unread.map(|unread| resolver.pending_signals(unread)).transpose()?.unwrap_or_default();
     let without_signal = |kind: &str, id: &str| format!("{kind}:{}", id.replacen(':', "::", 1));
     for name in resolver.names() {
         let (key, answer) = match name {
@@ -54,4 +63,33 @@ pub fn ended_wait(steps: &SavedSteps, question: &WaitQuestion) -> Result<Option<
     let answer = Resolver::new(steps, Timestamp::default()).get(StepName::Ended(&id))?.map(|end| ended(&id, end));
     let value_of = |answer: &WaitAnswer| steps.get(answer.entry.as_ref()?).cloned();
     Ok(answer.map(|answer| WaitAnswer { entry_value: value_of(&answer), ..answer }))
+}
+
+/// Whether several waits for signals have not ended. One of them has usually woken the job, and the others are pending.
+pub fn has_parallel_signal_waits(steps: &SavedSteps) -> bool {
+    Resolver::new(steps, Timestamp::default()).open_signal_waits().nth(1).is_some()
+}
+
+impl<'s> Resolver<'s> {
+    fn open_signal_waits(&self) -> impl Iterator<Item = &'s str> {
+        let begun = self.names().filter_map(|name| if let StepName::Begun(id) = name { Some(id) } else { None });
+        begun.filter(|id| !self.has(StepName::Ended(id)))
+    }
+
+    /// The waits that neither an `unread` signal nor their deadline can end.
+    fn pending_signals(&self, unread: &BTreeSet<String>) -> Result<BTreeMap<String, KnownWait>> {
+        let unread: BTreeSet<_> = unread.iter().map(|signal| short(signal)).collect();
+        let (free, mut known) = (self.free_payloads()?, BTreeMap::new());
+        for id in self.open_signal_waits().filter(|id| !unread.contains(signal_of(id))) {
+            let (begun, signal) = (StepName::Begun(id), signal_of(id));
+            let until: Option<Timestamp> = self.get(begun)?.flatten();
+            if until.is_none_or(|until| until > self.now) {
+                let pending = Some(PendingWait { signal: Some(Name::trusted(signal)), until });
+                let answer = WaitAnswer { pending, ..WaitAnswer::reaching(begun) };
+                let needs = free.get(signal).cloned().unwrap_or_default();
+                known.insert(format!("signal:{id}"), KnownWait { answer, needs });
+            }
+        }
+        Ok(known)
+    }
 }

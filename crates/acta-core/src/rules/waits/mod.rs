@@ -25,7 +25,7 @@ use serde::de::DeserializeOwned;
 
 pub use self::excerpt::Excerpt;
 use self::excerpt::Wanted;
-pub use self::known::{KnownWait, ended_wait, known_waits};
+pub use self::known::{KnownWait, ended_wait, has_parallel_signal_waits, known_waits};
 pub use self::pending::{PendingWait, suspension};
 pub use self::question::{Deadline, FailedTry, WaitAnswer, WaitCall, WaitQuestion};
 pub use self::replays::replay_warning;

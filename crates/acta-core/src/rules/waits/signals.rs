@@ -1,6 +1,6 @@
 //! Binds the entries of a job's log of signals and timeouts to waits, each to at most one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -60,7 +60,7 @@ impl Resolver<'_> {
         let is_new = !self.has(begun);
         let Some(step) = self.choose_entry(&id, signal.as_str(), &free, asked.is_some())? else {
             let pending = Some(PendingWait { signal: Some(signal.clone()), until: self.mark(call, begun, asked)? });
-            return Ok(WaitAnswer { is_new, pending, ..WaitAnswer::reaching(begun) });
+            return Ok(WaitAnswer { pending, is_new, ..WaitAnswer::reaching(begun) });
         };
         self.note_place(call, begun)?;
         let free: Vec<_> = free.iter().filter(|entry| entry.step != step).map(|entry| entry.number).collect();
@@ -105,6 +105,15 @@ impl Resolver<'_> {
         };
         let numbers = free.into_iter().chain(earlier.saturating_add(1)..=length);
         Ok((length, numbers.filter_map(|number| self.entry(number).transpose()).collect::<Result<_>>()?))
+    }
+
+    /// The steps of the signals that no wait has taken, by the short name of the signal.
+    pub(super) fn free_payloads(&self) -> Result<BTreeMap<String, Vec<String>>> {
+        let mut free = BTreeMap::<_, Vec<_>>::new();
+        for entry in self.free_entries()?.1.into_iter().filter(|entry| !entry.timed_out) {
+            free.entry(short(&entry.signal)).or_default().push(entry.step);
+        }
+        Ok(free)
     }
 
     /// The free entry that ends a wait. The log also has the timeouts of other branches and of removed waits.

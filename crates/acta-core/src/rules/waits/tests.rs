@@ -181,7 +181,8 @@ proptest! {
                 logged += 1;
                 steps.insert(format!("wait:{logged}"), Json::trusted(*entry));
             }
-            let known = known_waits(&steps, Timestamp::from_millis(now)).unwrap().remove(&question.key().unwrap());
+            let mut known = known_waits(&steps, Some(&[].into()), Timestamp::from_millis(now)).unwrap();
+            let known = known.remove(&question.key().unwrap()).filter(|known| known.needs.is_empty());
             let (before, answer) = (steps.len(), ask(&mut steps, &question, now));
             if let Some(known) = known {
                 prop_assert_eq!((&known.answer, steps.len()), (&answer, before));
@@ -190,4 +191,12 @@ proptest! {
             prop_assert_eq!(ask(&mut steps, &question, now), WaitAnswer { is_new: false, ..answer });
         }
     }
+}
+
+#[test]
+fn a_wait_is_not_known_to_be_pending_once_its_signal_or_its_deadline_has_come() {
+    let steps = [("acta.wait:until:1:a:x", "null"), ("acta.wait:until:1:b:x", "null"), ("acta.wait:until:1:c:x", "5")];
+    let steps = steps.into_iter().map(|(name, value)| (name.into(), Json::trusted(value))).collect();
+    let known = known_waits(&steps, Some(&["b".into()].into()), Timestamp::from_millis(5)).unwrap();
+    assert_eq!(Vec::from_iter(known.keys()), ["signal:1:a:x"]);
 }

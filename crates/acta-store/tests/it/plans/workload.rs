@@ -355,6 +355,7 @@ impl Stage {
         }
         store.job(id()).await.unwrap();
         store.history(id()).await.unwrap();
+        store.life(id(), acta_core::internal::life::LifeParts::Signals).await.unwrap();
         store.steps(id()).await.unwrap();
         store.diagnose(id()).await.unwrap();
         store.key_records(queue(), vec![Label::trusted("key 7")]).await.unwrap();

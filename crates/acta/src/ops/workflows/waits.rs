@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use acta_core::internal::life::LifeParts;
 use acta_core::internal::steps::StepName;
 use acta_core::internal::{
-    Excerpt, KnownWait, SavedSteps, WaitAnswer, WaitQuestion, if_supported, known_waits, replay_warning, waits,
+    Excerpt, KnownWait, SavedSteps, WaitAnswer, WaitQuestion, has_parallel_signal_waits, if_supported, known_waits,
+    replay_warning, waits,
 };
 use acta_core::rules::files::check_claim;
 use acta_core::store::{Amendment, Amendments, Claimant, JobUpdate};
@@ -94,8 +96,13 @@ impl Jobs {
 
     /// The answers that follow from a job's `steps`. If a step is damaged, this returns no answers, and the question
     /// that reads that step fails.
-    pub fn known_waits(&self, job: &JobView, steps: &SavedSteps) -> BTreeMap<String, KnownWait> {
-        known_waits(steps, self.time_of(&job.job)).unwrap_or_default()
+    pub async fn known_waits(&self, job: &JobView, steps: &SavedSteps) -> Result<BTreeMap<String, KnownWait>> {
+        let unread = if has_parallel_signal_waits(steps) {
+            Some(self.life(job.id(), LifeParts::Signals).await?.signals)
+        } else {
+            None
+        };
+        Ok(known_waits(steps, unread.as_ref(), self.time_of(&job.job)).unwrap_or_default())
     }
 
     /// Adds a warning to the log of a held job that replays these `steps`, once they have grown large.

@@ -183,7 +183,8 @@ class Wait(ABC, Generic[T]):
     def _known_answer(self) -> dict[str, Any] | None:
         known = self._history.known.get(self.known_as)
         # An answer that was given in advance is out of date once the wait has been pending.
-        return known["answer"] if known and not self._answer else None
+        is_valid = known and not self._answer and self._history.reached.issuperset(known["needs"])
+        return known["answer"] if known and is_valid else None
 
     def _check_duration(self, name: str, duration: Duration) -> None:
         """In a later run, a duration that is computed from a date may be negative."""

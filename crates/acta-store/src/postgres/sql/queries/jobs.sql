@@ -95,6 +95,9 @@ FROM (SELECT $2, cardinality($1::text[])::text UNION ALL SELECT 'acta', unnest($
 -- name: now
 SELECT acta._now(NULL)
 
+-- name: signal_names
+SELECT DISTINCT g.name FROM acta.signals g WHERE g.job = $1
+
 -- name: pop_signal
 DELETE FROM acta.signals
 WHERE signal = (SELECT min(g.signal) FROM acta.signals g WHERE g.job = $1 AND g.name = $2)

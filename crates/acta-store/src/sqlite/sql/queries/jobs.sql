@@ -70,6 +70,9 @@ WHERE j.job = ?1
 -- name: first_signal
 SELECT name FROM acta_signals WHERE signal = (SELECT min(signal + 0) FROM acta_signals WHERE job = ?1)
 
+-- name: signal_names
+SELECT name FROM acta_signals WHERE job = ?1
+
 -- name: pop_signal
 DELETE FROM acta_signals
 WHERE signal = (SELECT min(signal) FROM acta_signals WHERE job = ?1 AND name = ?2)
