@@ -12,6 +12,7 @@ import pytest
 
 import acta
 from acta._worker.waits import step_values
+from acta._worker.waits.saved_sets import plain_type
 from support import run
 
 AT = datetime(2026, 3, 1, 9, 30, 0, 5, timezone(timedelta(hours=5, minutes=45)))
@@ -59,7 +60,7 @@ def test_payloads_and_outputs_are_plain_json_and_steps_keep_their_types(client, 
             step_values._classes.clear()  # As in another process.
             assert item.attempts == 2
             item.output = value
-    assert (seen, {type(result) for result in seen}) == ([value, value], {type(value)})
+    assert (seen, set(map(plain_type, seen))) == ([value, value], {type(value)})
     assert client.job(job.id).payload == client.result(job.id, timeout=0) == plain
 
 

@@ -213,6 +213,8 @@ class Item(Job):
         The result keeps its type, in the first run and in later ones, if it is `bytes` or a type that a payload may
         hold and the worker has imported its class. Such a value is saved as `{"acta.type": ..., "value": ...}`. Tuples
         come back as lists, and number keys as text. Any other raises `UnsavableResult`, which fails the job for good.
+        A set comes back as a subclass that has the same order in every run. One in a pydantic model does not, and nor
+        does a copy made with `set()`, so sort those before you loop over them.
 
         A pydantic model keeps its class, its aliased and excluded fields and its secrets, but loses private attributes
         and `model_fields_set`. It is read back before it is saved, and raises `UnsavableResult` if it would change.

@@ -22,6 +22,7 @@ from ..._model.errors import (
 )
 from ..._model.json import encode
 from ..outcome import failure
+from .saved_sets import plain_type
 from .step_values import class_name, freeze, thaw
 
 Saved = dict[str, Any]
@@ -115,7 +116,7 @@ class _Packer:
         with suppress(Exception):
             frozen = freeze(value, encrypts=self._encrypts)
             size, back = _size(frozen), thaw(frozen)
-            if size <= _MAX_VALUE_BYTES and type(back) is type(value) and back == value:
+            if size <= _MAX_VALUE_BYTES and plain_type(back) is plain_type(value) and back == value:
                 self._room -= size
                 return {"value": frozen}
         if type(value) in (list, tuple) and len(value) <= 1000:

@@ -20,6 +20,7 @@ from ..._model.codec import Codec, require_same
 from ..._model.errors import ActaError
 from ..._model.json import encode, is_model, is_plain, is_secret, model_fields, snapshot
 from ..._moved import FORMER_NAMES
+from .saved_sets import SavedFrozenset, SavedSet
 
 _TAG = "acta.type"
 _MICROSECOND = timedelta(microseconds=1)
@@ -34,11 +35,11 @@ _KINDS: dict[str, tuple[type, Callable[[Any], Any], Callable[[Any], Any]]] = {
     "uuid": (UUID, str, UUID),
     "path": (Path, str, Path),
     "bytes": (bytes, lambda value: base64.b64encode(value).decode(), base64.b64decode),
-    "set": (set, lambda value: [_freeze(inner) for inner in value], lambda saved: set(map(_thaw_key, saved))),
+    "set": (set, lambda value: [_freeze(inner) for inner in value], lambda saved: SavedSet(map(_thaw_key, saved))),
     "frozenset": (
         frozenset,
         lambda value: [_freeze(inner) for inner in value],
-        lambda saved: frozenset(map(_thaw_key, saved)),
+        lambda saved: SavedFrozenset(map(_thaw_key, saved)),
     ),
     "dict": (
         dict,
