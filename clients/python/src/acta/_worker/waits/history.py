@@ -33,6 +33,8 @@ AFTER_PREFIX = "acta.wait:after:"
 CANCELLED_PREFIX = "acta.wait:cancelled:"
 # The handler has looked at the outcomes of as many children as follows.
 SEEN_PREFIX = "acta.wait:seen:"
+# Marks a transactional call that was saved and rolled back, so that the next call of its name took its id.
+UNDONE_PREFIX = "acta.wait:undone:"
 
 _MAX_SHORT_BYTES = 64
 
@@ -213,6 +215,14 @@ class History:
         while unreached and unreached[0].is_reached:
             unreached.popleft()
         return not unreached or unreached[0] is slot or slot.position is None or slot.is_reached
+
+    def has_undone(self, scope: Scope, name: str) -> bool:
+        """Whether an earlier run has taken back a call of this name in the scope."""
+        return any(UNDONE_PREFIX + slot.id in self.earlier for slot in self._slots.get((name, scope.id), ()))
+
+    def last_beyond(self, step: str) -> str | None:
+        """The last saved entry, if the run is still silent and that entry is neither a try of `step` nor inside it."""
+        return self._last if self.is_silent and step not in (self._last, *self._around_last) else None
 
     def note_news(self, step: str | None = None) -> None:
         """Something begins that no run has finished. The steps around the last saved entry only lead back to it."""

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import math
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any, TypeVar, cast
 
-from ..._model.errors import ActaError, LeaseLost, Unavailable, UnsavableResult
+from ..._model.errors import ActaError, FinalFailure, LeaseLost, Unavailable, UnsavableResult
 from ..._transaction.connection import Driver
 from ..._transaction.savepoints import NoTransaction, Savepoint, TransactionEnded, savepoint_on
 from ..._transaction.staging import Statements
@@ -16,7 +17,7 @@ from ..._transaction.step_record import CancelRequested, StepRecord, StepRefused
 from ..attempt import Attempt
 from ..uncommitted import TransactionalWork
 from . import commits, steps
-from .history import History
+from .history import UNDONE_PREFIX, History
 from .retries import StepOptions
 from .step_call import StepCall
 from .step_try import Failed, Try
@@ -88,6 +89,28 @@ class TransactionalStep(StepCall):
                 return
             undoable.pop()
             self._history.count(self._scope, self._name, by=-1)
+            if not mark and (note := UNDONE_PREFIX + slot.id) not in steps.read(self._attempt):
+                self._attempt.unsaved.notes[note] = True
+
+    async def _prepare(self) -> None:
+        await self._refuse_shifted_call()
+        await super()._prepare()
+
+    async def _refuse_shifted_call(self) -> None:
+        """A handler that went on after a rollback, instead of repeating it, has made more calls than were saved."""
+        attempt, history = self._attempt, self._history
+        last = history.last_beyond(self._slot.id)
+        if last is None or not history.has_undone(self._scope, self._name):
+            return
+        if self.is_async:  # Another branch may be on its way to the last entry.
+            await attempt.order.hold(attempt.calls, math.inf)
+        if last not in history.reached:
+            message = (
+                f"an earlier run went on after a transaction of the step {self._name!r} was rolled back, so the saved "
+                "results no longer match its calls; check what was written. To catch a transaction's failure, put the "
+                "whole transaction inside a plain step"
+            )
+            raise steps.end_run(attempt, self._scope, FinalFailure(message, "uncommitted"))
 
     async def _before_replay(self) -> None:
         mark = await self._look_up(self._slot.id, lambda record: record.mark())
