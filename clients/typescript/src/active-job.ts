@@ -219,7 +219,9 @@ export interface ActiveJob<Payload = unknown> {
    * handler that goes on after its `Suspension` is left behind when a wait is due, but has at least the worker's `grace`.
    * A batch has one more `grace` for each job that does not wait, and then times out.
    *
-   * A wait cannot lose a `Promise.race`; give `waitForSignal` a `timeout` instead. A wait inside a step is refused.
+   * A wait cannot lose a `Promise.race`; give `waitForSignal` a `timeout` instead. If the handler returns while the
+   * loser is pending, the job fails with the code `wait-abandoned`. If it first awaits anything but a call on the job,
+   * the loser may suspend it, and the worker logs a warning. A wait inside a step is refused.
    */
   sleep(until: Time, options: WaitOptions): Promise<void>;
 

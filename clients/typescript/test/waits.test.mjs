@@ -2,7 +2,8 @@
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { sharedServer, test, unique } from "./support.mjs";
+import { setTimeout as delay } from "node:timers/promises";
+import { fixture, sharedServer, test, unique } from "./support.mjs";
 import { HOUR_MS, inHours, oneJob } from "./waiting.mjs";
 
 const server = await sharedServer();
@@ -243,4 +244,51 @@ test("run-now ends a sleep, and no later one with the same deadline", async () =
   await twice.runNow();
   await twice.run(sameTwice);
   assert.equal(await twice.state(), "scheduled");
+});
+
+const approval = (job) => job.waitForSignal("go", { step: "approval" });
+const deadline = (job) => job.sleep("1h", { step: "deadline" });
+
+for (const [winner, rivals, loser] of [
+  ["sleep", [approval, deadline], "approval"],
+  ["first sleep", [deadline, approval], "approval"],
+  ["signal", [approval, deadline], "deadline"],
+  ["step", [approval, (job) => job.step("work", () => 1)], "approval"],
+]) {
+  test(`a handler that returns after the ${winner} has won a race fails for good, and does not wait`, async () => {
+    const { signal, skip, read } = await oneJob(server);
+    if (winner === "signal") await signal("go");
+    const handler = async (job) => {
+      await Promise.race(rivals.map((rival) => rival(job)));
+      await job.step("next", () => 1);
+    };
+    await assert.rejects(skip("2h", handler), { code: "wait-abandoned" });
+    const { state, attempts, failure } = await read();
+    assert.deepEqual([state, attempts], ["failed", 1]);
+    assert.match(failure.message, new RegExp(`the wait "${loser}".*give waitForSignal a .timeout.`));
+  });
+}
+
+test("a handler that catches the suspension of the later of two waits still waits for it", async () => {
+  const { skip, state, signal, finish } = await oneJob(server);
+  const handler = (job) => Promise.all([approval(job), deadline(job)]).catch(() => "caught");
+  await skip("2h", handler);
+  assert.equal(await state(), "waiting");
+  await signal("go", 1);
+  assert.deepEqual(await finish(handler), [[1, null], 0]);
+});
+
+test("a race's loser that suspends the job before the handler has returned is named in a warning", async () => {
+  for (const goOn of [() => "done", (job) => job.step("next", () => 1)]) {
+    const { queue, drain, warnings } = fixture(server);
+    await queue.enqueue();
+    const { states } = await drain(async (job) => {
+      const loser = approval(job);
+      await Promise.race([loser, job.step("work", () => 1)]);
+      await loser.catch(() => delay(1));
+      return goOn(job);
+    });
+    assert.deepEqual([states.waiting, warnings.filter((line) => line.includes("gone on")).length], [1, 1]);
+    assert.match(warnings[0], /waits for "approval".*give waitForSignal a `timeout`/);
+  }
 });

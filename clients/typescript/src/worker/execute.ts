@@ -29,7 +29,9 @@ async function executeOne(call: Call): Promise<void> {
     call.leavable(async () => {
       if (schema) await run.validate(schema);
       try {
-        return await (handler as Handler)(run.job);
+        const output = await (handler as Handler)(run.job);
+        run.noteReturn();
+        return output;
       } catch (error) {
         run.raised = { error };
         throw error;

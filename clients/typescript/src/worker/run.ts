@@ -44,6 +44,8 @@ export class Run {
   ending: Ending | undefined;
   /** Set once the handler has thrown, although its middleware may still be running. */
   raised: { error: unknown } | undefined;
+  /** Set once the handler has returned. If the job was waiting by then, the handler may have caught that. */
+  returned: { wasWaiting: boolean } | undefined;
   #branches: Branches | undefined;
   #streams: Set<Readable> | undefined;
   #suspension: Wait | undefined;
@@ -82,6 +84,10 @@ export class Run {
   /** Whether the run waits, has been stopped or must fail. An error of a step's function is then no failure of the step. */
   get isInterrupted(): boolean {
     return Boolean(this.#failure ?? this.#suspension ?? this.attempt.noticedReason);
+  }
+
+  noteReturn(): void {
+    this.returned = { wasWaiting: Boolean(this.#suspension) };
   }
 
   /** Throws if work should stop. It makes no request, unless heartbeats have failed for a whole lease. */

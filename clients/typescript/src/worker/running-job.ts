@@ -210,6 +210,7 @@ class RunningJob implements ActiveJob {
   }
 
   #step<T>(operation: () => Promise<T>): Promise<T> {
+    if (this.#run.wait) this.#madeDurable?.waits.warnOfLoser();
     const ended = this.#run.track(operation);
     if (this.#run.call.isShared) this.#run.branches.countStep(ended);
     return ended;

@@ -96,6 +96,7 @@ async function callHandler(call: Call, runs: Run[], cutShort: Map<Run, Wait>): P
     const entries = await readResults("the batch handler", returned, valid.length);
     const waits = valid.flatMap(({ wait }) => wait ?? []);
     for (const [index, run] of valid.entries()) {
+      if (!isError(entries[index])) run.noteReturn();
       if (run.wait) continue;
       const wait = waits.find(({ error }) => error === entries[index]);
       if (wait) cutShort.set(run, wait);

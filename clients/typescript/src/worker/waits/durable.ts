@@ -31,6 +31,7 @@ export class Durable implements Ending {
 
   async prepare(outcome: "succeeded" | "wait"): Promise<void> {
     await this.transactions.confirmBefore(outcome);
+    if (outcome === "wait") this.waits.refuseLoser();
     await (outcome === "wait" ? this.#failures.saveBeforeWait() : this.family.confirmSeen());
   }
 

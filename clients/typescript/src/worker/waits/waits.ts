@@ -27,10 +27,15 @@ interface Asked {
 interface Open {
   kind: Asked["kind"];
   key: string;
+  name: string;
   isPending: boolean;
   /** Whether a wait of its kind has returned meanwhile. The two then count as branches, and not as a race. */
   isOvertaken: boolean;
+  /** Whether a step or any wait has returned to the handler meanwhile, as the winner of a race does. */
+  mayHaveLost: boolean;
 }
+
+const RACE_ADVICE = "a wait cannot lose a Promise.race, so give waitForSignal a `timeout` instead";
 
 const EXAMPLES = {
   sleep: 'job.sleep("1h", { step: "pause" })',
@@ -42,6 +47,9 @@ export class Waits {
   /** The number of calls of each wait, so that each turn of a loop has a new one. */
   readonly #counts = new Map<string, number>();
   readonly #open = new Map<string, Open>();
+  /** The waits that are pending, including those that have suspended the handler. */
+  readonly #pending = new Set<Open>();
+  #hasWarned = false;
   #allCalls = 0;
   readonly #patches = new Map<string, boolean>();
 
@@ -52,6 +60,37 @@ export class Waits {
     private readonly due: DueWaits,
   ) {
     calls.onReturn = () => this.#noteLosers(({ isOvertaken }) => !isOvertaken);
+  }
+
+  /**
+   * Fails the job if its handler has returned and left a race's loser pending. The job cannot succeed, because nothing
+   * tells that wait from one whose `await` is missing.
+   */
+  refuseLoser(): void {
+    const { run } = this.journal;
+    const loser = this.#loser;
+    if (!loser || !run.returned) return;
+    if (run.returned.wasWaiting) return this.warnOfLoser();
+    run.failForGood(
+      "wait-abandoned",
+      `the handler has returned before the wait ${JSON.stringify(loser.name)} was over; ${RACE_ADVICE}, ` +
+        "or add the missing `await`",
+    );
+  }
+
+  /** For a handler that goes on after its suspension. It may have caught that in a `Promise.all`, so the job waits. */
+  warnOfLoser(): void {
+    const { attempt, queueWorker, raised } = this.journal.run;
+    const loser = this.#loser;
+    if (!loser || raised || this.#hasWarned) return;
+    this.#hasWarned = true;
+    queueWorker.link.logger.warn(
+      `${attempt.id} waits for ${JSON.stringify(loser.name)}, although its handler has gone on; ${RACE_ADVICE}`,
+    );
+  }
+
+  get #loser(): Open | undefined {
+    return [...this.#pending].find(({ mayHaveLost }) => mayHaveLost);
   }
 
   async sleep(end: Moment, name: string | undefined): Promise<void> {
@@ -110,7 +149,7 @@ export class Waits {
     this.#counts.set(identity, count);
     const index = this.#allCalls++;
     const key = `${kind}:${count}:${id}`;
-    const open = { kind, key, isPending: false, isOvertaken: false };
+    const open = { kind, key, name, isPending: false, isOvertaken: false, mayHaveLost: false };
     return this.#alone(identity, name, open, async () => {
       await this.#begin();
       const children = (await spawned) ?? 0;
@@ -122,7 +161,9 @@ export class Waits {
       if (answer.pending) {
         const pending = { ...answer.pending, ...(signal && { signal }) };
         open.isPending = true;
+        this.#pending.add(open);
         answer = await this.due.pass(index, { kind, pending, poll: () => journal.ask(asked) });
+        this.#pending.delete(open);
       }
       await this.#keepPlace(open);
       return answer;
@@ -141,7 +182,10 @@ export class Waits {
   }
 
   #noteLosers(hasLost: (wait: Open) => boolean): void {
-    for (const wait of this.#open.values()) if (hasLost(wait)) this.journal.queueNote(LOST_PREFIX + wait.key);
+    for (const wait of this.#open.values()) {
+      if (hasLost(wait)) this.journal.queueNote(LOST_PREFIX + wait.key);
+      wait.mayHaveLost ||= !this.journal.run.returned;
+    }
   }
 
   async #begin(): Promise<void> {
