@@ -107,7 +107,12 @@ export interface Children {
   results<Result = unknown>(options?: { status?: LinkStatus | undefined }): AsyncGenerator<LinkedJob<Result>, void>;
 }
 
-/** The job that a handler is running. It is settled only after the calls on it have ended, awaited or not. */
+/**
+ * The job that a handler is running. It is settled only after the calls on it have ended, awaited or not.
+ *
+ * A call after the handler has returned is refused. If nothing catches that, as in `forEach(async …)`, the job fails
+ * with the code `not-awaited`, unless it has its outcome already.
+ */
 export interface ActiveJob<Payload = unknown> {
   readonly id: string;
   /** With a schema, the validator's output. Middleware sees the stored payload first, and may replace it. */

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { BusinessError, defineJob, Suspension } from "acta-client";
 import { z } from "zod";
 import { startProxy } from "./proxy.mjs";
-import { all, api, eventually, fixture, gate, sharedServer, test, unique } from "./support.mjs";
+import { all, api, eventually, fixture, gate, program, sharedServer, test, unique } from "./support.mjs";
 import { HOUR_MS, inHours } from "./waiting.mjs";
 
 const server = await sharedServer();
@@ -218,8 +218,48 @@ test("a job cannot be used after its handler has ended", async () => {
   await drain((job) => void (kept = job));
   await assert.rejects(
     kept.step("late", () => assert.fail()),
-    /has ended/,
+    /the step "late" was called after the handler of .* had returned, so an `await` is missing/,
   );
+});
+
+test("a step that nothing awaits fails its job but not the process, and a race's loser fails neither", async (context) => {
+  const { queue, read } = fixture(server);
+  const added = await queue.enqueueMany([{ payload: "forEach" }, { payload: "race" }]);
+  const source = `
+    import { Client } from "acta-client";
+    const worker = new Client().worker(process.env.QUEUE).handle(async (job) => {
+      const pay = async (name) => {
+        await job.step("get " + name, () => 1);
+        await job.step("pay " + name, () => 1);
+      };
+      if (job.payload === "forEach") ["ann", "bob"].forEach(pay);
+      else await Promise.race([pay("ann"), "won"]);
+    });
+    await worker.run({ untilIdle: true });
+    console.log(process.listenerCount("unhandledRejection"));`;
+  const running = program(context, source, { ACTA_URL: server.url, QUEUE: queue.name });
+  assert.deepEqual([await running.ended, running.stdout], [[0, null], "0\n"], running.stderr);
+  const [forgotten, raced] = await read(added);
+  assert.deepEqual(
+    [forgotten.state, forgotten.attempts, forgotten.failure.code, raced.state],
+    ["failed", 1, "not-awaited", "succeeded"],
+  );
+  assert.match(forgotten.failure.message, /the step "pay ann" was called after.*`await` is missing/);
+});
+
+test("another unhandled rejection beside such a step still ends the process", async (context) => {
+  const { queue } = fixture(server);
+  await queue.enqueue();
+  const source = `
+    import { Client } from "acta-client";
+    const worker = new Client().worker(process.env.QUEUE).handle((job) => {
+      const late = () => job.step("late", () => 1).catch(() => Promise.reject(new Error("unrelated")));
+      void job.step("first", () => 1).then(late);
+    });
+    await worker.run({ untilIdle: true });`;
+  const running = program(context, source, { ACTA_URL: server.url, QUEUE: queue.name });
+  assert.deepEqual(await running.ended, [1, null]);
+  assert.match(running.stderr, /Error: unrelated/);
 });
 
 test("a step records when its function ran, in its one request", async (context) => {

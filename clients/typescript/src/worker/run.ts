@@ -12,7 +12,8 @@ import { setImmediate } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Call } from "./call.js";
 import { type Facts, fromError, type Outcome, stopped, succeeded, withFacts, withoutKey } from "./outcome.js";
-import { Branches } from "./waits/branches.js";
+import { watchRejection } from "./unawaited.js";
+import { Branches, passTurns } from "./waits/branches.js";
 import { isInRunningStep, stepsOf } from "./waits/step-context.js";
 
 /** An outcome that stands whatever the handler does next, and the error that tells it so. */
@@ -104,13 +105,13 @@ export class Run {
 
   /**
    * Runs an operation of the handler. The job is not settled before it ends, even if the handler does not await it.
-   * A step that outlives the handler may go on, because a refusal would become its outcome.
+   * A step that outlives the handler may go on, because a refusal would become its outcome. `what` names the
+   * operation in a refusal.
    */
-  track<T>(operation: () => Promise<T>): Promise<T> {
+  track<T>(operation: () => Promise<T>, what = () => "a method of the job"): Promise<T> {
     // A handler that catches these errors in a loop must not starve the heartbeats.
     const refuse = (error: Error) => handled(new Promise<never>((_, reject) => setImmediate(reject, error)));
-    if (this.#ended && !isInRunningStep(this.attempt))
-      return refuse(this.#suspension?.error ?? new ActaError(`the handler of ${this.attempt.id} has ended`));
+    if (this.#ended && !isInRunningStep(this.attempt)) return refuse(this.#suspension?.error ?? this.#tooLate(what()));
     const { branches } = this;
     const promise: Promise<T> = operation().then(
       (value) => {
@@ -132,15 +133,30 @@ export class Run {
     return handled(promise);
   }
 
+  /** The error of a call after the handler has ended. If nothing awaits that call, the job must not succeed without it. */
+  #tooLate(what: string): Error {
+    const { attempt, queueWorker } = this;
+    if (!this.returned) return new ActaError(`${what} was called after the handler of ${attempt.id} had ended`);
+    const message =
+      `${what} was called after the handler of ${attempt.id} had returned, so an \`await\` is missing; ` +
+      "instead of forEach with an async function, use for…of or Promise.all";
+    const error = new ActaError(message);
+    watchRejection(error, () => {
+      queueWorker.link.logger.warn(message);
+      this.veto(new SystemError(message, { code: "not-awaited" }), { final: true });
+    });
+    return error;
+  }
+
   /** Like `track`. A handler that has caught one wait and begins another may be looping, so it is left there for good. */
-  trackWait<T>(operation: () => Promise<T>): Promise<T> {
+  trackWait<T>(operation: () => Promise<T>, what: () => string): Promise<T> {
     if (stepsOf(this.attempt).length > 0) {
       // A wait lets every step finish first, but this step cannot finish before the wait does.
       return this.track(() =>
         Promise.reject(new ValidationError("a wait cannot be inside a step; put it between two")),
       );
     }
-    if (!this.#suspension) return this.track(operation);
+    if (!this.#suspension) return this.track(operation, what);
     this.call.leave?.(this.#suspension.error);
     return new Promise(() => undefined);
   }
@@ -254,7 +270,11 @@ export class Run {
   async end(reached: Outcome, thrown?: unknown, isOfCall = false): Promise<void> {
     this.#ended = true;
     // `Promise.all` rejects while its other steps are running. Their values must be saved, or a retry would repeat them.
-    if (this.#branches?.operations.size) await Promise.allSettled(this.#branches.operations);
+    if (this.#branches?.operations.size) {
+      await Promise.allSettled(this.#branches.operations);
+      // A branch that nothing awaits now makes its next call, which fails the job.
+      if (this.returned) await passTurns();
+    }
     this.#streams?.forEach((stream) => stream.destroy());
     const { attempt, call, queueWorker } = this;
     const { ending } = this;

@@ -125,7 +125,7 @@ class RunningJob implements ActiveJob {
     work: (context: StepContext) => Value | PromiseLike<Value>,
     options: StepOptions = {},
   ): Promise<Stored<Value>> {
-    return this.#step(async () => {
+    return this.#step("step", name, async () => {
       checkStepName(name);
       refuseUnknown(options, ["connection", "maxAttempts", "backoff", "timeout", "errors"]);
       const [{ steps }, policy] = [this.#durable, policyOf(options)];
@@ -136,7 +136,7 @@ class RunningJob implements ActiveJob {
   }
 
   sleep(until: Time, options: Partial<WaitOptions> = {}): Promise<void> {
-    return this.#wait(async () => {
+    return this.#wait(options, async () => {
       refuseUnknown(options, ["step"]);
       return this.#durable.waits.sleep(moment("a sleep", until), options.step);
     });
@@ -150,7 +150,7 @@ class RunningJob implements ActiveJob {
     signal: string,
     options: Partial<WaitOptions> & { timeout?: Duration | undefined } = {},
   ): Promise<unknown> {
-    return this.#wait(async () => {
+    return this.#wait(options, async () => {
       refuseUnknown(options, ["timeout", "step"]);
       return this.#durable.waits.signal(signal, limitMs("timeout", options.timeout ?? Infinity), options.step);
     });
@@ -161,7 +161,7 @@ class RunningJob implements ActiveJob {
   }
 
   spawn(step: string, ...rest: unknown[]): Promise<Spawned> {
-    return this.#step(async () => {
+    return this.#step("spawn", step, async () => {
       const definition = isDefinition(rest[0]) ? (rest.shift() as JobDefinition) : undefined;
       const [items, options = {}] = rest as [Iterable<NamedItem>, (SpawnOptions & { queue?: string })?];
       refuseUnknown(options, ["detached", "errors", ...(definition ? [] : ["queue"])]);
@@ -176,7 +176,7 @@ class RunningJob implements ActiveJob {
   }
 
   waitForChildren(options: Partial<WaitOptions> = {}): Promise<Children> {
-    return this.#wait(async () => {
+    return this.#wait(options, async () => {
       refuseUnknown(options, ["step"]);
       const { family, waits } = this.#durable;
       const counts = await waits.children(family, options.step);
@@ -209,16 +209,16 @@ class RunningJob implements ActiveJob {
     this.#run.onEnd = listener;
   }
 
-  #step<T>(operation: () => Promise<T>): Promise<T> {
+  #step<T>(kind: "step" | "spawn", name: string, operation: () => Promise<T>): Promise<T> {
     if (this.#run.wait) this.#madeDurable?.waits.warnOfLoser();
-    const ended = this.#run.track(operation);
+    const ended = this.#run.track(operation, () => `the ${kind} ${JSON.stringify(name)}`);
     if (this.#run.call.isShared) this.#run.branches.countStep(ended);
     return ended;
   }
 
-  #wait<T>(operation: () => Promise<T>): Promise<T> {
+  #wait<T>(options: Partial<WaitOptions>, operation: () => Promise<T>): Promise<T> {
     this.#durable.transactions.noteWait();
-    return this.#run.trackWait(operation);
+    return this.#run.trackWait(operation, () => `the wait ${JSON.stringify(options.step)}`);
   }
 
   async #isSilent(): Promise<boolean> {
