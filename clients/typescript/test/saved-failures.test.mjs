@@ -5,6 +5,7 @@ import { readFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { inspect } from "node:util";
 import { ApiError, BusinessError, encryption, Suspension, SystemError } from "acta-client";
+import { z } from "zod";
 import { startProxy } from "./proxy.mjs";
 import { api, fixture, numbered, sharedServer, test } from "./support.mjs";
 import { oneJob, rest } from "./waiting.mjs";
@@ -123,6 +124,15 @@ for (const [what, use, errors, message] of [
     assert.match(job.failure.message, message);
   });
 }
+
+test("an error whose class only shares its name with a declared one is not advised to be declared", async () => {
+  const { error } = z.number().safeParse("a");
+  for (const use of [(error) => error instanceof z.ZodError, (error) => error.constructor]) {
+    const { job } = await replay(error, use, { errors: [z.ZodError] });
+    assert.match(job.failure.message, /with ZodError, .*inside the step's function.*restart the job from that step$/);
+    assert.doesNotMatch(job.failure.message, /add `errors|not the declared one/);
+  }
+});
 
 test("a job continues once the class is declared, also if the error has passed through an outer step", async () => {
   const { client, added, outcomeOf } = await oneJob(server);

@@ -37,6 +37,8 @@ interface SavedObject {
 const LANGUAGE = "typescript";
 const MAX_MESSAGE_BYTES = 64 * 1024;
 const MAX_CODE_BYTES = 200;
+/** Follows the saved name of a class that is not the declared class of that name. */
+const NAMESAKE = " (not the declared one)";
 const INSPECT = Symbol.for("nodejs.util.inspect.custom");
 const { ActaError, ApiError, AttachmentError, DecryptionError, QueueFullError, TimeoutError, UnavailableError } =
   errors;
@@ -148,24 +150,29 @@ function classOf(error: object, base: string, declared: readonly ErrorClass[]): 
   const type = (error.constructor ?? Object) as ErrorClass;
   const isBase = Boolean(type.prototype) && baseNameOf(type.prototype as object) === base;
   const isNamesake = !isBase && !declared.includes(type) && declared.some(({ name }) => name === type.name);
-  return { name: isBase ? base : isNamesake ? `${type.name} (not the declared one)` : String(type.name), isBase };
+  return { name: isBase ? base : isNamesake ? type.name + NAMESAKE : String(type.name), isBase };
 }
 
 function rebuildObject(saved: SavedObject, declared: readonly ErrorClass[], halt: Halt): object {
-  const { name, properties, text } = saved;
+  const { properties, text } = saved;
+  const name = saved.name.replace(NAMESAKE, "");
   const base = BASES.get(saved.base) ?? Error;
-  const type = saved.isBase ? base : declared.find((each) => each.name === name);
+  const type = saved.isBase ? base : declared.find((each) => each.name === saved.name);
   const error = blank(base, properties);
   // No constructor runs, because its parameters are not known.
   Object.setPrototypeOf(error, (type ?? base).prototype as object);
-  const advice = `add \`errors: [${name}]\` to the step's options; \`jobs restart\` then continues the job`;
+  const isNamesake = name !== saved.name;
+  const advice = isNamesake
+    ? "`errors` has another class of that name, so catch the error inside the step's function, return a value or " +
+      "throw a BusinessError there, and restart the job from that step"
+    : `add \`errors: [${name}]\` to the step's options; \`jobs restart\` then continues the job`;
   for (const { key: text, isSymbol, isEnumerable: enumerable, value } of properties) {
     const key = isSymbol ? Symbol.for(text) : text;
     if (value === undefined && key === "stack") continue;
     if (value === undefined) {
       guard(error, key, enumerable, () =>
         halt(
-          `${name}, whose \`${text}\` could not be saved; ${type ? "" : `if that is a method, ${advice}. Otherwise `}` +
+          `${name}, whose \`${text}\` could not be saved; ${type || isNamesake ? "" : `if that is a method, ${advice}. Otherwise `}` +
             "read it inside the step's function, and restart the job from that step",
         ),
       );
