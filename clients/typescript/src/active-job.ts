@@ -128,7 +128,7 @@ export interface ActiveJob<Payload = unknown> {
   readonly name: string | undefined;
   readonly key: string | undefined;
   readonly lane: string | undefined;
-  /** The number of attempts so far, with this one. */
+  /** The number of attempts, with this one. They count from the last step that an earlier attempt has saved. */
   readonly attempts: number;
   readonly maxAttempts: number;
   /** Grows with each claim, so other systems can use it to reject a stale worker. */
