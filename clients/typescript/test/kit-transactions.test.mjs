@@ -141,6 +141,12 @@ for (const [place, open] of Object.entries(SHOPS)) {
         await assert.rejects(server.runDue(workerOf(handler)), error);
       };
       await assertFails((job) => until("ROLLBACK", () => step(job, "lost")), { code: "uncommitted" });
+      await server.client.enqueue(charge, null);
+      const skipping = workerOf(async (job) => {
+        for (const end of [job.fence === 1 ? "ROLLBACK" : "COMMIT", "COMMIT"]) await until(end, () => step(job, "pay"));
+        await job.sleep("1h", { step: "rest" });
+      });
+      await assert.rejects(server.skip("2h", skipping), /went on after a transaction of the step "pay"/);
       await assertFails((job) => until("SELECT 1", () => step(job, "early", () => run("COMMIT"))), /ended before the/);
       // A query function cannot tell whether SQLite has a transaction.
       if (dialect !== "sqlite" || connection !== opaque)

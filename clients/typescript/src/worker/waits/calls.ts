@@ -8,7 +8,7 @@ import { ReplayOrder } from "./replay-order.js";
 import type { ErrorClass } from "./saved-error.js";
 import { isInFailedTry, stepsOf } from "./step-context.js";
 import type { StepFailures } from "./step-failures.js";
-import { AWAITED_PREFIX, describeStep, FAILED_PREFIX, idOf } from "./step-names.js";
+import { AWAITED_PREFIX, describeStep, FAILED_PREFIX, idOf, UNDONE_PREFIX } from "./step-names.js";
 
 export interface StepCall {
   readonly id: string;
@@ -128,6 +128,7 @@ export class Calls {
       this.#journal.reach(names);
       await this.#journal.ready();
       const isSaved = names.some((saved) => this.#journal.has(saved));
+      if (!isSaved && performer.isUndone) this.#failIfShifted(call, series);
       return await (isSaved ? this.#replay(call, performer) : this.#perform(call, performer));
     } catch (error) {
       if (error instanceof CallError) {
@@ -224,6 +225,20 @@ export class Calls {
     for (let first; (first = unreached.at(-1)); unreached.pop())
       if (!this.#journal.hasReached(first)) return this.#positionOf(first) < this.#positionOf(id);
     return false;
+  }
+
+  /** If an earlier run has not repeated a call that was rolled back, each later call has the id of the one before it. */
+  #failIfShifted({ id, name }: StepCall, { calls }: Series): void {
+    const journal = this.#journal;
+    if (!journal.isBeforeLast(id)) return;
+    const notes = calls.map((call) => UNDONE_PREFIX + call.id);
+    if (!notes.some((note) => journal.has(note) && journal.wasSavedEarlier(note))) return;
+    journal.run.failForGood(
+      "uncommitted",
+      `an earlier run went on after a transaction of the step ${describeStep(name)} was rolled back, so the saved ` +
+        "results no longer match its calls; check what was written. To catch a transaction's failure, put the whole " +
+        "transaction inside a plain step",
+    );
   }
 
   #failAsAbandoned({ name }: StepCall): never {

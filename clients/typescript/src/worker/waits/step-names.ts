@@ -18,6 +18,8 @@ export const AFTER_PREFIX = "acta.wait:after:";
 export const FAILED_PREFIX = "acta.wait:failed:";
 /** Notes at how many children the handler has looked. */
 export const SEEN_PREFIX = "acta.wait:seen:";
+/** Marks a call that did not count, because its transaction was rolled back. The next call of its name took its id. */
+export const UNDONE_PREFIX = "acta.wait:undone:";
 const AGAIN_PREFIX = "acta.again:";
 const RESERVED = [
   "sleep:",

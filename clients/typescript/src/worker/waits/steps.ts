@@ -82,6 +82,7 @@ export class Steps {
       if (!isConflict(error)) throw error;
       // As after a commit that has failed, the handler may repeat its transaction.
       transactions.expectCommit(call);
+      transactions.noteUndone(call.id);
       throw new CallError(error, "void");
     }
   }

@@ -5,6 +5,7 @@ import { isBroken, isCancel, isConflict, isConnectionError } from "../../transac
 import type { StepRecord } from "../../transaction/step.js";
 import { stepRecordOf } from "../../transaction/writer.js";
 import type { Journal } from "./journal.js";
+import { UNDONE_PREFIX } from "./step-names.js";
 
 export class Transactions {
   readonly #journal: Journal;
@@ -70,9 +71,17 @@ export class Transactions {
   /** Whether this call was transactional, and has been rolled back. */
   async isUndone(id: string, database: Database): Promise<boolean> {
     if (!(await this.#journal.whileAsking(this.#isRolledBack(id, database)))) return false;
-    if (!this.#replayed.delete(id)) this.#undone.add(id);
+    if (!this.#replayed.delete(id)) {
+      this.#undone.add(id);
+      this.noteUndone(id);
+    }
     this.#tentative.delete(id);
     return true;
+  }
+
+  /** Only a later run can tell whether the handler repeats this call, or goes on to another of the same name. */
+  noteUndone(id: string): void {
+    this.#journal.queueNote(UNDONE_PREFIX + id);
   }
 
   wasUndone(id: string): boolean {
