@@ -189,15 +189,6 @@ export interface components {
             kind: components["schemas"]["FailureKind"];
             message: string;
         };
-        FailedTry: {
-            backoff?: components["schemas"]["Backoff"] | null;
-            business?: boolean;
-            maxAttempts: number;
-            message?: string | null;
-            retryAfter?: components["schemas"]["Span"] | null;
-            step: components["schemas"]["Label"];
-            tries: number;
-        };
         FailureKind: "business" | "system";
         FailureOrigin: "ledger" | "signal" | "worker" | "payload" | "saved-step" | "conflict";
         FileName: string;
@@ -417,6 +408,10 @@ export interface components {
         };
         NextStep: "claim" | "wait" | "finish";
         OutcomeName: "succeeded" | "failed" | "wait" | "snooze" | "release" | "cancelled" | "stopped";
+        OutcomesNote: {
+            name: string;
+            value?: components["schemas"]["Json"];
+        };
         Outline: {
             columns: string[];
             headerRow?: number;
@@ -688,7 +683,9 @@ export interface components {
             children?: components["schemas"]["ChildCounts"];
             entry?: string;
             entryValue?: components["schemas"]["Json"];
+            isFinal?: boolean;
             isNew?: boolean;
+            outcomes?: components["schemas"]["OutcomesNote"];
             patched?: boolean;
             pauseMs?: number;
             pending?: components["schemas"]["PendingWait"];
@@ -720,7 +717,15 @@ export interface components {
             kind: "patch";
             last: boolean;
             name: components["schemas"]["Label"];
-        } | (components["schemas"]["FailedTry"] & {
+        } | (({
+            backoff?: components["schemas"]["Backoff"] | null;
+            business?: boolean;
+            maxAttempts: number;
+            message?: string | null;
+            retryAfter?: components["schemas"]["Span"] | null;
+            step: components["schemas"]["Label"];
+            tries: number;
+        } & Record<string, unknown>) & {
             kind: "retry";
         }) | {
             children: number;
@@ -732,6 +737,7 @@ export interface components {
             within: components["schemas"]["Label"][];
         } | {
             kind: "committed";
+            last?: components["schemas"]["Label"] | null;
             steps: components["schemas"]["Label"][];
         };
         When: string;

@@ -26,6 +26,8 @@ export interface Policy extends Pick<Wire<"NewItem">, "maxAttempts" | "backoff">
   errors: readonly ErrorClass[];
 }
 
+type FailedTry = Extract<Wire<"WaitQuestion">, { kind: "retry" }>;
+
 const MAX_MESSAGE_BYTES = 1000;
 
 export function policyOf(options: StepOptions): Policy {
@@ -51,7 +53,7 @@ export class Tries {
   async repeat<T>(call: StepCall, policy: Policy, tryOnce: () => Promise<T>, isFutile?: (error: unknown) => boolean) {
     const { maxAttempts, backoff } = policy;
     if (!maxAttempts) return tryOnce();
-    const ask = (failure: Partial<Wire<"FailedTry">> = {}) =>
+    const ask = (failure: Partial<FailedTry> = {}) =>
       this.journal.ask(() => ({ kind: "retry", step: call.id, tries: call.tries, maxAttempts, backoff, ...failure }));
     if (call.tries > 0) await this.#pause(call, await ask(), ask);
     for (;;) {
