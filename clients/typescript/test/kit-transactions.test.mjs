@@ -147,6 +147,10 @@ for (const [place, open] of Object.entries(SHOPS)) {
         await job.sleep("1h", { step: "rest" });
       });
       await assert.rejects(server.skip("2h", skipping), /went on after a transaction of the step "pay"/);
+      const lost = await server.client.enqueue(charge, null, { maxAttempts: 2 });
+      const goOn = (job) => until("ROLLBACK", () => step(job, "card")).then(() => job.step("invoice", () => 1));
+      await assert.rejects(server.runDue(workerOf(goOn)), { code: "uncommitted" });
+      assert.equal((await server.client.job(lost)).state, "failed");
       await assertFails((job) => until("SELECT 1", () => step(job, "early", () => run("COMMIT"))), /ended before the/);
       // A query function cannot tell whether SQLite has a transaction.
       if (dialect !== "sqlite" || connection !== opaque)

@@ -250,7 +250,6 @@ test("a step that has not committed fails the attempt instead of a success or a 
   }
 });
 
-/** Ends the run in a wait that is over at once, or nearly. */
 const nap = (job) => job.sleep(300, { step: "nap" });
 
 async function finish({ run, drain, read }, handler) {
@@ -303,6 +302,28 @@ test("a loop may repeat a transaction that was rolled back, and wait in each tur
   });
   assertSucceeded(job, ["ann", "bob", "cy"]);
 });
+
+for (const [what, fallback, state, writes] of [
+  ["a step", (job) => job.step("invoice", () => 1), "failed", []],
+  ["a spawn", (job) => job.spawn("invoice", [{}], { queue: unique(), detached: true }), "failed", []],
+  ["a step that fails", (job) => job.step("invoice", () => assert.fail()).catch(Boolean), "failed", []],
+  ["no step", Boolean, "succeeded", ["card"]],
+]) {
+  test(`a job whose lost commit is followed by ${what} has ${state}`, async (context) => {
+    const shop = await openShop(context);
+    const { database, step } = shop;
+    await database.query("CREATE TEMPORARY TABLE once (id int UNIQUE DEFERRABLE INITIALLY DEFERRED)");
+    const job = await finish(shop, async (job) => {
+      await transaction(database, async () => {
+        await step(job, "card");
+        if (job.fence === 1) await database.query("INSERT INTO once VALUES (1), (1)");
+      }).catch(() => fallback(job));
+      await nap(job);
+    });
+    assert.deepEqual([job.state, job.writes], [state, writes]);
+    if (state === "failed") assert.deepEqual([job.attempts, job.failure.code], [1, "uncommitted"]);
+  });
+}
 
 test("a job waits after its commit, or beside a branch that has yet to commit", async (context) => {
   const { database, proxy, run, step } = await openShop(context);

@@ -165,6 +165,7 @@ export class Calls {
     const [outcome] = await Promise.allSettled([performer.perform(call)]);
     const error: unknown = outcome.status === "rejected" ? outcome.reason : undefined;
     if (outcome.status === "rejected" && !(error instanceof CallError && error.kind !== "void")) throw error;
+    if (outcome.status === "fulfilled") journal.lastSaved = id;
     this.#failures.dropInside(id);
     this.#positions.set(id, ++this.#lastPosition);
     // A new outcome must not win a race that a saved one has won before.

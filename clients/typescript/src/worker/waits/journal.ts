@@ -21,6 +21,8 @@ interface SaveOptions {
 const FIRST_RUN: Wire<"Replay"> = { calls: [], last: null, around: [], children: 0 };
 
 export class Journal {
+  /** The id of the last call whose result or failure this run has saved, even if its transaction was then lost. */
+  lastSaved: string | undefined;
   readonly #saved = new Map<string, unknown>();
   readonly #reached = new Set<string>();
   /** The notes that are not saved yet, each with its request once that is sent. */

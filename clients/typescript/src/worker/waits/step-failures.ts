@@ -117,6 +117,7 @@ export class StepFailures {
       throw error;
     }
     failure.isSaved = true;
+    this.#journal.lastSaved = failure.id;
     this.#unsaved.delete(failure);
   }
 

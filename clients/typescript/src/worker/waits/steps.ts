@@ -83,6 +83,7 @@ export class Steps {
       // As after a commit that has failed, the handler may repeat its transaction.
       transactions.expectCommit(call);
       transactions.noteUndone(call.id);
+      journal.lastSaved = call.id;
       throw new CallError(error, "void");
     }
   }

@@ -102,7 +102,10 @@ export class Transactions {
    */
   confirmBefore(outcome: "succeeded" | "wait"): Promise<void> {
     const due = [...this.#tentative].filter(([, { waits }]) => outcome !== "wait" || waits < this.#waits);
-    return this.#confirm(due.map(([id]) => id));
+    return this.#confirm(
+      due.map(([id]) => id),
+      this.#journal.lastSaved,
+    );
   }
 
   /** Whether the error is that of a commit which the ledger has refused, because the job is being cancelled. */
@@ -129,15 +132,16 @@ export class Transactions {
     return [...this.#tentative].filter(([, { within }]) => within.includes(outer)).map(([id]) => id);
   }
 
-  /** Fails the attempt unless these steps have committed. */
-  async #confirm(steps: string[]): Promise<void> {
+  /** Fails the attempt unless these steps have committed. If the handler has gone on to `last` without one, no retry follows. */
+  async #confirm(steps: string[], last?: string): Promise<void> {
     if (steps.length === 0) return;
     const { run } = this.#journal;
-    const { uncommitted } = await this.#journal.ask(() => ({ kind: "committed", steps }));
+    const { uncommitted, isFinal } = await this.#journal.ask(() => ({ kind: "committed", steps, last }));
     if (!uncommitted) return;
     // The handler may have caught the error of a commit that a cancel has refused.
     await this.#journal.confirmLease();
     if (run.attempt.stop === "cancel") this.#journal.cancel();
+    if (isFinal) run.failForGood("uncommitted", uncommitted);
     run.halt("uncommitted", uncommitted);
   }
 }
