@@ -234,8 +234,8 @@ class AsyncItem:
 class AsyncChildren:
     """`Children`, whose results are read with `async for`."""
 
-    def __init__(self, item: AsyncItem, counts: ChildCounts) -> None:
-        self._counts = counts
+    def __init__(self, item: AsyncItem, covered: family.Covered) -> None:
+        self._counts, self._outcomes = covered
         self._item = item
 
     @property
@@ -243,4 +243,4 @@ class AsyncChildren:
         return family.look_at(self._item._attempt, self._counts)
 
     def results(self, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
-        return self._item._read(family.children_pages(self._item._attempt, self.counts, status))
+        return self._item._read(family.children_pages(self._item._attempt, self.counts, self._outcomes, status))

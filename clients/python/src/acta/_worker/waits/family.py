@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import chain
-from typing import Any
+from typing import Any, NamedTuple
 
 from ..._model.request import Listing
 from ..._model.wire import job_path
@@ -16,6 +16,14 @@ from .history import SEEN_PREFIX
 from .spawn_parts import in_callers_order
 
 
+class Covered(NamedTuple):
+    """What a wait has found out about its children."""
+
+    counts: ChildCounts
+    # The name of the note that records how they had ended, unless all had succeeded.
+    outcomes: str | None
+
+
 class Children:
     """The children that a wait has covered, all of which have finished.
 
@@ -23,8 +31,8 @@ class Children:
     `results`, and so decides for itself.
     """
 
-    def __init__(self, attempt: Attempt, counts: ChildCounts) -> None:
-        self._counts = counts
+    def __init__(self, attempt: Attempt, covered: Covered) -> None:
+        self._counts, self._outcomes = covered
         self._attempt = attempt
 
     @property
@@ -34,7 +42,7 @@ class Children:
 
     def results(self, status: LinkStatus | None = None) -> Iterator[JobResult]:
         """List their outputs and failures in the order in which they were spawned, a page at a time."""
-        return chain.from_iterable(children_pages(self._attempt, self.counts, status))
+        return chain.from_iterable(children_pages(self._attempt, self.counts, self._outcomes, status))
 
     def __repr__(self) -> str:
         return f"<Children of {self._attempt.id}: {self._counts}>"
@@ -50,9 +58,11 @@ def look_at(attempt: Attempt, counts: ChildCounts) -> ChildCounts:
     return counts
 
 
-def children_pages(attempt: Attempt, counts: ChildCounts, status: LinkStatus | None) -> Iterator[list[JobResult]]:
+def children_pages(
+    attempt: Attempt, counts: ChildCounts, outcomes: str | None, status: LinkStatus | None
+) -> Iterator[list[JobResult]]:
     if counts.total:
-        pages = related_pages(attempt, "children", first=counts.total, status=status)
+        pages = related_pages(attempt, "children", first=counts.total, outcomes=outcomes, status=status)
         yield from in_callers_order(steps.read(attempt), pages)
 
 

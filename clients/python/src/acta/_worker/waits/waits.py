@@ -33,6 +33,7 @@ from ..._model.workflow import ChildCounts
 from ..._runtime.clock import monotonic
 from ..attempt import Attempt
 from . import steps
+from .family import Covered
 from .history import CANCELLED_PREFIX, LOST_PREFIX, short
 from .unsaved import StepFailure
 
@@ -272,16 +273,19 @@ class SignalWait(Wait[Any]):
         return {"signal": self._signal, "until": until}
 
 
-class ChildrenWait(Wait[ChildCounts]):
+class ChildrenWait(Wait[Covered]):
     def __init__(self, attempt: Attempt, step: str) -> None:
         super().__init__(attempt, step, "children")
         self._spawned = self._history.children
 
-    def result(self) -> ChildCounts:
+    def result(self) -> Covered:
         counts = ChildCounts._parse(self._answer["children"])
         if counts.succeeded < counts.total:
             self._history.troubled_children = max(self._history.troubled_children, counts.total)
-        return counts
+        outcomes = self._answer.get("outcomes") or {}
+        if "value" in outcomes:  # A child may be restarted after the handler has acted on its failure.
+            self._attempt.unsaved.notes[outcomes["name"]] = outcomes["value"]
+        return Covered(counts, outcomes.get("name"))
 
     def is_due(self) -> bool:
         self._asked_at = monotonic()
