@@ -26,10 +26,10 @@ def shop(place, driver, tmp_path):
         yield Shop(url, driver)
 
 
-def finish(server, shop, scenario):
+def finish(server, shop, scenario, max_attempts=1):
     with acta.Client(server.url) as client:
         queue = client.queue("plain/orders")
-        job = queue.enqueue(max_attempts=1)
+        job = queue.enqueue(max_attempts=max_attempts)
         return server.driver(shop.worker(queue, scenario), raise_errors=False).finish(job.id)
 
 
@@ -50,6 +50,23 @@ def test_a_step_is_saved_only_if_its_transaction_commits(kit, shop):
     job = finish(kit, shop, scenario)
     assert (job.failure, job.output) == (None, ["kept", "same name"])
     assert (shop.writes, shop.calls) == (["charge"] * 2, [*["charge"] * 3, "fails"])
+
+
+@pytest.mark.parametrize(("place", "driver"), PLACES)
+@pytest.mark.parametrize("names", [["pay", "pay", "pay"], ["card", "invoice"]])
+def test_a_handler_that_goes_on_after_a_rollback_fails_for_good(kit, shop, names):
+    async def scenario(item):
+        for turn, name in enumerate(names):
+            with suppress(Rollback):
+                async with shop.transaction() as connection:
+                    await shop.step(item, connection, name)
+                    if (turn, item.fence) == (0, 1):
+                        raise Rollback
+        await shop.sleep(item, DAY)
+
+    job = finish(kit, shop, scenario, max_attempts=3)
+    assert (job.state, job.attempts, shop.writes) == ("failed", 1, names[1:])
+    assert job.failure.code == "uncommitted"
 
 
 @pytest.mark.parametrize(("place", "driver"), PLACES)

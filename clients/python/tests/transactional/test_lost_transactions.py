@@ -3,10 +3,17 @@
 import asyncio
 from contextlib import suppress
 
+import asyncpg
+import psycopg
 import pytest
 
-from shops import Rollback, blocking_and_async, result
+import acta
+from shops import Rollback, blocking_and_async, raising, result
 
+FAILS_AT_COMMIT = """
+CREATE TEMPORARY TABLE twins (id int UNIQUE DEFERRABLE INITIALLY DEFERRED);
+INSERT INTO twins VALUES (1), (1)
+"""
 SHIFTED = (
     "an earlier run went on after a transaction of the step 'pay' was rolled back, so the saved results no longer "
     "match its calls; check what was written. To catch a transaction's failure, put the whole transaction inside a "
@@ -100,3 +107,48 @@ def test_a_new_call_may_begin_while_another_branch_is_replayed(shop, finish):
             raise RuntimeError("after both")
 
     assert (finish(scenario, max_attempts=2).state, shop.writes) == ("succeeded", ["begin", "pay", "pay"])
+
+
+@blocking_and_async
+@pytest.mark.parametrize("ending", ["wait", "return"])
+@pytest.mark.parametrize("fallback", ["step", "step_in", "spawn", "failed step", None])
+def test_a_lost_transaction_is_retried_only_if_nothing_was_saved_after_it(shop, finish, fallback, ending):
+    async def scenario(item):
+        methods = shop.methods(item)
+        try:
+            async with shop.transaction() as connection:
+                await shop.step(item, connection, "card")
+                if item.fence == 1:
+                    await shop.sql(connection, FAILS_AT_COMMIT)
+        except (psycopg.IntegrityError, asyncpg.UniqueViolationError):
+            if fallback == "step":
+                await result(methods.step("invoice", int))
+            elif fallback == "step_in":
+                await pay(shop, item, name="invoice")
+            elif fallback == "spawn":
+                await result(methods.spawn("invoice", [{}], queue="plain/invoices", detached=True))
+            elif fallback == "failed step":
+                with suppress(Rollback):
+                    await result(methods.step("invoice", raising(Rollback())))
+                await result(methods.patched("saves the failure"))
+        if ending == "wait":
+            await shop.sleep(item, 0.1)
+
+    job = finish(scenario, max_attempts=3)
+    if fallback:
+        assert (job.state, job.attempts, "card" in shop.writes) == ("failed", 1, False)
+        assert job.failure.code == "uncommitted" and "card" in job.failure.message
+    else:
+        assert (job.state, job.attempts, shop.writes) == ("succeeded", 2, ["card"])
+
+
+def test_a_handler_cannot_catch_the_refusal_of_its_success(shop, finish):
+    async def scenario(item):
+        await pay(shop, item, is_lost=True)
+        item.step("invoice", int)
+        with suppress(acta.ActaError):
+            item.succeed()
+        raise RuntimeError("try again")
+
+    job = finish(scenario, max_attempts=3)
+    assert (job.attempts, job.failure.code) == (1, "uncommitted")

@@ -251,8 +251,8 @@ class Item(Job):
 
         The step is saved by your commit, which fails if the claim has been lost or the job cancelled. A call that was
         rolled back does not count, so call the step again to repeat it. Commit before you wait or succeed, or the
-        attempt fails with the code `uncommitted`. To go on after a failed transaction, put it inside a plain `step` of
-        another name, and catch that step's error.
+        attempt fails with the code `uncommitted`, for good if it has saved another step since. To go on after a failed
+        transaction, put it inside a plain `step` of another name, and catch that step's error.
 
         Every isolation level works. A serialization failure, a deadlock or a lost connection that ends the run uses no
         attempt, a limited number of times.

@@ -110,6 +110,8 @@ class History:
         self.unconfirmed: dict[str, None] = {}
         # Those of them that are inside a running step, by that step's id.
         self.unconfirmed_within: dict[str, list[str]] = {}
+        # The id of the last step or spawn whose result or failure this run has saved.
+        self.last_saved: str | None = None
         # The answers that the server has given in advance, for the waits and patches of earlier runs.
         self.known: dict[str, Any] = {}
         # The saved steps that this run has come to.
@@ -257,6 +259,7 @@ class History:
 
     def note_unconfirmed(self, step: str) -> None:
         self.unconfirmed[step] = None
+        self.last_saved = step
         for outer in self.scope.steps:
             self.unconfirmed_within.setdefault(outer, []).append(step)
 

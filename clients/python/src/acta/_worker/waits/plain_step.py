@@ -61,3 +61,4 @@ class PlainStep(StepCall):
         if attempt.unsaved.notes:
             steps.save_unsaved(attempt, self._scope, [])
         steps.save(attempt, saved_as, value, stored, period)
+        attempt.history.last_saved = self._slot.id

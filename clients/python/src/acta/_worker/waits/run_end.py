@@ -29,7 +29,7 @@ def prepare(attempt: Attempt, error: BaseException | None) -> None:
 
 def _find_objection(attempt: Attempt) -> ActaError | None:
     history, pending = attempt.history, attempt.pending
-    if history.unconfirmed and (uncommitted := commits.find_uncommitted(attempt, history.unconfirmed)):
+    if history.unconfirmed and (uncommitted := commits.find_uncommitted(attempt)):
         return uncommitted
     if pending.is_leaving:
         # A job that holds its limit for a step's error has to repeat that step.

@@ -169,6 +169,7 @@ class _Spawn:
             items = [batch[index] for index in part.indexes]
             if part.saved_as not in self._saved:
                 self._saved[part.saved_as] = self._post(part, [_with_ids(item, id_of_ref) for item in items])
+                self._attempt.history.last_saved = SPAWN_PREFIX + self._step
             # A repeat of a whole spawn gets the first one's ids, whatever its own items are.
             ids = zip(items, self._saved[part.saved_as]["ids"], strict=False)
             id_of_ref.update((item["ref"], job_id) for item, job_id in ids if "ref" in item)

@@ -144,7 +144,7 @@ def save_unsaved(attempt: Attempt, scope: Scope, failures: list[StepFailure]) ->
                 if failure in unsaved.failures:
                     name = FAILED_PREFIX + failure.id
                     is_cancelled = _post(attempt, name, failure.value, _encrypt(attempt, name, failure.value))
-                    failure.is_saved = True
+                    failure.is_saved, attempt.history.last_saved = True, failure.id
                     unsaved.discard(failure)
                     _raise_if(attempt, is_cancelled)
             for name, value in unsaved.notes.copy().items():
