@@ -100,7 +100,8 @@ export interface Spawned {
  * The children that a wait has covered, all of which have finished.
  *
  * If one has not succeeded, a handler that reads `counts` or calls `results` decides for itself. One that returns
- * without doing so fails with the code `child-failed`.
+ * without doing so fails with the code `child-failed`. Once the handler has gone on to a step or a wait, later runs
+ * see the same outcomes, even if a child has been restarted since.
  */
 export interface Children {
   readonly counts: ChildCounts;

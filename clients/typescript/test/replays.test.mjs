@@ -199,6 +199,43 @@ for (const [what, [look, state]] of Object.entries(LOOKS)) {
   });
 }
 
+test("a wait for children has the same outcomes after a failed child was restarted", async () => {
+  const { client, queue, signal, read } = await oneJob(server);
+  const run = fixture(server, { queue: queue.name }).drain;
+  const [views, calls] = [[], []];
+  let ids;
+  const handler = async (job) => {
+    if (job.name === "child") return job.payload && job.fence === 1 ? Promise.reject(new BusinessError("no")) : "done";
+    ({ ids } = await job.spawn(
+      "copy",
+      [true, false].map((payload) => ({ name: "child", payload })),
+    ));
+    const children = await job.waitForChildren({ step: "copies" });
+    const list = async (status) =>
+      (await all(children.results({ status }))).map(({ id, status, output, failure }) => [
+        id,
+        status,
+        output ?? failure.message,
+      ]);
+    views.push([children.counts.failed, await list(), await list("failed"), await list("succeeded")]);
+    const name = children.counts.failed > 0 ? "refund" : "bill";
+    await job.step(name, () => calls.push(name));
+    await job.waitForSignal("go", { step: "go" });
+  };
+  await run(handler);
+  await client.restart(ids[0]);
+  await run(handler);
+  assert.equal(await client.result(ids[0]), "done");
+  await signal("go");
+  await run(handler);
+  const [failed, succeeded] = [
+    [ids[0], "failed", "no"],
+    [ids[1], "succeeded", "done"],
+  ];
+  const view = [1, [failed, succeeded], [failed], [succeeded]];
+  assert.deepEqual([(await read()).state, calls, views], ["succeeded", ["refund"], [view, view]]);
+});
+
 test("a replay is silent until it has passed its last saved entry", async (context) => {
   const { client, queue, added } = await oneJob(server);
   const proxy = await startProxy(context, server);

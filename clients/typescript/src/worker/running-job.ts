@@ -179,11 +179,11 @@ class RunningJob implements ActiveJob {
     return this.#wait(options, async () => {
       refuseUnknown(options, ["step"]);
       const { family, waits } = this.#durable;
-      const counts = await waits.children(family, options.step);
+      const { counts, outcomes } = await waits.children(family, options.step);
       const look = family.cover(counts);
       async function* list(options: { status?: LinkStatus | undefined }) {
         refuseUnknown(options, ["status"]);
-        if (counts.total > 0) yield* family.linked("children", { first: counts.total, ...options });
+        if (counts.total > 0) yield* family.linked("children", { first: counts.total, outcomes, ...options });
       }
       return {
         get counts() {

@@ -111,10 +111,15 @@ export class Waits {
     return timedOut ? undefined : (payload ?? null);
   }
 
-  async children(family: Family, name: string | undefined): Promise<ChildCounts> {
+  /** `outcomes` names the note by which later runs see the same outcomes, even if a child is restarted. */
+  async children(
+    family: Family,
+    name: string | undefined,
+  ): Promise<{ counts: ChildCounts; outcomes: string | undefined }> {
     const asked: Asked = { kind: "children", name, spawned: family.spawned() };
-    const { children } = await this.#pass(asked, (call, spawned) => ({ kind: "children", call, spawned }));
-    return toChildCounts(children ?? undefined);
+    const { children, outcomes } = await this.#pass(asked, (call, spawned) => ({ kind: "children", call, spawned }));
+    if (outcomes?.value !== undefined) this.journal.queueNote(outcomes.name, outcomes.value);
+    return { counts: toChildCounts(children ?? undefined), outcomes: outcomes?.name };
   }
 
   async patched(name: string): Promise<boolean> {
