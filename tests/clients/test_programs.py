@@ -9,7 +9,7 @@ from program_generator import HOUR_MS, REPORT, Generator, attempt, children, loo
 from program_runner import LANGUAGES, Runner
 from stage import IS_LONG, PLAYERS
 
-from support import eventually
+from support import eventually, run
 
 # Every program is replayed after its own waits and failures. Some are also interrupted, each time at another point.
 PROGRAMS, INTERRUPTED_PROGRAMS, KILLED_PROGRAMS = (2000, 400, 100) if IS_LONG else (200, 30, 40)
@@ -90,8 +90,8 @@ def test_an_interrupted_program_takes_the_path_of_an_uninterrupted_one(runner, r
     runner.run(until_stopped=True)
     worker.kill()
     worker.wait()
-    for run in runner.stopped():
-        runner.let_go(*run)
+    for stopped in runner.stopped():
+        runner.let_go(*stopped)
     runner.start_worker()
     runner.run()
     runner.judge(ids)
@@ -108,9 +108,9 @@ def test_no_step_starts_after_a_cancel_during_a_step(stage, runner, later_steps)
     program = [step("charge"), loop(later_steps, step("mail"))]
     (id,) = runner.add([{"program": program, "stop": {"at": "p.0:unsaved", "how": "pause"}}])
     runner.start_worker()
-    (run,) = eventually(runner.stopped)
+    (stopped,) = eventually(runner.stopped)
     stage.client.cancel(id)
-    runner.let_go(*run)
+    runner.let_go(*stopped)
     job = stage.ended(stage.client.job(id))
     assert (job.state, effects_of(runner, job)) == ("cancelled", ["p.0"])
 
@@ -129,6 +129,18 @@ def test_a_restart_repeats_only_the_steps_that_it_names(stage, runner, options, 
     job = stage.ended(stage.client.job(id))
     assert (job.state, effects_of(runner, job)) == ("succeeded", ["p.0", "p.1", "p.2", *repeated, "p.2"])
     assert list(names) == [{"p.0": "charge", "p.1": "book"}[place] for place in repeated]
+
+
+@pytest.mark.parametrize("language", ["python"])
+def test_the_command_line_names_what_a_restart_repeats_or_why_it_is_refused(stage, runner):
+    (id,) = runner.add([{"program": [step("charge"), step("book"), step("mail", "business")]}])
+    stage.call("python", "drain")
+    restart = *stage.server.command, "jobs", "restart", id
+    assert "run again: charge, book" in run(*restart, "--start-over", "--dry-run")
+    assert "run again: book" in run(*restart, "--from-step=book", "--dry-run")
+    for refused in "--from-step=unknown", "--payload={}":
+        assert run(*restart, refused, "--dry-run", status=2) == ""
+    assert "with saved steps" in run(*restart)
 
 
 @each_language

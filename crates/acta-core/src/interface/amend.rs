@@ -12,7 +12,8 @@ pub struct Restart {
     /// Reject the restart unless the job still has this fence, which shows that it has not run since it was read.
     pub fence: Option<u64>,
     /// Whether to keep the saved steps, waits and signals, or to start over. They are kept by default, but a job with
-    /// saved steps and a new payload needs this or `from_step`.
+    /// saved steps and a new payload needs this or `from_step`. `true` without a payload also lets the job's waits see
+    /// what has become of restarted children.
     pub keep_steps: Option<bool>,
     /// Discard this step, spawn or wait and everything saved after it. The second call of `pay` is `pay#2`.
     pub from_step: Option<String>,
@@ -21,6 +22,9 @@ pub struct Restart {
     /// The key that the new payload gives an imported row.
     #[doc(hidden)]
     pub key: Option<Label>,
+    /// Whether the job's cancelled children are restarted next.
+    #[doc(hidden)]
+    pub with_children: bool,
 }
 
 impl Restart {
@@ -44,7 +48,8 @@ impl Restart {
     /// Sets [`Restart::from_step`].
     #[must_use]
     pub fn from_step(self, step: impl Into<String>) -> Self {
-        Self { from_step: Some(step.into()), ..self }
+        // A server of release 0.5 ignores the step, and must not start over instead.
+        Self { from_step: Some(step.into()), keep_steps: Some(true), ..self }
     }
 
     /// Whether it discards the results of any steps.

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use super::{Common, Contents, MemoryQueue};
 use crate::interface::{RecordKind, Spawned};
-use crate::model::{Gate, Job, LinkStatus, Queue, SPAWN_PREFIX};
+use crate::model::{ChildCounts, Gate, Job, LinkStatus, Queue, SPAWN_PREFIX};
 use crate::rules::links::{EndedWaiter, Links, MAX_HOPS, Peer};
 use crate::value::{JobId, Json, Namespace, Result, State};
 
@@ -222,6 +222,10 @@ impl Links for MemoryQueue {
 
     fn child_count(&mut self, row: u64) -> Result<u64> {
         Ok(self.children(row)?.len() as u64)
+    }
+
+    fn child_counts(&mut self, row: u64) -> Result<ChildCounts> {
+        Ok(self.children(row)?.iter().map(|id| (self.status(id), 1)).collect())
     }
 
     fn cancelled_parent(&mut self, row: u64) -> Result<Option<JobId>> {

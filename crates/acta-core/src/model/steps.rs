@@ -39,6 +39,10 @@ pub enum StepName<'n> {
     Dropped(&'n str),
     /// The handler has looked at the outcomes of this many children.
     Seen(&'n str),
+    /// How the children of the wait with this id had ended when the handler went on, if some had not succeeded.
+    Outcomes(&'n str),
+    /// The call with this id has been made again, because its transaction was rolled back.
+    Undone(&'n str),
     /// The first deadline of the unnamed sleep with this number. Releases up to 0.5 had waits without names.
     UnnamedSleep(&'n str),
     /// How many children the unnamed wait with this number covers. A program's phases are such waits.
@@ -70,7 +74,7 @@ pub enum StepName<'n> {
 impl<'n> StepName<'n> {
     /// Tells the kind of a saved step.
     pub fn parse(name: &'n str) -> Self {
-        let kinds: [fn(&'n str) -> Self; 21] = [
+        let kinds: [fn(&'n str) -> Self; 23] = [
             Self::Awaited,
             Self::Spawn,
             Self::Patch,
@@ -88,6 +92,8 @@ impl<'n> StepName<'n> {
             Self::Failed,
             Self::Retry,
             Self::Seen,
+            Self::Outcomes,
+            Self::Undone,
             Self::Dropped,
             Self::Inner,
             Self::Outer,
@@ -119,6 +125,8 @@ impl<'n> StepName<'n> {
             Self::Retry(rest) => ("acta.wait:retry:", rest),
             Self::Dropped(rest) => ("acta.wait:cancelled:", rest),
             Self::Seen(rest) => ("acta.wait:seen:", rest),
+            Self::Outcomes(rest) => ("acta.wait:outcomes:", rest),
+            Self::Undone(rest) => ("acta.wait:undone:", rest),
             Self::Inner(rest) => ("acta.wait:inner:", rest),
             Self::Outer(rest) => ("acta.wait:outer:", rest),
             Self::OtherNote(rest) => (NOTE_PREFIX, rest),

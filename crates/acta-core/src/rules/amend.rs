@@ -1,6 +1,6 @@
 //! What an operator does about a wrong or failed job: edit it, restart it, or mark it as handled.
 
-use super::journal::{Cut, has_history};
+use super::journal::Cut;
 use super::operate::{check_reason, refused};
 use super::{Rows, Rules};
 use crate::interface::{Action, Amendment, Amendments, Operated, Operation, Restart};
@@ -229,15 +229,10 @@ impl<R: Rows> Rules<'_, R> {
                 return Ok(Cut::default());
             }
             let names = self.rows.step_names(row)?;
-            if is_changed && restart.keep_steps.is_none() && has_history(&names) {
-                let why = format!(
-                    "its saved steps have used the old payload; run `orchestrator jobs restart {id} --payload JSON` with \
-                     --keep-steps, --start-over or --from-step NAME, or choose in the dashboard (over HTTP: keepSteps or \
-                     fromStep)"
-                );
+            if let Some(why) = Cut::missing_choice(id, &names, restart).filter(|_| is_changed) {
                 return Err(refused(id, job, &why));
             }
-            if names.iter().all(|name| StepName::parse(name).try_of().is_none()) {
+            if !names.iter().any(|name| matches!(StepName::parse(name), StepName::Retry(_) | StepName::Outcomes(_))) {
                 return Ok(Cut::default());
             }
         }
@@ -271,6 +266,9 @@ impl<R: Rows> Rules<'_, R> {
         let payload = payload.as_ref().filter(|payload| **payload != identity.payload);
         let cut = self.cut_for(id, (row, job_state), restart, payload.is_some())?;
         self.check_restart(row, job_state, &identity, !restart.starts_over() && cut.children.is_none())?;
+        if restart.keep_steps.is_none() && restart.from_step.is_none() && !restart.with_children {
+            self.check_children_left(id, row, job_state)?;
+        }
         payload.map_or(Ok(()), |payload| check_stays_encrypted(&identity, job_state, payload))?;
         key.as_ref().map_or(Ok(()), |key| self.move_key(row, &mut identity, job_state, key))?;
         let previous = payload.map(|payload| std::mem::replace(&mut identity.payload, payload.clone()));

@@ -39,7 +39,7 @@ impl<R: Rows> Rules<'_, R> {
             claimer,
             claimed_at: claimed_at.as_millis(),
             is_retry: job.attempts > 1,
-            is_retryable: job.retryable,
+            is_retryable: job.retryable && !failure.is_some_and(|failure| failure.is_final),
         };
         let Some(failure) = failure else {
             if event == Event::Succeed {
@@ -51,7 +51,7 @@ impl<R: Rows> Rules<'_, R> {
         let is_suspended = gate.fail(&attempt, &failure.message, threshold, now);
         self.save_gate(gate)?;
         let earlier = identity.interruptions();
-        if !is_suspended || !job.retryable || earlier.count(EndReason::Failed) >= FREE_FAILURES {
+        if !is_suspended || !attempt.is_retryable || earlier.count(EndReason::Failed) >= FREE_FAILURES {
             return Ok(event);
         }
         self.rows.save_interruptions(row, Some(&earlier.with_another(EndReason::Failed)))?;

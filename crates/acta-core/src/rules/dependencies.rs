@@ -125,6 +125,22 @@ impl<R: Rows> Rules<'_, R> {
         Ok(())
     }
 
+    /// Refuses to resume a cancelled job whose children have been, or are being, cancelled with it.
+    pub(super) fn check_children_left(&mut self, id: &JobId, row: u64, job: &JobState) -> Result<()> {
+        let Some(links) = self.rows.links().filter(|_| job.state == State::Cancelled && job.fence > 0) else {
+            return Ok(());
+        };
+        let counts = links.child_counts(row)?;
+        if counts.cancelled + counts.unfinished == 0 {
+            return Ok(());
+        }
+        let why = format!(
+            "it would go on without its cancelled children; `jobs retry {id}` restarts them too. To spawn new ones, \
+             restart it with --start-over, or to do without them, with --keep-steps"
+        );
+        Err(refused(id, job, &why))
+    }
+
     /// Makes a job that was just restarted wait for its dependencies again.
     pub(super) fn await_dependencies(&mut self, row: u64, job: &mut JobState) -> Result<()> {
         self.change_detail(row, job, |detail| detail.wait = Some(Name::trusted(DEPENDENCIES_SIGNAL)))?;

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::model::{LinkStatus, Span};
+use crate::model::{ChildCounts, LinkStatus, Span};
 use crate::value::{JobId, Name, Result, Timestamp};
 
 /// Why a name in `after` is refused.
@@ -65,6 +65,8 @@ pub trait Links {
     fn unfinished(&mut self, row: u64, are_children: bool, limit: usize) -> Result<Vec<JobId>>;
     /// How many children the job awaits.
     fn child_count(&mut self, row: u64) -> Result<u64>;
+    /// How many of them have each status.
+    fn child_counts(&mut self, row: u64) -> Result<ChildCounts>;
     /// The parent that awaits the job, if that parent is cancelled.
     fn cancelled_parent(&mut self, row: u64) -> Result<Option<JobId>>;
     /// Whether a link leads to or from the job.

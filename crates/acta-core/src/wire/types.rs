@@ -59,7 +59,7 @@ wire_structs! {
     LinkPage { links, next, bytes }
     Link { id, status, leads_on, found }
 
-    Restart { payload, fence, keep_steps, from_step, run_at, key }
+    Restart { payload, fence, keep_steps, from_step, run_at, key; with_children }
     Operated { state, changed, cancel_requested }
     Diagnosis { id, state, reason, since, until, blocker, advice, causes }
     Cause { code, message, blockers, until }

@@ -116,6 +116,9 @@ struct Selection {
     status: Option<LinkStatus>,
     /// Only among this many of the first ones.
     first: Option<u64>,
+    /// The `outcomes.name` of a wait for children, to list them as the job's handler has seen them there.
+    #[schema(max_length = 256)]
+    outcomes: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -128,12 +131,12 @@ struct ResultPage {
 }
 
 async fn page(app: &App, caller: &Caller, of: &JobView, relation: Relation, mut params: Params) -> Reply<ResultPage> {
-    let (paging, Selection { status, first }) = (Paging::take(&mut params)?, params.parse()?);
+    let (paging, Selection { status, first, outcomes }) = (Paging::take(&mut params)?, params.parse()?);
     let after = paging.cursor.as_deref().map_or(Ok(0), str::parse);
     let after = after.map_err(|_| Problem::invalid("cursor", "use the `next` of the previous page"))?;
     let query =
         LinkQuery::new(of.id().clone(), relation).status(status).first(first).after(after).limit(paging.limit()?);
-    let (results, next) = app.ledger.jobs().related_page(query).await?;
+    let (results, next) = app.ledger.jobs().related_page_as_seen(query, outcomes.as_deref()).await?;
     let shown = |job: JobResult| {
         if job.queue.iter().all(|queue| caller.rights().sees_related(of, queue)) { job } else { job.concealed() }
     };

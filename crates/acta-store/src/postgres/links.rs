@@ -83,7 +83,10 @@ pub(super) fn pages(session: &Session, queries: &[LinkQuery]) -> Result<Vec<Link
 
 pub(super) fn child_counts(session: &Session, id: &JobId, first: Option<u64>) -> Result<ChildCounts> {
     let ((_, job), last) = (locate(session, id)?, links::last_position(first));
-    let rows = session.last(statement!("child_counts"), params![job => INT8, last => INT8])?;
+    counts_in(&session.last(statement!("child_counts"), params![job => INT8, last => INT8])?)
+}
+
+fn counts_in(rows: &[Row]) -> Result<ChildCounts> {
     rows.iter().map(|row| Ok((LinkStatus::from_code(get(row, 0)?), codec::number(row, 1)?))).collect()
 }
 
@@ -189,6 +192,15 @@ impl Links for PgRows<'_> {
 
     fn child_count(&mut self, _row: u64) -> Result<u64> {
         in_sql()
+    }
+
+    fn child_counts(&mut self, row: u64) -> Result<ChildCounts> {
+        if !self.is_linked(row)? {
+            return Ok(ChildCounts::default());
+        }
+        self.flush_links()?;
+        let params = params![row.cast_signed() => INT8, links::last_position(None) => INT8];
+        counts_in(&self.db()?.all(statement!("child_counts"), params)?)
     }
 
     fn cancelled_parent(&mut self, row: u64) -> Result<Option<JobId>> {

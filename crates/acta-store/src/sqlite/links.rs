@@ -108,12 +108,14 @@ pub(super) fn page(session: &mut Session<'_>, query: &LinkQuery) -> Result<LinkP
 
 pub(super) fn child_counts(session: &mut Session<'_>, id: &JobId, first: Option<u64>) -> Result<ChildCounts> {
     let (_, job) = session.locate(id)?;
-    let read = |row: &Row<'_>| {
-        use LinkStatus::{Cancelled, Failed, Missing, Succeeded, Unfinished};
-        let columns = [Unfinished, Succeeded, Failed, Cancelled, Missing].into_iter().enumerate();
-        columns.map(|(column, status)| Ok((status, codec::number(row, column)?))).collect()
-    };
-    Ok(session.db.all(statement!("child_counts"), (job, links::last_position(first)), read)?.pop().unwrap_or_default())
+    let rows = session.db.all(statement!("child_counts"), (job, links::last_position(first)), counts_in)?;
+    Ok(rows.first().copied().unwrap_or_default())
+}
+
+fn counts_in(row: &Row<'_>) -> rusqlite::Result<ChildCounts> {
+    use LinkStatus::{Cancelled, Failed, Missing, Succeeded, Unfinished};
+    let columns = [Unfinished, Succeeded, Failed, Cancelled, Missing].into_iter().enumerate();
+    columns.map(|(column, status)| Ok((status, codec::number(row, column)?))).collect()
 }
 
 pub(super) fn cancelled_dependents(session: &mut Session<'_>) -> Result<Vec<(Namespace, JobId)>> {
@@ -204,6 +206,11 @@ impl Links for SqlRows<'_, '_> {
 
     fn child_count(&mut self, row: u64) -> Result<u64> {
         Ok(self.linked(statement!("child_count"), [row.cast_signed()], |row| codec::number(row, 0))?.pop().unwrap_or(0))
+    }
+
+    fn child_counts(&mut self, row: u64) -> Result<ChildCounts> {
+        let params = (row.cast_signed(), links::last_position(None));
+        Ok(self.linked(statement!("child_counts"), params, counts_in)?.pop().unwrap_or_default())
     }
 
     fn cancelled_parent(&mut self, row: u64) -> Result<Option<JobId>> {

@@ -115,3 +115,22 @@ pub async fn a_restart_from_a_step_keeps_the_earlier_children(fixture: Fixture) 
     let children: Vec<_> = fixture.related(&id, Relation::Children).await.into_iter().map(|(id, _)| id).collect();
     assert_eq!((new.children, children), (3, [kept.ids, new.ids].concat()));
 }
+
+/// They may still be on their way to being cancelled.
+pub async fn a_cancelled_parent_does_not_resume_without_its_children(fixture: Fixture) {
+    let (id, _) = fixture.family("q", vec![plain()]).await;
+    fixture.act("parents", &id, Action::Cancel { force: true }).await.unwrap();
+    let refusal = fixture.act("parents", &id, Action::Restart).await.unwrap_err();
+    assert!(refusal.is_refused() && refusal.to_string().contains("jobs retry"), "{refusal}");
+    fixture.restart("parents", &id, Restart::default().keeping_steps(true)).await.unwrap();
+}
+
+/// Not even the failure that trips the breaker.
+pub async fn the_breaker_gives_no_free_run_after_a_final_failure(fixture: Fixture) {
+    fixture.configure("q", r#"{"breaker": 2}"#).await;
+    for id in fixture.link("q", [plain(), plain()]).await {
+        fixture.clock.advance_ms(1);
+        fixture.run("q", &id, Outcome::Failed(Failure { is_final: true, ..broken() })).await;
+        assert_eq!(fixture.state(&id).await, State::Failed);
+    }
+}

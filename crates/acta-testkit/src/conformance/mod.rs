@@ -103,6 +103,8 @@ macro_rules! conformance {
                 a_final_failure_is_not_retried_and_names_its_step,
                 a_correction_must_say_what_becomes_of_the_saved_steps,
                 a_restart_from_a_step_keeps_the_earlier_children,
+                a_cancelled_parent_does_not_resume_without_its_children,
+                the_breaker_gives_no_free_run_after_a_final_failure,
             ],
             amending: [
                 a_correction_keeps_the_job_and_its_old_payload,

@@ -156,7 +156,7 @@ impl StepCall<'_> {
             if !run.around_last.contains(&self.saved.id) {
                 run.silent_until = None;
             }
-            run.dropped_step = None;
+            (run.dropped_step, run.last_begun) = (None, Some(self.saved.id.clone()));
         }
         self.working_since = Some(Instant::now());
         let begun = if self.saved.tries > 0 { self.await_retry(None).await.map(drop) } else { self.flush().await };

@@ -49,6 +49,12 @@ impl Calls {
         Some(&self.known.get(place)?.get(self.counts.get(place)?.checked_sub(1)?)?.id)
     }
 
+    /// The ids of the calls that any run has made at a place.
+    #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
+    pub(super) fn ids(&self, place: &Place) -> impl Iterator<Item = &str> {
+        self.known.get(place).into_iter().flatten().map(|call| call.id.as_str())
+    }
+
     /// Lets the next call at a place get the id of the latest.
     #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
     pub(super) fn take_back(&mut self, place: &Place) {

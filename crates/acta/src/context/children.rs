@@ -1,8 +1,8 @@
 //! A handler's children and dependencies.
 
 use acta_core::Json;
-use acta_core::internal::WaitQuestion;
 use acta_core::internal::steps::{CallId, StepName};
+use acta_core::internal::{Outcomes, OutcomesNote, WaitQuestion};
 use acta_core::store::{Claimant, JobBatch};
 use acta_core::workflow::{ChildCounts, LinkQuery, Relation, SPAWN_PREFIX, Spawn, Spawned};
 
@@ -20,6 +20,8 @@ use crate::{Job, JobError, JobSet, Prepared};
 pub struct Children {
     context: Context,
     counts: ChildCounts,
+    /// How an earlier run has seen them, if some had not succeeded.
+    recorded: Option<Outcomes>,
 }
 
 impl Children {
@@ -33,7 +35,7 @@ impl Children {
     pub fn results(&self) -> JobResults {
         self.note_look();
         let query = LinkQuery::new(self.context.id().clone(), Relation::Children).first(Some(self.counts.total()));
-        self.context.queue().ledger.jobs().related(query).read_by(&self.context)
+        self.context.queue().ledger.jobs().related(query).read_by(&self.context, self.recorded.clone())
     }
 
     /// The look may be inside a step, which later runs skip. So it is saved.
@@ -50,7 +52,7 @@ impl Children {
 impl Context {
     /// The jobs that this one ran after, with their outputs.
     pub fn dependencies(&self) -> JobResults {
-        self.queue().ledger.jobs().dependencies(self.id()).read_by(self)
+        self.queue().ledger.jobs().dependencies(self.id()).read_by(self, None)
     }
 
     /// Returns a builder for setting the options of a child, for a [`JobSet`].
@@ -113,9 +115,10 @@ impl Context {
         Ok(spawned)
     }
 
-    /// Before a step's result is saved: saves that its function has looked at children.
+    /// Before a step's result is saved: saves what its function has learnt of children.
     pub(super) async fn flush_looks(&self) -> acta_core::Result<()> {
-        let is_look = |entry: &&Unsaved| matches!(StepName::parse(&entry.name), StepName::Seen(_));
+        let is_look =
+            |entry: &&Unsaved| matches!(StepName::parse(&entry.name), StepName::Seen(_) | StepName::Outcomes(_));
         let looks: Vec<_> = self.run().unsaved.iter().filter(is_look).cloned().collect();
         for Unsaved { name, value, .. } in looks {
             self.save(&name, value, None).await?;
@@ -134,6 +137,19 @@ impl Context {
             if seen < children { self.ask(WaitQuestion::Unseen { children, seen }).await?.unseen } else { None };
         unseen.map_or(Ok(()), |message| Err(JobError::for_good("child-failed", message)))
     }
+
+    /// The same before a success in the caller's transaction, during which the ledger may be locked.
+    #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
+    pub(crate) fn check_children_seen(&self) -> acta_core::Result<()> {
+        let run = self.run();
+        if run.seen_children >= run.with_failed_child {
+            return Ok(());
+        }
+        drop(run);
+        let message = "a child has not succeeded; look at the counts or the results of its wait before `complete_in`";
+        self.halt(JobError::for_good("child-failed", message.into()));
+        Err(acta_core::Error::conflict(message))
+    }
 }
 
 impl Wait<'_> {
@@ -141,11 +157,17 @@ impl Wait<'_> {
     /// already, or there are none, this returns at once.
     pub async fn wait_for_children(self) -> Result<Children, JobError> {
         let question = |call| WaitQuestion::Children { call, spawned: self.context.run().children };
-        let counts = Box::pin(self.pass("children".into(), question)).await?.children.unwrap_or_default();
+        let answer = Box::pin(self.pass("children".into(), question)).await?;
+        let (counts, mut recorded) = (answer.children.unwrap_or_default(), None);
+        if let Some(OutcomesNote { name, value }) = answer.outcomes {
+            let saved = self.context.saved().await?.get(&name).cloned();
+            recorded = saved.as_ref().map(Outcomes::from_step).transpose()?;
+            self.context.run().unsaved.extend(value.map(|value| Unsaved::note((name, value))));
+        }
         if counts.succeeded < counts.total() {
             let mut run = self.context.run();
             run.with_failed_child = run.with_failed_child.max(counts.total());
         }
-        Ok(Children { context: self.context.clone(), counts })
+        Ok(Children { context: self.context.clone(), counts, recorded })
     }
 }

@@ -46,9 +46,9 @@ impl Context {
 
     /// Takes in what the earlier runs have saved.
     pub(super) fn begin_replay(&self, journal: Vec<(String, Json)>) -> SavedSteps {
-        let (Replay { calls, last, around, children }, mut run) = (Replay::of(&journal), self.run());
+        let (Replay { calls, last, around, children, seen }, mut run) = (Replay::of(&journal), self.run());
         (run.calls, run.silent_until, run.around_last) = (Calls::new(calls), last, around);
-        run.with_failed_child = children;
+        (run.with_failed_child, run.seen_children) = (children, seen);
         journal.into_iter().collect()
     }
 

@@ -13,6 +13,7 @@ mod steps;
 pub(crate) mod stop_signal;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod transactions;
+mod unnamed;
 mod values;
 mod waits;
 

@@ -50,6 +50,8 @@ pub(super) struct RunProgress {
     pub(super) saved_failures: BTreeSet<String>,
     /// The depth and the id of the innermost step that was dropped since a step last began.
     pub(super) dropped_step: Option<(usize, String)>,
+    /// The id of the last step or spawn whose work has begun.
+    pub(super) last_begun: Option<String>,
     /// The run's outcome, if that no longer depends on the handler.
     pub(super) verdict: Option<Outcome>,
     /// The last entry of the earlier runs, until something new begins, and the steps around it.

@@ -2,6 +2,7 @@
 
 use std::sync::Mutex;
 
+use acta_core::internal::steps::{CallId, StepName};
 use acta_core::{Error, Json, Result};
 use acta_store::Opened;
 use acta_store::internal::{CANCELLED, CallerStep, StepAction, StepConnection, TransactionFault};
@@ -58,6 +59,33 @@ impl Context {
         work: impl FnOnce() -> Result<T, JobError>,
     ) -> Result<T, JobError> {
         self.prepare_step(name).perform_blocking(transaction, once(work))
+    }
+
+    /// Refuses a new call where an earlier run made none, if that run has lost a call of this name. Its next call was
+    /// then no repeat, and this run has been given the wrong results.
+    async fn check_not_shifted(&self, call: &StepCall<'_>, is_blocking: bool) -> Result<(), JobError> {
+        let place = &call.name.place;
+        if !self.is_replaying().await? || self.run().around_last.iter().any(|step| step == call.id()) {
+            return Ok(());
+        }
+        let has_lost_call = {
+            let saved = self.saved().await?;
+            self.run().calls.ids(place).any(|id| saved.contains_key(&StepName::Undone(id).to_string()))
+        };
+        // The last saved entry may be in another branch.
+        if has_lost_call && !is_blocking {
+            self.go_last().await;
+        }
+        if !has_lost_call || !self.is_replaying().await? {
+            return Ok(());
+        }
+        let message = format!(
+            "an earlier run went on after a transaction of the step {:?} was rolled back, so the saved results no longer \
+             match its calls; check what was written. To catch a transaction's failure, put the whole transaction \
+             inside a plain step",
+            CallId::parse(&place.1).name
+        );
+        Err(self.halt(JobError::for_good("uncommitted", message)))
     }
 }
 
@@ -125,6 +153,7 @@ impl<'s> Step<'s> {
             transaction.mark_replay(&call).await?;
             return call.decode(&saved);
         }
+        context.check_not_shifted(&call, is_blocking).await?;
         call.begin().await?;
         loop {
             let error = match transaction.try_in_savepoint(&call, next_work()).await {
@@ -178,7 +207,11 @@ impl<C: StepConnection> Transaction<'_, C> {
             if self.send(&id, mark.as_ref().map_or(StepAction::Find, StepAction::Check)).await?.is_some() {
                 return Ok(());
             }
-            self.context.run().calls.take_back(&name.place);
+            let mut run = self.context.run();
+            run.calls.take_back(&name.place);
+            if mark.is_none() {
+                run.unsaved.push(Unsaved::note((StepName::Undone(&id).to_string(), Json::trusted("true"))));
+            }
         }
     }
 

@@ -7,6 +7,7 @@ use acta::ops::{JobAction, Restart};
 use acta::testing::TestLedger;
 use acta::{Backoff, Context, Job, JobError, JobId, State, Worker};
 use acta_core::Item;
+use acta_core::workflow::LinkStatus;
 use serde::{Deserialize, Serialize};
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -19,7 +20,7 @@ impl Job for Order {
     const QUEUE: &'static str = "plain/orders";
 }
 
-/// A child that fails if it is told to.
+/// A child that fails in its first run if it is told to.
 #[derive(Serialize, Deserialize)]
 struct Copy(bool);
 
@@ -68,9 +69,9 @@ impl Trial {
         let of_handler = effects.clone();
         let worker = Worker::new(test.ledger(), Order::QUEUE)
             .handle(move |_: Order, context| handler(context, of_handler.clone()))
-            .handle(
-                async |Copy(fails), _| if fails { Err(JobError::business("full", "the disk is full")) } else { Ok(()) },
-            );
+            .handle(async |Copy(fails), context: Context| {
+                if fails && context.fence() == 1 { Err(JobError::business("full", "the disk is full")) } else { Ok(()) }
+            });
         let id = test.ledger().enqueue(&Order).await.unwrap().id;
         Self { test, worker, effects, id }
     }
@@ -91,6 +92,10 @@ impl Trial {
         assert_eq!((item.state, item.attempts), (Some(State::Failed), 1));
         let exception = item.exception.unwrap();
         format!("{}: {}", exception.code.unwrap_or_default(), exception.message)
+    }
+
+    async fn restart(&self, restart: Restart) {
+        self.test.ledger().jobs().apply(&self.id, JobAction::restart(restart)).await.unwrap();
     }
 
     fn effects(&self) -> String {
@@ -254,6 +259,62 @@ async fn a_failed_child_counts_although_later_runs_skip_its_wait() {
     })
     .await;
     assert!(trial.failure().await.starts_with("child-failed"));
+}
+
+#[tokio::test]
+async fn a_wait_sees_the_same_children_after_one_is_restarted() {
+    let trial = Trial::of(async |context: Context, effects: Effects| {
+        context.spawn("copies", &[Copy(false), Copy(true), Copy(false)]).await?;
+        let children = context.named("all").wait_for_children().await?;
+        let failed = children.results().with_status(LinkStatus::Failed).collect().await?;
+        let copied = children.results().with_status(LinkStatus::Succeeded).collect().await?;
+        effects.step(&context, if children.counts().failed > 0 { "refund" } else { "bill" }, 0).await?;
+        context.named("later").sleep(HOUR).await?;
+        let now = context.named("again").wait_for_children().await?.counts().succeeded;
+        let messages: Vec<_> = failed.into_iter().map(|child| child.exception.map(|cause| cause.message)).collect();
+        Ok((messages, copied.len(), now))
+    })
+    .await;
+    trial.test.run_all(&[&trial.worker]).await.unwrap();
+    let jobs = trial.test.ledger().jobs();
+    jobs.restart(&jobs.children(&trial.id).collect().await.unwrap()[1].id).await.unwrap();
+    assert_eq!((trial.output().await, trial.effects()), (r#"[["the disk is full"],2,3]"#.into(), "refund".into()));
+}
+
+#[tokio::test]
+async fn a_retry_shows_the_new_outcomes_to_a_parent_that_has_saved_nothing_since() {
+    let trial = Trial::of(async |context: Context, _| {
+        context.spawn("copies", &[Copy(true)]).await?;
+        let children = context.named("all").wait_for_children().await?;
+        let merge = async || if children.counts().failed > 0 { Err(JobError::business("gap", "a gap")) } else { Ok(1) };
+        context.step("merge", merge).await
+    })
+    .await;
+    assert_eq!(trial.failure().await, "gap: a gap");
+    assert_eq!(trial.test.ledger().jobs().retry(&trial.id).await.unwrap().changed, 2);
+    assert_eq!(trial.output().await, "1");
+}
+
+#[tokio::test]
+async fn a_parent_that_has_gone_on_without_a_child_needs_a_choice() {
+    let choices =
+        [(Restart::default().from_step("all"), "merge merge"), (Restart::default().keeping_steps(true), "merge")];
+    for (choice, expected) in choices {
+        let trial = Trial::of(async |context: Context, effects: Effects| {
+            context.spawn("copies", &[Copy(true)]).await?;
+            context.named("all").wait_for_children().await?;
+            effects.step(&context, "merge", 0).await.map(drop)
+        })
+        .await;
+        assert!(trial.failure().await.starts_with("child-failed"));
+        let retried = trial.test.ledger().jobs().retry(&trial.id).await.unwrap();
+        assert_eq!((retried.changed, retried.refused), (1, 1));
+        assert!(retried.refusals[0].1.to_string().contains(r#"--from-step "all""#), "{:?}", retried.refusals);
+        trial.restart(Restart::default()).await;
+        assert!(trial.failure().await.contains(r#"--from-step "all""#));
+        trial.restart(choice).await;
+        assert_eq!((trial.output().await, trial.effects()), (String::new(), expected.into()));
+    }
 }
 
 #[tokio::test]

@@ -22,9 +22,10 @@ use controls::{
 use serde::{Deserialize, Serialize};
 use shop::{Shop, TestDb};
 use steps::{
-    a_run_cannot_end_well_with_an_uncommitted_step, a_step_commits_or_rolls_back_with_its_writes,
-    a_step_in_a_transaction_is_encrypted_and_keeps_its_place, a_step_needs_its_claim_and_its_ledger,
-    no_step_begins_in_a_job_that_is_being_cancelled,
+    a_job_cannot_complete_past_a_failed_child, a_loop_that_skips_a_lost_step_repeats_no_other,
+    a_lost_step_is_not_retried_once_the_handler_has_gone_on, a_run_cannot_end_well_with_an_uncommitted_step,
+    a_step_commits_or_rolls_back_with_its_writes, a_step_in_a_transaction_is_encrypted_and_keeps_its_place,
+    a_step_needs_its_claim_and_its_ledger, no_step_begins_in_a_job_that_is_being_cancelled,
 };
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -323,6 +324,9 @@ with_every_driver! {
     the_last_payload_survives_a_race_with_claims,
     a_step_commits_or_rolls_back_with_its_writes,
     a_run_cannot_end_well_with_an_uncommitted_step,
+    a_lost_step_is_not_retried_once_the_handler_has_gone_on,
+    a_loop_that_skips_a_lost_step_repeats_no_other,
+    a_job_cannot_complete_past_a_failed_child,
     a_step_needs_its_claim_and_its_ledger,
     no_step_begins_in_a_job_that_is_being_cancelled,
     a_step_in_a_transaction_is_encrypted_and_keeps_its_place,

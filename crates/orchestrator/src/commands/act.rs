@@ -1,6 +1,6 @@
 //! The commands that act on jobs, by id or by filter.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use acta::Ledger;
 use acta::ops::{Amendment, JobAction, JobQuery, JobView, Jobs, Match, Restart, RestartPlan, Selection, Target};
@@ -86,9 +86,13 @@ async fn apply(
     let mut exit = super::unreadable(printer, &unreadable);
     let discards_steps = matches!(&action, JobAction::Amend(Amendment::Restart(restart)) if restart.discards_steps());
     // A plan reads all of a job's steps, which a restart of many jobs that keeps them does not need.
-    let plans =
-        if discards_steps || !by_filter { restart_plans(&jobs, &action, &targets).await? } else { HashMap::new() };
+    let planned = if discards_steps || !by_filter { &targets[..] } else { &[] };
+    let (plans, refusals) = restart_plans(&jobs, &action, planned).await?;
     if args.dry_run {
+        for error in refusals.values() {
+            exit = complain(printer, error);
+        }
+        let targets: Vec<_> = targets.into_iter().filter(|target| !refusals.contains_key(&target.id)).collect();
         print_dry_run(printer, &action, &targets, &plans)?;
         return Ok(exit);
     }
@@ -146,21 +150,25 @@ pub(super) async fn restart(settings: &Settings, printer: &mut Printer, args: &R
     act(settings, printer, &args.act, JobAction::restart(restart)).await
 }
 
-/// What a restart does with the saved steps of each target. One that it will refuse is left out.
-async fn restart_plans(jobs: &Jobs, action: &JobAction, targets: &[Target]) -> Result<HashMap<JobId, RestartPlan>> {
+/// What a restart does with the saved steps of each target, or why it will refuse that.
+async fn restart_plans(
+    jobs: &Jobs,
+    action: &JobAction,
+    targets: &[Target],
+) -> Result<(HashMap<JobId, RestartPlan>, BTreeMap<JobId, Error>)> {
+    let (mut plans, mut refusals) = (HashMap::new(), BTreeMap::new());
     let restart = match action {
         JobAction::Operate(Action::Restart) => &Restart::default(),
         JobAction::Amend(Amendment::Restart(restart)) => restart,
-        _ => return Ok(HashMap::new()),
+        _ => return Ok((plans, refusals)),
     };
-    let mut plans = HashMap::new();
     for Target { id, .. } in targets {
         match jobs.plan_restart(id, restart).await {
-            Err(error) if error.is_invalid() || error.is_not_found() => {}
+            Err(error) if error.is_invalid() || error.is_not_found() => drop(refusals.insert(id.clone(), error)),
             plan => drop(plans.insert(id.clone(), plan?)),
         }
     }
-    Ok(plans)
+    Ok((plans, refusals))
 }
 
 fn describe_repeats(plan: Option<&RestartPlan>) -> String {

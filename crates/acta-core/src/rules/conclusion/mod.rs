@@ -56,9 +56,10 @@ fn ended_if_saved(failure: Failure, facts: &RunFacts) -> Failure {
         return failure;
     }
     // A business exception is meant to end the job.
+    let step = failure.step.as_ref().map_or_else(|| "NAME".into(), |step| format!("{step:?}"));
     let message = match failure.kind {
         FailureKind::Business => failure.message,
-        FailureKind::System => format!("{}; {SAVED}", failure.message),
+        FailureKind::System => format!("{}; {SAVED} {step}`", failure.message),
     };
     Failure { message, is_final: true, ..failure }
 }
@@ -148,7 +149,7 @@ const AWAITS_DEPLOY: &str =
     "its producer accepted this payload, so the job waits about an hour for a newer worker, and then fails";
 const SAVED: &str = "the handler went on after this step had failed, so a retry would get the same error. Give the step \
                      retries of its own with `max_attempts` (`maxAttempts` in TypeScript), or run it again with \
-                     `orchestrator jobs restart --from-step`";
+                     `orchestrator jobs restart ID --from-step";
 const SHUT_DOWN: &str = "the worker shut down before the job had finished";
 
 fn shutdown_failure() -> Failure {

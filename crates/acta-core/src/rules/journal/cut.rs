@@ -5,17 +5,19 @@ use std::collections::HashSet;
 use super::{Journal, Nesting};
 use crate::interface::{Restart, Spawned};
 use crate::model::steps::{CallId, StepName, short};
-use crate::value::{Error, Result};
+use crate::value::{Error, JobId, Json, Result};
 
 /// How many steps an error lists.
 const LISTED: usize = 10;
+/// Python saves a spawn for several queues in parts, as `acta.part:<digest>:<id>`.
+const PART_PREFIX: &str = "acta.part:";
 
 /// What a restart takes out of a journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cut {
     /// The names of the saved steps to delete.
     pub discarded: Vec<String>,
-    /// The titles of the steps and spawns whose work is done again.
+    /// The titles of the steps and spawns whose work is done again, and of the waits that need their signal again.
     pub repeats: Vec<String>,
     /// How many children the job still awaits, if it loses a spawn.
     pub children: Option<u64>,
@@ -26,7 +28,30 @@ pub fn has_history<'n>(names: impl IntoIterator<Item = &'n String>) -> bool {
     names.into_iter().map(|name| StepName::parse(name)).any(|step| step.outcome_of().is_some() || step.marks_a_place())
 }
 
+/// The outcomes of children from which the handler has gone on to something saved: the name and the value of each
+/// note, with the title of its wait.
+pub fn acted_on(journal: &Journal) -> impl Iterator<Item = (&String, &Json, String)> {
+    let last = journal.iter().rposition(|(name, _)| has_history([name])).unwrap_or(0);
+    let notes = journal[..last].iter().filter(|(name, _)| matches!(StepName::parse(name), StepName::Outcomes(_)));
+    notes.filter_map(|(name, value)| Some((name, value, wait_title(StepName::parse(name))?)))
+}
+
 impl Cut {
+    /// Why a restart that changes the payload of a job with saved steps of these `names` is refused, if it is.
+    pub fn missing_choice<'n>(
+        id: &JobId,
+        names: impl IntoIterator<Item = &'n String>,
+        restart: &Restart,
+    ) -> Option<String> {
+        (restart.keep_steps.is_none() && restart.from_step.is_none() && has_history(names)).then(|| {
+            format!(
+                "its saved steps have used the old payload; run `orchestrator jobs restart {id} --payload JSON` with \
+                 --keep-steps, --start-over or --from-step NAME, or choose in the dashboard (over HTTP: keepSteps or \
+                 fromStep)"
+            )
+        })
+    }
+
     /// The cut for a restart of a job whose last run has `failed` in a step with this title.
     pub fn of(journal: &Journal, restart: &Restart, failed: Option<&str>) -> Result<Self> {
         let end = match &restart.from_step {
@@ -40,14 +65,16 @@ impl Cut {
             None => journal.len(),
         };
         let (kept, rest) = journal.split_at(end);
-        let discarded = unfinished(kept, rest).chain(rest.iter().map(|(name, _)| name)).cloned().collect();
-        let calls = || rest.iter().filter_map(|(name, _)| StepName::parse(name).outcome_of());
+        let renewed = unfinished(kept, rest).chain(renewed_outcomes(kept, restart));
+        let discarded = renewed.chain(rest.iter().map(|(name, _)| name)).cloned().collect();
+        let lost = || rest.iter().map(|(name, _)| StepName::parse(name));
+        let repeated = lost().filter(|step| step.outcome_of().is_some() || matches!(step, StepName::Ended(_)));
         let last_spawn = kept.iter().rfind(|(name, _)| matches!(StepName::parse(name), StepName::Spawn(_)));
         let children = last_spawn.map_or(Ok(0), |(_, value)| Spawned::from_step(value).map(|spawn| spawn.children))?;
         Ok(Self {
             discarded,
-            repeats: calls().map(CallId::title).collect(),
-            children: calls().any(|call| call.is_spawn).then_some(children),
+            repeats: distinct_titles(repeated),
+            children: lost().filter_map(StepName::outcome_of).any(|call| call.is_spawn).then_some(children),
         })
     }
 }
@@ -64,6 +91,15 @@ fn unfinished<'j>(kept: &'j Journal, rest: &'j Journal) -> impl Iterator<Item = 
     })
 }
 
+/// The notes of the waits that see their children's outcomes anew. If saved steps may rely on the old ones, that takes
+/// the operator's express choice to keep the steps.
+fn renewed_outcomes<'j>(kept: &'j Journal, restart: &Restart) -> impl Iterator<Item = &'j String> + use<'j> {
+    let is_chosen = restart.keep_steps == Some(true) && restart.payload.is_none() && restart.from_step.is_none();
+    let binding: HashSet<_> = acted_on(kept).map(|(name, ..)| name).filter(|_| !is_chosen).collect();
+    let notes = kept.iter().map(|(name, _)| name).filter(|name| matches!(StepName::parse(name), StepName::Outcomes(_)));
+    notes.filter(move |name| !binding.contains(name))
+}
+
 /// The first place in the journal that belongs to the step, spawn or wait with this title, or to anything inside it.
 fn start_of(journal: &Journal, title: &str) -> Option<usize> {
     let is_chosen = |name: &str| title_of(StepName::parse(name)).is_some_and(|own| own == title || own == short(title));
@@ -75,9 +111,9 @@ fn start_of(journal: &Journal, title: &str) -> Option<usize> {
 }
 
 /// A wait's name, with its number in a loop.
-fn wait_title(step: StepName<'_>) -> Option<String> {
+pub(crate) fn wait_title(step: StepName<'_>) -> Option<String> {
     let (count, name) = match step {
-        StepName::Sleep(id) | StepName::Children(id) => id.split_once(':')?,
+        StepName::Sleep(id) | StepName::Children(id) | StepName::Outcomes(id) => id.split_once(':')?,
         StepName::Begun(id) | StepName::Ended(id) => {
             id.split_once(':').and_then(|(count, rest)| Some((count, rest.split_once(':')?.1)))?
         }
@@ -88,13 +124,18 @@ fn wait_title(step: StepName<'_>) -> Option<String> {
 
 /// The titles of the steps, spawns and waits from which a job can run again, in order.
 pub fn titles(journal: &Journal) -> Vec<String> {
-    let steps = journal.iter().map(|(name, _)| StepName::parse(name));
+    distinct_titles(journal.iter().map(|(name, _)| StepName::parse(name)))
+}
+
+fn distinct_titles<'j>(steps: impl Iterator<Item = StepName<'j>>) -> Vec<String> {
     let (titles, mut seen) = (steps.filter_map(title_of), HashSet::new());
     titles.filter(|title| seen.insert(title.clone())).collect()
 }
 
 fn title_of(step: StepName<'_>) -> Option<String> {
-    step.outcome_of().or(step.try_of().map(|(call, _)| call)).map(CallId::title).or_else(|| wait_title(step))
+    let Some(call) = step.outcome_of().or(step.try_of().map(|(call, _)| call)) else { return wait_title(step) };
+    let part = call.name.strip_prefix(PART_PREFIX).and_then(|part| part.split_once(':'));
+    Some(part.filter(|_| call.is_spawn).map_or(call, |(_, id)| CallId::parse(id)).title())
 }
 
 fn unknown_step(journal: &Journal, title: &str) -> Error {

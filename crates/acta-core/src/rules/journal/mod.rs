@@ -7,7 +7,8 @@ mod tests;
 
 use std::collections::{BTreeMap, HashSet};
 
-pub use self::cut::{Cut, has_history, titles};
+pub(crate) use self::cut::wait_title;
+pub use self::cut::{Cut, acted_on, has_history, titles};
 pub use self::replay::{Replay, SavedCall, SavedFailure};
 use crate::model::steps::{StepName, short};
 use crate::value::Json;

@@ -8,6 +8,7 @@ use super::{Journal, Nesting};
 use crate::interface::Failure;
 use crate::model::steps::{CallId, StepName};
 use crate::model::{FailureKind, Span};
+use crate::rules::waits::Outcomes;
 use crate::value::Json;
 
 /// The calls that a job's earlier runs have made, and how far they came.
@@ -23,9 +24,12 @@ pub struct Replay {
     pub last: Option<String>,
     /// The ids of the steps around `last`, whose functions are nothing new.
     pub around: Vec<String>,
-    /// The most children that a wait inside a step has covered. A run may skip that wait, so it asks the question
-    /// `unseen` about them before it succeeds.
+    /// The most children that a wait has covered although some had not succeeded. A run may skip that wait inside a
+    /// step, so it asks the question `unseen` about them before it succeeds.
     pub children: u64,
+    /// The most of those that the handler has looked at.
+    #[serde(skip)]
+    pub seen: u64,
 }
 
 /// A call of a step or a spawn that has left something in the journal.
@@ -62,7 +66,8 @@ impl SavedCall {
 impl Replay {
     /// Reads a journal. It needs no value of the application, and so no encryption key.
     pub fn of(journal: &Journal) -> Self {
-        let (nesting, mut calls, mut last, mut children) = (Nesting::of(journal), BTreeMap::new(), None, 0);
+        let (nesting, mut calls, mut last) = (Nesting::of(journal), BTreeMap::new(), None);
+        let (mut children, mut seen) = (0, 0);
         // A step has taken its number once something has begun inside it.
         for around in nesting.0.values() {
             for (depth, id) in around.iter().enumerate() {
@@ -89,12 +94,16 @@ impl Replay {
             } else if step.marks_a_place() && !matches!(step, StepName::Entry(_)) {
                 last = Some(name.clone());
             }
-            if matches!(step, StepName::Children(_)) && !nesting.around(name).is_empty() {
-                children = serde_json::from_str(value.as_str()).unwrap_or(0).max(children);
+            match step {
+                StepName::Outcomes(_) => {
+                    children = Outcomes::from_step(value).map_or(0, |outcomes| outcomes.counts.total()).max(children);
+                }
+                StepName::Seen(count) => seen = count.parse().unwrap_or(0).max(seen),
+                _ => {}
             }
         }
         let around = last.as_deref().map(|last| nesting.around(last).to_vec()).unwrap_or_default();
-        Self { calls: calls.into_values().collect(), last, around, children }
+        Self { calls: calls.into_values().collect(), last, around, children, seen }
     }
 }
 

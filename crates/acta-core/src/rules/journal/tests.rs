@@ -40,11 +40,36 @@ fn calls_are_listed_by_number_with_the_step_around_them() {
 }
 
 #[test]
-fn an_unfinished_step_keeps_its_number_and_its_children() {
+fn an_unfinished_step_keeps_its_number() {
     let steps = [r#"acta.wait:outer:acta.wait:children:1:all=["b","acta.again:2:b"]"#, "acta.wait:children:1:all=3"];
     assert_eq!(calls(&steps), [("b".into(), None, None, 0), ("acta.again:2:b".into(), Some("b".into()), None, 0)]);
+}
+
+const OUTCOMES: &str =
+    r#"acta.wait:outcomes:1:all={"counts":{"unfinished":0,"succeeded":2,"failed":1,"cancelled":0,"missing":0}}"#;
+
+#[test]
+fn a_replay_knows_of_unsuccessful_children_even_if_it_skips_their_wait() {
+    let steps = ["acta.wait:children:1:all=3", OUTCOMES, "outer"];
     assert_eq!(Replay::of(&journal(&steps)).children, 3);
-    assert_eq!(Replay::of(&journal(&steps[1..])).children, 0, "every run reaches a wait outside steps");
+    assert_eq!(Replay::of(&journal(&steps[..1])).children, 0);
+}
+
+#[test]
+fn a_restart_keeps_the_outcomes_of_children_only_if_the_handler_has_gone_on_from_them() {
+    let steps = ["acta.wait:children:1:all=3", OUTCOMES, "acta.wait:seen:3", "refund"];
+    assert!(cut(&steps, None).discarded.is_empty());
+    assert_eq!(cut(&steps[..3], None).discarded, ["acta.wait:outcomes:1:all"]);
+    let chosen = Cut::of(&journal(&steps), &Restart::default().keeping_steps(true), None).unwrap();
+    assert_eq!((chosen.discarded, chosen.repeats), (vec!["acta.wait:outcomes:1:all".into()], vec![]));
+}
+
+#[test]
+fn a_cut_names_a_spawn_in_parts_once_and_the_signals_that_must_come_again() {
+    let spawned = r#"={"ids":[],"children":0}"#;
+    let parts = ["a", "b"].map(|part| format!("acta.spawn:acta.part:{part}:acta.again:2:fan{spawned}"));
+    let steps = ["first", &parts[0], &parts[1], "wait:1", "acta.wait:end:1:paid:payment"];
+    assert_eq!(cut(&steps, Some("fan#2")).repeats, ["fan#2", "payment"]);
 }
 
 #[test]
@@ -92,7 +117,10 @@ fn a_wait_that_loses_its_signal_begins_again() {
     ];
     for from in ["draft", "approval"] {
         let Cut { discarded, repeats, children } = cut(&steps, Some(from));
-        assert_eq!((discarded.len(), repeats, children), (5, vec!["draft".into(), "b".into()], Some(2)));
+        assert_eq!(
+            (discarded.len(), repeats, children),
+            (5, vec!["draft".into(), "approval".into(), "b".into()], Some(2))
+        );
     }
 }
 

@@ -6,6 +6,7 @@
 mod children;
 mod excerpt;
 mod known;
+mod outcomes;
 mod patches;
 mod pending;
 mod question;
@@ -23,11 +24,13 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub use self::children::gone_on_without_children;
 pub use self::excerpt::Excerpt;
 use self::excerpt::Wanted;
 pub use self::known::{KnownWait, ended_wait, has_parallel_signal_waits, known_waits};
+pub use self::outcomes::Outcomes;
 pub use self::pending::{PendingWait, suspension};
-pub use self::question::{Deadline, FailedTry, WaitAnswer, WaitCall, WaitQuestion};
+pub use self::question::{Deadline, FailedTry, OutcomesNote, WaitAnswer, WaitCall, WaitQuestion};
 pub use self::replays::replay_warning;
 pub use self::retries::PlannedRetry;
 use crate::model::steps::{CallId, StepName, short};
@@ -68,14 +71,14 @@ impl<'s> Resolver<'s> {
             WaitQuestion::Sleep { call, until } => self.sleep(call, until.from(now)),
             WaitQuestion::Signal { call, signal, until } => self.signal(call, signal, until.map(|at| at.from(now))),
             WaitQuestion::Retry(failed) => self.retry(failed),
-            WaitQuestion::Unseen { children, seen } => Ok(self.unseen(*children, *seen)),
+            WaitQuestion::Unseen { children, seen } => self.unseen(*children, *seen),
             WaitQuestion::Children { call, spawned } => self.children(call, *spawned),
             WaitQuestion::Patch { name, ahead, last } => self.patch(name, ahead, *last),
             WaitQuestion::Inside { steps, within } => {
                 steps.iter().try_for_each(|step| self.note_inside(step, within))?;
                 Ok(WaitAnswer::default())
             }
-            WaitQuestion::Committed { steps } => Ok(self.committed(steps)),
+            WaitQuestion::Committed { steps, last } => Ok(self.committed(steps, last.as_ref())),
         }
     }
 
@@ -128,7 +131,7 @@ impl<'s> Resolver<'s> {
         Ok(self.get::<Vec<String>>(StepName::Outer(&short(&step.to_string())))?.and_then(|mut steps| steps.pop()))
     }
 
-    fn committed(&self, steps: &[String]) -> WaitAnswer {
+    fn committed(&self, steps: &[String], last: Option<&String>) -> WaitAnswer {
         let missing: Vec<_> = steps.iter().filter(|step| self.value(step).is_none()).collect();
         let message = |step: &&String| {
             let step = CallId::parse(step).title();
@@ -137,7 +140,9 @@ impl<'s> Resolver<'s> {
                  returns. To catch its failure, or in a parallel branch, put the whole transaction inside a plain step"
             )
         };
-        WaitAnswer { uncommitted: missing.first().map(message), ..WaitAnswer::default() }
+        // A retry would repeat the lost step, although the handler may have made up for it in a later one.
+        let is_final = last.is_some_and(|last| missing.iter().any(|step| *step != last));
+        WaitAnswer { uncommitted: missing.first().map(message), is_final, ..WaitAnswer::default() }
     }
 }
 

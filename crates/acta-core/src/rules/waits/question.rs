@@ -91,6 +91,10 @@ pub enum WaitQuestion {
         #[serde(deserialize_with = "names")]
         #[cfg_attr(feature = "openapi", schema(value_type = Vec<crate::value::Label>, max_items = 65_536))]
         steps: Vec<String>,
+        /// The id of the run's last step or spawn, unless the question is about the steps inside another.
+        #[serde(default, deserialize_with = "optional_name")]
+        #[cfg_attr(feature = "openapi", schema(value_type = Option<crate::value::Label>))]
+        last: Option<String>,
     },
 }
 
@@ -200,6 +204,17 @@ impl Deadline {
     }
 }
 
+/// The step that lets later runs see the same outcomes of children, even if one is restarted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct OutcomesNote {
+    /// Its name. Pass it as `outcomes` to list the children.
+    pub name: String,
+    /// Save this before the handler begins anything else. It is absent if the step is saved already.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<Json>,
+}
+
 /// What the handler does next. Without `pending`, a wait is over.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -217,6 +232,9 @@ pub struct WaitAnswer {
     /// The children that the wait covers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub children: Option<ChildCounts>,
+    /// Present if some of them have not succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outcomes: Option<OutcomesNote>,
     /// Whether the job takes the patch's new branch, if that is decided.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub patched: Option<bool>,
@@ -232,6 +250,9 @@ pub struct WaitAnswer {
     /// A step was not committed. Fail the attempt with this message and the code `uncommitted`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uncommitted: Option<String>,
+    /// The handler has gone on from that step, so fail the job for good.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_final: bool,
     /// No earlier question has reached this wait.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_new: bool,

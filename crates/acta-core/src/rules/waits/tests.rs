@@ -120,7 +120,8 @@ fn a_named_wait_for_children_covers_those_of_the_unnamed_one_in_its_place() {
     let covered = [("a", None), ("a", Some("first")), ("b", None)].map(|(name, within)| {
         ask(&mut steps, &WaitQuestion::Children { call: call(name, within), spawned: 0 }, 0).lookup
     });
-    assert_eq!(covered, [2, 1, 3].map(|count| Some(ChildLookup::Counts(count))));
+    let first = |lookup| if let Some(ChildLookup::Counts { first, .. }) = lookup { first } else { 0 };
+    assert_eq!(covered.map(first), [2, 1, 3]);
 }
 
 #[test]
@@ -195,7 +196,11 @@ proptest! {
 
 #[test]
 fn a_wait_is_not_known_to_be_pending_once_its_signal_or_its_deadline_has_come() {
-    let steps = [("acta.wait:until:1:a:x", "null"), ("acta.wait:until:1:b:x", "null"), ("acta.wait:until:1:c:x", "5")];
+    let steps = [
+        ("acta.wait:until:1:a:x", "null"),
+        ("acta.wait:until:1:b:x", "null"),
+        ("acta.wait:until:1:c:x", r#""1970-01-01T00:00:00.005Z""#),
+    ];
     let steps = steps.into_iter().map(|(name, value)| (name.into(), Json::trusted(value))).collect();
     let known = known_waits(&steps, Some(&["b".into()].into()), Timestamp::from_millis(5)).unwrap();
     assert_eq!(Vec::from_iter(known.keys()), ["signal:1:a:x"]);

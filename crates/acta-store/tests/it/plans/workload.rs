@@ -4,8 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use acta_core::job::FailureKind;
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Dedup, Failure, Heartbeats, Hold, JobBatch, JobSpec, JobUpdate, Operation,
-    Outcome, Report, RequestKey, Settlement, Wave,
+    Action, Amendment, Amendments, Claim, ClaimOutcome, Claimant, Dedup, Failure, Heartbeats, Hold, JobBatch, JobSpec,
+    JobUpdate, Operation, Outcome, Report, RequestKey, Restart, Settlement, Wave,
 };
 use acta_core::workflow::{LinkQuery, Relation, Spawn, wait_for_children};
 use acta_core::{
@@ -326,9 +326,15 @@ impl Stage {
             store.links(LinkQuery::new(id.clone(), relation)).await.unwrap();
         }
         for action in [Action::Cancel { force: false }, Action::Restart, Action::Cancel { force: false }] {
+            let is_restart = action == Action::Restart;
             let operation =
                 Operation { namespace: flows.clone(), ids: vec![id.clone()], action, actor: None, reason: None };
-            store.operate(operation).await.unwrap().remove(0).unwrap();
+            // The restart needs a choice, because children have been cancelled.
+            assert_eq!(store.operate(operation).await.unwrap().remove(0).is_err(), is_restart);
+            if is_restart {
+                let resume = vec![(id.clone(), Amendment::Restart(Restart::default().keeping_steps(true)))];
+                store.amend(Amendments::new(flows.clone(), resume)).await.unwrap().remove(0).unwrap();
+            }
             store.notified_queues().await.unwrap();
             store.recover(flows.clone()).await.unwrap();
         }

@@ -77,6 +77,7 @@ pub(crate) fn database_of(ledger: &Ledger) -> Result<&Opened> {
 
 /// Builds the settlement that marks a handler's job as succeeded.
 fn success_of(context: &Context, output: &impl Serialize) -> Result<Settlement> {
+    context.check_children_seen()?;
     let text = serde_json::to_string(output).map_err(|error| unwritable("output", &error))?;
     let mut outcome = Outcome::Succeeded((text != "null").then(|| Json::new(text)).transpose()?);
     context.encryption().encrypt_output(context.id(), &mut outcome)?;

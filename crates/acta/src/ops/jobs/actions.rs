@@ -215,6 +215,12 @@ impl Jobs {
     /// What a restart would do with a job's saved steps.
     pub async fn plan_restart(&self, id: &JobId, restart: &Restart) -> Result<RestartPlan> {
         let journal = self.ledger.store().steps(id.clone()).await?;
+        if let Some(payload) = &restart.payload
+            && let Some(why) = Cut::missing_choice(id, journal.iter().map(|(name, _)| name), restart)
+            && self.get(id).await?.job.identity.payload != *payload
+        {
+            return Err(Error::invalid("restart of", id.as_str(), format!("needs a choice: {why}")));
+        }
         let exception =
             if restart.from_step.is_some() { self.outline(id).await?.job.detail.exception.clone() } else { None };
         let cut = Cut::of(&journal, restart, exception.and_then(|exception| exception.step).as_deref())?;

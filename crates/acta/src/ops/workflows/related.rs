@@ -3,11 +3,12 @@
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
-use acta_core::internal::if_supported;
 use acta_core::internal::links::UNKNOWN_DEPENDENCY;
+use acta_core::internal::steps::StepName;
+use acta_core::internal::{Excerpt, Outcomes, if_supported};
 use acta_core::job::Exception;
 use acta_core::store::JobSpec;
-use acta_core::workflow::{ChildCounts, Link, LinkQuery, LinkStatus, Relation};
+use acta_core::workflow::{ChildCounts, Link, LinkPage, LinkQuery, LinkStatus, Relation};
 use acta_core::{Error, JobId, Json, Label, Name, Namespace, Result};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -105,6 +106,8 @@ pub struct JobResults {
     page: VecDeque<Link>,
     /// The handler that reads them.
     reader: Option<Context>,
+    /// How an earlier run of that handler has seen them.
+    recorded: Option<Outcomes>,
 }
 
 impl JobResults {
@@ -122,8 +125,8 @@ impl JobResults {
         result.inspect_err(|error| self.reader.iter().for_each(|reader| reader.note_if_undecrypted(error)))
     }
 
-    pub(crate) fn read_by(self, handler: &Context) -> Self {
-        Self { reader: Some(handler.clone()), ..self }
+    pub(crate) fn read_by(self, handler: &Context, recorded: Option<Outcomes>) -> Self {
+        Self { reader: Some(handler.clone()), recorded, ..self }
     }
 
     /// All remaining jobs.
@@ -136,8 +139,8 @@ impl JobResults {
     }
 
     async fn next_link(&mut self) -> Result<Option<Link>> {
-        if let Some(query) = self.query.clone().filter(|_| self.page.is_empty()) {
-            let read = || self.ledger.store().links(query.clone());
+        while let Some(query) = self.query.clone().filter(|_| self.page.is_empty()) {
+            let read = || self.ledger.links(query.clone(), self.recorded.as_ref());
             let page = match &self.reader {
                 Some(handler) => handler.with_retries(read).await?,
                 None => read().await?,
@@ -162,12 +165,32 @@ impl Jobs {
 
     /// The jobs of this page and of all later ones.
     pub fn related(&self, query: LinkQuery) -> JobResults {
-        JobResults { ledger: self.ledger.clone(), query: Some(query), page: VecDeque::new(), reader: None }
+        JobResults {
+            ledger: self.ledger.clone(),
+            query: Some(query),
+            page: VecDeque::new(),
+            reader: None,
+            recorded: None,
+        }
     }
 
     /// One page of related jobs, and where the next starts.
     pub async fn related_page(&self, query: LinkQuery) -> Result<(Vec<JobResult>, Option<u64>)> {
-        let page = self.ledger.store().links(query).await?;
+        self.related_page_as_seen(query, None).await
+    }
+
+    /// The same, with the children as the job's saved step `outcomes` has recorded them.
+    #[doc(hidden)]
+    pub async fn related_page_as_seen(
+        &self,
+        query: LinkQuery,
+        outcomes: Option<&str>,
+    ) -> Result<(Vec<JobResult>, Option<u64>)> {
+        let recorded = match outcomes.filter(|name| matches!(StepName::parse(name), StepName::Outcomes(_))) {
+            Some(name) => Excerpt::default().value(&**self.ledger.store(), &query.id, name).await?,
+            None => None,
+        };
+        let page = self.ledger.links(query, recorded.as_ref().map(Outcomes::from_step).transpose()?.as_ref()).await?;
         Ok((page.links.into_iter().map(|link| self.ledger.result_of(link)).collect::<Result<_>>()?, page.next))
     }
 
@@ -178,6 +201,13 @@ impl Jobs {
 }
 
 impl Ledger {
+    async fn links(&self, query: LinkQuery, recorded: Option<&Outcomes>) -> Result<LinkPage> {
+        match recorded {
+            Some(outcomes) => outcomes.page(&**self.store(), query).await,
+            None => self.store().links(query).await,
+        }
+    }
+
     fn result_of(&self, mut link: Link) -> Result<JobResult> {
         link.found.iter_mut().try_for_each(|found| self.encryption().decrypt_job(&mut found.job))?;
         Ok(JobResult { is_secret: self.encryption().has_keys(), ..link.into() })

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use acta_core::history::EventKind;
+use acta_core::internal::{Outcomes, acted_on, gone_on_without_children};
 use acta_core::store::{Action, Amendment, Found, Restart};
 use acta_core::workflow::{DEPENDENCY_FAILED, Link, LinkQuery, PARENT_CANCELLED, Relation};
 use acta_core::{Error, JobId, Namespace, Result, State, Timestamp};
@@ -26,6 +27,8 @@ struct Ended {
     parent: Option<JobId>,
     /// Whether the job failed, or the ledger cancelled it because of another job.
     is_due: bool,
+    /// Whether it has run, and may have children.
+    may_be_parent: bool,
     /// The start time of a job that has never run.
     run_at: Option<Timestamp>,
 }
@@ -66,6 +69,9 @@ impl Jobs {
             cancelled.extend((*state == State::Cancelled).then(|| own.clone()));
             chosen.push(job);
         }
+        let refusals = self.parents_that_went_on(&chosen).await?;
+        chosen.retain(|job| !refusals.contains_key(&job.target.id));
+        refusals.into_iter().for_each(|(id, error)| outcome.count(&id, Err(error)));
         let parents: HashSet<_> = chosen.iter().filter_map(|job| job.parent.clone()).collect();
         let delay = PARENT_DELAY_MS.0 + PARENT_DELAY_MS.1 * i64::try_from(chosen.len()).unwrap_or_default();
         let now = self.ledger.clock().now();
@@ -79,7 +85,8 @@ impl Jobs {
         let runs = chosen.chunk_by(|one, next| one.target.namespace == next.target.namespace);
         for batch in runs.flat_map(|run| run.chunks(BATCH)).collect::<Vec<_>>() {
             let restart = |job: &Ended| {
-                let mut restart = Restart::default().keeping_steps(true);
+                let mut restart = Restart::default();
+                restart.with_children = true;
                 restart.run_at = parents.contains(&job.target.id).then_some(until).or(job.run_at);
                 (job.target.id.clone(), Amendment::Restart(restart))
             };
@@ -91,6 +98,26 @@ impl Jobs {
         }
         self.apply_all(delayed, &Action::Postpone(Timestamp::MIN)).await?;
         self.ledger.follow_links().await.map(|()| outcome)
+    }
+
+    /// The failed parents whose saved steps may rely on outcomes that the retry changes, or that have changed already.
+    async fn parents_that_went_on(&self, chosen: &[Ended]) -> Result<BTreeMap<JobId, Error>> {
+        let (store, mut refusals) = (&**self.ledger.store(), BTreeMap::new());
+        let candidates = chosen.iter().filter(|job| job.may_be_parent && job.target.state == State::Failed);
+        for Ended { target: Target { id, .. }, .. } in candidates {
+            let children = || chosen.iter().filter(|job| job.parent.as_ref() == Some(id));
+            for (_, note, wait) in acted_on(&store.steps(id.clone()).await?) {
+                let outcomes = Outcomes::from_step(note)?;
+                if children().any(|child| outcomes.may_include(&child.target.id))
+                    || outcomes.have_changed(store, id).await?
+                {
+                    let why = format!("job {id} needs a choice: {}", gone_on_without_children(id, &wait));
+                    refusals.insert(id.clone(), Error::conflict(why));
+                    break;
+                }
+            }
+        }
+        Ok(refusals)
     }
 
     /// A hint for when the failure of these restarted jobs had cancelled other jobs, which stay cancelled.
@@ -174,7 +201,9 @@ impl Survey {
             let code = job.detail.exception.as_ref().and_then(|exception| exception.code.as_deref());
             let is_due = state == State::Failed || matches!(code, Some(DEPENDENCY_FAILED | PARENT_CANCELLED));
             let run_at = job.standing.run_at.filter(|_| job.standing.fence == 0);
-            self.ended.insert(job.row, Ended { target: target(), parent: parent.clone(), is_due, run_at });
+            let may_be_parent = leads_on && job.standing.fence > 0;
+            self.ended
+                .insert(job.row, Ended { target: target(), parent: parent.clone(), is_due, may_be_parent, run_at });
         } else if leads_on && !state.is_final() && job.standing.fence > 0 && job.standing.attempts == 0 {
             self.deferred.extend(job.standing.run_at.map(|run_at| (target(), run_at)));
         }

@@ -147,6 +147,8 @@ BEGIN
     ELSIF m.flags & {NOT_RETRYABLE} <> 0 OR given.time_ms < 0
           OR (given.outcome = {BUSINESS_FAILURE} AND (acta._family(queue)).business_is_final) THEN
         m.event := 'failed';
+        -- So that the breaker gives the job no free run either.
+        m.flags := m.flags | {NOT_RETRYABLE};
     ELSE
         SELECT acta._attempts_since_step(m.job, m.fence, s.attempts) AS attempts, s.max_attempts,
                (SELECT j.backoff FROM acta.jobs j WHERE j.job = m.job) INTO job
