@@ -203,5 +203,5 @@ fn a_wait_is_not_known_to_be_pending_once_its_signal_or_its_deadline_has_come() 
     ];
     let steps = steps.into_iter().map(|(name, value)| (name.into(), Json::trusted(value))).collect();
     let known = known_waits(&steps, Some(&["b".into()].into()), Timestamp::from_millis(5)).unwrap();
-    assert_eq!(Vec::from_iter(known.keys()), ["signal:1:a:x"]);
+    assert_eq!(known.keys().collect::<Vec<_>>(), ["signal:1:a:x"]);
 }

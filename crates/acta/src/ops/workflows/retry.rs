@@ -71,7 +71,9 @@ impl Jobs {
         }
         let refusals = self.parents_that_went_on(&chosen).await?;
         chosen.retain(|job| !refusals.contains_key(&job.target.id));
-        refusals.into_iter().for_each(|(id, error)| outcome.count(&id, Err(error)));
+        for (id, error) in refusals {
+            outcome.count(&id, Err(error));
+        }
         let parents: HashSet<_> = chosen.iter().filter_map(|job| job.parent.clone()).collect();
         let delay = PARENT_DELAY_MS.0 + PARENT_DELAY_MS.1 * i64::try_from(chosen.len()).unwrap_or_default();
         let now = self.ledger.clock().now();
