@@ -1,5 +1,6 @@
 """A handler that is interrupted at any point takes the path of one that is not. `ACTA_SEED` repeats a run."""
 
+import json
 import os
 import random
 from itertools import permutations
@@ -136,11 +137,10 @@ def test_the_command_line_names_what_a_restart_repeats_or_why_it_is_refused(stag
     (id,) = runner.add([{"program": [step("charge"), step("book"), step("mail", "business")]}])
     stage.call("python", "drain")
     restart = *stage.server.command, "jobs", "restart", id
-    assert "run again: charge, book" in run(*restart, "--start-over", "--dry-run")
-    assert "run again: book" in run(*restart, "--from-step=book", "--dry-run")
+    assert json.loads(run(*restart, "--start-over", "--dry-run"))["repeats"] == ["charge", "book"]
     for refused in "--from-step=unknown", "--payload={}":
         assert run(*restart, refused, "--dry-run", status=2) == ""
-    assert "with saved steps" in run(*restart)
+    assert json.loads(run(*restart, "--from-step=book"))["repeats"] == ["book"]
 
 
 @each_language

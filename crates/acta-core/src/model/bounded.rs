@@ -8,6 +8,15 @@ use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use crate::model::MAX_EDGES;
+use crate::model::steps::MAX_SAVED_NAME;
+
+/// The name of a step, if there is one.
+pub fn step_name<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
+    match Option::<String>::deserialize(input)? {
+        Some(name) if name.len() > MAX_SAVED_NAME => Err(too_many(MAX_SAVED_NAME, "bytes in the name of a step")),
+        name => Ok(name),
+    }
+}
 
 fn too_many<E: Error>(most: usize, what: &str) -> E {
     E::custom(format!("more than the {most} {what} allowed"))

@@ -83,6 +83,7 @@ struct ActionRequest {
     /// `fromStep` with a new payload.
     keep_steps: Option<bool>,
     /// For `restart`: discard this step or wait, and everything saved after it. The second call of `pay` is `pay#2`.
+    #[serde(default, deserialize_with = "acta_core::internal::bounded::step_name")]
     #[schema(max_length = 256)]
     from_step: Option<String>,
     /// In bulk: at least one condition.

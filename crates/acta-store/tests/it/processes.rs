@@ -94,7 +94,7 @@ async fn work_once(store: &dyn Store, random: &mut Seeded) {
 
 /// Performs every kind of write, so that every failpoint is reached.
 async fn everything(ledger: &Path) {
-    use acta_core::store::{Define, Hold, JobUpdate, Report};
+    use acta_core::store::{Amendment, Amendments, Define, Hold, JobUpdate, Report, Restart};
     let clock = Arc::new(ManualClock::new(SystemClock.now()));
     let store = open_at(ledger, Arc::clone(&clock) as Arc<dyn Clock>);
     let store = store.as_ref();
@@ -137,7 +137,8 @@ async fn everything(ledger: &Path) {
         acknowledge(&format!("settled {} {state}", job.identity.id));
     }
     act(&ids[1], Action::Cancel { force: false }).await;
-    act(&ids[1], Action::Restart).await;
+    let start_over = Amendment::Restart(Restart::default().keeping_steps(false));
+    store.amend(Amendments::new(queue(), vec![(ids[1].clone(), start_over)])).await.unwrap().remove(0).unwrap();
     for paused in [true, false] {
         for lane in [None, Some(label("L"))] {
             let hold = Hold { namespace: queue(), lane, paused, actor: None, reason: None };

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Span;
+use crate::model::{Span, bounded};
 use crate::rules::plan::Plan;
 use crate::value::Timestamp;
 
@@ -39,6 +39,7 @@ pub struct RunFacts {
     /// The number of jobs in the call, if it ended as a whole.
     pub batch: Option<usize>,
     /// The id of the innermost step that has failed, or that was running at the stop.
+    #[serde(deserialize_with = "bounded::step_name")]
     #[cfg_attr(feature = "openapi", schema(max_length = 256))]
     pub step: Option<String>,
     /// No retry can help.

@@ -141,8 +141,9 @@ pub struct FailedTry {
     /// The error's own delay, which replaces the back-off.
     #[serde(default)]
     pub retry_after: Option<Span>,
-    /// The error's message, of which the job keeps the first 1,000 bytes.
+    /// The error's message. A longer one is cut.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(max_length = 1_000))]
     pub message: Option<String>,
 }
 

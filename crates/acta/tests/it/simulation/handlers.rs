@@ -199,7 +199,8 @@ impl Application {
             }
             Act::Spawn => {
                 context.spawn("two", &[Single { number: 0, act: Act::Work, ..task }; 2]).await?;
-                context.named("two").wait_for_children().await?;
+                // The operator may have cancelled a child, which this handler can do without.
+                assert_eq!(context.named("two").wait_for_children().await?.counts().total(), 2);
             }
             Act::HoldLimit if context.fence() <= 8 => return Err(context.hold_limit(Duration::from_secs(3)).await),
             Act::Fail => return Err(JobError::system("it is bad")),

@@ -141,7 +141,7 @@ fn every_member_of_a_request_is_refused_past_its_documented_limit() {
                 // The conformance suite checks that these are cut instead.
                 let is_cut = match path[0].as_str() {
                     "text" => route.ends_with("/logs"),
-                    "message" | "code" => route.ends_with("/settle"),
+                    "message" | "code" => route.ends_with("/settle") || route.ends_with("/waits"),
                     _ => false,
                 };
                 if !(is_refused || is_cut) || answer.text.len() > 5_000 {
