@@ -17,11 +17,22 @@ OBSOLETE_TYPESCRIPT_TESTS = [
     # It compares a generated file with the server's description, which may grow.
     "the wire types are those that the server describes",
 ]
+# The new server postpones a job at an unnamed wait, as test_unnamed_waits.py shows. Many tests use such waits only in
+# passing, so the old clients get a default name.
+DEFAULT_NAMES = {
+    "python/src/acta/_worker/waits/waits.py": ("self.key = object()", 'self.key, step = object(), step or "unnamed"'),
+    "typescript/src/worker/running-job.ts": ("options.step, place", 'options.step ?? "unnamed", place'),
+}
 
 
 @pytest.fixture
 def release(tmp_path):
-    return extract_previous(tmp_path)
+    folder = extract_previous(tmp_path)
+    for name, (old, new) in DEFAULT_NAMES.items():
+        file = folder / "clients" / name
+        assert old in file.read_text()
+        file.write_text(file.read_text().replace(old, new))
+    return folder
 
 
 def run_suite(*command, cwd):

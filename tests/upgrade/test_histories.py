@@ -18,6 +18,7 @@ def old_players(tmp_path_factory):
     release = extract_previous(tmp_path_factory.mktemp("release"))
     build_typescript(release / "clients/typescript")
     run("npm", "run", "build", "--", "--noCheck", cwd=REPOSITORY / "clients/typescript")
+    shutil.copy(REPOSITORY / "tests/clients/programs.mjs", release / "tests/clients")
     program = shutil.copy(REPOSITORY / "tests/clients/app.mjs", release / "tests/clients")
     return {
         "python": (PLAYERS["python"], {"PYTHONPATH": str(release / "clients/python/src")}),

@@ -16,7 +16,8 @@ WINDOW = 100_000
 # Release 0.3 keeps a copy of the limit in each queue, and so does 0.4 until its upgrade is finalized.
 @pytest.mark.parametrize("release", ["previous", RELEASE_0_3])
 def test_a_shared_limit_holds_through_a_rolling_upgrade(fleet, release):
-    creator, (old, new) = binary_of(release), binaries("PREVIOUS CURRENT")
+    old, new = binaries("PREVIOUS CURRENT")
+    creator = old if release == "previous" else binary_of(release)
     fleet.create_empty(creator)
     numbers = "--concurrency=1", f"--window={WINDOW}/1d"
     fleet.cli(creator, "limits", "set", "api", f"--queue={QUEUES[0]}", f"--share-with={QUEUES[1]}", *numbers)
