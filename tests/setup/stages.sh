@@ -22,6 +22,8 @@ stage() {
     lints)
         require_component clippy clippy
         cargo clippy --workspace --all-targets --all-features -- -D warnings
+        # The README builds the binary with the default features, which no test does.
+        cargo check --quiet -p orchestrator
         ;;
     build) build_workspace --tests ;;
     quick-tools) ensure_quick_tools ;;

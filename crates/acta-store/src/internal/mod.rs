@@ -4,7 +4,6 @@ pub mod batcher;
 pub mod health;
 #[cfg(all(feature = "sqlite", feature = "file", feature = "postgres"))]
 pub mod private;
-#[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod steps;
 
 use std::sync::Arc;
@@ -12,7 +11,6 @@ use std::sync::Arc;
 use acta_core::snapshot::MemoryStore;
 use acta_core::{Clock, Seeded, Store};
 
-#[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 pub use self::steps::{CANCELLED, CallerStep, StepAction, StepConnection, TransactionFault};
 #[cfg(feature = "postgres")]
 pub use crate::certificate::{https_config, verifier};

@@ -24,6 +24,7 @@ pub struct Step<'c> {
 
 /// An async function of a connection. Unlike `AsyncFnOnce`, it names its future. Without that, the compiler cannot prove
 /// that a handler is `Send` if its connection has a lifetime, as a transaction of tokio-postgres does.
+#[allow(unreachable_pub, reason = "it is in a public signature only with the feature of a driver")]
 pub trait StepWork<C, T> {
     /// The function's future.
     type Future: Future<Output = Result<T, JobError>>;
