@@ -11,7 +11,9 @@ use std::sync::Arc;
 use acta_core::snapshot::MemoryStore;
 use acta_core::{Clock, Seeded, Store};
 
-pub use self::steps::{CANCELLED, CallerStep, StepAction, StepConnection, TransactionFault};
+#[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
+pub use self::steps::StepConnection;
+pub use self::steps::{CANCELLED, CallerStep, StepAction, TransactionFault};
 #[cfg(feature = "postgres")]
 pub use crate::certificate::{https_config, verifier};
 pub use crate::platform::host_name;

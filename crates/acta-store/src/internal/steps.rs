@@ -1,8 +1,9 @@
 //! Saving steps on an application's connection.
 
 use acta_core::internal::life::Period;
-use acta_core::{JobId, Json, Namespace, Result};
+use acta_core::{JobId, Json, Namespace};
 
+#[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
 use crate::Opened;
 
 /// A request about a step, in an application's transaction.
@@ -86,14 +87,19 @@ impl TransactionFault {
 }
 
 /// A connection that can save steps.
+#[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
 pub trait StepConnection {
     /// Runs a statement on savepoints.
-    fn savepoint_command(&mut self, ledger: &Opened, sql: &'static str) -> impl Future<Output = Result<()>> + Send;
+    fn savepoint_command(
+        &mut self,
+        ledger: &Opened,
+        sql: &'static str,
+    ) -> impl Future<Output = acta_core::Result<()>> + Send;
 
     /// Performs a [`StepAction`]. After an error, the caller must roll back to its savepoint.
     fn ledger_step(
         &mut self,
         ledger: &Opened,
         step: CallerStep<'_>,
-    ) -> impl Future<Output = Result<Option<Json>>> + Send;
+    ) -> impl Future<Output = acta_core::Result<Option<Json>>> + Send;
 }
