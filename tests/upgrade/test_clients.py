@@ -12,10 +12,44 @@ from support import REPOSITORY, run
 from .releases import binaries, extract_previous
 
 SUITE_TIMEOUT_S = 1200
-# Tests that cannot hold across releases, each with its reason.
+# Parts of the names of tests that cannot hold across releases, with the reasons.
+OBSOLETE_PYTHON_TESTS = [
+    # Their ledger is that of the release before the previous one.
+    "the_previous_release_is_upgraded",
+    # It rewrites a module within a second, and may then run its cached bytecode.
+    "an_input_is_retried_after_any_other_early_end",
+    # A step now works at every isolation level, and does not commit after a cancel.
+    "an_isolation_level_or_a_role",
+    "an_open_transaction_stops_no_heartbeat",
+    # They check how unnamed waits are matched, saved or traced.
+    "an_unnamed_sleep",
+    "an_unnamed_signal_wait",
+    "the_saved_steps_are_those_of_the_other_languages",
+    "each_wait_keeps_its_own_children",
+    "a_timeout_that_the_released_client_has_seen",
+    "a_wait_takes_its_own_timeout",
+    "a_long_sleep_beside_a_short_one",
+    "a_sleep_lasts_until_a_time",
+    "a_wait_has_a_span",
+]
 OBSOLETE_TYPESCRIPT_TESTS = [
     # It compares a generated file with the server's description, which may grow.
     "the wire types are those that the server describes",
+    # A step now works at every isolation level.
+    "another database or isolation level is refused",
+    # They check how unnamed waits are matched, saved or traced.
+    "no edit ends a named wait early",
+    "sleeps and waits use the steps of the other clients",
+    "the steps of other branches run before a wait",
+    "a wait has one span",
+    "named waits save the steps that the other clients read",
+    "a long sleep after a slow step",
+    "no sleep ends early when an earlier sleep is",
+    "a sleep with a computed duration",
+    "the job stops instead of using a signal twice",
+    "a timeout that the released client has seen",
+    "a wait takes its own timeout",
+    "the log of an unnamed sleep",
 ]
 # The new server postpones a job at an unnamed wait, as test_unnamed_waits.py shows. Many tests use such waits only in
 # passing, so the old clients get a default name.
@@ -52,7 +86,7 @@ def run_typescript_tests(package):
     files = sorted(package.glob("test/*.test.mjs"))
     # Node.js 20 has no pattern for skipping. It runs a test if its name or an ancestor's matches, even the root's.
     obsolete = "|".join(map(re.escape, ["<root>", *OBSOLETE_TYPESCRIPT_TESTS]))
-    options = ["--test-concurrency=3", "--test-reporter=spec", f"--test-name-pattern=^(?!({obsolete})$)"]
+    options = ["--test-concurrency=3", "--test-reporter=spec", f"--test-name-pattern=^(?!.*({obsolete}))"]
     assert files
     run_suite("node", "--test", *options, *files, cwd=package)
 
@@ -61,7 +95,8 @@ def test_the_old_python_client_works_with_the_new_server(release):
     python = release / "venv/bin/python"
     run(sys.executable, "-m", "venv", release / "venv")
     run(python, "-m", "pip", "install", "--no-compile", "./clients/python[robocorp,dev]", cwd=release)
-    run_suite(python, "-m", "pytest", "--quiet", "--tb=short", "--dist=loadfile", cwd=release / "clients/python")
+    options = ["--quiet", "--tb=short", "--dist=loadfile", "-k", f"not ({' or '.join(OBSOLETE_PYTHON_TESTS)})"]
+    run_suite(python, "-m", "pytest", *options, cwd=release / "clients/python")
 
 
 def test_the_old_typescript_client_works_with_the_new_server(release):

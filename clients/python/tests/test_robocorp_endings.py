@@ -34,7 +34,8 @@ def robot(queue, tmp_path, monkeypatch):
 
     def start(body, status=0, runner=TASK, **env):
         Path("tasks.py").write_text(HEAD + textwrap.indent(body, "  "))
-        return run(sys.executable, *runner, status=status, **env)
+        # Cached bytecode would hide a new body of the same length that is written in the same second.
+        return run(sys.executable, "-B", *runner, status=status, **env)
 
     return start
 
