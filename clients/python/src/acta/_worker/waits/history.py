@@ -104,6 +104,8 @@ class History:
     def __init__(self) -> None:
         # The saved steps by name, or None until they are read.
         self.saved: dict[str, Any] | None = None
+        # Whether async branches are lining up behind the one that reads them.
+        self.is_being_read = False
         # The names of the steps that earlier runs have saved.
         self.earlier: frozenset[str] = frozenset()
         # The steps that this run has saved in transactions, in order. Only the ledger knows if those have committed.

@@ -57,8 +57,14 @@ def read(attempt: Attempt) -> dict[str, Any]:
 
 
 async def read_async(attempt: Attempt) -> dict[str, Any]:
-    if attempt.history.saved is None and attempt.fence > 1:
-        await attempt.calls.run_in_turn(partial(attempt.in_thread, read, attempt))
+    history = attempt.history
+    # The thread may have the steps before its branch has resumed, and a later branch must not overtake that one.
+    if history.is_being_read or (history.saved is None and attempt.fence > 1):
+        history.is_being_read = True
+        try:
+            await attempt.calls.run_in_turn(partial(attempt.in_thread, read, attempt))
+        finally:
+            history.is_being_read = False
     return read(attempt)
 
 
