@@ -190,7 +190,8 @@ export interface ActiveJob<Payload = unknown> {
    * Calls `work` and saves its value as JSON, or returns the value that an earlier run has saved for this call.
    *
    * Each call is a new step, so a loop can use one name. Parallel branches cannot: the job then fails with the code
-   * `step-name-clash`.
+   * `step-name-clash`. Calls that do not overlap are noticed only in the branches of `Promise.all`, `allSettled` and
+   * `any`, after a branch's first `await`.
    *
    * An error that the handler does not catch retries the job. If the handler goes on to another step or a wait, the
    * failure is saved first, and later runs get the same error; see {@link StepOptions.errors}. Throwing a saved failure
@@ -219,8 +220,8 @@ export interface ActiveJob<Payload = unknown> {
    * step. The option `step` names the wait, so that it survives a change of the handler.
    *
    * In a `Promise.all`, each wait keeps its own deadline. The job is given back as soon as no branch has a call on it
-   * in progress, so put a branch's other asynchronous work in steps. If the same wait is open in another
-   * branch, the job fails with the code `step-name-clash`.
+   * in progress, so put a branch's other asynchronous work in steps. If another branch has the same wait,
+   * the job fails with the code `step-name-clash`.
    *
    * While a step keeps the job running, a wait ends in the process; a signal can take 10 seconds to be noticed. A
    * handler that goes on after its `Suspension` is left behind when a wait is due, but has at least the worker's `grace`.

@@ -3,6 +3,7 @@
 import { ActaError } from "../../errors.js";
 import { isRecord } from "../../json.js";
 import type { Wire } from "../../wire.js";
+import type { Forks } from "./forks.js";
 import type { Journal } from "./journal.js";
 import { ReplayOrder } from "./replay-order.js";
 import type { ErrorClass } from "./saved-error.js";
@@ -55,6 +56,7 @@ export class Calls {
   onReturn: (() => void) | undefined;
   readonly #journal: Journal;
   readonly #failures: StepFailures;
+  readonly #forks: Forks;
   readonly #order: ReplayOrder;
   readonly #series = new Map<string, Series>();
   readonly #highestNumbers = new Map<string, number>();
@@ -68,9 +70,10 @@ export class Calls {
   #lastReturned: string | null = null;
   #loaded: Promise<void> | undefined;
 
-  constructor(journal: Journal, failures: StepFailures) {
+  constructor(journal: Journal, failures: StepFailures, forks: Forks) {
     this.#journal = journal;
     this.#failures = failures;
+    this.#forks = forks;
     this.#order = new ReplayOrder(journal);
   }
 
@@ -81,7 +84,7 @@ export class Calls {
     const key = keyOf(within.at(-1), name);
     run.throwIfDecided();
     if (isInFailedTry(run.attempt)) throw leftOver(name);
-    if (this.#open.has(key)) this.failWithClash(name);
+    if (this.#open.has(key) || this.#forks.isShared(within.at(-1), name)) this.failWithClash(name);
     const ended = this.#make(key, name, within, performer).finally(() => this.#open.delete(key));
     this.#open.set(key, { within, ended });
     return ended;
@@ -111,7 +114,12 @@ export class Calls {
     const inner = [...this.#open.values()].filter(({ within }) => within.includes(id));
     await Promise.allSettled(inner.map(({ ended }) => ended));
     this.#failures.dropInside(id);
-    for (const series of this.#series.values()) if (series.calls[0]?.within.includes(id)) series.taken = 0;
+    for (const series of this.#series.values()) {
+      const within = series.calls[0]?.within;
+      if (!within?.includes(id)) continue;
+      series.taken = 0;
+      this.#forks.forgetInside(within.at(-1) as string);
+    }
   }
 
   async #make(key: string, name: string, within: string[], performer: Performer): Promise<unknown> {

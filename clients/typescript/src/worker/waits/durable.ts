@@ -6,6 +6,7 @@ import type { Ending } from "../run.js";
 import { Calls } from "./calls.js";
 import { DueWaits } from "./due-waits.js";
 import { Family } from "./family.js";
+import { Forks } from "./forks.js";
 import type { Journal } from "./journal.js";
 import { StepFailures } from "./step-failures.js";
 import { Steps } from "./steps.js";
@@ -22,11 +23,12 @@ export class Durable implements Ending {
 
   constructor(journal: Journal) {
     const failures = (this.#failures = new StepFailures(journal));
-    const [calls, due] = [new Calls(journal, failures), new DueWaits(journal)];
+    const forks = new Forks();
+    const [calls, due] = [new Calls(journal, failures, forks), new DueWaits(journal)];
     this.transactions = new Transactions(journal);
     this.steps = new Steps(journal, calls, new Tries(journal, calls, failures, due), this.transactions);
     this.family = new Family(journal, calls);
-    this.waits = new Waits(journal, calls, failures, due);
+    this.waits = new Waits(journal, calls, failures, due, forks);
   }
 
   async prepare(outcome: "succeeded" | "wait"): Promise<void> {

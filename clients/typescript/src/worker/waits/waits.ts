@@ -8,6 +8,7 @@ import type { Wire } from "../../wire.js";
 import type { Calls } from "./calls.js";
 import type { DueWaits } from "./due-waits.js";
 import type { Family } from "./family.js";
+import type { Forks } from "./forks.js";
 import type { Journal } from "./journal.js";
 import { traceWait } from "./spans.js";
 import { stepsOf } from "./step-context.js";
@@ -58,6 +59,7 @@ export class Waits {
     private readonly calls: Calls,
     private readonly failures: StepFailures,
     private readonly due: DueWaits,
+    private readonly forks: Forks,
   ) {
     calls.onReturn = () => this.#noteLosers(({ isOvertaken }) => !isOvertaken);
   }
@@ -208,7 +210,8 @@ export class Waits {
 
   /** Waits of one name are told apart by their order, which between parallel branches differs from run to run. */
   async #alone<T>(identity: string, name: string, open: Open, wait: () => Promise<T>): Promise<T> {
-    if (this.#open.has(identity)) {
+    // No step has a line break in its name.
+    if (this.#open.has(identity) || this.forks.isShared(undefined, `\n${identity}`)) {
       this.journal.run.failForGood(
         "step-name-clash",
         `two parallel branches wait under the name ${JSON.stringify(name)}; give each branch its own name`,
