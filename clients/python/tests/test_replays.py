@@ -314,7 +314,7 @@ def test_branches_that_come_to_one_name_in_different_runs_never_swap(app):
     assert app.job.failure.code == "step-name-clash"
 
 
-def test_a_branch_that_reports_first_does_not_lose_its_step_to_another(app):
+def test_a_branch_that_reports_first_cannot_share_a_name_with_one_that_waits(app):
     async def handler(item):
         async def branch(name, delay):
             await delay
@@ -326,7 +326,7 @@ def test_a_branch_that_reports_first_does_not_lose_its_step_to_another(app):
 
         return await asyncio.gather(branch("a", item.aio.sleep(HOUR, step="nap")), branch("b", report()))
 
-    assert app.play(handler).output == ["a", "b"]
+    assert app.play(handler).failure.message == CLASH
 
 
 @pytest.mark.parametrize("cancels", [False, True])

@@ -57,7 +57,8 @@ class AsyncItem:
     run once no branch has a call of `item.aio` in progress, so put a branch's other slow work into steps. From then on
     no step starts and the job cannot succeed, even under `return_exceptions=True`. Give each branch's steps and waits
     their own names, and cancel the loser of a race before you use its name again. Otherwise the job fails for good with
-    the code `step-name-clash`. A later run gets the steps' outcomes in their first order.
+    the code `step-name-clash`, even if the calls do not overlap. A later run gets the steps' outcomes in their first
+    order.
 
     While a step is running, or nothing awaits the wait's task, the run goes on. The wait then ends in the process;
     a signal can take 10 seconds to be noticed. If a wait has raised in another task, the handler is cancelled once a

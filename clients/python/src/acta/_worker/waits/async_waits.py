@@ -31,7 +31,7 @@ async def resolve(attempt: Attempt, wait: Wait[T]) -> T:
             if attempt.is_handlers_cancel(wait.scope):
                 wait.note_cancel()
             raise
-        return wait.result()
+        return wait.hand_over()
 
 
 async def in_turn(attempt: Attempt, method: Callable[[], T]) -> T:

@@ -13,6 +13,7 @@ from typing import Any
 from weakref import ref
 
 from ..._runtime.threads import Runner, current_runner
+from .call_order import CallOrder, Return
 
 SPAWN_PREFIX = "acta.spawn:"
 # The second and later calls of a name.
@@ -78,6 +79,8 @@ class Scope:
     counts: dict[tuple[str, ...], int] = field(default_factory=dict)
     # The calls and waits that have not returned, by what they are counted as.
     open: dict[tuple[str, ...], Any] = field(default_factory=dict)
+    # The last of each that has returned in a task.
+    returns: dict[tuple[str, ...], Return] = field(default_factory=dict)
     # In a blocking handler, the thread that has used each name.
     threads: dict[str, Runner] = field(default_factory=dict)
     # For each name, its latest calls that a rollback may undo. A replayed one has the mark of its transaction.
@@ -145,6 +148,7 @@ class History:
         self._last: str | None = None
         self._around_last: list[str] = []
         self._counting = threading.Lock()
+        self._call_order = CallOrder()
         self._root = Scope(object())
 
     @property
@@ -212,6 +216,16 @@ class History:
                 number = self._highest[name] = self.highest(name) + 1
                 slots.append(Slot(call_id(name, number), number))
             return slots[count - 1]
+
+    def is_parallel(self, scope: Scope, identity: tuple[str, ...], caller: ref[Runner]) -> bool:
+        """Whether another branch has had the last call or wait of this kind."""
+        last = scope.returns.pop(identity, None)
+        return bool(last and asyncio._get_running_loop() and self._call_order.is_parallel(last, self.owner, caller))
+
+    def note_return(self, scope: Scope, identity: tuple[str, ...], caller: ref[Runner]) -> None:
+        """Not for a call that was cancelled, which yields its name to any branch."""
+        if asyncio._get_running_loop():
+            scope.returns[identity] = self._call_order.note_return(self.owner, caller)
 
     def is_next(self, scope: Scope, slot: Slot) -> bool:
         """Whether the run has come to every call of the scope that ended before this one."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from weakref import ref
 
 from ..._model.errors import ActaError, FinalFailure
 from ..._runtime.threads import current_runner
@@ -20,6 +21,7 @@ class OpenName:
         self._attempt = attempt
         self._scope = scope
         self._name = name
+        self._caller = ref(current_runner())
 
     async def hold(self, is_async: bool) -> None:
         scope, key = self._scope, (self._name,)
@@ -30,9 +32,14 @@ class OpenName:
                 raise self._clash()
             if scope.open.get(key) is rival:
                 del scope.open[key]
+        if self._attempt.history.is_parallel(scope, key, self._caller):
+            raise self._clash()
         is_on_thread = self._attempt.history.is_blocking and not asyncio._get_running_loop()
         if is_on_thread and scope.threads.setdefault(self._name, current_runner()) is not current_runner():
             raise self._clash()
+
+    def note_return(self) -> None:
+        self._attempt.history.note_return(self._scope, (self._name,), self._caller)
 
     def release(self) -> None:
         if self._scope.open.get((self._name,)) is self:

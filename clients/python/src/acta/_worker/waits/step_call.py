@@ -90,6 +90,7 @@ class StepCall(ABC):
             outcome = await self._find_outcome()
             if not (is_open := outcome is GOES_ASYNC):
                 races.note_return(self._attempt, self._slot.id)
+                self._open_name.note_return()
             return outcome
         except asyncio.CancelledError:
             self._note_abandonment()

@@ -14,6 +14,7 @@ from contextlib import contextmanager, suppress
 from datetime import datetime
 from functools import wraps
 from typing import Any, Generic, ParamSpec, TypeVar
+from weakref import ref
 
 from ..._hooks import tracing
 from ..._model.errors import ActaError, ApiError, FinalFailure, Suspend
@@ -31,6 +32,7 @@ from ..._model.wire import (
 )
 from ..._model.workflow import ChildCounts
 from ..._runtime.clock import monotonic
+from ..._runtime.threads import current_runner
 from ..attempt import Attempt
 from . import steps
 from .family import Covered
@@ -82,6 +84,7 @@ class Wait(ABC, Generic[T]):
         self._reached: list[str] = []
         self._deadline: datetime | None = None
         self._began_at = self._asked_at = monotonic()
+        self._caller = ref(current_runner())
         self._identity = (kind, signal, step)
         count = history.count(scope, *self._identity)
         self._call = {"name": step, "within": scope.steps, "count": count}
@@ -93,7 +96,17 @@ class Wait(ABC, Generic[T]):
             if not self.is_over(steps.due_failures(self._attempt, self.scope)):
                 self._attempt.pending.has_halted_owner |= self._history.is_owner
                 raise self._attempt.leave()
+        return self.hand_over()
+
+    def hand_over(self) -> T:
+        """Give the caller the outcome of a wait that is over."""
+        if not self._is_part_of_step:
+            self._history.note_return(self.scope, self._identity, self._caller)
         return self.result()
+
+    @property
+    def _is_part_of_step(self) -> bool:
+        return self.kind == "retry"
 
     @property
     def rival(self) -> object | None:
@@ -111,7 +124,9 @@ class Wait(ABC, Generic[T]):
         if self.scope.open.setdefault(self._identity, self.key) is not self.key:
             raise self.name_clash()
         is_pending = False
-        if self.kind != "retry":  # That is a part of its step.
+        if not self._is_part_of_step:
+            if self._history.is_parallel(self.scope, self._identity, self._caller):
+                raise self.name_clash()
             self._history.begin(self.key, self.scope)
         try:
             yield

@@ -1,0 +1,149 @@
+"""Parallel branches must not share a name, even if their calls do not overlap."""
+
+import asyncio
+import sys
+
+import pytest
+
+from deploys import HOUR
+
+CALLS = {
+    "step": lambda item: item.aio.step("pay", int),
+    "blocking step": lambda item: asyncio.sleep(0, item.step("pay", int)),
+    "awaitable step": lambda item: item.step("pay", lambda: asyncio.sleep(0)),
+    "spawn": lambda item: item.aio.spawn("pay", []),
+    "wait": lambda item: item.aio.sleep(0, step="pay"),
+}
+
+
+async def pay(item, value=None):
+    await asyncio.sleep(0.001)
+    return await item.aio.step("pay", lambda: value)
+
+
+async def in_a_task_group(work):
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(work)
+    return task.result()
+
+
+async def under_wait(work):
+    (task,), _ = await asyncio.wait([asyncio.create_task(work)])
+    return task.result()
+
+
+async def under_gather(work):
+    return (await asyncio.gather(work, asyncio.sleep(0)))[0]
+
+
+WRAPPERS = {
+    "nothing": lambda work: work,
+    "task": asyncio.create_task,
+    "wait_for": lambda work: asyncio.wait_for(work, 60),
+    "shield": asyncio.shield,
+    "wait": under_wait,
+    "gather": under_gather,
+    **({"task group": in_a_task_group} if sys.version_info >= (3, 11) else {}),
+}
+wrappers = pytest.mark.parametrize("wrap", WRAPPERS.values(), ids=WRAPPERS)
+
+
+def assert_clash(job):
+    assert (job.failure and job.failure.code, job.raw["fence"]) == ("step-name-clash", 1)
+
+
+async def one_after_the_other(call, order=1):
+    """Two branches. The event stands for the second one's own I/O."""
+
+    async def first():
+        await call()
+        has_returned.set()
+
+    async def second():
+        await has_returned.wait()
+        await call()
+
+    has_returned = asyncio.Event()
+    await asyncio.gather(*[first(), second()][::order])
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize("call", CALLS.values(), ids=CALLS)
+def test_branches_clash_although_their_calls_do_not_overlap(app, call, order):
+    async def handler(item):
+        await one_after_the_other(lambda: call(item), order)
+
+    assert_clash(app.play(handler, max_attempts=3))
+
+
+@wrappers
+def test_branches_clash_although_each_call_has_a_new_task(app, wrap):
+    async def handler(item):
+        await one_after_the_other(lambda: wrap(pay(item)))
+
+    assert_clash(app.play(handler))
+
+
+def test_a_task_clashes_with_the_handler_that_has_started_it(app):
+    async def handler(item):
+        async def branch():
+            await has_paid.wait()
+            await pay(item)
+
+        has_paid, task = asyncio.Event(), asyncio.create_task(branch())
+        await pay(item)
+        has_paid.set()
+        await task
+
+    assert_clash(app.play(handler))
+
+
+@wrappers
+@pytest.mark.parametrize("is_in_branch", [False, True])
+def test_a_loop_may_repeat_a_name_in_any_tasks_that_it_awaits(app, wrap, is_in_branch):
+    async def handler(item):
+        async def loop():
+            paid = []
+            for turn in range(0, 8, 4):
+                paid.append(await wrap(pay(item, turn)))
+                paid.append(await wrap(pay(item, turn + 1)))
+                paid.append(await pay(item, turn + 2))
+                paid.append(await wrap(item.aio.step("pay", lambda turn=turn: turn + 3)))
+            return paid
+
+        paid = await (under_gather(loop()) if is_in_branch else loop())
+        await item.aio.sleep(HOUR, step="pause")
+        return paid
+
+    assert app.play(handler).output == list(range(8))
+
+
+@pytest.mark.parametrize("is_in_branch", [False, True])
+def test_each_turn_may_have_branches_with_the_same_names(app, is_in_branch):
+    async def handler(item):
+        async def branch(name, turn):
+            await asyncio.sleep(0.01 * ((name == "a") == (item.fence == 1)))
+            return await item.aio.step(name, lambda: f"{name}{turn}")
+
+        async def loop():
+            return [await asyncio.gather(branch("a", turn), branch("b", turn)) for turn in range(2)]
+
+        ends = await (under_gather(loop()) if is_in_branch else loop())
+        await item.aio.sleep(HOUR, step="pause")
+        return ends
+
+    assert app.play(handler).output == [["a0", "b0"], ["a1", "b1"]]
+
+
+def test_a_branch_may_repeat_a_name_in_tasks_that_it_awaits_only_later(app):
+    async def handler(item):
+        async def loop():
+            for is_awaited_at_once in (False, True, False):
+                task = asyncio.create_task(pay(item))
+                while not is_awaited_at_once and not task.done():
+                    await asyncio.sleep(0.01)
+                await task
+
+        await under_gather(loop())
+
+    assert app.play(handler).state == "succeeded"
