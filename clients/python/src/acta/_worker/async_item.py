@@ -58,7 +58,7 @@ class AsyncItem:
     no step starts and the job cannot succeed, even under `return_exceptions=True`. Give each branch's steps and waits
     their own names, and cancel the loser of a race before you use its name again. Otherwise the job fails for good with
     the code `step-name-clash`, even if the calls do not overlap. A later run gets the steps' outcomes in their first
-    order.
+    order. A step that has lost a race against your own timer loses it again, if another step or a wait has followed.
 
     While a step is running, or nothing awaits the wait's task, the run goes on. The wait then ends in the process;
     a signal can take 10 seconds to be noticed. If a wait has raised in another task, the handler is cancelled once a

@@ -45,6 +45,7 @@ from .outcome import CANCELLED, RELEASE, STOPPED, Outcome, from_exception, succe
 from .replay_order import ReplayOrder
 from .stalls import stalls
 from .waits.history import History, Scope
+from .waits.late_calls import LateCalls
 from .waits.pending import PendingWaits
 from .waits.unsaved import Unsaved
 
@@ -135,6 +136,7 @@ class Attempt(Job):
         self.calls = AsyncCalls()
         self.unsaved = Unsaved()
         self.order = ReplayOrder()
+        self.late_calls = LateCalls()
         self.transactions = TransactionFaults()
         uncommitted.listen()
 

@@ -7,6 +7,9 @@ import hashlib
 import inspect
 import threading
 from collections import deque
+from collections.abc import Iterable
+from concurrent.futures import Future, InvalidStateError
+from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any
@@ -30,6 +33,8 @@ ENTRY_PREFIX = "wait:"
 LOST_PREFIX = "acta.wait:lost:"
 # For such a wait, the id of the last call that returned before it did.
 AFTER_PREFIX = "acta.wait:after:"
+# For a late call or wait, the calls that were open when it began.
+LATE_PREFIX = "acta.wait:late:"
 # Marks a wait that the handler has cancelled.
 CANCELLED_PREFIX = "acta.wait:cancelled:"
 # The handler has looked at the outcomes of as many children as follows.
@@ -123,6 +128,10 @@ class History:
         self.reached: set[str] = set()
         # The place of each call among the saved outcomes of earlier runs, by its id.
         self.positions: dict[str, int] = {}
+        # For a call's id: the keys of the late calls and waits that have overtaken it, and how long to wait for those.
+        self.overtaken: dict[str, dict[str, Any]] = {}
+        # For each of those keys, a future that is done once this run has come to it.
+        self.late_arrivals: dict[str, Future[None]] = {}
         # For each divided spawn of an earlier run, by its short id: its enclosing step and its position.
         self.parts: dict[str, tuple[str | None, int | None]] = {}
         # How many children the spawns have that this run has passed.
@@ -185,6 +194,9 @@ class History:
             slot, name = Slot(call["id"], call["number"], call.get("position"), call.get("tries", 0)), call["name"]
             self._slots.setdefault((name, call.get("within")), []).append(slot)
             self._highest[name] = max(self._highest.get(name, 0), slot.number)
+            if overtaken := call.get("overtaken"):
+                self.overtaken[slot.id] = overtaken
+                self.late_arrivals.update((key, Future()) for key in overtaken["by"])
             if slot.position is not None:
                 self.positions[slot.id] = slot.position
                 ended.append((slot, call.get("within")))
@@ -226,6 +238,13 @@ class History:
         """Not for a call that was cancelled, which yields its name to any branch."""
         if asyncio._get_running_loop():
             scope.returns[identity] = self._call_order.note_return(self.owner, caller)
+
+    def arrive_at(self, keys: Iterable[str]) -> None:
+        """The run has made the call with this id, or has passed the wait with these saved steps."""
+        for key in keys:
+            if arrival := self.late_arrivals.get(key):
+                with suppress(InvalidStateError):  # The run has been there before.
+                    arrival.set_result(None)
 
     def is_next(self, scope: Scope, slot: Slot) -> bool:
         """Whether the run has come to every call of the scope that ended before this one."""

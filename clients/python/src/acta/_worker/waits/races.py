@@ -1,4 +1,4 @@
-"""Lets a wait that has lost a race lose it in later runs too, although those may find that it is over."""
+"""Lets a wait or a call that has lost a race lose it in later runs too, although those may find that it is over."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from contextlib import contextmanager
 from ..attempt import Attempt
 from ..replay_order import OpenWait
 from . import steps
-from .history import AFTER_PREFIX, LOST_PREFIX
+from .history import AFTER_PREFIX, LATE_PREFIX, LOST_PREFIX
+from .late_calls import Lateness
 
 
 @contextmanager
@@ -25,8 +26,15 @@ def entering(attempt: Attempt, kind: str, wait_id: str) -> Iterator[OpenWait]:
 def note_return(attempt: Attempt, call_id: str) -> None:
     """A step or a spawn is about to give its caller an outcome."""
     attempt.order.last_returned = call_id
+    attempt.late_calls.note_return()
     if attempt.order.waits:
         _note_losers(attempt, lambda other: not other.is_overtaken)
+
+
+def note_lateness(attempt: Attempt, key: str, lateness: Lateness | None) -> None:
+    """For a new call or wait. In later runs, the calls that it has overtaken do not return before it begins."""
+    if lateness and (note := lateness.note()) and LATE_PREFIX + key not in steps.read(attempt):
+        attempt.unsaved.notes[LATE_PREFIX + key] = note
 
 
 async def keep_place(attempt: Attempt, wait: OpenWait) -> None:

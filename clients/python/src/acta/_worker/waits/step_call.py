@@ -11,8 +11,9 @@ from typing import Any, TypeVar
 from ..._model.errors import ActaError, Cancelled
 from ..._runtime.clock import monotonic
 from ..attempt import Attempt
-from . import races, saved_errors, steps
+from . import overtaken, races, saved_errors, steps
 from .history import AWAITED_NOTE_PREFIX, AWAITED_PREFIX, FAILED_PREFIX, Scope, Slot, short
+from .late_calls import Lateness
 from .open_name import OpenName
 from .retries import Retry, StepOptions
 from .stages import GOES_ASYNC, complete
@@ -45,7 +46,8 @@ class StepCall(ABC):
         self._is_awaited = False
         self._is_replayed = False
         self._is_spent = False
-        self._began = monotonic()
+        self._lateness: Lateness | None = None
+        self._called_at = self._began = monotonic()
 
     def run(self) -> Any:
         if (outcome := complete(self._run())) is GOES_ASYNC:
@@ -100,6 +102,7 @@ class StepCall(ABC):
         finally:
             if not is_open:
                 self._history.end(self._key)
+                self._attempt.late_calls.close(self._key)
                 self._open_name.release()
 
     async def _find_outcome(self) -> Any:
@@ -107,6 +110,7 @@ class StepCall(ABC):
             await self._begin()
         else:
             self._history.resume(self._key, self._scope)
+            self._enter_race()
         if self._try is None:
             saved = steps.read(self._attempt)
             failure, saved_as = saved.get(FAILED_PREFIX + self._slot.id), self._saved_as(saved)
@@ -121,16 +125,29 @@ class StepCall(ABC):
         while isinstance(outcome := await self._run_once(), Failed):
             inner = self._attempt.unsaved.drop_inside(self._try.scope) if self._try else []
             if not await self._retry(outcome.error):
-                await follow_replays(self._attempt, self.is_async)
+                await self._keep_place()
                 self._note_failure(outcome.error, self._is_spent or any(each.is_spent for each in inner))
                 return outcome
         if outcome is not GOES_ASYNC:
-            await follow_replays(self._attempt, self.is_async)
+            await self._keep_place()
         return outcome
+
+    async def _keep_place(self) -> None:
+        """For an outcome of this run."""
+        await overtaken.hold(self._attempt, self._slot.id, self._called_at, self.is_async)
+        await follow_replays(self._attempt, self.is_async)
+
+    def _enter_race(self) -> None:
+        if not self._history.is_owner:
+            self._attempt.late_calls.open(self._key, self._scope, self._called_at)
+            if self._try:  # A blocking call has started its function, and a task now awaits that.
+                self._attempt.late_calls.note_performed(self._key, self._slot.id)
 
     async def _begin(self) -> None:
         attempt, scope = self._attempt, self._scope
         self._history.begin(self._key, scope)
+        self._called_at, self._lateness = monotonic(), attempt.late_calls.lateness(scope, self._history)
+        self._enter_race()
         await self._check_start()
         await self._open_name.hold(self.is_async)
         await self._guarded(steps.read_async(attempt) if self.is_async else _call(steps.read, attempt))
@@ -138,6 +155,7 @@ class StepCall(ABC):
             await self._save_unsaved()
         await self._before_slot()
         self._slot = self._history.take_slot(scope, self._name)
+        self._history.arrive_at([self._slot.id])
 
     async def _check_start(self) -> None:
         is_slow = self.is_async and self._attempt.is_in_doubt()
@@ -163,10 +181,12 @@ class StepCall(ABC):
 
     def _replay(self) -> Replay:
         self._is_replayed = True
-        return Replay(self._attempt, self._scope, self._slot, self.is_async)
+        return Replay(self._attempt, self._scope, self._slot, self.is_async, self._called_at)
 
     async def _prepare(self) -> None:
         """Before the first call of the function in this run."""
+        self._attempt.late_calls.note_performed(self._key, self._slot.id)
+        races.note_lateness(self._attempt, self._slot.id, self._lateness)
         await self._save_unsaved()
         if within := self._scope.steps:
             note = partial(steps.ask, self._attempt, "inside", steps=[self._slot.id], within=within)

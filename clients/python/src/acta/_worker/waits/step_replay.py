@@ -10,7 +10,7 @@ from weakref import ref
 
 from ..._model.errors import ActaError, FinalFailure
 from ..attempt import Attempt
-from . import saved_errors, steps
+from . import overtaken, saved_errors, steps
 from .history import FAILED_PREFIX, SPAWN_PREFIX, Scope, Slot
 from .unsaved import StepFailure
 
@@ -19,14 +19,16 @@ _ABANDON_PATIENCE = 5.0
 
 
 class Replay:
-    def __init__(self, attempt: Attempt, scope: Scope, slot: Slot, is_async: bool) -> None:
+    def __init__(self, attempt: Attempt, scope: Scope, slot: Slot, is_async: bool, called_at: float) -> None:
         self._attempt = attempt
         self._scope = scope
         self._slot = slot
         self._is_async = is_async
+        self._called_at = called_at
 
     async def take_turn(self) -> None:
         attempt, history = self._attempt, self._attempt.history
+        await overtaken.hold(attempt, self._slot.id, self._called_at, self._is_async)
         # A task may have a rival that has not begun yet.
         may_race = history.has_overlapped or not history.is_owner
         if self._is_async and (may_race or not history.is_next(self._scope, self._slot)):

@@ -34,7 +34,7 @@ from ..._model.workflow import ChildCounts
 from ..._runtime.clock import monotonic
 from ..._runtime.threads import current_runner
 from ..attempt import Attempt
-from . import steps
+from . import races, steps
 from .family import Covered
 from .history import CANCELLED_PREFIX, LOST_PREFIX, short
 from .unsaved import StepFailure
@@ -85,6 +85,7 @@ class Wait(ABC, Generic[T]):
         self._deadline: datetime | None = None
         self._began_at = self._asked_at = monotonic()
         self._caller = ref(current_runner())
+        self._lateness = attempt.late_calls.lateness(scope, history)
         self._identity = (kind, signal, step)
         count = history.count(scope, *self._identity)
         self._call = {"name": step, "within": scope.steps, "count": count}
@@ -102,6 +103,7 @@ class Wait(ABC, Generic[T]):
         """Give the caller the outcome of a wait that is over."""
         if not self._is_part_of_step:
             self._history.note_return(self.scope, self._identity, self._caller)
+            self._attempt.late_calls.note_return()
         return self.result()
 
     @property
@@ -147,7 +149,7 @@ class Wait(ABC, Generic[T]):
             steps.save_unsaved(attempt, self.scope, failures)
             answer = self._known_answer() or self._ask()
             self._reached[:] = answer.get("reached", ())
-            self._history.reached.update(self._reached)
+            self._reach(self._reached)
         if "pending" in answer:
             attempt.pending.add(self.key, answer["pending"] | ({"signal": self._signal} if self._signal else {}))
             self._deadline = parse_time(until) if (until := answer["pending"].get("until")) else None
@@ -161,6 +163,8 @@ class Wait(ABC, Generic[T]):
         answer = steps.ask(self._attempt, self.kind, call=self._call, **self._question())
         if answer.get("isNew"):
             self._history.note_news()
+            if reached := answer.get("reached"):
+                races.note_lateness(self._attempt, reached[0], self._lateness)
             until = answer.get("pending", {}).get("until")
             tracing.record_wait(self.kind, self._name, self._signal, until, asked_at_ns)
         return answer
@@ -193,8 +197,12 @@ class Wait(ABC, Generic[T]):
     def pass_if_cancelled(self) -> bool:
         """Whether an earlier run has cancelled it."""
         reached = steps.read(self._attempt).get(CANCELLED_PREFIX + self.known_as)
-        self._history.reached.update(reached or ())
+        self._reach(reached or [])
         return reached is not None
+
+    def _reach(self, entries: list[str]) -> None:
+        self._history.reached.update(entries)
+        self._history.arrive_at(entries)
 
     def _known_answer(self) -> dict[str, Any] | None:
         known = self._history.known.get(self.known_as)
