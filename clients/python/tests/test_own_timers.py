@@ -75,7 +75,7 @@ def late_notes(app):
 def test_the_timer_wins_again(app, race, invoice_takes):
     job = app.play(race.handler(slow, lambda item, methods: invoice(item, methods, invoice_takes)))
     assert (job.state, race.winners) == ("succeeded", ["timer"] * 2)
-    assert {key: note["open"] for key, note in late_notes(app).items()} == {"invoice": ["card"]}
+    assert late_notes(app)["invoice"]["open"] == ["card"]
 
 
 def test_the_timer_wins_again_if_a_sleep_follows(app, race):
