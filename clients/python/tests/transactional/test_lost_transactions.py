@@ -8,7 +8,7 @@ import psycopg
 import pytest
 
 import acta
-from shops import Rollback, blocking_and_async, raising, result
+from shops import Rollback, blocking_and_async, result
 
 FAILS_AT_COMMIT = """
 CREATE TEMPORARY TABLE twins (id int UNIQUE DEFERRABLE INITIALLY DEFERRED);
@@ -111,8 +111,8 @@ def test_a_new_call_may_begin_while_another_branch_is_replayed(shop, finish):
 
 @blocking_and_async
 @pytest.mark.parametrize("ending", ["wait", "return"])
-@pytest.mark.parametrize("fallback", ["step", "step_in", "spawn", "failed step", None])
-def test_a_lost_transaction_is_retried_only_if_nothing_was_saved_after_it(shop, finish, fallback, ending):
+@pytest.mark.parametrize("fallback", ["step", "step_in", "spawn", "patch", None])
+def test_a_lost_transaction_is_retried_before_anything_makes_up_for_it(shop, finish, fallback, ending):
     async def scenario(item):
         methods = shop.methods(item)
         try:
@@ -127,25 +127,24 @@ def test_a_lost_transaction_is_retried_only_if_nothing_was_saved_after_it(shop, 
                 await pay(shop, item, name="invoice")
             elif fallback == "spawn":
                 await result(methods.spawn("invoice", [{}], queue="plain/invoices", detached=True))
-            elif fallback == "failed step":
-                with suppress(Rollback):
-                    await result(methods.step("invoice", raising(Rollback())))
-                await result(methods.patched("saves the failure"))
+            elif fallback == "patch":
+                await result(methods.patched("v2"))
+            went_on.append(fallback)
         if ending == "wait":
             await shop.sleep(item, 0.1)
 
+    went_on = []
     job = finish(scenario, max_attempts=3)
-    if fallback:
-        assert (job.state, job.attempts, "card" in shop.writes) == ("failed", 1, False)
-        assert job.failure.code == "uncommitted" and "card" in job.failure.message
-    else:
-        assert (job.state, job.attempts, shop.writes) == ("succeeded", 2, ["card"])
+    assert (job.state, job.attempts, shop.writes, any(went_on)) == ("succeeded", 2, ["card"], False)
 
 
 def test_a_handler_cannot_catch_the_refusal_of_its_success(shop, finish):
     async def scenario(item):
-        await pay(shop, item, is_lost=True)
-        item.step("invoice", int)
+        with suppress(Rollback):
+            async with shop.transaction() as connection:
+                await shop.step(item, connection, "pay")
+                item.step("invoice", int)
+                raise Rollback
         with suppress(acta.ActaError):
             item.succeed()
         raise RuntimeError("try again")

@@ -153,7 +153,7 @@ class FinalFailure(ActaError):
 
 
 class Uncommitted(ActaError):
-    """A run or a step would end, although the transaction of a step inside it has not committed."""
+    """A run or a step would end or go on, although the transaction of a step inside it has not committed."""
 
 
 class ProcessDied(ActaError):

@@ -58,7 +58,7 @@ class TestStepRecord(StepRecord):
         yield from self._mark_transaction()
         return False, None
 
-    def save(self, stored: Any) -> Statements[None]:
+    def save(self, stored: Any) -> Statements[str | None]:
         if self._is_real:
             return (yield from super().save(stored))
         if not (yield from self._is_in_marked_transaction()):
@@ -77,6 +77,7 @@ class TestStepRecord(StepRecord):
         self._ledger.record(entry, self._connection, is_in_memory=not self._url)
         # Only the connection's own thread can ask a database in memory, and an async handler's thread soon ends.
         self._connection.on_django_commit(self._ledger.deliver)
+        return None
 
     def is_saved(self) -> Statements[bool]:
         if self._is_real:

@@ -13,7 +13,10 @@ from .staging import Statement, Statements
 
 _STEP = "CAST(? AS text), CAST(? AS text), CAST(CAST(? AS text) AS bigint), CAST(? AS text)"
 _BEGIN = f"SELECT CAST(json_build_array(saved, value) AS text) FROM acta.begin_step({_STEP})"
-_SAVE = f"SELECT CAST(acta.save_step({_STEP}, CAST(CAST(? AS text) AS json)) AS text)"
+_SAVE = f"""
+SELECT acta._step_transaction(CAST(? AS text), CAST(? AS text))
+FROM acta.save_step({_STEP}, CAST(CAST(? AS text) AS json))
+"""
 _HAS_STEP = f"SELECT CAST(acta._has_step({_STEP}) AS text)"
 # A setting lists the marks of the transaction, because a rollback to a savepoint takes back what was added to it.
 _MARKS = "concat(current_setting('acta.replayed', true))"
@@ -67,15 +70,16 @@ class StepRecord:
 
     def begin(self) -> Statements[tuple[bool, Any]]:
         """Whether the step is saved already, and its stored value. If not, no commit succeeds until `save`."""
-        is_saved, stored = json.loads((yield from self._call(_BEGIN)))
+        is_saved, stored = json.loads((yield from self._call(_BEGIN, self._step)))
         return is_saved, stored
 
-    def save(self, stored: Any) -> Statements[None]:
-        yield from self._call(_SAVE, encode(stored).decode())
+    def save(self, stored: Any) -> Statements[str | None]:
+        """Return the step's transaction: a text with which the ledger can tell whether it was rolled back."""
+        return str((yield from self._call(_SAVE, [self.job_id, self.name, *self._step, encode(stored).decode()])))
 
     def is_saved(self) -> Statements[bool]:
         """Whether this run's saving of the step has not been rolled back."""
-        return bool((yield from self._call(_HAS_STEP)) == "true")
+        return bool((yield from self._call(_HAS_STEP, self._step)) == "true")
 
     def mark(self) -> Statements[str]:
         """For a replayed step: something that a rollback undoes, as it would have undone the step."""
@@ -89,9 +93,13 @@ class StepRecord:
     def problem(self, reason: str, kind: type[ActaError] = ActaError) -> ActaError:
         return kind(f"the step {self.name!r} cannot be saved in this transaction: {reason}")
 
-    def _call(self, sql: str, *more: str) -> Statements[Any]:
+    @property
+    def _step(self) -> list[str | None]:
+        return [self.queue, self.job_id, str(self.fence), self.name]
+
+    def _call(self, sql: str, parameters: list[str | None]) -> Statements[Any]:
         try:
-            return (yield Statement(sql, [self.queue, self.job_id, str(self.fence), self.name, *more], returns=True))
+            return (yield Statement(sql, parameters, returns=True))
         except Exception as error:
             if hasattr(error, "hide_parameters"):  # SQLAlchemy's message would show the step's value.
                 error.hide_parameters = True

@@ -250,9 +250,10 @@ class Item(Job):
         the step. The job then fails for good, with the code `transaction-ended`.
 
         The step is saved by your commit, which fails if the claim has been lost or the job cancelled. A call that was
-        rolled back does not count, so call the step again to repeat it. Commit before you wait or succeed, or the
-        attempt fails with the code `uncommitted`, for good if it has saved another step since. To go on after a failed
-        transaction, put it inside a plain `step` of another name, and catch that step's error.
+        rolled back does not count, so call the step again to repeat it. Commit before you wait or succeed, and begin
+        nothing but the repeat after a rollback. Otherwise the attempt fails with the code `uncommitted`, for good if it
+        has saved another step since. To go on after a failed transaction, put it inside a plain `step` of another name,
+        and catch that step's error.
 
         Every isolation level works. A serialization failure, a deadlock or a lost connection that ends the run uses no
         attempt, a limited number of times.

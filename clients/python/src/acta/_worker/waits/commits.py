@@ -6,6 +6,27 @@ from typing import Any
 
 from ..._model.errors import ActaError, FinalFailure, Uncommitted
 from ..attempt import Attempt
+from . import steps
+from .history import Scope
+
+
+def confirm_standing(attempt: Attempt, scope: Scope) -> None:
+    """Before anything new begins. It might make up for a step that was rolled back, which a later run would repeat."""
+    history = attempt.history
+    if not history.watched:
+        return
+    with history.lock:
+        last, sent = history.last_saved, history.watched.copy()
+        calls = [{"step": step, "transaction": transaction} for step, transaction in sent.items()]
+        try:
+            answer = steps.ask(attempt, "standing", calls=calls, last=last) if calls else {}
+        except ActaError as error:
+            raise steps.end_run(attempt, scope, error) from error.__cause__
+        if answer.get("uncommitted"):
+            raise steps.end_run(attempt, scope, _error_of(answer))
+        for step in sent.keys() - answer.get("open", ()):
+            if history.watched.get(step) == sent[step]:  # Otherwise another branch has repeated it meanwhile.
+                history.watched.pop(step, None)
 
 
 def confirm_within(attempt: Attempt, name: str) -> None:
@@ -24,10 +45,14 @@ def find_uncommitted(attempt: Attempt) -> ActaError | None:
     answer = _ask(attempt, steps=list(attempt.history.unconfirmed), last=attempt.history.last_saved)
     if not answer.get("uncommitted"):
         return None
-    if not answer.get("isFinal"):
-        return Uncommitted(answer["uncommitted"])
-    attempt.end_regardless(error := FinalFailure(answer["uncommitted"], "uncommitted"))
+    if isinstance(error := _error_of(answer), FinalFailure):
+        attempt.end_regardless(error)
     return error
+
+
+def _error_of(answer: dict[str, Any]) -> ActaError:
+    message = answer["uncommitted"]
+    return FinalFailure(message, "uncommitted") if answer.get("isFinal") else Uncommitted(message)
 
 
 def _ask(attempt: Attempt, **question: Any) -> Any:

@@ -118,7 +118,9 @@ class History:
         self.earlier: frozenset[str] = frozenset()
         # The steps that this run has saved in transactions, in order. Only the ledger knows if those have committed.
         self.unconfirmed: dict[str, None] = {}
-        # Those of them that are inside a running step, by that step's id.
+        # The transactions of those that may still be rolled back, oldest first. None for one that has been.
+        self.watched: dict[str, str | None] = {}
+        # The unconfirmed steps that are inside a running step, by that step's id.
         self.unconfirmed_within: dict[str, list[str]] = {}
         # The id of the last step or spawn whose result or failure this run has saved.
         self.last_saved: str | None = None
@@ -292,8 +294,12 @@ class History:
             (unstarted | {runner for _, runner in operations.values()}) - around - {ref(current_runner()), self.owner}
         )
 
-    def note_unconfirmed(self, step: str) -> None:
+    def note_unconfirmed(self, step: str, transaction: str | None) -> None:
+        """The test kit has no `transaction`."""
         self.unconfirmed[step] = None
+        self.watched.pop(step, None)
+        if transaction:
+            self.watched[step] = transaction
         self.last_saved = step
         for outer in self.scope.steps:
             self.unconfirmed_within.setdefault(outer, []).append(step)
@@ -301,7 +307,11 @@ class History:
     def forget_unconfirmed(self, failed: str) -> None:
         """The handler knows that this step has failed, so it does not rely on the transactions inside it."""
         for step in self.unconfirmed_within.pop(failed, ()):
-            self.unconfirmed.pop(step, None)
+            self.drop_unconfirmed(step)
+
+    def drop_unconfirmed(self, step: str) -> None:
+        self.unconfirmed.pop(step, None)
+        self.watched.pop(step, None)
 
 
 def _is_unstarted(task: asyncio.Task[Any]) -> bool:

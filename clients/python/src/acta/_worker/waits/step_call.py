@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from ..._model.errors import ActaError, Cancelled
 from ..._runtime.clock import monotonic
 from ..attempt import Attempt
-from . import overtaken, races, saved_errors, steps
+from . import commits, overtaken, races, saved_errors, steps
 from .history import AWAITED_NOTE_PREFIX, AWAITED_PREFIX, FAILED_PREFIX, Scope, Slot, short
 from .late_calls import Lateness
 from .open_name import OpenName
@@ -46,6 +46,8 @@ class StepCall(ABC):
         self._is_awaited = False
         self._is_replayed = False
         self._is_spent = False
+        # Whether it takes the id of a call that was rolled back.
+        self._is_repeat = False
         self._lateness: Lateness | None = None
         self._called_at = self._began = monotonic()
 
@@ -152,6 +154,7 @@ class StepCall(ABC):
         await self._open_name.hold(self.is_async)
         await self._guarded(steps.read_async(attempt) if self.is_async else _call(steps.read, attempt))
         if any(each.name == self._name and each.scope is scope for each in attempt.unsaved.failures):
+            await self._confirm_standing()
             await self._save_unsaved()
         await self._before_slot()
         self._slot = self._history.take_slot(scope, self._name)
@@ -186,6 +189,7 @@ class StepCall(ABC):
     async def _prepare(self) -> None:
         """Before the first call of the function in this run."""
         self._attempt.late_calls.note_performed(self._key, self._slot.id)
+        await self._confirm_standing()
         races.note_lateness(self._attempt, self._slot.id, self._lateness)
         await self._save_unsaved()
         if within := self._scope.steps:
@@ -195,6 +199,11 @@ class StepCall(ABC):
             await Retry(self._attempt, self._slot, self._options, None).wait(self.is_async)
         self._history.note_news(self._slot.id)
         self._began = monotonic()
+
+    async def _confirm_standing(self) -> None:
+        watched = self._history.watched
+        if watched and not self._is_repeat and self._slot.id not in watched:
+            await self._request(commits.confirm_standing, self._attempt, self._scope)
 
     async def _save_unsaved(self) -> None:
         attempt, scope = self._attempt, self._scope

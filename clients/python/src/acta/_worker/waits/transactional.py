@@ -68,7 +68,7 @@ class TransactionalStep(StepCall):
         # Whether its function has been called, and is neither saved nor cancelled.
         self._may_have_written = False
         # The steps inside its savepoint, whose commit the run must confirm unless that savepoint is rolled back.
-        self._saved: list[tuple[History, str]] = []
+        self._saved: list[tuple[History, str, str | None]] = []
 
     def _new_record(self, step: str) -> StepRecord:
         """The test kit replaces it."""
@@ -89,6 +89,9 @@ class TransactionalStep(StepCall):
                 return
             undoable.pop()
             self._history.count(self._scope, self._name, by=-1)
+            self._is_repeat = True
+            if slot.id in self._history.watched:
+                self._history.watched[slot.id] = None
             if not mark and (note := UNDONE_PREFIX + slot.id) not in steps.read(self._attempt):
                 self._attempt.unsaved.notes[note] = True
 
@@ -165,9 +168,11 @@ class TransactionalStep(StepCall):
                 self._history.count(self._scope, self._name, by=-1)
             raise
         except Exception as error:
+            self._history.drop_unconfirmed(self._slot.id)
             return Failed(error)
         if is_saved:  # An earlier try of an enclosing step has saved it.
             return steps.decrypt_step(self._attempt, self._slot.id, stored)
+        self._history.drop_unconfirmed(self._slot.id)  # The outcome of a repeat replaces the one that was rolled back.
         this, self._may_have_written = self._new_try(), True
         if inspect.isawaitable(result := this.call(self._work)):
             if not self.is_async:
@@ -207,15 +212,15 @@ class TransactionalStep(StepCall):
             await self._request(commits.confirm_within, attempt, step)
         if attempt.unsaved.notes:
             await self._request(steps.save_unsaved, attempt, self._scope, [])
-        await self._execute(record.save(stored))
+        transaction = await self._execute(record.save(stored))
         self._may_have_written = False
         await savepoint.release()
-        self._saved.append((self._history, step))
+        self._saved.append((self._history, step, transaction))
         if self._outer:
             self._outer._saved += self._saved
         else:
-            for history, saved in self._saved:
-                history.note_unconfirmed(saved)
+            for history, saved, its_transaction in self._saved:
+                history.note_unconfirmed(saved, its_transaction)
             attempt.calls.expect_commit(savepoint.is_transaction_open)
         return value
 

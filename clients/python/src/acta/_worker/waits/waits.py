@@ -34,7 +34,7 @@ from ..._model.workflow import ChildCounts
 from ..._runtime.clock import monotonic
 from ..._runtime.threads import current_runner
 from ..attempt import Attempt
-from . import races, steps
+from . import commits, races, steps
 from .family import Covered
 from .history import CANCELLED_PREFIX, LOST_PREFIX, short
 from .unsaved import StepFailure
@@ -146,8 +146,11 @@ class Wait(ABC, Generic[T]):
         steps.check_start(attempt, self.scope)
         steps.read(attempt)
         with self._history.lock:
+            known = self._known_answer()
+            if not (known or self._answer or self._is_part_of_step):
+                commits.confirm_standing(attempt, self.scope)
             steps.save_unsaved(attempt, self.scope, failures)
-            answer = self._known_answer() or self._ask()
+            answer = known or self._ask()
             self._reached[:] = answer.get("reached", ())
             self._reach(self._reached)
         if "pending" in answer:
@@ -328,8 +331,10 @@ def patched(attempt: Attempt, name: str, failures: list[StepFailure], *, is_last
     steps.check_text(name, "patch")
     steps.check_start(attempt, attempt.history.scope)
     steps.read(attempt)
-    steps.save_unsaved(attempt, attempt.history.scope, failures)
     history, key = attempt.history, f"patch:1::{short(name)}"
+    if key not in history.known:
+        commits.confirm_standing(attempt, history.scope)
+    steps.save_unsaved(attempt, history.scope, failures)
     if key not in history.known:
         answer = steps.ask(
             attempt, "patch", name=name, ahead=list(history.earlier - history.reached), last=is_last_look
