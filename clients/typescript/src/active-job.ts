@@ -197,6 +197,9 @@ export interface ActiveJob<Payload = unknown> {
    * failure is saved first, and later runs get the same error; see {@link StepOptions.errors}. Throwing a saved failure
    * on fails the job without a retry, so give a step that may pass on another try its own `maxAttempts`.
    *
+   * A step that loses a `Promise.race` against your own timer goes on, and is saved. In a later run it returns only
+   * once the handler has come to the step or wait that followed the timer. To stop a step, give it a `timeout`.
+   *
    * A rollback of your own transaction does not undo a saved step, and no later run repeats its writes. So commit
    * inside `work`, or pass the transaction as {@link StepOptions.connection}.
    *

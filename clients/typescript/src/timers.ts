@@ -10,6 +10,8 @@ function real<Name extends keyof typeof timers>(name: Name): (typeof timers)[Nam
   return clock?.[`_${name}`] ?? timers[name];
 }
 
+// eslint-disable-next-line @typescript-eslint/unbound-method -- It does not use `this`.
+export const { nextTick } = process;
 export const setTimeout = real("setTimeout");
 export const clearTimeout = real("clearTimeout");
 export const setInterval = real("setInterval");

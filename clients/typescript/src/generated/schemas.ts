@@ -422,6 +422,10 @@ export interface components {
             text: string;
         };
         Overlap: "allow" | "skip" | "queue";
+        Overtaken: {
+            by: string[];
+            patienceMs: number;
+        };
         Pause: {
             actor?: components["schemas"]["Label"];
             reason?: string;
@@ -557,9 +561,11 @@ export interface components {
             waited?: components["schemas"]["Span"] | null;
         };
         SavedCall: {
+            doubt?: string;
             id: string;
             name: string;
             number: number;
+            overtaken?: components["schemas"]["Overtaken"];
             position: number | null;
             tries: number;
             within: string | null;
@@ -660,6 +666,10 @@ export interface components {
         TakenBack: {
             count: number;
         };
+        TentativeStep: {
+            step: components["schemas"]["Label"];
+            transaction?: string | null;
+        };
         Timestamp: string;
         Traceparent: string;
         Unstopped: "task" | "thread";
@@ -685,6 +695,7 @@ export interface components {
             entryValue?: components["schemas"]["Json"];
             isFinal?: boolean;
             isNew?: boolean;
+            open?: string[];
             outcomes?: components["schemas"]["OutcomesNote"];
             patched?: boolean;
             pauseMs?: number;
@@ -739,6 +750,10 @@ export interface components {
             kind: "committed";
             last?: components["schemas"]["Label"] | null;
             steps: components["schemas"]["Label"][];
+        } | {
+            calls: components["schemas"]["TentativeStep"][];
+            kind: "standing";
+            last?: components["schemas"]["Label"] | null;
         };
         When: string;
         WorkerId: string;

@@ -29,6 +29,8 @@ export interface Wait extends Verdict {
 
 /** What a run with steps or waits does at its end. */
 export interface Ending {
+  /** Runs when the handler has ended, before the run waits for the operations that are left. */
+  begin(): void;
   /** Runs before the job succeeds or waits. If it rejects, the job does neither. */
   prepare(outcome: "succeeded" | "wait"): Promise<void>;
   /** Adds what the run's steps know about the error to a failure. */
@@ -269,6 +271,7 @@ export class Run {
   /** With `isOfCall`, the outcome is that of a whole batch, and the job gets its share. */
   async end(reached: Outcome, thrown?: unknown, isOfCall = false): Promise<void> {
     this.#ended = true;
+    this.ending?.begin();
     // `Promise.all` rejects while its other steps are running. Their values must be saved, or a retry would repeat them.
     if (this.#branches?.operations.size) {
       await Promise.allSettled(this.#branches.operations);

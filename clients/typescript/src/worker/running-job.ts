@@ -157,7 +157,7 @@ class RunningJob implements ActiveJob {
   }
 
   patched(name: string): Promise<boolean> {
-    return this.#run.track(() => this.#durable.waits.patched(name));
+    return this.#durable.races.watch(this.#run.track(() => this.#durable.waits.patched(name)));
   }
 
   spawn(step: string, ...rest: unknown[]): Promise<Spawned> {
@@ -213,12 +213,12 @@ class RunningJob implements ActiveJob {
     if (this.#run.wait) this.#madeDurable?.waits.warnOfLoser();
     const ended = this.#run.track(operation, () => `the ${kind} ${JSON.stringify(name)}`);
     if (this.#run.call.isShared) this.#run.branches.countStep(ended);
-    return ended;
+    return this.#durable.races.watch(ended);
   }
 
   #wait<T>(options: Partial<WaitOptions>, operation: () => Promise<T>): Promise<T> {
     this.#durable.transactions.noteWait();
-    return this.#run.trackWait(operation, () => `the wait ${JSON.stringify(options.step)}`);
+    return this.#durable.races.watch(this.#run.trackWait(operation, () => `the wait ${JSON.stringify(options.step)}`));
   }
 
   async #isSilent(): Promise<boolean> {

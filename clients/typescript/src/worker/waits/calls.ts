@@ -5,6 +5,8 @@ import { isRecord } from "../../json.js";
 import type { Wire } from "../../wire.js";
 import type { Forks } from "./forks.js";
 import type { Journal } from "./journal.js";
+import { Overtaken } from "./overtaken.js";
+import type { Lateness, Races, Runner } from "./races.js";
 import { ReplayOrder } from "./replay-order.js";
 import type { ErrorClass } from "./saved-error.js";
 import { isInFailedTry, stepsOf } from "./step-context.js";
@@ -20,6 +22,8 @@ export interface StepCall {
   tries: number;
   /** Whether the ledger knows which steps are around it. */
   isDeclared: boolean;
+  /** Set if it may have lost a race in an earlier run. */
+  readonly overtaken?: Wire<"SavedCall">["overtaken"];
 }
 
 /** What differs between a plain step, a transactional step and a spawn. */
@@ -49,6 +53,15 @@ interface Series {
   taken: number;
 }
 
+/** What is known about a call at the moment when the handler makes it. */
+interface Start {
+  key: string;
+  name: string;
+  within: string[];
+  late: Lateness;
+  runner: Runner;
+}
+
 const keyOf = (outer: string | null | undefined, name: string) => `${outer ?? ""}\n${name}`;
 
 export class Calls {
@@ -57,6 +70,8 @@ export class Calls {
   readonly #journal: Journal;
   readonly #failures: StepFailures;
   readonly #forks: Forks;
+  readonly #races: Races;
+  readonly #overtaken: Overtaken;
   readonly #order: ReplayOrder;
   readonly #series = new Map<string, Series>();
   readonly #highestNumbers = new Map<string, number>();
@@ -70,10 +85,12 @@ export class Calls {
   #lastReturned: string | null = null;
   #loaded: Promise<void> | undefined;
 
-  constructor(journal: Journal, failures: StepFailures, forks: Forks) {
+  constructor(journal: Journal, failures: StepFailures, forks: Forks, races: Races) {
     this.#journal = journal;
     this.#failures = failures;
     this.#forks = forks;
+    this.#races = races;
+    this.#overtaken = new Overtaken(journal);
     this.#order = new ReplayOrder(journal);
   }
 
@@ -81,11 +98,16 @@ export class Calls {
   make(name: string, performer: Performer): Promise<unknown> {
     const { run } = this.#journal;
     const within = stepsOf(run.attempt);
-    const key = keyOf(within.at(-1), name);
+    const outer = within.at(-1);
+    const key = keyOf(outer, name);
     run.throwIfDecided();
     if (isInFailedTry(run.attempt)) throw leftOver(name);
-    if (this.#open.has(key) || this.#forks.isShared(within.at(-1), name)) this.failWithClash(name);
-    const ended = this.#make(key, name, within, performer).finally(() => this.#open.delete(key));
+    if (this.#open.has(key) || this.#forks.isShared(outer, name)) this.failWithClash(name);
+    const start = { key, name, within, late: this.#races.lateness(outer), runner: this.#races.enter(outer) };
+    const ended = this.#make(start, performer).finally(() => {
+      this.#open.delete(key);
+      this.#races.leave(start.runner);
+    });
     this.#open.set(key, { within, ended });
     return ended;
   }
@@ -122,7 +144,13 @@ export class Calls {
     }
   }
 
-  async #make(key: string, name: string, within: string[], performer: Performer): Promise<unknown> {
+  /** The handler has ended, so no race is left to lose. */
+  noteEnd(): void {
+    this.#overtaken.releaseDue();
+  }
+
+  async #make(start: Start, performer: Performer): Promise<unknown> {
+    const { key, name, within } = start;
     const { run } = this.#journal;
     let call;
     try {
@@ -137,7 +165,7 @@ export class Calls {
       await this.#journal.ready();
       const isSaved = names.some((saved) => this.#journal.has(saved));
       if (!isSaved && performer.isUndone) this.#failIfShifted(call, series);
-      return await (isSaved ? this.#replay(call, performer) : this.#perform(call, performer));
+      return await (isSaved ? this.#replay(call, start, performer) : this.#perform(call, start, performer));
     } catch (error) {
       if (error instanceof CallError) {
         if (error.kind === "void") this.#seriesOf(key).taken--;
@@ -148,12 +176,13 @@ export class Calls {
     }
   }
 
-  async #replay(call: StepCall, performer: Performer): Promise<unknown> {
+  async #replay(call: StepCall, { runner }: Start, performer: Performer): Promise<unknown> {
     const journal = this.#journal;
     const failure = journal.get(FAILED_PREFIX + call.id);
     const result = [call.id, AWAITED_PREFIX + call.id].find((name) => journal.has(name));
     if (isRecord(failure) && "abandonedAfter" in failure) this.#failAsAbandoned(call);
     if (result !== undefined) await performer.onReplay?.(call);
+    if (call.overtaken) await this.#overtaken.hold(runner, call.overtaken);
     if (this.#isAheadOfOthers(call) || journal.run.branches.haveOverlapped)
       await this.#order.hold(this.#positionOf(call.id));
     // After a clash, the outcome may be another branch's.
@@ -163,9 +192,11 @@ export class Calls {
     throw new CallError(this.#failures.replay(call, performer.errors));
   }
 
-  async #perform(call: StepCall, performer: Performer): Promise<unknown> {
+  async #perform(call: StepCall, { runner, late }: Start, performer: Performer): Promise<unknown> {
     const journal = this.#journal;
     const { id, name, within } = call;
+    runner.id = id;
+    this.#races.noteIfLate(id, late);
     if (!(await this.#failures.saveBefore(within, name)))
       throw new CallError(journal.run.raised?.error ?? leftOver(name), "void");
     if (within.length > 0 && !call.isDeclared) await journal.ask(() => ({ kind: "inside", steps: [id], within }));
@@ -176,8 +207,9 @@ export class Calls {
     if (outcome.status === "fulfilled") journal.lastSaved = id;
     this.#failures.dropInside(id);
     this.#positions.set(id, ++this.#lastPosition);
+    if (call.overtaken) await this.#overtaken.hold(runner, call.overtaken);
     // A new outcome must not win a race that a saved one has won before.
-    if (this.#order.isActive) await this.#order.hold(this.#lastPosition);
+    if (this.#order.isActive) await this.#order.hold(this.#positionOf(id));
     this.#noteReturn(call);
     if (outcome.status === "fulfilled") return outcome.value;
     const { error: thrown, kind } = error as CallError;
@@ -197,8 +229,8 @@ export class Calls {
   }
 
   #learn(saved: Wire<"SavedCall">[]): void {
-    for (const { id, name, number, within, tries } of saved) {
-      this.#seriesOf(keyOf(within, name)).calls.push({ id, name, within: [], tries, isDeclared: true });
+    for (const { id, name, number, within, tries, overtaken } of saved) {
+      this.#seriesOf(keyOf(within, name)).calls.push({ id, name, within: [], tries, isDeclared: true, overtaken });
       this.#highestNumbers.set(name, number);
     }
     const latestFirst = saved.toSorted((one, other) => (other.position ?? 0) - (one.position ?? 0));

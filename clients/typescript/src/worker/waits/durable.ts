@@ -8,6 +8,7 @@ import { DueWaits } from "./due-waits.js";
 import { Family } from "./family.js";
 import { Forks } from "./forks.js";
 import type { Journal } from "./journal.js";
+import { Races } from "./races.js";
 import { StepFailures } from "./step-failures.js";
 import { Steps } from "./steps.js";
 import { Transactions } from "./transactions.js";
@@ -19,16 +20,23 @@ export class Durable implements Ending {
   readonly family: Family;
   readonly waits: Waits;
   readonly transactions: Transactions;
+  readonly races: Races;
+  readonly #calls: Calls;
   readonly #failures: StepFailures;
 
   constructor(journal: Journal) {
     const failures = (this.#failures = new StepFailures(journal));
-    const forks = new Forks();
-    const [calls, due] = [new Calls(journal, failures, forks), new DueWaits(journal)];
+    const races = (this.races = new Races(journal));
+    const [forks, due] = [new Forks(), new DueWaits(journal)];
+    const calls = (this.#calls = new Calls(journal, failures, forks, races));
     this.transactions = new Transactions(journal);
     this.steps = new Steps(journal, calls, new Tries(journal, calls, failures, due), this.transactions);
     this.family = new Family(journal, calls);
-    this.waits = new Waits(journal, calls, failures, due, forks);
+    this.waits = new Waits(journal, calls, failures, due, forks, races);
+  }
+
+  begin(): void {
+    this.#calls.noteEnd();
   }
 
   async prepare(outcome: "succeeded" | "wait"): Promise<void> {

@@ -23,6 +23,8 @@ const FIRST_RUN: Wire<"Replay"> = { calls: [], last: null, around: [], children:
 export class Journal {
   /** The id of the last call whose result or failure this run has saved, even if its transaction was then lost. */
   lastSaved: string | undefined;
+  /** Hears that this run has come to further steps. */
+  onReach: (() => void) | undefined;
   readonly #saved = new Map<string, unknown>();
   readonly #reached = new Set<string>();
   /** The notes that are not saved yet, each with its request once that is sent. */
@@ -74,6 +76,7 @@ export class Journal {
   /** Notes that this run has come to these steps. */
   reach(names: string[]): void {
     for (const name of names) this.#reached.add(name);
+    this.onReach?.();
   }
 
   hasReached(name: string): boolean {

@@ -16,6 +16,8 @@ export const LOST_PREFIX = "acta.wait:lost:";
 export const AFTER_PREFIX = "acta.wait:after:";
 /** A step's failure is saved under this prefix and the id of its call. */
 export const FAILED_PREFIX = "acta.wait:failed:";
+/** For a call or wait, the calls that were open when something outside Acta made it begin. */
+export const LATE_PREFIX = "acta.wait:late:";
 /** Notes at how many children the handler has looked. */
 export const SEEN_PREFIX = "acta.wait:seen:";
 /** Marks a call that did not count, because its transaction was rolled back. The next call of its name took its id. */

@@ -10,6 +10,7 @@ import type { DueWaits } from "./due-waits.js";
 import type { Family } from "./family.js";
 import type { Forks } from "./forks.js";
 import type { Journal } from "./journal.js";
+import type { Races } from "./races.js";
 import { traceWait } from "./spans.js";
 import { stepsOf } from "./step-context.js";
 import type { StepFailures } from "./step-failures.js";
@@ -60,6 +61,7 @@ export class Waits {
     private readonly failures: StepFailures,
     private readonly due: DueWaits,
     private readonly forks: Forks,
+    private readonly races: Races,
   ) {
     calls.onReturn = () => this.#noteLosers(({ isOvertaken }) => !isOvertaken);
   }
@@ -157,6 +159,7 @@ export class Waits {
     const index = this.#allCalls++;
     const key = `${kind}:${count}:${id}`;
     const open = { kind, key, name, isPending: false, isOvertaken: false, mayHaveLost: false };
+    const late = this.races.lateness(undefined);
     return this.#alone(identity, name, open, async () => {
       await this.#begin();
       const children = (await spawned) ?? 0;
@@ -165,6 +168,7 @@ export class Waits {
       const askedAtMs = Date.now();
       let answer = await journal.ask(asked, known);
       if (answer.isNew) traceWait({ kind, name, signal, until: answer.pending?.until ?? undefined }, askedAtMs);
+      if (answer.isNew && answer.reached[0]) this.races.noteIfLate(answer.reached[0], late);
       if (answer.pending) {
         const pending = { ...answer.pending, ...(signal && { signal }) };
         open.isPending = true;
