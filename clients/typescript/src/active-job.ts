@@ -62,9 +62,10 @@ export interface StepOptions {
    * `transaction-ended`.
    *
    * Commit before the handler returns or waits, and before a plain step around this one ends. Otherwise the attempt
-   * fails with the code `uncommitted`, even if the handler has rolled back on purpose. If it has gone on to another
-   * step, the job is not retried. To go on after a failed transaction, put it inside a plain step of another name, and
-   * catch that step's error.
+   * fails with the code `uncommitted`, even if the handler has rolled back on purpose. After a rollback it also fails
+   * before any other step, spawn, wait or patch begins. If another step was saved while the transaction was open, the
+   * job is not retried. To go on after a failed transaction, put it inside a plain step of another name, and catch that
+   * step's error.
    */
   connection?: Connection;
 }

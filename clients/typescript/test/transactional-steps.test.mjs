@@ -8,49 +8,13 @@ import pg from "pg";
 import { connect, migrate, postgresDatabase } from "./databases.mjs";
 import { frequentHeartbeats } from "./heartbeats.mjs";
 import { application } from "./private.mjs";
-import { startProxy } from "./proxy.mjs";
-import { aborted, api, eventually, fixture, gate, node, sharedServer, test, unique } from "./support.mjs";
+import { finish, openShop, RETRIED, server, url } from "./shop.mjs";
+import { aborted, api, eventually, fixture, gate, node, test, unique } from "./support.mjs";
 import { queryFunction, TRANSACTIONS } from "./transactions.mjs";
 
 frequentHeartbeats();
 
-const url = await postgresDatabase();
-const server = await sharedServer({ args: [...(await migrate(url)), "--no-maintenance"] });
-const RETRIED = { maxAttempts: 2, backoff: "none" };
 const transaction = TRANSACTIONS.pg;
-
-/** The workers connect through a proxy, so the test kit has no part in their steps. */
-async function openShop(context, { disturb, ...options } = {}) {
-  const database = await connect(context, url);
-  await database.query("CREATE TABLE IF NOT EXISTS writes (job text, what text)");
-  const proxy = await startProxy(context, server, disturb);
-  const { client, queue, drain, warnings } = fixture(proxy, options);
-  const write = (job, what) => database.query("INSERT INTO writes VALUES ($1, $2)", [job.id, what]).then(() => what);
-  const read = async ({ id }) => {
-    const { rows } = await database.query("SELECT what FROM writes WHERE job = $1 ORDER BY what", [id]);
-    const { items } = await api(server, "GET", `/jobs/${id}/steps`);
-    const steps = items.filter(({ name }) => !name.startsWith("acta."));
-    return { ...(await client.job(id)), writes: rows.map(({ what }) => what), steps };
-  };
-  return {
-    database,
-    proxy,
-    client,
-    queue,
-    drain,
-    warnings,
-    write,
-    read,
-    /** A step that writes its name, and returns it. */
-    step: (job, name, connection = database) => job.step(name, () => write(job, name), { connection }),
-    /** Runs one job as far as it goes, and returns it with its committed writes and steps. */
-    async run(handler, settings) {
-      const added = await queue.enqueue(null, { maxAttempts: 1, ...settings });
-      await drain(handler);
-      return read(added);
-    },
-  };
-}
 
 function assertSucceeded({ state, failure, writes }, expected) {
   assert.deepEqual([state, failure, writes], ["succeeded", undefined, expected]);
@@ -252,12 +216,6 @@ test("a step that has not committed fails the attempt instead of a success or a 
 
 const nap = (job) => job.sleep(300, { step: "nap" });
 
-async function finish({ run, drain, read }, handler) {
-  const added = await run(handler, RETRIED);
-  await eventually(async () => (await drain(handler), (await read(added)).finishedAt));
-  return read(added);
-}
-
 for (const fate of ["rolled back", "in a conflict"]) {
   test(`a loop that goes on after a step was ${fate} fails in its replay, and pays nobody twice`, async (context) => {
     const shop = await openShop(context);
@@ -302,28 +260,6 @@ test("a loop may repeat a transaction that was rolled back, and wait in each tur
   });
   assertSucceeded(job, ["ann", "bob", "cy"]);
 });
-
-for (const [what, fallback, state, writes] of [
-  ["a step", (job) => job.step("invoice", () => 1), "failed", []],
-  ["a spawn", (job) => job.spawn("invoice", [{}], { queue: unique(), detached: true }), "failed", []],
-  ["a step that fails", (job) => job.step("invoice", () => assert.fail()).catch(Boolean), "failed", []],
-  ["no step", Boolean, "succeeded", ["card"]],
-]) {
-  test(`a job whose lost commit is followed by ${what} has ${state}`, async (context) => {
-    const shop = await openShop(context);
-    const { database, step } = shop;
-    await database.query("CREATE TEMPORARY TABLE once (id int UNIQUE DEFERRABLE INITIALLY DEFERRED)");
-    const job = await finish(shop, async (job) => {
-      await transaction(database, async () => {
-        await step(job, "card");
-        if (job.fence === 1) await database.query("INSERT INTO once VALUES (1), (1)");
-      }).catch(() => fallback(job));
-      await nap(job);
-    });
-    assert.deepEqual([job.state, job.writes], [state, writes]);
-    if (state === "failed") assert.deepEqual([job.attempts, job.failure.code], [1, "uncommitted"]);
-  });
-}
 
 test("a job waits after its commit, or beside a branch that has yet to commit", async (context) => {
   const { database, proxy, run, step } = await openShop(context);

@@ -63,6 +63,7 @@ export async function recordInTest(
       const entry = { ...newEntry({ queue: step.queue, items: [] }, url), step: { ...step, value } };
       if (isPostgres) ledger.journal.add({ ...entry, transaction: await transactionOf(query) });
       else await holdStep(ledger, database, entry, outbox);
+      return undefined;
     },
   };
 }

@@ -34,7 +34,8 @@ export interface StepRecord {
   hasAborted(mark: string): Promise<boolean>;
   /** Returns the value as JSON, if the step is saved already. */
   begin(): Promise<string | undefined>;
-  save(json: string): Promise<void>;
+  /** Returns a text by which the ledger can tell whether the step is rolled back, except in the test kit. */
+  save(json: string): Promise<string | undefined>;
 }
 
 // A query function is often a new object for each step, so only the database can tell which connection it uses.
@@ -44,7 +45,8 @@ const SESSION = `
 const STEP = "$1::text, $2::text, $3::text::bigint, $4::text";
 const BEGIN = `SELECT saved::text AS saved, value::text AS value FROM acta.begin_step(${STEP})`;
 const EXISTS = `SELECT acta._has_step(${STEP})::text AS saved`;
-const SAVE = `SELECT acta.save_step(${STEP}, $5::text::json)::text AS saved`;
+const SAVE = `
+  SELECT acta._step_transaction($2::text, $4::text) AS transaction FROM acta.save_step(${STEP}, $5::text::json)`;
 const TRANSACTION = "SELECT pg_current_xact_id()::text AS id";
 const STATUS = "SELECT pg_xact_status($1::text::xid8) AS status";
 
@@ -94,7 +96,7 @@ export function recordInLedger(database: Database, step: ClaimedStep): StepRecor
       const [row] = await call(BEGIN);
       return row?.saved === "true" ? (row.value ?? "null") : undefined;
     },
-    save: async (json) => void (await call(SAVE, json)),
+    save: async (json) => (await call(SAVE, json))[0]?.transaction,
   };
 }
 

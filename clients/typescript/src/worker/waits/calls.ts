@@ -12,6 +12,7 @@ import type { ErrorClass } from "./saved-error.js";
 import { isInFailedTry, stepsOf } from "./step-context.js";
 import type { StepFailures } from "./step-failures.js";
 import { AWAITED_PREFIX, describeStep, FAILED_PREFIX, idOf, UNDONE_PREFIX } from "./step-names.js";
+import type { Transactions } from "./transactions.js";
 
 export interface StepCall {
   readonly id: string;
@@ -69,6 +70,7 @@ export class Calls {
   onReturn: (() => void) | undefined;
   readonly #journal: Journal;
   readonly #failures: StepFailures;
+  readonly #transactions: Transactions;
   readonly #forks: Forks;
   readonly #races: Races;
   readonly #overtaken: Overtaken;
@@ -85,9 +87,10 @@ export class Calls {
   #lastReturned: string | null = null;
   #loaded: Promise<void> | undefined;
 
-  constructor(journal: Journal, failures: StepFailures, forks: Forks, races: Races) {
+  constructor(journal: Journal, failures: StepFailures, transactions: Transactions, forks: Forks, races: Races) {
     this.#journal = journal;
     this.#failures = failures;
+    this.#transactions = transactions;
     this.#forks = forks;
     this.#races = races;
     this.#overtaken = new Overtaken(journal);
@@ -197,6 +200,7 @@ export class Calls {
     const { id, name, within } = call;
     runner.id = id;
     this.#races.noteIfLate(id, late);
+    await this.#transactions.confirmStanding([...within, id]);
     if (!(await this.#failures.saveBefore(within, name)))
       throw new CallError(journal.run.raised?.error ?? leftOver(name), "void");
     if (within.length > 0 && !call.isDeclared) await journal.ask(() => ({ kind: "inside", steps: [id], within }));

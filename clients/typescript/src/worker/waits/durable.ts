@@ -26,13 +26,13 @@ export class Durable implements Ending {
 
   constructor(journal: Journal) {
     const failures = (this.#failures = new StepFailures(journal));
+    const transactions = (this.transactions = new Transactions(journal));
     const races = (this.races = new Races(journal));
     const [forks, due] = [new Forks(), new DueWaits(journal)];
-    const calls = (this.#calls = new Calls(journal, failures, forks, races));
-    this.transactions = new Transactions(journal);
-    this.steps = new Steps(journal, calls, new Tries(journal, calls, failures, due), this.transactions);
+    const calls = (this.#calls = new Calls(journal, failures, transactions, forks, races));
+    this.steps = new Steps(journal, calls, new Tries(journal, calls, failures, due), transactions);
     this.family = new Family(journal, calls);
-    this.waits = new Waits(journal, calls, failures, due, forks, races);
+    this.waits = new Waits(journal, calls, failures, transactions, due, forks, races);
   }
 
   begin(): void {

@@ -68,10 +68,12 @@ export class Steps {
       hasRun = true;
       return this.tries.call(call, work, policy, true);
     };
+    let transaction: string | undefined;
+    const noting = { ...record, save: async (json: string) => (transaction = await record.save(json)) };
     try {
       const step = { attempt: run.attempt, id: call.id, name: call.name, session: await record.session() };
-      const value = await withSavepoint(database, step, () => this.#replayOrCall(database, call, watched, record));
-      transactions.expectCommit(call);
+      const value = await withSavepoint(database, step, () => this.#replayOrCall(database, call, watched, noting));
+      transactions.expectCommit(call, transaction);
       return value;
     } catch (error) {
       if (error instanceof CallError) transactions.noteFailure(error.error);
@@ -81,7 +83,7 @@ export class Steps {
       }
       if (!isConflict(error)) throw error;
       // As after a commit that has failed, the handler may repeat its transaction.
-      transactions.expectCommit(call);
+      transactions.expectCommit(call, null);
       transactions.noteUndone(call.id);
       journal.lastSaved = call.id;
       throw new CallError(error, "void");
@@ -98,7 +100,7 @@ export class Steps {
     };
     const saved = await record.begin().catch(refused);
     if (saved === undefined)
-      return this.#callAndSave(call, tryOnce, (stored) => record.save(stored).catch(refused), true);
+      return this.#callAndSave(call, tryOnce, async (stored) => void (await record.save(stored).catch(refused)), true);
     // The previous call had not committed when this one took its id, so it belongs to another branch.
     if (transactions.wasUndone(call.id)) this.calls.failWithClash(call.name);
     // An earlier try of a step around this one has saved it.

@@ -4,6 +4,7 @@ import type { Database } from "../../transaction/connection.js";
 import { isBroken, isCancel, isConflict, isConnectionError } from "../../transaction/faults.js";
 import type { StepRecord } from "../../transaction/step.js";
 import { stepRecordOf } from "../../transaction/writer.js";
+import type { Wire } from "../../wire.js";
 import type { Journal } from "./journal.js";
 import { UNDONE_PREFIX } from "./step-names.js";
 
@@ -11,6 +12,8 @@ export class Transactions {
   readonly #journal: Journal;
   /** The steps whose commit this run must confirm, each with the steps around it and the number of waits before it. */
   readonly #tentative = new Map<string, { within: string[]; waits: number }>();
+  /** Those of them that may yet turn out to be rolled back, oldest first. */
+  readonly #watched = new Map<string, Wire<"TentativeStep">>();
   /** The transaction in which each step was replayed. */
   readonly #replayed = new Map<string, string>();
   readonly #undone = new Set<string>();
@@ -20,6 +23,7 @@ export class Transactions {
   readonly #survived = new Set<unknown>();
   #hasLostConnection = false;
   #waits = 0;
+  #lastStanding = Promise.resolve();
 
   constructor(journal: Journal) {
     this.#journal = journal;
@@ -49,9 +53,12 @@ export class Transactions {
     return stepRecordOf(http, database, { queue, id: attempt.id, robot, fence: attempt.fence, name });
   }
 
-  expectCommit({ id, within }: { id: string; within: string[] }): void {
+  /** `transaction` is null if the step is known to be rolled back, and undefined if the ledger cannot find out. */
+  expectCommit({ id, within }: { id: string; within: string[] }, transaction: string | null | undefined): void {
+    this.#drop(id);
     this.#undone.delete(id);
     this.#tentative.set(id, { within, waits: this.#waits });
+    if (transaction !== undefined) this.#watched.set(id, { step: id, transaction });
   }
 
   /** A later run may repeat a transaction that an earlier run has repeated, and must then replay its steps again. */
@@ -75,7 +82,7 @@ export class Transactions {
       this.#undone.add(id);
       this.noteUndone(id);
     }
-    this.#tentative.delete(id);
+    this.#drop(id);
     return true;
   }
 
@@ -89,7 +96,18 @@ export class Transactions {
   }
 
   dropInside(outer: string): void {
-    for (const id of this.#inside(outer)) this.#tentative.delete(id);
+    for (const id of this.#inside(outer)) this.#drop(id);
+  }
+
+  /**
+   * Fails the attempt if the handler begins something new after a step was rolled back. `steps` are the new call and
+   * those around it. If one of them is the repeat of such a step, the handler is putting that right.
+   */
+  async confirmStanding(steps: string[]): Promise<void> {
+    if (this.#watched.size === 0 || steps.some((id) => this.#watched.has(id) || this.#undone.has(id))) return;
+    // One at a time, so that a single answer is enough for the branches that begin together after a commit.
+    const ask = () => this.#askStanding(steps);
+    await this.#journal.whileAsking((this.#lastStanding = this.#lastStanding.then(ask, ask)));
   }
 
   confirmInside(outer: string): Promise<void> {
@@ -128,6 +146,24 @@ export class Transactions {
     return mark === undefined ? !(await record.exists()) : record.hasAborted(mark);
   }
 
+  async #askStanding(steps: string[]): Promise<void> {
+    const [journal, watched] = [this.#journal, this.#watched];
+    journal.run.throwIfDecided();
+    // Code outside a step learns only that step's outcome, which covers the transactions inside it.
+    const isVisible = (id: string) => this.#tentative.get(id)?.within.every((outer) => steps.includes(outer));
+    const calls = [...watched.values()].filter(({ step }) => isVisible(step));
+    if (calls.length === 0) return;
+    const answer = await journal.ask(() => ({ kind: "standing", calls, last: journal.lastSaved }));
+    await this.#failIfUncommitted(answer);
+    for (const call of calls)
+      if (watched.get(call.step) === call && !answer.open?.includes(call.step)) watched.delete(call.step);
+  }
+
+  #drop(id: string): void {
+    this.#tentative.delete(id);
+    this.#watched.delete(id);
+  }
+
   #inside(outer: string): string[] {
     return [...this.#tentative].filter(([, { within }]) => within.includes(outer)).map(([id]) => id);
   }
@@ -135,8 +171,11 @@ export class Transactions {
   /** Fails the attempt unless these steps have committed. If the handler has gone on to `last` without one, no retry follows. */
   async #confirm(steps: string[], last?: string): Promise<void> {
     if (steps.length === 0) return;
+    await this.#failIfUncommitted(await this.#journal.ask(() => ({ kind: "committed", steps, last })));
+  }
+
+  async #failIfUncommitted({ uncommitted, isFinal }: Wire<"WaitAnswer">): Promise<void> {
     const { run } = this.#journal;
-    const { uncommitted, isFinal } = await this.#journal.ask(() => ({ kind: "committed", steps, last }));
     if (!uncommitted) return;
     // The handler may have caught the error of a commit that a cancel has refused.
     await this.#journal.confirmLease();

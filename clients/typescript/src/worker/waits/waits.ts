@@ -15,6 +15,7 @@ import { traceWait } from "./spans.js";
 import { stepsOf } from "./step-context.js";
 import type { StepFailures } from "./step-failures.js";
 import { AFTER_PREFIX, labelOf, LOST_PREFIX, short } from "./step-names.js";
+import type { Transactions } from "./transactions.js";
 
 /** A call of a wait by the handler. */
 interface Asked {
@@ -59,6 +60,7 @@ export class Waits {
     private readonly journal: Journal,
     private readonly calls: Calls,
     private readonly failures: StepFailures,
+    private readonly transactions: Transactions,
     private readonly due: DueWaits,
     private readonly forks: Forks,
     private readonly races: Races,
@@ -133,7 +135,7 @@ export class Waits {
       (await journal.ask(() => ({ kind: "patch", name, ahead: journal.ahead(), last }))).patched;
     // Yielding waits for the other operations, so inside a step it would wait for that step for ever.
     const mayYield = stepsOf(journal.run.attempt).length === 0;
-    await this.#begin();
+    await this.#begin(key);
     let answer = this.#patches.get(key) ?? journal.known(key)?.patched ?? (await ask(!mayYield));
     // The saved steps that this run has not come to may be those of another branch.
     answer ??= (await journal.run.branches.yield().then(() => ask(true))) === true;
@@ -161,7 +163,7 @@ export class Waits {
     const open = { kind, key, name, isPending: false, isOvertaken: false, mayHaveLost: false };
     const late = this.races.lateness(undefined);
     return this.#alone(identity, name, open, async () => {
-      await this.#begin();
+      await this.#begin(key);
       const children = (await spawned) ?? 0;
       const known = () => (children === 0 ? journal.known(key) : undefined);
       const asked = () => question({ name, count }, children);
@@ -199,10 +201,12 @@ export class Waits {
     }
   }
 
-  async #begin(): Promise<void> {
+  async #begin(key: string): Promise<void> {
     const { run } = this.journal;
     try {
       await this.journal.ready();
+      const isKnown = this.#patches.has(key) || this.journal.known(key);
+      if (!isKnown) await this.transactions.confirmStanding(stepsOf(run.attempt));
     } catch (error) {
       if (!run.wait) run.veto(error);
       throw error;
