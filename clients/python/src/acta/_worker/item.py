@@ -253,7 +253,8 @@ class Item(Job):
         rolled back does not count, so call the step again to repeat it. Commit before you wait or succeed, and begin
         nothing but the repeat after a rollback. Otherwise the attempt fails with the code `uncommitted`, for good if it
         has saved another step since. To go on after a failed transaction, put it inside a plain `step` of another name,
-        and catch that step's error.
+        and catch that step's error. In a loop, give each turn its own name. A later run cannot tell a repeat from the
+        next turn, so it fails the job for good at a new call of a name that was repeated.
 
         Every isolation level works. A serialization failure, a deadlock or a lost connection that ends the run uses no
         attempt, a limited number of times.

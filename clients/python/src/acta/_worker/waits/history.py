@@ -39,7 +39,7 @@ LATE_PREFIX = "acta.wait:late:"
 CANCELLED_PREFIX = "acta.wait:cancelled:"
 # The handler has looked at the outcomes of as many children as follows.
 SEEN_PREFIX = "acta.wait:seen:"
-# Marks a transactional call that was saved and rolled back, so that the next call of its name took its id.
+# Marks an outcome whose call has taken the id of a rolled-back one. It may be a repeat, or the next turn of a loop.
 UNDONE_PREFIX = "acta.wait:undone:"
 
 _MAX_SHORT_BYTES = 64
@@ -70,6 +70,10 @@ class Slot:
     # Its failed tries that were followed by a retry.
     tries: int = 0
     is_reached: bool = False
+    # Whether this run has performed a call with this id, which was then rolled back.
+    is_undone: bool = False
+    # Why its saved outcome may belong to a later call, so that no new call of its name must run.
+    doubt: str | None = None
 
 
 @dataclass(eq=False)
@@ -90,6 +94,8 @@ class Scope:
     threads: dict[str, Runner] = field(default_factory=dict)
     # For each name, its latest calls that a rollback may undo. A replayed one has the mark of its transaction.
     undoable: dict[str, list[tuple[Slot, str | None]]] = field(default_factory=dict)
+    # For each name, its replayed calls that had a doubt.
+    doubted: dict[str, list[Slot]] = field(default_factory=dict)
     # Why the try's result must not be saved, even if the function has caught this error.
     ending: BaseException | None = None
     # Whether the try has timed out, or has been followed by another.
@@ -194,6 +200,7 @@ class History:
         ended = []
         for call in calls:
             slot, name = Slot(call["id"], call["number"], call.get("position"), call.get("tries", 0)), call["name"]
+            slot.doubt = call.get("doubt")
             self._slots.setdefault((name, call.get("within")), []).append(slot)
             self._highest[name] = max(self._highest.get(name, 0), slot.number)
             if overtaken := call.get("overtaken"):
@@ -254,14 +261,6 @@ class History:
         while unreached and unreached[0].is_reached:
             unreached.popleft()
         return not unreached or unreached[0] is slot or slot.position is None or slot.is_reached
-
-    def has_undone(self, scope: Scope, name: str) -> bool:
-        """Whether an earlier run has taken back a call of this name in the scope."""
-        return any(UNDONE_PREFIX + slot.id in self.earlier for slot in self._slots.get((name, scope.id), ()))
-
-    def last_beyond(self, step: str) -> str | None:
-        """The last saved entry, if the run is still silent and that entry is neither a try of `step` nor inside it."""
-        return self._last if self.is_silent and step not in (self._last, *self._around_last) else None
 
     def note_news(self, step: str | None = None) -> None:
         """Something begins that no run has finished. The steps around the last saved entry only lead back to it."""

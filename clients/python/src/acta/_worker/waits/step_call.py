@@ -8,11 +8,11 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, TypeVar
 
-from ..._model.errors import ActaError, Cancelled
+from ..._model.errors import ActaError, Cancelled, FinalFailure
 from ..._runtime.clock import monotonic
 from ..attempt import Attempt
 from . import commits, overtaken, races, saved_errors, steps
-from .history import AWAITED_NOTE_PREFIX, AWAITED_PREFIX, FAILED_PREFIX, Scope, Slot, short
+from .history import AWAITED_NOTE_PREFIX, AWAITED_PREFIX, FAILED_PREFIX, UNDONE_PREFIX, Scope, Slot, short
 from .late_calls import Lateness
 from .open_name import OpenName
 from .retries import Retry, StepOptions
@@ -184,10 +184,15 @@ class StepCall(ABC):
 
     def _replay(self) -> Replay:
         self._is_replayed = True
+        if self._slot.doubt:
+            self._scope.doubted.setdefault(self._name, []).append(self._slot)
         return Replay(self._attempt, self._scope, self._slot, self.is_async, self._called_at)
 
     async def _prepare(self) -> None:
         """Before the first call of the function in this run."""
+        for slot in self._scope.doubted.get(self._name, ()):
+            if slot.doubt:
+                raise steps.end_run(self._attempt, self._scope, FinalFailure(slot.doubt, "uncommitted"))
         self._attempt.late_calls.note_performed(self._key, self._slot.id)
         await self._confirm_standing()
         races.note_lateness(self._attempt, self._slot.id, self._lateness)
@@ -244,8 +249,9 @@ class StepCall(ABC):
     def _add_unsaved(self, value: dict[str, Any], error: Exception | None = None, is_spent: bool = False) -> None:
         bystanders = self._history.bystanders(self._scope)
         value |= {"awaited": True} if self._is_awaited else {}
+        note = UNDONE_PREFIX + self._slot.id if self._slot.is_undone else None
         self._attempt.unsaved.add(
-            StepFailure(self._slot.id, self._name, self._scope, value, error, bystanders, is_spent)
+            StepFailure(self._slot.id, self._name, self._scope, value, error, bystanders, is_spent, note=note)
         )
 
     @property

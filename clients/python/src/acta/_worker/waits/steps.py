@@ -148,6 +148,8 @@ def save_unsaved(attempt: Attempt, scope: Scope, failures: list[StepFailure]) ->
         with attempt.history.lock:
             for failure in failures:
                 if failure in unsaved.failures:
+                    if failure.note:
+                        _post(attempt, failure.note, True, True)
                     name = FAILED_PREFIX + failure.id
                     is_cancelled = _post(attempt, name, failure.value, _encrypt(attempt, name, failure.value))
                     failure.is_saved, attempt.history.last_saved = True, failure.id

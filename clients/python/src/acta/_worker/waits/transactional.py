@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import math
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any, TypeVar, cast
 
-from ..._model.errors import ActaError, FinalFailure, LeaseLost, Unavailable, UnsavableResult
+from ..._model.errors import ActaError, LeaseLost, Unavailable, UnsavableResult
 from ..._transaction.connection import Driver
 from ..._transaction.savepoints import NoTransaction, Savepoint, TransactionEnded, savepoint_on
 from ..._transaction.staging import Statements
@@ -92,28 +91,10 @@ class TransactionalStep(StepCall):
             self._is_repeat = True
             if slot.id in self._history.watched:
                 self._history.watched[slot.id] = None
-            if not mark and (note := UNDONE_PREFIX + slot.id) not in steps.read(self._attempt):
-                self._attempt.unsaved.notes[note] = True
-
-    async def _prepare(self) -> None:
-        await self._refuse_shifted_call()
-        await super()._prepare()
-
-    async def _refuse_shifted_call(self) -> None:
-        """A handler that went on after a rollback, instead of repeating it, has made more calls than were saved."""
-        attempt, history = self._attempt, self._history
-        last = history.last_beyond(self._slot.id)
-        if last is None or not history.has_undone(self._scope, self._name):
-            return
-        if self.is_async:  # Another branch may be on its way to the last entry.
-            await attempt.order.hold(attempt.calls, math.inf)
-        if last not in history.reached:
-            message = (
-                f"an earlier run went on after a transaction of the step {self._name!r} was rolled back, so the saved "
-                "results no longer match its calls; check what was written. To catch a transaction's failure, put the "
-                "whole transaction inside a plain step"
-            )
-            raise steps.end_run(attempt, self._scope, FinalFailure(message, "uncommitted"))
+            if mark:  # It was rolled back as in the first run, so the calls and their outcomes match again.
+                slot.doubt = None
+            else:
+                slot.is_undone = True
 
     async def _before_replay(self) -> None:
         mark = await self._look_up(self._slot.id, lambda record: record.mark())
@@ -213,6 +194,8 @@ class TransactionalStep(StepCall):
         if attempt.unsaved.notes:
             await self._request(steps.save_unsaved, attempt, self._scope, [])
         transaction = await self._execute(record.save(stored))
+        if self._slot.is_undone:
+            await self._save_note(UNDONE_PREFIX + step)
         self._may_have_written = False
         await savepoint.release()
         self._saved.append((self._history, step, transaction))
@@ -223,6 +206,13 @@ class TransactionalStep(StepCall):
                 history.note_unconfirmed(saved, its_transaction)
             attempt.calls.expect_commit(savepoint.is_transaction_open)
         return value
+
+    async def _save_note(self, name: str) -> None:
+        """Inside the step's savepoint, so that the note commits or is rolled back with the step."""
+        await self._execute((record := self._new_record(name)).prepare())
+        is_saved, _ = await self._execute(record.begin())
+        if not is_saved:
+            await self._execute(record.save(True))
 
     async def _end(self) -> bool:
         """Undo a step that is not saved, and leave the connection to the next. Returns whether that still works."""

@@ -28,6 +28,8 @@ class StepFailure:
     # Whether the step has used all its tries.
     is_spent: bool = False
     is_saved: bool = False
+    # The name of a note that must exist only together with it.
+    note: str | None = None
 
 
 class Unsaved:
