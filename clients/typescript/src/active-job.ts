@@ -57,6 +57,9 @@ export interface StepOptions {
    * repeat its transaction. If it does not, a serialization failure, a deadlock or a lost connection retries the job
    * without using an attempt.
    *
+   * A later run cannot tell such a repeat from the next turn of a loop. Unless the rollback recurs, it fails for good at
+   * a new call of that name, with the code `uncommitted`. So give each turn its own name.
+   *
    * Steps can nest on one connection, but cannot run on it at once. If the transaction ends while `work` runs, as around
    * `Promise.all`, later writes may commit without the step. The job then fails for good, with the code
    * `transaction-ended`.

@@ -8,7 +8,7 @@ import pg from "pg";
 import { connect, migrate, postgresDatabase } from "./databases.mjs";
 import { frequentHeartbeats } from "./heartbeats.mjs";
 import { application } from "./private.mjs";
-import { finish, openShop, RETRIED, server, url } from "./shop.mjs";
+import { openShop, RETRIED, server, url } from "./shop.mjs";
 import { aborted, api, eventually, fixture, gate, node, test, unique } from "./support.mjs";
 import { queryFunction, TRANSACTIONS } from "./transactions.mjs";
 
@@ -212,53 +212,6 @@ test("a step that has not committed fails the attempt instead of a success or a 
     assertFailed({ ...job, steps: job.steps.filter(({ name }) => !name.startsWith("sleep:")) }, /charge/);
     assert.deepEqual([job.failure.kind, job.failure.code], ["system", "uncommitted"]);
   }
-});
-
-const nap = (job) => job.sleep(300, { step: "nap" });
-
-for (const fate of ["rolled back", "in a conflict"]) {
-  test(`a loop that goes on after a step was ${fate} fails in its replay, and pays nobody twice`, async (context) => {
-    const shop = await openShop(context);
-    const { database, write } = shop;
-    const conflict = Object.assign(new Error("could not serialize"), { code: "40001" });
-    const conflicting = {
-      dialect: "postgres",
-      query: (sql, values) =>
-        /save_step/.test(sql) ? Promise.reject(conflict) : queryFunction(database).query(sql, values),
-    };
-    const job = await finish(shop, async (job) => {
-      for (const person of ["ann", "bob", "cy"]) {
-        const isRefused = person === "ann" && job.fence === 1;
-        const connection = isRefused && fate === "in a conflict" ? conflicting : database;
-        const pay = () => job.step("pay", () => write(job, person), { connection });
-        await transaction(database, () => pay().then(() => assert.ok(!isRefused))).catch(Boolean);
-      }
-      await nap(job);
-    });
-    assert.deepEqual(
-      [job.state, job.attempts, job.failure?.code, job.writes],
-      ["failed", 1, "uncommitted", ["bob", "cy"]],
-    );
-    assert.match(job.failure.message, /^an earlier run went on after a transaction of the step "pay" was rolled back/);
-  });
-}
-
-test("a loop may repeat a transaction that was rolled back, and wait in each turn or between tries", async (context) => {
-  const shop = await openShop(context);
-  const { database, write } = shop;
-  const [refused, busy] = [new Set(["ann", "bob"]), new Set(["cy"])];
-  const job = await finish(shop, async (job) => {
-    for (const person of ["ann", "bob", "cy"]) {
-      const work = () => (busy.delete(person) ? assert.fail("busy") : write(job, person));
-      const pay = (connection) =>
-        job.step("pay", work, { connection, maxAttempts: 2, backoff: { initial: "3s", max: "3s" } });
-      if (refused.delete(person))
-        await assert.rejects(transaction(database, (connection) => pay(connection).then(assert.fail)));
-      await transaction(database, pay);
-      await nap(job);
-    }
-  });
-  assertSucceeded(job, ["ann", "bob", "cy"]);
 });
 
 test("a job waits after its commit, or beside a branch that has yet to commit", async (context) => {

@@ -36,6 +36,8 @@ export interface StepRecord {
   begin(): Promise<string | undefined>;
   /** Returns a text by which the ledger can tell whether the step is rolled back, except in the test kit. */
   save(json: string): Promise<string | undefined>;
+  /** Saves a note that commits with the step, except in the test kit. */
+  saveNote?(name: string): Promise<void>;
 }
 
 // A query function is often a new object for each step, so only the database can tell which connection it uses.
@@ -84,19 +86,22 @@ export function recordInLedger(database: Database, step: ClaimedStep): StepRecor
         "use a step without a connection, and commit inside its function",
     );
   }
-  const call = (sql: string, ...more: string[]) =>
-    queryOn(database)(sql, [step.queue, step.id, String(step.fence), step.name, ...more]).catch((error: unknown) => {
+  const call = (sql: string, name: string, ...more: string[]) =>
+    queryOn(database)(sql, [step.queue, step.id, String(step.fence), name, ...more]).catch((error: unknown) => {
       throw explain(step.name, error);
     });
   return {
     ...marksOn(database),
     session: () => sessionOf(database),
-    exists: async () => (await call(EXISTS))[0]?.saved === "true",
+    exists: async () => (await call(EXISTS, step.name))[0]?.saved === "true",
     async begin() {
-      const [row] = await call(BEGIN);
+      const [row] = await call(BEGIN, step.name);
       return row?.saved === "true" ? (row.value ?? "null") : undefined;
     },
-    save: async (json) => (await call(SAVE, json))[0]?.transaction,
+    save: async (json) => (await call(SAVE, step.name, json))[0]?.transaction,
+    async saveNote(name) {
+      if ((await call(BEGIN, name))[0]?.saved !== "true") await call(SAVE, name, "true");
+    },
   };
 }
 

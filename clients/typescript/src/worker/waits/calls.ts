@@ -11,7 +11,7 @@ import { ReplayOrder } from "./replay-order.js";
 import type { ErrorClass } from "./saved-error.js";
 import { isInFailedTry, stepsOf } from "./step-context.js";
 import type { StepFailures } from "./step-failures.js";
-import { AWAITED_PREFIX, describeStep, FAILED_PREFIX, idOf, UNDONE_PREFIX } from "./step-names.js";
+import { AWAITED_PREFIX, describeStep, FAILED_PREFIX, idOf } from "./step-names.js";
 import type { Transactions } from "./transactions.js";
 
 export interface StepCall {
@@ -25,6 +25,8 @@ export interface StepCall {
   isDeclared: boolean;
   /** Set if it may have lost a race in an earlier run. */
   readonly overtaken?: Wire<"SavedCall">["overtaken"];
+  /** Why no new call of its name may follow it, unless its transaction is rolled back again. */
+  doubt?: Wire<"SavedCall">["doubt"];
 }
 
 /** What differs between a plain step, a transactional step and a spawn. */
@@ -52,6 +54,8 @@ interface Series {
   calls: StepCall[];
   /** How many of them this run has made. */
   taken: number;
+  /** The first of those that this run has replayed with a doubt. */
+  doubted?: StepCall | undefined;
 }
 
 /** What is known about a call at the moment when the handler makes it. */
@@ -159,15 +163,17 @@ export class Calls {
     try {
       await this.#load();
       const series = this.#seriesOf(key);
-      while (series.taken > 0 && (await performer.isUndone?.(series.calls[series.taken - 1] as StepCall)))
-        series.taken--;
+      for (let last; (last = series.calls[series.taken - 1]) && (await performer.isUndone?.(last)); series.taken--)
+        last.doubt = undefined;
       call = series.calls[series.taken++] ??= this.#newCall(name);
       call.within = within;
       const names = [call.id, AWAITED_PREFIX + call.id, FAILED_PREFIX + call.id];
       this.#journal.reach(names);
       await this.#journal.ready();
       const isSaved = names.some((saved) => this.#journal.has(saved));
-      if (!isSaved && performer.isUndone) this.#failIfShifted(call, series);
+      const doubt = series.doubted?.doubt;
+      if (doubt && !isSaved) run.failForGood("uncommitted", doubt);
+      if (!doubt && call.doubt) series.doubted = call;
       return await (isSaved ? this.#replay(call, start, performer) : this.#perform(call, start, performer));
     } catch (error) {
       if (error instanceof CallError) {
@@ -233,8 +239,16 @@ export class Calls {
   }
 
   #learn(saved: Wire<"SavedCall">[]): void {
-    for (const { id, name, number, within, tries, overtaken } of saved) {
-      this.#seriesOf(keyOf(within, name)).calls.push({ id, name, within: [], tries, isDeclared: true, overtaken });
+    for (const { id, name, number, within, tries, overtaken, doubt } of saved) {
+      this.#seriesOf(keyOf(within, name)).calls.push({
+        id,
+        name,
+        within: [],
+        tries,
+        isDeclared: true,
+        overtaken,
+        doubt,
+      });
       this.#highestNumbers.set(name, number);
     }
     const latestFirst = saved.toSorted((one, other) => (other.position ?? 0) - (one.position ?? 0));
@@ -270,20 +284,6 @@ export class Calls {
     for (let first; (first = unreached.at(-1)); unreached.pop())
       if (!this.#journal.hasReached(first)) return this.#positionOf(first) < this.#positionOf(id);
     return false;
-  }
-
-  /** If an earlier run has not repeated a call that was rolled back, each later call has the id of the one before it. */
-  #failIfShifted({ id, name }: StepCall, { calls }: Series): void {
-    const journal = this.#journal;
-    if (!journal.isBeforeLast(id)) return;
-    const notes = calls.map((call) => UNDONE_PREFIX + call.id);
-    if (!notes.some((note) => journal.has(note) && journal.wasSavedEarlier(note))) return;
-    journal.run.failForGood(
-      "uncommitted",
-      `an earlier run went on after a transaction of the step ${describeStep(name)} was rolled back, so the saved ` +
-        "results no longer match its calls; check what was written. To catch a transaction's failure, put the whole " +
-        "transaction inside a plain step",
-    );
   }
 
   #failAsAbandoned({ name }: StepCall): never {

@@ -25,8 +25,8 @@ export class Durable implements Ending {
   readonly #failures: StepFailures;
 
   constructor(journal: Journal) {
-    const failures = (this.#failures = new StepFailures(journal));
     const transactions = (this.transactions = new Transactions(journal));
+    const failures = (this.#failures = new StepFailures(journal, transactions));
     const races = (this.races = new Races(journal));
     const [forks, due] = [new Forks(), new DueWaits(journal)];
     const calls = (this.#calls = new Calls(journal, failures, transactions, forks, races));

@@ -98,15 +98,6 @@ export class Journal {
     return this.#silentUntil !== undefined;
   }
 
-  /** Whether an earlier run has gone on beyond this call, and has not just stopped inside it or between its tries. */
-  isBeforeLast(id: string): boolean {
-    return this.isSilent && id !== this.#silentUntil && !this.#earlier?.replay.around.includes(id);
-  }
-
-  wasSavedEarlier(name: string): boolean {
-    return this.#earlier?.items.some((item) => item.name === name) ?? false;
-  }
-
   /** Notes that the handler goes on after a saved entry. */
   pass(name: string): void {
     if (name === this.#silentUntil) this.#silentUntil = undefined;

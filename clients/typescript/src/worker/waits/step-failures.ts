@@ -6,7 +6,8 @@ import { passTurns } from "./branches.js";
 import type { Journal } from "./journal.js";
 import { describeError, type ErrorClass, rebuildError, type SavedFailure } from "./saved-error.js";
 import { isInFailedTry } from "./step-context.js";
-import { describeStep, FAILED_PREFIX } from "./step-names.js";
+import { describeStep, FAILED_PREFIX, UNDONE_PREFIX } from "./step-names.js";
+import type { Transactions } from "./transactions.js";
 
 interface FailedCall {
   readonly id: string;
@@ -28,11 +29,13 @@ interface Unsaved {
 
 export class StepFailures {
   readonly #journal: Journal;
+  readonly #transactions: Transactions;
   readonly #byError = new Map<unknown, Failure>();
   readonly #unsaved = new Map<Failure, Unsaved>();
 
-  constructor(journal: Journal) {
+  constructor(journal: Journal, transactions: Transactions) {
     this.#journal = journal;
+    this.#transactions = transactions;
   }
 
   /** Notes that a step's function has thrown. The error is described now, because the handler may change it. */
@@ -111,7 +114,7 @@ export class StepFailures {
     if (!unsaved) return;
     const { run } = this.#journal;
     try {
-      await (unsaved.saving ??= this.#journal.save(FAILED_PREFIX + failure.id, unsaved.value, { isEncrypted: true }));
+      await (unsaved.saving ??= this.#write(failure.id, unsaved.value));
     } catch (error) {
       run.veto(error, { step: failure.id });
       throw error;
@@ -119,6 +122,11 @@ export class StepFailures {
     failure.isSaved = true;
     this.#journal.lastSaved = failure.id;
     this.#unsaved.delete(failure);
+  }
+
+  async #write(id: string, value: SavedFailure): Promise<void> {
+    if (this.#transactions.hasLostCall(id)) await this.#journal.save(UNDONE_PREFIX + id, true);
+    await this.#journal.save(FAILED_PREFIX + id, value, { isEncrypted: true });
   }
 
   #causeOf(error: unknown): Failure | undefined {

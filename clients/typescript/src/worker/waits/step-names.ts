@@ -20,7 +20,7 @@ export const FAILED_PREFIX = "acta.wait:failed:";
 export const LATE_PREFIX = "acta.wait:late:";
 /** Notes at how many children the handler has looked. */
 export const SEEN_PREFIX = "acta.wait:seen:";
-/** Marks a call that did not count, because its transaction was rolled back. The next call of its name took its id. */
+/** Marks the outcome of a call that has taken the id of one whose transaction was rolled back. */
 export const UNDONE_PREFIX = "acta.wait:undone:";
 const AGAIN_PREFIX = "acta.again:";
 const RESERVED = [

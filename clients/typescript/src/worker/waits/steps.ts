@@ -10,7 +10,7 @@ import { CallError, type Calls, type StepCall } from "./calls.js";
 import type { Journal } from "./journal.js";
 import { withSavepoint } from "./savepoints.js";
 import { traceStep } from "./spans.js";
-import { describeStep } from "./step-names.js";
+import { describeStep, UNDONE_PREFIX } from "./step-names.js";
 import type { Transactions } from "./transactions.js";
 import type { Policy, Tries, Work } from "./tries.js";
 
@@ -69,10 +69,15 @@ export class Steps {
       return this.tries.call(call, work, policy, true);
     };
     let transaction: string | undefined;
-    const noting = { ...record, save: async (json: string) => (transaction = await record.save(json)) };
+    const save = async (json: string) => {
+      transaction = await record.save(json);
+      if (transactions.hasLostCall(call.id)) await record.saveNote?.(UNDONE_PREFIX + call.id);
+    };
     try {
       const step = { attempt: run.attempt, id: call.id, name: call.name, session: await record.session() };
-      const value = await withSavepoint(database, step, () => this.#replayOrCall(database, call, watched, noting));
+      const value = await withSavepoint(database, step, () =>
+        this.#replayOrCall(database, call, watched, record, save),
+      );
       transactions.expectCommit(call, transaction);
       return value;
     } catch (error) {
@@ -84,13 +89,18 @@ export class Steps {
       if (!isConflict(error)) throw error;
       // As after a commit that has failed, the handler may repeat its transaction.
       transactions.expectCommit(call, null);
-      transactions.noteUndone(call.id);
       journal.lastSaved = call.id;
       throw new CallError(error, "void");
     }
   }
 
-  async #replayOrCall(database: Database, call: StepCall, tryOnce: () => Promise<unknown>, record: StepRecord) {
+  async #replayOrCall(
+    database: Database,
+    call: StepCall,
+    tryOnce: () => Promise<unknown>,
+    record: StepRecord,
+    save: (json: string) => Promise<void>,
+  ) {
     const { journal, transactions } = this;
     const refused = (error: unknown): never => {
       if (error instanceof LeaseLostError) journal.lose(error);
@@ -99,8 +109,7 @@ export class Steps {
       throw error;
     };
     const saved = await record.begin().catch(refused);
-    if (saved === undefined)
-      return this.#callAndSave(call, tryOnce, async (stored) => void (await record.save(stored).catch(refused)), true);
+    if (saved === undefined) return this.#callAndSave(call, tryOnce, (stored) => save(stored).catch(refused), true);
     // The previous call had not committed when this one took its id, so it belongs to another branch.
     if (transactions.wasUndone(call.id)) this.calls.failWithClash(call.name);
     // An earlier try of a step around this one has saved it.

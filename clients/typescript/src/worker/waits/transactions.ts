@@ -6,7 +6,6 @@ import type { StepRecord } from "../../transaction/step.js";
 import { stepRecordOf } from "../../transaction/writer.js";
 import type { Wire } from "../../wire.js";
 import type { Journal } from "./journal.js";
-import { UNDONE_PREFIX } from "./step-names.js";
 
 export class Transactions {
   readonly #journal: Journal;
@@ -16,7 +15,10 @@ export class Transactions {
   readonly #watched = new Map<string, Wire<"TentativeStep">>();
   /** The transaction in which each step was replayed. */
   readonly #replayed = new Map<string, string>();
+  /** The ids that have been taken back, and not used again yet. */
   readonly #undone = new Set<string>();
+  /** The ids of all the calls that this run has performed and then found rolled back. */
+  readonly #lost = new Set<string>();
   /** One entry for each connection, if the driver shows it. */
   readonly #drivers = new Set<unknown>();
   /** The errors of functions whose connection has outlived them. */
@@ -58,6 +60,7 @@ export class Transactions {
     this.#drop(id);
     this.#undone.delete(id);
     this.#tentative.set(id, { within, waits: this.#waits });
+    if (transaction === null) this.#lost.add(id);
     if (transaction !== undefined) this.#watched.set(id, { step: id, transaction });
   }
 
@@ -80,15 +83,15 @@ export class Transactions {
     if (!(await this.#journal.whileAsking(this.#isRolledBack(id, database)))) return false;
     if (!this.#replayed.delete(id)) {
       this.#undone.add(id);
-      this.noteUndone(id);
+      this.#lost.add(id);
     }
     this.#drop(id);
     return true;
   }
 
-  /** Only a later run can tell whether the handler repeats this call, or goes on to another of the same name. */
-  noteUndone(id: string): void {
-    this.#journal.queueNote(UNDONE_PREFIX + id);
+  /** Whether an earlier call had this id. Only a later run can tell whether the present one is its repeat. */
+  hasLostCall(id: string): boolean {
+    return this.#lost.has(id);
   }
 
   wasUndone(id: string): boolean {
