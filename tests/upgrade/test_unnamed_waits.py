@@ -27,7 +27,11 @@ def new_client():
 
 @pytest.fixture(scope="module")
 def old_client(tmp_path_factory):
-    return {"PYTHONPATH": str(extract_previous(tmp_path_factory.mktemp("release")) / "clients/python/src")}
+    return {
+        "PYTHONPATH": str(
+            extract_previous(tmp_path_factory.mktemp("release")) / "clients/python/src"
+        )
+    }
 
 
 @pytest.fixture(params=["sqlite", "postgres"])
@@ -38,14 +42,20 @@ def stage(request, tmp_path):
             postgres = stack.enter_context(closing(Postgres(tmp_path / "postgres.log")))
             postgres.create()
             url = postgres.url("postgres")
-        server = Server(tmp_path / "ledger", "--migrate", binary=binaries("PREVIOUS")[0], database_url=url)
+        server = Server(
+            tmp_path / "ledger",
+            "--migrate",
+            binary=binaries("PREVIOUS")[0],
+            database_url=url,
+        )
         stage = Stage(stack, tmp_path, server)
         stage.ledger = url or stage.ledger
         yield stage
 
 
-def run_old_worker(stage, old_client):
-    assert stage.spawn([sys.executable, Path(__file__).with_name("unnamed.py")], env=old_client).wait(TIMEOUT) == 0
+def run_old_worker(stage, old_client, *arguments):
+    command = [sys.executable, Path(__file__).with_name("unnamed.py"), *arguments]
+    assert stage.spawn(command, env=old_client).wait(TIMEOUT) == 0
 
 
 def replace_server(stage):
@@ -58,19 +68,33 @@ def replace_server(stage):
 
 def deadlines(stage, ids):
     jobs = map(stage.client.job, ids)
-    return [(job.state, job.raw["wait"].get("until") if "wait" in job.raw else job.raw["runAt"]) for job in jobs]
+    return [
+        (
+            job.state,
+            job.raw["wait"].get("until") if "wait" in job.raw else job.raw["runAt"],
+        )
+        for job in jobs
+    ]
 
 
 @pytest.mark.parametrize("language", LANGUAGES)
-def test_named_waits_take_over_the_deadlines_and_signals_of_unnamed_ones(stage, old_client, language):
+def test_named_waits_take_over_the_deadlines_and_signals_of_unnamed_ones(
+    stage, old_client, language
+):
     runner = Runner(stage, language)
-    sleeper, listener, parent = ids = runner.add({"program": program} for program in (SLEEPS, SIGNALS, FAMILY))
+    sleeper, listener, parent = ids = runner.add(
+        {"program": program} for program in (SLEEPS, SIGNALS, FAMILY)
+    )
     stage.client.signal(listener, "go", 1)
     run_old_worker(stage, old_client)
     runner.run_now([sleeper])
     run_old_worker(stage, old_client)
     before = deadlines(stage, [sleeper, listener])
-    assert [state for state, _ in deadlines(stage, ids)] == ["scheduled", "waiting", "waiting"]
+    assert [state for state, _ in deadlines(stage, ids)] == [
+        "scheduled",
+        "waiting",
+        "waiting",
+    ]
 
     replace_server(stage)
     # A restart runs each handler up to the wait that it is in.
@@ -89,10 +113,32 @@ def test_named_waits_take_over_the_deadlines_and_signals_of_unnamed_ones(stage, 
     assert stage.client.result(listener, 0) == ["go@1", "old", "go@2", "go@3"]
 
 
-def test_an_old_worker_leaves_a_job_with_an_unnamed_wait_to_a_new_one(stage, old_client):
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_a_parent_that_has_counted_its_failed_children_inside_a_step_finishes(
+    stage, old_client, language
+):
+    runner, family = (
+        Runner(stage, language),
+        [spawn("squares", 2, -1), children("counted in a step", look=False)],
+    )
+    (parent,) = runner.add([{"program": [*family, step("count"), sleep("pause")]}])
+    run_old_worker(stage, old_client, "with-children")
+    assert stage.client.job(parent).state == "scheduled"
+
+    replace_server(stage)
+    runner.run_now([parent])
+    stage.call(runner.language, "drain")
+    assert stage.client.result(parent, 0) == ["failed@1"]
+
+
+def test_an_old_worker_leaves_a_job_with_an_unnamed_wait_to_a_new_one(
+    stage, old_client
+):
     replace_server(stage)
     runner = Runner(stage, "python")
-    (id,) = runner.add([{"program": [step("welcome"), signal("first")]}], max_attempts=1)
+    (id,) = runner.add(
+        [{"program": [step("welcome"), signal("first")]}], max_attempts=1
+    )
     stage.client.signal(id, "go", 1)
     run_old_worker(stage, old_client)
     assert stage.client.job(id).state == "scheduled"

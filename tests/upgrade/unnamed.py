@@ -3,6 +3,8 @@
 They are the programs of test_unnamed_waits.py, as they were written before their waits had names.
 """
 
+import sys
+
 import acta
 
 worker = acta.Worker(acta.Client().queue("plain/q"))
@@ -20,9 +22,25 @@ def program(item):
             case "signal":
                 item.wait_signal(operation["signal"], operation["ms"] / 1000)
             case "spawn":
-                item.spawn(operation["name"], [{"name": "square", "payload": each} for each in operation["numbers"]])
+                item.spawn(
+                    operation["name"],
+                    [
+                        {"name": "square", "payload": each}
+                        for each in operation["numbers"]
+                    ],
+                )
             case "children":
-                item.wait_for_children()
+                children = item.wait_for_children()
+                if operation["name"] == "counted in a step":
+                    item.step("count", lambda: [f"failed@{children.counts.failed}"])  # noqa: B023
 
 
-worker.run(wait=0)
+def square(item):
+    if item.payload < 0:
+        raise acta.BusinessException("negative", "NEGATIVE")
+    return item.payload**2
+
+
+if "with-children" in sys.argv:
+    worker.handler("square")(square)
+worker.run(wait=1 if "with-children" in sys.argv else 0)

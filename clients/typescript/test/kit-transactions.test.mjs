@@ -141,6 +141,12 @@ for (const [place, open] of Object.entries(SHOPS)) {
         await assert.rejects(server.runDue(workerOf(handler)), error);
       };
       await assertFails((job) => until("ROLLBACK", () => step(job, "lost")), { code: "uncommitted" });
+      await server.client.enqueue(charge, null);
+      const skipping = workerOf(async (job) => {
+        for (const end of [job.fence === 1 ? "ROLLBACK" : "COMMIT", "COMMIT"]) await until(end, () => step(job, "pay"));
+        await job.sleep("1h", { step: "rest" });
+      });
+      await assert.rejects(server.skip("2h", skipping), /"pay" was called again after its transaction was rolled back/);
       const lost = await server.client.enqueue(charge, null, { maxAttempts: 2 });
       const goOn = (job) => until("ROLLBACK", () => step(job, "card")).then(() => job.step("invoice", () => 1));
       await assert.rejects(server.runDue(workerOf(goOn)), { code: "uncommitted" });

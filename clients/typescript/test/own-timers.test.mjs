@@ -41,6 +41,18 @@ for (const [fate, card] of Object.entries({ succeeds: Boolean, fails: assert.fai
   });
 }
 
+test("the timer wins again if a patch comes between it and the next step", async () => {
+  const { finish } = await oneJob(server);
+  const winners = [];
+  await finish(async (job) => {
+    winners.push(await race(job, () => delay(400)));
+    await job.patched("reminders");
+    await job.step("invoice", Boolean);
+    await rest(job);
+  });
+  assert.deepEqual(winners, ["timer", "timer"]);
+});
+
 test("the timer wins again if a sleep follows it, or if the race is inside a step", async () => {
   const slow = () => delay(300);
   const inside = (job, winners) =>

@@ -8,7 +8,7 @@ import { queryFunction, TRANSACTIONS } from "./transactions.mjs";
 
 const transaction = TRANSACTIONS.pg;
 const nap = (job) => job.sleep(300, { step: "nap" });
-const questions = ({ proxy }) => proxy.sent("waits").filter(({ body }) => body.question.kind === "standing");
+const questions = ({ proxy }) => proxy.sent("waits").filter(({ body }) => body.question.kind === "rolledBack");
 
 /** Runs the step `card` in a transaction whose commit fails in the first run. */
 const charge = ({ database, step }, job) =>

@@ -28,14 +28,16 @@ pub use crate::rules::debounce::is_replaced_by;
 pub use crate::rules::deliver::delivery_record;
 pub use crate::rules::demand::MAX_DEMAND;
 pub use crate::rules::enqueue::shrinking;
-pub use crate::rules::journal::{Cut, Replay, SavedCall, SavedFailure, acted_on, has_history, titles as step_titles};
+pub use crate::rules::journal::{
+    Cut, LateStart, Overtaken, Replay, SavedCall, SavedFailure, acted_on, has_history, titles as step_titles,
+};
 pub use crate::rules::plan::{Plan, UNSTORABLE};
 pub use crate::rules::timeouts::timed_out;
 pub use crate::rules::turns::TURN_PREFIX;
 pub use crate::rules::waits::{
     Deadline, Excerpt, FailedTry, KnownWait, Outcomes, OutcomesNote, PendingWait, PlannedRetry, Resolution, SavedSteps,
-    WaitAnswer, WaitCall, WaitQuestion, ended_wait, gone_on_without_children, has_parallel_signal_waits, known_waits,
-    replay_warning, resolve, suspension,
+    StepTransaction, TentativeStep, WaitAnswer, WaitCall, WaitQuestion, ended_wait, gone_on_without_children,
+    has_parallel_signal_waits, known_waits, replay_warning, resolve, suspension,
 };
 pub use crate::value::digest::{hex, sha256};
 pub use crate::value::envelope;

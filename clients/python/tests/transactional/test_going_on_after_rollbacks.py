@@ -94,6 +94,32 @@ def test_a_branch_may_go_on_beside_an_open_transaction(shop, finish):
     assert (finish(scenario).state, shop.writes) == ("succeeded", ["card"])
 
 
+@pytest.mark.parametrize("driver", ["asyncpg"])
+def test_a_rollback_inside_a_plain_step_does_not_disturb_another_branch(shop, finish):
+    async def scenario(item):
+        async def decline():
+            await pay(shop, item, "card", is_lost=True)
+            is_lost.set()
+            await has_mailed.wait()
+            raise Rollback
+
+        async def payment():
+            with suppress(Rollback):
+                await item.aio.step("payment", decline)
+
+        async def mails():
+            await is_lost.wait()
+            try:
+                await mail(shop, item)
+            finally:
+                has_mailed.set()
+
+        is_lost, has_mailed = asyncio.Event(), asyncio.Event()
+        await asyncio.gather(payment(), mails())
+
+    assert (finish(scenario).failure, shop.calls, shop.writes) == (None, ["card", "mail"], [])
+
+
 @blocking_and_async
 @pytest.mark.parametrize("names", [("card", "book"), ("card", "card")])
 def test_a_transaction_with_two_steps_may_be_repeated(shop, finish, names):

@@ -752,7 +752,7 @@ export interface components {
             steps: components["schemas"]["Label"][];
         } | {
             calls: components["schemas"]["TentativeStep"][];
-            kind: "standing";
+            kind: "rolledBack";
             last?: components["schemas"]["Label"] | null;
         };
         When: string;

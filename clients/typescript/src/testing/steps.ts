@@ -24,10 +24,11 @@ const ABORTED_TRANSACTION = "25P02";
 
 export async function recordInTest(
   ledger: TestLedger,
-  { outbox }: Http,
+  http: Http,
   database: Database,
   step: ClaimedStep,
 ): Promise<StepRecord> {
+  const { outbox } = http;
   const [isPostgres, query] = [database.dialect === "postgres", queryOn(database)];
   if (isPostgres && (await isTheTestsDatabase(ledger, query))) return recordInLedger(database, step);
   const sqlite = asSqlite(database);
@@ -64,6 +65,10 @@ export async function recordInTest(
       if (isPostgres) ledger.journal.add({ ...entry, transaction: await transactionOf(query) });
       else await holdStep(ledger, database, entry, outbox);
       return undefined;
+    },
+    async saveNote(name) {
+      const note = await recordInTest(ledger, http, database, { ...step, name });
+      if ((await note.begin()) === undefined) await note.save("true");
     },
   };
 }

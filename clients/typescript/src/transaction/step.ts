@@ -36,8 +36,8 @@ export interface StepRecord {
   begin(): Promise<string | undefined>;
   /** Returns a text by which the ledger can tell whether the step is rolled back, except in the test kit. */
   save(json: string): Promise<string | undefined>;
-  /** Saves a note that commits with the step, except in the test kit. */
-  saveNote?(name: string): Promise<void>;
+  /** Saves a note that commits with the step. */
+  saveNote(name: string): Promise<void>;
 }
 
 // A query function is often a new object for each step, so only the database can tell which connection it uses.

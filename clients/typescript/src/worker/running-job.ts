@@ -157,7 +157,7 @@ class RunningJob implements ActiveJob {
   }
 
   patched(name: string): Promise<boolean> {
-    return this.#durable.races.watch(this.#run.track(() => this.#durable.waits.patched(name)));
+    return this.#run.track(() => this.#durable.waits.patched(name));
   }
 
   spawn(step: string, ...rest: unknown[]): Promise<Spawned> {

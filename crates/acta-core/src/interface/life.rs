@@ -105,3 +105,14 @@ pub struct FoundStep {
     /// Its number among the job's steps of its kind, from 1. It is 0 if an earlier release has saved the step.
     pub ordinal: u32,
 }
+
+/// What has become of a transaction of the application, or of a savepoint in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransactionStatus {
+    /// It may still commit.
+    Open,
+    /// Its writes stand.
+    Committed,
+    /// Its writes are gone.
+    RolledBack,
+}

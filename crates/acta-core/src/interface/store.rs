@@ -204,6 +204,16 @@ forwardable!(
         /// The saved results of a job's steps and waits.
         async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>>;
 
+        /// The result of [`Store::steps`] for each job. A missing job has none.
+        #[doc(hidden)]
+        async fn journals(&self, ids: Vec<JobId>) -> Result<Vec<Vec<(String, Json)>>> {
+            let mut journals = Vec::with_capacity(ids.len());
+            for id in ids {
+                journals.push(if_found(self.steps(id).await)?);
+            }
+            Ok(journals)
+        }
+
         /// A job's history and steps with their times. The default finds no times.
         #[doc(hidden)]
         async fn life(&self, id: JobId, parts: LifeParts) -> Result<Life> {
@@ -214,6 +224,12 @@ forwardable!(
         #[doc(hidden)]
         async fn find_steps(&self, id: JobId, query: StepQuery) -> Result<Option<Vec<FoundStep>>> {
             Ok(None)
+        }
+
+        /// What has become of these transactions or savepoints in the ledger's database. Only PostgreSQL numbers them.
+        #[doc(hidden)]
+        async fn transactions(&self, ids: Vec<i64>) -> Result<Vec<TransactionStatus>> {
+            Err(Error::invalid("transaction", "", "is not one of this ledger's database"))
         }
 
         /// Explains a job's state and what will change it.

@@ -37,12 +37,16 @@ pub enum StepName<'n> {
     Retry(&'n str),
     /// The handler has dropped the wait with this [key](crate::internal::WaitQuestion::key), as the loser of a race.
     Dropped(&'n str),
-    /// The handler has looked at the outcomes of this many children.
+    /// The handler has looked at the outcomes of this many children. A run that waits for children begins with 0,
+    /// which tells it from a run of release 0.5.
     Seen(&'n str),
     /// How the children of the wait with this id had ended when the handler went on, if some had not succeeded.
     Outcomes(&'n str),
-    /// The call with this id has been made again, because its transaction was rolled back.
+    /// The outcome under this id is that of a call which followed a rolled-back call of its name.
     Undone(&'n str),
+    /// Something outside the ledger, such as a timer, has begun the call with this id, or the wait with this saved step,
+    /// while other calls were open.
+    Late(&'n str),
     /// The first deadline of the unnamed sleep with this number. Releases up to 0.5 had waits without names.
     UnnamedSleep(&'n str),
     /// How many children the unnamed wait with this number covers. A program's phases are such waits.
@@ -74,7 +78,7 @@ pub enum StepName<'n> {
 impl<'n> StepName<'n> {
     /// Tells the kind of a saved step.
     pub fn parse(name: &'n str) -> Self {
-        let kinds: [fn(&'n str) -> Self; 23] = [
+        let kinds: [fn(&'n str) -> Self; 24] = [
             Self::Awaited,
             Self::Spawn,
             Self::Patch,
@@ -94,6 +98,7 @@ impl<'n> StepName<'n> {
             Self::Seen,
             Self::Outcomes,
             Self::Undone,
+            Self::Late,
             Self::Dropped,
             Self::Inner,
             Self::Outer,
@@ -127,6 +132,7 @@ impl<'n> StepName<'n> {
             Self::Seen(rest) => ("acta.wait:seen:", rest),
             Self::Outcomes(rest) => ("acta.wait:outcomes:", rest),
             Self::Undone(rest) => ("acta.wait:undone:", rest),
+            Self::Late(rest) => ("acta.wait:late:", rest),
             Self::Inner(rest) => ("acta.wait:inner:", rest),
             Self::Outer(rest) => ("acta.wait:outer:", rest),
             Self::OtherNote(rest) => (NOTE_PREFIX, rest),

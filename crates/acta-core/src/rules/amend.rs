@@ -4,7 +4,6 @@ use super::journal::Cut;
 use super::operate::{check_reason, refused};
 use super::{Rows, Rules};
 use crate::interface::{Action, Amendment, Amendments, Operated, Operation, Restart};
-use crate::model::steps::StepName;
 use crate::model::{
     Detail, EntryTimes, Event, EventKind, Exception, Facts, FailureKind, Handled, Identity, Interruptions, Job,
     JobState, KeyRecord,
@@ -232,7 +231,7 @@ impl<R: Rows> Rules<'_, R> {
             if let Some(why) = Cut::missing_choice(id, &names, restart).filter(|_| is_changed) {
                 return Err(refused(id, job, &why));
             }
-            if !names.iter().any(|name| matches!(StepName::parse(name), StepName::Retry(_) | StepName::Outcomes(_))) {
+            if !Cut::may_renew(&names) {
                 return Ok(Cut::default());
             }
         }

@@ -26,7 +26,7 @@ pub struct CallerStep<'s> {
 pub enum StepAction<'s> {
     /// Begins the step, or returns the result that is already saved.
     Begin,
-    /// Saves its result, and when it ran. PostgreSQL measures that itself.
+    /// Saves its result, and when it ran. PostgreSQL measures that itself, and returns the step's transaction.
     Save(&'s Json, Period),
     /// Returns a value if the step is saved, as far as this transaction can see.
     Find,

@@ -1,7 +1,8 @@
 //! Reads a job's history and steps.
 
-use acta_core::internal::life::{FoundStep, Life, LifeParts, MAX_PAUSES, StepQuery};
-use acta_core::{JobId, Result};
+use acta_core::internal::if_found;
+use acta_core::internal::life::{FoundStep, Life, LifeParts, MAX_PAUSES, StepQuery, TransactionStatus};
+use acta_core::{JobId, Json, Result};
 use tokio_postgres::Row;
 
 use super::codec::{self, get};
@@ -32,6 +33,14 @@ pub(super) fn life(session: &Session, id: &JobId, parts: LifeParts) -> Result<Li
     Ok(life)
 }
 
+pub(super) fn journals(session: &Session, ids: &[JobId]) -> Result<Vec<Vec<(String, Json)>>> {
+    let journal = |id: &JobId| {
+        let rows = session.all(statement!("steps"), params![locate(session, id)?.1 => INT8, true => BOOL])?;
+        rows.iter().map(|row| codec::step(row).map(|step| (step.name, step.value))).collect()
+    };
+    session.in_lockstep(ids, ids.len().max(1), |id| if_found(journal(id)))
+}
+
 pub(super) fn find_steps(session: &Session, id: &JobId, query: &StepQuery) -> Result<Vec<FoundStep>> {
     let (_, job) = locate(session, id)?;
     let (names, kinds) = (Vec::from_iter(&query.names), query.kind_numbers());
@@ -41,4 +50,15 @@ pub(super) fn find_steps(session: &Session, id: &JobId, query: &StepQuery) -> Re
         Ok(FoundStep { name: get(row, 0)?, value: codec::json(row, 1)?, position, ordinal })
     };
     session.last(statement!("find_steps"), params)?.iter().map(step).collect()
+}
+
+pub(super) fn transactions(session: &Session, ids: &[i64]) -> Result<Vec<TransactionStatus>> {
+    let status = |row: &Row| {
+        Ok(match get::<Option<&str>>(row, 0)? {
+            Some("committed") => TransactionStatus::Committed,
+            Some("in progress") => TransactionStatus::Open,
+            _ => TransactionStatus::RolledBack,
+        })
+    };
+    session.last(statement!("transactions"), params![ids => INT8_ARRAY])?.iter().map(status).collect()
 }

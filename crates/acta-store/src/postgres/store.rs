@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use acta_core::explain::{Diagnosis, LaneView};
 use acta_core::history::Entry;
-use acta_core::internal::life::{FoundStep, Life, LifeParts, Period, StepQuery};
+use acta_core::internal::life::{FoundStep, Life, LifeParts, Period, StepQuery, TransactionStatus};
 use acta_core::limit::LimitUsage;
 use acta_core::memory::Common;
 use acta_core::rows::KeyRecord;
@@ -114,6 +114,14 @@ impl Store for PostgresStore {
 
     async fn life(&self, id: JobId, parts: LifeParts) -> Result<Life> {
         self.read_rows(move |session| life::life(session, &id, parts)).await
+    }
+
+    async fn journals(&self, ids: Vec<JobId>) -> Result<Vec<Vec<(String, Json)>>> {
+        self.read_rows(move |session| life::journals(session, &ids)).await
+    }
+
+    async fn transactions(&self, ids: Vec<i64>) -> Result<Vec<TransactionStatus>> {
+        self.read_rows(move |session| life::transactions(session, &ids)).await
     }
 
     async fn find_steps(&self, id: JobId, query: StepQuery) -> Result<Option<Vec<FoundStep>>> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use acta_core::internal::life::Period;
 use acta_core::internal::steps::{CallId, StepName};
-use acta_core::internal::{FailedTry, SavedCall, SavedFailure, SavedSteps, WaitQuestion, resolve};
+use acta_core::internal::{FailedTry, LateStart, SavedCall, SavedFailure, SavedSteps, WaitQuestion, resolve};
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Backoff, Json, Span};
@@ -13,7 +13,9 @@ use tokio::time::Instant;
 
 use super::calls::Place;
 use super::journal::Unsaved;
+use super::polls::{self, Branch, Start};
 use super::progress::{Busy, WITHIN, within};
+use super::races::Working;
 use super::values::{decode, refused};
 use super::{Context, spans};
 use crate::JobError;
@@ -37,12 +39,21 @@ pub(super) struct StepOptions {
 pub(super) struct OpenName<'c> {
     pub(super) context: &'c Context,
     pub(super) place: Place,
+    start: Start,
+    /// It is `None` for a blocking call, whose task may be a new one each time.
+    branch: Option<Branch>,
+    /// The open calls that it has overtaken.
+    late: Option<LateStart>,
     _busy: Busy<'c>,
 }
 
 impl Drop for OpenName<'_> {
     fn drop(&mut self) {
-        self.context.run().calls.open.remove(&self.place);
+        let (has_had_company, mut run) = (self.start.has_had_company(), self.context.run());
+        run.calls.open.remove(&self.place);
+        if let Some(branch) = self.branch.filter(|_| has_had_company) {
+            run.calls.accompanied.insert(self.place.clone(), (self.start, branch));
+        }
     }
 }
 
@@ -57,12 +68,17 @@ pub(super) struct StepCall<'c> {
 
 impl Context {
     /// Begins an operation under a name.
-    pub(super) async fn open(&self, first: CallId<'_>) -> Result<OpenName<'_>, JobError> {
-        let busy = self.operation();
+    pub(super) async fn open(&self, first: CallId<'_>, branch: Option<Branch>) -> Result<OpenName<'_>, JobError> {
+        let (busy, start) = (self.operation(), Start::now());
+        let late = self.overtaken_by(start);
         self.check_not_halted()?;
         drop(self.saved().await.map_err(|error| self.halt(error.into()))?);
         let place = (within().pop(), first.to_string());
-        if !self.run().calls.open.insert(place.clone()) {
+        // Calls that do not overlap can still change places, if work outside steps decides when they begin.
+        let previous = self.run().calls.accompanied.remove(&place);
+        let may_swap =
+            previous.zip(branch).is_some_and(|((start, other), own)| other != own && start.has_late_successor());
+        if may_swap || !self.run().calls.open.insert(place.clone()) {
             let name = first.name;
             let message = format!(
                 "two parallel branches run a step named {name:?}, so a later run could swap their results; give each \
@@ -70,7 +86,7 @@ impl Context {
             );
             return Err(self.halt(JobError::for_good("step-name-clash", message)));
         }
-        Ok(OpenName { context: self, place, _busy: busy })
+        Ok(OpenName { context: self, place, start, branch, late, _busy: busy })
     }
 }
 
@@ -78,7 +94,7 @@ impl<'c> OpenName<'c> {
     pub(super) fn call(self, options: StepOptions) -> StepCall<'c> {
         let saved = self.context.run().calls.next(&self.place);
         let names = [saved.id.clone(), StepName::Awaited(&saved.id).to_string()];
-        self.context.run().reached.extend(names);
+        self.context.reach(names);
         StepCall { name: self, saved, options, within: within(), working_since: None }
     }
 }
@@ -95,6 +111,9 @@ impl StepCall<'_> {
     /// The saved result or failure, if there is one.
     pub(super) async fn replay(&self) -> Result<Option<Json>, JobError> {
         let (context, id) = (self.name.context, self.id());
+        if let Some(overtaken) = self.saved.overtaken.as_ref().filter(|_| !self.options.is_blocking) {
+            context.let_overtake(overtaken).await;
+        }
         let (result, failure) = {
             let saved = context.saved().await?;
             let find = |name: StepName<'_>| saved.get(&name.to_string()).cloned();
@@ -146,6 +165,14 @@ impl StepCall<'_> {
     pub(super) async fn begin(&mut self) -> Result<(), JobError> {
         let context = self.name.context;
         context.check_may_begin()?;
+        // A dropped transaction is rolled back in the background, which the first question may overtake.
+        let questions = if self.options.is_in_transaction { usize::from(!self.options.locks_ledger) } else { 2 };
+        for _ in 0..questions {
+            context.check_not_rolled_back(Some(self.id())).await?;
+        }
+        if let Some(late) = self.name.late.take() {
+            context.note_late_start(self.id(), &late);
+        }
         if !self.within.is_empty() {
             let question = WaitQuestion::Inside { steps: vec![self.id().into()], within: self.within.clone() };
             let (_, notes) = resolve(&SavedSteps::new(), &question, context.now())?;
@@ -156,7 +183,9 @@ impl StepCall<'_> {
             if !run.around_last.contains(&self.saved.id) {
                 run.silent_until = None;
             }
-            (run.dropped_step, run.last_begun) = (None, Some(self.saved.id.clone()));
+            run.dropped_step = None;
+            let working = Working { within: self.name.place.0.clone(), start: self.name.start, since: Instant::now() };
+            run.working.insert(self.saved.id.clone(), working);
         }
         self.working_since = Some(Instant::now());
         let begun = if self.saved.tries > 0 { self.await_retry(None).await.map(drop) } else { self.flush().await };
@@ -182,6 +211,8 @@ impl StepCall<'_> {
             JobError::system(message).with_code("step-timeout")
         };
         let in_time = async {
+            let work = std::pin::pin!(work);
+            let work = polls::watch(work);
             let result = match timeout.filter(|_| !self.options.is_blocking) {
                 Some(timeout) => tokio::time::timeout(timeout, work).await.map_err(|_| timed_out(timeout))??,
                 None => work.await?,
@@ -301,7 +332,9 @@ impl StepCall<'_> {
     /// The call has its result.
     pub(super) fn end(&mut self) {
         self.forget_inside();
-        self.working_since = None;
+        if self.working_since.take().is_some() {
+            self.name.context.run().last_saved = Some(self.saved.id.clone());
+        }
     }
 }
 
@@ -309,6 +342,7 @@ impl StepCall<'_> {
 impl Drop for StepCall<'_> {
     fn drop(&mut self) {
         let context = self.name.context;
+        context.run().working.remove(&self.saved.id);
         // `try_join!` also drops the other branches when one of them suspends the job.
         let is_suspended = || context.is_waiting() || context.held_until().is_some();
         let Some(since) = self.working_since.filter(|_| !is_suspended()) else { return };

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use acta_core::internal::SavedCall;
 use acta_core::internal::steps::CallId;
 
+use super::polls::{Branch, Start};
+
 /// The id of the innermost step around a call, and the id of the first call of its name.
 pub(super) type Place = (Option<String>, String);
 
@@ -18,6 +20,8 @@ pub(super) struct Calls {
     counts: BTreeMap<Place, usize>,
     /// The places whose latest call has not returned.
     pub(super) open: BTreeSet<Place>,
+    /// For each place whose latest call had other work beside it: its start and its branch.
+    pub(super) accompanied: BTreeMap<Place, (Start, Branch)>,
 }
 
 impl Calls {
@@ -38,7 +42,7 @@ impl Calls {
             let (within, name) = place.clone();
             let number = *self.highest.entry(name.clone()).and_modify(|number| *number += 1).or_insert(1);
             let id = CallId { number, ..CallId::parse(&name) }.to_string();
-            known.push(SavedCall { id, name, number, within, position: None, tries: 0 });
+            known.push(SavedCall { id, name, number, within, ..SavedCall::default() });
         }
         known[count - 1].clone()
     }
@@ -49,16 +53,20 @@ impl Calls {
         Some(&self.known.get(place)?.get(self.counts.get(place)?.checked_sub(1)?)?.id)
     }
 
-    /// The ids of the calls that any run has made at a place.
+    /// Why this run's calls at a place may have got the results of others, unless each doubtful one was rolled back again.
     #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
-    pub(super) fn ids(&self, place: &Place) -> impl Iterator<Item = &str> {
-        self.known.get(place).into_iter().flatten().map(|call| call.id.as_str())
+    pub(super) fn doubt(&self, place: &Place) -> Option<String> {
+        self.known.get(place)?.iter().take(*self.counts.get(place)?).find_map(|call| call.doubt.clone())
     }
 
     /// Lets the next call at a place get the id of the latest.
     #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
     pub(super) fn take_back(&mut self, place: &Place) {
-        self.counts.entry(place.clone()).and_modify(|count| *count = count.saturating_sub(1));
+        let Some(count) = self.counts.get_mut(place).filter(|count| **count > 0) else { return };
+        *count -= 1;
+        if let Some(call) = self.known.get_mut(place).and_then(|calls| calls.get_mut(*count)) {
+            call.doubt = None;
+        }
     }
 
     /// Lets the calls inside a step begin again from the first, and returns the ids of that step and of those inside it.
@@ -70,6 +78,7 @@ impl Calls {
                 self.known.range((Some(outer.clone()), String::new())..).take_while(|(place, _)| is_inside(place));
             for (place, calls) in inside {
                 self.counts.remove(place);
+                self.accompanied.remove(place);
                 steps.extend(calls.iter().map(|call| call.id.clone()).filter(|id| id != step));
             }
             done += 1;

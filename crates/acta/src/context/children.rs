@@ -8,8 +8,9 @@ use acta_core::workflow::{ChildCounts, LinkQuery, Relation, SPAWN_PREFIX, Spawn,
 
 use super::call::StepOptions;
 use super::journal::Unsaved;
+use super::polls::Branch;
 use super::values::check_name;
-use super::{Context, Wait};
+use super::{Context, Wait, polls};
 use crate::ops::JobResults;
 use crate::{Job, JobError, JobSet, Prepared};
 
@@ -81,8 +82,14 @@ impl Context {
     }
 
     async fn add_children(&self, step: &str, jobs: JobSet, detached: bool) -> Result<Spawned, JobError> {
+        let branch = Branch::of(&detached);
+        polls::operate(std::pin::pin!(self.call_spawn(step, jobs, detached, branch))).await
+    }
+
+    async fn call_spawn(&self, step: &str, jobs: JobSet, detached: bool, branch: Branch) -> Result<Spawned, JobError> {
         check_name(step)?;
-        let mut call = self.open(CallId { is_spawn: true, name: step, number: 1 }).await?.call(StepOptions::default());
+        let name = self.open(CallId { is_spawn: true, name: step, number: 1 }, Some(branch)).await?;
+        let mut call = name.call(StepOptions::default());
         let spawned = if let Some(saved) = Box::pin(call.replay()).await? {
             Spawned::from_step(&saved)?
         } else {
@@ -113,6 +120,15 @@ impl Context {
         let spawned = self.with_retries(|| queue.store.spawn(spawn.clone())).await?;
         self.remember(id, Json::trusted(serde_json::to_string(&spawned).unwrap_or_default())).await?;
         Ok(spawned)
+    }
+
+    /// Before a wait for children. Without the note, a step after the wait would count as a look.
+    pub(super) async fn note_that_looks_are_recorded(&self) -> Result<(), JobError> {
+        let name = StepName::Seen("0").to_string();
+        if !self.saved().await.map_err(|error| self.halt(error.into()))?.contains_key(&name) {
+            self.run().unsaved.push(Unsaved::note((name, Json::trusted("true"))));
+        }
+        Ok(())
     }
 
     /// Before a step's result is saved: saves what its function has learnt of children.

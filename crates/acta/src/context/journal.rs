@@ -3,6 +3,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use acta_core::internal::life::Period;
+use acta_core::internal::steps::StepName;
 use acta_core::internal::{Replay, SavedSteps};
 use acta_core::store::{Failure, JobUpdate, Outcome};
 use acta_core::worker::StopReason;
@@ -87,7 +88,11 @@ impl Context {
     pub(super) async fn flush(&self) -> Result<(), JobError> {
         for Unsaved { name, value, .. } in self.due_entries() {
             self.save(&name, value, None).await.map_err(|error| self.halt(error.into()))?;
-            self.run().unsaved.retain(|entry| entry.name != name);
+            let mut run = self.run();
+            run.unsaved.retain(|entry| entry.name != name);
+            if let StepName::Failed(id) = StepName::parse(&name) {
+                run.last_saved = Some(id.into());
+            }
         }
         Ok(())
     }

@@ -7,7 +7,9 @@ mod commits;
 mod ending;
 mod files;
 mod journal;
+pub(crate) mod polls;
 mod progress;
+mod races;
 mod spans;
 mod steps;
 pub(crate) mod stop_signal;
@@ -33,7 +35,7 @@ use acta_core::internal::{FailureOrigin, Plan, SavedSteps, StopCause, conclude};
 use acta_core::store::{Claimant, JobUpdate, Outcome, Report, Reported};
 use acta_core::worker::StopReason;
 use acta_core::{Clock, FailedJob, JobId, Name, Namespace, Result, Span, Store, Timestamp, Traceparent};
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::{Notify, OnceCell, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::context::stop_signal::StopSignal;
@@ -63,6 +65,7 @@ struct Inner {
     /// The number of questions of waits and patches that have no answer yet.
     asking: watch::Sender<isize>,
     signal_turn: tokio::sync::Mutex<()>,
+    has_reached_more: Notify,
     /// The outcome, whatever the handler returns, once it has met a value that cannot be decrypted.
     undecrypted: OnceLock<Box<Outcome>>,
     /// The end of the hold that the handler has put on a limit.
@@ -110,6 +113,7 @@ impl Context {
                 busy,
                 asking,
                 signal_turn,
+                has_reached_more: Notify::new(),
                 undecrypted,
                 held_until: OnceLock::new(),
                 waited_ms: AtomicI64::new(0),

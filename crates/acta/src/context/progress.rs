@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use acta_core::internal::PendingWait;
+use acta_core::internal::{PendingWait, TentativeStep};
 use acta_core::store::Outcome;
 use tokio::sync::{Notify, watch};
 
 use super::Context;
 use super::calls::Calls;
 use super::journal::Unsaved;
+use super::races::Working;
 
 /// How long a wait in a separate task lets other branches run. It needs a limit, because a step may have spawned that
 /// task and be awaiting it.
@@ -50,8 +51,10 @@ pub(super) struct RunProgress {
     pub(super) saved_failures: BTreeSet<String>,
     /// The depth and the id of the innermost step that was dropped since a step last began.
     pub(super) dropped_step: Option<(usize, String)>,
-    /// The id of the last step or spawn whose work has begun.
-    pub(super) last_begun: Option<String>,
+    /// The calls whose work has begun and that have not returned, by id.
+    pub(super) working: BTreeMap<String, Working>,
+    /// The id of the last step or spawn whose result or failure this run has saved.
+    pub(super) last_saved: Option<String>,
     /// The run's outcome, if that no longer depends on the handler.
     pub(super) verdict: Option<Outcome>,
     /// The last entry of the earlier runs, until something new begins, and the steps around it.
@@ -62,9 +65,14 @@ pub(super) struct RunProgress {
     /// For each replayed step in a transaction, the mark of that transaction.
     #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
     pub(super) replayed_in: BTreeMap<String, acta_core::Json>,
+    /// The calls that this run has saved, and has taken back after a rollback.
+    #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
+    pub(super) undone: BTreeSet<String>,
     /// The steps that were saved in transactions of the application, which may not have committed, each with the
     /// steps around it.
     pub(super) in_transactions: BTreeMap<String, Vec<String>>,
+    /// Those of them whose transactions were open when the run last began something, oldest first.
+    pub(super) watched: Vec<TentativeStep>,
     /// The number of calls of each wait.
     pub(super) waits: BTreeMap<WaitIdentity, u32>,
     /// The waits that have been called and are not over.

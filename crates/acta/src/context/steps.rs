@@ -1,5 +1,6 @@
 //! Saved steps, and patches.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use acta_core::internal::WaitQuestion;
@@ -8,9 +9,10 @@ use acta_core::{Backoff, Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::Context;
 use super::call::{OpenName, StepOptions};
+use super::polls::Branch;
 use super::values::{check_name, encode};
+use super::{Context, polls};
 use crate::JobError;
 
 /// A step with options. See [`Context::prepare_step`].
@@ -51,7 +53,7 @@ impl Context {
     ///
     /// An error that the handler returns fails the attempt, and the retry runs the step again. If the handler instead
     /// begins another step or a wait, the error is saved, and later runs get it too. A step that the handler drops
-    /// before it goes on never returns in later runs.
+    /// before it goes on never returns in later runs, and one that has lost a race against a timer loses it again.
     ///
     /// A rollback around the step does not undo its saving. So begin and commit a transaction inside `work`, or use
     /// `step_in`.
@@ -74,6 +76,7 @@ impl Context {
     /// such jobs until [`Jobs::count_patch`](crate::ops::Jobs::count_patch) finds none.
     pub async fn patched(&self, name: &str) -> Result<bool, JobError> {
         let _busy = self.operation();
+        self.check_not_rolled_back(None).await?;
         self.flush().await?;
         if let Some(answer) = self.ask_patch(name, false).await? {
             return Ok(answer);
@@ -130,7 +133,9 @@ impl<'c> Step<'c> {
             let work = next_work()();
             move |(): &mut ()| work
         };
-        self.perform_with(&mut (), next_work).await
+        let mut nothing = ();
+        let branch = Branch::of(&self);
+        polls::operate(pin!(self.perform_with(&mut nothing, next_work, branch))).await
     }
 
     /// Runs a plain step, whose function gets `argument`.
@@ -138,8 +143,9 @@ impl<'c> Step<'c> {
         self,
         argument: &mut A,
         mut next_work: impl FnMut() -> W,
+        branch: Branch,
     ) -> Result<T, JobError> {
-        let mut call = Box::pin(self.open()).await?.call(self.options);
+        let mut call = Box::pin(self.open(branch)).await?.call(self.options);
         if let Some(saved) = Box::pin(call.replay()).await? {
             return call.decode(&saved);
         }
@@ -155,7 +161,7 @@ impl<'c> Step<'c> {
         Box::pin(call.save(value, ran)).await.map(|()| result)
     }
 
-    pub(super) async fn open(self) -> Result<OpenName<'c>, JobError> {
+    pub(super) async fn open(self, branch: Branch) -> Result<OpenName<'c>, JobError> {
         let Self { context, name, options } = self;
         check_name(name)?;
         if options.max_attempts == Some(0) || (options.max_attempts.is_none() && options.backoff.is_some()) {
@@ -163,7 +169,7 @@ impl<'c> Step<'c> {
                 Error::invalid("step", name, "needs a max_attempts of at least 1 in order to be retried").into()
             );
         }
-        context.open(CallId { is_spawn: false, name, number: 1 }).await
+        context.open(CallId { is_spawn: false, name, number: 1 }, Some(branch).filter(|_| !options.is_blocking)).await
     }
 }
 

@@ -1,8 +1,10 @@
 //! Steps that commit with the application's transaction.
 
+use std::pin::pin;
 use std::sync::Mutex;
 
-use acta_core::internal::steps::{CallId, StepName};
+use acta_core::internal::steps::StepName;
+use acta_core::internal::{SavedSteps, TentativeStep, WaitQuestion, resolve};
 use acta_core::{Error, Json, Result};
 use acta_store::Opened;
 use acta_store::internal::{CANCELLED, CallerStep, StepAction, StepConnection, TransactionFault};
@@ -10,11 +12,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::call::{OpenName, StepCall, StepOptions};
+use super::commits::refuse_uncommitted;
 use super::journal::Unsaved;
+use super::polls::Branch;
 use super::progress::within;
 use super::steps::{StepWork, once};
 use super::values::{encode, refused};
-use super::{Context, Step};
+use super::{Context, Step, polls};
 use crate::JobError;
 use crate::enqueue::caller::database_of;
 
@@ -25,7 +29,8 @@ impl Context {
     ///
     /// `caller` is as for [`Ledger::enqueue_in`](crate::Ledger::enqueue_in). Commit before the handler waits or
     /// returns, or the attempt fails with the code `uncommitted`. If `work` fails, its writes are undone, and the
-    /// transaction can go on. After a rollback, the step runs again when it is called again.
+    /// transaction can go on. After a rollback, the step runs again when it is called again, and any other call fails the
+    /// attempt. To go on without it, put the whole transaction inside a plain step. In a loop, give each turn its own name.
     ///
     /// On PostgreSQL, the job is not locked before the commit, which fails if the claim has been lost or cancelled by
     /// then. If the handler returns a serialization failure, a deadlock or the loss of the connection, the job runs again
@@ -59,33 +64,6 @@ impl Context {
         work: impl FnOnce() -> Result<T, JobError>,
     ) -> Result<T, JobError> {
         self.prepare_step(name).perform_blocking(transaction, once(work))
-    }
-
-    /// Refuses a new call where an earlier run made none, if that run has lost a call of this name. Its next call was
-    /// then no repeat, and this run has been given the wrong results.
-    async fn check_not_shifted(&self, call: &StepCall<'_>, is_blocking: bool) -> Result<(), JobError> {
-        let place = &call.name.place;
-        if !self.is_replaying().await? || self.run().around_last.iter().any(|step| step == call.id()) {
-            return Ok(());
-        }
-        let has_lost_call = {
-            let saved = self.saved().await?;
-            self.run().calls.ids(place).any(|id| saved.contains_key(&StepName::Undone(id).to_string()))
-        };
-        // The last saved entry may be in another branch.
-        if has_lost_call && !is_blocking {
-            self.go_last().await;
-        }
-        if !has_lost_call || !self.is_replaying().await? {
-            return Ok(());
-        }
-        let message = format!(
-            "an earlier run went on after a transaction of the step {:?} was rolled back, so the saved results no longer \
-             match its calls; check what was written. To catch a transaction's failure, put the whole transaction \
-             inside a plain step",
-            CallId::parse(&place.1).name
-        );
-        Err(self.halt(JobError::for_good("uncommitted", message)))
     }
 }
 
@@ -133,19 +111,31 @@ impl<'s> Step<'s> {
     async fn perform_in<C: StepConnection, T: Serialize + DeserializeOwned, W: for<'c> StepWork<&'c mut C, T>>(
         self,
         connection: &mut C,
-        mut next_work: impl FnMut() -> W,
+        next_work: impl FnMut() -> W,
         is_blocking: bool,
     ) -> Result<T, JobError> {
-        let (context, options) = (self.context, StepOptions { is_blocking, ..self.options });
-        if context.queue().ledger.is_for_tests {
-            return Self { options, ..self }.perform_with(connection, next_work).await;
+        let step = Self { options: StepOptions { is_blocking, ..self.options }, ..self };
+        let branch = Branch::of(connection);
+        if self.context.queue().ledger.is_for_tests {
+            return polls::operate(pin!(step.perform_with(connection, next_work, branch))).await;
         }
-        let mut transaction = Transaction { context, ledger: database_of(&context.queue().ledger)?, connection };
+        polls::operate(pin!(step.perform_on(connection, next_work, branch))).await
+    }
+
+    async fn perform_on<C: StepConnection, T: Serialize + DeserializeOwned, W: for<'c> StepWork<&'c mut C, T>>(
+        self,
+        connection: &mut C,
+        mut next_work: impl FnMut() -> W,
+        branch: Branch,
+    ) -> Result<T, JobError> {
+        let Self { context, options, .. } = self;
+        let ledger = database_of(&context.queue().ledger)?;
+        let mut transaction = Transaction { context, ledger, connection };
         context.run().has_transactions = true;
-        if is_blocking {
+        if options.is_blocking {
             transaction.read_journal().await?;
         }
-        let name = self.open().await?;
+        let name = self.open(branch).await?;
         transaction.take_back_lost_calls(&name).await?;
         let locks_ledger = !context.queue().store.is_parallel();
         let mut call = name.call(StepOptions { is_in_transaction: true, locks_ledger, ..options });
@@ -153,17 +143,26 @@ impl<'s> Step<'s> {
             transaction.mark_replay(&call).await?;
             return call.decode(&saved);
         }
-        context.check_not_shifted(&call, is_blocking).await?;
+        let doubt = context.run().calls.doubt(&call.name.place);
+        if let Some(doubt) = doubt {
+            return Err(context.halt(JobError::for_good("uncommitted", doubt)));
+        }
+        let note = context.run().undone.contains(call.id()).then(|| StepName::Undone(call.id()).to_string());
         call.begin().await?;
         loop {
-            let error = match transaction.try_in_savepoint(&call, next_work()).await {
+            let error = match transaction.try_in_savepoint(&call, note.as_deref(), next_work()).await {
                 Ok(result) => {
                     call.end();
                     return Ok(result);
                 }
                 Err(error) => error,
             };
-            call.retry_after(error).await?;
+            if let Err(error) = call.retry_after(error).await {
+                // The note goes before the failure.
+                let unsaved = note.map(|note| Unsaved::note((note, Json::trusted("true"))));
+                context.run().unsaved.splice(0..0, unsaved);
+                return Err(error);
+            }
         }
     }
 }
@@ -210,7 +209,7 @@ impl<C: StepConnection> Transaction<'_, C> {
             let mut run = self.context.run();
             run.calls.take_back(&name.place);
             if mark.is_none() {
-                run.unsaved.push(Unsaved::note((StepName::Undone(&id).to_string(), Json::trusted("true"))));
+                run.undone.insert(id);
             }
         }
     }
@@ -227,10 +226,11 @@ impl<C: StepConnection> Transaction<'_, C> {
     async fn try_in_savepoint<T: Serialize + DeserializeOwned>(
         &mut self,
         call: &StepCall<'_>,
+        note: Option<&str>,
         work: impl for<'c> StepWork<&'c mut C, T>,
     ) -> Result<T, JobError> {
         self.command("SAVEPOINT acta_step").await?;
-        let result = self.try_once(call, work).await;
+        let result = self.try_once(call, note, work).await;
         // If the rollback fails, so has the whole transaction, and the first error says why.
         if result.is_ok() || self.command("ROLLBACK TO acta_step").await.is_ok() {
             self.command("RELEASE acta_step").await?;
@@ -238,9 +238,11 @@ impl<C: StepConnection> Transaction<'_, C> {
         result
     }
 
+    /// `note` is saved together with the result.
     async fn try_once<T: Serialize + DeserializeOwned>(
         &mut self,
         call: &StepCall<'_>,
+        note: Option<&str>,
         work: impl for<'c> StepWork<&'c mut C, T>,
     ) -> Result<T, JobError> {
         let (context, id) = (self.context, call.id());
@@ -249,6 +251,9 @@ impl<C: StepConnection> Transaction<'_, C> {
         }
         if let Some(saved) = self.send(id, StepAction::Begin).await? {
             return call.decode(&self.decrypt(id, &saved)?);
+        }
+        if !context.queue().store.is_parallel() {
+            self.check_not_rolled_back(id).await?;
         }
         let (result, ran) = call.run(work.start(self.connection)).await?;
         context.check_not_halted()?;
@@ -259,18 +264,46 @@ impl<C: StepConnection> Transaction<'_, C> {
             self.send_unsaved().await?;
         }
         let value = encode(&call.title(), &result).and_then(|value| self.encrypt(id, value));
-        self.send(id, StepAction::Save(&value.map_err(|error| context.halt(error))?, ran)).await?;
-        context.run().in_transactions.insert(id.into(), within());
+        let saved = self.send(id, StepAction::Save(&value.map_err(|error| context.halt(error))?, ran)).await?;
+        let transaction = saved.map(|saved| serde_json::from_str(saved.as_str())).transpose()?;
+        if let Some(note) = note {
+            self.send_note(note, Json::trusted("true")).await?;
+        }
+        let mut run = context.run();
+        run.in_transactions.insert(id.into(), within());
+        run.watched.retain(|watched| watched.step != id);
+        run.watched.push(TentativeStep { step: id.into(), transaction });
         Ok(result)
+    }
+
+    /// On SQLite, while this transaction has the write lock: an earlier step that it does not see was rolled back.
+    async fn check_not_rolled_back(&mut self, id: &str) -> Result<(), JobError> {
+        let (context, calls) = (self.context, self.context.steps_before(Some(id)));
+        for call in &calls {
+            if self.send(&call.step, StepAction::Find).await?.is_none() {
+                let question = WaitQuestion::Committed { steps: vec![call.step.clone()], last: None };
+                let (answer, _) = resolve(&SavedSteps::new(), &question, context.now())?;
+                return refuse_uncommitted(answer).map_err(|error| context.halt(error));
+            }
+        }
+        // The others have committed, or share the fate of the latest.
+        let others = calls.split_last().map_or(&[][..], |(_, others)| others);
+        context.run().watched.retain(|watched| !others.contains(watched));
+        Ok(())
     }
 
     /// Saves the unsaved entries in this transaction. They stay unsaved for the run, since it may be rolled back.
     async fn send_unsaved(&mut self) -> Result<(), JobError> {
         for Unsaved { name, value, .. } in self.context.due_entries() {
-            if self.send(&name, StepAction::Begin).await?.is_none() {
-                let (value, now) = (self.encrypt(&name, value)?, self.context.now());
-                self.send(&name, StepAction::Save(&value, (now, now))).await?;
-            }
+            self.send_note(&name, value).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_note(&mut self, name: &str, value: Json) -> Result<(), JobError> {
+        if self.send(name, StepAction::Begin).await?.is_none() {
+            let (value, now) = (self.encrypt(name, value)?, self.context.now());
+            self.send(name, StepAction::Save(&value, (now, now))).await?;
         }
         Ok(())
     }

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::journal::Unsaved;
+use super::polls::{self, Start};
 use super::progress::within;
 use super::values::decode;
 use super::{Context, spans};
@@ -67,10 +68,9 @@ impl Context {
             _ => self.ask_here(&question).await,
         };
         let answer = answer.map_err(|error| if error.is_invalid() { error.into() } else { self.halt(error.into()) })?;
-        let mut run = self.run();
-        run.reached.extend(answer.reached.iter().cloned());
+        self.reach(answer.reached.iter().cloned());
         if answer.is_new {
-            run.silent_until = None;
+            self.run().silent_until = None;
             spans::mark_wait(&question, &answer).in_scope(|| ());
         }
         Ok(answer)
@@ -195,12 +195,16 @@ impl Wait<'_> {
         question: impl FnOnce(WaitCall) -> WaitQuestion,
     ) -> Result<WaitAnswer, JobError> {
         let (context, _busy) = (self.context, self.context.operation());
-        let (call, _open) = self.call(kind)?;
+        let ((call, _open), late) = (self.call(kind)?, context.overtaken_by(Start::now()));
         context.check_not_halted()?;
         let question = question(call);
         let note = StepName::Dropped(&question.key().unwrap_or_default()).to_string();
         let mut unfinished = Unfinished { context, note: Some(note.clone()) };
         let passed = async {
+            context.check_not_rolled_back(None).await?;
+            if matches!(question, WaitQuestion::Children { .. }) {
+                context.note_that_looks_are_recorded().await?;
+            }
             context.flush().await?;
             // It may be over by now, so the winner of the race must go on first again.
             if context.saved().await?.contains_key(&note) {
@@ -208,12 +212,16 @@ impl Wait<'_> {
             }
             let answer = context.ask(question).await?;
             context.check_not_halted()?;
+            if let Some((late, step)) = late.zip(answer.reached.first()).filter(|_| answer.is_new) {
+                context.note_late_start(step, &late);
+                context.flush().await?;
+            }
             match answer.pending {
                 Some(pending) => Err(context.leave(pending).await),
                 None => Ok(answer),
             }
         };
-        let passed = passed.await;
+        let passed = polls::operate(std::pin::pin!(passed)).await;
         unfinished.note = None;
         passed
     }

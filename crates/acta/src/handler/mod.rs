@@ -13,6 +13,7 @@ use acta_core::store::{Failure, Outcome};
 use acta_core::{Definition, Error, Json, Result, State};
 use serde::Serialize;
 
+use crate::context::polls;
 use crate::context::stop_signal::StopSignal;
 use crate::context::{Context, QueueHandle};
 use crate::encryption::misfit;
@@ -86,11 +87,11 @@ impl Handler {
             let stack = &queue.ledger.stack;
             let mut outcomes = match run {
                 Run::One(run) => {
-                    let running = stack.handle(&contexts[0], run(contexts[0].clone()));
+                    let running = stack.handle(&contexts[0], Box::pin(polls::watch(run(contexts[0].clone()))));
                     vec![within(timeout, running, &contexts).await.unwrap_or_else(|timed_out| timed_out)]
                 }
                 Run::Batch(_, run) => {
-                    let running = stack.handle_batch(&contexts, run(contexts.clone()));
+                    let running = stack.handle_batch(&contexts, Box::pin(polls::watch(run(contexts.clone()))));
                     batch::outcomes(&contexts, within(timeout, running, &contexts).await.flatten())
                 }
             };

@@ -204,7 +204,7 @@ async fn exchanged(
 fn verb(method: &'static str) -> &'static str {
     match method {
         "outline" => "job",
-        "find_steps" => "steps",
+        "find_steps" | "journals" | "transactions" => "steps",
         "diagnose" => "explain",
         "oldest_ready" => "search",
         "config" | "policies" => "policy",

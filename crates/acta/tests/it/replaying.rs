@@ -1,5 +1,8 @@
 //! A later run of a handler takes the path that the first one took.
 
+mod branches;
+mod corrections;
+
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 

@@ -3,6 +3,7 @@
 mod controls;
 mod postgres;
 mod refused;
+mod rollbacks;
 mod shop;
 mod sqlite;
 mod steps;
@@ -19,11 +20,14 @@ use controls::{
     a_job_follows_the_predecessor_of_a_cancelled_successor, job_succeeds_with_the_commit, lost_job_cannot_be_completed,
     the_last_payload_survives_a_race_with_claims,
 };
+use rollbacks::{
+    a_loop_that_skips_a_lost_step_repeats_no_other, a_rollback_inside_a_plain_step_disturbs_no_other_branch,
+    a_transaction_with_two_steps_is_repeated_as_a_whole, nothing_begins_after_a_rollback_but_its_repeat,
+};
 use serde::{Deserialize, Serialize};
 use shop::{Shop, TestDb};
 use steps::{
-    a_job_cannot_complete_past_a_failed_child, a_loop_that_skips_a_lost_step_repeats_no_other,
-    a_lost_step_is_not_retried_once_the_handler_has_gone_on, a_run_cannot_end_well_with_an_uncommitted_step,
+    a_job_cannot_complete_past_a_failed_child, a_run_cannot_end_well_with_an_uncommitted_step,
     a_step_commits_or_rolls_back_with_its_writes, a_step_in_a_transaction_is_encrypted_and_keeps_its_place,
     a_step_needs_its_claim_and_its_ledger, no_step_begins_in_a_job_that_is_being_cancelled,
 };
@@ -324,7 +328,9 @@ with_every_driver! {
     the_last_payload_survives_a_race_with_claims,
     a_step_commits_or_rolls_back_with_its_writes,
     a_run_cannot_end_well_with_an_uncommitted_step,
-    a_lost_step_is_not_retried_once_the_handler_has_gone_on,
+    nothing_begins_after_a_rollback_but_its_repeat,
+    a_transaction_with_two_steps_is_repeated_as_a_whole,
+    a_rollback_inside_a_plain_step_disturbs_no_other_branch,
     a_loop_that_skips_a_lost_step_repeats_no_other,
     a_job_cannot_complete_past_a_failed_child,
     a_step_needs_its_claim_and_its_ledger,

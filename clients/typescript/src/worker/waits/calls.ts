@@ -206,7 +206,7 @@ export class Calls {
     const { id, name, within } = call;
     runner.id = id;
     this.#races.noteIfLate(id, late);
-    await this.#transactions.confirmStanding([...within, id]);
+    await this.#transactions.checkRollbacks([...within, id]);
     if (!(await this.#failures.saveBefore(within, name)))
       throw new CallError(journal.run.raised?.error ?? leftOver(name), "void");
     if (within.length > 0 && !call.isDeclared) await journal.ask(() => ({ kind: "inside", steps: [id], within }));

@@ -28,7 +28,7 @@ export class Races {
   readonly #runners = new Set<Runner>();
   #lulls = 0;
   #awaitsLull = false;
-  /** Whether a step, spawn, wait or patch has returned since the last lull. */
+  /** Whether a step, spawn or wait has returned since the last lull. */
   #hasReturned = false;
 
   constructor(journal: Journal) {
@@ -46,7 +46,7 @@ export class Races {
     this.#runners.delete(runner);
   }
 
-  /** Takes the promise that the handler gets from a step, spawn, wait or patch. */
+  /** Takes the promise that the handler gets from a step, spawn or wait. A patch must not hide a late start. */
   watch<T>(operation: Promise<T>): Promise<T> {
     const noteReturn = () => {
       this.#hasReturned = true;

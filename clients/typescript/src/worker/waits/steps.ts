@@ -71,7 +71,7 @@ export class Steps {
     let transaction: string | undefined;
     const save = async (json: string) => {
       transaction = await record.save(json);
-      if (transactions.hasLostCall(call.id)) await record.saveNote?.(UNDONE_PREFIX + call.id);
+      if (transactions.hasLostCall(call.id)) await record.saveNote(UNDONE_PREFIX + call.id);
     };
     try {
       const step = { attempt: run.attempt, id: call.id, name: call.name, session: await record.session() };

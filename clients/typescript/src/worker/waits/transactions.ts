@@ -25,7 +25,7 @@ export class Transactions {
   readonly #survived = new Set<unknown>();
   #hasLostConnection = false;
   #waits = 0;
-  #lastStanding = Promise.resolve();
+  #lastCheck = Promise.resolve();
 
   constructor(journal: Journal) {
     this.#journal = journal;
@@ -106,11 +106,11 @@ export class Transactions {
    * Fails the attempt if the handler begins something new after a step was rolled back. `steps` are the new call and
    * those around it. If one of them is the repeat of such a step, the handler is putting that right.
    */
-  async confirmStanding(steps: string[]): Promise<void> {
+  async checkRollbacks(steps: string[]): Promise<void> {
     if (this.#watched.size === 0 || steps.some((id) => this.#watched.has(id) || this.#undone.has(id))) return;
     // One at a time, so that a single answer is enough for the branches that begin together after a commit.
-    const ask = () => this.#askStanding(steps);
-    await this.#journal.whileAsking((this.#lastStanding = this.#lastStanding.then(ask, ask)));
+    const ask = () => this.#askForRollbacks(steps);
+    await this.#journal.whileAsking((this.#lastCheck = this.#lastCheck.then(ask, ask)));
   }
 
   confirmInside(outer: string): Promise<void> {
@@ -149,14 +149,14 @@ export class Transactions {
     return mark === undefined ? !(await record.exists()) : record.hasAborted(mark);
   }
 
-  async #askStanding(steps: string[]): Promise<void> {
+  async #askForRollbacks(steps: string[]): Promise<void> {
     const [journal, watched] = [this.#journal, this.#watched];
     journal.run.throwIfDecided();
     // Code outside a step learns only that step's outcome, which covers the transactions inside it.
     const isVisible = (id: string) => this.#tentative.get(id)?.within.every((outer) => steps.includes(outer));
     const calls = [...watched.values()].filter(({ step }) => isVisible(step));
     if (calls.length === 0) return;
-    const answer = await journal.ask(() => ({ kind: "standing", calls, last: journal.lastSaved }));
+    const answer = await journal.ask(() => ({ kind: "rolledBack", calls, last: journal.lastSaved }));
     await this.#failIfUncommitted(answer);
     for (const call of calls)
       if (watched.get(call.step) === call && !answer.open?.includes(call.step)) watched.delete(call.step);

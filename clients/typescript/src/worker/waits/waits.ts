@@ -14,7 +14,7 @@ import type { Races } from "./races.js";
 import { traceWait } from "./spans.js";
 import { stepsOf } from "./step-context.js";
 import type { StepFailures } from "./step-failures.js";
-import { AFTER_PREFIX, labelOf, LOST_PREFIX, short } from "./step-names.js";
+import { AFTER_PREFIX, labelOf, LOST_PREFIX, SEEN_PREFIX, short } from "./step-names.js";
 import type { Transactions } from "./transactions.js";
 
 /** A call of a wait by the handler. */
@@ -123,6 +123,8 @@ export class Waits {
     name: string | undefined,
   ): Promise<{ counts: ChildCounts; outcomes: string | undefined }> {
     const asked: Asked = { kind: "children", name, spawned: family.spawned() };
+    // Release 0.5 recorded no looks, so without this note a step after the wait would count as one.
+    this.journal.queueNote(`${SEEN_PREFIX}0`);
     const { children, outcomes } = await this.#pass(asked, (call, spawned) => ({ kind: "children", call, spawned }));
     if (outcomes?.value !== undefined) this.journal.queueNote(outcomes.name, outcomes.value);
     return { counts: toChildCounts(children ?? undefined), outcomes: outcomes?.name };
@@ -206,7 +208,7 @@ export class Waits {
     try {
       await this.journal.ready();
       const isKnown = this.#patches.has(key) || this.journal.known(key);
-      if (!isKnown) await this.transactions.confirmStanding(stepsOf(run.attempt));
+      if (!isKnown) await this.transactions.checkRollbacks(stepsOf(run.attempt));
     } catch (error) {
       if (!run.wait) run.veto(error);
       throw error;

@@ -52,6 +52,12 @@ impl Cut {
         })
     }
 
+    /// Whether a restart that keeps the steps with these names may still discard a note.
+    pub(crate) fn may_renew(names: &[String]) -> bool {
+        let mut steps = names.iter().map(|name| StepName::parse(name));
+        steps.any(|step| matches!(step, StepName::Retry(_) | StepName::Outcomes(_) | StepName::Undone(_)))
+    }
+
     /// The cut for a restart of a job whose last run has `failed` in a step with this title.
     pub fn of(journal: &Journal, restart: &Restart, failed: Option<&str>) -> Result<Self> {
         let end = match &restart.from_step {
@@ -65,7 +71,7 @@ impl Cut {
             None => journal.len(),
         };
         let (kept, rest) = journal.split_at(end);
-        let renewed = unfinished(kept, rest).chain(renewed_outcomes(kept, restart));
+        let renewed = unfinished(kept, rest).chain(renewed_notes(kept, restart));
         let discarded = renewed.chain(rest.iter().map(|(name, _)| name)).cloned().collect();
         let lost = || rest.iter().map(|(name, _)| StepName::parse(name));
         let repeated = lost().filter(|step| step.outcome_of().is_some() || matches!(step, StepName::Ended(_)));
@@ -92,12 +98,15 @@ fn unfinished<'j>(kept: &'j Journal, rest: &'j Journal) -> impl Iterator<Item = 
 }
 
 /// The notes of the waits that see their children's outcomes anew. If saved steps may rely on the old ones, that takes
-/// the operator's express choice to keep the steps.
-fn renewed_outcomes<'j>(kept: &'j Journal, restart: &Restart) -> impl Iterator<Item = &'j String> + use<'j> {
+/// the operator's express choice to keep the steps. That choice also ends the doubts about rolled-back calls.
+fn renewed_notes<'j>(kept: &'j Journal, restart: &Restart) -> impl Iterator<Item = &'j String> + use<'j> {
     let is_chosen = restart.keep_steps == Some(true) && restart.payload.is_none() && restart.from_step.is_none();
     let binding: HashSet<_> = acted_on(kept).map(|(name, ..)| name).filter(|_| !is_chosen).collect();
-    let notes = kept.iter().map(|(name, _)| name).filter(|name| matches!(StepName::parse(name), StepName::Outcomes(_)));
-    notes.filter(move |name| !binding.contains(name))
+    kept.iter().map(|(name, _)| name).filter(move |name| match StepName::parse(name) {
+        StepName::Outcomes(_) => !binding.contains(name),
+        StepName::Undone(_) => is_chosen,
+        _ => false,
+    })
 }
 
 /// The first place in the journal that belongs to the step, spawn or wait with this title, or to anything inside it.
@@ -106,6 +115,7 @@ fn start_of(journal: &Journal, title: &str) -> Option<usize> {
     let nesting = Nesting::of(journal);
     journal.iter().position(|(name, _)| match StepName::parse(name) {
         StepName::Outer(label) => nesting.0.get(label).is_some_and(|around| around.iter().any(|id| is_chosen(id))),
+        StepName::Late(subject) | StepName::Undone(subject) => is_chosen(subject),
         _ => is_chosen(name),
     })
 }

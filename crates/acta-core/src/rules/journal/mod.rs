@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashSet};
 
 pub(crate) use self::cut::wait_title;
 pub use self::cut::{Cut, acted_on, has_history, titles};
-pub use self::replay::{Replay, SavedCall, SavedFailure};
+pub use self::replay::{LateStart, Overtaken, Replay, SavedCall, SavedFailure};
 use crate::model::steps::{StepName, short};
 use crate::value::Json;
 

@@ -11,6 +11,9 @@ use crate::model::{FailureKind, Span};
 use crate::rules::waits::Outcomes;
 use crate::value::Json;
 
+/// How much longer than twice its first time a later run waits for a late start.
+const LATE_PATIENCE_MS: u64 = 5_000;
+
 /// The calls that a job's earlier runs have made, and how far they came.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -33,7 +36,7 @@ pub struct Replay {
 }
 
 /// A call of a step or a spawn that has left something in the journal.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SavedCall {
     /// The name of its result. Its failure has the prefix `acta.wait:failed:`.
@@ -50,6 +53,34 @@ pub struct SavedCall {
     pub position: Option<usize>,
     /// How many of its tries have failed and were to be repeated.
     pub tries: u32,
+    /// Present if it may have lost a race against a timer or other work of the handler's own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub overtaken: Option<Overtaken>,
+    /// Present if it followed a call that was rolled back. Unless its transaction is rolled back again, a new call of its
+    /// name fails the job for good, with this message and the code `uncommitted`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<String>,
+}
+
+/// What a run must reach before a call returns.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct Overtaken {
+    /// The ids of the calls, and the saved steps of the waits, that began late while it was open.
+    pub by: Vec<String>,
+    /// How long to wait for them. A changed handler may no longer have them.
+    pub patience_ms: u64,
+}
+
+/// The value of a [`StepName::Late`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LateStart {
+    /// The ids of the calls that were open.
+    pub open: Vec<String>,
+    /// The longest that one of them had been open.
+    pub after_ms: u64,
 }
 
 impl SavedCall {
@@ -58,7 +89,7 @@ impl SavedCall {
         let (name, number) = (CallId { number: 1, ..call }.to_string(), call.number);
         calls.entry((name.clone(), number)).or_insert_with(|| {
             let within = around.last().cloned();
-            Self { id: call.to_string(), name, number, within, position: None, tries: 0 }
+            Self { id: call.to_string(), name, number, within, ..Self::default() }
         })
     }
 }
@@ -67,7 +98,7 @@ impl Replay {
     /// Reads a journal. It needs no value of the application, and so no encryption key.
     pub fn of(journal: &Journal) -> Self {
         let (nesting, mut calls, mut last) = (Nesting::of(journal), BTreeMap::new(), None);
-        let (mut children, mut seen) = (0, 0);
+        let (mut children, mut seen) = (0, seen_without_record(journal));
         // A step has taken its number once something has begun inside it.
         for around in nesting.0.values() {
             for (depth, id) in around.iter().enumerate() {
@@ -102,9 +133,59 @@ impl Replay {
                 _ => {}
             }
         }
+        note_races_and_rollbacks(journal, &nesting, &mut calls);
         let around = last.as_deref().map(|last| nesting.around(last).to_vec()).unwrap_or_default();
         Self { calls: calls.into_values().collect(), last, around, children, seen }
     }
+}
+
+fn note_races_and_rollbacks(journal: &Journal, nesting: &Nesting<'_>, calls: &mut BTreeMap<(String, u32), SavedCall>) {
+    for (name, value) in journal {
+        match StepName::parse(name) {
+            StepName::Late(key) => {
+                let LateStart { open, after_ms } = serde_json::from_str(value.as_str()).unwrap_or_default();
+                let patience_ms = after_ms.saturating_mul(2).saturating_add(LATE_PATIENCE_MS);
+                for id in &open {
+                    let call = SavedCall::add(calls, CallId::parse(id), nesting.around(id));
+                    let overtaken = call.overtaken.get_or_insert_default();
+                    overtaken.by.push(key.into());
+                    overtaken.patience_ms = overtaken.patience_ms.max(patience_ms);
+                }
+            }
+            StepName::Undone(id) => {
+                let call = SavedCall::add(calls, CallId::parse(id), nesting.around(id));
+                call.doubt = call.position.map(|_| doubt(CallId::parse(id)));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// A handler that repeats a rolled-back call looks like one that goes on to the next turn of a loop. A replay of the
+/// latter gives each turn the result of the next, and does the last one again.
+fn doubt(call: CallId<'_>) -> String {
+    format!(
+        "the step {:?} was called again after its transaction was rolled back. If that call was no repeat, the next \
+         would now write twice; check what was written, and go on with `orchestrator jobs restart ID --keep-steps`. To \
+         avoid this, give each turn its own name, such as \"{}-1\"",
+        call.title(),
+        call.name
+    )
+}
+
+/// Release 0.5 did not record a look at children. So one counts as made if a step was saved after the wait, because
+/// later runs skip that step.
+fn seen_without_record(journal: &Journal) -> u64 {
+    let (mut covered, mut seen) = (0, 0);
+    for (name, value) in journal {
+        match StepName::parse(name) {
+            StepName::Seen(_) | StepName::Outcomes(_) => break,
+            StepName::Children(_) | StepName::UnnamedChildren(_) => covered = value.as_str().parse().unwrap_or(0),
+            step if step.outcome_of().is_some() => seen = covered.max(seen),
+            _ => {}
+        }
+    }
+    seen
 }
 
 /// The value of a [`StepName::Failed`].

@@ -130,3 +130,30 @@ fn an_unknown_step_is_refused_with_the_known_ones() {
     let error = Cut::of(&steps, &Restart::default().from_step("pai"), None).unwrap_err();
     assert!(error.to_string().ends_with("pay, pay#2, rest"), "{error}");
 }
+
+#[test]
+fn a_step_that_release_0_5_saved_after_a_wait_counts_as_a_look_at_its_children() {
+    let seen = |steps: &[&str]| Replay::of(&journal(steps)).seen;
+    assert_eq!(seen(&["acta.children:1=3", "report", "acta.wait:children:1:rest=5"]), 3);
+    assert_eq!(seen(&["report", "acta.wait:children:1:all=3", "acta.wait:seen:0", "mail"]), 0);
+    assert_eq!(seen(&["acta.wait:seen:0", "acta.wait:children:1:all=3", "mail"]), 0);
+}
+
+#[test]
+fn a_call_waits_for_what_began_late_while_it_was_open() {
+    let late = |key: &str, after_ms: u32| format!(r#"acta.wait:late:{key}={{"open":["card"],"afterMs":{after_ms}}}"#);
+    let steps = ["first", &late("invoice", 100), "invoice", &late("acta.wait:sleep:1:rest", 400)];
+    let by = vec!["invoice".into(), "acta.wait:sleep:1:rest".into()];
+    assert_eq!(Replay::of(&journal(&steps)).calls[0].overtaken, Some(Overtaken { by, patience_ms: 5_800 }));
+    assert_eq!(cut(&steps, Some("invoice")).discarded.len(), 3);
+}
+
+#[test]
+fn the_doubt_about_a_repeated_call_ends_with_that_call_or_by_choice() {
+    let steps = ["first", "acta.wait:undone:pay", "pay"];
+    assert!(Replay::of(&journal(&steps)).calls[1].doubt.as_ref().is_some_and(|doubt| doubt.contains("--keep-steps")));
+    assert!(cut(&steps, None).discarded.is_empty());
+    assert_eq!(cut(&steps, Some("pay")).discarded, steps[1..]);
+    let chosen = Cut::of(&journal(&steps), &Restart::default().keeping_steps(true), None).unwrap();
+    assert_eq!(chosen.discarded, ["acta.wait:undone:pay"]);
+}

@@ -1,10 +1,10 @@
 //! Waits for children, and the failed children that a handler has not looked at.
 
-use super::{Outcomes, OutcomesNote, PendingWait, Resolver, WaitAnswer, WaitCall};
+use super::{Lookup, Outcomes, OutcomesNote, PendingWait, Resolver, WaitAnswer, WaitCall};
 use crate::interface::{Link, LinkQuery, Relation, Spawned, Store};
 use crate::model::steps::{StepKind, StepName};
 use crate::model::{CHILDREN_SIGNAL, ChildCounts, LinkStatus};
-use crate::rules::journal::wait_title;
+use crate::rules::journal::{Replay, wait_title};
 use crate::value::{JobId, Json, Name, Result};
 
 /// What an answer needs to know about a job's children. The saved steps do not have their outcomes.
@@ -12,9 +12,8 @@ use crate::value::{JobId, Json, Name, Result};
 pub(super) enum ChildLookup {
     /// The counts of the `first` children, and the `note` of their outcomes.
     Counts { first: u64, note: Option<String> },
-    /// Whether one of the `first` children has failed, apart from those that the handler has `seen`. `passed` has
-    /// the title and the counts of a wait that the handler has gone on from without a look.
-    Unseen { seen: u64, first: u64, passed: Option<(String, ChildCounts)> },
+    /// Whether one of the `first` children has failed, apart from those that the handler has `seen`.
+    Unseen { seen: u64, first: u64 },
 }
 
 impl Resolver<'_> {
@@ -37,7 +36,8 @@ impl Resolver<'_> {
             return Ok(WaitAnswer { children: Some(counts), outcomes, ..answer });
         }
         let lookup = ChildLookup::Counts { first: covered, note: recorded.is_none().then(|| note.to_string()) };
-        (answer.children, answer.lookup) = (Some(ChildCounts::default()), (covered > 0).then_some(lookup));
+        (answer.children, answer.lookup) =
+            (Some(ChildCounts::default()), (covered > 0).then_some(Lookup::Children(lookup)));
         Ok(answer)
     }
 
@@ -51,26 +51,16 @@ impl Resolver<'_> {
         values.try_fold(0, |most, value| Ok(Spawned::from_step(value)?.children.max(most)))
     }
 
-    /// An earlier run may have looked inside a step, which this run has skipped.
-    pub(super) fn unseen(&self, first: u64, seen: u64) -> Result<WaitAnswer> {
-        let looks =
-            self.names().filter_map(|name| if let StepName::Seen(count) = name { count.parse().ok() } else { None });
-        let seen = looks.fold(seen, u64::max);
-        let mut passed = None;
-        for note in self.names().filter(|name| matches!(name, StepName::Outcomes(_))) {
-            let counts = self.get::<Outcomes>(note)?.map(|outcomes| outcomes.counts);
-            passed = passed.or(wait_title(note).zip(counts.filter(|counts| counts.total() > seen)));
-        }
-        let lookup = (seen < first).then_some(ChildLookup::Unseen { seen, first, passed });
-        Ok(WaitAnswer { lookup, ..WaitAnswer::default() })
+    pub(super) fn unseen(first: u64, seen: u64) -> WaitAnswer {
+        let lookup = (seen < first).then_some(Lookup::Children(ChildLookup::Unseen { seen, first }));
+        WaitAnswer { lookup, ..WaitAnswer::default() }
     }
 }
 
 impl WaitAnswer {
-    /// Adds what the answer lacks about the children of the job `id`.
-    pub async fn complete(&mut self, store: &dyn Store, id: &JobId) -> Result<()> {
-        match self.lookup.take() {
-            Some(ChildLookup::Counts { first, note }) => {
+    pub(super) async fn read_children(&mut self, store: &dyn Store, id: &JobId, lookup: ChildLookup) -> Result<()> {
+        match lookup {
+            ChildLookup::Counts { first, note } => {
                 let counts = store.child_counts(id.clone(), Some(first)).await?;
                 let waiting = PendingWait { signal: Some(Name::trusted(CHILDREN_SIGNAL)), until: None };
                 (self.pending, self.children) = ((counts.unfinished > 0).then_some(waiting), Some(counts));
@@ -79,19 +69,33 @@ impl WaitAnswer {
                     self.outcomes = Some(OutcomesNote { name, value: Some(Json::new(value)?) });
                 }
             }
-            Some(ChildLookup::Unseen { seen, first, passed }) => {
-                let query = LinkQuery::new(id.clone(), Relation::Children).after(seen).first(Some(first));
-                self.unseen = first_unsuccessful(store, query.without_payloads()).await?.as_ref().map(describe);
-                if let Some((wait, then)) = passed.filter(|_| self.unseen.is_none())
-                    && store.child_counts(id.clone(), Some(then.total())).await? != then
-                {
-                    self.unseen = Some(gone_on_without_children(id, &wait));
-                }
-            }
-            None => {}
+            ChildLookup::Unseen { seen, first } => self.unseen = find_unseen(store, id, seen, first).await?,
         }
         Ok(())
     }
+}
+
+/// Describes a child that has failed unseen, now or when the handler went on from its wait.
+async fn find_unseen(store: &dyn Store, id: &JobId, seen: u64, first: u64) -> Result<Option<String>> {
+    let journal = store.steps(id.clone()).await?;
+    // An earlier run may have looked inside a step, which this run has skipped.
+    let seen = Replay::of(&journal).seen.max(seen);
+    if seen >= first {
+        return Ok(None);
+    }
+    let query = LinkQuery::new(id.clone(), Relation::Children).after(seen).first(Some(first));
+    if let Some(child) = first_unsuccessful(store, query.without_payloads()).await? {
+        return Ok(Some(describe(&child)));
+    }
+    for (name, value) in &journal {
+        let note @ StepName::Outcomes(_) = StepName::parse(name) else { continue };
+        let outcomes = Outcomes::from_step(value)?;
+        if outcomes.counts.total() > seen {
+            let wait = wait_title(note).unwrap_or_default();
+            return Ok(outcomes.have_changed(store, id).await?.then(|| gone_on_without_children(id, &wait)));
+        }
+    }
+    Ok(None)
 }
 
 /// What to do about a job whose children have changed since its handler went on from the `wait` for them.

@@ -4,6 +4,7 @@
 //! no encryption key is needed.
 
 mod children;
+mod commits;
 mod excerpt;
 mod known;
 mod outcomes;
@@ -24,7 +25,9 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::children::ChildLookup;
 pub use self::children::gone_on_without_children;
+pub use self::commits::{StepTransaction, TentativeStep};
 pub use self::excerpt::Excerpt;
 use self::excerpt::Wanted;
 pub use self::known::{KnownWait, ended_wait, has_parallel_signal_waits, known_waits};
@@ -33,8 +36,9 @@ pub use self::pending::{PendingWait, suspension};
 pub use self::question::{Deadline, FailedTry, OutcomesNote, WaitAnswer, WaitCall, WaitQuestion};
 pub use self::replays::replay_warning;
 pub use self::retries::PlannedRetry;
-use crate::model::steps::{CallId, StepName, short};
-use crate::value::{Error, Json, Result, Timestamp};
+use crate::interface::Store;
+use crate::model::steps::{StepName, short};
+use crate::value::{Error, JobId, Json, Result, Timestamp};
 
 /// A job's saved steps, by name.
 pub type SavedSteps = BTreeMap<String, Json>;
@@ -71,7 +75,7 @@ impl<'s> Resolver<'s> {
             WaitQuestion::Sleep { call, until } => self.sleep(call, until.from(now)),
             WaitQuestion::Signal { call, signal, until } => self.signal(call, signal, until.map(|at| at.from(now))),
             WaitQuestion::Retry(failed) => self.retry(failed),
-            WaitQuestion::Unseen { children, seen } => self.unseen(*children, *seen),
+            WaitQuestion::Unseen { children, seen } => Ok(Self::unseen(*children, *seen)),
             WaitQuestion::Children { call, spawned } => self.children(call, *spawned),
             WaitQuestion::Patch { name, ahead, last } => self.patch(name, ahead, *last),
             WaitQuestion::Inside { steps, within } => {
@@ -79,6 +83,7 @@ impl<'s> Resolver<'s> {
                 Ok(WaitAnswer::default())
             }
             WaitQuestion::Committed { steps, last } => Ok(self.committed(steps, last.as_ref())),
+            WaitQuestion::RolledBack { calls, last } => Ok(Self::rolled_back(calls, last.as_ref())),
         }
     }
 
@@ -130,23 +135,25 @@ impl<'s> Resolver<'s> {
     fn step_around(&self, step: StepName<'_>) -> Result<Option<String>> {
         Ok(self.get::<Vec<String>>(StepName::Outer(&short(&step.to_string())))?.and_then(|mut steps| steps.pop()))
     }
+}
 
-    fn committed(&self, steps: &[String], last: Option<&String>) -> WaitAnswer {
-        let missing: Vec<_> = steps.iter().filter(|step| self.value(step).is_none()).collect();
-        let message = |step: &&String| {
-            let step = CallId::parse(step).title();
-            format!(
-                "the step {step:?} ran in a transaction that was not committed; commit it before the handler waits or \
-                 returns. To catch its failure, or in a parallel branch, put the whole transaction inside a plain step"
-            )
-        };
-        // A retry would repeat the lost step, although the handler may have made up for it in a later one.
-        let is_final = last.is_some_and(|last| missing.iter().any(|step| *step != last));
-        WaitAnswer { uncommitted: missing.first().map(message), is_final, ..WaitAnswer::default() }
-    }
+/// What an answer needs to know besides the saved steps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Lookup {
+    Children(ChildLookup),
+    Transactions { calls: Vec<TentativeStep>, last: Option<String> },
 }
 
 impl WaitAnswer {
+    /// Adds what the saved steps of the job `id` do not tell.
+    pub async fn complete(&mut self, store: &dyn Store, id: &JobId) -> Result<()> {
+        match self.lookup.take() {
+            Some(Lookup::Children(lookup)) => self.read_children(store, id, lookup).await,
+            Some(Lookup::Transactions { calls, last }) => self.read_transactions(store, &calls, last.as_deref()).await,
+            None => Ok(()),
+        }
+    }
+
     fn reaching(step: StepName<'_>) -> Self {
         Self { reached: vec![step.to_string()], ..Self::default() }
     }

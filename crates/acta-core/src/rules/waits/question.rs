@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::PendingWait;
-use super::children::ChildLookup;
+use super::{Lookup, PendingWait, TentativeStep};
 use crate::model::steps::{MAX_NAME, short};
 use crate::model::{Backoff, ChildCounts, Span, bounded};
 use crate::value::{Error, Json, Label, Name, Result, Timestamp};
@@ -11,7 +10,7 @@ use crate::value::{Error, Json, Label, Name, Result, Timestamp};
 /// The most names in a list. It exceeds the number of steps and notes that a job can have.
 const MAX_NAMES: usize = 65_536;
 
-fn name<'de, D: Deserializer<'de>>(input: D) -> Result<String, D::Error> {
+pub(super) fn name<'de, D: Deserializer<'de>>(input: D) -> Result<String, D::Error> {
     Ok(Label::deserialize(input)?.to_string())
 }
 
@@ -21,6 +20,10 @@ fn optional_name<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, 
 
 fn names<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
     Ok(bounded::list::<MAX_NAMES, _, Label>(input)?.iter().map(Label::to_string).collect())
+}
+
+fn tentative_steps<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<TentativeStep>, D::Error> {
+    bounded::list::<MAX_NAMES, _, _>(input)
 }
 
 /// What a handler has come to.
@@ -92,6 +95,17 @@ pub enum WaitQuestion {
         #[cfg_attr(feature = "openapi", schema(value_type = Vec<crate::value::Label>, max_items = 65_536))]
         steps: Vec<String>,
         /// The id of the run's last step or spawn, unless the question is about the steps inside another.
+        #[serde(default, deserialize_with = "optional_name")]
+        #[cfg_attr(feature = "openapi", schema(value_type = Option<crate::value::Label>))]
+        last: Option<String>,
+    },
+    /// Before anything new begins: whether a step that the run has saved in a transaction has been rolled back.
+    RolledBack {
+        /// Those that are not known to have committed, oldest first.
+        #[serde(deserialize_with = "tentative_steps")]
+        #[cfg_attr(feature = "openapi", schema(max_items = 65_536))]
+        calls: Vec<TentativeStep>,
+        /// The id of the run's last saved step or spawn.
         #[serde(default, deserialize_with = "optional_name")]
         #[cfg_attr(feature = "openapi", schema(value_type = Option<crate::value::Label>))]
         last: Option<String>,
@@ -254,12 +268,15 @@ pub struct WaitAnswer {
     /// The handler has gone on from that step, so fail the job for good.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_final: bool,
+    /// The steps to ask about again, because their transactions are still open.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub open: Vec<String>,
     /// No earlier question has reached this wait.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_new: bool,
     /// The saved steps that the run has now reached.
     pub reached: Vec<String>,
-    /// What [`WaitAnswer::complete`] has to read about the job's children.
+    /// What [`WaitAnswer::complete`] has to read.
     #[serde(skip)]
-    pub(super) lookup: Option<ChildLookup>,
+    pub(super) lookup: Option<Lookup>,
 }

@@ -120,7 +120,7 @@ fn a_named_wait_for_children_covers_those_of_the_unnamed_one_in_its_place() {
     let covered = [("a", None), ("a", Some("first")), ("b", None)].map(|(name, within)| {
         ask(&mut steps, &WaitQuestion::Children { call: call(name, within), spawned: 0 }, 0).lookup
     });
-    let first = |lookup| if let Some(ChildLookup::Counts { first, .. }) = lookup { first } else { 0 };
+    let first = |lookup| if let Some(Lookup::Children(ChildLookup::Counts { first, .. })) = lookup { first } else { 0 };
     assert_eq!(covered.map(first), [2, 1, 3]);
 }
 

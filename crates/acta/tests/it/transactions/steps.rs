@@ -17,11 +17,11 @@ async fn saved(ledger: &Ledger, id: &JobId) -> Vec<String> {
     ledger.jobs().steps(id).await.unwrap().into_iter().map(|(name, value)| format!("{name} {value}")).collect()
 }
 
-async fn add(ledger: &Ledger) -> JobId {
+pub(super) async fn add(ledger: &Ledger) -> JobId {
     ledger.prepare(&ship("ada", 1)).backoff(acta::Backoff::None).enqueue().await.unwrap().id
 }
 
-fn message(result: Result<u32, JobError>) -> String {
+pub(super) fn message(result: Result<u32, JobError>) -> String {
     format!("{:?}", result.unwrap_err())
 }
 
@@ -31,10 +31,13 @@ pub(super) async fn a_step_commits_or_rolls_back_with_its_writes<S: Shop>(db: Te
     as_handlers(&ledger, async |handed| {
         let (context, finish) = handed.recv().await.unwrap();
         shop.begin().await;
-        assert_eq!(shop.step(&context, "order", 1, Ok(1)).await.unwrap(), 1);
+        assert_eq!(shop.step(&context, "reserve", 1, Ok(1)).await.unwrap(), 1);
         shop.rollback().await;
 
         shop.begin().await;
+        assert!(
+            message(shop.step(&context, "reserve", 1, Err(JobError::system("sold out"))).await).contains("sold out")
+        );
         assert!(message(shop.step(&context, "order", 2, Err(JobError::system("declined"))).await).contains("declined"));
         assert_eq!(shop.step(&context, "order", 3, Ok(3)).await.unwrap(), 3);
         assert_eq!(shop.step(&context, "order", 4, Ok(4)).await.unwrap(), 4);
@@ -58,7 +61,8 @@ pub(super) async fn a_step_commits_or_rolls_back_with_its_writes<S: Shop>(db: Te
     })
     .await;
     assert_eq!((shop.orders().await, state(&ledger, &id).await), (3, State::Succeeded));
-    let times = ledger.jobs().life(&id, LifeParts::Steps).await.unwrap().steps[2].times;
+    let steps = ledger.jobs().life(&id, LifeParts::Steps).await.unwrap().steps;
+    let times = steps.iter().find(|step| step.name == "acta.again:2:order").unwrap().times;
     assert!(times.fence == Some(1) && times.started_at.is_some() && times.started_at <= times.ended_at, "{times:?}");
 }
 
@@ -92,49 +96,10 @@ pub(super) async fn a_run_cannot_end_well_with_an_uncommitted_step<S: Shop>(db: 
 }
 
 /// The code of a job that has failed for good.
-async fn final_failure(ledger: &Ledger, id: &JobId) -> Option<String> {
+pub(super) async fn final_failure(ledger: &Ledger, id: &JobId) -> Option<String> {
     let found = ledger.jobs().get(id).await.unwrap();
     assert_eq!(found.state(), State::Failed);
     found.job.detail.exception.clone()?.code
-}
-
-pub(super) async fn a_lost_step_is_not_retried_once_the_handler_has_gone_on<S: Shop>(db: TestDb) {
-    let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
-    let id = add(&ledger).await;
-    as_handlers(&ledger, async |handed| {
-        let (context, finish) = handed.recv().await.unwrap();
-        shop.begin().await;
-        shop.step(&context, "card", 1, Ok(1)).await.unwrap();
-        shop.rollback().await;
-        finish.send(context.step("invoice", async || Ok(())).await).unwrap();
-    })
-    .await;
-    assert_eq!((final_failure(&ledger, &id).await, shop.orders().await), (Some("uncommitted".into()), 0));
-}
-
-pub(super) async fn a_loop_that_skips_a_lost_step_repeats_no_other<S: Shop>(db: TestDb) {
-    let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
-    let id = add(&ledger).await;
-    as_handlers(&ledger, async |handed| {
-        let (context, finish) = handed.recv().await.unwrap();
-        for (number, commits) in [(1, false), (2, true)] {
-            shop.begin().await;
-            shop.step(&context, "order", number, Ok(number)).await.unwrap();
-            if commits { shop.commit().await } else { shop.rollback().await }
-        }
-        context.step("mail", async || Ok(())).await.unwrap();
-        finish.send(Err(JobError::system("after the loop"))).unwrap();
-
-        let (context, finish) = handed.recv().await.unwrap();
-        for number in [1, 2] {
-            shop.begin().await;
-            assert_eq!(shop.step(&context, "order", number, Ok(number)).await.is_ok(), number == 1);
-            shop.commit().await;
-        }
-        finish.send(Ok(())).unwrap();
-    })
-    .await;
-    assert_eq!((final_failure(&ledger, &id).await, shop.orders().await), (Some("uncommitted".into()), 1));
 }
 
 pub(super) async fn a_job_cannot_complete_past_a_failed_child<S: Shop>(db: TestDb) {

@@ -10,16 +10,22 @@ from . import steps
 from .history import Scope
 
 
-def confirm_standing(attempt: Attempt, scope: Scope) -> None:
+def check_rollbacks(attempt: Attempt, scope: Scope) -> None:
     """Before anything new begins. It might make up for a step that was rolled back, which a later run would repeat."""
     history = attempt.history
-    if not history.watched:
+    if not history.watched or any(step in history.repeating for step in scope.steps):
         return
     with history.lock:
-        last, sent = history.last_saved, history.watched.copy()
+        # Code outside a step learns only that step's outcome, which covers the transactions inside it.
+        inside = history.unconfirmed_within.copy()
+        hidden = {step for outer in inside.keys() - scope.steps for step in inside[outer]}
+        last, sent = (
+            history.last_saved,
+            {step: each for step, each in history.watched.copy().items() if step not in hidden},
+        )
         calls = [{"step": step, "transaction": transaction} for step, transaction in sent.items()]
         try:
-            answer = steps.ask(attempt, "standing", calls=calls, last=last) if calls else {}
+            answer = steps.ask(attempt, "rolledBack", calls=calls, last=last) if calls else {}
         except ActaError as error:
             raise steps.end_run(attempt, scope, error) from error.__cause__
         if answer.get("uncommitted"):

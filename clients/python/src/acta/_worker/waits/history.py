@@ -126,6 +126,8 @@ class History:
         self.unconfirmed: dict[str, None] = {}
         # The transactions of those that may still be rolled back, oldest first. None for one that has been.
         self.watched: dict[str, str | None] = {}
+        # The ids of the calls that have taken the place of a rolled-back one.
+        self.repeating: set[str] = set()
         # The unconfirmed steps that are inside a running step, by that step's id.
         self.unconfirmed_within: dict[str, list[str]] = {}
         # The id of the last step or spawn whose result or failure this run has saved.

@@ -46,8 +46,6 @@ class StepCall(ABC):
         self._is_awaited = False
         self._is_replayed = False
         self._is_spent = False
-        # Whether it takes the id of a call that was rolled back.
-        self._is_repeat = False
         self._lateness: Lateness | None = None
         self._called_at = self._began = monotonic()
 
@@ -154,7 +152,7 @@ class StepCall(ABC):
         await self._open_name.hold(self.is_async)
         await self._guarded(steps.read_async(attempt) if self.is_async else _call(steps.read, attempt))
         if any(each.name == self._name and each.scope is scope for each in attempt.unsaved.failures):
-            await self._confirm_standing()
+            await self._check_rollbacks()
             await self._save_unsaved()
         await self._before_slot()
         self._slot = self._history.take_slot(scope, self._name)
@@ -194,7 +192,7 @@ class StepCall(ABC):
             if slot.doubt:
                 raise steps.end_run(self._attempt, self._scope, FinalFailure(slot.doubt, "uncommitted"))
         self._attempt.late_calls.note_performed(self._key, self._slot.id)
-        await self._confirm_standing()
+        await self._check_rollbacks()
         races.note_lateness(self._attempt, self._slot.id, self._lateness)
         await self._save_unsaved()
         if within := self._scope.steps:
@@ -205,10 +203,10 @@ class StepCall(ABC):
         self._history.note_news(self._slot.id)
         self._began = monotonic()
 
-    async def _confirm_standing(self) -> None:
+    async def _check_rollbacks(self) -> None:
         watched = self._history.watched
-        if watched and not self._is_repeat and self._slot.id not in watched:
-            await self._request(commits.confirm_standing, self._attempt, self._scope)
+        if watched and self._slot.id not in self._history.repeating and self._slot.id not in watched:
+            await self._request(commits.check_rollbacks, self._attempt, self._scope)
 
     async def _save_unsaved(self) -> None:
         attempt, scope = self._attempt, self._scope

@@ -88,7 +88,7 @@ class TransactionalStep(StepCall):
                 return
             undoable.pop()
             self._history.count(self._scope, self._name, by=-1)
-            self._is_repeat = True
+            self._history.repeating.add(slot.id)
             if slot.id in self._history.watched:
                 self._history.watched[slot.id] = None
             if mark:  # It was rolled back as in the first run, so the calls and their outcomes match again.

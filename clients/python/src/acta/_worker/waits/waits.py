@@ -36,7 +36,7 @@ from ..._runtime.threads import current_runner
 from ..attempt import Attempt
 from . import commits, races, steps
 from .family import Covered
-from .history import CANCELLED_PREFIX, LOST_PREFIX, short
+from .history import CANCELLED_PREFIX, LOST_PREFIX, SEEN_PREFIX, short
 from .unsaved import StepFailure
 
 P = ParamSpec("P")
@@ -148,7 +148,7 @@ class Wait(ABC, Generic[T]):
         with self._history.lock:
             known = self._known_answer()
             if not (known or self._answer or self._is_part_of_step):
-                commits.confirm_standing(attempt, self.scope)
+                commits.check_rollbacks(attempt, self.scope)
             steps.save_unsaved(attempt, self.scope, failures)
             answer = known or self._ask()
             self._reached[:] = answer.get("reached", ())
@@ -304,6 +304,12 @@ class ChildrenWait(Wait[Covered]):
         super().__init__(attempt, step, "children")
         self._spawned = self._history.children
 
+    def is_over(self, failures: list[StepFailure]) -> bool:
+        # Release 0.5 recorded no looks, so without this note a step after the wait would count as one.
+        if (note := f"{SEEN_PREFIX}0") not in steps.read(self._attempt):
+            self._attempt.unsaved.notes[note] = True
+        return super().is_over(failures)
+
     def result(self) -> Covered:
         counts = ChildCounts._parse(self._answer["children"])
         if counts.succeeded < counts.total:
@@ -333,7 +339,7 @@ def patched(attempt: Attempt, name: str, failures: list[StepFailure], *, is_last
     steps.read(attempt)
     history, key = attempt.history, f"patch:1::{short(name)}"
     if key not in history.known:
-        commits.confirm_standing(attempt, history.scope)
+        commits.check_rollbacks(attempt, history.scope)
     steps.save_unsaved(attempt, history.scope, failures)
     if key not in history.known:
         answer = steps.ask(

@@ -151,6 +151,18 @@ END $$;
 COMMENT ON FUNCTION acta.save_step(text, text, bigint, text, json)
 IS 'Saves the result of a step when this transaction commits. The commit fails if the claim is lost by then.';
 
+-- The ids of this transaction and of the savepoint that has saved a step. With them, any connection can tell whether
+-- the step was rolled back. A row has only the low half of its id.
+CREATE OR REPLACE FUNCTION acta._step_transaction(id text, step text) RETURNS text
+LANGUAGE plpgsql {INDEX_PLANS} AS $$
+DECLARE
+    whole constant bigint := pg_current_xact_id()::text;
+    at constant tid := _open_step(id, step);
+BEGIN
+    RETURN (SELECT whole || ':' || (whole + ((o.xmin::text::bigint - whole) & 4294967295))
+            FROM open_steps o WHERE o.ctid = at);
+END $$;
+
 -- Keeps the claim of a step from ending before the commit, and fails if it has ended.
 CREATE OR REPLACE FUNCTION acta._hold_claim_of(step acta.open_steps) RETURNS void
 LANGUAGE plpgsql {INDEX_PLANS} AS $$

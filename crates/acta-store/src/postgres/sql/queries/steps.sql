@@ -24,6 +24,11 @@ FROM unnest($3) k, LATERAL (
     SELECT * FROM acta.steps o WHERE o.job = $1 AND o.step_kind = k AND o.step_kind >= 0
     ORDER BY o.ordinal DESC LIMIT 1) t
 
+-- name: transactions
+-- After a crash, an id that never reached the disk lies in the future, for which pg_xact_status raises an error.
+SELECT CASE WHEN age(t.id::text::xid8::xid) > 0 THEN pg_xact_status(t.id::text::xid8) END
+FROM unnest($1) WITH ORDINALITY t (id, nth) ORDER BY t.nth
+
 -- name: pauses
 SELECT e.job, e.at, e.kind, e.lane, e.fence, e.actor, e.reason, e.run_at, e.exception
 FROM acta.jobs j JOIN acta.standing s ON s.job = j.job, LATERAL (
@@ -46,7 +51,8 @@ SELECT l.step, l.retry FROM acta.standing s, acta._last_step_and_retry(s.job, s.
 SELECT c.fault, c.state, c.fence, c.holder, CASE
     WHEN c.fault IS NOT NULL THEN NULL
     WHEN $6::text = 'begin' THEN (acta.begin_step($1, $2, $3, $4)).value::text
-    WHEN $6 = 'save' THEN nullif(acta.save_step($1, $2, $3, $4, $5::text::json)::text, '')
+    WHEN $6 = 'save' THEN (SELECT to_json(acta._step_transaction($2, $4))::text
+                           FROM acta.save_step($1, $2, $3, $4, $5::text::json))
     WHEN $6 = 'find' THEN nullif(acta._has_step($1, $2, $3, $4), false)::text
     WHEN $6 = 'mark' THEN pg_current_xact_id()::text
     WHEN $6 = 'check' THEN nullif(pg_xact_status($5::text::xid8) IS DISTINCT FROM 'aborted', false)::text END

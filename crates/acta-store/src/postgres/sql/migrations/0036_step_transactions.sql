@@ -1,0 +1,1 @@
+-- Only functions change: acta._step_transaction tells which transaction has saved a step.

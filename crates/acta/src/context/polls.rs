@@ -1,0 +1,137 @@
+//! Tells what a handler's own futures do beside its steps. Rust's branches have no identity, so this watches the polls.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{self, Wake, Waker};
+
+tokio::task_local! {
+    static POLLS: Arc<Mutex<Polls>>;
+}
+
+/// The polls of a handler, or of a step's function. They are numbered from 1.
+#[derive(Debug, Default)]
+struct Polls {
+    current: u64,
+    /// The waker of the current poll. Whatever is pending afterwards holds a clone.
+    waker: Weak<Relay>,
+    /// How many of those clones belong to steps and waits.
+    own_clones: usize,
+    /// The last poll in which a step or wait returned.
+    returned: u64,
+    /// The last poll in which one began late.
+    late: u64,
+    /// The last poll after which something else was pending.
+    other_work: u64,
+}
+
+struct Relay(Waker);
+
+impl Wake for Relay {
+    fn wake(self: Arc<Self>) {
+        self.0.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        self.0.wake_by_ref();
+    }
+}
+
+fn lock(polls: &Mutex<Polls>) -> MutexGuard<'_, Polls> {
+    polls.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns `None` in a task that the handler has spawned.
+fn with_polls<T>(read: impl FnOnce(&mut Polls) -> T) -> Option<T> {
+    POLLS.try_with(|polls| read(&mut lock(polls))).ok()
+}
+
+/// Runs a handler or a step's function.
+pub(crate) fn watch<F: Future + Unpin>(mut work: F) -> impl Future<Output = F::Output> {
+    let polls = Arc::<Mutex<Polls>>::default();
+    poll_fn(move |task| {
+        let relay = Arc::new(Relay(task.waker().clone()));
+        {
+            let mut polls = lock(&polls);
+            (polls.current, polls.waker, polls.own_clones) = (polls.current + 1, Arc::downgrade(&relay), 0);
+        }
+        let waker = Waker::from(relay);
+        let poll =
+            POLLS.sync_scope(Arc::clone(&polls), || Pin::new(&mut work).poll(&mut task::Context::from_waker(&waker)));
+        drop(waker);
+        let mut polls = lock(&polls);
+        if polls.waker.strong_count() > polls.own_clones {
+            polls.other_work = polls.current;
+        }
+        poll
+    })
+}
+
+/// Runs a step, a spawn or a wait. A patch saves no late start, so it must not hide that of the next call.
+pub(super) fn operate<F: Future>(mut operation: Pin<&mut F>) -> impl Future<Output = F::Output> {
+    poll_fn(move |task| {
+        let before = with_polls(|polls| polls.waker.strong_count()).unwrap_or_default();
+        let poll = operation.as_mut().poll(task);
+        with_polls(|polls| {
+            polls.own_clones += polls.waker.strong_count().saturating_sub(before);
+            if poll.is_ready() {
+                polls.returned = polls.current;
+            }
+        });
+        poll
+    })
+}
+
+/// Calls with equal values are in one branch of the handler.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Branch {
+    /// A loop keeps its future in one place, whereas parallel futures cannot share one.
+    Address(usize),
+    /// A task that the handler has spawned.
+    Task(Option<tokio::task::Id>),
+}
+
+impl Branch {
+    /// `local` must be a part of the caller's future.
+    pub(super) fn of<T>(local: &T) -> Self {
+        with_polls(|_| Self::Address(std::ptr::from_ref(local).addr()))
+            .unwrap_or_else(|| Self::Task(tokio::task::try_id()))
+    }
+}
+
+/// When a step or a wait has begun.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Start {
+    /// It is `None` in a task that the handler has spawned.
+    poll: Option<u64>,
+    /// Whether it follows other work, and neither the start of the handler nor another step or wait.
+    is_late: bool,
+}
+
+impl Start {
+    pub(super) fn now() -> Self {
+        let start = with_polls(|polls| {
+            let is_late = polls.current > 1 && polls.returned != polls.current;
+            if is_late {
+                polls.late = polls.current;
+            }
+            Self { poll: Some(polls.current), is_late }
+        });
+        start.unwrap_or(Self { poll: None, is_late: true })
+    }
+
+    /// Whether this may follow a race that a call, which is still open, has lost.
+    pub(super) fn overtakes(self, open: Self) -> bool {
+        self.is_late && (self.poll.is_none() || self.poll != open.poll)
+    }
+
+    /// Whether other work has been pending since.
+    pub(super) fn has_had_company(self) -> bool {
+        self.poll.is_none_or(|poll| with_polls(|polls| polls.other_work >= poll).unwrap_or(true))
+    }
+
+    /// Whether this or any later step or wait has begun late.
+    pub(super) fn has_late_successor(self) -> bool {
+        self.poll.is_none_or(|poll| with_polls(|polls| polls.late >= poll).unwrap_or(true))
+    }
+}
