@@ -46,6 +46,9 @@ test("a failed job holds its lane, resumes from its step, and is released", asyn
   assert.equal(await fail(), 1);
   await page.goto("/ui/failures");
   await page.locator("[data-post='/jobs/bulk/restart']").first().click();
+  await page.getByLabel("Keep saved steps").uncheck();
+  await page.getByText('If the jobs start over, these steps run again: "charge" in 1 job.').waitFor();
+  await page.getByLabel("Keep saved steps").check();
   await button(page.getByRole("dialog"), "Restart 1 job").click();
   assert.equal(await fail(), 1);
   await page.goto(`/ui/jobs/${first}`);

@@ -67,8 +67,9 @@ function retried(done, { changed, refused, refusals }) {
  * Confirms a bulk action. If only some of the matches were cancelled, the user may leave those out.
  * @param {HTMLElement} button
  * @param {{matched: number, cancelled: number}} counts
+ * @param {() => Promise<{repeats?: string}>} tryStartingOver
  */
-async function confirmBulk(button, { matched, cancelled }) {
+async function confirmBulk(button, { matched, cancelled }, tryStartingOver) {
   const option = find("#confirm-cancelled", HTMLElement);
   const box = find("input", HTMLInputElement, option);
   const action = () => (button.dataset.bulk ?? "").replace("%", count(matched - (box.checked ? cancelled : 0), "job"));
@@ -84,8 +85,15 @@ async function confirmBulk(button, { matched, cancelled }) {
   const keepSteps = find("input", HTMLInputElement, steps);
   keepSteps.checked = button.dataset.post === "/jobs/bulk/restart";
   steps.hidden = !keepSteps.checked;
+  const repeats = find("#confirm-repeats", HTMLElement);
+  keepSteps.onchange = async () => {
+    repeats.hidden = keepSteps.checked;
+    if (keepSteps.checked) return;
+    repeats.textContent = "Looking for the steps that would run again…";
+    repeats.textContent = await tryStartingOver().then((plan) => `If the jobs start over, ${plan.repeats ?? "no saved step runs again"}.`, messageOf);
+  };
   const confirmed = await confirm(button, action());
-  option.hidden = steps.hidden = true;
+  option.hidden = steps.hidden = repeats.hidden = true;
   return confirmed && { confirmed: { ...confirmed, keepSteps: keepSteps.checked }, leavesOutCancelled: box.checked };
 }
 
@@ -146,7 +154,8 @@ async function postInBulk(button) {
   const leftOut = withdrawn ? `Left out because the import was cancelled: ${count(withdrawn, "row")}. Select a row to restart it` : "";
   if (matched === 0) return toast(leftOut || "There is no matching job that allows this", "warn");
   const offersChoice = request.filter && request.filter.status !== "cancelled";
-  const answer = await confirmBulk(button, { matched, cancelled: offersChoice ? cancelled : 0 });
+  const tryStartingOver = () => api("POST", path, { ...request, keepSteps: false, dryRun: true });
+  const answer = await confirmBulk(button, { matched, cancelled: offersChoice ? cancelled : 0 }, tryStartingOver);
   if (!answer) return;
 
   // Jobs that were added after the count are left alone.

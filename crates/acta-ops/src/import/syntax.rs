@@ -1,6 +1,6 @@
 //! The names of the import's options in messages.
 
-use acta::internal::{GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, TAKE_AS_WRITTEN};
+use acta::internal::{CHOOSE_STEPS, GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, TAKE_AS_WRITTEN};
 use acta_core::name::shell_quote;
 
 /// How the user gives options.
@@ -65,5 +65,9 @@ pub fn with_advice(mut message: String, syntax: Syntax) -> String {
     {
         message = message.replace(remedy, &format!("{remedy} with {}", syntax.name(option)));
     }
-    message
+    let options = match syntax {
+        Syntax::Flags => "--keep-steps, --from-step NAME or --start-over",
+        Syntax::QueryParameters => "`keepSteps` or `fromStep`",
+    };
+    message.replace(CHOOSE_STEPS, &format!("{CHOOSE_STEPS} with {options}"))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use acta::internal::grants::{Right, Scope};
-use acta::ops::{Amendment, BulkOutcome, JobAction, Jobs, Match, Restart, Selection};
+use acta::ops::{Amendment, BulkOutcome, JobAction, Jobs, Match, Restart, RestartPlan, Selection, Target};
 use acta_core::store::{Action, Operated};
 use acta_core::{Error, JobId, Label, Name, Timestamp};
 use acta_ops::filter::Filter;
@@ -167,11 +167,7 @@ impl ActionRequest {
     }
 
     fn choose_steps(&self, restart: Restart) -> Result<Restart, Problem> {
-        match (&self.from_step, self.keep_steps) {
-            (Some(_), Some(_)) => Err(Problem::invalid("fromStep", "give keepSteps or fromStep, not both")),
-            (Some(step), None) => Ok(restart.from_step(step)),
-            (None, keep_steps) => Ok(restart.keeping_steps(keep_steps)),
-        }
+        choose_steps(restart, self.keep_steps, self.from_step.as_deref())
     }
 
     /// The page that the request asks for, and the cursor of the next.
@@ -232,6 +228,14 @@ impl ActionRequest {
                 Ok((jobs.select_ids(ids, action, |job| may_operate(&job.namespace)).await?, None))
             }
         }
+    }
+}
+
+pub(super) fn choose_steps(restart: Restart, keep: Option<bool>, from: Option<&str>) -> Result<Restart, Problem> {
+    match (from, keep) {
+        (Some(_), Some(_)) => Err(Problem::invalid("fromStep", "give keepSteps or fromStep, not both")),
+        (Some(step), None) => Ok(restart.from_step(step)),
+        (None, keep) => Ok(restart.keeping_steps(keep)),
     }
 }
 
@@ -334,6 +338,9 @@ struct BulkResult {
     /// For `erase` with `filter.q`.
     #[serde(skip_serializing_if = "Option::is_none")]
     search: Option<Searched>,
+    /// For a `restart` that discards saved steps: a sentence that names those which run again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    repeats: Option<String>,
     /// The first 100 refusals.
     refusals: Vec<ItemResult>,
     /// The server's time. Send it as `filter.until` after a dry run, to leave out newer jobs.
@@ -363,9 +370,28 @@ async fn bulk(
     let (cancelled, Selection { targets, mut unreadable, withdrawn, .. }) = (selection.cancelled(), selection);
     unreadable.pop().map_or(Ok(()), Err)?;
     let ids = targets.iter().take(LISTED).map(|target| target.id.clone()).collect();
-    let matched = targets.len();
+    let (matched, repeats) = (targets.len(), describe_repeats(&jobs, &targets, &action).await?);
     let BulkOutcome { changed, refused, refusals, .. } =
         if request.dry_run { BulkOutcome::default() } else { jobs.apply_all(targets, &action).await? };
     let refusals = refusals.into_iter().map(|(id, error)| ItemResult::of(&id, Err(error))).collect();
-    Ok(Json(BulkResult { matched, cancelled, withdrawn, changed, refused, ids, search, refusals, at, next, ignored }))
+    Ok(Json(BulkResult {
+        matched,
+        cancelled,
+        withdrawn,
+        changed,
+        refused,
+        ids,
+        search,
+        repeats,
+        refusals,
+        at,
+        next,
+        ignored,
+    }))
+}
+
+async fn describe_repeats(jobs: &Jobs, targets: &[Target], action: &JobAction) -> Result<Option<String>, Problem> {
+    let JobAction::Amend(Amendment::Restart(restart)) = action else { return Ok(None) };
+    let ids: Vec<_> = targets.iter().map(|target| &target.id).filter(|_| restart.discards_steps()).collect();
+    Ok(RestartPlan::describe_repeats(jobs.plan_restarts(&ids, restart).await?.iter().flatten()))
 }

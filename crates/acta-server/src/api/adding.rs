@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use acta::internal::grants::{Right, Scope};
 use acta::internal::sha256;
-use acta::ops::{self, AddOutcome, AddPreview, ImportMapping};
+use acta::ops::{self, AddOutcome, AddPreview, AddRequest, ImportMapping, Restart};
 use acta_core::Namespace;
 use acta_core::policy::MAX_ENQUEUED;
 use acta_ops::import::{self, Format, Imported, Options, Outline, Syntax};
@@ -106,12 +106,18 @@ struct ImportParams {
     job_name: Option<String>,
 }
 
-#[derive(Clone, Copy, Default, Deserialize, ToSchema)]
+#[derive(Clone, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", default)]
 struct Intent {
     /// Correct and restart the failed items that the rows stand for, and skip the rows of other existing items. It needs the
     /// right to operate.
     replace_failed: bool,
+    /// With `replaceFailed`: whether a job whose payload changes keeps its saved steps, or starts over. Without this or
+    /// `fromStep`, a job that has any is skipped.
+    keep_steps: Option<bool>,
+    /// With `replaceFailed`: such a job runs again from this step or wait.
+    #[schema(value_type = Option<acta_core::Label>)]
+    from_step: Option<acta_core::Label>,
     /// Keep `map`, `keep`, `dateFormat`, `timezone`, `skipTotals`, `unique` and `jobName` for later files. Replacing the ones that the
     /// queue has needs the right to operate.
     remember: bool,
@@ -129,11 +135,19 @@ struct Sharing {
 
 impl Intent {
     fn take(params: &mut Params, caller: &Caller, queue: &Namespace) -> Result<Self, Problem> {
-        let intent: Self = params.take(&["replaceFailed", "remember", "remembered"])?;
+        let intent: Self = params.take(&["replaceFailed", "keepSteps", "fromStep", "remember", "remembered"])?;
         if intent.replace_failed {
             caller.require(Right::Operate, Scope::Queue(queue))?;
+        } else if intent.keep_steps.is_some() || intent.from_step.is_some() {
+            return Err(Problem::invalid("replaceFailed", "a choice of saved steps needs `replaceFailed`"));
         }
         Ok(intent)
+    }
+
+    fn request(&self, imported: &mut Imported) -> Result<AddRequest, Problem> {
+        let from_step = self.from_step.as_ref().map(acta_core::Label::as_str);
+        let steps = super::actions::choose_steps(Restart::default(), self.keep_steps, from_step)?;
+        Ok(imported.request(self.replace_failed).with_steps(&steps))
     }
 }
 
@@ -166,8 +180,8 @@ async fn add(
     let (queue, intent) =
         (caller.acting(&app, None)?.queue_at(&namespace), Intent::take(&mut params, &caller, &namespace)?);
     let Sharing { shared } = params.take(&["shared"])?;
-    let (mut imported, mapping) = read(&app, &queue, intent, params, &upload, trace.into_defaults()).await?;
-    let mut request = imported.request(intent.replace_failed).shared(shared);
+    let (mut imported, mapping) = read(&app, &queue, &intent, params, &upload, trace.into_defaults()).await?;
+    let mut request = intent.request(&mut imported)?.shared(shared);
     if let Some(key) = key {
         let digest = sha256(sha256(compared_part(&upload.bytes)) + uri.query().unwrap_or_default());
         request = request.idempotent(&format!("{} {key}", caller.name()), &digest);
@@ -239,10 +253,10 @@ async fn preview(
     upload: Upload,
 ) -> Reply<PreviewedItems> {
     let (queue, intent) = (app.ledger.queue_at(&namespace), Intent::take(&mut params, &caller, &namespace)?);
-    let (mut imported, _) = read(&app, &queue, intent, params, &upload, NewItem::default()).await?;
+    let (mut imported, _) = read(&app, &queue, &intent, params, &upload, NewItem::default()).await?;
     let (count, items) =
         (imported.jobs.len(), imported.jobs.iter().take(PREVIEWED).cloned().map(Preview::from).collect());
-    let mut outcome = caller.ops(&app, None)?.preview(&namespace, &imported.request(intent.replace_failed)).await?;
+    let mut outcome = caller.ops(&app, None)?.preview(&namespace, &intent.request(&mut imported)?).await?;
     let Imported { columns, outline, notes, warnings, .. } = imported;
     let warnings = joined(warnings, std::mem::take(&mut outcome.warnings));
     for skip in &mut outcome.skip_reasons {
@@ -259,7 +273,7 @@ async fn mapping(State(app): AppState, Queue(queue): Queue) -> Reply<ImportMappi
 async fn read(
     app: &App,
     queue: &ops::Queue,
-    intent: Intent,
+    intent: &Intent,
     mut params: Params,
     upload: &Upload,
     defaults: NewItem,

@@ -23,7 +23,7 @@ pub use crate::ops::claims::workers::{HeldJobs, shares_name};
 pub use crate::ops::imports::spelling;
 pub use crate::ops::jobs::{phases, timeline};
 pub use crate::ops::remote::api as remote;
-pub use crate::ops::replacing::{Cell, GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, SheetRow, TAKE_AS_WRITTEN};
+pub use crate::ops::replacing::{CHOOSE_STEPS, Cell, GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, SheetRow, TAKE_AS_WRITTEN};
 pub use crate::schema::Schema;
 pub use crate::stop_signals::{listen as record_stop_signals, was_sent as was_sent_stop_signal};
 pub use acta_core::internal::sha256;

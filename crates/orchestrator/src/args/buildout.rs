@@ -85,6 +85,9 @@ pub(crate) struct AddArgs {
     pub(crate) replace_failed: bool,
 
     #[command(flatten)]
+    pub(crate) steps: super::StepArgs,
+
+    #[command(flatten)]
     pub(crate) why: super::WhyArgs,
 
     /// Lane to add the item to; a lane's items run one at a time, in order

@@ -197,6 +197,14 @@ pub(crate) struct RestartArgs {
     #[arg(long, value_name = "JSON", requires = "ids")]
     pub(crate) payload: Option<String>,
 
+    #[command(flatten)]
+    pub(crate) steps: StepArgs,
+}
+
+/// What a restart does with a job's saved steps.
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+pub(crate) struct StepArgs {
     /// Keep the saved steps although they have used the old payload; without a new payload, they are kept anyway
     #[arg(long, group = "steps")]
     pub(crate) keep_steps: bool,
@@ -208,6 +216,15 @@ pub(crate) struct RestartArgs {
     /// Discard this step or wait, and everything saved after it; the second call of `pay` is `pay#2`
     #[arg(long, value_name = "NAME", group = "steps")]
     pub(crate) from_step: Option<String>,
+}
+
+impl StepArgs {
+    pub(crate) fn applied_to(&self, restart: acta::ops::Restart) -> acta::ops::Restart {
+        match &self.from_step {
+            Some(step) => restart.from_step(step),
+            None => restart.keeping_steps((self.keep_steps || self.start_over).then_some(self.keep_steps)),
+        }
+    }
 }
 
 #[derive(Debug, clap::Args)]

@@ -101,9 +101,8 @@ async fn apply(
         return Ok(exit);
     }
     let mut consequence = format!("{} will be {}", self::jobs(targets.len()), past_tense(&action));
-    if discards_steps {
-        let repeats: usize = plans.values().map(|plan| plan.repeats.len()).sum();
-        consequence = format!("{consequence}, and the work of {repeats} saved steps done again");
+    if let Some(repeats) = RestartPlan::describe_repeats(targets.iter().filter_map(|target| plans.get(&target.id))) {
+        consequence = format!("{consequence}, and {repeats}");
     }
     if (by_filter || action == Amendment::Erase.into())
         && !args.yes
@@ -143,11 +142,7 @@ pub(super) async fn restart(settings: &Settings, printer: &mut Printer, args: &R
             return Err(CliError::new(Exit::Usage, "--payload belongs to one job").hint(hint).into());
         }
     };
-    let restart = match &args.from_step {
-        Some(step) => restart.from_step(step),
-        None => restart.keeping_steps((args.keep_steps || args.start_over).then_some(args.keep_steps)),
-    };
-    act(settings, printer, &args.act, JobAction::restart(restart)).await
+    act(settings, printer, &args.act, JobAction::restart(args.steps.applied_to(restart))).await
 }
 
 /// What a restart does with the saved steps of each target, or why it will refuse that.
@@ -162,8 +157,13 @@ async fn restart_plans(
         JobAction::Amend(Amendment::Restart(restart)) => restart,
         _ => return Ok((plans, refusals)),
     };
-    for Target { id, .. } in targets {
-        match jobs.plan_restart(id, restart).await {
+    let ids: Vec<_> = targets.iter().map(|target| &target.id).collect();
+    let planned = match ids[..] {
+        [id] => vec![jobs.plan_restart(id, restart).await],
+        _ => jobs.plan_restarts(&ids, restart).await?,
+    };
+    for (id, plan) in ids.into_iter().zip(planned) {
+        match plan {
             Err(error) if error.is_invalid() || error.is_not_found() => drop(refusals.insert(id.clone(), error)),
             plan => drop(plans.insert(id.clone(), plan?)),
         }

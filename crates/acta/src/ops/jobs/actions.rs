@@ -1,6 +1,5 @@
 //! Acting on one job, or on many.
 
-use acta_core::internal::{Cut, has_history};
 use acta_core::store::{Action, Amendment, Amendments, JobQuery, Operated, Operation, Restart};
 use acta_core::{Error, Job, JobId, Json, Label, Name, Namespace, Result, State};
 use acta_store::internal::health::Recurring;
@@ -75,16 +74,6 @@ impl From<&Self> for JobAction {
     fn from(action: &Self) -> Self {
         action.clone()
     }
-}
-
-/// What a restart does with a job's saved steps.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RestartPlan {
-    /// Whether any of them stay.
-    pub keeps_steps: bool,
-    /// The steps and spawns whose work is done again.
-    pub repeats: Vec<String>,
 }
 
 /// A job to act on.
@@ -210,23 +199,6 @@ impl Jobs {
     /// Gives a job that waits for a claim or a retry a new payload. Its history keeps the old one.
     pub async fn edit(&self, id: &JobId, payload: Json) -> Result<Operated> {
         self.apply(id, Amendment::Edit { payload, fence: None }).await
-    }
-
-    /// What a restart would do with a job's saved steps.
-    pub async fn plan_restart(&self, id: &JobId, restart: &Restart) -> Result<RestartPlan> {
-        let journal = self.ledger.store().steps(id.clone()).await?;
-        if let Some(payload) = &restart.payload
-            && let Some(why) = Cut::missing_choice(id, journal.iter().map(|(name, _)| name), restart)
-            && self.get(id).await?.job.identity.payload != *payload
-        {
-            return Err(Error::invalid("restart of", id.as_str(), format!("needs a choice: {why}")));
-        }
-        let exception =
-            if restart.from_step.is_some() { self.outline(id).await?.job.detail.exception.clone() } else { None };
-        let cut = Cut::of(&journal, restart, exception.and_then(|exception| exception.step).as_deref())?;
-        let discarded = std::collections::HashSet::<_>::from_iter(&cut.discarded);
-        let keeps_steps = has_history(journal.iter().map(|(name, _)| name).filter(|name| !discarded.contains(name)));
-        Ok(RestartPlan { keeps_steps, repeats: cut.repeats })
     }
 
     /// Marks a failed job as handled. The note is the reason given to [`Ledger::acting_as`](crate::Ledger::acting_as).

@@ -2,7 +2,7 @@
 
 use acta_core::internal::envelope::is_encrypted;
 use acta_core::internal::has_value_at;
-use acta_core::store::{Delivered, Enqueued, JobBatch, JobQuery, JobSpec, RequestKey};
+use acta_core::store::{Delivered, Enqueued, JobBatch, JobQuery, JobSpec, RequestKey, Restart};
 use acta_core::{Error, JobId, Label, Name, Namespace, QueueConfig, Result, State, rules};
 use serde::Serialize;
 
@@ -29,6 +29,8 @@ pub struct AddRequest {
     pub(crate) key_and_digest: Option<(String, String)>,
     /// Set if failed jobs are replaced.
     pub(crate) origins: Option<Vec<Option<Exported>>>,
+    /// What becomes of the saved steps of a replaced job whose payload changes.
+    pub(crate) steps: Option<Restart>,
     pub(crate) file: Option<SourceFile>,
     pub(crate) is_shared: bool,
 }
@@ -36,7 +38,7 @@ pub struct AddRequest {
 impl AddRequest {
     /// A request for these jobs.
     pub fn new(jobs: Vec<JobSpec>) -> Self {
-        Self { jobs, key_and_digest: None, origins: None, file: None, is_shared: false }
+        Self { jobs, key_and_digest: None, origins: None, steps: None, file: None, is_shared: false }
     }
 
     /// Says whether the jobs come from separate callers. A queue with a cap on its backlog then refuses the request,
@@ -72,6 +74,13 @@ impl AddRequest {
             (job.attributes.after, job.attributes.always) = (Vec::new(), false);
         }
         Self { origins: Some(origins), ..self }
+    }
+
+    /// Says which saved steps to keep where a failed job gets another payload. Without that, such a job is skipped.
+    pub fn with_steps(self, choice: &Restart) -> Self {
+        let mut steps = Restart::default().keeping_steps(choice.keep_steps);
+        steps.from_step.clone_from(&choice.from_step);
+        Self { steps: Some(steps).filter(|steps| *steps != Restart::default()), ..self }
     }
 
     /// Makes the request safe to repeat under `key`. `digest` identifies its content: for an hour, a different digest

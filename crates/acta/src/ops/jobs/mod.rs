@@ -13,6 +13,7 @@ mod pauses;
 #[doc(hidden)]
 pub mod phases;
 pub(crate) mod preview;
+pub(crate) mod restart_plans;
 pub(crate) mod search;
 #[doc(hidden)]
 pub mod timeline;

@@ -99,8 +99,8 @@ calls! {
         Report(report: Report) -> ();
         Spawn(spawn: Box<Spawn>) -> Spawned;
         Changed(queue: Namespace, seen: BTreeMap<String, u64>) -> (String, u64);
-        Add(queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>>, key: (String, String), file: Option<SourceFile>) -> AddOutcome;
-        Preview(queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>>, file: Option<SourceFile>) -> AddPreview;
+        Add(queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>>, key: (String, String), file: Option<SourceFile>, steps: Option<Restart>) -> AddOutcome;
+        Preview(queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>>, file: Option<SourceFile>, steps: Option<Restart>) -> AddPreview;
         WriteFile(queue: Namespace, file: AttachmentId, step: UploadStep, claim: Option<(JobId, Claimant)>) -> Attachment;
         Chunk(id: JobId, file: AttachmentId, nth: u32) -> ();
         Lanes(filter: LaneFilter) -> Vec<LaneView>;

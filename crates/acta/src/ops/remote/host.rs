@@ -157,12 +157,15 @@ impl CallerOps<'_> {
     async fn answer_other(&self, call: Call) -> Result<Vec<u8>> {
         match call {
             Call::Spawn { spawn } => answer(self.spawn(*spawn).await),
-            Call::Add { queue, jobs, origins, key, file } => answer(
-                self.add(&queue, AddRequest { key_and_digest: Some(key), origins, file, ..AddRequest::new(jobs) })
-                    .await,
+            Call::Add { queue, jobs, origins, key, file, steps } => answer(
+                self.add(
+                    &queue,
+                    AddRequest { key_and_digest: Some(key), origins, steps, file, ..AddRequest::new(jobs) },
+                )
+                .await,
             ),
-            Call::Preview { queue, jobs, origins, file } => {
-                answer(self.preview(&queue, &AddRequest { origins, file, ..AddRequest::new(jobs) }).await)
+            Call::Preview { queue, jobs, origins, file, steps } => {
+                answer(self.preview(&queue, &AddRequest { origins, steps, file, ..AddRequest::new(jobs) }).await)
             }
             Call::Operate { queue, ids, action } => {
                 let results = self.operate(queue, ids, action.clone()).await?;

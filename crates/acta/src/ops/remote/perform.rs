@@ -26,7 +26,7 @@ impl Performer<'_> {
     /// Adds jobs. A request to a server always gets an idempotency key, so that it can be resent after a lost response.
     pub(crate) async fn add(self, queue: Namespace, request: AddRequest) -> Result<AddOutcome> {
         let Some(remote) = self.remote else { return self.ops().add(&queue, request).await };
-        let AddRequest { jobs, key_and_digest, origins, file, .. } = request;
+        let AddRequest { jobs, key_and_digest, origins, steps, file, .. } = request;
         // A server of 0.2.0 would store an unreadable cell as text. Such a server refuses to return a schema, so asking
         // for one stops the add.
         if file.iter().flat_map(|file| &file.rows).flat_map(|row| &row.cells).any(|cell| cell.fault.is_some()) {
@@ -35,7 +35,8 @@ impl Performer<'_> {
         let has_keys = jobs.iter().any(|job| job.key.is_some() || job.dedup.is_some());
         let is_new = key_and_digest.is_none() && origins.is_none();
         let key = key_and_digest.map_or_else(|| random_hex::<16>().map(|key| (key, String::new())), Ok)?;
-        let mut outcome: AddOutcome = remote.act(self.ledger, Call::Add { queue, jobs, origins, key, file }).await?;
+        let mut outcome: AddOutcome =
+            remote.act(self.ledger, Call::Add { queue, jobs, origins, key, file, steps }).await?;
         // The key is new, so only an earlier attempt of this same call can have added these jobs.
         if is_new && outcome.items.iter().any(Added::is_repeat) {
             for item in &mut outcome.items {
@@ -49,8 +50,8 @@ impl Performer<'_> {
 
     pub(crate) async fn preview(self, queue: Namespace, request: &AddRequest) -> Result<AddPreview> {
         let Some(remote) = self.remote else { return self.ops().preview(&queue, request).await };
-        let AddRequest { jobs, origins, file, .. } = request.clone();
-        remote.call(Call::Preview { queue, jobs, origins, file }).await
+        let AddRequest { jobs, origins, steps, file, .. } = request.clone();
+        remote.call(Call::Preview { queue, jobs, origins, file, steps }).await
     }
 
     /// Begins the upload of a claim's result.

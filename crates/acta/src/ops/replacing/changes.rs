@@ -152,6 +152,8 @@ fn members(payload: &Json) -> Option<IndexMap<String, Json>> {
 pub(in crate::ops) struct Correction {
     pub(super) payload: Json,
     pub(in crate::ops) changes: Vec<Change>,
+    /// Whether the payload differs from the job's.
+    pub(super) is_change: bool,
 }
 
 impl Correction {
@@ -205,7 +207,7 @@ impl Correction {
         } else {
             job.payload().clone()
         };
-        Ok(Self { payload, changes })
+        Ok(Self { is_change: payload != *job.payload(), payload, changes })
     }
 
     pub(super) fn changes(&self, member: &str) -> bool {

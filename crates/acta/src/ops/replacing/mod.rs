@@ -6,6 +6,7 @@ mod conflicts;
 mod former_keys;
 mod keys;
 mod sameness;
+mod saved_steps;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -15,7 +16,7 @@ use acta_core::{Error, JobId, Label, Result, State, Timestamp};
 
 use super::imports::spelling::is_respelling;
 use super::jobs::adding::MAX_WARNINGS;
-use super::{AddOutcome, AddRequest, Added, BATCH, JobView, Queue};
+use super::{AddOutcome, AddRequest, Added, BATCH, JobView, Queue, RestartPlan};
 use crate::internal::text::CountExt;
 use crate::schema::Schema;
 use candidates::{Candidates, Row, dedup_key};
@@ -25,6 +26,7 @@ pub(super) use conflicts::Comparison;
 pub use conflicts::{Conflict, Difference};
 pub(super) use former_keys::{KeyedJob, MovedKey};
 use sameness::Notation;
+pub use saved_steps::CHOOSE_STEPS;
 
 /// The most rows in one request.
 const MAX_ROWS: usize = 50_000;
@@ -64,6 +66,8 @@ pub(super) struct Target {
     /// The job's new key, if the row corrects the columns that gave it. The old one is given if it was unique.
     new_key: Option<(Label, Option<MovedKey>)>,
     pub(super) correction: Correction,
+    /// What becomes of the saved steps, if they have used a payload that changes.
+    steps: Option<(Restart, RestartPlan)>,
 }
 
 fn skipped(id: &JobId, state: Option<State>, why: impl Into<String>) -> Added {
@@ -105,7 +109,14 @@ pub(super) fn warnings(fates: &[Fate]) -> Vec<String> {
         )
     });
     let others = counts.into_iter().map(|(warning, count)| format!("{warning} in {}", count.of("item")));
-    kept.into_iter().chain(others).take(MAX_WARNINGS).collect()
+    let plans =
+        fates.iter().filter_map(|fate| if let Fate::Replaces(target) = fate { target.steps.as_ref() } else { None });
+    RestartPlan::describe_repeats(plans.map(|(_, plan)| plan))
+        .into_iter()
+        .chain(kept)
+        .chain(others)
+        .take(MAX_WARNINGS)
+        .collect()
 }
 
 /// Refuses a row whose payload would have an unreadable cell, or would not fit the schema.
@@ -168,7 +179,7 @@ impl Candidates {
             Err(error) => return skip(state, &error.to_string()),
         };
         let (fence, failed_at) = (job_state.fence, job_state.finished_at);
-        Fate::Replaces(Target { id: id.clone(), fence, failed_at, key: key.cloned(), new_key, correction })
+        Fate::Replaces(Target { id: id.clone(), fence, failed_at, key: key.cloned(), new_key, correction, steps: None })
     }
 
     fn fate_by_key(&self, row: Row<'_>) -> Fate {
@@ -240,6 +251,7 @@ impl Queue {
             fates.extend(some.iter().map(|row| if_known(row).unwrap_or_else(|| candidates.fate(*row))));
         }
         self.skip_taken_keys(&mut fates).await?;
+        self.choose_steps(&mut fates, request.steps.as_ref()).await?;
         for (fate, row) in fates.iter_mut().zip(rows) {
             let mut repeated = |key: &Option<Label>| key.clone().filter(|key| !keys.insert(key.clone()));
             match fate {
@@ -304,8 +316,9 @@ impl Queue {
                     let why = "its job has run again since this request was first sent";
                     items.push((index, skipped(&id, Some(State::Failed), why)));
                 }
-                Fate::Replaces(Target { id, fence, correction, new_key, .. }) => {
-                    let mut restart = Restart::with_payload(correction.payload).at_fence(Some(fence));
+                Fate::Replaces(Target { id, fence, correction, new_key, steps, .. }) => {
+                    let mut restart = steps.map(|(choice, _)| choice).unwrap_or_default().at_fence(Some(fence));
+                    restart.payload = Some(correction.payload);
                     if let Some((_, Some(moved))) = &new_key {
                         self.remember_move(moved).await?;
                     }

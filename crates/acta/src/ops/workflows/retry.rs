@@ -1,6 +1,6 @@
 //! Restarting what has failed in a workflow.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use acta_core::history::EventKind;
 use acta_core::internal::{Outcomes, acted_on, gone_on_without_children};
@@ -9,6 +9,7 @@ use acta_core::workflow::{DEPENDENCY_FAILED, Link, LinkQuery, PARENT_CANCELLED, 
 use acta_core::{Error, JobId, Namespace, Result, State, Timestamp};
 
 use crate::access::grants::{Right, Scope};
+use crate::ops::jobs::restart_plans::JOURNALS_AT_ONCE;
 use crate::ops::{BATCH, BulkOutcome, CallerOps, Jobs, Target};
 
 /// The largest workflow that can be retried. A retry keeps every job id in memory.
@@ -105,17 +106,22 @@ impl Jobs {
     /// The failed parents whose saved steps may rely on outcomes that the retry changes, or that have changed already.
     async fn parents_that_went_on(&self, chosen: &[Ended]) -> Result<BTreeMap<JobId, Error>> {
         let (store, mut refusals) = (&**self.ledger.store(), BTreeMap::new());
-        let candidates = chosen.iter().filter(|job| job.may_be_parent && job.target.state == State::Failed);
-        for Ended { target: Target { id, .. }, .. } in candidates {
-            let children = || chosen.iter().filter(|job| job.parent.as_ref() == Some(id));
-            for (_, note, wait) in acted_on(&store.steps(id.clone()).await?) {
-                let outcomes = Outcomes::from_step(note)?;
-                if children().any(|child| outcomes.may_include(&child.target.id))
-                    || outcomes.have_changed(store, id).await?
-                {
-                    let why = format!("job {id} needs a choice: {}", gone_on_without_children(id, &wait));
-                    refusals.insert(id.clone(), Error::conflict(why));
-                    break;
+        let mut children = HashMap::<_, Vec<_>>::new();
+        for (parent, child) in chosen.iter().filter_map(|job| Some((job.parent.as_ref()?, &job.target.id))) {
+            children.entry(parent).or_default().push(child);
+        }
+        let failed = chosen.iter().filter(|job| job.may_be_parent && job.target.state == State::Failed);
+        for ids in failed.map(|job| job.target.id.clone()).collect::<Vec<_>>().chunks(JOURNALS_AT_ONCE) {
+            for (id, journal) in ids.iter().zip(store.journals(ids.to_vec()).await?) {
+                for (_, note, wait) in acted_on(&journal) {
+                    let (outcomes, mut restarted) =
+                        (Outcomes::from_step(note)?, children.get(id).into_iter().flatten());
+                    // Only a parent none of whose failed children is restarted now costs a read of its own.
+                    if restarted.any(|child| outcomes.may_include(child)) || outcomes.have_changed(store, id).await? {
+                        let why = format!("job {id} needs a choice: {}", gone_on_without_children(id, &wait));
+                        refusals.insert(id.clone(), Error::conflict(why));
+                        break;
+                    }
                 }
             }
         }

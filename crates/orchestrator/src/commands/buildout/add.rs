@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use acta::internal::Schema;
 use acta::internal::text::CountExt;
-use acta::ops::{AddRequest, Added, Change, Conflict, ImportMapping, JobSpec};
+use acta::ops::{AddRequest, Added, Change, Conflict, ImportMapping, JobSpec, Restart};
 use acta_core::{Error, Family, Label, Namespace, State};
 use acta_ops::import::{self, Format, Imported, Options, Syntax};
 use acta_ops::items::{NewItem, Preview};
@@ -30,6 +30,10 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     }
     if args.replace_failed && args.payload.is_none() && args.from.is_none() {
         return Err(CliError::new(Exit::Usage, "--replace-failed requires --from or --payload").into());
+    }
+    let steps = args.steps.applied_to(Restart::default());
+    if !args.replace_failed && steps != Restart::default() {
+        return Err(CliError::new(Exit::Usage, "a choice of saved steps requires --replace-failed").into());
     }
     let (remembered, schema) = match reading_rules(settings, &namespace, args).await {
         Err(error) if args.import.remembered => return Err(error),
@@ -55,7 +59,9 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
         } else {
             printer.complain("dry run: nothing was changed");
         }
-        match print_outcome(settings, printer, &namespace, &imported.request(args.replace_failed)).await {
+        match print_outcome(settings, printer, &namespace, &imported.request(args.replace_failed).with_steps(&steps))
+            .await
+        {
             Err(error) if args.replace_failed || matches!(error.downcast_ref(), Some(Error::At { .. })) => {
                 return Err(with_location(error.downcast()?, source.as_deref()));
             }
@@ -70,7 +76,7 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
         imported.jobs[0].attributes.attachments.push(file.upload(&queue).await?.id);
     }
     let (keys, waiting) = (imported.jobs.iter().map(|job| job.key.clone()).collect::<Vec<_>>(), spinner(count));
-    let added = queue.add(imported.request(args.replace_failed)).await;
+    let added = queue.add(imported.request(args.replace_failed).with_steps(&steps)).await;
     waiting.finish_and_clear();
     let mut added = added.map_err(|error| with_location(error, source.as_deref()))?;
     print_added(printer, &added.items, &keys, imported.file_name.is_some())

@@ -41,6 +41,9 @@ fn the_controls_work_over_http_on_every_provider() {
         }
         server.ok(&format!("POST /jobs/{id}/steps"), r#"{"robot": "r", "fence": 1, "name": "charge", "value": 1}"#);
         server.ok(&format!("POST /jobs/{id}/cancel"), r#"{"force": true}"#);
+        let over =
+            server.ok("POST /jobs/bulk/restart", &json!({"ids": [id], "keepSteps": false, "dryRun": true}).to_string());
+        assert_eq!(over["repeats"], r#"these steps run again: "charge" in 1 job"#);
         server.ok("POST /jobs/bulk/restart", &json!({"ids": [id], "keepSteps": true}).to_string());
         assert_eq!(server.ok(&format!("GET /jobs/{id}/steps"), "")["items"][0]["name"], "charge");
 

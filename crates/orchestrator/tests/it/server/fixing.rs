@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Served;
+use super::remote::Desktop;
 use crate::common::{Fixture, PROVIDERS, ended, repository, until};
 
 /// Adds items with the keys `K-0` and so on, and fails them as business exceptions.
@@ -20,6 +21,34 @@ pub(super) fn reject(server: &Served, queue: &str, count: i64) -> Vec<String> {
         &json!({"robot": "r", "settlements": claimed.iter().map(fail).collect::<Value>()}).to_string(),
     );
     claimed.iter().map(|item| item["id"].as_str().unwrap().into()).collect()
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_file_corrects_a_job_with_saved_steps_only_after_a_choice() {
+    for fixture in PROVIDERS.map(Fixture::on) {
+        let server = Served::start(&fixture, &[]);
+        let added = server.ok("POST Q/items", r#"{"items": [{"key": "K", "payload": 100000}]}"#);
+        let id = added["items"][0]["id"].as_str().unwrap();
+        server.ok("POST Q/claim", r#"{"robot": "r"}"#);
+        server.ok(&format!("POST /jobs/{id}/steps"), r#"{"robot": "r", "fence": 1, "name": "tax", "value": 1}"#);
+        let failure = json!({"id": id, "fence": 1, "outcome": "failed", "kind": "business", "message": "too large"});
+        server.ok("POST Q/settle", &json!({"robot": "r", "settlements": [failure]}).to_string());
+
+        let row = r#"{"items": [{"key": "K", "payload": 1000}]}"#;
+        let preview = server.ok("POST Q/items/preview?replaceFailed=true", row);
+        assert!(preview["skipReasons"][0]["reason"].as_str().unwrap().ends_with("with `keepSteps` or `fromStep`"));
+        let preview = server.ok("POST Q/items/preview?replaceFailed=true&fromStep=tax", row);
+        assert_eq!(preview["warnings"], json!([r#"these steps run again: "tax" in 1 job"#]));
+        assert_eq!(server.send("POST Q/items?keepSteps=true", &[], row).status, 400);
+
+        let (desktop, add) = (Desktop::anonymous(&server.url), "buildout add --transactions t --key K --payload 1000");
+        desktop.expect(2, &format!("{add} --start-over"));
+        let ended = desktop.run(&format!("{add} --replace-failed --start-over"));
+        assert!(ended.err.contains("these steps run again"), "{ended:?}");
+        assert_eq!(server.ok(&format!("GET /jobs/{id}/steps"), "")["items"], json!([]));
+        assert_eq!(server.ok(&format!("GET /jobs/{id}"), "")["payload"], 1000);
+    }
 }
 
 #[test]
