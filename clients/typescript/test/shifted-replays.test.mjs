@@ -72,6 +72,34 @@ test("the same holds if the call that took the id has failed", async (context) =
   );
 });
 
+test("a replay that is behind runs no step that the first run has skipped", async (context) => {
+  const shop = await openShop(context);
+  const mailed = [];
+  const job = await finish(shop, async (job) => {
+    for (const person of PEOPLE) {
+      const pay = (connection) => job.step("pay", () => shop.write(job, person), { connection });
+      const check = () => person !== "ann" || job.fence > 1 || assert.fail();
+      if (await transaction(shop.database, (connection) => pay(connection).then(check)).catch(() => false))
+        await job.step(`mail-${person}`, () => mailed.push(person));
+    }
+    await nap(job);
+  });
+  assertDoubted(job, ["bob", "cy"]);
+  assert.deepEqual(mailed, ["bob", "cy"]);
+});
+
+test("a replay that has reached everything goes on to new steps after a repeated transaction", async (context) => {
+  const shop = await openShop(context);
+  const job = await finish(shop, async (job) => {
+    const pay = () => shop.step(job, "pay");
+    if (job.fence === 1) await assert.rejects(transaction(shop.database, () => pay().then(assert.fail)));
+    await transaction(shop.database, pay);
+    await nap(job);
+    await job.step("mail", Boolean);
+  });
+  assert.deepEqual([job.state, job.writes.length], ["succeeded", 1]);
+});
+
 test("a loop goes on if the rollback recurs in each run", async (context) => {
   const shop = await openShop(context);
   const job = await finish(

@@ -25,7 +25,7 @@ export interface StepCall {
   isDeclared: boolean;
   /** Set if it may have lost a race in an earlier run. */
   readonly overtaken?: Wire<"SavedCall">["overtaken"];
-  /** Why no new call of its name may follow it, unless its transaction is rolled back again. */
+  /** Why a new call may be wrong after it, unless its transaction is rolled back again. */
   doubt?: Wire<"SavedCall">["doubt"];
 }
 
@@ -54,8 +54,6 @@ interface Series {
   calls: StepCall[];
   /** How many of them this run has made. */
   taken: number;
-  /** The first of those that this run has replayed with a doubt. */
-  doubted?: StepCall | undefined;
 }
 
 /** What is known about a call at the moment when the handler makes it. */
@@ -87,6 +85,8 @@ export class Calls {
   readonly #open = new Map<string, { within: string[]; ended: Promise<unknown> }>();
   /** The order of the outcomes, by id. */
   readonly #positions = new Map<string, number>();
+  /** The calls that this run has replayed with a doubt and not taken back, each with its series. */
+  readonly #doubted = new Map<StepCall, Series>();
   #lastPosition = 0;
   #lastReturned: string | null = null;
   #loaded: Promise<void> | undefined;
@@ -163,17 +163,18 @@ export class Calls {
     try {
       await this.#load();
       const series = this.#seriesOf(key);
-      for (let last; (last = series.calls[series.taken - 1]) && (await performer.isUndone?.(last)); series.taken--)
+      for (let last; (last = series.calls[series.taken - 1]) && (await performer.isUndone?.(last)); series.taken--) {
         last.doubt = undefined;
+        this.#doubted.delete(last);
+      }
       call = series.calls[series.taken++] ??= this.#newCall(name);
       call.within = within;
       const names = [call.id, AWAITED_PREFIX + call.id, FAILED_PREFIX + call.id];
       this.#journal.reach(names);
       await this.#journal.ready();
       const isSaved = names.some((saved) => this.#journal.has(saved));
-      const doubt = series.doubted?.doubt;
-      if (doubt && !isSaved) run.failForGood("uncommitted", doubt);
-      if (!doubt && call.doubt) series.doubted = call;
+      if (!isSaved) this.#failIfInDoubt(call, series);
+      if (call.doubt) this.#doubted.set(call, series);
       return await (isSaved ? this.#replay(call, start, performer) : this.#perform(call, start, performer));
     } catch (error) {
       if (error instanceof CallError) {
@@ -183,6 +184,15 @@ export class Calls {
       if (!run.wait) run.veto(error, { step: call?.id });
       throw error;
     }
+  }
+
+  /** After a shifted replay, a new call may repeat a loop's last turn, or be one that the first run has skipped. */
+  #failIfInDoubt({ id }: StepCall, own: Series): void {
+    const { run } = this.#journal;
+    // A parallel branch may come to a new call before another has replayed everything.
+    const wasSkipped = this.#journal.isBehindAt(id) && !run.branches.haveOverlapped;
+    for (const [{ doubt }, series] of this.#doubted)
+      if (doubt && (wasSkipped || series === own)) run.failForGood("uncommitted", doubt);
   }
 
   async #replay(call: StepCall, { runner }: Start, performer: Performer): Promise<unknown> {

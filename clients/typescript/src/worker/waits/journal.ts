@@ -98,6 +98,11 @@ export class Journal {
     return this.#silentUntil !== undefined;
   }
 
+  /** Whether the last entry of the earlier runs is still ahead, and is neither this call nor inside it. */
+  isBehindAt(id: string): boolean {
+    return this.isSilent && id !== this.#silentUntil && !this.#earlier?.replay.around.includes(id);
+  }
+
   /** Notes that the handler goes on after a saved entry. */
   pass(name: string): void {
     if (name === this.#silentUntil) this.#silentUntil = undefined;
