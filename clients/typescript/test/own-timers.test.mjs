@@ -117,7 +117,6 @@ test("branches that begin together, or go on right after a call, save no note", 
       await job.step("first", Boolean);
       await job.step("failing", assert.fail).catch(Boolean);
       await job.sleep(0, { step: "nap" });
-      await job.patched("new");
       await job.step("last", () => ended.open());
     };
     return Promise.all([job.step("slow", () => ended.opened), busy()]);
