@@ -84,6 +84,7 @@ test("sleeps and waits use the steps of the other clients, and no attempts", asy
     "acta.wait:children:1:all",
     "acta.wait:end:1:late:late",
     "acta.wait:end:1:paid:paid",
+    "acta.wait:seen:0",
     "acta.wait:sleep:1:long",
     "acta.wait:sleep:1:short",
     "acta.wait:until:1:late:late",

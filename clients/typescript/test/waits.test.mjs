@@ -30,6 +30,7 @@ test("named waits save the steps that the other clients read", async () => {
     "acta.wait:until:1:paid:payment": null,
     "wait:1": { signal: "paid", payload: 5 },
     "acta.wait:end:1:paid:payment": { step: "wait:1" },
+    "acta.wait:seen:0": true,
     "acta.wait:children:1:family": 0,
     "acta.wait:inner:inner": "inner",
     "acta.wait:outer:inner": ["outer"],
@@ -124,7 +125,7 @@ for (const [kind, wait] of Object.entries({
 })) {
   test(`parallel branches cannot share the name of a ${kind}, even if that is caught`, async () => {
     const { outcomeOf } = await oneJob(server);
-    const message = 'two parallel branches wait under the name "cool"; give each branch its own name';
+    const message = 'two parallel branches wait under the name "cool"; give each branch or turn its own name';
     const handler = async (job) => {
       await job.spawn("child", [{}], { queue: `plain/${unique()}` });
       await Promise.allSettled(["a", "b"].map((name) => job.step(name, () => null).then(() => wait(job))));

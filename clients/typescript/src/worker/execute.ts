@@ -10,6 +10,7 @@ import type { Call } from "./call.js";
 import type { Handler } from "./handlers.js";
 import type { Run } from "./run.js";
 import { createRun } from "./running-job.js";
+import { asRoot } from "./waits/async-stack.js";
 
 /** Resolves when each of the call's attempts has its outcome. It never rejects. */
 export function execute(call: Call): Promise<void> {
@@ -28,8 +29,9 @@ async function executeOne(call: Call): Promise<void> {
   const work = () =>
     call.leavable(async () => {
       if (schema) await run.validate(schema);
+      run.noteStart();
       try {
-        const output = await (handler as Handler)(run.job);
+        const output = await asRoot(() => (handler as Handler)(run.job));
         run.noteReturn();
         return output;
       } catch (error) {

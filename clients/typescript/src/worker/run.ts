@@ -14,6 +14,7 @@ import type { Call } from "./call.js";
 import { type Facts, fromError, type Outcome, stopped, succeeded, withFacts, withoutKey } from "./outcome.js";
 import { watchRejection } from "./unawaited.js";
 import { Branches, passTurns } from "./waits/branches.js";
+import { countLulls } from "./waits/lulls.js";
 import { isInRunningStep, stepsOf } from "./waits/step-context.js";
 
 /** An outcome that stands whatever the handler does next, and the error that tells it so. */
@@ -49,6 +50,8 @@ export class Run {
   raised: { error: unknown } | undefined;
   /** Set once the handler has returned. If the job was waiting by then, the handler may have caught that. */
   returned: { wasWaiting: boolean } | undefined;
+  /** The count of lulls when the handler or a step's function last started. */
+  lullsAtStart: number | undefined;
   #branches: Branches | undefined;
   #streams: Set<Readable> | undefined;
   #suspension: Wait | undefined;
@@ -87,6 +90,10 @@ export class Run {
   /** Whether the run waits, has been stopped or must fail. An error of a step's function is then no failure of the step. */
   get isInterrupted(): boolean {
     return Boolean(this.#failure ?? this.#suspension ?? this.attempt.noticedReason);
+  }
+
+  noteStart(): void {
+    this.lullsAtStart = countLulls();
   }
 
   noteReturn(): void {

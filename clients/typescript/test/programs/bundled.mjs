@@ -1,6 +1,7 @@
 // A whole application for a bundler. It neither awaits at the top level nor exports its worker.
 
 import { execFileSync } from "node:child_process";
+import { setTimeout as delay } from "node:timers/promises";
 import { trace } from "@opentelemetry/api";
 import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
 import { BusinessError, Client, encryption } from "acta-client";
@@ -25,7 +26,9 @@ async function main() {
   new NodeTracerProvider().register();
   const client = new Client({ logger: { warn: console.warn, error() {} }, middleware: [encryption({ keys: KEYS })] });
   const blocking = client.worker([QUEUE, `${QUEUE}-blocking`], { health: HEALTH, lease: 600 }).handle(block);
-  const isolated = client.worker(QUEUE, { isolation: { module: process.argv[1] } }).handle(() => {
+  const isolated = client.worker(QUEUE, { isolation: { module: process.argv[1] } }).handle(async (job) => {
+    // A loop with its own I/O clashes unless the client finds the handler in the async stack.
+    for (const turn of [0, 1]) await delay(1).then(() => job.step("turn", () => turn));
     throw new BusinessError("no", { details: [process.ppid, traceId()] });
   });
   await isolated.run({ untilIdle: true });

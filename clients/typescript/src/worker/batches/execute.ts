@@ -9,6 +9,7 @@ import type { BatchHandler } from "../handlers.js";
 import { fromError, RELEASE, stopped } from "../outcome.js";
 import type { Run, Wait } from "../run.js";
 import { createRun } from "../running-job.js";
+import { asRoot } from "../waits/async-stack.js";
 import { isError, readResults, toError } from "./results.js";
 
 const HOLDS_AT_ONCE = 16;
@@ -89,11 +90,14 @@ async function callHandler(call: Call, runs: Run[], cutShort: Map<Run, Wait>): P
         return call.signal;
       },
     };
+    for (const run of valid) run.noteStart();
     const returned = await noteRaised(valid, () => (handler as BatchHandler)(jobsOf(valid), batch));
-    // A job whose own promise has rejected is settled only with the rest of the batch.
-    for (const [index, entry] of Array.isArray(returned) ? returned.entries() : [])
-      if (entry instanceof Promise) void handled(noteRaised(valid.slice(index, index + 1), () => entry));
-    const entries = await readResults("the batch handler", returned, valid.length);
+    // A job whose own promise has rejected is settled only with the rest of the batch. Nothing else may await that
+    // promise, or its steps would be detached.
+    const watch = (entry: unknown, index: number) =>
+      entry instanceof Promise ? handled(noteRaised(valid.slice(index, index + 1), () => entry)) : entry;
+    const watched = Array.isArray(returned) ? returned.map(watch) : returned;
+    const entries = await readResults("the batch handler", watched, valid.length);
     const waits = valid.flatMap(({ wait }) => wait ?? []);
     for (const [index, run] of valid.entries()) {
       if (!isError(entries[index])) run.noteReturn();
@@ -108,7 +112,7 @@ async function callHandler(call: Call, runs: Run[], cutShort: Map<Run, Wait>): P
 
 async function noteRaised(runs: Run[], work: () => unknown): Promise<unknown> {
   try {
-    return await work();
+    return await asRoot(work);
   } catch (error) {
     for (const run of runs) run.raised = { error };
     throw error;

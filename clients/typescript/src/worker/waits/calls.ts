@@ -109,7 +109,9 @@ export class Calls {
     const key = keyOf(outer, name);
     run.throwIfDecided();
     if (isInFailedTry(run.attempt)) throw leftOver(name);
-    if (this.#open.has(key) || this.#forks.isShared(outer, name)) this.failWithClash(name);
+    // A driver often calls a transaction's function from a callback.
+    const isTransactional = performer.isUndone !== undefined;
+    if (this.#open.has(key) || this.#forks.isShared(outer, name, isTransactional)) this.failWithClash(name);
     const start = { key, name, within, late: this.#races.lateness(outer), runner: this.#races.enter(outer) };
     const ended = this.#make(start, performer).finally(() => {
       this.#open.delete(key);
@@ -123,8 +125,8 @@ export class Calls {
     const [given, other] = [describeStep(name), describeStep(`${name}-1`)];
     return this.#journal.run.failForGood(
       "step-name-clash",
-      `two parallel branches run a step named ${given}, so a later run could swap their results; ` +
-        `give each branch its own name, such as ${other}`,
+      `two branches that may be parallel run a step named ${given}, so a later run could swap their results; ` +
+        `give each branch or turn its own name, such as ${other}`,
     );
   }
 

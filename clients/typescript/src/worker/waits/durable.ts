@@ -28,7 +28,7 @@ export class Durable implements Ending {
     const transactions = (this.transactions = new Transactions(journal));
     const failures = (this.#failures = new StepFailures(journal, transactions));
     const races = (this.races = new Races(journal));
-    const [forks, due] = [new Forks(), new DueWaits(journal)];
+    const [forks, due] = [new Forks(races), new DueWaits(journal)];
     const calls = (this.#calls = new Calls(journal, failures, transactions, forks, races));
     this.steps = new Steps(journal, calls, new Tries(journal, calls, failures, due), transactions);
     this.family = new Family(journal, calls);

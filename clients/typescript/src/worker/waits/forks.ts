@@ -1,7 +1,9 @@
-// Finds parallel branches that share a name. A branch has no identity, but V8's async stack trace shows its index in
-// `Promise.all`, `allSettled` or `any`, from its first `await` on.
+// Finds parallel branches that share a name. A branch has no identity, so this goes by each call's async stack.
 
-/** A call of such a combinator. */
+import { type Place, placeOfCaller } from "./async-stack.js";
+import type { Races } from "./races.js";
+
+/** A call of `Promise.all`, `allSettled` or `any`. */
 interface Fork {
   /** The places in the code that await it. They tell it from most of the forks before it. */
   site: string;
@@ -11,15 +13,51 @@ interface Fork {
   inner: Map<number, Fork>;
 }
 
+/** The calls inside one step, or outside all steps. */
+interface Scope {
+  /** How many have begun late. */
+  lateCalls: number;
+  /** The last call of each name, with the number of late calls before it. */
+  last: Map<string, { isDetached: boolean; lateCalls: number }>;
+}
+
 export class Forks {
   /** The outermost fork inside each step, or outside all steps. */
   readonly #outermost = new Map<string | undefined, Fork>();
+  readonly #scopes = new Map<string | undefined, Scope>();
 
-  /** Notes that the calling code uses a name inside the step `outer`. Returns whether a parallel branch has used it. */
-  isShared(outer: string | undefined, name: string): boolean {
+  constructor(private readonly races: Races) {}
+
+  /**
+   * Notes that the calling code uses a name inside the step `outer`. Returns whether a parallel branch has used it, or
+   * may have. With `mayBeDetached`, an unknown branch is no reason to think so.
+   */
+  isShared(outer: string | undefined, name: string, mayBeDetached = false): boolean {
+    const { branches, isDetached } = placeOfCaller();
+    const isUnordered = this.#isUnordered(outer, name, isDetached && !mayBeDetached);
+    return isUnordered || this.#isInOtherBranch(outer, name, branches);
+  }
+
+  forgetInside(outer: string): void {
+    this.#outermost.delete(outer);
+    this.#scopes.delete(outer);
+  }
+
+  /** Whether this call or the name's previous one is detached, and the handler's own work may have set their order. */
+  #isUnordered(outer: string | undefined, name: string, isDetached: boolean): boolean {
+    const scope: Scope = this.#scopes.get(outer) ?? { lateCalls: 0, last: new Map() };
+    this.#scopes.set(outer, scope);
+    const previous = scope.last.get(name);
+    // A late start of the previous call counts too: behind a limiter, the next one begins right after its return.
+    scope.last.set(name, { isDetached, lateCalls: scope.lateCalls });
+    if (this.races.isLate) scope.lateCalls++;
+    return previous !== undefined && (isDetached || previous.isDetached) && scope.lateCalls > previous.lateCalls;
+  }
+
+  #isInOtherBranch(outer: string | undefined, name: string, branches: Place["branches"]): boolean {
     let forks: Map<unknown, Fork> = this.#outermost;
     let key: unknown = outer;
-    for (const { site, index } of branchesOfCaller()) {
+    for (const { site, index } of branches) {
       let fork = forks.get(key);
       if (fork?.site !== site) forks.set(key, (fork = { site, users: new Map(), inner: new Map() }));
       if ((fork.users.get(name) ?? index) !== index) return true;
@@ -29,38 +67,5 @@ export class Forks {
     // The caller no longer awaits the fork that it was in. The next one may have a name at another index.
     forks.delete(key);
     return false;
-  }
-
-  forgetInside(outer: string): void {
-    this.#outermost.delete(outer);
-  }
-}
-
-/** Outermost first. */
-function branchesOfCaller(): { site: string; index: number }[] {
-  const branches = [];
-  let site = "";
-  for (const frame of stackFrames().reverse()) {
-    if (!frame.isAsync()) break;
-    const index = frame.getPromiseIndex();
-    if (index === null) site += ` ${frame.getPosition()}`;
-    else branches.push({ site, index });
-  }
-  return branches;
-}
-
-/** Empty if `Error` is frozen. */
-function stackFrames(): NodeJS.CallSite[] {
-  const before = ["prepareStackTrace", "stackTraceLimit"].map((name): [string, unknown] => [
-    name,
-    Reflect.get(Error, name),
-  ]);
-  Reflect.set(Error, "prepareStackTrace", (_: Error, frames: NodeJS.CallSite[]) => frames);
-  Reflect.set(Error, "stackTraceLimit", Infinity);
-  try {
-    const stack: unknown = new Error().stack;
-    return Array.isArray(stack) ? (stack as NodeJS.CallSite[]) : [];
-  } finally {
-    for (const [name, value] of before) Reflect.set(Error, name, value);
   }
 }

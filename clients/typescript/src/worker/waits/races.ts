@@ -1,8 +1,9 @@
 // Notes the calls that may have lost a race against something outside Acta, such as the handler's own timer. The sign is
 // a call or wait that begins late: while they are open, and not because another has returned.
 
-import { nextTick, performance } from "../../timers.js";
+import { performance } from "../../timers.js";
 import type { Journal } from "./journal.js";
+import { countLulls } from "./lulls.js";
 import { LATE_PREFIX } from "./step-names.js";
 
 /** A call that has not returned to its caller. */
@@ -26,19 +27,22 @@ export interface Lateness {
 export class Races {
   readonly #journal: Journal;
   readonly #runners = new Set<Runner>();
-  #lulls = 0;
-  #awaitsLull = false;
-  /** Whether a step, spawn or wait has returned since the last lull. */
-  #hasReturned = false;
+  /** The count of lulls when a step, spawn or wait last returned. */
+  #lullsAtReturn: number | undefined;
 
   constructor(journal: Journal) {
     this.#journal = journal;
   }
 
+  /** Whether the calling code runs neither right after a return, nor right after its handler or a step has started. */
+  get isLate(): boolean {
+    const lulls = countLulls();
+    return lulls !== this.#lullsAtReturn && lulls !== this.#journal.run.lullsAtStart;
+  }
+
   enter(outer: string | undefined): Runner {
-    const runner = { outer, beganAtMs: performance.now(), lulls: this.#lulls };
+    const runner = { outer, beganAtMs: performance.now(), lulls: countLulls() };
     this.#runners.add(runner);
-    this.#awaitLull();
     return runner;
   }
 
@@ -48,19 +52,17 @@ export class Races {
 
   /** Takes the promise that the handler gets from a step, spawn or wait. A patch must not hide a late start. */
   watch<T>(operation: Promise<T>): Promise<T> {
-    const noteReturn = () => {
-      this.#hasReturned = true;
-      this.#awaitLull();
-    };
+    const noteReturn = () => (this.#lullsAtReturn = countLulls());
     operation.then(noteReturn, noteReturn);
     return operation;
   }
 
   /** For a call or wait that begins now, inside the step `outer`. */
   lateness(outer: string | undefined): Lateness {
+    const lulls = countLulls();
     const runners = [];
     for (const runner of this.#runners) {
-      if (this.#hasReturned || runner.lulls === this.#lulls) break;
+      if (this.#lullsAtReturn === lulls || runner.lulls === lulls) break;
       if (runner.outer === outer) runners.push(runner);
     }
     return { atMs: performance.now(), runners };
@@ -72,16 +74,5 @@ export class Races {
     if (!performed[0]) return;
     const afterMs = Math.ceil(atMs - performed[0].beganAtMs);
     this.#journal.queueNote(LATE_PREFIX + key, { open: performed.map(({ id }) => id), afterMs });
-  }
-
-  #awaitLull(): void {
-    if (this.#awaitsLull) return;
-    this.#awaitsLull = true;
-    const noteLull = () => {
-      this.#lulls++;
-      this.#awaitsLull = this.#hasReturned = false;
-    };
-    // A tick that a microtask asks for comes after all other microtasks, and before any timer or I/O.
-    void Promise.resolve().then(() => nextTick(noteLull));
   }
 }

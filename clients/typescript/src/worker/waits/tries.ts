@@ -10,6 +10,7 @@ import { messageOf } from "../../thrown.js";
 import { milliseconds, startTimer } from "../../time.js";
 import { performance } from "../../timers.js";
 import type { Wire } from "../../wire.js";
+import { asRoot } from "./async-stack.js";
 import { CallError, type Calls, type StepCall } from "./calls.js";
 import type { DueWaits } from "./due-waits.js";
 import type { Journal } from "./journal.js";
@@ -90,24 +91,22 @@ export class Tries {
         return own?.signal ?? outer ?? attempt.signal;
       },
     };
+    const start = () => {
+      this.journal.run.noteStart();
+      return asRoot(() => work(context));
+    };
     const timed = async (controller: AbortController) => {
       const timeout = new StepTimeoutError(`the step ${describeStep(name)} did not finish within ${timeoutMs} ms`);
       const stop = outer ?? attempt.signal;
       const forget = onAbort(stop, () => controller.abort(stop.reason));
       if (stop.aborted) controller.abort(stop.reason);
-      return withTimeout(
-        () => work(context),
-        timeoutMs,
-        () => controller.abort(timeout),
-        timeout,
-        mustEnd,
-      ).finally(forget);
+      return withTimeout(start, timeoutMs, () => controller.abort(timeout), timeout, mustEnd).finally(forget);
     };
     this.journal.begin(id);
     this.#running.set(id, own?.signal);
     call.noteStep(attempt, id);
     try {
-      return await asStepOf(attempt, id, () => (own ? timed(own) : work(context)));
+      return await asStepOf(attempt, id, () => (own ? timed(own) : start()));
     } finally {
       this.#running.delete(id);
       call.noteStep(attempt, [...this.#running.keys()].at(-1));

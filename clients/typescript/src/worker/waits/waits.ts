@@ -224,7 +224,7 @@ export class Waits {
     if (this.#open.has(identity) || this.forks.isShared(undefined, `\n${identity}`)) {
       this.journal.run.failForGood(
         "step-name-clash",
-        `two parallel branches wait under the name ${JSON.stringify(name)}; give each branch its own name`,
+        `two parallel branches wait under the name ${JSON.stringify(name)}; give each branch or turn its own name`,
       );
     }
     this.#open.set(identity, open);

@@ -1,0 +1,105 @@
+// A call whose async stack does not lead back to the handler has no known branch, so its name is hard to repeat safely.
+
+import assert from "node:assert/strict";
+import { setTimeout as delay } from "node:timers/promises";
+import { fixture, gate, sharedServer, test } from "./support.mjs";
+import { oneJob, rest } from "./waiting.mjs";
+
+const server = await sharedServer();
+
+const TURNS = [0, 1, 2];
+const pay = (job, value) => job.step("pay", () => value);
+const payLater = async (job, value) => (await delay(1), await pay(job, value));
+
+/** Runs one function at a time, as `pLimit(1)` does. */
+function limiter() {
+  let last = Promise.resolve();
+  return (work) => new Promise((resolve, reject) => (last = last.then(work).then((value) => resolve(value), reject)));
+}
+
+async function loop(oneTurn) {
+  const values = [];
+  for (const turn of TURNS) values.push(await oneTurn(turn));
+  return values;
+}
+
+const CLASHES = {
+  "branches that come to an idle limiter after their own I/O"(job) {
+    const limit = limiter();
+    const first = delay(1).then(() => limit(() => pay(job, 0)));
+    return Promise.all([first, first.then(() => delay(1)).then(() => limit(() => pay(job, 1)))]);
+  },
+  "branches that queue at a limiter after their own I/O"(job) {
+    const [limit, queued] = [limiter(), gate()];
+    const branch = async (turn) => {
+      await delay(1);
+      if (turn === 2) queued.open();
+      return limit(() => job.step("pay", () => queued.opened));
+    };
+    return Promise.all(TURNS.map(branch));
+  },
+  async "branches that are awaited one after the other"(job) {
+    const paid = gate();
+    const [first, second] = [paid.opened.then(() => payLater(job, 0)), payLater(job, 1).then(() => paid.open())];
+    return [await first, await second];
+  },
+};
+
+for (const [what, body] of Object.entries(CLASHES)) {
+  test(`${what} clash, also inside a step`, async () => {
+    for (const handler of [body, (job) => job.step("outer", () => body(job))]) {
+      const job = await (await oneJob(server)).outcomeOf(handler);
+      assert.deepEqual([job.state, job.raw.fence, job.failure?.code], ["failed", 1, "step-name-clash"]);
+      assert.match(job.failure.message, /each branch or turn/);
+    }
+  });
+}
+
+const LOOPS = {
+  "its own I/O in a helper": (job) => loop((turn) => payLater(job, turn)),
+  "a chain of promises": (job) =>
+    TURNS.reduce((chain, turn) => chain.then(async (all) => [...all, await payLater(job, turn)]), Promise.resolve([])),
+  async "an async generator"(job) {
+    async function* pages() {
+      for (const turn of TURNS) yield await payLater(job, turn);
+    }
+    const values = [];
+    for await (const value of pages()) values.push(value);
+    return values;
+  },
+  "a timeout around it": (job) => Promise.race([loop((turn) => payLater(job, turn)), gate().opened]),
+  "a limiter and no I/O of its own"(job) {
+    const limit = limiter();
+    return Promise.all(TURNS.map((turn) => limit(() => pay(job, turn))));
+  },
+};
+
+for (const [what, body] of Object.entries(LOOPS)) {
+  test(`a loop with ${what} repeats a name, also inside a step`, async () => {
+    const inStep = (options) => (job) => job.step("outer", () => body(job), options);
+    for (const work of [body, inStep(), inStep({ timeout: "1m" })]) {
+      const [output] = await (await oneJob(server)).finish((job) => work(job).finally(() => rest(job)));
+      assert.deepEqual(output, TURNS);
+    }
+  });
+}
+
+test("a loop repeats a name under middleware that awaits the handler twice", async () => {
+  const { client, queue } = fixture(server);
+  const added = await queue.enqueue(null);
+  const handle = (_, next) => {
+    const ended = next();
+    return Promise.all([ended, ended]).then(() => undefined);
+  };
+  const worker = client.worker(queue.name, { middleware: [{ handle }] });
+  await server.runDue(worker.handle((job) => loop((turn) => payLater(job, turn))));
+  assert.deepEqual((await client.job(added)).output, TURNS);
+});
+
+test("a loop repeats a name in a promise that a batch handler returns", async () => {
+  const { client, queue } = fixture(server);
+  const added = await queue.enqueue(null, { name: "pay" });
+  const handler = (jobs) => jobs.map((job) => loop((turn) => payLater(job, turn)));
+  await server.runDue(client.worker(queue.name).handleBatch("pay", { size: 2 }, handler));
+  assert.deepEqual((await client.job(added)).output, TURNS);
+});
