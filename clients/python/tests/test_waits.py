@@ -48,6 +48,7 @@ def test_the_saved_steps_are_those_of_the_other_languages(app):
         f"acta.wait:sleep:1:{hashlib.sha256(long_name.encode()).hexdigest()[:32]}": ANY,
         "acta.spawn:none": ANY,
         "acta.spawn:acta.again:2:none": ANY,
+        "acta.wait:seen:0": True,
         "acta.wait:children:1:all": 0,
         "acta.wait:inner:acta.wait:until:1:go:inner in outer": "acta.wait:until:1:go:inner in outer",
         "acta.wait:outer:acta.wait:until:1:go:inner in outer": ["outer"],

@@ -16,7 +16,7 @@ use crate::model::{
     ChildCounts, Diagnosis, Entry, Identity, JobSpec, KeyRecord, LaneView, LimitUsage, Period, Queue, QueueConfig,
     Trend,
 };
-use crate::value::error::{if_found, if_supported};
+use crate::value::error::{each_if_found, if_supported};
 use crate::value::{
     Attachment, AttachmentId, Error, Format, JobId, Json, Label, Namespace, Result, State, Timestamp, digest,
 };
@@ -207,11 +207,7 @@ forwardable!(
         /// The result of [`Store::steps`] for each job. A missing job has none.
         #[doc(hidden)]
         async fn journals(&self, ids: Vec<JobId>) -> Result<Vec<Vec<(String, Json)>>> {
-            let mut journals = Vec::with_capacity(ids.len());
-            for id in ids {
-                journals.push(if_found(self.steps(id).await)?);
-            }
-            Ok(journals)
+            each_if_found(ids, |id| self.steps(id)).await
         }
 
         /// A job's history and steps with their times. The default finds no times.
@@ -254,11 +250,7 @@ forwardable!(
 
         /// The result of [`Store::links`] for each query. A missing job gets an empty page.
         async fn link_pages(&self, queries: Vec<LinkQuery>) -> Result<Vec<LinkPage>> {
-            let mut pages = Vec::with_capacity(queries.len());
-            for query in queries {
-                pages.push(if_found(self.links(query).await)?);
-            }
-            Ok(pages)
+            each_if_found(queries, |query| self.links(query)).await
         }
 
         /// Up to `limit` jobs that a walk from this one along dependencies, dependents and children would reach,
@@ -270,11 +262,7 @@ forwardable!(
 
         /// Counts the children of each job. A missing job has none.
         async fn child_counts_of(&self, ids: Vec<JobId>) -> Result<Vec<ChildCounts>> {
-            let mut counts = Vec::with_capacity(ids.len());
-            for id in ids {
-                counts.push(if_found(self.child_counts(id, None).await)?);
-            }
-            Ok(counts)
+            each_if_found(ids, |id| self.child_counts(id, None)).await
         }
 
         /// A job's files: its inputs, then the results of each claim, by name.

@@ -418,6 +418,18 @@ pub fn if_found<T: Default>(answer: Result<T>) -> Result<T> {
     answer.or_else(|error| if error.is_not_found() { Ok(T::default()) } else { Err(error) })
 }
 
+/// The answer for each item in turn, which is empty for one that does not exist.
+pub(crate) async fn each_if_found<I, T: Default, F: Future<Output = Result<T>>>(
+    items: Vec<I>,
+    read: impl Fn(I) -> F,
+) -> Result<Vec<T>> {
+    let mut answers = Vec::with_capacity(items.len());
+    for item in items {
+        answers.push(if_found(read(item).await)?);
+    }
+    Ok(answers)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

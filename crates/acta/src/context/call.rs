@@ -15,7 +15,7 @@ use super::calls::Place;
 use super::journal::Unsaved;
 use super::polls::{self, Branch, Start};
 use super::progress::{Busy, WITHIN, within};
-use super::races::Working;
+use super::races::{Working, late_note};
 use super::values::{decode, refused};
 use super::{Context, spans};
 use crate::JobError;
@@ -49,11 +49,8 @@ pub(super) struct OpenName<'c> {
 
 impl Drop for OpenName<'_> {
     fn drop(&mut self) {
-        let (has_had_company, mut run) = (self.start.has_had_company(), self.context.run());
-        run.calls.open.remove(&self.place);
-        if let Some(branch) = self.branch.filter(|_| has_had_company) {
-            run.calls.accompanied.insert(self.place.clone(), (self.start, branch));
-        }
+        self.context.run().calls.open.remove(&self.place);
+        self.branch.inspect(|branch| self.context.note_company(&self.place, self.start, *branch));
     }
 }
 
@@ -74,10 +71,7 @@ impl Context {
         self.check_not_halted()?;
         drop(self.saved().await.map_err(|error| self.halt(error.into()))?);
         let place = (within().pop(), first.to_string());
-        // Calls that do not overlap can still change places, if work outside steps decides when they begin.
-        let previous = self.run().calls.accompanied.remove(&place);
-        let may_swap =
-            previous.zip(branch).is_some_and(|((start, other), own)| other != own && start.has_late_successor());
+        let may_swap = branch.is_some_and(|branch| self.may_swap(&place, branch));
         if may_swap || !self.run().calls.open.insert(place.clone()) {
             let name = first.name;
             let message = format!(
@@ -111,8 +105,8 @@ impl StepCall<'_> {
     /// The saved result or failure, if there is one.
     pub(super) async fn replay(&self) -> Result<Option<Json>, JobError> {
         let (context, id) = (self.name.context, self.id());
-        if let Some(overtaken) = self.saved.overtaken.as_ref().filter(|_| !self.options.is_blocking) {
-            context.let_overtake(overtaken).await;
+        if self.saved.position.is_some() {
+            self.keep_place().await;
         }
         let (result, failure) = {
             let saved = context.saved().await?;
@@ -141,6 +135,14 @@ impl StepCall<'_> {
         Err(JobError::failed(Failure { step: Some(self.title()), ..failure.into() }))
     }
 
+    /// Before an outcome reaches the handler: lets whatever has overtaken the call in an earlier run do so again.
+    pub(super) async fn keep_place(&self) {
+        let is_heard = !self.options.is_blocking && self.name.context.check_may_begin().is_ok();
+        if let Some(overtaken) = self.saved.overtaken.as_ref().filter(|_| is_heard) {
+            Box::pin(self.name.context.let_overtake(overtaken)).await;
+        }
+    }
+
     /// Never returns to a handler that gives the step up again, as it did in an earlier run.
     async fn await_abandonment(&self, ran: Duration) -> JobError {
         if !self.options.is_blocking {
@@ -165,13 +167,16 @@ impl StepCall<'_> {
     pub(super) async fn begin(&mut self) -> Result<(), JobError> {
         let context = self.name.context;
         context.check_may_begin()?;
+        self.check_not_in_doubt()?;
         // A dropped transaction is rolled back in the background, which the first question may overtake.
         let questions = if self.options.is_in_transaction { usize::from(!self.options.locks_ledger) } else { 2 };
         for _ in 0..questions {
             context.check_not_rolled_back(Some(self.id())).await?;
         }
-        if let Some(late) = self.name.late.take() {
-            context.note_late_start(self.id(), &late);
+        match self.name.late.take().map(|late| late_note(&self.saved.id, &late)) {
+            Some(note) if self.options.locks_ledger => context.run().unsaved.push(note),
+            Some(note) => context.save_note(note).await?,
+            None => {}
         }
         if !self.within.is_empty() {
             let question = WaitQuestion::Inside { steps: vec![self.id().into()], within: self.within.clone() };
@@ -190,6 +195,19 @@ impl StepCall<'_> {
         self.working_since = Some(Instant::now());
         let begun = if self.saved.tries > 0 { self.await_retry(None).await.map(drop) } else { self.flush().await };
         begun.inspect_err(|_| self.working_since = None)
+    }
+
+    /// A run that has got the results of other turns of a loop comes to calls that the earlier runs did not make.
+    fn check_not_in_doubt(&self) -> Result<(), JobError> {
+        let (context, id) = (self.name.context, &self.saved.id);
+        let doubt = {
+            let run = context.run();
+            let is_behind = run.silent_until.as_ref().is_some_and(|last| !run.reached.contains(last));
+            // The last saved entry may be inside this step, or in another branch.
+            let is_astray = is_behind && !run.around_last.contains(id) && !run.has_overlapped;
+            run.calls.doubt((!is_astray).then_some(&self.name.place))
+        };
+        doubt.map_or(Ok(()), |doubt| Err(context.halt(JobError::for_good("uncommitted", doubt))))
     }
 
     async fn flush(&self) -> Result<(), JobError> {

@@ -18,6 +18,8 @@ pub(super) struct Calls {
     highest: BTreeMap<String, u32>,
     /// How many calls this run has made at each place.
     counts: BTreeMap<Place, usize>,
+    /// The doubts about the calls that this run has made and not taken back, by place and index.
+    doubts: BTreeMap<(Place, usize), String>,
     /// The places whose latest call has not returned.
     pub(super) open: BTreeSet<Place>,
     /// For each place whose latest call had other work beside it: its start and its branch.
@@ -44,6 +46,7 @@ impl Calls {
             let id = CallId { number, ..CallId::parse(&name) }.to_string();
             known.push(SavedCall { id, name, number, within, ..SavedCall::default() });
         }
+        self.doubts.extend(known[count - 1].doubt.take().map(|doubt| ((place.clone(), count - 1), doubt)));
         known[count - 1].clone()
     }
 
@@ -53,10 +56,10 @@ impl Calls {
         Some(&self.known.get(place)?.get(self.counts.get(place)?.checked_sub(1)?)?.id)
     }
 
-    /// Why this run's calls at a place may have got the results of others, unless each doubtful one was rolled back again.
-    #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
-    pub(super) fn doubt(&self, place: &Place) -> Option<String> {
-        self.known.get(place)?.iter().take(*self.counts.get(place)?).find_map(|call| call.doubt.clone())
+    /// Why this run's calls may have got the results of others: those at a place, or else any.
+    pub(super) fn doubt(&self, place: Option<&Place>) -> Option<String> {
+        let passed = self.doubts.iter().filter(|(own, _)| place.is_none_or(|place| own.0 == *place));
+        passed.map(|(_, doubt)| doubt.clone()).next()
     }
 
     /// Lets the next call at a place get the id of the latest.
@@ -64,9 +67,7 @@ impl Calls {
     pub(super) fn take_back(&mut self, place: &Place) {
         let Some(count) = self.counts.get_mut(place).filter(|count| **count > 0) else { return };
         *count -= 1;
-        if let Some(call) = self.known.get_mut(place).and_then(|calls| calls.get_mut(*count)) {
-            call.doubt = None;
-        }
+        self.doubts.remove(&(place.clone(), *count));
     }
 
     /// Lets the calls inside a step begin again from the first, and returns the ids of that step and of those inside it.
@@ -78,11 +79,11 @@ impl Calls {
                 self.known.range((Some(outer.clone()), String::new())..).take_while(|(place, _)| is_inside(place));
             for (place, calls) in inside {
                 self.counts.remove(place);
-                self.accompanied.remove(place);
                 steps.extend(calls.iter().map(|call| call.id.clone()).filter(|id| id != step));
             }
             done += 1;
         }
+        self.accompanied.retain(|(within, _), _| within.as_ref().is_none_or(|within| !steps.contains(within)));
         steps
     }
 }

@@ -104,6 +104,7 @@ impl Context {
             }
         };
         call.end();
+        call.keep_place().await;
         let mut run = self.run();
         run.children = run.children.max(spawned.children);
         Ok(spawned)
@@ -173,7 +174,7 @@ impl Wait<'_> {
     /// already, or there are none, this returns at once.
     pub async fn wait_for_children(self) -> Result<Children, JobError> {
         let question = |call| WaitQuestion::Children { call, spawned: self.context.run().children };
-        let answer = Box::pin(self.pass("children".into(), question)).await?;
+        let answer = Box::pin(self.pass("children".into(), Branch::of(&self), question)).await?;
         let (counts, mut recorded) = (answer.children.unwrap_or_default(), None);
         if let Some(OutcomesNote { name, value }) = answer.outcomes {
             let saved = self.context.saved().await?.get(&name).cloned();

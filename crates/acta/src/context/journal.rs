@@ -84,10 +84,15 @@ impl Context {
         due
     }
 
+    pub(super) async fn save_note(&self, Unsaved { name, value, .. }: Unsaved) -> Result<(), JobError> {
+        self.save(&name, value, None).await.map_err(|error| self.halt(error.into()))
+    }
+
     /// Saves what the handler has acted on.
     pub(super) async fn flush(&self) -> Result<(), JobError> {
-        for Unsaved { name, value, .. } in self.due_entries() {
-            self.save(&name, value, None).await.map_err(|error| self.halt(error.into()))?;
+        for entry in self.due_entries() {
+            let name = entry.name.clone();
+            self.save_note(entry).await?;
             let mut run = self.run();
             run.unsaved.retain(|entry| entry.name != name);
             if let StepName::Failed(id) = StepName::parse(&name) {

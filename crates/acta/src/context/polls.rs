@@ -125,6 +125,13 @@ impl Start {
         self.is_late && (self.poll.is_none() || self.poll != open.poll)
     }
 
+    /// For an operation that may return at once. Only a poll that ends meanwhile shows the other work.
+    pub(super) async fn look_for_company(self) {
+        if self.is_late {
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Whether other work has been pending since.
     pub(super) fn has_had_company(self) -> bool {
         self.poll.is_none_or(|poll| with_polls(|polls| polls.other_work >= poll).unwrap_or(true))

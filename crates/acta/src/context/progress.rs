@@ -43,6 +43,8 @@ pub(super) struct RunProgress {
     /// The saved steps that this run has reached.
     pub(super) reached: BTreeSet<String>,
     pub(super) calls: Calls,
+    /// Whether two operations have been in progress at once, neither inside the other.
+    pub(super) has_overlapped: bool,
     /// The replayed calls that wait for their turn, by their position in the journal.
     turns: BTreeMap<usize, Arc<Notify>>,
     /// What to save before anything new begins.
@@ -124,6 +126,8 @@ impl Context {
 
     /// Begins a step or a wait.
     pub(super) fn operation(&self) -> Busy<'_> {
+        // Each enclosing step is an operation too.
+        self.run().has_overlapped |= *self.inner.busy.borrow() > depth();
         self.busy(1)
     }
 

@@ -1,4 +1,4 @@
-//! Lets a step that has lost a race against the handler's own timer lose it in later runs too.
+//! The races that the handler's own futures decide: between a step and a timer, and between branches for a name.
 
 use std::time::Duration;
 
@@ -8,8 +8,9 @@ use acta_core::{Json, Span};
 use tokio::time::Instant;
 
 use super::Context;
+use super::calls::Place;
 use super::journal::Unsaved;
-use super::polls::Start;
+use super::polls::{Branch, Start};
 use super::progress::within;
 
 /// A call whose work has begun in this run, and that has not returned.
@@ -22,6 +23,19 @@ pub(super) struct Working {
 }
 
 impl Context {
+    /// Whether a later run could swap this call and the previous one of its name, although they do not overlap.
+    pub(super) fn may_swap(&self, place: &Place, branch: Branch) -> bool {
+        let previous = self.run().calls.accompanied.remove(place);
+        previous.is_some_and(|(start, other)| other != branch && start.has_late_successor())
+    }
+
+    /// At the end of a call or a wait: remembers it if the handler had other work in progress beside it.
+    pub(super) fn note_company(&self, place: &Place, start: Start, branch: Branch) {
+        if start.has_had_company() {
+            self.run().calls.accompanied.insert(place.clone(), (start, branch));
+        }
+    }
+
     /// The open calls that a step or wait overtakes by beginning now, if any.
     pub(super) fn overtaken_by(&self, start: Start) -> Option<LateStart> {
         let (around, run) = (within().pop(), self.run());
@@ -29,12 +43,6 @@ impl Context {
         let longest = rivals.clone().map(|(_, call)| call.since.elapsed()).max()?;
         let open = rivals.map(|(id, _)| id.clone()).collect();
         Some(LateStart { open, after_ms: Span::of(longest).as_millis().unsigned_abs() })
-    }
-
-    /// `subject` is the id of a call, or the saved step of a wait.
-    pub(super) fn note_late_start(&self, subject: &str, late: &LateStart) {
-        let value = Json::trusted(serde_json::to_string(late).unwrap_or_default());
-        self.run().unsaved.push(Unsaved::note((StepName::Late(subject).to_string(), value)));
     }
 
     /// Holds a call back until the run has come to what overtook it before.
@@ -56,4 +64,10 @@ impl Context {
         self.run().reached.extend(steps);
         self.inner.has_reached_more.notify_waiters();
     }
+}
+
+/// The note for the call with the id `subject`, or the wait with that saved step.
+pub(super) fn late_note(subject: &str, late: &LateStart) -> Unsaved {
+    let value = Json::trusted(serde_json::to_string(late).unwrap_or_default());
+    Unsaved::note((StepName::Late(subject).to_string(), value))
 }

@@ -150,15 +150,20 @@ impl<'c> Step<'c> {
             return call.decode(&saved);
         }
         Box::pin(call.begin()).await?;
-        let (result, ran) = loop {
+        let outcome = loop {
             let error = match call.run(next_work().start(argument)).await {
-                Ok(done) => break done,
+                Ok((result, ran)) => {
+                    let value = encode(&call.title(), &result);
+                    break Box::pin(call.save(value, ran)).await.map(|()| result);
+                }
                 Err(error) => error,
             };
-            Box::pin(call.retry_after(error)).await?;
+            if let Err(error) = Box::pin(call.retry_after(error)).await {
+                break Err(error);
+            }
         };
-        let value = encode(&call.title(), &result);
-        Box::pin(call.save(value, ran)).await.map(|()| result)
+        call.keep_place().await;
+        outcome
     }
 
     pub(super) async fn open(self, branch: Branch) -> Result<OpenName<'c>, JobError> {

@@ -143,17 +143,13 @@ impl<'s> Step<'s> {
             transaction.mark_replay(&call).await?;
             return call.decode(&saved);
         }
-        let doubt = context.run().calls.doubt(&call.name.place);
-        if let Some(doubt) = doubt {
-            return Err(context.halt(JobError::for_good("uncommitted", doubt)));
-        }
         let note = context.run().undone.contains(call.id()).then(|| StepName::Undone(call.id()).to_string());
         call.begin().await?;
-        loop {
+        let outcome = loop {
             let error = match transaction.try_in_savepoint(&call, note.as_deref(), next_work()).await {
                 Ok(result) => {
                     call.end();
-                    return Ok(result);
+                    break Ok(result);
                 }
                 Err(error) => error,
             };
@@ -161,9 +157,11 @@ impl<'s> Step<'s> {
                 // The note goes before the failure.
                 let unsaved = note.map(|note| Unsaved::note((note, Json::trusted("true"))));
                 context.run().unsaved.splice(0..0, unsaved);
-                return Err(error);
+                break Err(error);
             }
-        }
+        };
+        call.keep_place().await;
+        outcome
     }
 }
 

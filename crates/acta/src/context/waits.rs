@@ -13,8 +13,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::journal::Unsaved;
-use super::polls::{self, Start};
+use super::polls::{self, Branch, Start};
 use super::progress::within;
+use super::races::late_note;
 use super::values::decode;
 use super::{Context, spans};
 use crate::JobError;
@@ -164,13 +165,17 @@ impl Wait<'_> {
     /// Sleeps for `duration` from the first run that gets here.
     pub async fn sleep(self, duration: Duration) -> Result<(), JobError> {
         let until = Deadline::After(Span::of(duration).as_millis());
-        Box::pin(self.pass("sleep".into(), |call| WaitQuestion::Sleep { call, until })).await.map(drop)
+        Box::pin(self.pass("sleep".into(), Branch::of(&self), |call| WaitQuestion::Sleep { call, until }))
+            .await
+            .map(drop)
     }
 
     /// Sleeps until `until`. The first run's deadline is saved, and later runs reuse it.
     pub async fn sleep_until(self, until: Timestamp) -> Result<(), JobError> {
         let until = Deadline::At(until);
-        Box::pin(self.pass("sleep".into(), |call| WaitQuestion::Sleep { call, until })).await.map(drop)
+        Box::pin(self.pass("sleep".into(), Branch::of(&self), |call| WaitQuestion::Sleep { call, until }))
+            .await
+            .map(drop)
     }
 
     /// Waits for a signal and returns its payload, or `None` if the first run's `until` passes first.
@@ -183,7 +188,7 @@ impl Wait<'_> {
     ) -> Result<Option<T>, JobError> {
         let (context, name) = (self.context, Name::new("signal", signal)?);
         let question = |call| WaitQuestion::Signal { call, signal: name, until: until.map(Deadline::At) };
-        let entry = Box::pin(self.pass(format!("signal {signal}"), question)).await?.entry_value;
+        let entry = Box::pin(self.pass(format!("signal {signal}"), Branch::of(&self), question)).await?.entry_value;
         let entry = entry.ok_or_else(|| JobError::system(format!("the saved signal {signal:?} is missing")))?;
         Ok(decode::<Entry<T>>(&format!("the signal {signal:?}"), &entry, context.encryption().has_keys())?.payload)
     }
@@ -192,15 +197,19 @@ impl Wait<'_> {
     pub(super) async fn pass(
         self,
         kind: String,
+        branch: Branch,
         question: impl FnOnce(WaitCall) -> WaitQuestion,
     ) -> Result<WaitAnswer, JobError> {
         let (context, _busy) = (self.context, self.context.operation());
-        let ((call, _open), late) = (self.call(kind)?, context.overtaken_by(Start::now()));
+        // No step has a line break in its name.
+        let (start, place) = (Start::now(), (within().pop(), format!("{kind}\n{}", self.name)));
+        let ((call, _open), late) = (self.call(kind, context.may_swap(&place, branch))?, context.overtaken_by(start));
         context.check_not_halted()?;
         let question = question(call);
         let note = StepName::Dropped(&question.key().unwrap_or_default()).to_string();
         let mut unfinished = Unfinished { context, note: Some(note.clone()) };
         let passed = async {
+            start.look_for_company().await;
             context.check_not_rolled_back(None).await?;
             if matches!(question, WaitQuestion::Children { .. }) {
                 context.note_that_looks_are_recorded().await?;
@@ -213,8 +222,7 @@ impl Wait<'_> {
             let answer = context.ask(question).await?;
             context.check_not_halted()?;
             if let Some((late, step)) = late.zip(answer.reached.first()).filter(|_| answer.is_new) {
-                context.note_late_start(step, &late);
-                context.flush().await?;
+                context.save_note(late_note(step, &late)).await?;
             }
             match answer.pending {
                 Some(pending) => Err(context.leave(pending).await),
@@ -223,15 +231,17 @@ impl Wait<'_> {
         };
         let passed = polls::operate(std::pin::pin!(passed)).await;
         unfinished.note = None;
+        context.note_company(&place, start, branch);
         passed
     }
 
     /// Counts the call, and reserves its name until the second value is dropped. Branches that shared a name could swap
     /// waits in a later run.
-    fn call(self, kind: String) -> Result<(WaitCall, Arc<()>), JobError> {
+    fn call(self, kind: String, may_swap: bool) -> Result<(WaitCall, Arc<()>), JobError> {
         let (name, within, open) = (self.name, within(), Arc::new(()));
         let (identity, mut run) = ((kind, name.to_owned(), within.last().cloned()), self.context.run());
-        if run.open.insert(identity.clone(), Arc::downgrade(&open)).is_some_and(|other| other.strong_count() > 0) {
+        let rival = run.open.insert(identity.clone(), Arc::downgrade(&open));
+        if may_swap || rival.is_some_and(|other| other.strong_count() > 0) {
             drop(run);
             let message = format!("two parallel branches wait under the name {name:?}; give each branch its own name");
             return Err(self.context.halt(JobError::for_good("step-name-clash", message)));

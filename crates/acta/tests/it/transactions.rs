@@ -21,8 +21,9 @@ use controls::{
     the_last_payload_survives_a_race_with_claims,
 };
 use rollbacks::{
-    a_loop_that_skips_a_lost_step_repeats_no_other, a_rollback_inside_a_plain_step_disturbs_no_other_branch,
-    a_transaction_with_two_steps_is_repeated_as_a_whole, nothing_begins_after_a_rollback_but_its_repeat,
+    a_loop_that_skips_a_lost_step_repeats_no_other, a_replay_acts_on_no_result_of_another_turn,
+    a_rollback_inside_a_plain_step_disturbs_no_other_branch, a_transaction_with_two_steps_is_repeated_as_a_whole,
+    nothing_begins_after_a_rollback_but_its_repeat,
 };
 use serde::{Deserialize, Serialize};
 use shop::{Shop, TestDb};
@@ -331,6 +332,7 @@ with_every_driver! {
     nothing_begins_after_a_rollback_but_its_repeat,
     a_transaction_with_two_steps_is_repeated_as_a_whole,
     a_rollback_inside_a_plain_step_disturbs_no_other_branch,
+    a_replay_acts_on_no_result_of_another_turn,
     a_loop_that_skips_a_lost_step_repeats_no_other,
     a_job_cannot_complete_past_a_failed_child,
     a_step_needs_its_claim_and_its_ledger,

@@ -56,8 +56,8 @@ pub struct SavedCall {
     /// Present if it may have lost a race against a timer or other work of the handler's own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub overtaken: Option<Overtaken>,
-    /// Present if it followed a call that was rolled back. Unless its transaction is rolled back again, a new call of its
-    /// name fails the job for good, with this message and the code `uncommitted`.
+    /// Present if it followed a call that was rolled back. Unless its transaction is rolled back again, the job fails for
+    /// good, with this message and the code `uncommitted`, at a new call of its name, or at any new call before `last`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub doubt: Option<String>,
 }
@@ -153,8 +153,13 @@ fn note_races_and_rollbacks(journal: &Journal, nesting: &Nesting<'_>, calls: &mu
                 }
             }
             StepName::Undone(id) => {
-                let call = SavedCall::add(calls, CallId::parse(id), nesting.around(id));
-                call.doubt = call.position.map(|_| doubt(CallId::parse(id)));
+                // Without a result from this call on, nothing has been written that could be written twice.
+                let CallId { name, number, .. } = CallId::parse(id);
+                let later = calls.range((name.to_owned(), number)..=(name.to_owned(), u32::MAX));
+                let is_result = |position: usize| !matches!(StepName::parse(&journal[position].0), StepName::Failed(_));
+                if later.filter_map(|(_, call)| call.position).any(is_result) {
+                    SavedCall::add(calls, CallId::parse(id), nesting.around(id)).doubt = Some(doubt(CallId::parse(id)));
+                }
             }
             _ => {}
         }

@@ -157,3 +157,9 @@ fn the_doubt_about_a_repeated_call_ends_with_that_call_or_by_choice() {
     let chosen = Cut::of(&journal(&steps), &Restart::default().keeping_steps(true), None).unwrap();
     assert_eq!(chosen.discarded, ["acta.wait:undone:pay"]);
 }
+
+#[test]
+fn a_repeat_that_has_failed_is_in_doubt_only_once_a_result_follows() {
+    let steps = ["acta.wait:undone:pay", "acta.wait:failed:pay", "acta.again:2:pay"];
+    assert_eq!([2, 3].map(|saved| Replay::of(&journal(&steps[..saved])).calls[0].doubt.is_some()), [false, true]);
+}

@@ -1,6 +1,6 @@
 //! Producers, robots and an operator who act at random on one queue.
 
-use acta::ops::{AddRequest, ClaimRequest, FileName, JobSpec, Queue, Spawn};
+use acta::ops::{AddRequest, ClaimRequest, FileName, JobAction, JobSpec, Queue, Restart, Spawn};
 use acta::{JobId, Ledger, Outcome, State};
 use acta_core::store::{Action, ClaimOutcome, Claimant, Dedup, JobBatch};
 use acta_core::workflow::wait_for_children;
@@ -176,7 +176,10 @@ impl<'f> Scenario<'f> {
         let state = self.ledger.jobs().get(&id).await.unwrap().state();
         let result = if state.is_final() {
             self.note_restart(&id).await;
-            self.ledger.jobs().restart(&id).await
+            // A cancelled parent needs the choice to go on without its children.
+            let has_children = state == State::Cancelled && !self.observer.jobs[&id].children.is_empty();
+            let restart = Restart::default().keeping_steps(has_children.then_some(true));
+            self.ledger.jobs().apply(&id, JobAction::restart(restart)).await
         } else {
             self.observer.job(&id).was_cancelled = true;
             self.ledger.jobs().cancel(&id).await

@@ -66,6 +66,44 @@ async fn spawns_of_one_name_clash_in_a_replay_whose_branches_change_places() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn waits_of_one_name_clash_although_they_do_not_overlap() {
+    let trial = Trial::of(async |context: Context, _| {
+        let branch = async |ticks: u32| {
+            sleep(TICK * ticks).await;
+            context.named("approval").wait_signal::<u32>("ok", None).await
+        };
+        tokio::try_join!(branch(1), branch(5))
+    })
+    .await;
+    for answer in [1, 2] {
+        trial.test.ledger().signal(&trial.id, "ok", &answer).await.unwrap();
+    }
+    assert!(trial.failure().await.starts_with("step-name-clash"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overtaken_step_begins_its_next_try_at_once() {
+    let trial = Trial::of(async |context: Context, effects: Effects| {
+        let upload = async || {
+            effects.add("begin");
+            sleep(TICK * 5).await;
+            effects.try_to("upload", 1)
+        };
+        let warn = async {
+            sleep(TICK).await;
+            effects.add("timer");
+            slow(&context, &effects, "warn", 0).await
+        };
+        tokio::try_join!(context.step("upload", upload), warn).map(drop)
+    })
+    .await;
+    assert_eq!(
+        (trial.output().await, trial.effects()),
+        (String::new(), "begin timer warn upload begin timer upload".into())
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_loop_repeats_a_name_beside_other_work() {
     let trial = Trial::of(async |context: Context, effects: Effects| {
         let pay_all = async |name: &str| {
@@ -118,7 +156,7 @@ async fn a_loser_that_was_not_saved_loses_in_the_retry_too() {
         card.await
     })
     .await;
-    assert_eq!((trial.output().await, trial.effects()), ("1".into(), "invoice crash crash card".into()));
+    assert_eq!((trial.output().await, trial.effects()), ("1".into(), "invoice crash card crash".into()));
 }
 
 #[tokio::test(start_paused = true)]

@@ -101,6 +101,29 @@ pub(super) async fn a_loop_that_skips_a_lost_step_repeats_no_other<S: Shop>(db: 
     assert_eq!((shop.orders().await, state(&ledger, &id).await), (2, State::Succeeded));
 }
 
+pub(super) async fn a_replay_acts_on_no_result_of_another_turn<S: Shop>(db: TestDb) {
+    let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
+    let id = add(&ledger).await;
+    as_handlers(&ledger, async |handed| {
+        let (context, finish) = handed.recv().await.unwrap();
+        for (number, commits) in [(1, false), (2, true)] {
+            shop.begin().await;
+            shop.step(&context, "order", number, Ok(number)).await.unwrap();
+            if commits { shop.commit().await } else { shop.rollback().await }
+        }
+        context.step("mail-2", async || Ok(())).await.unwrap();
+        finish.send(Err(JobError::system("after the loop"))).unwrap();
+
+        let (context, finish) = handed.recv().await.unwrap();
+        shop.begin().await;
+        shop.step(&context, "order", 1, Ok(1)).await.unwrap();
+        shop.commit().await;
+        finish.send(context.step("mail-1", async || -> Result<(), _> { panic!("it has begun") }).await).unwrap();
+    })
+    .await;
+    assert_eq!(final_failure(&ledger, &id).await.as_deref(), Some("uncommitted"));
+}
+
 pub(super) async fn a_rollback_inside_a_plain_step_disturbs_no_other_branch<S: Shop>(db: TestDb) {
     let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
     let id = add(&ledger).await;
