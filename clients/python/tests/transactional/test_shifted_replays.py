@@ -53,6 +53,22 @@ def test_a_replay_does_not_shift_a_loop_that_waits_in_each_turn(shop, finish, fa
 
 
 @blocking_and_async
+@pytest.mark.parametrize("kind", ["step", "spawn"])
+def test_a_shifted_replay_does_not_run_a_call_that_the_first_run_passed_over(shop, finish, kind):
+    async def scenario(item):
+        for person in ("ann", "bob"):
+            await pay(shop, item, is_lost := person == "ann" and item.fence == 1)
+            if not is_lost:
+                await result(getattr(shop.methods(item), kind)(f"mail-{person}", int if kind == "step" else []))
+                mailed.append(person)
+        await shop.sleep(item, 0.2)
+
+    mailed = []
+    assert_doubted(finish(scenario, max_attempts=3))
+    assert mailed == ["bob"]
+
+
+@blocking_and_async
 @pytest.mark.parametrize("name", ["pay", "ship"])
 def test_only_its_own_name_is_doubted_when_a_later_call_resumes(shop, finish, name):
     async def scenario(item):

@@ -72,7 +72,7 @@ class Slot:
     is_reached: bool = False
     # Whether this run has performed a call with this id, which was then rolled back.
     is_undone: bool = False
-    # Why its saved outcome may belong to a later call, so that no new call of its name must run.
+    # Why its saved outcome may belong to a later call, so that the replay may be shifted.
     doubt: str | None = None
 
 
@@ -94,8 +94,6 @@ class Scope:
     threads: dict[str, Runner] = field(default_factory=dict)
     # For each name, its latest calls that a rollback may undo. A replayed one has the mark of its transaction.
     undoable: dict[str, list[tuple[Slot, str | None]]] = field(default_factory=dict)
-    # For each name, its replayed calls that had a doubt.
-    doubted: dict[str, list[Slot]] = field(default_factory=dict)
     # Why the try's result must not be saved, even if the function has caught this error.
     ending: BaseException | None = None
     # Whether the try has timed out, or has been followed by another.
@@ -128,6 +126,8 @@ class History:
         self.watched: dict[str, str | None] = {}
         # The ids of the calls that have taken the place of a rolled-back one.
         self.repeating: set[str] = set()
+        # The replayed calls that had a doubt, each with its scope and its name.
+        self.doubted: list[tuple[Scope, str, Slot]] = []
         # The unconfirmed steps that are inside a running step, by that step's id.
         self.unconfirmed_within: dict[str, list[str]] = {}
         # The id of the last step or spawn whose result or failure this run has saved.
@@ -263,6 +263,14 @@ class History:
         while unreached and unreached[0].is_reached:
             unreached.popleft()
         return not unreached or unreached[0] is slot or slot.position is None or slot.is_reached
+
+    def doubt_about(self, scope: Scope, name: str, slot: Slot) -> str | None:
+        """Why this new call must not run: it has a doubted name, or an earlier run has passed over it."""
+        is_passed_over = self.is_silent and not self.has_overlapped and slot.id not in (self._last, *self._around_last)
+        for its_scope, its_name, doubted in self.doubted:
+            if doubted.doubt and (is_passed_over or (its_scope is scope and its_name == name)):
+                return doubted.doubt
+        return None
 
     def note_news(self, step: str | None = None) -> None:
         """Something begins that no run has finished. The steps around the last saved entry only lead back to it."""

@@ -183,14 +183,13 @@ class StepCall(ABC):
     def _replay(self) -> Replay:
         self._is_replayed = True
         if self._slot.doubt:
-            self._scope.doubted.setdefault(self._name, []).append(self._slot)
+            self._history.doubted.append((self._scope, self._name, self._slot))
         return Replay(self._attempt, self._scope, self._slot, self.is_async, self._called_at)
 
     async def _prepare(self) -> None:
         """Before the first call of the function in this run."""
-        for slot in self._scope.doubted.get(self._name, ()):
-            if slot.doubt:
-                raise steps.end_run(self._attempt, self._scope, FinalFailure(slot.doubt, "uncommitted"))
+        if doubt := self._history.doubt_about(self._scope, self._name, self._slot):
+            raise steps.end_run(self._attempt, self._scope, FinalFailure(doubt, "uncommitted"))
         self._attempt.late_calls.note_performed(self._key, self._slot.id)
         await self._check_rollbacks()
         races.note_lateness(self._attempt, self._slot.id, self._lateness)
