@@ -132,7 +132,36 @@ def test_a_step_loses_to_the_timeout_of_another(app):
     assert (app.play(handler).state, seen) == ("succeeded", [False] * 2)
 
 
-def test_branches_without_their_own_io_are_not_late(app):
+def test_the_timer_wins_again_although_the_loop_has_had_few_turns(app):
+    async def handler(item):
+        has_timed_out = asyncio.Event()
+        card = asyncio.create_task(item.aio.step("card", has_timed_out.wait))
+        if item.fence == 1:
+            asyncio.get_running_loop().call_soon(time.sleep, 2 * TIMER)  # As another job may.
+        done, _ = await asyncio.wait([card], timeout=TIMER)
+        has_timed_out.set()
+        winners.append("card" if done else "timer")
+        await item.aio.step("ship" if done else "invoice", int)
+        await item.aio.sleep(HOUR, step="pause")
+
+    winners = []
+    assert (app.play(handler).state, winners) == ("succeeded", ["timer"] * 2)
+
+
+def test_a_plain_gather_is_not_late_however_long_it_takes_to_begin(app):
+    async def handler(item):
+        async def branch(name):
+            time.sleep(0.03)
+            await item.aio.step(name, int)
+
+        await asyncio.gather(*map(branch, "abc"))
+
+    assert (app.play(handler).state, late_notes(app)) == ("succeeded", {})
+
+
+def test_branches_without_their_own_io_are_not_late_on_an_idle_loop(app, monkeypatch):
+    monkeypatch.setattr("acta._worker.waits.late_calls._QUIET_SECONDS", TIMEOUT)  # The machine may be busy.
+
     async def handler(item):
         async def quick():
             for _ in range(3):

@@ -14,6 +14,8 @@ from .history import History, Scope
 
 # A loop is quiet after this many turns in which no call has begun or returned.
 _QUIET_TURNS = 8
+# Or at its first turn after this time, because a timer can end within fewer turns if other jobs block the loop.
+_QUIET_SECONDS = 0.01
 
 
 @dataclass(eq=False)
@@ -48,6 +50,8 @@ class LateCalls:
         self._open: dict[object, Racer] = {}
         self._has_recent_return = False
         self._countdown = 0
+        # When the first call began or returned since the loop was last quiet.
+        self._busy_since: float | None = None
 
     def open(self, key: object, scope: Scope, began: float) -> None:
         self._open.setdefault(key, Racer(scope, began, is_on_loop=bool(asyncio._get_running_loop())))
@@ -82,14 +86,15 @@ class LateCalls:
     def _await_quiet(self) -> None:
         if loop := asyncio._get_running_loop():
             self._countdown += 1
+            self._busy_since = self._busy_since or monotonic()
             loop.call_soon(self._count_down, self._countdown, _QUIET_TURNS)
 
     def _count_down(self, countdown: int, turns: int) -> None:
         if countdown != self._countdown:
             return
-        if turns:
+        if turns and self._busy_since and monotonic() - self._busy_since < _QUIET_SECONDS:
             asyncio.get_running_loop().call_soon(self._count_down, countdown, turns - 1)
             return
-        self._has_recent_return = False
+        self._has_recent_return, self._busy_since = False, None
         for racer in list(self._open.values()):
             racer.has_seen_quiet = True
