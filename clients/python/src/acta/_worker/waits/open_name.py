@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from weakref import ref
+import threading
 
 from ..._model.errors import ActaError, FinalFailure
-from ..._runtime.threads import current_runner
 from ..attempt import Attempt
 from . import steps
 from .history import SPAWN_PREFIX, Scope
@@ -21,7 +20,7 @@ class OpenName:
         self._attempt = attempt
         self._scope = scope
         self._name = name
-        self._caller = ref(current_runner())
+        self._caller = attempt.history.find_caller()
 
     async def hold(self, is_async: bool) -> None:
         scope, key = self._scope, (self._name,)
@@ -34,8 +33,10 @@ class OpenName:
                 del scope.open[key]
         if self._attempt.history.is_parallel(scope, key, self._caller):
             raise self._clash()
-        is_on_thread = self._attempt.history.is_blocking and not asyncio._get_running_loop()
-        if is_on_thread and scope.threads.setdefault(self._name, current_runner()) is not current_runner():
+        caller = None if asyncio._get_running_loop() else self._caller()
+        thread = caller if isinstance(caller, threading.Thread) else None
+        # A blocking handler may hand a name to a loop that it runs.
+        if (thread or not self._attempt.history.is_blocking) and scope.threads.setdefault(self._name, thread) != thread:
             raise self._clash()
 
     def note_return(self) -> None:

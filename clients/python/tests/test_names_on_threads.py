@@ -1,0 +1,102 @@
+"""A call on a thread of an async handler belongs to the branch that awaits that thread."""
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import anyio.to_thread
+import pytest
+from asgiref.sync import sync_to_async
+
+from deploys import HOUR
+from support import TIMEOUT
+
+
+async def in_executor(work):
+    return await asyncio.get_running_loop().run_in_executor(None, work)
+
+
+async def on_a_new_thread(work):
+    with ThreadPoolExecutor() as pool:
+        return await asyncio.wrap_future(pool.submit(work))
+
+
+WAYS = {
+    "to_thread": asyncio.to_thread,
+    "to_thread with a timeout": lambda work: asyncio.wait_for(asyncio.to_thread(work), TIMEOUT),
+    "run_in_executor": in_executor,
+    "new thread": on_a_new_thread,
+    "sync_to_async": lambda work: sync_to_async(work)(),
+    "anyio": anyio.to_thread.run_sync,
+}
+ways = pytest.mark.parametrize("on_thread", WAYS.values(), ids=WAYS)
+
+
+def code_of(job):
+    return job.failure and job.failure.code
+
+
+@ways
+@pytest.mark.parametrize("first", ["thread", "loop"])
+def test_branches_clash(app, on_thread, first):
+    async def handler(item):
+        async def early():
+            await (on_thread(lambda: item.step("pay", int)) if first == "thread" else item.aio.step("pay", int))
+            has_paid.set()
+
+        async def late():
+            await has_paid.wait()
+            await on_thread(lambda: item.step("pay", pytest.fail))
+
+        has_paid = asyncio.Event()
+        await asyncio.gather(early(), late())
+
+    assert code_of(app.play(handler)) == "step-name-clash"
+
+
+@pytest.mark.parametrize("join", [lambda works: asyncio.gather(*works), asyncio.wait], ids=["gather", "wait"])
+def test_threads_clash_although_one_task_awaits_them(app, join):
+    async def handler(item):
+        def early():
+            has_begun.wait(TIMEOUT)
+            item.step("pay", int)
+            has_paid.set()
+
+        def late():
+            has_begun.set()
+            has_paid.wait(TIMEOUT)
+            item.step("pay", pytest.fail)
+
+        has_begun, has_paid = threading.Event(), threading.Event()
+        await join([asyncio.get_running_loop().run_in_executor(None, work) for work in (early, late)])
+
+    assert code_of(app.play(handler)) == "step-name-clash"
+
+
+@ways
+@pytest.mark.parametrize("is_in_branch", [False, True])
+def test_a_loop_may_repeat_a_name(app, on_thread, is_in_branch):
+    async def handler(item):
+        async def loop():
+            paid = []
+            for turn in range(0, 9, 3):
+                paid.append(await on_thread(lambda turn=turn: item.step("pay", lambda: turn)))
+                paid.append(await on_thread(lambda turn=turn: item.step("pay", lambda: turn + 1)))
+                paid.append(await item.aio.step("pay", lambda turn=turn: turn + 2))
+            return paid
+
+        bystander = asyncio.create_task(asyncio.Event().wait())
+        paid = await (asyncio.create_task(loop()) if is_in_branch else loop())
+        bystander.cancel()
+        await item.aio.sleep(HOUR, step="pause")
+        return paid
+
+    assert app.play(handler).output == list(range(9))
+
+
+def test_a_thread_may_repeat_a_name_while_the_handler_blocks_on_it(app):
+    async def handler(item):
+        with ThreadPoolExecutor() as pool:
+            return pool.submit(lambda: [item.step("pay", int) for _ in range(3)]).result()
+
+    assert app.play(handler).output == [0] * 3
