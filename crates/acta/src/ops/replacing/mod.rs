@@ -67,7 +67,7 @@ pub(super) struct Target {
     new_key: Option<(Label, Option<MovedKey>)>,
     pub(super) correction: Correction,
     /// What becomes of the saved steps, if they have used a payload that changes.
-    steps: Option<(Restart, RestartPlan)>,
+    steps: Option<Box<(Restart, RestartPlan)>>,
 }
 
 fn skipped(id: &JobId, state: Option<State>, why: impl Into<String>) -> Added {
@@ -110,7 +110,7 @@ pub(super) fn warnings(fates: &[Fate]) -> Vec<String> {
     });
     let others = counts.into_iter().map(|(warning, count)| format!("{warning} in {}", count.of("item")));
     let plans =
-        fates.iter().filter_map(|fate| if let Fate::Replaces(target) = fate { target.steps.as_ref() } else { None });
+        fates.iter().filter_map(|fate| if let Fate::Replaces(target) = fate { target.steps.as_deref() } else { None });
     RestartPlan::describe_repeats(plans.map(|(_, plan)| plan))
         .into_iter()
         .chain(kept)
@@ -317,7 +317,7 @@ impl Queue {
                     items.push((index, skipped(&id, Some(State::Failed), why)));
                 }
                 Fate::Replaces(Target { id, fence, correction, new_key, steps, .. }) => {
-                    let mut restart = steps.map(|(choice, _)| choice).unwrap_or_default().at_fence(Some(fence));
+                    let mut restart = steps.map(|steps| steps.0).unwrap_or_default().at_fence(Some(fence));
                     restart.payload = Some(correction.payload);
                     if let Some((_, Some(moved))) = &new_key {
                         self.remember_move(moved).await?;

@@ -16,8 +16,8 @@ impl Queue {
         let changed: Vec<_> = fates.iter_mut().filter(is_changed).collect();
         let ids =
             changed.iter().filter_map(|fate| if let Fate::Replaces(target) = fate { Some(&target.id) } else { None });
-        let (ids, jobs, plain) = (ids.collect::<Vec<_>>(), self.ledger.jobs(), Restart::default());
-        let kept = jobs.plan_restarts(&ids, &plain).await?;
+        let (ids, jobs) = (ids.collect::<Vec<_>>(), self.ledger.jobs());
+        let kept = jobs.plan_restarts(&ids, &Restart::default()).await?;
         let mut chosen = match choice {
             Some(choice) => jobs.plan_restarts(&ids, choice).await?,
             None => Vec::new(),
@@ -30,7 +30,7 @@ impl Queue {
             }
             let why = match choice.zip(chosen) {
                 Some((choice, Ok(plan))) => {
-                    target.steps = Some((choice.clone(), plan));
+                    target.steps = Some(Box::new((choice.clone(), plan)));
                     continue;
                 }
                 Some((_, Err(error))) => error.to_string(),
