@@ -85,7 +85,8 @@ async function shootControls(server) {
   await shoot("controls-settings", server.url + queue.page, () => button(page, "Edit settings").click());
   await shoot("controls-restart", `${server.url}/ui/failures?queue=transactions/orders`, async () => {
     await page.locator("[data-post='/jobs/bulk/restart']").first().click();
-    await page.getByRole("dialog").waitFor();
+    await page.getByLabel("Keep saved steps").uncheck();
+    await page.getByText("If the jobs start over").waitFor();
   });
 }
 

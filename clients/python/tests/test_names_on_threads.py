@@ -1,4 +1,4 @@
-"""A call on a thread of an async handler belongs to the branch that awaits that thread."""
+"""An async handler may repeat a name on a thread only if the context there has made the last call."""
 
 import asyncio
 import threading
@@ -73,30 +73,33 @@ def test_threads_clash_although_one_task_awaits_them(app, join):
     assert code_of(app.play(handler)) == "step-name-clash"
 
 
-@ways
 @pytest.mark.parametrize("is_in_branch", [False, True])
-def test_a_loop_may_repeat_a_name(app, on_thread, is_in_branch):
+def test_a_loop_over_sync_to_async_may_repeat_a_name(app, is_in_branch):
     async def handler(item):
         async def loop():
             paid = []
-            for turn in range(0, 9, 3):
-                paid.append(await on_thread(lambda turn=turn: item.step("pay", lambda: turn)))
-                paid.append(await on_thread(lambda turn=turn: item.step("pay", lambda: turn + 1)))
-                paid.append(await item.aio.step("pay", lambda turn=turn: turn + 2))
+            for turn in range(0, 6, 2):
+                paid.append(await sync_to_async(item.step)("pay", lambda turn=turn: turn))
+                paid.append(await sync_to_async(item.step)("book", lambda turn=turn: turn + 1))
             return paid
 
-        bystander = asyncio.create_task(asyncio.Event().wait())
         paid = await (asyncio.create_task(loop()) if is_in_branch else loop())
-        bystander.cancel()
         await item.aio.sleep(HOUR, step="pause")
         return paid
 
-    assert app.play(handler).output == list(range(9))
+    assert app.play(handler).output == list(range(6))
 
 
-def test_a_thread_may_repeat_a_name_while_the_handler_blocks_on_it(app):
+def test_a_loop_over_to_thread_needs_a_name_for_each_turn(app):
     async def handler(item):
-        with ThreadPoolExecutor() as pool:
-            return pool.submit(lambda: [item.step("pay", int) for _ in range(3)]).result()
+        for name in ("pay-1", "pay-2", "pay", "pay"):
+            await asyncio.to_thread(item.step, name, int)
+
+    assert 'named "pay", so a later run could swap' in app.play(handler).failure.message
+
+
+def test_a_function_on_a_thread_may_repeat_a_name(app):
+    async def handler(item):
+        return await asyncio.to_thread(lambda: [item.step("pay", int) for _ in range(3)])
 
     assert app.play(handler).output == [0] * 3

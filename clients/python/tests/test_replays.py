@@ -263,7 +263,7 @@ def test_a_failure_beside_a_pending_wait_is_saved_when_the_run_ends(app):
 
 CLASH = (
     'two parallel branches run a step named "pay", so a later run could swap their results; '
-    'give each branch its own name, such as "pay-1"'
+    'give each branch or turn its own name, such as "pay-1"'
 )
 
 

@@ -76,7 +76,7 @@ impl Context {
             let name = first.name;
             let message = format!(
                 "two parallel branches run a step named {name:?}, so a later run could swap their results; give each \
-                 branch its own name, such as \"{name}-1\""
+                 branch or turn its own name, such as \"{name}-1\""
             );
             return Err(self.halt(JobError::for_good("step-name-clash", message)));
         }

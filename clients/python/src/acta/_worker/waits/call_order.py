@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Iterator
-from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import ContextVar
 from itertools import count
@@ -27,42 +25,33 @@ class Return(NamedTuple):
 
 
 class CallOrder:
-    """`owner` is the handler's own task. `caller` has made a call, which another task or a thread may run."""
+    """`owner` is the handler's own task. `caller` is the one that has made a call, which another task may run."""
 
     def __init__(self) -> None:
         # For each task, the first return at which it existed.
         self._seen_at: dict[ref[Runner], int] = {}
 
-    def note_return(self, owner: ref[Runner] | None, caller: ref[Runner]) -> Return | None:
-        if not (current := _current_task(caller)):
-            return None
+    def note_return(self, owner: ref[Runner] | None, caller: ref[Runner]) -> Return:
         moment = next(_moments)
         if ref(current_runner()) == owner:
             _inherited.set(moment)
             return Return(moment, None)
-        tasks: set[ref[Runner]] = set(map(ref, asyncio.all_tasks(current.get_loop())))
+        tasks: set[ref[Runner]] = set(map(ref, asyncio.all_tasks()))
         if not self._seen_at.keys() >= tasks:
             self._seen_at = {task: self._seen_at.get(task, moment) for task in tasks}
         return Return(moment, _branch(owner, caller))
 
     def is_parallel(self, last: Return, owner: ref[Runner] | None, caller: ref[Runner]) -> bool:
         """Whether the current task's branch existed when the last call returned, and was not awaiting that call."""
-        task = _current_task(caller)
-        current: ref[Runner] | None = ref(task) if task else None
-        if current is None or current == owner:
+        current = ref(current_runner())
+        if current == owner:
             return False
         if last.branch is None:
             return _inherited.get() < last.moment
         # Unless the handler was awaiting the last call, some tasks that go on from it are unknown.
         tasks = _branch(owner, caller) if owner in last.branch else {current, caller if caller() else current}
         strangers = tasks - last.branch - {owner}
-        return any(self._seen_at.get(stranger, math.inf) <= last.moment for stranger in strangers)
-
-
-def _current_task(caller: ref[Runner]) -> asyncio.Task[Any] | None:
-    """On a thread, the task that awaits it."""
-    runner = current_runner() if asyncio._get_running_loop() else caller()
-    return runner if isinstance(runner, asyncio.Task) else None
+        return any(task in self._seen_at and self._seen_at[task] <= last.moment for task in strangers)
 
 
 def _branch(owner: ref[Runner] | None, caller: ref[Runner]) -> set[ref[Runner]]:
@@ -73,22 +62,16 @@ def _branch(owner: ref[Runner] | None, caller: ref[Runner]) -> set[ref[Runner]]:
         if isinstance(future := unvisited.pop(), asyncio.Future) and future not in found:
             found.add(future)
             if ref(future) != owner:
-                unvisited.extend(woken_by(future))
+                unvisited.extend(_woken_by(future))
     return {ref(future) for future in found if isinstance(future, asyncio.Task)}
 
 
-def callbacks_of(future: asyncio.Future[Any] | Future[Any]) -> list[Any]:
-    if isinstance(future, Future):
-        return list(getattr(future, "_done_callbacks", ()))
-    return [callback for callback, _ in getattr(future, "_callbacks", None) or ()]
-
-
-def woken_by(future: asyncio.Future[Any] | Future[Any]) -> Iterator[Any]:
+def _woken_by(future: asyncio.Future[Any]) -> Iterator[Any]:
     """What its callbacks refer to, including its waiters. Before Python 3.14, asyncio has no public way to tell."""
-    for callback in callbacks_of(future):
+    for callback, _ in getattr(future, "_callbacks", None) or ():
         waiter = getattr(callback, "__self__", None)  # A task, or a `TaskGroup`.
         yield getattr(waiter, "_parent_task", waiter)
         yield from getattr(callback, "args", ())  # `wait_for`
-        for cell in getattr(callback, "__closure__", None) or ():  # `gather`, `wait`, `shield` and `wrap_future`
+        for cell in getattr(callback, "__closure__", None) or ():  # `gather`, `wait` and `shield`
             with suppress(ValueError):  # The cell is empty.
                 yield cell.cell_contents

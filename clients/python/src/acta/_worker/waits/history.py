@@ -17,7 +17,6 @@ from weakref import ref
 
 from ..._runtime.threads import Runner, current_runner
 from .call_order import CallOrder, Return
-from .thread_callers import ThreadCallers
 
 SPAWN_PREFIX = "acta.spawn:"
 # The second and later calls of a name.
@@ -91,8 +90,10 @@ class Scope:
     open: dict[tuple[str, ...], Any] = field(default_factory=dict)
     # The last of each that has returned in a task.
     returns: dict[tuple[str, ...], Return] = field(default_factory=dict)
-    # The thread that has used each name, or None for the tasks of an async handler.
-    threads: dict[str, threading.Thread | None] = field(default_factory=dict)
+    # In a blocking handler, the thread that has used each name.
+    threads: dict[str, Runner] = field(default_factory=dict)
+    # In an async handler, a mark for the last call of each name on a thread, or None for one in a task.
+    marks: dict[str, object] = field(default_factory=dict)
     # For each name, its latest calls that a rollback may undo. A replayed one has the mark of its transaction.
     undoable: dict[str, list[tuple[Slot, str | None]]] = field(default_factory=dict)
     # Why the try's result must not be saved, even if the function has caught this error.
@@ -111,6 +112,8 @@ class Scope:
 
 
 current_scope: ContextVar[Scope | None] = ContextVar("acta.scope", default=None)
+# The marks of the calls that this context has made on threads. `sync_to_async` hands them back to its task.
+thread_marks: ContextVar[frozenset[object] | None] = ContextVar("acta.thread_marks", default=None)
 
 
 class History:
@@ -169,7 +172,6 @@ class History:
         self._around_last: list[str] = []
         self._counting = threading.Lock()
         self._call_order = CallOrder()
-        self._thread_callers = ThreadCallers()
         self._root = Scope(object())
 
     @property
@@ -197,12 +199,7 @@ class History:
 
     def note_owner(self) -> None:
         self.owner = ref(current_runner())
-
-    def find_caller(self) -> ref[Runner]:
-        """The current task or thread. In an async handler, a thread stands for the task that awaits it, if any."""
-        if not asyncio._get_running_loop() and self.owner and isinstance(owner := self.owner(), asyncio.Task):
-            return self._thread_callers.find(owner.get_loop())
-        return ref(current_runner())
+        thread_marks.set(frozenset())
 
     def load(self, calls: list[dict[str, Any]], last: str | None, around: list[str]) -> None:
         """`calls` are in the order of their numbers."""
@@ -251,12 +248,12 @@ class History:
     def is_parallel(self, scope: Scope, identity: tuple[str, ...], caller: ref[Runner]) -> bool:
         """Whether another branch has had the last call or wait of this kind."""
         last = scope.returns.pop(identity, None)
-        return bool(last and self._call_order.is_parallel(last, self.owner, caller))
+        return bool(last and asyncio._get_running_loop() and self._call_order.is_parallel(last, self.owner, caller))
 
     def note_return(self, scope: Scope, identity: tuple[str, ...], caller: ref[Runner]) -> None:
         """Not for a call that was cancelled, which yields its name to any branch."""
-        if last := self._call_order.note_return(self.owner, caller):
-            scope.returns[identity] = last
+        if asyncio._get_running_loop():
+            scope.returns[identity] = self._call_order.note_return(self.owner, caller)
 
     def arrive_at(self, keys: Iterable[str]) -> None:
         """The run has made the call with this id, or has passed the wait with these saved steps."""

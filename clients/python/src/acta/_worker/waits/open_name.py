@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import threading
+from weakref import ref
 
 from ..._model.errors import ActaError, FinalFailure
+from ..._runtime.threads import current_runner
 from ..attempt import Attempt
 from . import steps
-from .history import SPAWN_PREFIX, Scope
+from .history import SPAWN_PREFIX, Scope, thread_marks
 
 
 class OpenName:
@@ -20,7 +21,7 @@ class OpenName:
         self._attempt = attempt
         self._scope = scope
         self._name = name
-        self._caller = attempt.history.find_caller()
+        self._caller = ref(current_runner())
 
     async def hold(self, is_async: bool) -> None:
         scope, key = self._scope, (self._name,)
@@ -33,11 +34,23 @@ class OpenName:
                 del scope.open[key]
         if self._attempt.history.is_parallel(scope, key, self._caller):
             raise self._clash()
-        caller = None if asyncio._get_running_loop() else self._caller()
-        thread = caller if isinstance(caller, threading.Thread) else None
-        # A blocking handler may hand a name to a loop that it runs.
-        if (thread or not self._attempt.history.is_blocking) and scope.threads.setdefault(self._name, thread) != thread:
+        if self._attempt.history.is_blocking:
+            is_on_thread = not asyncio._get_running_loop()
+            if is_on_thread and scope.threads.setdefault(self._name, current_runner()) is not current_runner():
+                raise self._clash()
+        elif not self._follows_last_call():
             raise self._clash()
+
+    def _follows_last_call(self) -> bool:
+        """A thread cannot know which task awaits it, so only its context can show that it has made the last call."""
+        scope, mark = self._scope, None if asyncio._get_running_loop() else object()
+        is_first, last = self._name not in scope.marks, scope.marks.get(self._name)
+        scope.marks[self._name] = mark
+        # A pool's own context, as under `run_in_executor`, would hand the mark on to other branches.
+        known = thread_marks.get()
+        if mark and known is not None:
+            thread_marks.set(known - {last} | {mark})
+        return is_first or last is mark or last in (known or ())
 
     def note_return(self) -> None:
         self._attempt.history.note_return(self._scope, (self._name,), self._caller)
@@ -50,6 +63,6 @@ class OpenName:
         kind, name = "spawn" if self._name.startswith(SPAWN_PREFIX) else "step", self._name.removeprefix(SPAWN_PREFIX)
         message = (
             f'two parallel branches run a {kind} named "{name}", so a later run could swap their results; '
-            f'give each branch its own name, such as "{name}-1"'
+            f'give each branch or turn its own name, such as "{name}-1"'
         )
         return steps.end_run(self._attempt, self._scope, FinalFailure(message, "step-name-clash"))

@@ -14,6 +14,7 @@ from contextlib import contextmanager, suppress
 from datetime import datetime
 from functools import wraps
 from typing import Any, Generic, ParamSpec, TypeVar
+from weakref import ref
 
 from ..._hooks import tracing
 from ..._model.errors import ActaError, ApiError, FinalFailure, Suspend
@@ -31,6 +32,7 @@ from ..._model.wire import (
 )
 from ..._model.workflow import ChildCounts
 from ..._runtime.clock import monotonic
+from ..._runtime.threads import current_runner
 from ..attempt import Attempt
 from . import commits, races, steps
 from .family import Covered
@@ -82,7 +84,7 @@ class Wait(ABC, Generic[T]):
         self._reached: list[str] = []
         self._deadline: datetime | None = None
         self._began_at = self._asked_at = monotonic()
-        self._caller = history.find_caller()
+        self._caller = ref(current_runner())
         self._lateness = attempt.late_calls.lateness(scope, history)
         self._identity = (kind, signal, step)
         count = history.count(scope, *self._identity)
