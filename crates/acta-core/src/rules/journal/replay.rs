@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Journal, Nesting};
+use super::{Journal, Nesting, has_history};
 use crate::interface::Failure;
 use crate::model::steps::{CallId, StepName};
 use crate::model::{FailureKind, Span};
@@ -153,13 +153,14 @@ fn note_races_and_rollbacks(journal: &Journal, nesting: &Nesting<'_>, calls: &mu
                 }
             }
             StepName::Undone(id) => {
-                // Without a result from this call on, nothing has been written that could be written twice.
-                let CallId { name, number, .. } = CallId::parse(id);
-                let later = calls.range((name.to_owned(), number)..=(name.to_owned(), u32::MAX));
-                let is_result = |position: usize| !matches!(StepName::parse(&journal[position].0), StepName::Failed(_));
-                if later.filter_map(|(_, call)| call.position).any(is_result) {
-                    SavedCall::add(calls, CallId::parse(id), nesting.around(id)).doubt = Some(doubt(CallId::parse(id)));
-                }
+                let (own, call) = (CallId::parse(id), SavedCall::add(calls, CallId::parse(id), nesting.around(id)));
+                // If only failures of its name have followed, the handler has done nothing that it could do twice.
+                let is_failed_try = |name: &str| match StepName::parse(name) {
+                    StepName::Failed(id) => CallId::parse(id).name == own.name,
+                    _ => false,
+                };
+                let since = journal[call.position.unwrap_or(journal.len())..].iter().map(|(name, _)| name);
+                call.doubt = has_history(since.filter(|name| !is_failed_try(name))).then(|| doubt(own));
             }
             _ => {}
         }

@@ -159,7 +159,11 @@ fn the_doubt_about_a_repeated_call_ends_with_that_call_or_by_choice() {
 }
 
 #[test]
-fn a_repeat_that_has_failed_is_in_doubt_only_once_a_result_follows() {
-    let steps = ["acta.wait:undone:pay", "acta.wait:failed:pay", "acta.again:2:pay"];
-    assert_eq!([2, 3].map(|saved| Replay::of(&journal(&steps[..saved])).calls[0].doubt.is_some()), [false, true]);
+fn a_repeat_that_has_failed_is_in_doubt_only_once_something_else_follows() {
+    let is_in_doubt = |next: &str| {
+        let calls = Replay::of(&journal(&["acta.wait:undone:pay", "acta.wait:failed:pay", next])).calls;
+        calls.iter().any(|call| call.doubt.is_some())
+    };
+    assert!(!is_in_doubt("acta.wait:failed:acta.again:2:pay"));
+    assert!(["acta.again:2:pay", "invoice", "acta.wait:sleep:1:nap"].into_iter().all(is_in_doubt));
 }
