@@ -27,11 +27,7 @@ def new_client():
 
 @pytest.fixture(scope="module")
 def old_client(tmp_path_factory):
-    return {
-        "PYTHONPATH": str(
-            extract_previous(tmp_path_factory.mktemp("release")) / "clients/python/src"
-        )
-    }
+    return {"PYTHONPATH": str(extract_previous(tmp_path_factory.mktemp("release")) / "clients/python/src")}
 
 
 @pytest.fixture(params=["sqlite", "postgres"])
@@ -78,13 +74,9 @@ def deadlines(stage, ids):
 
 
 @pytest.mark.parametrize("language", LANGUAGES)
-def test_named_waits_take_over_the_deadlines_and_signals_of_unnamed_ones(
-    stage, old_client, language
-):
+def test_named_waits_take_over_the_deadlines_and_signals_of_unnamed_ones(stage, old_client, language):
     runner = Runner(stage, language)
-    sleeper, listener, parent = ids = runner.add(
-        {"program": program} for program in (SLEEPS, SIGNALS, FAMILY)
-    )
+    sleeper, listener, parent = ids = runner.add({"program": program} for program in (SLEEPS, SIGNALS, FAMILY))
     stage.client.signal(listener, "go", 1)
     run_old_worker(stage, old_client)
     runner.run_now([sleeper])
@@ -114,9 +106,7 @@ def test_named_waits_take_over_the_deadlines_and_signals_of_unnamed_ones(
 
 
 @pytest.mark.parametrize("language", LANGUAGES)
-def test_a_parent_that_has_counted_its_failed_children_inside_a_step_finishes(
-    stage, old_client, language
-):
+def test_a_parent_that_has_counted_its_failed_children_inside_a_step_finishes(stage, old_client, language):
     runner, family = (
         Runner(stage, language),
         [spawn("squares", 2, -1), children("counted in a step", look=False)],
@@ -131,14 +121,10 @@ def test_a_parent_that_has_counted_its_failed_children_inside_a_step_finishes(
     assert stage.client.result(parent, 0) == ["failed@1"]
 
 
-def test_an_old_worker_leaves_a_job_with_an_unnamed_wait_to_a_new_one(
-    stage, old_client
-):
+def test_an_old_worker_leaves_a_job_with_an_unnamed_wait_to_a_new_one(stage, old_client):
     replace_server(stage)
     runner = Runner(stage, "python")
-    (id,) = runner.add(
-        [{"program": [step("welcome"), signal("first")]}], max_attempts=1
-    )
+    (id,) = runner.add([{"program": [step("welcome"), signal("first")]}], max_attempts=1)
     stage.client.signal(id, "go", 1)
     run_old_worker(stage, old_client)
     assert stage.client.job(id).state == "scheduled"

@@ -24,10 +24,7 @@ def program(item):
             case "spawn":
                 item.spawn(
                     operation["name"],
-                    [
-                        {"name": "square", "payload": each}
-                        for each in operation["numbers"]
-                    ],
+                    [{"name": "square", "payload": each} for each in operation["numbers"]],
                 )
             case "children":
                 children = item.wait_for_children()
