@@ -106,11 +106,12 @@ struct ImportParams {
     job_name: Option<String>,
 }
 
-#[derive(Clone, Default, Deserialize, ToSchema)]
-#[serde(rename_all = "camelCase", default)]
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
 struct Intent {
     /// Correct and restart the failed items that the rows stand for, and skip the rows of other existing items. It needs the
     /// right to operate.
+    #[serde(default)]
     replace_failed: bool,
     /// With `replaceFailed`: whether a job whose payload changes keeps its saved steps, or starts over. Without this or
     /// `fromStep`, a job that has any is skipped.
@@ -120,8 +121,10 @@ struct Intent {
     from_step: Option<acta_core::Label>,
     /// Keep `map`, `keep`, `dateFormat`, `timezone`, `skipTotals`, `unique` and `jobName` for later files. Replacing the ones that the
     /// queue has needs the right to operate.
+    #[serde(default)]
     remember: bool,
     /// Use those of them that are not given from the last file that was remembered.
+    #[serde(default)]
     remembered: bool,
 }
 

@@ -1,5 +1,6 @@
 //! The job's saved steps, and what has to be saved before the handler goes on.
 
+use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use acta_core::internal::life::Period;
@@ -9,8 +10,8 @@ use acta_core::store::{Failure, JobUpdate, Outcome};
 use acta_core::worker::StopReason;
 use acta_core::{Error, Json};
 
-use super::Context;
 use super::calls::Calls;
+use super::{Context, polls};
 use crate::JobError;
 
 /// An entry that is saved only if the handler goes on, such as the failure of a step.
@@ -56,7 +57,7 @@ impl Context {
     /// Whether the run is still repeating what an earlier one has done.
     pub(super) async fn is_replaying(&self) -> Result<bool, Error> {
         if self.fence() > 1 {
-            drop(self.saved().await?);
+            drop(polls::own(pin!(self.saved())).await?);
         }
         let run = self.run();
         Ok(run.silent_until.as_ref().is_some_and(|last| !run.reached.contains(last)))

@@ -319,6 +319,10 @@ impl Context {
     /// Retries a call for as long as the ledger is unreachable. If it is only locked or full, or if the handler should
     /// stop, that ends after the length of a lease.
     pub(crate) async fn with_retries<T, F: Future<Output = Result<T>>>(&self, call: impl Fn() -> F) -> Result<T> {
+        polls::own(pin!(self.retry_while_unavailable(call))).await
+    }
+
+    async fn retry_while_unavailable<T, F: Future<Output = Result<T>>>(&self, call: impl Fn() -> F) -> Result<T> {
         let (job_state, mut asking) = (&self.inner.job.standing, Some(self.asking()));
         let lease =
             job_state.claimed_at.zip(job_state.lease_expires_at).map_or(0, |(from, until)| until.since_ms(from));

@@ -15,7 +15,7 @@ struct Polls {
     current: u64,
     /// The waker of the current poll. Whatever is pending afterwards holds a clone.
     waker: Weak<Relay>,
-    /// How many of those clones belong to steps and waits.
+    /// How many of those clones belong to calls on the job's context.
     own_clones: usize,
     /// The last poll in which a step or wait returned.
     returned: u64,
@@ -67,19 +67,21 @@ pub(crate) fn watch<F: Future + Unpin>(mut work: F) -> impl Future<Output = F::O
     })
 }
 
-/// Runs a step, a spawn or a wait. A patch saves no late start, so it must not hide that of the next call.
-pub(super) fn operate<F: Future>(mut operation: Pin<&mut F>) -> impl Future<Output = F::Output> {
+/// Runs a call on the job's context, so that it does not count as other work.
+pub(super) fn own<F: Future>(mut call: Pin<&mut F>) -> impl Future<Output = F::Output> {
     poll_fn(move |task| {
-        let before = with_polls(|polls| polls.waker.strong_count()).unwrap_or_default();
-        let poll = operation.as_mut().poll(task);
-        with_polls(|polls| {
-            polls.own_clones += polls.waker.strong_count().saturating_sub(before);
-            if poll.is_ready() {
-                polls.returned = polls.current;
-            }
-        });
+        let (clones, own) = with_polls(|polls| (polls.waker.strong_count(), polls.own_clones)).unwrap_or_default();
+        let poll = call.as_mut().poll(task);
+        with_polls(|polls| polls.own_clones = own + polls.waker.strong_count().saturating_sub(clones));
         poll
     })
+}
+
+/// Runs a step, a spawn or a wait. Other calls save no late start, so they must not hide that of the next.
+pub(super) async fn operate<F: Future>(operation: Pin<&mut F>) -> F::Output {
+    let output = own(operation).await;
+    with_polls(|polls| polls.returned = polls.current);
+    output
 }
 
 /// Calls with equal values are in one branch of the handler.

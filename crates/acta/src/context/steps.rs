@@ -75,6 +75,10 @@ impl Context {
     /// Returns false for a job whose earlier runs passed this point before the call was added. Keep the old code for
     /// such jobs until [`Jobs::count_patch`](crate::ops::Jobs::count_patch) finds none.
     pub async fn patched(&self, name: &str) -> Result<bool, JobError> {
+        polls::own(pin!(self.decide_patch(name))).await
+    }
+
+    async fn decide_patch(&self, name: &str) -> Result<bool, JobError> {
         let _busy = self.operation();
         self.check_not_rolled_back(None).await?;
         self.flush().await?;
