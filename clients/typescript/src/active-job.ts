@@ -110,7 +110,9 @@ export interface Spawned {
 export interface Children {
   readonly counts: ChildCounts;
   /** Lists them in the order in which they were spawned, a page at a time. `Result` is not checked. */
-  results<Result = unknown>(options?: { status?: LinkStatus | undefined }): AsyncGenerator<LinkedJob<Result>, void>;
+  results<Result = unknown>(options?: {
+    status?: LinkStatus | undefined;
+  }): AsyncGenerator<LinkedJob<Stored<Result>>, void>;
 }
 
 /**
@@ -247,12 +249,15 @@ export interface ActiveJob<Payload = unknown> {
   holdLimit(until: Time, options?: HoldOptions): Promise<never>;
 
   /** Like `sleep`, until a signal arrives. Returns its payload, whose type is not checked. */
-  waitForSignal<Signal = unknown>(signal: string, options: WaitOptions & { timeout?: undefined }): Promise<Signal>;
+  waitForSignal<Signal = unknown>(
+    signal: string,
+    options: WaitOptions & { timeout?: undefined },
+  ): Promise<Stored<Signal>>;
   /** Returns `undefined` if the signal has not arrived after `timeout`. */
   waitForSignal<Signal = unknown>(
     signal: string,
     options: WaitOptions & { timeout?: Duration | undefined },
-  ): Promise<Signal | undefined>;
+  ): Promise<Stored<Signal> | undefined>;
 
   /**
    * False if an earlier run went past this place before the call was added, and otherwise true. The answer is saved.
@@ -281,7 +286,7 @@ export interface ActiveJob<Payload = unknown> {
   /** Lists the jobs that this one ran after, with their outputs, in the order of its `after`. `Result` is not checked. */
   dependencies<Result = unknown>(options?: {
     status?: LinkStatus | undefined;
-  }): AsyncGenerator<LinkedJob<Result>, void>;
+  }): AsyncGenerator<LinkedJob<Stored<Result>>, void>;
 
   /**
    * Sets the listener that hears the job's outcome, with the failure if it or its batch has failed.

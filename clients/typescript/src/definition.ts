@@ -2,6 +2,7 @@ import { brand } from "./copies.js";
 import { refuseUnknown, ValidationError } from "./errors.js";
 import { checkOptions, DEFAULTS, type JobDefaults } from "./items.js";
 import type { JobRef } from "./job.js";
+import type { Stored } from "./json.js";
 import { checkLabel, checkName, qualify } from "./names.js";
 import type { Schema } from "./schema.js";
 
@@ -28,7 +29,7 @@ declare const TYPES: unique symbol;
 const DEFINITION = Symbol.for("acta-client.definitionOfRef");
 
 /** A kind of job, from `defineJob`. Producers pass an `Input`, and the handler turns a `Payload` into a `Result`. */
-export class JobDefinition<Input = unknown, Result = unknown, Payload = Input> {
+export class JobDefinition<Input = unknown, Result = unknown, Payload = Stored<Input>> {
   /** Exists only in the type. */
   declare readonly [TYPES]?: { input: Input; result: Result; payload: Payload };
   readonly name: string;
@@ -70,11 +71,19 @@ export class JobDefinition<Input = unknown, Result = unknown, Payload = Input> {
 
 /**
  * Defines a kind of job for producers and workers to share. The payload's type comes from `schema`, and the result's from
- * `returning`. Without a schema, write `defineJob<Payload, Result>(…)`.
+ * `returning`.
  */
 export function defineJob<Input = unknown, Result = unknown, Payload = Input>(
+  specification: JobSpecification<Input, Payload> & { schema: Schema<Input, Payload> },
+): JobDefinition<Input, Result, Payload>;
+/**
+ * Without a schema, write `defineJob<Input, Result>(…)`. The handler gets the payload as it is {@link Stored}, so a `Date`
+ * arrives as a string.
+ */
+export function defineJob<Input = unknown, Result = unknown, Payload = Stored<Input>>(
   specification: JobSpecification<Input, Payload>,
-): JobDefinition<Input, Result, Payload> {
+): JobDefinition<Input, Result, Payload | Stored<Input>>;
+export function defineJob(specification: JobSpecification<unknown, unknown>): JobDefinition {
   return new JobDefinition(specification);
 }
 

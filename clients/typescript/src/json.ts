@@ -4,18 +4,37 @@ import { randomUUID } from "node:crypto";
 import { ActaError, ValidationError } from "./errors.js";
 import { messageOf } from "./thrown.js";
 
-/** A value as it is read back after it was saved as JSON. */
+/**
+ * A value as it is read back after it was saved as JSON. A `Date` is then a string, a small `bigint` is a number, and an
+ * instance has lost its methods.
+ */
 export type Stored<T> = unknown extends T ? T : T extends undefined | void ? null : Member<T>;
 
+// A branded primitive also extends `object`, so primitives come first.
 type Member<T> = unknown extends T
   ? T
-  : T extends bigint
-    ? bigint | number
-    : T extends { toJSON(): infer Json }
-      ? Json
-      : T extends object
-        ? { [Key in keyof T]: Member<T[Key]> }
-        : T;
+  : T extends Json
+    ? T
+    : T extends bigint
+      ? bigint | number
+      : T extends { toJSON(key: string): infer Written }
+        ? Member<Written>
+        : T extends readonly unknown[]
+          ? Elements<T>
+          : T extends object
+            ? { [Key in keyof T as DataKey<Key, T[Key]>]: Member<T[Key]> }
+            : T;
+
+type Json = string | number | boolean | null | readonly Json[] | { readonly [key: string]: Json };
+
+// Only a tuple is mapped, because the compiler would expand a mapped array of a recursive type without end.
+type Elements<T extends readonly unknown[]> = T[number][] extends T
+  ? T extends unknown[]
+    ? Stored<T[number]>[]
+    : readonly Stored<T[number]>[]
+  : { [Index in keyof T]: Stored<T[Index]> };
+
+type DataKey<Key, Value> = Value extends (...parameters: never[]) => unknown ? never : Key;
 
 const MAX_BYTES = 1024 * 1024;
 const MAX_DEPTH = 128;

@@ -192,7 +192,7 @@ class RunningJob implements ActiveJob {
         },
         results<Result>(options = {}) {
           look();
-          return list(options) as AsyncGenerator<LinkedJob<Result>, void>;
+          return list(options) as AsyncGenerator<LinkedJob<Stored<Result>>, void>;
         },
       };
     });
@@ -200,9 +200,9 @@ class RunningJob implements ActiveJob {
 
   async *dependencies<Result = unknown>(
     options: { status?: LinkStatus | undefined } = {},
-  ): AsyncGenerator<LinkedJob<Result>, void> {
+  ): AsyncGenerator<LinkedJob<Stored<Result>>, void> {
     refuseUnknown(options, ["status"]);
-    yield* this.#durable.family.linked("dependencies", options) as AsyncGenerator<LinkedJob<Result>>;
+    yield* this.#durable.family.linked("dependencies", options) as AsyncGenerator<LinkedJob<Stored<Result>>>;
   }
 
   onEnd(listener: Run["onEnd"]): void {

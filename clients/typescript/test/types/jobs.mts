@@ -1,6 +1,14 @@
 // Compiled by `npm run lint`, and never run.
 
-import { type Added, type Attachment, Client, defineJob, type Staged } from "acta-client";
+import {
+  type Added,
+  type Attachment,
+  Client,
+  defineJob,
+  type JobDefinition,
+  type Staged,
+  type Stored,
+} from "acta-client";
 import { startServer } from "acta-client/testing";
 import type { BetterSQLite3Database } from "drizzle-orm/better-sqlite3";
 import type { MySql2Database } from "drizzle-orm/mysql2";
@@ -148,3 +156,49 @@ several.onFailure(ship, (job) => typeOf([job.failure.attempts, job.payload.order
 several.handle(plain, (job) => job.holdLimit("30s"));
 // @ts-expect-error: metadata has only strings
 await client.enqueue(ship, order, { metadata: { tenant: 7 } });
+
+// Without a schema, a handler gets what JSON has made of the payload.
+type Sent = { at: Date; id: bigint };
+type Arrived = { at: string; id: bigint | number };
+const dated = defineJob<Sent, Sent>({ name: "dated", queue: "plain/orders" });
+typeOf(await client.result(await client.enqueue(dated, { at: new Date(), id: 1n }))).is<Arrived>(true);
+worker.handle(dated, async (job) => {
+  typeOf(job.payload).is<Arrived>(true);
+  typeOf(await job.waitForSignal<Sent>("paid", { step: "a" })).is<Arrived>(true);
+  typeOf(await job.waitForSignal<Date>("paid", { step: "b", timeout: 5 })).is<string | undefined>(true);
+  for await (const { output } of job.dependencies<Sent>()) typeOf(output).is<Arrived | undefined>(true);
+  const children = await job.waitForChildren({ step: "c" });
+  for await (const { output } of children.results<Sent>()) typeOf(output).is<Arrived | undefined>(true);
+  return { at: new Date(), id: 1n };
+});
+worker.handleBatch(dated, { size: 2 }, (jobs) => jobs.map((job) => new Error(job.payload.at)));
+worker.onFailure(dated, (job) => typeOf(job.payload).is<Arrived>(true));
+worker.handle(tick, (job) => typeOf(job.payload).is<null>(true));
+typeOf(dated).is<JobDefinition<Sent, Sent>>(true);
+
+// With a schema it gets the schema's output, even if the types are written out.
+const parsing = z.object({ at: z.coerce.date<Date>(), id: z.coerce.bigint<bigint>() });
+const inferred = defineJob({ name: "parsed", queue: "plain/orders", schema: parsing });
+worker.handle(inferred, (job) => typeOf(job.payload).is<Sent>(true));
+const written = defineJob<Sent, void>({ name: "parsed", queue: "plain/orders", schema: parsing });
+worker.handle(written, (job) => typeOf(job.payload).is<Sent>(true));
+declare const optional: typeof parsing | undefined;
+const either = defineJob({ name: "parsed", queue: "plain/orders", schema: optional });
+worker.handle(either, (job) => typeOf(job.payload.at).is<Date | string>(true));
+
+declare function stored<Value>(): Stored<Value>;
+declare class Money {
+  cents: number;
+  format(): string;
+}
+type Branded = string & { readonly brand: "id" };
+type Json = string | number | null | Json[] | { [key: string]: Json };
+type Tree = Date | Tree[];
+typeOf(stored<Money>()).is<{ cents: number }>(true);
+typeOf(stored<{ id: Branded; at?: Date; any: unknown }>()).is<{ id: Branded; at?: string; any: unknown }>(true);
+typeOf(stored<(number | undefined)[]>()).is<(number | null)[]>(true);
+typeOf(stored<[Date, number]>()).is<[string, number]>(true);
+typeOf(stored<readonly Date[]>()).is<readonly string[]>(true);
+typeOf(stored<{ toJSON(key: string): Sent }>()).is<Arrived>(true);
+typeOf(stored<Json>()).is<Json>(true);
+stored<Tree>() satisfies Json;
