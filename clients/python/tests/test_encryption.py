@@ -378,7 +378,7 @@ def test_a_readable_secret_is_refused(queue, value, pointer):
 def test_an_isolated_task(server, client, queue):
     worker = acta.Worker(connect(readable=["/login/user"]).queue(queue.name), isolation=True)
     task = worker.task(echo)
-    job = task.enqueue(LOGIN, SECRET)
+    job = task.enqueue(LOGIN, MARKER)
     worker.run(wait=0)
     assert task.result(job.id, 0) == LOGIN
     assert client.job(job.id).payload["login"] == {"user": "ada"}

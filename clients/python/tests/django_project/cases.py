@@ -71,6 +71,14 @@ def test_a_result_follows_its_task():
             tasks.echo.get_result(unknown)
 
 
+def test_an_argument_whose_keys_would_change_is_refused(acta_server):
+    with pytest.raises(ValueError, match="echo: argument 2 has a dict with a key that is not a string"):
+        tasks.echo.enqueue("first", [{1: "a", "1": "b"}])
+    with pytest.raises(ValueError, match="echo: argument 'counts' has a dict"):
+        tasks.echo.enqueue(1, counts={1: 2})
+    acta_server.assert_enqueued(count=0)
+
+
 def test_priorities_and_queues_set_the_order():
     priorities = [-100, -50, -1, 0, 1, 2, 25, 26, 100]
     for priority in priorities:

@@ -83,9 +83,9 @@ class Encryption(Middleware):
     reads leave such a value in its envelope.
 
     Pydantic's `SecretStr` and `SecretBytes` may be anywhere in an encrypted value, except under a `readable` pointer.
-    Steps and annotated tasks get them back as secrets, and other readers as text. **Without encryption, a secret is
-    stored in plain text** where a task's annotation declares it, or in a model that a step returns. Elsewhere it is
-    then refused, unless its model excludes the field or has a serializer for it.
+    A task's argument must declare them. Steps and tasks get them back as secrets, and other readers as text. **Without
+    encryption, a secret is stored in plain text** where a task's annotation declares it, or in a model that a step
+    returns. Elsewhere it is then refused, unless its model excludes the field or has a serializer for it.
     """
 
     def __init__(self, keys: str, *, readable: Sequence[str] = ()) -> None:

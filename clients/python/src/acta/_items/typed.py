@@ -54,5 +54,5 @@ def unmarked(job: dict[str, Any]) -> dict[str, Any]:
 
 
 def _fingerprint(name: str | None, payload: dict[str, Any]) -> int:
-    """Not from the JSON, which a payload with secrets lacks until it is encrypted."""
+    """Not from the JSON, which a payload that the application has changed may lack."""
     return hash((name, repr(payload)))

@@ -2,7 +2,7 @@
 
 import dataclasses
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime
 from typing import Any
@@ -10,6 +10,23 @@ from typing import Any
 from .json import encode, is_model, is_secret, model_fields, snapshot
 
 _SEQUENCES = (list, tuple, deque)
+
+
+class Changed(ValueError):
+    """A part of a value would be read back as something else. It keeps neither, because they may be confidential."""
+
+    def __init__(self, place: tuple[Any, ...], was: Any, now: Any) -> None:
+        self._kind = type(was).__name__
+        self._place = ".".join(map(str, place))
+        self._how = f"as {type(now).__name__}"
+        if type(was) is type(now):
+            self._how = "with other keys" if isinstance(was, Mapping) else "with another value"
+        super().__init__(f"{self.describe()}; declare its exact type, or convert it first")
+
+    def describe(self, *, is_encrypted: bool = False) -> str:
+        """An encrypted value's place is left out, because it may be a dict's key."""
+        what = f"the {self._kind} at {self._place}" if self._place else f"this {self._kind}"
+        return f"{f'its {self._kind}' if is_encrypted else what} would be read back {self._how}"
 
 
 class Codec:
@@ -22,6 +39,7 @@ class Codec:
         self._adapter: TypeAdapter[Any] = TypeAdapter(
             list[annotation], config={"ser_json_bytes": "base64", "val_json_bytes": "base64"}
         )
+        self._has_undeclared_part = _accepts_any(self._adapter.core_schema)
 
     def validate(self, value: Any) -> Any:
         return self._adapter.validate_python([value])[0]
@@ -29,21 +47,49 @@ class Codec:
     def load(self, saved: Any) -> Any:
         return self._adapter.validate_json(encode([saved]))[0]
 
-    def dump(self, value: Any) -> Any:
-        """Raises ValueError if no form of the value reads back unchanged."""
+    def dump(self, value: Any, *, keeps_tuples: bool = False) -> Any:
+        """Raises ValueError if no form of the value reads back unchanged.
+
+        A list counts as the same as a tuple, unless `keeps_tuples` is set and the type leaves a part undeclared. So a
+        `Sequence[int]` always takes a tuple.
+        """
+        keeps_tuples = keeps_tuples and self._has_undeclared_part
         try:
             dumped = self._adapter.dump_python([value], mode="json", by_alias=True, round_trip=True, warnings=False)
-            return self._verify(value, dumped[0])
+            return self._verify(value, dumped[0], keeps_tuples)
         except ValueError:
             for bytes_mode in ("base64", "utf8"):  # A model has its own setting.
                 with suppress(ValueError):
-                    return self._verify(value, _as_input(value, bytes_mode))
+                    return self._verify(value, _as_input(value, bytes_mode), keeps_tuples)
             raise
 
-    def _verify(self, value: Any, dumped: Any) -> Any:
+    def _verify(self, value: Any, dumped: Any, keeps_tuples: bool) -> Any:
         saved = snapshot(dumped)
-        require_same(value, self.load(saved))
+        require_same(value, self.load(saved), keeps_tuples)
         return saved
+
+
+class AnyCodec:
+    """The codec of a value without a declared type, whose reader gets the JSON as it is."""
+
+    def validate(self, value: Any) -> Any:
+        return value
+
+    def load(self, saved: Any) -> Any:
+        return saved
+
+    def dump(self, value: Any, *, keeps_tuples: bool = False) -> Any:
+        saved = snapshot(value)
+        if saved != value:  # Most values are equal, and are spared the search.
+            require_same(value, saved, keeps_tuples)
+        return saved
+
+
+def _accepts_any(schema: Any) -> bool:
+    """Whether a part of a pydantic core schema takes every value, as the items of a bare `list` do."""
+    if isinstance(schema, dict):
+        return schema.get("type") == "any" or any(map(_accepts_any, schema.values()))
+    return isinstance(schema, list | tuple) and any(map(_accepts_any, schema))
 
 
 def describe(name: str, error: Any) -> str:
@@ -61,24 +107,17 @@ def describe_encrypted(name: str, error: Any) -> str:
     return f"{name}: {', '.join(dict.fromkeys(kinds))} (the value is encrypted, so details are left out)"
 
 
-def require_same(value: Any, copy: Any) -> None:
-    for place, was, now in _differences(value, copy, ()):
-        what = f"the {type(was).__name__} at {'.'.join(map(str, place))}" if place else f"this {type(was).__name__}"
-        how = "with another value" if type(was) is type(now) else f"as {type(now).__name__}"
-        raise ValueError(f"{what} would be read back {how}; declare its exact type, or convert it first")
-
-
-def _differences(value: Any, copy: Any, place: tuple[Any, ...]) -> Iterator[tuple[tuple[Any, ...], Any, Any]]:
+def require_same(value: Any, copy: Any, keeps_tuples: bool = False, place: tuple[Any, ...] = ()) -> None:
     """Not `==` alone, which compares a model's private attributes, and which a dataclass may lack."""
     parts, copied = parts_of(value), parts_of(copy)
     if parts is None or copied is None:
         if not _is_equal(value, copy):
-            yield place, value, copy
-    elif _shape(value) is not _shape(copy) or parts.keys() != copied.keys():
-        yield place, value, copy
+            raise Changed(place, value, copy)
+    elif _shape(value, keeps_tuples) is not _shape(copy, keeps_tuples) or parts.keys() != copied.keys():
+        raise Changed(place, value, copy)
     else:
         for key, part in parts.items():
-            yield from _differences(part, copied[key], (*place, key))
+            require_same(part, copied[key], keeps_tuples, (*place, key))
 
 
 def parts_of(value: Any) -> Mapping[Any, Any] | None:
@@ -95,9 +134,11 @@ def parts_of(value: Any) -> Mapping[Any, Any] | None:
     return None
 
 
-def _shape(value: Any) -> type:
-    if isinstance(value, (Mapping, *_SEQUENCES)):
-        return dict if isinstance(value, Mapping) else list
+def _shape(value: Any, keeps_tuples: bool) -> type:
+    if isinstance(value, Mapping):
+        return dict
+    if isinstance(value, _SEQUENCES):
+        return next(kind for kind in _SEQUENCES if isinstance(value, kind)) if keeps_tuples else list
     # `Page(...)` and `Page[int](...)` are the same model.
     return getattr(value, "__pydantic_generic_metadata__", {}).get("origin") or type(value)
 

@@ -7,9 +7,7 @@ from types import SimpleNamespace
 from typing import Any, get_type_hints
 
 from .._encryption.cipher import Cipher
-from .._encryption.secrets import holds_secret
-from .._model.codec import Codec, describe, describe_encrypted
-from .._model.json import snapshot
+from .._model.codec import AnyCodec, Changed, Codec, describe, describe_encrypted
 from .._runtime.logger import logger
 from .facts import invalid_payload
 
@@ -23,26 +21,17 @@ class Signature:
         self._function = function
         self._name = name
         self._signature = read_signature(function)
-        self._codecs: dict[str, Codec | None] = {}
+        self._codecs: dict[str, Codec | AnyCodec] = {}
         for parameter in self._signature.parameters.values():
             if parameter.kind not in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY):
                 raise TypeError(f"the task {name} cannot have the parameter {parameter}; payloads name each argument")
 
     def to_payload(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         """Defaults are left out, so that those of the worker's release apply."""
-        arguments, payload = self._bind(args, kwargs), {}
-        for name, value in arguments.items():
-            try:
-                if codec := self._codec(name):
-                    arguments[name] = codec.validate(value)
-                    payload[name] = codec.dump(arguments[name])
-                else:
-                    payload[name] = value if self.cipher.encrypts and holds_secret(value) else snapshot(value)
-            except ValueError as error:
-                raise ValueError(f"{self._name}: {self._describe(name, error)}") from None
+        arguments = {name: self._validate(name, value) for name, value in self._bind(args, kwargs).items()}
         # In the payload, a declared secret looks like any other text.
         self.cipher.refuse_readable_secrets(arguments)
-        return payload
+        return {name: self._dump(name, value) for name, value in arguments.items()}
 
     def to_arguments(self, payload: Any) -> dict[str, Any]:
         """Raises BusinessException, because another attempt would find the same payload."""
@@ -54,7 +43,7 @@ class Signature:
             raise invalid_payload(str(error)) from None
         for name, value in arguments.items():
             try:
-                arguments[name] = self._load(name, value)
+                arguments[name] = self._codec(name).load(value)
             except ValueError as error:
                 raise invalid_payload(f"{self._name}: {self._describe(name, error)}") from None
         return arguments
@@ -68,14 +57,14 @@ class Signature:
         except TypeError:
             return result
         try:
-            return codec.dump(codec.validate(result)) if codec else result
+            return codec.dump(codec.validate(result))
         except Exception as error:  # A model's own validators run here.
             logger.warning("the result of %s does not fit its type: %s", self._name, self._describe(_RETURN, error))
             return result
 
     def to_result(self, output: Any) -> Any:
         try:
-            return self._load(_RETURN, output)
+            return self._codec(_RETURN).load(output)
         except ValueError as error:
             if self.cipher.encrypts:
                 raise ValueError(f"{self._name}: {self._describe(_RETURN, error)}") from None
@@ -87,18 +76,31 @@ class Signature:
         except TypeError as error:
             raise TypeError(f"{self._name}: {error}") from None
 
-    def _load(self, name: str, value: Any) -> Any:
-        codec = self._codec(name)
-        return codec.load(value) if codec else value
+    def _validate(self, name: str, value: Any) -> Any:
+        try:
+            return self._codec(name).validate(value)
+        except ValueError as error:
+            raise ValueError(f"{self._name}: {self._describe(name, error)}") from None
 
-    def _codec(self, name: str) -> Codec | None:
+    def _dump(self, name: str, value: Any) -> Any:
+        try:
+            return self._codec(name).dump(value, keeps_tuples=True)
+        except Changed as error:
+            fault = f"{name}: {error.describe(is_encrypted=self.cipher.encrypts)}"
+        except (TypeError, ValueError) as error:
+            fault = self._describe(name, error).removesuffix("; convert it first")
+        raise ValueError(
+            f"{self._name}: {fault}; annotate the parameter {name!r} with its exact type, or convert the value first"
+        )
+
+    def _codec(self, name: str) -> Codec | AnyCodec:
         """Built at first use, when the names in the annotations are defined."""
         if name not in self._codecs:
             from pydantic import PydanticUserError
 
             try:
                 annotation = self._resolve(name)
-                self._codecs[name] = None if annotation is Any else Codec(annotation)
+                self._codecs[name] = AnyCodec() if annotation is Any else Codec(annotation)
             except (NameError, AttributeError, PydanticUserError) as error:
                 raise TypeError(
                     f"{self._name}: the type of {name!r} has no JSON form, or is not defined at run time; pass an id "

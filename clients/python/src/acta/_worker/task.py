@@ -39,11 +39,13 @@ class Task(Generic[P, R]):
     it, other than through an outbox, it first waits an hour for a newer worker. Give a new argument a default, so that
     older jobs still fit.
 
-    A pydantic model keeps the same fields as in `Item.step`, and one that would change raises `ValueError` at the
-    enqueue. To pass an instance of a subclass, the argument must declare that class. `bytes` are stored as base64.
+    An argument that would not arrive equal raises `ValueError` at the enqueue. Where the type is left open, as without
+    an annotation or by `Any` or a bare `dict`, only JSON's own values do: no tuple, `Decimal` or integer key. A
+    pydantic model keeps the same fields as in `Item.step`. To pass an instance of a subclass, the argument must declare
+    that class. `bytes` are stored as base64.
 
-    The result is stored through the return type. One that does not fit is stored as a handler's would be, with a
-    warning.
+    The result is stored through the return type. One that does not fit, or that needs a type and has none, is stored as
+    a handler's would be, with a warning. A failure would invite a repeat of work that is done.
     """
 
     def __init__(self, queue: BaseQueue, function: Callable[P, R], options: ItemOptions) -> None:

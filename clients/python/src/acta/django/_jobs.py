@@ -12,6 +12,7 @@ from typing_extensions import Unpack
 from .._items.new_items import encode_items
 from .._items.options import ItemOptions, NewItem, check_options
 from .._items.typed import accepted
+from .._model.json import snapshot
 from .._worker.facts import invalid_payload
 from .._worker.signature import read_signature
 from ._framework import base
@@ -59,6 +60,7 @@ def check_task_options(given: ItemOptions) -> ItemOptions:
 
 def to_item(result: Any, defaults: ItemOptions) -> NewItem:
     task = result.task
+    _refuse_changed_keys(result)
     payload = {"task": task.module_path, "args": result.args, "kwargs": result.kwargs, "priority": task.priority}
     if run_at := task.run_after:
         payload["run_after"] = run_at.isoformat()
@@ -75,6 +77,16 @@ def to_item(result: Any, defaults: ItemOptions) -> NewItem:
         "priority": _ledger_priority(int(task.priority)),
         "run_at": run_at,
     }
+
+
+def _refuse_changed_keys(result: Any) -> None:
+    """Django has converted the arguments to JSON's types, except for the keys of dicts."""
+    for name, value in [*enumerate(result.args, 1), *result.kwargs.items()]:
+        if snapshot(value) != value:
+            raise ValueError(
+                f"{result.task.module_path}: argument {name!r} has a dict with a key that is not a string, and would "
+                "arrive as one; convert the keys with str(), or pass a list of pairs"
+            )
 
 
 def arguments_bind(result: Any) -> bool:
