@@ -6,10 +6,10 @@ import { join, resolve } from "node:path";
 import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
 import { Client, defaultUrl } from "./client.js";
 import type { JobDefinition } from "./definition.js";
-import { ActaError, refuseUnknown, ValidationError } from "./errors.js";
+import { ActaError, refuseUnknown } from "./errors.js";
 import type { Job, JobRef } from "./job.js";
 import type { Middleware } from "./middleware.js";
-import { jobPath } from "./names.js";
+import { checkChoice, jobPath } from "./names.js";
 import { findBinary } from "./private-server/binary.js";
 import { Launched } from "./private-server/launcher.js";
 import type { Queue } from "./queue.js";
@@ -35,10 +35,10 @@ export interface TestServerOptions extends CallOptions {
    */
   database?: string | undefined;
   /**
-   * What happens when a client writes to a database, or to a server that `startServer` has not started. That may be your real one, or one
-   * that the test has set up itself, so the default for a new SQLite ledger is `"warn"`. Prefer `"refuse"`.
+   * Whether clients may write to a database, or to a server that `startServer` has not started. That may be your real
+   * one, so the default is `"refuse"`. Pass `"allow"` if the test sets up such a ledger itself.
    */
-  otherServers?: "warn" | "refuse" | "allow" | undefined;
+  otherServers?: "refuse" | "allow" | undefined;
   /** A folder for the ledger, which is kept. By default it is a temporary one, which `stop` removes. */
   root?: string | undefined;
   /** By default a free one. */
@@ -100,16 +100,15 @@ const OWN_LEDGER = {
  * delivers, and `stop` deletes them. A step with a `connection` is saved in the same way. Here that also works on MySQL
  * and SQLite, if they have an outbox.
  *
- * Until `stop`, a new SQLite ledger takes the transactions of every client in this process and its children. Those
- * clients also refuse to write to the server or database that `ACTA_URL` named at the start, or else to the default
- * server. `otherServers` covers the rest.
+ * Until `stop`, it takes the transactions of every client in this process and its children, and those clients refuse to
+ * write to a ledger that the kit has not started. With `otherServers: "allow"`, only a new SQLite ledger takes their
+ * transactions, and it guards only what `ACTA_URL` named at the start, or else the default server.
  */
 export async function startServer(options: TestServerOptions = {}): Promise<TestServer> {
   refuseUnknown(options, ["binary", "args", "database", "otherServers", "root", "port", "middleware", ...CALL_OPTIONS]);
   const { args = [], port = 0, otherServers } = options;
   const binary = findBinary(options.binary);
-  if (otherServers !== undefined && !OTHER_SERVERS.includes(otherServers))
-    throw new ValidationError('otherServers must be "warn", "refuse" or "allow"');
+  if (otherServers !== undefined) checkChoice("otherServers", otherServers, OTHER_SERVERS);
   const root = options.root === undefined ? mkdtempSync(join(tmpdir(), "acta-")) : resolve(options.root);
   mkdirSync(root, { recursive: true });
 
@@ -164,7 +163,7 @@ function openLedger(url: string, isThrowAway: boolean, options: TestServerOption
   const words = args.flatMap((argument) => (argument.startsWith("--") ? argument.split(/=(.*)/, 2) : [argument]));
   const realUrl = isThrowAway && !ledgerAt(defaultUrl()) ? defaultUrl() : undefined;
   return TestLedger.open(
-    { url, isExclusive: isThrowAway, realUrl, otherServers },
+    { url, isExclusive: isThrowAway || otherServers !== "allow", realUrl, otherServers },
     {
       ledgerDatabase: isThrowAway ? undefined : words.find((_, index) => words[index - 1] === "--database-url"),
       applicationDatabase: database,

@@ -240,20 +240,17 @@ test("a client of the developer's own server reads, but writes only after the te
   await real.assertEnqueued(charge, { count: 1 });
 });
 
-test("a client with a URL of its own warns once, or is refused if the test says so", async (context) => {
+test("a client with a URL of its own is refused, unless the test allows it", async (context) => {
   const real = await ownServer(context);
   const { url } = await startProxy(context, real);
   const client = new Client({ url });
-  const warn = context.mock.method(console, "warn", () => undefined);
 
-  const lenient = await ownServer(context, { otherServers: undefined });
+  const lenient = await ownServer(context, { otherServers: "allow" });
   for (const payload of [1, 2]) await client.enqueue(charge, payload);
-  assert.equal(warn.mock.callCount(), 1);
-  assert.match(warn.mock.calls[0].arguments[0], /not a test server.*otherServers/);
   await lenient.stop();
 
-  const strict = await ownServer(context, { otherServers: "refuse" });
-  await assert.rejects(client.enqueue(charge, 3), /would write to the real ledger/);
+  const strict = await ownServer(context, { otherServers: undefined });
+  await assert.rejects(client.enqueue(charge, 3), /would write to the real ledger.*otherServers: "allow"/);
   const source = `import { Client } from "acta-client"; await new Client({ url: "${url}" }).queue("q").enqueue(4);`;
   const child = program(context, source);
   await child.ended;
@@ -263,6 +260,19 @@ test("a client with a URL of its own warns once, or is refused if the test says 
   await strict.stop();
   await real.assertEnqueued(charge, { count: 3 });
   await assert.rejects(start({ otherServers: true }), /otherServers must be/);
+});
+
+test("a test server on PostgreSQL also keeps other clients from their ledgers", async (context) => {
+  const url = await postgresDatabase(context);
+  const server = await ownServer(context, { args: await migrate(url), otherServers: undefined });
+  const [client, connection] = [new Client({ url: LEDGER }), await connect(context, LEDGER)];
+  await assert.rejects(client.enqueue(charge, 1), /would write to the real ledger/);
+  await client.enqueue(charge, 2, { connection });
+  await assertLedgerIsEmpty(connection);
+
+  const source = `import { Client } from "acta-client"; await new Client().queue("q").enqueue(3, { name: "own" });`;
+  await program(context, source, { ACTA_URL: url, ACTA_ORCHESTRATOR: BINARY }).ended;
+  for (const job of [charge, "own"]) await server.assertEnqueued(job, { count: 1 });
 });
 
 test("a child process is part of the test", async (context) => {

@@ -165,16 +165,16 @@ test("the test kit guards databases as it does servers, without starting a child
   const script = run(`
     import { startServer } from "acta-client/testing";
     const add = (url) => new Client({ url }).queue("plain/work").enqueue().catch((error) => console.log(error.message));
-    const server = await startServer();
+    const server = await startServer({ otherServers: "allow" });
     await add(process.env.ACTA_URL);
-    await add("sqlite:${folder}/warned.db");
-    const strict = await startServer({ otherServers: "refuse" });
+    await add("sqlite:${folder}/allowed.db");
+    const strict = await startServer();
     await add("sqlite:${folder}/refused.db");
     await Promise.all([server.stop(), strict.stop()]);
     console.log("stopped");
     await told();`);
   await script.prints("stopped");
   assert.equal(script.stdout.match(/would write to the real ledger at a sqlite: URL/g).length, 2);
-  assert.match(script.stderr, /^acta: a client writes to a sqlite: URL during a test.*\n$/);
-  assert.deepEqual([servers().length, readdirSync(folder).filter((name) => name.endsWith(".db"))], [1, ["warned.db"]]);
+  assert.equal(script.stderr, "");
+  assert.deepEqual([servers().length, readdirSync(folder).filter((name) => name.endsWith(".db"))], [1, ["allowed.db"]]);
 });

@@ -6,16 +6,17 @@ import { PrivateTransport } from "../private-server/transport.js";
 import { describeUrl } from "../private-server/url.js";
 import { writers } from "../transaction/writer.js";
 import { type Channel, Transport } from "../transport.js";
-import { isSameServer, ledgerAt, type OtherServers, running, type TestLedger } from "./ledger.js";
+import { isSameServer, ledgerAt, running, type TestLedger } from "./ledger.js";
 import { writerFor } from "./staging.js";
 import { recordInTest } from "./steps.js";
 
 type Arguments = Parameters<Channel["exchange"]>;
 type Send = (...all: Arguments) => ReturnType<Channel["exchange"]>;
 
-const FIX = "use the test server's client, or give your application its url before that makes its own, as in ACTA_URL";
+const FIX =
+  "use the test server's client, or give your application its url before that makes its own, as in ACTA_URL. " +
+  'For a ledger that the test has set up itself, pass otherServers: "allow" to startServer';
 
-const warnedOf = new Set<string>();
 let isInstalled = false;
 
 export function install(): void {
@@ -48,26 +49,17 @@ function intercept(channel: Channel, send: Send, ...all: Arguments): ReturnType<
   const url = channel.url();
   const ledger = ledgerAt(url);
   if (ledger) return withTestLedger(ledger, send, ...all);
-  if (all[0].method === "GET") return send(...all);
-  const rules = running.map((each) => ruleOf(each, url));
-  if (rules.includes("refuse"))
-    return Promise.reject(
-      new ActaError(`this client would write to the real ledger at ${describeUrl(url)} during a test; ${FIX}`),
-    );
-  if (rules.includes("warn") && !warnedOf.has(url)) {
-    warnedOf.add(url);
-    console.warn(
-      `acta: a client writes to ${describeUrl(url)} during a test, which is not a test server; ${FIX}. ` +
-        'Pass otherServers: "refuse" to startServer to prevent such writes, or "allow" if they are intended',
-    );
-  }
-  return send(...all);
+  if (all[0].method === "GET" || !running.some((each) => forbids(each, url))) return send(...all);
+  return Promise.reject(
+    new ActaError(`this client would write to the real ledger at ${describeUrl(url)} during a test; ${FIX}`),
+  );
 }
 
-/** What a test says about a write to a server that the kit has not started. */
-function ruleOf({ listed }: TestLedger, url: string): OtherServers {
-  if (listed.realUrl && isSameServer(listed.realUrl, url)) return "refuse";
-  return listed.otherServers ?? (listed.isExclusive ? "warn" : "allow");
+/** Whether a test forbids writes to this URL, which is not that of a test server. */
+function forbids(ledger: TestLedger, url: string): boolean {
+  const { realUrl, isExclusive, otherServers } = ledger.listed;
+  if (realUrl && isSameServer(realUrl, url)) return true;
+  return isExclusive && otherServers !== "allow" && url !== ledger.settings.ledgerDatabase;
 }
 
 /** The request finds every job that has committed before it. */

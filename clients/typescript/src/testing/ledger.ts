@@ -13,8 +13,8 @@ import type { Wire } from "../wire.js";
 import { Commits, removeHeldRows } from "./commits.js";
 import { type Entry, Journal } from "./journal.js";
 
-export const OTHER_SERVERS = ["warn", "refuse", "allow"] as const;
-export type OtherServers = (typeof OTHER_SERVERS)[number];
+export const OTHER_SERVERS = ["refuse", "allow"] as const;
+type OtherServers = (typeof OTHER_SERVERS)[number];
 
 /** What `ACTA_TEST_LEDGERS` tells child processes, in either language, about each running test server. */
 interface Listed {
