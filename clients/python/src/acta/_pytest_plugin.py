@@ -26,6 +26,6 @@ def acta_server(monkeypatch: pytest.MonkeyPatch, acta_database_url: str | None) 
 
 @pytest.fixture
 def acta_client(acta_server: Server) -> Iterator[Client]:
-    """A client of `acta_server`. It encrypts nothing, but reads with the keys of every other client."""
+    """A client of `acta_server`. It also reads with the keys of every other client."""
     with acta_server._connect() as client:
         yield client

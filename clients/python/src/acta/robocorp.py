@@ -13,7 +13,6 @@ from robocorp.workitems import BaseAdapter, EmptyQueue, State
 
 from ._clients.client import Client
 from ._clients.queue import Queue
-from ._hooks.middleware import Encryption
 from ._model.errors import ActaError
 from ._model.json import snapshot
 from ._model.remainder import Remainder, suggest
@@ -58,7 +57,7 @@ class ActaAdapter(BaseAdapter):
             wait = seconds("ACTA_WAIT", json_setting("ACTA_WAIT", 0))
         wait_for_limits = bool(json_setting("ACTA_WAIT_FOR_LIMITS", True))
         self._owner = Owner()
-        self._client = Client(middleware=_encryption())
+        self._client = Client()
         self._spool = Spool()
         self._outputs = Outputs(
             self._client.queue(target) if target else None, os.environ.get("ACTA_OUTPUT_KEY"), self._spool
@@ -282,17 +281,6 @@ def _hide_secrets() -> None:
     for name in ("ACTA_TOKEN", "ACTA_ENCRYPTION_KEYS"):
         for secret in os.environ.get(name, "").replace(",", " ").split():
             log.hide_from_output(secret)
-
-
-def _encryption() -> list[Encryption]:
-    """Either setting requires keys, since a secret that has failed to load must not turn encryption off."""
-    if "ACTA_ENCRYPTION_KEYS" not in os.environ and "ACTA_ENCRYPTION_READABLE" not in os.environ:
-        return []
-    pointers = map(str.strip, os.environ.get("ACTA_ENCRYPTION_READABLE", "").split(","))
-    try:
-        return [Encryption(os.environ.get("ACTA_ENCRYPTION_KEYS", ""), readable=list(filter(None, pointers)))]
-    except ValueError as error:
-        raise ActaError(f"ACTA_ENCRYPTION_KEYS or ACTA_ENCRYPTION_READABLE: {error}") from None
 
 
 def _current_error() -> BaseException | None:

@@ -153,8 +153,8 @@ class Server:
         return (self._folder / "log").read_text(encoding="utf-8", errors="replace")
 
     def _connect(self) -> Client:
-        client = Client(self.url, middleware=[])
-        client._cipher = client._middleware.cipher = AnyKeyReader()
+        client = Client(self.url)
+        client._cipher = client._middleware.cipher = AnyKeyReader(client._cipher)
         return client
 
     def _start(self, stack: ExitStack, *arguments: str) -> str | None:

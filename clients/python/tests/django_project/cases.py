@@ -50,13 +50,23 @@ def fresh(result):
     return result
 
 
-@pytest.mark.parametrize(("options", "count"), [({}, 1), ({"MIDDLEWARE": []}, 0)])
-def test_keys_in_the_environment_cause_one_warning(options, count, monkeypatch, caplog):
-    monkeypatch.setenv("ACTA_ENCRYPTION_KEYS", "a key")
+@pytest.mark.parametrize(
+    ("options", "is_plain"), [({}, False), ({"MIDDLEWARE": []}, False), ({"CLIENT": {"encrypt": False}}, True)]
+)
+def test_keys_in_the_environment_encrypt(options, is_plain, monkeypatch):
+    monkeypatch.setenv("ACTA_ENCRYPTION_KEYS", "A" * 43 + "=")
     with configured(**options):
-        for _ in range(2):
-            tasks.echo.enqueue(1)
-    assert caplog.text.count("stores payloads in plain text") == count
+        result = tasks.echo.enqueue("confidential")
+        assert (work(), fresh(result).return_value) == (["confidential"], [["confidential"], {}])
+    (job,) = acta.Client(encrypt=False).queue("plain/default").find()
+    assert ("confidential" in str(job.raw)) == is_plain
+
+
+def test_invalid_keys_in_the_environment_fail_the_check(monkeypatch):
+    monkeypatch.setenv("ACTA_ENCRYPTION_KEYS", "a key")
+    with configured():
+        (error,) = tasks.echo.get_backend().check()
+    assert "ACTA_ENCRYPTION_KEYS" in error.msg
 
 
 def test_a_result_follows_its_task():

@@ -8,8 +8,7 @@ from typing_extensions import Self
 
 from .._attachments.attachment import Attachment, FilePath, Writable
 from .._attachments.download import Downloads
-from .._encryption.cipher import PlainTextWarning
-from .._hooks.middleware import Chain, Middleware
+from .._hooks.middleware import Middleware, chain_of_client
 from .._model.job import Job
 from .._model.wire import FOREVER, Duration, seconds
 from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
@@ -38,6 +37,7 @@ class BaseClient:
         outbox: str | None = None,
         wake: bool = False,
         middleware: Sequence[Middleware] | None = None,
+        encrypt: bool = True,
     ) -> None:
         """Create a client. It connects at its first request.
 
@@ -56,9 +56,10 @@ class BaseClient:
         - `outbox` names the table for `enqueue_in`, which is then used even if the database has a ledger.
         - `wake` has PostgreSQL notify idle workers when an `enqueue_in` commits, so that they find the job at once
           instead of within a second. Such transactions commit one at a time.
-        - `middleware`, the outermost first, surrounds this client's enqueues and its workers' handlers. If it has no
-          `Encryption` although `ACTA_ENCRYPTION_KEYS` is set, the first enqueue or schedule logs a warning. An empty
-          list means that plain text is intended.
+        - `middleware`, the outermost first, surrounds this client's enqueues and its workers' handlers.
+        - `encrypt=False` ignores `ACTA_ENCRYPTION_KEYS` and `ACTA_ENCRYPTION_READABLE`. Otherwise, if either is set,
+          the client gets an `Encryption` from them, as the command line does, unless `middleware` has one. It raises
+          if the keys are empty or invalid, or if the extra `acta-client[encryption]` is not installed.
 
         The token needs these rights:
 
@@ -76,8 +77,7 @@ class BaseClient:
         limit = None if timeout is None else seconds("timeout", timeout)
         if limit == 0:
             raise ValueError("timeout must be greater than zero; leave it out to bound calls by retry_for")
-        warning = None if middleware in ([], ()) else PlainTextWarning()
-        self._middleware = Chain(() if middleware is None else middleware, warning)
+        self._middleware = chain_of_client(() if middleware is None else middleware, encrypt)
         self._cipher = self._middleware.cipher
         self._staging = Staging(outbox, wake)
         self._http = Http(endpoint, seconds("retry_for", retry_for), limit, verify)

@@ -11,13 +11,15 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakSet
 
 from .._items.options import NewItem
-from .._model.errors import MissingKey, TooLarge, Undecryptable
+from .._model.errors import ActaError, MissingKey, TooLarge, Undecryptable
 from .._model.json import MAX_VALUE_BYTES, encode, snapshot
-from .._runtime.logger import logger
 from .secrets import holds_secret, reveal
 
 if TYPE_CHECKING:
     from .keys import Key
+
+KEYS_VARIABLE = "ACTA_ENCRYPTION_KEYS"
+READABLE_VARIABLE = "ACTA_ENCRYPTION_READABLE"
 
 _MEMBER = "acta.encrypted"
 _FORM = re.compile(r"([0-9]+\.[0-9a-f]{16})\.([^.]*)")
@@ -26,35 +28,20 @@ _EMPTY_ENVELOPE_BYTES = len(encode({_MEMBER: ""}))
 _keys_in_use: WeakSet[Key] = WeakSet()
 
 
-class PlainTextWarning:
-    """Keys in the environment make the command line encrypt, so one might expect the same of a client."""
-
-    def __init__(self) -> None:
-        self._is_due = True
-
-    def log_once(self) -> None:
-        if os.environ.get("ACTA_ENCRYPTION_KEYS") and self._is_due:
-            self._is_due = False
-            logger.warning(
-                "ACTA_ENCRYPTION_KEYS is set, but this client stores payloads in plain text. To encrypt them, create "
-                'it with middleware=[acta.Encryption(os.environ["ACTA_ENCRYPTION_KEYS"])]. If plain text is intended, '
-                "pass middleware=[] or unset the variable. Django's task backend has the option MIDDLEWARE for this."
-            )
-
-
 class Cipher:
-    """Every client has one. Without keys it encrypts nothing, but still tells an envelope from a value."""
+    """Every client has one. Without keys it encrypts nothing, but still tells an envelope from a value.
 
-    def __init__(
-        self, keys: Sequence[Key] = (), readable: Sequence[str] = (), warning: PlainTextWarning | None = None
-    ) -> None:
+    `is_default` says that it lacks keys only because the environment had none.
+    """
+
+    def __init__(self, keys: Sequence[Key] = (), readable: Sequence[str] = (), *, is_default: bool = False) -> None:
         if isinstance(readable, str):
             raise TypeError("readable must be a list, such as ['/tenant']")
         self.encrypts = bool(keys)
         # When a robot may next warn of a missing key.
         self.next_warning = 0.0
         self._keys = keys
-        self._warning = warning
+        self._is_default = is_default
         self._readable = {pointer: _parse_pointer(index, pointer) for index, pointer in enumerate(readable)}
         _keys_in_use.update(keys)
 
@@ -80,8 +67,7 @@ class Cipher:
     def encrypt_items(self, items: list[NewItem]) -> list[NewItem]:
         """Encrypt even an absent payload, or a worker without the key would run the job and store plain results."""
         if not self.encrypts:
-            if items and self._warning:
-                self._warning.log_once()
+            self.refuse_late_keys()
             return items
         return [{**item, "payload": self.encrypt(item.get("payload"), "", is_payload=True)} for item in items]
 
@@ -100,6 +86,14 @@ class Cipher:
     def disguise(self, digest: str) -> str:
         """A value's plain digest would let anyone who reads it test guesses at the value."""
         return self._keys[0].encrypt(b"", scope=digest) if self.encrypts else digest
+
+    def refuse_late_keys(self) -> None:
+        """An application may load its `.env` file after the import that creates its client."""
+        if not self.encrypts and self._is_default and KEYS_VARIABLE in os.environ:
+            raise ActaError(
+                f"{KEYS_VARIABLE} was set after this client was created, so it would store plain text; set the "
+                "variable first, or create the client with encrypt=False"
+            )
 
     def refuse_readable_secrets(self, payload: Any) -> None:
         for pointer, path in self._readable.items():
@@ -143,6 +137,9 @@ class Cipher:
 class AnyKeyReader(Cipher):
     """For the test kit, which reads what any client of this process has encrypted."""
 
+    def __init__(self, writer: Cipher) -> None:
+        super().__init__(writer._keys, list(writer._readable))
+
     def _find_key(self, header: str) -> Key | None:
         return next((key for key in _keys_in_use if key.header == header), None)
 
@@ -155,8 +152,7 @@ def _missing_key(version: str, key_id: str) -> MissingKey:
     if version != "1":
         return MissingKey(f"a value with the key {key_id} has an envelope of version {version}; upgrade acta-client")
     return MissingKey(
-        f"the encryption key {key_id} is missing; add it to the client's acta.Encryption, "
-        "or for a Robocorp robot to ACTA_ENCRYPTION_KEYS"
+        f"the encryption key {key_id} is missing; add it to {KEYS_VARIABLE}, or to the client's acta.Encryption"
     )
 
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import inspect
+import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextvars import ContextVar
 from types import SimpleNamespace
 from typing import Any, TypeVar
 
-from .._encryption.cipher import Cipher, PlainTextWarning
+from .._encryption.cipher import KEYS_VARIABLE, READABLE_VARIABLE, Cipher
 from .._items.new_items import copy_items
 from .._items.options import NewItem
 from .._items.typed import take_acceptance, with_mark
@@ -73,6 +74,8 @@ class Middleware:
 class Encryption(Middleware):
     """A client's middleware that encrypts payloads, outputs, steps and signals. Other middleware sees plain values.
 
+    A client has one by itself if `ACTA_ENCRYPTION_KEYS` is set. Pass your own to take the keys from elsewhere.
+
     `keys` has one or more results of `openssl rand -base64 32`, separated by commas or white space. The first
     encrypts, and all decrypt. `readable` lists JSON pointers, such as "/tenant", to the fields of a payload that the
     server may read. It needs the extra `acta-client[encryption]`.
@@ -100,10 +103,36 @@ class Encryption(Middleware):
         self._cipher = Cipher(parsed, readable)
 
 
-class Chain:
-    """Middleware, the outermost first. A client shares its `warning` with its workers."""
+def _encryption_of_environment() -> list[Encryption]:
+    """Either variable requires keys, since a secret that has failed to load must not turn encryption off."""
+    if KEYS_VARIABLE not in os.environ and READABLE_VARIABLE not in os.environ:
+        return []
+    pointers = map(str.strip, os.environ.get(READABLE_VARIABLE, "").split(","))
+    try:
+        return [Encryption(os.environ.get(KEYS_VARIABLE, ""), readable=list(filter(None, pointers)))]
+    except (ImportError, ValueError) as error:
+        kind = ImportError if isinstance(error, ImportError) else ValueError
+        raise kind(
+            f"{KEYS_VARIABLE} or {READABLE_VARIABLE} is set, but {error}. "
+            "To store plain text, unset both or create the client with encrypt=False"
+        ) from None
 
-    def __init__(self, middleware: Sequence[Middleware] = (), warning: PlainTextWarning | None = None) -> None:
+
+def chain_of_client(middleware: Sequence[Middleware], encrypt: bool) -> Chain:
+    if not isinstance(encrypt, bool):
+        raise TypeError("encrypt must be True or False; for keys, pass middleware=[acta.Encryption(keys)]")
+    chain = Chain(middleware)
+    if chain.cipher.encrypts and not encrypt:
+        raise ValueError("the client has both encrypt=False and an Encryption; remove one of them")
+    if chain.cipher.encrypts or not encrypt:
+        return chain
+    return Chain([*middleware, *_encryption_of_environment()], follows_environment=True)
+
+
+class Chain:
+    """Middleware, the outermost first."""
+
+    def __init__(self, middleware: Sequence[Middleware] = (), follows_environment: bool = False) -> None:
         if not isinstance(middleware, list | tuple):
             raise TypeError(f"middleware must be a list, not {middleware!r}")
         for index, member in enumerate(middleware):
@@ -111,18 +140,18 @@ class Chain:
         ciphers = [member._cipher for member in middleware if isinstance(member, Encryption)]
         if len(ciphers) > 1:
             raise ValueError("the middleware has more than one Encryption; give the client one that has all the keys")
-        self.cipher = ciphers[0] if ciphers else Cipher(warning=warning)
-        self._warning = warning
+        self.cipher = ciphers[0] if ciphers else Cipher(is_default=follows_environment)
+        self._follows_environment = follows_environment
         self.members = tuple(middleware)
         self._enqueue, self.handle, self.handle_batch = map(self._hooks, _PARAMETERS)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Chain, (self.members, self._warning)
+        return Chain, (self.members, self._follows_environment)
 
     def around(self, inner: Sequence[Middleware]) -> Chain:
         """Add a worker's middleware inside this chain. An object that is in both lists runs once."""
         added = [member for member in Chain(inner).members if member not in self.members]
-        chain = Chain([*self.members, *added], self._warning)
+        chain = Chain([*self.members, *added], self._follows_environment)
         self.cipher.require_key_of(chain.cipher, "the worker's middleware")
         return chain
 

@@ -65,6 +65,7 @@ def restart(job_id: str, keep_steps: bool | None, from_step: str | None, reason:
 
 
 def signal_request(cipher: Cipher, job_id: str, name: str, payload: Any, idempotency_key: str | None) -> Request:
+    cipher.refuse_late_keys()
     request = _action(job_id, "signal", name=name, payload=cipher.encrypt(payload, job_id))
     if idempotency_key is not None:
         request.headers, request.is_repeatable = {"Idempotency-Key": segment("key", idempotency_key)}, True

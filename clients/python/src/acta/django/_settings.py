@@ -47,9 +47,7 @@ class Settings:
             # As with Django's own backends, a task is not retried unless the project asks for that.
             self.job: ItemOptions = {"max_attempts": 1, **check_task_options(options.get("JOB", {}))}
         with self._reading("MIDDLEWARE"):
-            middleware = None  # Only an explicit empty list means that plain text is intended.
-            if "MIDDLEWARE" in options:
-                middleware = [import_string(path)() for path in _as_list(options["MIDDLEWARE"])]
+            middleware = [import_string(path)() for path in _as_list(options.get("MIDDLEWARE", []))]
         with self._reading("CLIENT or MIDDLEWARE"):
             arguments = {"timeout": _TIMEOUT, **options.get("CLIENT", {})}
             if ledger is not None:
