@@ -3,7 +3,7 @@ import { Attachments } from "./attachments/attachments.js";
 import { targetOf } from "./batch.js";
 import { bounded, CALL_OPTIONS, type CallOptions, type Scope } from "./bounds.js";
 import type { JobDefinition } from "./definition.js";
-import { Cipher } from "./encryption/cipher.js";
+import { chooseCipher } from "./encryption/choice.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 import { refuseUnknown } from "./errors.js";
 import { get, Http, type Page, paged, type Request } from "./http.js";
@@ -75,13 +75,15 @@ export interface ClientOptions {
    * that has used it last.
    */
   logger?: Logger | undefined;
-  /**
-   * Hooks around its enqueues and the handlers of its workers, and `encryption`. The first is outermost.
-   *
-   * If it has no `encryption` although `ACTA_ENCRYPTION_KEYS` is set, the first stored payload logs a warning. An empty
-   * array means that plain text is intended.
-   */
+  /** Hooks around its enqueues and the handlers of its workers, and `encryption`. The first is outermost. */
   middleware?: readonly Middleware[] | undefined;
+  /**
+   * With `false`, the client ignores `ACTA_ENCRYPTION_KEYS` and `ACTA_ENCRYPTION_READABLE`, and stores plain text.
+   *
+   * Otherwise it reads them when it is created, unless its middleware has `encryption`. It then encrypts as the command
+   * line does, and throws if either is set and it cannot.
+   */
+  encrypt?: false | undefined;
 }
 
 /** `timeout` bounds the request for each page. */
@@ -103,7 +105,7 @@ export class Client {
   readonly #hooks: Hooks;
 
   constructor(options: ClientOptions = {}) {
-    refuseUnknown(options, ["url", "token", "ca", "timeout", "outbox", "wake", "logger", "middleware"]);
+    refuseUnknown(options, ["url", "token", "ca", "timeout", "outbox", "wake", "logger", "middleware", "encrypt"]);
     if (process.env.ACTA_TEST_LEDGERS) joinTest();
     const { url = defaultUrl(), token = process.env.ACTA_TOKEN ?? "" } = options;
     const { ca, timeout = "30s", outbox, wake = false, logger } = options;
@@ -113,7 +115,7 @@ export class Client {
       ? new PrivateTransport(String(url), guarded)
       : new Transport({ url: String(url), token, ca: pems }, guarded);
     this.#hooks = hooksOf("the client's middleware", options.middleware);
-    const cipher = this.#hooks.cipher ?? new Cipher([], [], options.middleware?.length === 0 ? undefined : guarded);
+    const cipher = chooseCipher(this.#hooks.cipher, options.encrypt);
     const table = outbox === undefined ? outbox : checkTable(outbox);
     this.#http = new Http(channel, limitMs("timeout", timeout), guarded, cipher, table);
     this.#producer = new Producer(this.#http, checkFlag("wake", wake), this.#hooks.enqueue);

@@ -57,10 +57,7 @@ export function writeThroughAtOnce<Result>(
 }
 
 function encrypt(items: CheckedItem[], { cipher }: Batch): CheckedItem[] {
-  if (!cipher.hasKeys) {
-    if (items.length > 0) cipher.warnOfPlainText();
-    return items;
-  }
+  if (!cipher.hasKeys) return items;
   return items.map((item, index) => {
     const what = items.length === 1 ? "payload" : `items[${index}].payload`;
     return { ...item, payload: cipher.encryptPayload(what, item.payload) };

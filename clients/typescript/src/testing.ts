@@ -43,7 +43,7 @@ export interface TestServerOptions extends CallOptions {
   root?: string | undefined;
   /** By default a free one. */
   port?: number | undefined;
-  /** That of the server's `client`. `assertEnqueued` needs your `encryption` here to compare payloads. */
+  /** That of the server's `client`. If your client has `encryption`, `assertEnqueued` needs it here too. */
   middleware?: readonly Middleware[] | undefined;
 }
 

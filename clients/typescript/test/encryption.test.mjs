@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { inspect } from "node:util";
 import { BusinessError, Client, defineJob, encryption, ValidationError } from "acta-client";
 import Sqlite from "better-sqlite3";
+import { drizzle } from "drizzle-orm/better-sqlite3";
 import * as v from "valibot";
 import { decode } from "../dist/json.js";
 import { connect, ddl, migrate, postgresDatabase } from "./databases.mjs";
@@ -378,33 +379,59 @@ test("isolated processes encrypt, and share one warning of a missing key", async
   assertSecretIsNotStored("isolated");
 });
 
-test("a plain client warns once of keys in the environment, unless its middleware is empty", async (context) => {
+function setVariables(context, variables) {
+  Object.assign(process.env, variables);
+  context.after(() => Object.keys(variables).forEach((name) => delete process.env[name]));
+}
+
+test("keys in the environment encrypt, unless the client has its own or says otherwise", async (context) => {
+  setVariables(context, { ACTA_ENCRYPTION_KEYS: KEY, ACTA_ENCRYPTION_READABLE: "/tenant, /region," });
   const database = new Sqlite(":memory:").exec(await ddl("sqlite"));
   const connection = { dialect: "sqlite", query: (sql, parameters) => database.prepare(sql).run(parameters) };
-  context.after(() => delete process.env.ACTA_ENCRYPTION_KEYS);
-  const ways = [
-    (queue) => queue.enqueue(1),
-    (queue) => queue.enqueueMany([{}, {}]),
-    (queue) => queue.enqueue(1, { connection }),
-    (queue) => queue.schedule(unique(), { schedule: "0 0 1 1 *", job: "report", payload: 1 }),
-  ];
-  for (const [keys, options, count] of [
-    [KEY, {}, 1],
-    [KEY, { middleware: [{ enqueue: (_, next) => next() }] }, 1],
-    [KEY, { middleware: [] }, 0],
-    [KEY, withKeys(KEY), 0],
-    ["", {}, 0],
+  const payload = { tenant: "north", region: 1, account: 2 };
+  const sealed = (keys, readable) =>
+    decode(encryption({ keys, readable }).cipher.encryptPayload("it", JSON.stringify(payload)));
+  const byDefault = sealed(KEY, ["/tenant", "/region"]);
+  for (const [options, expected] of [
+    [{}, byDefault],
+    [{ middleware: [] }, byDefault],
+    [{ middleware: [{ enqueue: (_, next) => next() }] }, byDefault],
+    [withKeys(NEW_KEY), sealed(NEW_KEY)],
+    [{ encrypt: false }, payload],
   ]) {
-    process.env.ACTA_ENCRYPTION_KEYS = keys;
-    for (const store of ways) {
-      const { client, queue, warnings } = fixture(server, options);
-      await queue.enqueueMany([]);
-      assert.deepEqual(warnings, []);
-      for (const each of [queue, client.queue(queue.name)]) {
-        await store(each);
-        assert.equal(warnings.filter((text) => text.includes("stores payloads in plain text")).length, count);
-      }
-      assert.ok(!warnings.join().includes(KEY));
-    }
+    const { client, queue, warnings } = fixture(server, options);
+    const job = await client.job(await queue.enqueue(payload));
+    await queue.enqueue(payload, { connection });
+    const row = database.prepare("DELETE FROM acta_outbox RETURNING payload").get();
+    assert.deepEqual([job.raw.payload, decode(row.payload), job.payload, warnings], [expected, expected, payload, []]);
   }
+});
+
+test("the test kit uses the keys in the environment", async (context) => {
+  setVariables(context, { ACTA_ENCRYPTION_KEYS: KEY });
+  const own = await start();
+  context.after(own.stop);
+  const { client, queue } = fixture(own);
+  await queue.enqueue(SECRET, { connection: drizzle(new Sqlite(":memory:").exec(await ddl("sqlite"))) });
+  const [job] = await own.assertEnqueued(queue, { payload: SECRET });
+  await own.runDue(own.client.worker(queue).handle(({ payload }) => payload));
+  const { output, raw } = await client.job(job);
+  assert.deepEqual([output, Object.keys(raw.payload), Object.keys(raw.output)], [SECRET, [MEMBER], [MEMBER]]);
+});
+
+test("a client that cannot encrypt as the environment asks is refused", async (context) => {
+  for (const [variables, message] of [
+    [{ ACTA_ENCRYPTION_KEYS: "" }, /ACTA_ENCRYPTION_KEYS.*openssl rand.*encrypt: false/],
+    [{ ACTA_ENCRYPTION_KEYS: KEY.slice(4) }, /ACTA_ENCRYPTION_KEYS.*key 1 is not 32 bytes/],
+    [{ ACTA_ENCRYPTION_READABLE: "/tenant" }, /ACTA_ENCRYPTION_KEYS.*one or more keys/],
+    [{ ACTA_ENCRYPTION_KEYS: KEY, ACTA_ENCRYPTION_READABLE: "tenant" }, /ACTA_ENCRYPTION_READABLE.*JSON pointer/],
+  ]) {
+    await context.test(String(message), (inner) => {
+      setVariables(inner, variables);
+      assert.throws(() => new Client(), { name: "ValidationError", message });
+      for (const options of [{ encrypt: false }, withKeys(KEY)]) new Client(options);
+    });
+  }
+  assert.throws(() => new Client({ encrypt: false, ...withKeys(KEY) }), /contradicts/);
+  assert.throws(() => new Client({ encrypt: true }), /encrypt can only be false/);
 });

@@ -3,15 +3,10 @@
 import { brand } from "../copies.js";
 import { DecryptionError } from "../errors.js";
 import { checkSize, decode, encode, isRecord } from "../json.js";
-import type { Logger } from "../logger.js";
 import type { Key } from "./keys.js";
 import { hasTrueCopies, MEMBER, type Path, pick } from "./readable.js";
 
 const SEALED = /^((\d+)\.([\da-f]{16}))\.([^.]*)$/;
-const PLAIN_TEXT =
-  "ACTA_ENCRYPTION_KEYS is set, but this client stores payloads in plain text. To encrypt them, create it with " +
-  "`middleware: [encryption({ keys: process.env.ACTA_ENCRYPTION_KEYS })]`. If plain text is intended, pass " +
-  "`middleware: []` or unset the variable.";
 
 export function isEnvelope(value: unknown): value is Record<string, unknown> {
   return isRecord(value) && Object.hasOwn(value, MEMBER);
@@ -22,24 +17,13 @@ export class Cipher {
   constructor(
     private readonly keys: readonly Key[] = [],
     private readonly readable: readonly Path[] = [],
-    /** Cleared once the warning about plain text has been logged. */
-    private logger?: Logger,
   ) {}
 
   get hasKeys(): boolean {
     return this.keys.length > 0;
   }
 
-  /** Keys in the environment make the command line encrypt, so one might expect the same of a client. */
-  warnOfPlainText(): void {
-    const { logger } = this;
-    if (!logger || !process.env.ACTA_ENCRYPTION_KEYS) return;
-    this.logger = undefined;
-    logger.warn(PLAIN_TEXT);
-  }
-
   encryptPayload(what: string, json: string): string {
-    this.warnOfPlainText();
     return this.encrypt(what, json, "", this.readable);
   }
 
@@ -79,7 +63,7 @@ export class Cipher {
     if (!key) {
       const fix =
         version === "1"
-          ? "which this client lacks; add it to encryption({ keys }) in the client's middleware"
+          ? "which this client lacks; add it to encryption({ keys }) in the client's middleware, or without that to ACTA_ENCRYPTION_KEYS"
           : "in a format that this client does not know; upgrade acta-client";
       throw new DecryptionError(`${what} is encrypted with the key ${keyId}, ${fix}`, "missing-key");
     }

@@ -1,0 +1,30 @@
+// Chooses a client's keys.
+
+import { ValidationError } from "../errors.js";
+import { messageOf } from "../thrown.js";
+import { Cipher } from "./cipher.js";
+import { parseKeys } from "./keys.js";
+import { parsePointers } from "./readable.js";
+
+/** Takes the cipher of the client's middleware, and its option `encrypt`. */
+export function chooseCipher(own: Cipher | undefined, encrypt: unknown): Cipher {
+  if (encrypt === undefined) return own ?? fromEnvironment();
+  if (encrypt !== false) throw new ValidationError("encrypt can only be false; a client that has keys encrypts");
+  if (own) throw new ValidationError("encrypt: false contradicts the middleware encryption(); remove one of them");
+  return new Cipher();
+}
+
+/** As on the command line, either variable requires keys even if it is empty, so that a slip cannot store plain text. */
+function fromEnvironment(): Cipher {
+  const { ACTA_ENCRYPTION_KEYS: keys, ACTA_ENCRYPTION_READABLE: readable } = process.env;
+  if (keys === undefined && readable === undefined) return new Cipher();
+  const pointers = (readable ?? "").split(",").map((pointer) => pointer.trim());
+  try {
+    return new Cipher(parseKeys(keys), parsePointers(pointers.filter(Boolean)));
+  } catch (error) {
+    throw new ValidationError(
+      `cannot encrypt with ACTA_ENCRYPTION_KEYS and ACTA_ENCRYPTION_READABLE: ${messageOf(error)}. ` +
+        "For plain text, unset both or give the client encrypt: false",
+    );
+  }
+}
