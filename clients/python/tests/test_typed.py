@@ -12,7 +12,7 @@ import pytest
 import acta
 from databases import PostgresServer, create_outbox, database, execute, with_dbapi
 from endings import endings
-from support import TIMEOUT, background, eventually
+from support import TIMEOUT, background, eventually, run
 
 
 def greet(name: str, title: str | None = None):
@@ -168,13 +168,26 @@ def test_a_transaction_marks_its_job_if_the_ledger_can_take_that(tmp_path, queue
         assert enqueue() == [False]
 
 
-def test_an_outbox_row_is_typed_only_on_request(tmp_path, queue):
-    with database("sqlite", tmp_path) as url:
+@pytest.mark.parametrize("kind", ["sqlite", "postgres"])
+def test_a_job_from_an_outbox_waits_for_a_newer_worker(server, tmp_path, queue, kind):
+    with database(kind, tmp_path) as url:
         create_outbox(url)
         with with_dbapi(url) as connection:
+            task_of(queue, key="typed").enqueue_in(connection, "Ada", "Dr")
+            task_of(queue, key="untyped", typed=False).enqueue_in(connection, "Ada", "Dr")
+        run(*server.command, "outbox", "relay", "--source", url, "--until-idle")
+    older_worker(queue).run(wait=0)
+    assert {job.key: job.state == "failed" for job in queue.find()} == {"typed": False, "untyped": True}
+
+
+def test_the_kit_delivers_an_outboxs_job_with_its_mark(kit, tmp_path):
+    with database("sqlite", tmp_path) as url, acta.Client(kit.url) as client:
+        create_outbox(url)
+        queue = client.queue("mail")
+        with with_dbapi(url) as connection:
             task_of(queue).enqueue_in(connection, "Ada")
-            task_of(queue, typed=True).enqueue_in(connection, "Ada")
-        assert execute(url, "SELECT options FROM acta_outbox ORDER BY id") == [(None,), ('{"typed":true}',)]
+        kit.assert_enqueued("greet")
+        assert marks(kit, queue) == [True]
 
 
 def test_a_refused_payload_is_given_back_and_is_no_error(client, queue, caplog):
@@ -208,8 +221,8 @@ def test_under_the_kit_a_refused_payload_fails_at_once(kit):
         driven = task.enqueue("Ada", "Dr")
         kit.driver(worker, raise_errors=False).run_due()
         assert client.job(driven.id).failure.code == "invalid-payload"
-        served, run = task.enqueue("Ada", "Dr"), background(worker.run)
+        served, running = task.enqueue("Ada", "Dr"), background(worker.run)
         ended = eventually(lambda: endings(client, served))
         worker.stop()
-        run.result(TIMEOUT)
+        running.result(TIMEOUT)
         assert ended == ["failed"]

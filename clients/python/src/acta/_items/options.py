@@ -30,7 +30,7 @@ class ItemOptions(TypedDict, total=False):
     - `cost` is the units of a rate limit that each start uses.
     - `traceparent` is a W3C trace context.
     - `typed` says that your own type has accepted the payload, so a worker that refuses it leaves it for a newer one.
-      Tasks set it, except in an outbox. `True` needs servers and relays that are newer than 0.4.
+      Tasks set it.
 
     `after` takes one or more ids, jobs, results of `enqueue`, or the `ref` of earlier items in the same `enqueue_many`
     or `spawn`. It also takes a result of `enqueue_in`, and raises `ValueError` if that went to an outbox. Pass that

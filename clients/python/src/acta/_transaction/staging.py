@@ -76,7 +76,7 @@ class Staging:
             return (yield from self._add_to_ledger(queue, jobs, now))
         if not has_outbox:
             raise self.missing_table(dialect)
-        return (yield from self._add_to_outbox(dialect, queue, list(map(unmarked, jobs)), now))
+        return (yield from self._add_to_outbox(dialect, queue, list(map(as_typed, jobs)), now))
 
     def _add_to_ledger(self, queue: str, jobs: list[dict[str, Any]], now: datetime) -> Statements[list[Staged]]:
         rows = json.loads((yield Statement(_ENQUEUE, [queue, encode(as_in_sql(jobs, now)).decode()], returns=True)))

@@ -36,8 +36,7 @@ class Task(Generic[P, R]):
 
     Pydantic checks the arguments against their annotations when they are enqueued, and again before the function runs.
     A stored payload that does not fit is a business failure with the code `invalid-payload`. If a task has enqueued
-    it, other than through an outbox, it first waits an hour for a newer worker. Give a new argument a default, so that
-    older jobs still fit.
+    it, it first waits an hour for a newer worker. Give a new argument a default, so that older jobs still fit.
 
     An argument that would not arrive equal raises `ValueError` at the enqueue. Where the type is left open, as without
     an annotation or by `Any` or a bare `dict`, only JSON's own values do: no tuple, `Decimal` or integer key. A
