@@ -39,6 +39,9 @@ export interface ClientOptions {
    * and is replaced if it dies. All clients of one ledger share it, and it needs no `token` or `ca`. A relative path
    * starts at the working directory in which the client was created.
    *
+   * PostgreSQL's TLS options and `PGSSLMODE` mean what they do for the package pg. So `sslmode=require` and `ssl=true`
+   * verify the certificate. Name its issuer with `sslrootcert=FILE`, or skip the check with `sslmode=no-verify`.
+   *
    * The binary is `ACTA_ORCHESTRATOR`, that of the package `acta-orchestrator`, or `orchestrator` on the PATH.
    *
    * A server's URL may have a path, but no credentials.

@@ -58,17 +58,35 @@ export async function mysqlDatabase(context) {
   return { connection, url: new URL(name, server).href };
 }
 
-/** A PostgreSQL server for one test, which may restart it. */
-export async function ownPostgres(context) {
+/** A PostgreSQL server for one test, which may restart it. With `hasTls`, its certificate covers only `localhost`. */
+export async function ownPostgres(context, { hasTls = false } = {}) {
   const [folder, port] = [mkdtempSync(join(tmpdir(), "acta-postgres-")), await reservePort()];
   // PostgreSQL refuses to run as root.
   const uid = process.getuid() === 0 ? NOBODY : process.getuid();
   chownSync(folder, uid, -1);
   const run = (name, ...args) => execute(name, ["-D", "data", ...args], { cwd: folder, uid });
-  const settings = `-p ${port} -k ${folder} -c listen_addresses=127.0.0.1 -c fsync=off`;
+  const settings = `-p ${port} -k ${folder} -c listen_addresses=127.0.0.1 -c fsync=off -c ssl=${hasTls}`;
   const control = (action, mode) => run("pg_ctl", "-l", "log", "-o", settings, "-m", mode, "-w", action);
   await run("initdb", "--auth=trust", "--username=postgres", "--encoding=UTF8", "--locale=C", "--no-sync");
+  const authority = hasTls ? await certify({ cwd: join(folder, "data"), uid }) : undefined;
   context.after(() => control("stop", "immediate").finally(() => rmSync(folder, { recursive: true })));
   await control("start", "fast");
-  return { url: `postgres://postgres@127.0.0.1:${port}/postgres`, restart: () => control("restart", "fast") };
+  return {
+    url: `postgres://postgres@127.0.0.1:${port}/postgres`,
+    authority,
+    restart: () => control("restart", "fast"),
+  };
+}
+
+/** Writes a server's certificate and key under their default names, and returns the path of their issuer's certificate. */
+async function certify(options) {
+  const request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+  const create = (name, more) =>
+    execute("openssl", `${request} -out ${name}.crt -keyout ${name}.key -subj /CN=${name}${more}`.split(" "), options);
+  await create("ca", "");
+  await create(
+    "server",
+    " -CA ca.crt -CAkey ca.key -addext subjectAltName=DNS:localhost -addext basicConstraints=CA:FALSE",
+  );
+  return join(options.cwd, "ca.crt");
 }

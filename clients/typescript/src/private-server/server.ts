@@ -7,7 +7,8 @@ import { VERSION } from "../version.js";
 import { type Binary, findBinary } from "./binary.js";
 import { type Ended, Launched, type LaunchOptions, type StartFailure } from "./launcher.js";
 import { type Lender, lenders } from "./loan.js";
-import { keyOf } from "./url.js";
+import { connectAsPg, type Connecting } from "./tls.js";
+import { isPostgresUrl, keyOf } from "./url.js";
 
 interface Registry {
   /** Only clients keep a server in memory. */
@@ -76,8 +77,9 @@ export class PrivateServer {
     if (this.#address) return undefined;
     if (this.#lender) return this.#lender.start();
     const binary = findBinary();
-    const input = JSON.stringify({ url: this.#url, folder: this.#folder, release: VERSION });
-    const child = new Launched(binary, ["private-server"], { input, ...PrivateServer.#listen(new WeakRef(this)) });
+    const { env, ...ledger }: Connecting = isPostgresUrl(this.#url) ? connectAsPg(this.#url) : { url: this.#url };
+    const input = JSON.stringify({ ...ledger, folder: this.#folder, release: VERSION });
+    const child = new Launched(binary, ["private-server"], { env, input, ...PrivateServer.#listen(new WeakRef(this)) });
     registry.unused.unregister(this);
     registry.unused.register(this, child, this);
     const started = await child.started;

@@ -1,4 +1,4 @@
-// Recognises the URLs of databases. Only the binary parses them.
+// Recognises the URLs of databases.
 
 function isFileUrl(url: string): boolean {
   return /^(sqlite|file):/.test(url);
