@@ -108,3 +108,12 @@ def test_robocorp_tasks_consume_and_add(own_server, tokens, clients, tmp_path, m
     run(*task, "consumer", cwd=tmp_path, ACTA_TOKEN=tokens["step"], ACTA_INPUT_QUEUE="a", ACTA_OUTPUT_QUEUE="b")
     assert [job.state for job in clients["reader"].queue("a").find()] == ["succeeded"]
     assert [job.payload for job in clients["reader"].queue("b").find()] == [{"booked": 5}]
+
+
+def test_a_token_that_cannot_read_gives_a_queue_only_with_a_key(clients):
+    job, signaller = clients["producer"].queue("a").enqueue(key="order-7"), clients["signaller"]
+    signaller.signal("order-7", "paid", queue="a")
+    with pytest.raises(acta.ApiError, match="leave `queue` out") as unchecked:
+        signaller.signal(job.id, "paid", queue="a")
+    assert unchecked.value.code == "forbidden"
+    clients["operator"].cancel(job.id, queue="a")

@@ -122,3 +122,43 @@ def test_a_blocking_result_on_the_background_loop_lets_the_keyed_job_run(client,
     added = outer.enqueue()
     worker.run(wait=0)
     assert outer.result(added.id, 0) == 7
+
+
+CALLS = {"cancel": (), "signal": ("paid",), "result": (0,)}
+
+
+@pytest.mark.parametrize("call", CALLS)
+def test_an_id_of_another_queue_is_refused(client, queue, plain, call):
+    job = plain.enqueue()
+    message = f"is in {plain.name}, not in "
+    # The bare name is that of a transaction queue.
+    for other in (queue, queue.name, plain.name.removeprefix("plain/")):
+        with pytest.raises(acta.ApiError, match=message):
+            getattr(client, call)(job.id, *CALLS[call], queue=other)
+    with pytest.raises(acta.ApiError, match=message):
+        asyncio.run(getattr(acta.AsyncClient(), call)(job.id, *CALLS[call], queue=queue))
+    worker = acta.Worker(plain)
+    worker.handler(lambda item: item.wait_signal("paid", step="paid"))
+    worker.run(wait=0)
+    assert client.job(job.id).state == "waiting"
+
+
+@pytest.mark.parametrize("kind", ["plain/", "transactions/", "jobs/", "queues/", ""])
+def test_an_id_of_the_given_queue_serves(client, key, kind):
+    queue = client.queue(f"{kind}{key}")
+    job = queue.enqueue(name="pay")
+    client.signal(job.id, "paid", queue=queue)
+    client.cancel(job.id, queue=f"{kind}{key}")
+    with pytest.raises(acta.JobFailed, match="cancelled"):
+        client.result(job.id, 0, queue=queue)
+
+
+def test_a_task_reads_the_result_of_its_job_in_another_queue(queue, plain):
+    def pay() -> int:
+        return 7
+
+    task, worker = acta.Worker(queue).task(pay), acta.Worker(plain)
+    worker.task(pay)
+    (job,) = plain.enqueue_many([task.item()])
+    worker.run(wait=0)
+    assert task.result(job.id, 0) == 7

@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 
 from .._encryption.cipher import Cipher
 from .._model.errors import ApiError
+from .._model.job import Job
 from .._model.request import Operation, Request
 from .._model.wire import Duration, fields, job_path, seconds, split_queue
 from .._runtime.clock import monotonic
@@ -18,15 +19,21 @@ from .producer import BaseQueue
 T = TypeVar("T")
 
 _ID = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,199}")
+# In the place of an id, these would reach other routes.
+_RESERVED = ("bulk", "export")
 
 
 @dataclass
 class Target:
-    """A job's id or key. The queue and the job name narrow the search for a key."""
+    """A job's id or key. The queue and the job name narrow the search for a key.
+
+    An id must be of that queue too, unless `any_id` is set.
+    """
 
     text: str
     queue: str | BaseQueue | None = None
     name: str | None = None
+    any_id: bool = False
 
     def selection(self) -> dict[str, Any]:
         queue = self.queue.name if isinstance(self.queue, BaseQueue) else self.queue
@@ -37,20 +44,22 @@ class Target:
 
 
 def _on_job(
-    target: Target, operation: Callable[[str], Operation[T]], reserved: str, limit: Callable[[Request], Request]
+    target: Target, operation: Callable[[str], Operation[T]], limit: Callable[[Request], Request]
 ) -> Operation[T]:
-    """An id is tried first, and so costs nothing more.
+    """An id is tried first, and so costs nothing more unless its queue must be checked.
 
-    With `reserved` as its id, the operation would reach another route. `limit` bounds the lookup by what is left of the
-    call's time.
+    `limit` bounds each lookup by what is left of the call's time.
     """
     text, selection = target.text, target.selection()
     if not isinstance(text, str) or not text:
         raise ValueError(f"{text!r} is not a job id or key")
     unknown_id = None
-    if _ID.fullmatch(text) and text != reserved:
+    if _ID.fullmatch(text) and text not in _RESERVED:
         try:
-            return (yield from operation(text))
+            if "queue" in selection and not target.any_id:
+                unknown_id = yield from _check_queue(text, selection["queue"], limit)
+            if not unknown_id:
+                return (yield from operation(text))
         except ApiError as error:
             if error.code != "not-found":
                 raise
@@ -58,7 +67,7 @@ def _on_job(
     try:
         found = yield limit(Request("GET", "/lookup", params=selection))
     except ApiError as error:
-        if error.status != 404 or text == reserved:
+        if error.status != 404 or text in _RESERVED:
             raise
         # The error is of the kind that release 0.4 gave for this text as an id.
         job_path(text)
@@ -66,12 +75,27 @@ def _on_job(
     return (yield from operation(found["id"]))
 
 
+def _check_queue(job_id: str, queue: str, limit: Callable[[Request], Request]) -> Operation[ApiError | None]:
+    """Raise if the job is in another queue.
+
+    A token that only signals may not read it. The text may still be a key, so that refusal is returned for later.
+    """
+    try:
+        job = Job((yield limit(Request("GET", job_path(job_id)))))
+    except ApiError as error:
+        if error.code != "forbidden":
+            raise
+        hint = f"If it is an id, leave `queue` out, because its job cannot be read: {error}"
+        return ApiError(f"no job of {queue} has the key {job_id!r}. {hint}", error.status, error.code)
+    if job.queue != queue:
+        raise ApiError(f"the job {job_id} is in {job.queue}, not in {queue}", 400, "invalid", "queue")
+    return None
+
+
 def result(cipher: Cipher, target: Target, timeout: Duration, request_timeout: float | None) -> Operation[Any]:
     started = monotonic()
     limit = partial(within_wait, started=started, limit=seconds("timeout", timeout))
-    return _on_job(
-        target, lambda job_id: Follower(cipher, job_id, timeout, request_timeout, started).result(), "export", limit
-    )
+    return _on_job(target, lambda job_id: Follower(cipher, job_id, timeout, request_timeout, started).result(), limit)
 
 
 def cancel(target: Target, force: bool, reason: str | None) -> Operation[None]:
@@ -92,4 +116,4 @@ def _action(target: Target, request_for: Callable[[str], Request]) -> Operation[
     def act(job_id: str) -> Operation[None]:
         yield limit(request_for(job_id))
 
-    return _on_job(target, act, "bulk", limit)
+    return _on_job(target, act, limit)

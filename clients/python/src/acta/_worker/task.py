@@ -114,7 +114,8 @@ class Task(Generic[P, R]):
         return self._signature.to_result(await self._queue._http.run_async(self._output_of(job_id, timeout)))
 
     def _output_of(self, job_id: str, timeout: Duration) -> Operation[Any]:
-        target = keys.Target(job_id, self._queue, self._options.get("name"))
+        # The task's item may have been added to another queue.
+        target = keys.Target(job_id, self._queue, self._options.get("name"), any_id=True)
         return keys.result(self._queue._cipher, target, timeout, self._queue._http.timeout)
 
     def _handler(self) -> Handler:
