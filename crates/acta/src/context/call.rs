@@ -50,7 +50,7 @@ pub(super) struct OpenName<'c> {
 impl Drop for OpenName<'_> {
     fn drop(&mut self) {
         self.context.run().calls.open.remove(&self.place);
-        self.branch.inspect(|branch| self.context.note_company(&self.place, self.start, *branch));
+        self.branch.inspect(|branch| self.context.note_end(&self.place, self.start, *branch));
     }
 }
 

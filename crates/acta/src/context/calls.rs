@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use acta_core::internal::SavedCall;
 use acta_core::internal::steps::CallId;
 
-use super::polls::{Branch, Start};
+use super::polls::Ended;
 
 /// The id of the innermost step around a call, and the id of the first call of its name.
 pub(super) type Place = (Option<String>, String);
@@ -22,8 +22,8 @@ pub(super) struct Calls {
     doubts: BTreeMap<(Place, usize), String>,
     /// The places whose latest call has not returned.
     pub(super) open: BTreeSet<Place>,
-    /// For each place whose latest call had other work beside it: its start and its branch.
-    pub(super) accompanied: BTreeMap<Place, (Start, Branch)>,
+    /// The latest call or wait at each place.
+    pub(super) ended: BTreeMap<Place, Ended>,
 }
 
 impl Calls {
@@ -83,7 +83,7 @@ impl Calls {
             }
             done += 1;
         }
-        self.accompanied.retain(|(within, _), _| within.as_ref().is_none_or(|within| !steps.contains(within)));
+        self.ended.retain(|(within, _), _| within.as_ref().is_none_or(|within| !steps.contains(within)));
         steps
     }
 }

@@ -1,6 +1,7 @@
 //! Tells what a handler's own futures do beside its steps. Rust's branches have no identity, so this watches the polls.
 
 use std::future::poll_fn;
+use std::ops::{DerefMut, Range};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{self, Wake, Waker};
@@ -12,6 +13,8 @@ tokio::task_local! {
 /// The polls of a handler, or of a step's function. They are numbered from 1.
 #[derive(Debug, Default)]
 struct Polls {
+    /// The bytes of its future, which is pinned.
+    storage: Range<usize>,
     current: u64,
     /// The waker of the current poll. Whatever is pending afterwards holds a clone.
     waker: Weak<Relay>,
@@ -47,8 +50,10 @@ fn with_polls<T>(read: impl FnOnce(&mut Polls) -> T) -> Option<T> {
 }
 
 /// Runs a handler or a step's function.
-pub(crate) fn watch<F: Future + Unpin>(mut work: F) -> impl Future<Output = F::Output> {
-    let polls = Arc::<Mutex<Polls>>::default();
+pub(crate) fn watch<F: Future + ?Sized>(mut work: Pin<impl DerefMut<Target = F>>) -> impl Future<Output = F::Output> {
+    let start = std::ptr::from_ref::<F>(&work).addr();
+    let storage = start..start + size_of_val::<F>(&work);
+    let polls = Arc::new(Mutex::new(Polls { storage, ..Polls::default() }));
     poll_fn(move |task| {
         let relay = Arc::new(Relay(task.waker().clone()));
         {
@@ -56,8 +61,7 @@ pub(crate) fn watch<F: Future + Unpin>(mut work: F) -> impl Future<Output = F::O
             (polls.current, polls.waker, polls.own_clones) = (polls.current + 1, Arc::downgrade(&relay), 0);
         }
         let waker = Waker::from(relay);
-        let poll =
-            POLLS.sync_scope(Arc::clone(&polls), || Pin::new(&mut work).poll(&mut task::Context::from_waker(&waker)));
+        let poll = POLLS.sync_scope(Arc::clone(&polls), || work.as_mut().poll(&mut task::Context::from_waker(&waker)));
         drop(waker);
         let mut polls = lock(&polls);
         if polls.waker.strong_count() > polls.own_clones {
@@ -84,21 +88,38 @@ pub(super) async fn operate<F: Future>(operation: Pin<&mut F>) -> F::Output {
     output
 }
 
-/// Calls with equal values are in one branch of the handler.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Branch {
-    /// A loop keeps its future in one place, whereas parallel futures cannot share one.
-    Address(usize),
-    /// A task that the handler has spawned.
-    Task(Option<tokio::task::Id>),
+/// Where in the handler a call is made.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Branch {
+    task: Option<tokio::task::Id>,
+    /// Its place in the handler's future. A loop keeps its call in one place, which parallel futures cannot share.
+    /// A boxed call has none, because the allocator may give its address to another branch.
+    address: Option<usize>,
 }
 
 impl Branch {
     /// `local` must be a part of the caller's future.
     pub(super) fn of<T>(local: &T) -> Self {
-        with_polls(|_| Self::Address(std::ptr::from_ref(local).addr()))
-            .unwrap_or_else(|| Self::Task(tokio::task::try_id()))
+        let address = std::ptr::from_ref(local).addr();
+        let address = with_polls(|polls| polls.storage.contains(&address).then_some(address)).flatten();
+        Self { task: tokio::task::try_id(), address }
     }
+
+    /// Whether a later run could make this call before the `previous` one of its name.
+    pub(super) fn may_overtake(self, previous: &Ended) -> bool {
+        let is_same_future = self.address.is_some() && self.address == previous.branch.address;
+        let is_unordered = previous.had_company && previous.start.has_late_successor();
+        self.task != previous.branch.task || (is_unordered && !is_same_future)
+    }
+}
+
+/// A call or a wait that has ended.
+#[derive(Debug)]
+pub(super) struct Ended {
+    start: Start,
+    branch: Branch,
+    /// Whether the handler had other work pending meanwhile.
+    had_company: bool,
 }
 
 /// When a step or a wait has begun.
@@ -134,13 +155,13 @@ impl Start {
         }
     }
 
-    /// Whether other work has been pending since.
-    pub(super) fn has_had_company(self) -> bool {
-        self.poll.is_none_or(|poll| with_polls(|polls| polls.other_work >= poll).unwrap_or(true))
+    pub(super) fn end(self, branch: Branch) -> Ended {
+        let had_company = self.poll.is_some_and(|poll| with_polls(|polls| polls.other_work >= poll).unwrap_or(true));
+        Ended { start: self, branch, had_company }
     }
 
     /// Whether this or any later step or wait has begun late.
-    pub(super) fn has_late_successor(self) -> bool {
+    fn has_late_successor(self) -> bool {
         self.poll.is_none_or(|poll| with_polls(|polls| polls.late >= poll).unwrap_or(true))
     }
 }

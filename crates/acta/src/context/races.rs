@@ -25,15 +25,12 @@ pub(super) struct Working {
 impl Context {
     /// Whether a later run could swap this call and the previous one of its name, although they do not overlap.
     pub(super) fn may_swap(&self, place: &Place, branch: Branch) -> bool {
-        let previous = self.run().calls.accompanied.remove(place);
-        previous.is_some_and(|(start, other)| other != branch && start.has_late_successor())
+        let previous = self.run().calls.ended.remove(place);
+        previous.is_some_and(|previous| branch.may_overtake(&previous))
     }
 
-    /// At the end of a call or a wait: remembers it if the handler had other work in progress beside it.
-    pub(super) fn note_company(&self, place: &Place, start: Start, branch: Branch) {
-        if start.has_had_company() {
-            self.run().calls.accompanied.insert(place.clone(), (start, branch));
-        }
+    pub(super) fn note_end(&self, place: &Place, start: Start, branch: Branch) {
+        self.run().calls.ended.insert(place.clone(), start.end(branch));
     }
 
     /// The open calls that a step or wait overtakes by beginning now, if any.

@@ -115,7 +115,7 @@ impl<'s> Step<'s> {
         is_blocking: bool,
     ) -> Result<T, JobError> {
         let step = Self { options: StepOptions { is_blocking, ..self.options }, ..self };
-        let branch = Branch::of(connection);
+        let branch = Branch::of(&step);
         if self.context.queue().ledger.is_for_tests {
             return polls::operate(pin!(step.perform_with(connection, next_work, branch))).await;
         }

@@ -231,7 +231,7 @@ impl Wait<'_> {
         };
         let passed = polls::operate(std::pin::pin!(passed)).await;
         unfinished.note = None;
-        context.note_company(&place, start, branch);
+        context.note_end(&place, start, branch);
         passed
     }
 

@@ -51,6 +51,41 @@ async fn branches_that_share_a_name_clash_although_their_calls_do_not_overlap() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn boxed_calls_clash_although_one_gets_the_memory_of_the_other() {
+    let trial = Trial::of(async |context: Context, effects: Effects| {
+        let branch = async |ticks: u32| {
+            sleep(TICK * ticks).await;
+            Box::pin(slow(&context, &effects, "pay", 1)).await
+        };
+        tokio::try_join!(branch(1), branch(5))
+    })
+    .await;
+    assert!(trial.failure().await.starts_with("step-name-clash"));
+    assert_eq!(trial.effects(), "pay");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_clashes_with_the_handler_in_either_order() {
+    for (own_ticks, task_ticks) in [(1, 5), (5, 1)] {
+        let trial = Trial::of(move |context: Context, effects: Effects| async move {
+            let branch = |ticks: u32| {
+                let (context, effects) = (context.clone(), effects.clone());
+                async move {
+                    sleep(TICK * ticks).await;
+                    slow(&context, &effects, "pay", 1).await
+                }
+            };
+            let task = tokio::spawn(branch(task_ticks));
+            branch(own_ticks).await?;
+            task.await.unwrap()
+        })
+        .await;
+        assert!(trial.failure().await.starts_with("step-name-clash"), "{own_ticks}");
+        assert_eq!(trial.effects(), "pay", "{own_ticks}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn spawns_of_one_name_clash_in_a_replay_whose_branches_change_places() {
     let trial = Trial::of(async |context: Context, _| {
         let branch = async |ticks: u32| {
