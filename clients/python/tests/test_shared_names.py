@@ -135,15 +135,60 @@ def test_each_turn_may_have_branches_with_the_same_names(app, is_in_branch):
     assert app.play(handler).output == [["a0", "b0"], ["a1", "b1"]]
 
 
-def test_a_branch_may_repeat_a_name_in_tasks_that_it_awaits_only_later(app):
+@pytest.mark.parametrize("is_in_branch", [False, True])
+@pytest.mark.parametrize("wrap", [WRAPPERS["nothing"], under_gather], ids=["directly", "gather"])
+def test_a_task_that_is_awaited_only_later_clashes_although_it_happens_to_come_first(app, wrap, is_in_branch):
+    async def handler(item):
+        async def both():
+            task = asyncio.create_task(pay(item))
+            while not task.done():
+                await asyncio.sleep(0.01)
+            await wrap(pay(item))
+            await task
+
+        await (under_gather(both()) if is_in_branch else both())
+
+    assert_clash(app.play(handler))
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="task groups are new in 3.11")
+def test_a_task_clashes_with_the_body_of_its_group(app):
+    async def handler(item):
+        async with asyncio.TaskGroup() as group:
+            task = group.create_task(pay(item))
+            while not task.done():
+                await asyncio.sleep(0.01)
+            await pay(item)
+
+    assert_clash(app.play(handler))
+
+
+def test_tasks_that_are_awaited_one_by_one_clash(app):
+    async def handler(item):
+        async def second():
+            while not first.done():
+                await asyncio.sleep(0.01)
+            await pay(item)
+
+        first = asyncio.create_task(pay(item))
+        for task in (first, asyncio.create_task(second())):
+            await task
+
+    assert_clash(app.play(handler))
+
+
+def test_a_branch_may_repeat_a_name_in_tasks_that_it_starts_on_its_own_calls(app):
     async def handler(item):
         async def loop():
-            for is_awaited_at_once in (False, True, False):
-                task = asyncio.create_task(pay(item))
-                while not is_awaited_at_once and not task.done():
+            for _ in range(3):
+                task = asyncio.create_task(item.aio.step("pay", int))
+                while not task.done():
                     await asyncio.sleep(0.01)
-                await task
 
         await under_gather(loop())
 
     assert app.play(handler).state == "succeeded"
+
+
+def test_a_blocking_handler_may_repeat_a_name_in_event_loops_of_its_own(app):
+    assert app.play(lambda item: [asyncio.run(pay(item, turn)) for turn in range(2)]).output == [0, 1]

@@ -248,12 +248,13 @@ class History:
     def is_parallel(self, scope: Scope, identity: tuple[str, ...], caller: ref[Runner]) -> bool:
         """Whether another branch has had the last call or wait of this kind."""
         last = scope.returns.pop(identity, None)
-        return bool(last and asyncio._get_running_loop() and self._call_order.is_parallel(last, self.owner, caller))
+        owner = self.owner() if self.owner else None
+        return bool(last and asyncio._get_running_loop() and self._call_order.is_parallel(last, owner, caller))
 
     def note_return(self, scope: Scope, identity: tuple[str, ...], caller: ref[Runner]) -> None:
         """Not for a call that was cancelled, which yields its name to any branch."""
         if asyncio._get_running_loop():
-            scope.returns[identity] = self._call_order.note_return(self.owner, caller)
+            scope.returns[identity] = self._call_order.note_return(self.owner() if self.owner else None, caller)
 
     def arrive_at(self, keys: Iterable[str]) -> None:
         """The run has made the call with this id, or has passed the wait with these saved steps."""
