@@ -55,6 +55,56 @@ for (const [what, body] of Object.entries(CLASHES)) {
   });
 }
 
+/** Two branches that the handler awaits one after the other. `ahead` ends before the other's own I/O does. */
+function oneByOne(ahead, call, goOn) {
+  const ended = gate();
+  const branch = async (turn) => {
+    await (turn === ahead ? delay(1) : ended.opened.then(() => delay(1)));
+    try {
+      await goOn(turn, await call(turn));
+    } finally {
+      ended.open();
+    }
+  };
+  return [0, 1].map(branch);
+}
+
+const CALLS = {
+  step: (job, work) => job.step("pay", work),
+  wait: (job) => job.waitForSignal("paid", { step: "pay" }),
+};
+
+for (const [what, call] of Object.entries(CALLS)) {
+  test(`a ${what} that came out of turn clashes although the next run keeps the order of the awaits`, async () => {
+    const [trial, paid] = [await oneJob(server, { maxAttempts: 3 }), []];
+    for (const payload of [0, 1]) await trial.signal("paid", payload);
+    const job = await trial.outcomeOf(async (job) => {
+      const [isFirstRun, crash] = [job.fence === 1, gate()];
+      const goOn = () => job.step(`mail-${job.fence}`, () => 0).then(() => isFirstRun && (crash.open(), gate().opened));
+      const [first, second] = oneByOne(isFirstRun ? 1 : 0, (turn) => call(job, () => paid.push(turn)), goOn);
+      if (isFirstRun) await crash.opened.then(() => Promise.reject(new Error("crash")));
+      await first;
+      await second;
+    });
+    assert.deepEqual([job.failure?.code, job.raw.fence, paid], ["step-name-clash", 2, what === "step" ? [1] : []]);
+  });
+}
+
+test("a replay that leaves the order of the awaits clashes before a branch gets another's result", async () => {
+  const got = [];
+  const job = await (
+    await oneJob(server)
+  ).outcomeOf(async (job) => {
+    const goOn = (turn, value) => got.push([turn, value]);
+    const [first, second] = oneByOne(job.fence === 1 ? 0 : 1, (turn) => pay(job, turn), goOn);
+    if (job.fence > 1) second.catch(() => undefined);
+    await first;
+    await second;
+    await rest(job);
+  });
+  assert.deepEqual([job.failure?.code, got.flat()], ["step-name-clash", [0, 0, 1, 1]]);
+});
+
 const LOOPS = {
   "its own I/O in a helper": (job) => loop((turn) => payLater(job, turn)),
   "a chain of promises": (job) =>

@@ -62,6 +62,7 @@ interface Start {
   name: string;
   within: string[];
   late: Lateness;
+  isStray: boolean;
   runner: Runner;
 }
 
@@ -111,8 +112,9 @@ export class Calls {
     if (isInFailedTry(run.attempt)) throw leftOver(name);
     // A driver often calls a transaction's function from a callback.
     const isTransactional = performer.isUndone !== undefined;
-    if (this.#open.has(key) || this.#forks.isShared(outer, name, isTransactional)) this.failWithClash(name);
-    const start = { key, name, within, late: this.#races.lateness(outer), runner: this.#races.enter(outer) };
+    const { isShared, isStray } = this.#forks.use(outer, name, isTransactional);
+    if (isShared || this.#open.has(key)) this.failWithClash(name);
+    const start = { key, name, within, isStray, late: this.#races.lateness(outer), runner: this.#races.enter(outer) };
     const ended = this.#make(start, performer).finally(() => {
       this.#open.delete(key);
       this.#races.leave(start.runner);
@@ -169,6 +171,9 @@ export class Calls {
         last.doubt = undefined;
         this.#doubted.delete(last);
       }
+      const hasSuccessor = series.taken + 1 < series.calls.length;
+      if (this.#races.wasStray(series.calls[series.taken - 1]?.id) || (start.isStray && hasSuccessor))
+        this.failWithClash(name);
       call = series.calls[series.taken++] ??= this.#newCall(name);
       call.within = within;
       const names = [call.id, AWAITED_PREFIX + call.id, FAILED_PREFIX + call.id];
@@ -213,11 +218,11 @@ export class Calls {
     throw new CallError(this.#failures.replay(call, performer.errors));
   }
 
-  async #perform(call: StepCall, { runner, late }: Start, performer: Performer): Promise<unknown> {
+  async #perform(call: StepCall, { runner, late, isStray }: Start, performer: Performer): Promise<unknown> {
     const journal = this.#journal;
     const { id, name, within } = call;
     runner.id = id;
-    this.#races.noteIfLate(id, late);
+    this.#races.noteIfLate(id, late, isStray);
     await this.#transactions.checkRollbacks([...within, id]);
     if (!(await this.#failures.saveBefore(within, name)))
       throw new CallError(journal.run.raised?.error ?? leftOver(name), "void");

@@ -21,6 +21,13 @@ interface Scope {
   last: Map<string, { isDetached: boolean; lateCalls: number }>;
 }
 
+interface Use {
+  /** Whether a parallel branch has used the name, or may have. */
+  isShared: boolean;
+  /** Whether the call follows own work in a branch that the handler is not awaiting. No call of its name may follow. */
+  isStray: boolean;
+}
+
 export class Forks {
   /** The outermost fork inside each step, or outside all steps. */
   readonly #outermost = new Map<string | undefined, Fork>();
@@ -28,14 +35,12 @@ export class Forks {
 
   constructor(private readonly races: Races) {}
 
-  /**
-   * Notes that the calling code uses a name inside the step `outer`. Returns whether a parallel branch has used it, or
-   * may have. With `mayBeDetached`, an unknown branch is no reason to think so.
-   */
-  isShared(outer: string | undefined, name: string, mayBeDetached = false): boolean {
-    const { branches, isDetached } = placeOfCaller();
-    const isUnordered = this.#isUnordered(outer, name, isDetached && !mayBeDetached);
-    return isUnordered || this.#isInOtherBranch(outer, name, branches);
+  /** Notes that the calling code uses a name inside the step `outer`. With `mayBeDetached`, it need not have a branch. */
+  use(outer: string | undefined, name: string, mayBeDetached = false): Use {
+    const place = placeOfCaller();
+    const isDetached = place.isDetached && !mayBeDetached;
+    const isShared = this.#isUnordered(outer, name, isDetached) || this.#isInOtherBranch(outer, name, place.branches);
+    return { isShared, isStray: isDetached && this.races.isLate };
   }
 
   forgetInside(outer: string): void {

@@ -1,6 +1,7 @@
 // Notes the calls that may have lost a race against something outside Acta, such as the handler's own timer. The sign is
 // a call or wait that begins late: while they are open, and not because another has returned.
 
+import { isRecord } from "../../json.js";
 import { performance } from "../../timers.js";
 import type { Journal } from "./journal.js";
 import { countLulls } from "./lulls.js";
@@ -68,11 +69,18 @@ export class Races {
     return { atMs: performance.now(), runners };
   }
 
-  /** Makes later runs hold those calls back until they have reached `key`. */
-  noteIfLate(key: string, { atMs, runners }: Lateness): void {
+  /** Makes later runs hold those calls back until they have reached `key`, and tells them if it was stray. */
+  noteIfLate(key: string, { atMs, runners }: Lateness, isStray: boolean): void {
     const performed = runners.filter(({ id }) => id !== undefined);
-    if (!performed[0]) return;
-    const afterMs = Math.ceil(atMs - performed[0].beganAtMs);
-    this.#journal.queueNote(LATE_PREFIX + key, { open: performed.map(({ id }) => id), afterMs });
+    if (!performed[0] && !isStray) return;
+    const afterMs = Math.ceil(atMs - (performed[0]?.beganAtMs ?? atMs));
+    const open = performed.map(({ id }) => id);
+    this.#journal.queueNote(LATE_PREFIX + key, { open, afterMs, ...(isStray && { stray: true }) });
+  }
+
+  /** Whether the call or wait was stray in the run that made it. In this run, another branch may have taken its place. */
+  wasStray(key: string | undefined): boolean {
+    const note = key === undefined ? undefined : this.#journal.get(LATE_PREFIX + key);
+    return isRecord(note) && note.stray === true;
   }
 }

@@ -50,6 +50,8 @@ export class Waits {
   /** The number of calls of each wait, so that each turn of a loop has a new one. */
   readonly #counts = new Map<string, number>();
   readonly #open = new Map<string, Open>();
+  /** The saved step of each wait's last call. */
+  readonly #lastSteps = new Map<string, string | undefined>();
   /** The waits that are pending, including those that have suspended the handler. */
   readonly #pending = new Set<Open>();
   #hasWarned = false;
@@ -164,7 +166,7 @@ export class Waits {
     const key = `${kind}:${count}:${id}`;
     const open = { kind, key, name, isPending: false, isOvertaken: false, mayHaveLost: false };
     const late = this.races.lateness(undefined);
-    return this.#alone(identity, name, open, async () => {
+    return this.#alone(identity, name, open, async (isStray) => {
       await this.#begin(key);
       const children = (await spawned) ?? 0;
       const known = () => (children === 0 ? journal.known(key) : undefined);
@@ -172,7 +174,8 @@ export class Waits {
       const askedAtMs = Date.now();
       let answer = await journal.ask(asked, known);
       if (answer.isNew) traceWait({ kind, name, signal, until: answer.pending?.until ?? undefined }, askedAtMs);
-      if (answer.isNew && answer.reached[0]) this.races.noteIfLate(answer.reached[0], late);
+      if (answer.isNew && answer.reached[0]) this.races.noteIfLate(answer.reached[0], late, isStray);
+      this.#lastSteps.set(identity, answer.reached[0]);
       if (answer.pending) {
         const pending = { ...answer.pending, ...(signal && { signal }) };
         open.isPending = true;
@@ -219,9 +222,10 @@ export class Waits {
   }
 
   /** Waits of one name are told apart by their order, which between parallel branches differs from run to run. */
-  async #alone<T>(identity: string, name: string, open: Open, wait: () => Promise<T>): Promise<T> {
+  async #alone<T>(identity: string, name: string, open: Open, wait: (isStray: boolean) => Promise<T>): Promise<T> {
     // No step has a line break in its name.
-    if (this.#open.has(identity) || this.forks.isShared(undefined, `\n${identity}`)) {
+    const { isShared, isStray } = this.forks.use(undefined, `\n${identity}`);
+    if (isShared || this.#open.has(identity) || this.races.wasStray(this.#lastSteps.get(identity))) {
       this.journal.run.failForGood(
         "step-name-clash",
         `two parallel branches wait under the name ${JSON.stringify(name)}; give each branch or turn its own name`,
@@ -229,7 +233,7 @@ export class Waits {
     }
     this.#open.set(identity, open);
     try {
-      return await wait();
+      return await wait(isStray);
     } finally {
       this.#open.delete(identity);
     }
