@@ -84,9 +84,10 @@ export interface ClientOptions {
    * With `false`, the client ignores `ACTA_ENCRYPTION_KEYS` and `ACTA_ENCRYPTION_READABLE`, and stores plain text.
    *
    * Otherwise it reads them when it is created, unless its middleware has `encryption`. It then encrypts as the command
-   * line does, and throws if either is set and it cannot.
+   * line does, and throws if either is set and it cannot. If the keys are set only later, it refuses to add jobs,
+   * schedules and signals.
    */
-  encrypt?: false | undefined;
+  encrypt?: boolean | undefined;
 }
 
 /** `timeout` bounds the request for each page. */
@@ -111,14 +112,14 @@ export class Client {
     refuseUnknown(options, ["url", "token", "ca", "timeout", "outbox", "wake", "logger", "middleware", "encrypt"]);
     if (process.env.ACTA_TEST_LEDGERS) joinTest();
     const { url = defaultUrl(), token = process.env.ACTA_TOKEN ?? "" } = options;
-    const { ca, timeout = "30s", outbox, wake = false, logger } = options;
+    const { ca, timeout = "30s", outbox, wake = false, encrypt = true, logger } = options;
     const pems = ca === undefined ? ca : [ca].flat().map((pem) => Buffer.from(pem).toString());
     const guarded = guard(logger);
     const channel = isDatabaseUrl(String(url))
       ? new PrivateTransport(String(url), guarded)
       : new Transport({ url: String(url), token, ca: pems }, guarded);
     this.#hooks = hooksOf("the client's middleware", options.middleware);
-    const cipher = chooseCipher(this.#hooks.cipher, options.encrypt);
+    const cipher = chooseCipher(this.#hooks.cipher, checkFlag("encrypt", encrypt));
     const table = outbox === undefined ? outbox : checkTable(outbox);
     this.#http = new Http(channel, limitMs("timeout", timeout), guarded, cipher, table);
     this.#producer = new Producer(this.#http, checkFlag("wake", wake), this.#hooks.enqueue);
@@ -313,6 +314,7 @@ export class Client {
     refuseUnknown(options, ["idempotencyKey", ...KEY_OPTIONS]);
     const headers = { "idempotency-key": keyHeader(options.idempotencyKey ?? randomUUID()) };
     const json = encode("payload", payload);
+    this.#http.cipher.refuseLateKeys();
     await this.#withId(job, options, (id, scope) => {
       const body = withMember({ name }, "payload", this.#http.cipher.encrypt("payload", json, id));
       return this.#http.send({ method: "POST", path: `${jobPath(id)}/signal`, headers, body }, scope);

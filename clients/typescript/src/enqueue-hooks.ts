@@ -57,6 +57,7 @@ export function writeThroughAtOnce<Result>(
 }
 
 function encrypt(items: CheckedItem[], { cipher }: Batch): CheckedItem[] {
+  cipher.refuseLateKeys();
   if (!cipher.hasKeys) return items;
   return items.map((item, index) => {
     const what = items.length === 1 ? "payload" : `items[${index}].payload`;

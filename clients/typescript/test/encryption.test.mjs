@@ -433,5 +433,20 @@ test("a client that cannot encrypt as the environment asks is refused", async (c
     });
   }
   assert.throws(() => new Client({ encrypt: false, ...withKeys(KEY) }), /contradicts/);
-  assert.throws(() => new Client({ encrypt: true }), /encrypt can only be false/);
+  assert.throws(() => new Client({ encrypt: KEY }), /encrypt must be true or false/);
+});
+
+test("a client that was created before the keys were set stores nothing", async (context) => {
+  const [{ client, queue }, plain] = [fixture(server), fixture(server, { encrypt: false })];
+  const job = await queue.enqueue();
+  setVariables(context, { ACTA_ENCRYPTION_KEYS: KEY });
+  const connection = drizzle(new Sqlite(":memory:").exec(await ddl("sqlite")));
+  for (const store of [
+    () => queue.enqueue(1),
+    () => queue.enqueue(1, { connection }),
+    () => queue.schedule(unique(), { schedule: "@yearly", payload: 1 }),
+    () => client.signal(job, "paid", 1),
+  ])
+    await assert.rejects(async () => store(), /ACTA_ENCRYPTION_KEYS was set after this client was created/);
+  await plain.queue.enqueue(1);
 });

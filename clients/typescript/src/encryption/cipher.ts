@@ -1,7 +1,7 @@
 // Puts values into the envelope that all clients share, and takes them out. docs/reference/encryption.md describes it.
 
 import { brand } from "../copies.js";
-import { DecryptionError } from "../errors.js";
+import { ActaError, DecryptionError } from "../errors.js";
 import { checkSize, decode, encode, isRecord } from "../json.js";
 import type { Key } from "./keys.js";
 import { hasTrueCopies, MEMBER, type Path, pick } from "./readable.js";
@@ -17,13 +17,25 @@ export class Cipher {
   constructor(
     private readonly keys: readonly Key[] = [],
     private readonly readable: readonly Path[] = [],
+    /** Whether it lacks keys only because the environment had none. */
+    private readonly isDefault = false,
   ) {}
 
   get hasKeys(): boolean {
     return this.keys.length > 0;
   }
 
+  /** An application may load its `.env` file after the import that creates its client. */
+  refuseLateKeys(): void {
+    if (!this.isDefault || process.env.ACTA_ENCRYPTION_KEYS === undefined) return;
+    throw new ActaError(
+      "ACTA_ENCRYPTION_KEYS was set after this client was created, so it would store plain text; " +
+        "set the variable first, or give the client encrypt: false",
+    );
+  }
+
   encryptPayload(what: string, json: string): string {
+    this.refuseLateKeys();
     return this.encrypt(what, json, "", this.readable);
   }
 
