@@ -33,7 +33,7 @@ export interface RunOptions {
   cost?: number | undefined;
   /**
    * Whether your own type has accepted the payload, so that a worker whose schema refuses it leaves it for a newer one.
-   * A definition's `schema` implies it, except in an outbox. `true` needs servers and relays that are newer than 0.4.
+   * A definition's `schema` implies it.
    */
   typed?: boolean | undefined;
 }

@@ -1,5 +1,5 @@
-// The automatic mark of a payload that a definition's schema has accepted. Release 0.4 refuses the field `typed`, so
-// the mark stays apart from the option of that name, and is sent only where it cannot fail an enqueue.
+// The automatic mark of a payload that a definition's schema has accepted. A server of release 0.4 refuses the field
+// `typed`, so the mark stays apart from the option of that name.
 
 import { ApiError } from "./errors.js";
 

@@ -1,12 +1,25 @@
 // Payloads that a producer's schema has accepted. tests/clients has the scenario that all languages play.
 
 import assert from "node:assert/strict";
+import { join } from "node:path";
 import { defineJob } from "acta-client";
 import Sqlite from "better-sqlite3";
 import { z } from "zod";
 import { connect, ddl, migrate, postgresDatabase } from "./databases.mjs";
 import { startProxy, startServerWithout } from "./proxy.mjs";
-import { all, api, endsOf, fixture, node, sharedServer, start, test, unique } from "./support.mjs";
+import {
+  all,
+  api,
+  endsOf,
+  fixture,
+  node,
+  orchestrator,
+  sharedServer,
+  start,
+  temporaryFolder,
+  test,
+  unique,
+} from "./support.mjs";
 
 const server = await sharedServer();
 const IDLE = { untilIdle: true };
@@ -92,15 +105,20 @@ test("a schedule is marked too, and repeated without the mark", async (context) 
   }
 });
 
-test("an outbox row is typed only by the option", async (context) => {
-  const database = new Sqlite(":memory:");
+test("an outbox row is marked too, so an older worker leaves its job for a newer one", async (context) => {
+  const file = join(temporaryFolder(context), "shop.db");
+  const database = new Sqlite(file).exec(await ddl("sqlite"));
   context.after(() => database.close());
-  database.exec(await ddl("sqlite"));
   const connection = { dialect: "sqlite", query: (sql, parameters) => database.prepare(sql).run(...parameters) };
   const { client, queue } = fixture(server);
-  const items = [undefined, false, true].map((typed) => ({ payload: 1, typed }));
-  await client.enqueueMany(define(queue, z.number()), items, { connection });
-  assert.deepEqual(database.prepare("SELECT options FROM acta_outbox").pluck().all(), [null, null, '{"typed":true}']);
+  const [older, newer] = [{}, { note: z.string().optional() }].map((shape) => define(queue, z.strictObject(shape)));
+  const items = [undefined, false, true].map((typed) => ({ payload: { note: "new" }, typed }));
+  await client.enqueueMany(newer, items, { connection });
+  await client.enqueue(define(queue), { note: "unchecked" }, { connection });
+  await orchestrator(server, "outbox", "relay", "--source", `sqlite:${file}`, "--until-idle");
+  await client.worker(queue).handle(older, assert.fail).run(IDLE);
+  const jobs = (await all(queue.find())).reverse();
+  assert.deepEqual(await firstEnds(jobs), ["not-started", "failed", "not-started", "failed"]);
 });
 
 test("a PostgreSQL transaction is marked once its ledger knows the field", async (context) => {

@@ -2,7 +2,7 @@
 
 import type { Staged } from "../enqueued.js";
 import { ActaError, ValidationError } from "../errors.js";
-import { type CheckedItem, formatFields } from "../items.js";
+import { type CheckedItem, formatFields, hasMark } from "../items.js";
 import { isThenable } from "../schema.js";
 import { type Database, type Dialect, findCause } from "./connection.js";
 
@@ -68,8 +68,8 @@ export function stage(
   }
 }
 
-function toRow(dialect: Dialect, queue: string, { payload, fields }: CheckedItem, nowMs: number): Row {
-  const { name, lane, dedupKey, ref, ...rest } = formatFields(fields, nowMs);
+function toRow(dialect: Dialect, queue: string, item: CheckedItem, nowMs: number): Row {
+  const { name, lane, dedupKey, ref, ...rest } = formatFields(item.fields, nowMs, hasMark(item));
   if (ref)
     throw new ValidationError(
       "ref cannot be used in an outbox, whose rows arrive separately; after takes only ids there",
@@ -80,7 +80,7 @@ function toRow(dialect: Dialect, queue: string, { payload, fields }: CheckedItem
       `a job's options have more than the ${MAX_MYSQL_OPTIONS_BYTES} bytes that MySQL allows; shorten after`,
     );
   }
-  return [queue, name ?? null, payload, lane ?? null, dedupKey ?? null, options === "{}" ? null : options];
+  return [queue, name ?? null, item.payload, lane ?? null, dedupKey ?? null, options === "{}" ? null : options];
 }
 
 /** PostgreSQL and SQLite limit the number of parameters, so they get all rows as one. */
