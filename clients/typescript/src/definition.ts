@@ -62,7 +62,7 @@ export class JobDefinition<Input = unknown, Result = unknown, Payload = Stored<I
    * Gives a job's id the type of this definition's result, for `Client.result`.
    *
    * For `result`, `signal` and `cancel`, it also takes a job's `key`, which they look for only among this definition's
-   * jobs: `client.signal(checkout.ref("order-7"), "paid")`.
+   * jobs: `client.signal(checkout.ref("order-7"), "paid")`. They refuse the id of a job in another queue.
    */
   ref(idOrKey: string): JobRef<Result> {
     return Object.defineProperty({ id: checkLabel("a job's id or key", idOrKey) }, DEFINITION, { value: this });

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { defineJob, encryption } from "acta-client";
-import { fixture, sharedServer, test, unique } from "./support.mjs";
+import { fixture, orchestrator, sharedServer, start, test, unique } from "./support.mjs";
 
 const server = await sharedServer();
 
@@ -48,4 +48,38 @@ test("an unknown key is an error, and an id is never taken for a key", async () 
   assert.equal((await client.job(second)).state, "ready");
   await queue.enqueue(null, { key: "taken" });
   await assert.rejects(client.cancel({ id: "taken" }), { code: "not-found" });
+});
+
+for (const kind of ["plain", "jobs", "transactions"]) {
+  test(`an id serves only in the queue that is given with it, among ${kind} queues`, async () => {
+    const { client, queue } = fixture(server, { kind });
+    const job = await queue.enqueue();
+    const namesake = queue.name.replace(kind, kind === "jobs" ? "transactions" : "jobs");
+    for (const other of [fixture(server, { kind }).queue.name, namesake]) {
+      const refusal = { code: "not-found", message: `${job.id} is in ${queue.name}, not in ${other}` };
+      const ref = defineJob({ name: "pay", queue: other }).ref(job.id);
+      for (const [target, options] of [[job.id, { queue: other }], [job, { queue: other }], [ref]]) {
+        await assert.rejects(client.cancel(target, options), refusal);
+        await assert.rejects(client.signal(target, "paid", 1, options), refusal);
+        await assert.rejects(client.result(target, options), refusal);
+      }
+    }
+    assert.equal((await client.job(job)).state, "ready");
+    await client.signal(job.id, "paid", 1, { queue: queue.name });
+    await client.cancel(job, { queue: queue.name });
+    await assert.rejects(client.result(job.id, { queue: queue.name }), { name: "JobFailedError" });
+  });
+}
+
+test("a token that cannot read gives a queue only with a key", async (context) => {
+  const own = await start();
+  context.after(own.stop);
+  const queue = "plain/orders";
+  const job = await own.client.queue(queue).enqueue(1, { key: "order-7" });
+  const token = await orchestrator(own, "tokens", "create", "webhook", "--grant", `signal=${queue}`);
+  const { client } = fixture(own, { token });
+  await client.signal("order-7", "paid", 1, { queue });
+  await client.signal(job.id, "paid");
+  await assert.rejects(client.signal("order-8", "paid", 1, { queue }), /no job of plain\/orders has the key order-8/);
+  await assert.rejects(client.signal(job.id, "paid", 1, { queue }), { status: 403, message: /pass the id alone/ });
 });
