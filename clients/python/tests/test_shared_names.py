@@ -163,6 +163,35 @@ def test_a_task_clashes_with_the_body_of_its_group(app):
     assert_clash(app.play(handler))
 
 
+def test_a_task_that_a_branch_starts_after_a_step_clashes_with_that_branch(app):
+    async def handler(item):
+        async def later():
+            await has_paid.wait()
+            await pay(item)
+
+        async def branch():
+            await item.aio.step("prepare", int)
+            task = asyncio.create_task(later())
+            await pay(item)
+            has_paid.set()
+            await task
+
+        has_paid = asyncio.Event()
+        await under_gather(branch())
+
+    assert_clash(app.play(handler))
+
+
+def test_a_task_clashes_with_the_handler_that_would_have_gone_on_without_it(app):
+    async def handler(item):
+        tasks = [asyncio.create_task(pay(item)), asyncio.create_task(asyncio.sleep(HOUR))]
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        tasks[1].cancel()
+        await pay(item)
+
+    assert_clash(app.play(handler))
+
+
 def test_tasks_that_are_awaited_one_by_one_clash(app):
     async def handler(item):
         async def second():

@@ -8,7 +8,7 @@ from contextlib import suppress
 from contextvars import ContextVar
 from itertools import count
 from typing import Any, NamedTuple
-from weakref import WeakKeyDictionary, WeakSet, ref
+from weakref import WeakSet, ref
 
 from ..._runtime.threads import Runner, current_runner
 
@@ -16,9 +16,6 @@ from ..._runtime.threads import Runner, current_runner
 _moments = count(1)
 # The last return in the handler's own task. A task inherits it, which shows what had returned before its creation.
 _inherited: ContextVar[int] = ContextVar("acta.last_return", default=0)
-
-# For each task or future that goes on from a call, those that await it.
-Chain = dict["asyncio.Future[Any]", list["asyncio.Future[Any]"]]
 
 
 class Return(NamedTuple):
@@ -32,23 +29,17 @@ class CallOrder:
 
     def __init__(self) -> None:
         # For each task, the first return at which it existed.
-        self._seen_at: WeakKeyDictionary[Any, int] = WeakKeyDictionary()
-        # The futures that a task was awaiting at an earlier return.
-        self._awaited: WeakSet[Any] = WeakSet()
+        self._seen_at: dict[ref[Any], int] = {}
 
     def note_return(self, owner: Runner | None, caller: ref[Runner]) -> Return:
         moment = next(_moments)
         if current_runner() is owner:
             _inherited.set(moment)
             return Return(moment, None)
-        chain = _chain(owner, caller())
-        awaited = [future for future, waiters in chain.items() if any(map(_is_task, waiters))]
-        # A task creates no others while it awaits, so one look is enough for all the branches of a `gather`.
-        if not self._awaited.issuperset(awaited):
-            self._awaited.update(awaited)
-            for task in asyncio.all_tasks():
-                self._seen_at.setdefault(task, moment)
-        return Return(moment, WeakSet(chain))
+        tasks: set[ref[Any]] = set(map(ref, asyncio.all_tasks()))
+        if not self._seen_at.keys() >= tasks:
+            self._seen_at = {task: self._seen_at.get(task, moment) for task in tasks}
+        return Return(moment, WeakSet(_chain(owner, caller())))
 
     def is_parallel(self, last: Return, owner: Runner | None, caller: ref[Runner]) -> bool:
         """Whether the current task could have come here without the return of the last call."""
@@ -57,38 +48,36 @@ class CallOrder:
             return current is not owner and _inherited.get() < last.moment
         chain = _chain(owner, caller())
         strangers = [future for future in chain if future not in last.chain and future is not owner]
-        if any(waiter in last.chain and not _is_task(waiter) for future in strangers for waiter in chain[future]):
-            return True  # One `gather` or task group awaits both calls.
         if owner not in last.chain:
             # The handler was not awaiting the last call, so only the tasks that did may go on from it.
-            if _is_task(owner) and last.chain.isdisjoint(chain):
+            if isinstance(owner, asyncio.Task) and last.chain.isdisjoint(chain):
                 return True
             strangers = [future for future in strangers if future in (current, caller())]
-        return any(self._seen_at.get(future, last.moment + 1) <= last.moment for future in strangers)
+        return any(self._seen_at.get(ref(future), last.moment + 1) <= last.moment for future in strangers)
 
 
-def _is_task(runner: object) -> bool:
-    return isinstance(runner, asyncio.Task)
-
-
-def _chain(owner: Runner | None, caller: Runner | None) -> Chain:
-    """From the current task and the caller up to the handler's own task."""
-    found: Chain = {}
+def _chain(owner: Runner | None, caller: Runner | None) -> set[Any]:
+    """The current task, the caller, and whatever awaits those, up to the handler's own task."""
+    found: set[Any] = set()
     unvisited: list[Any] = [current_runner(), caller]
     while unvisited:
         if isinstance(future := unvisited.pop(), asyncio.Future) and future not in found:
-            referred = () if future is owner else _referred_to_by(future)
-            found[future] = [each for each in referred if isinstance(each, asyncio.Future) and each is not future]
-            unvisited.extend(found[future])
+            found.add(future)
+            if future is not owner:
+                unvisited.extend(_woken_by(future))
     return found
 
 
-def _referred_to_by(future: asyncio.Future[Any]) -> Iterator[Any]:
+def _woken_by(future: asyncio.Future[Any]) -> Iterator[Any]:
     """What its callbacks refer to, including its waiters. Before Python 3.14, asyncio has no public way to tell."""
     for callback, _ in getattr(future, "_callbacks", None) or ():
         waiter = getattr(callback, "__self__", None)  # A task, or a `TaskGroup`.
         yield getattr(waiter, "_on_completed_fut", waiter)
         yield from getattr(callback, "args", ())  # `wait_for`
+        enclosed = []
         for cell in getattr(callback, "__closure__", None) or ():  # `gather`, `wait` and `shield`
             with suppress(ValueError):  # The cell is empty.
-                yield cell.cell_contents
+                enclosed.append(cell.cell_contents)
+        # Such a `wait` may end without this future.
+        if not any(each is asyncio.FIRST_COMPLETED for each in enclosed):
+            yield from enclosed
